@@ -15,10 +15,10 @@ export {
   isObjectSnapshot,
   readSnapshotInventory,
   readSnapshotLogIndex,
-  readStoredObjects,
+  readSnapshotObjects,
   rewriteSnapshotForRestore,
   type SnapshotInventory,
 } from "./objects/admin/backup.js";
-export type { Finding } from "./objects/admin/findings.js";
-export { Rehearsal, type RehearsalReport } from "./objects/admin/rehearsal.js";
+export type { StoredDataFinding } from "./objects/admin/findings.js";
+export { ReleaseDataCheck, type ReleaseDataCheckReport } from "./objects/admin/rehearsal.js";
 export { readChunks, SnapshotReader } from "./rsm/index.js";

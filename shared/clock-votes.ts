@@ -6,7 +6,7 @@
  */
 
 /** The clock of one host, as an input to the agreed time. */
-export interface ClockVote {
+export interface HostClockOffset {
   /** The name of the server on which the host runs; see `machineOf` in input/host-port.ts. */
   readonly machine: string;
   /**
@@ -32,7 +32,7 @@ export interface MedianClockRange {
 }
 
 /** Returns the range in which the median of the machines' clocks lies. Its ends are offsets, like `offsetMs`. */
-export function medianClockRange(votes: Iterable<ClockVote>): MedianClockRange {
+export function medianClockRange(votes: Iterable<HostClockOffset>): MedianClockRange {
   const machines = new Map<string, number[]>();
   for (const { machine, offsetMs } of votes) {
     const ofHosts = machines.get(machine) ?? [];

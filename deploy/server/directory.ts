@@ -14,7 +14,7 @@ import {
   explainPermissionError,
   IDENTITY_FILE_NAME,
   lockDirectory,
-  writeDurably,
+  replaceFileDurably,
 } from "../../nodehost/datadir/host-dir.js";
 import { isOpError, OpError, systemErrorCode, toDiskOpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
@@ -80,7 +80,7 @@ export async function readServeFile(data: string): Promise<ServeFile | undefined
 /** Replaces serve.json durably. The caller must hold the directory lock. */
 export function writeServeFile(data: string, file: ServeFile): Promise<void> {
   const text = `${JSON.stringify({ version: 1, ...file }, null, 2)}\n`;
-  return writeDurably(createRealFiles(), data, SERVE_FILE, Buffer.from(text));
+  return replaceFileDurably(createRealFiles(), data, SERVE_FILE, Buffer.from(text));
 }
 
 /**

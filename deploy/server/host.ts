@@ -3,7 +3,7 @@
  */
 import { type MasterLink, NodeHost, type NodeHostOptions } from "../../nodehost/index.js";
 import { type ObjectCallsOptions, objectCalls, serveObjects } from "../../nodehost/objects.js";
-import { deriveControlTiming } from "../../shared/config/timing.js";
+import { deriveControlPlaneTiming } from "../../shared/config/timing.js";
 import { withPortOf } from "../../shared/input/host-port.js";
 import { type FullSettings, portOf, type SingleProcessSettings, securityOf } from "./settings.js";
 
@@ -26,7 +26,7 @@ export interface HostParts {
 /** Opens a host, and resolves when it accepts calls to objects. */
 export async function openHost(settings: HostSettings, parts: HostParts): Promise<NodeHost> {
   const { walDir, hostId, region, labels = {}, rttMs, sessionTimeout = 0, dataCheckInterval } = settings;
-  const { reportIntervalMs, peerEvidenceMs } = deriveControlTiming(settings.downAfter);
+  const { reportIntervalMs, peerEvidenceMs } = deriveControlPlaneTiming(settings.downAfter);
   const host = await NodeHost.open({
     ...parts.options,
     ...securityOf(settings),

@@ -3,7 +3,7 @@
  * step decides from the deployment's current state, not from what this process has done so far. So the steps also
  * complete a first start that was interrupted.
  */
-import { growthSettingsOf, isRestoring, type KeyspaceRecord } from "../../master/db/index.js";
+import { isShardOfUnfinishedRestore, type KeyspaceRecord, keyspaceGrowthOf } from "../../master/db/index.js";
 import type { Master } from "../../master/loop/index.js";
 import type { NodeHost } from "../../nodehost/index.js";
 import { MasterClient } from "../../shared/client/index.js";
@@ -105,7 +105,7 @@ export async function ensureMainKeyspace(starting: StartupContext, address: stri
  * warns, because otherwise each restart would undo the operator's change.
  */
 async function turnOnAuto(keyspace: KeyspaceRecord, address: string, warn: StartupContext["warn"]): Promise<void> {
-  const { wanted } = growthSettingsOf(keyspace);
+  const { wanted } = keyspaceGrowthOf(keyspace);
   if (wanted === "auto") return;
   if (wanted !== 0) {
     warn(`shards is auto, but keyspace ${MAIN} was set to ${pluralize(wanted, "shard")}: ${changeTo("auto")}`);
@@ -122,7 +122,7 @@ async function turnOnAuto(keyspace: KeyspaceRecord, address: string, warn: Start
 }
 
 function compareShards(keyspace: KeyspaceRecord, shards: number, warn: StartupContext["warn"]): void {
-  const { createdShards, wanted } = growthSettingsOf(keyspace);
+  const { createdShards, wanted } = keyspaceGrowthOf(keyspace);
   const { length } = keyspace.ranges;
   if (shards === createdShards || shards === length || shards === wanted) return;
   const has =
@@ -213,7 +213,7 @@ export async function ensureChangeLog({ master, host, warn }: StartupContext, bo
 function whyNotStarted({ master, host }: StartupContext, shardId: ShardId): string {
   const { scheduler, hosts } = master.store.view();
   const record = master.store.shard(shardId);
-  if (isRestoring(record) && record?.confirmed === undefined) {
+  if (isShardOfUnfinishedRestore(record) && record?.confirmed === undefined) {
     return "its restore from a backup is not finished: repeat drumline restore";
   }
   const voters =

@@ -6,8 +6,8 @@
 import { HOST_STATE_TRAITS } from "../../master/detect/index.js";
 import type { Master } from "../../master/loop/index.js";
 import {
-  type CapacityNotes,
-  capacityNotes,
+  buildCapacityStatus,
+  type CapacityStatus,
   countRepeatedMoves,
   findReplacementHosts,
   type PlanView,
@@ -142,7 +142,7 @@ function updateCapacityMetrics(
   const disks = metrics.gauge("drumline_master_disks_nearly_full", "Hosts whose disk is nearly full, or full");
   const help = "1 if there is too little disk space or heap for a repair, now or after the loss of one machine";
   const short = metrics.gauge("drumline_master_room_short", help);
-  const show = (capacity?: CapacityNotes): void => {
+  const show = (capacity?: CapacityStatus): void => {
     disks.set(capacity?.disk.nearlyFull ?? 0);
     short.set(Number(capacity !== undefined && (capacity.disk.isShort || capacity.heap.isShort)));
   };
@@ -152,7 +152,7 @@ function updateCapacityMetrics(
   } else if (env.now() >= (scrapes.forecastDueMs ?? 0)) {
     scrapes.forecastDueMs = env.now() + FORECAST_EVERY_MS;
     master.slicer
-      .run(capacityNotes(leading.view, leading.plan), "background")
+      .run(buildCapacityStatus(leading.view, leading.plan), "background")
       .then(show, (error: unknown) =>
         env.logger.error({ error: errorText(error) }, "could not calculate the hosts' free capacity"),
       );

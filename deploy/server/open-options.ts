@@ -7,7 +7,7 @@ import type { Logger } from "../../shared/env/env.js";
 import type { ErrorHandler } from "../../shared/env/error-tracker.js";
 import { OpError } from "../../shared/errors.js";
 import type { OptionNames } from "../../shared/input/option-names.js";
-import { unknownFields } from "../../shared/input/option-names.js";
+import { findUnknownOptions } from "../../shared/input/option-names.js";
 import { isObjectDefinition, type ObjectDefinition } from "../../shared/objects/define.js";
 import type { ObjectStorage } from "../../shared/types/storage.js";
 import { CHANGE_LOG_SIZES, parseChangeLogSize } from "./change-log.js";
@@ -192,7 +192,7 @@ export function changedImmutableOptions(first: OpenDeploymentOptions, later: Ope
 }
 
 function problemsOf(options: OpenDeploymentOptions): string[] {
-  const problems = unknownFields("", options, OPTIONS).map(({ name, meant }) => {
+  const problems = findUnknownOptions("", options, OPTIONS).map(({ name, meant }) => {
     return `${name} is not an option${meant === undefined ? "" : `, did you mean ${meant}?`}`;
   });
   const expect = (key: keyof OpenDeploymentOptions, expected: string, fits: (value: unknown) => boolean): void => {

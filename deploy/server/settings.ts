@@ -1,7 +1,7 @@
 /** The settings that apply to a single-process deployment, and the addresses that follow from them. */
 
 import type { MasterConfig, NodeHostConfig } from "../../shared/config/index.js";
-import { hostPortText } from "../../shared/input/host-port.js";
+import { formatHostPort } from "../../shared/input/host-port.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 
 /**
@@ -91,7 +91,9 @@ export function portOf(
   const explicit = { api: apiAddress, http: httpAddress, admin: undefined, objects: undefined }[name];
   if (explicit !== undefined) return { address: explicit, listen: explicit };
   const port = name === "objects" ? objectsPort : ports && ports + SINGLE_PROCESS_PORT_OFFSETS[name];
-  return port === undefined ? undefined : { address: hostPortText(host, port), listen: hostPortText(listenHost, port) };
+  return port === undefined
+    ? undefined
+    : { address: formatHostPort(host, port), listen: formatHostPort(listenHost, port) };
 }
 
 /** Certificates and tokens of a master or host. */

@@ -4,7 +4,7 @@ import { writeFileSync } from "node:fs";
 import { after, test } from "node:test";
 import { Client, Server } from "@grpc/grpc-js";
 import { bindServer, closeServer } from "../../nodehost/grpc/grpc-service.js";
-import { NODE_HOST_ROLES } from "../../nodehost/grpc/permissions.js";
+import { NODE_HOST_REQUIRED_ROLES } from "../../nodehost/grpc/permissions.js";
 import { Access, Guard } from "../../shared/access/index.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { isOpError, OpError } from "../../shared/errors.js";
@@ -78,7 +78,7 @@ async function refusalBy(client: Client, method: AnyMethod): Promise<string | un
 
 const SERVICES = [
   ["Master", MASTER_SERVICE, REQUIRED_ROLE_BY_ADMIN_CALL],
-  ["NodeHost", { ...NODE_HOST_SERVICE, calls: CALLS_STREAM_METHOD }, NODE_HOST_ROLES],
+  ["NodeHost", { ...NODE_HOST_SERVICE, calls: CALLS_STREAM_METHOD }, NODE_HOST_REQUIRED_ROLES],
 ] as const;
 
 for (const [name, service, roles] of SERVICES) {

@@ -3,7 +3,7 @@
  * docs/operate/security.md describes the roles.
  */
 import { demandRole, type RoleTable } from "../../shared/access/index.js";
-import type { CallContext, MASTER_SERVICE } from "../../shared/wire/index.js";
+import type { GrpcHandlerContext, MASTER_SERVICE } from "../../shared/wire/index.js";
 
 /** The role that a caller needs for each call of the masters' admin service. */
 export const REQUIRED_ROLE_BY_ADMIN_CALL: RoleTable<typeof MASTER_SERVICE> = {
@@ -63,6 +63,9 @@ interface HostStateRequest {
  * Requires the role admin for a forced removal of hosts, because the members on such a host count as lost, and the host
  * can never return. Throws DL_ERR_PERMISSION_DENIED.
  */
-export function checkForcedRemovalRole({ wanted, force, dryRun }: HostStateRequest, { metadata }: CallContext): void {
+export function checkForcedRemovalRole(
+  { wanted, force, dryRun }: HostStateRequest,
+  { metadata }: GrpcHandlerContext,
+): void {
   if (wanted === "removed" && force && !dryRun) demandRole(metadata, "admin", "removing hosts by force");
 }

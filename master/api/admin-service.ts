@@ -5,23 +5,33 @@
 import { Metadata, Server } from "@grpc/grpc-js";
 import { bindServer, closeServer } from "../../nodehost/index.js";
 import { Access, apiAccessWarning, demandRole, GrpcServerLimiter, Guard } from "../../shared/access/index.js";
-import { serverWithoutCredentials } from "../../shared/bus/index.js";
+import { natsUrlWithoutCredentials } from "../../shared/bus/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
-import { createGrpcHandlers, GRPC_OPTIONS, type GrpcHandlers, MASTER_SERVICE } from "../../shared/wire/index.js";
+import {
+  createGrpcHandlers,
+  GRPC_MESSAGE_SIZE_OPTIONS,
+  type GrpcHandlers,
+  MASTER_SERVICE,
+} from "../../shared/wire/index.js";
 import type { Master } from "../loop/index.js";
-import { capacityNotes } from "../plan/index.js";
+import { buildCapacityStatus } from "../plan/index.js";
 import { collectKeyspaceStats, keyspaceSummaryOf } from "../views/keyspace-views.js";
 import type { LeadingMasterState } from "../views/leader-state.js";
 import { buildPlanReply } from "../views/plan-view.js";
 import { backupAndCertificateStatus } from "../views/protection.js";
-import { shardCounts, shardDetails, shardList } from "../views/shard-views.js";
-import { buildMasterStatusReply, eventList, hostList, operationList } from "../views/views.js";
+import { buildShardListReply, countShardsByState, toDetailedShardMessage } from "../views/shard-views.js";
+import {
+  buildEventListReply,
+  buildHostListReply,
+  buildMasterStatusReply,
+  buildOperationListReply,
+} from "../views/views.js";
 import { checkForcedRemovalRole, REQUIRED_ROLE_BY_ADMIN_CALL } from "./admin-permissions.js";
 import { adoptShard } from "./adopt-shard.js";
-import { downloadBackup, getBackupProgress, handleBackupRequest, localMasterHandlers } from "./backup-calls.js";
+import { createLocalMasterHandlers, downloadBackup, getBackupProgress, handleBackupRequest } from "./backup-calls.js";
 import { listBackups, readBackupChunk } from "./backup-files.js";
 import { createShards } from "./create-shards.js";
 import type { DashboardContext } from "./dashboard/dashboard-overview.js";
@@ -32,7 +42,7 @@ import { changeKeyspace, createKeyspace, deleteKeyspace, listKeyspaces } from ".
 import { setLimits } from "./limits.js";
 import { changeMasters } from "./master-admin.js";
 import { recoverShards } from "./recover-shards.js";
-import { checkRecoveryConfirmed, confirmRecovery } from "./recovery.js";
+import { checkMasterRecoveryConfirmed, confirmRecovery } from "./recovery.js";
 import { restoreAsNewKeyspaceOrShard, resumeRestoredKeyspace } from "./restore-keyspace.js";
 import { restoreShards } from "./restore-shards.js";
 import {
@@ -66,11 +76,11 @@ export interface AdminServiceOptions {
   /** The default backup directory. A call that makes or lists backups uses it if the call names no directory. */
   readonly backupDir?: string | undefined;
   /** Certificates and roles. Default: everyone who can reach the port has all permissions. */
-  readonly security?: MasterSecurity | undefined;
+  readonly security?: AdminServiceAuthOptions | undefined;
 }
 
 /** The TLS certificates and the token file with which a master's admin service authenticates callers. */
-export interface MasterSecurity {
+export interface AdminServiceAuthOptions {
   readonly mutualTls: MutualTls;
   readonly tokenFile?: string | undefined;
 }
@@ -90,7 +100,7 @@ export async function startAdminService(options: AdminServiceOptions): Promise<A
   const guard = security === undefined ? undefined : new Guard({ ...security, env });
   const limits = new GrpcServerLimiter(env);
   const guarded = guard?.serverOptions(MASTER_SERVICE, REQUIRED_ROLE_BY_ADMIN_CALL);
-  const server = new Server({ ...GRPC_OPTIONS, ...limits.serverOptions(guarded) });
+  const server = new Server({ ...GRPC_MESSAGE_SIZE_OPTIONS, ...limits.serverOptions(guarded) });
   const forwarder = new AdminCallForwarder(master, new Access({ tls: security?.mutualTls }));
   const onBug = (method: string, error: unknown): void =>
     env.logger.error(
@@ -121,7 +131,7 @@ function handlers(options: AdminServiceOptions, forwarder: AdminCallForwarder): 
   const leading = (): LeadingMasterState | undefined => leadingOf(master);
   // The status lists the NATS servers of this master, even if the call is forwarded to the leader. The leader's list
   // may contain a loopback address, which is valid only on the leader's machine.
-  const natsServers = (options.nats ?? []).flatMap((server) => serverWithoutCredentials(server) ?? []);
+  const natsServers = (options.nats ?? []).flatMap((server) => natsUrlWithoutCredentials(server) ?? []);
   return {
     // `status` is the only call that must succeed without a leader, so that it can report that there is no leader.
     async status(request, context) {
@@ -145,8 +155,8 @@ function handlers(options: AdminServiceOptions, forwarder: AdminCallForwarder): 
           };
         }
       }
-      const counts = own && (await master.slicer.run(shardCounts(own.view, own.plan), "urgent"));
-      const capacity = own && (await master.slicer.run(capacityNotes(own.view, own.plan), "urgent"));
+      const counts = own && (await master.slicer.run(countShardsByState(own.view, own.plan), "urgent"));
+      const capacity = own && (await master.slicer.run(buildCapacityStatus(own.view, own.plan), "urgent"));
       const replacement = master.emptyMasters.waiting() || master.spares.waiting();
       const spares = { spares: master.spares.list(), replacement };
       const keyspaces = own
@@ -159,18 +169,22 @@ function handlers(options: AdminServiceOptions, forwarder: AdminCallForwarder): 
         keyspaces,
       };
     },
-    listHosts: forwarder.atLeader(MASTER_SERVICE.listHosts, leading, (_request, { view }) => hostList(view)),
-    listShards: forwarder.atLeader(MASTER_SERVICE.listShards, leading, (request, own) => shardList(own, request)),
+    listHosts: forwarder.atLeader(MASTER_SERVICE.listHosts, leading, (_request, { view }) => buildHostListReply(view)),
+    listShards: forwarder.atLeader(MASTER_SERVICE.listShards, leading, (request, own) =>
+      buildShardListReply(own, request),
+    ),
     listKeyspaces: forwarder.atLeader(MASTER_SERVICE.listKeyspaces, leading, (r, own) => listKeyspaces(own, r)),
     getShard: forwarder.atLeader(MASTER_SERVICE.getShard, leading, ({ shardId }, { view, plan }) => {
-      return shardDetails(view, plan, shardId);
+      return toDetailedShardMessage(view, plan, shardId);
     }),
     listOperations: forwarder.atLeader(MASTER_SERVICE.listOperations, leading, (request, { view, plan }) => {
-      return operationList(view, plan, request);
+      return buildOperationListReply(view, plan, request);
     }),
-    listEvents: forwarder.atLeader(MASTER_SERVICE.listEvents, leading, (request, { view }) => eventList(view, request)),
+    listEvents: forwarder.atLeader(MASTER_SERVICE.listEvents, leading, (request, { view }) =>
+      buildEventListReply(view, request),
+    ),
     createShard: forwarder.atLeader(MASTER_SERVICE.createShard, leading, (request, { view }, { signal }) => {
-      checkRecoveryConfirmed(view);
+      checkMasterRecoveryConfirmed(view);
       return createShards({ env, master, settings, signal }, request);
     }),
     getPlan: forwarder.atLeader(MASTER_SERVICE.getPlan, leading, (request, own) => buildPlanReply(own, request)),
@@ -179,7 +193,7 @@ function handlers(options: AdminServiceOptions, forwarder: AdminCallForwarder): 
     }),
     ...mutatingHandlers(options, forwarder, leading),
     ...backupCalls(options, forwarder, leading),
-    ...localMasterHandlers(master, options.backupDir),
+    ...createLocalMasterHandlers(master, options.backupDir),
   };
 }
 
@@ -215,7 +229,7 @@ function mutatingHandlers(
 ): Pick<GrpcHandlers<typeof MASTER_SERVICE>, MutatingCalls> {
   const at = ({ view }: LeadingMasterState): AdminContext => ({ env, master, view });
   const sure = (own: LeadingMasterState): AdminContext => {
-    checkRecoveryConfirmed(own.view);
+    checkMasterRecoveryConfirmed(own.view);
     return at(own);
   };
   const setAtLeader = forwarder.atLeader(MASTER_SERVICE.setHostState, leading, (r, own) => setHostState(at(own), r));
@@ -290,7 +304,7 @@ function backupCalls(
       return downloadBackup(at(own), request.mastersOnly, context.signal);
     },
     restoreCopy: forwarder.atLeader(service.restoreCopy, leading, (r, own) => {
-      checkRecoveryConfirmed(own.view);
+      checkMasterRecoveryConfirmed(own.view);
       return restoreAsNewKeyspaceOrShard(at(own), own, settings, r);
     }),
     resumeCopy: forwarder.atLeader(service.resumeCopy, leading, (r, own) => resumeRestoredKeyspace(at(own), r)),

@@ -13,7 +13,7 @@ import { invalidArgument } from "../../shared/input/arguments.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
-import { compareMembership, type ShardToAdopt } from "../db/index.js";
+import { compareMembershipVersions, type ShardToAdopt } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
 import { type AuditFields, formatAuditReason } from "./audit.js";
@@ -95,7 +95,7 @@ export function buildShardToAdopt(
   for (const { info } of view.reports.replicasOf(shardId)) {
     if (info?.membership === undefined || info.fault !== "" || info.membership.voters.size === 0) continue;
     const { membership, app } = info;
-    if (best === undefined || compareMembership(membership, best.membership) > 0) best = { membership, app };
+    if (best === undefined || compareMembershipVersions(membership, best.membership) > 0) best = { membership, app };
   }
   if (best === undefined || best.app === "") return undefined;
   const { membership, app } = best;

@@ -4,7 +4,7 @@
  */
 import { OpError } from "../../shared/errors.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import { type PlanView, silentMemberHosts } from "../plan/index.js";
+import { findSilentHostsOfLeaderlessShard, type PlanView } from "../plan/index.js";
 import type { AdminContext } from "./host-admin.js";
 
 /**
@@ -17,7 +17,7 @@ export async function probeSilentMemberHosts(
 ): Promise<PlanView> {
   await master.silentHosts.askNow(
     view,
-    shardIds.flatMap((shardId) => silentMemberHosts(view, shardId)),
+    shardIds.flatMap((shardId) => findSilentHostsOfLeaderlessShard(view, shardId)),
   );
   const current = master.loop.view();
   if (current !== undefined) return current;

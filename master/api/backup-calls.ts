@@ -7,12 +7,7 @@ import { OpError } from "../../shared/errors.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { producerToIterable } from "../../shared/pulled.js";
 import type { GrpcHandlers, MASTER_SERVICE } from "../../shared/wire/index.js";
-import {
-  type BackupDownloadPart,
-  type BackupOperation,
-  type BackupResult,
-  createDownloadTarget,
-} from "../backup/index.js";
+import { type BackupDownloadPart, type BackupResult, type BackupRun, createDownloadTarget } from "../backup/index.js";
 import type { Master } from "../loop/index.js";
 import { listOwnBackups, readOwnBackupChunk, removeOwnBackup } from "./backup-files.js";
 import type { AdminContext } from "./host-admin.js";
@@ -55,7 +50,7 @@ export function getBackupProgress({ master }: AdminContext, { id }: { readonly i
   throw new OpError("DL_ERR_OPERATION_NOT_FOUND", `the leading master has not run backup ${id.slice(0, 50)}; ${why}`);
 }
 
-function replyOf({ id, directory, progress, outcome }: BackupOperation) {
+function replyOf({ id, directory, progress, outcome }: BackupRun) {
   if (outcome !== undefined && "error" in outcome) throw outcome.error;
   const { entries = [], pruned = [], warnings = [], failed = 0 }: Partial<BackupResult> = outcome?.result ?? {};
   const lists = { entries: [...entries], pruned: [...pruned], warnings: [...warnings] };
@@ -65,7 +60,7 @@ function replyOf({ id, directory, progress, outcome }: BackupOperation) {
 /** Handles the admin call that makes a backup and streams it to the caller, without storing it on the master. */
 export async function* downloadBackup(context: AdminContext, mastersOnly: boolean, signal: AbortSignal) {
   const { env, master } = context;
-  let operation: BackupOperation | undefined;
+  let operation: BackupRun | undefined;
   const parts = producerToIterable<BackupDownloadPart>((send) => {
     operation = master.backups.begin(mastersOnly, () => createDownloadTarget(env, send, signal));
     return operation.ended;
@@ -87,7 +82,7 @@ function describeMaster({ backups, certificates }: Master) {
  * Returns the handlers of the calls about this master's local state, such as the backups on its disk. Every master
  * answers these calls itself, whether it leads or not.
  */
-export function localMasterHandlers(
+export function createLocalMasterHandlers(
   master: Master,
   backupDir: string | undefined,
 ): Pick<GrpcHandlers<typeof MASTER_SERVICE>, OwnCalls> {

@@ -8,7 +8,7 @@ import { isOpError } from "../../shared/errors.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { codeIs, Deployment } from "../../test/kit/deployment.js";
 import { eventually } from "../../test/kit/wait.js";
-import { testRestoreExport } from "../backup/index.js";
+import { verifyExportByRestoring } from "../backup/index.js";
 
 /** The error code depends on the position of the changed byte. */
 function isDamage(error: unknown): boolean {
@@ -56,12 +56,12 @@ describe("backups", () => {
     const env = createRealEnv();
     for (const shardId of [0, 1]) {
       const from = path.join(fourth.directory, `shard-${shardId}`);
-      await testRestoreExport(env, from, shardId);
+      await verifyExportByRestoring(env, from, shardId);
       const file = path.join(from, "snapshot.dls");
       const bytes = await readFile(file);
       bytes[Math.floor(bytes.length / 2)] = (bytes[Math.floor(bytes.length / 2)] ?? 0) ^ 0xff;
       await writeFile(file, bytes);
-      await assert.rejects(testRestoreExport(env, from, shardId), isDamage);
+      await assert.rejects(verifyExportByRestoring(env, from, shardId), isDamage);
     }
 
     await assert.rejects(

@@ -5,7 +5,7 @@
  * creates only the missing shards.
  */
 
-import { INITIAL_SHARD_DEFAULTS, MEMBER_FIELDS } from "../../shared/client/masters/index.js";
+import { INITIAL_SHARD_DEFAULTS, MEMBER_AND_PLACEMENT_FIELDS } from "../../shared/client/masters/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
@@ -14,7 +14,7 @@ import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import {
   isSameShardSpec,
-  type MasterView,
+  type MasterStateView,
   type ReplicaLocation,
   type ShardDefaults,
   type ShardRecord,
@@ -107,7 +107,7 @@ export async function createShards(
   return { ...reply, created, plan: [...reply.plan, ...hostCapacityWarnings(master.reports, hostIds)] };
 }
 
-function madeWith(db: MasterView, clientKey: string): ShardRecord | undefined {
+function madeWith(db: MasterStateView, clientKey: string): ShardRecord | undefined {
   return db.shards.get(db.clientKeys.get(clientKey) ?? 0);
 }
 
@@ -118,7 +118,7 @@ function madeWith(db: MasterView, clientKey: string): ShardRecord | undefined {
  */
 export function withShardDefaults(
   request: ShardDefaults & { readonly defaulted?: readonly string[] },
-  db: MasterView,
+  db: MasterStateView,
   existing: ShardSpec | undefined,
 ): ShardDefaults {
   const { defaulted = [] } = request;
@@ -139,9 +139,9 @@ export function overrideShardDefaults(
   fields: readonly string[],
   from: ShardDefaults,
 ): ShardDefaults {
-  const unknown = fields.find((field) => !MEMBER_FIELDS.some((known) => known === field));
+  const unknown = fields.find((field) => !MEMBER_AND_PLACEMENT_FIELDS.some((known) => known === field));
   if (unknown !== undefined)
-    throw invalidArgument(`field ${shown(unknown)}, expected some of ${MEMBER_FIELDS.join(", ")}`);
+    throw invalidArgument(`field ${shown(unknown)}, expected some of ${MEMBER_AND_PLACEMENT_FIELDS.join(", ")}`);
   const of = <Field extends keyof ShardDefaults>(field: Field) => (fields.includes(field) ? from : base)[field];
   return { voters: of("voters"), nonVotings: of("nonVotings"), witnesses: of("witnesses"), placement: of("placement") };
 }
@@ -250,7 +250,7 @@ function settingsOf(request: CreateShardsRequest, defaults: ReplicaSettings): Re
  * Rejects an idempotency key that was already used with a different shard count. Such a request would create more
  * shards instead of repeating the first call.
  */
-function checkKey(db: MasterView, key: string, shardRequests: readonly ShardRequest[]): void {
+function checkKey(db: MasterStateView, key: string, shardRequests: readonly ShardRequest[]): void {
   const first = shardRequests[0];
   if (key === "" || first === undefined || db.clientKeys.get(first.clientKey) !== undefined) return;
   for (let count = 1; count <= COUNT_MAX; count++) {

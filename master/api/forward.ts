@@ -5,7 +5,7 @@
 import { type Client, Metadata } from "@grpc/grpc-js";
 import { type Access, CALLER_METADATA_KEY, GrpcClient } from "../../shared/access/index.js";
 import { isOpError, OpError } from "../../shared/errors.js";
-import { type CallContext, callStream, callUnary, type Method } from "../../shared/wire/index.js";
+import { callServerStreaming, callUnary, type GrpcHandlerContext, type Method } from "../../shared/wire/index.js";
 import type { Master } from "../loop/index.js";
 import type { MasterMember } from "../members/index.js";
 
@@ -28,8 +28,8 @@ export class AdminCallForwarder {
   atLeader<Sent, Got extends Sent, ReplySent, ReplyGot extends ReplySent, LeaderState>(
     method: Method<Sent, Got, ReplySent, ReplyGot, false>,
     leading: () => LeaderState | undefined,
-    local: (request: Got, leading: LeaderState, context: CallContext) => ReplySent | Promise<ReplySent>,
-  ): (request: Got, context: CallContext) => Promise<ReplySent> {
+    local: (request: Got, leading: LeaderState, context: GrpcHandlerContext) => ReplySent | Promise<ReplySent>,
+  ): (request: Got, context: GrpcHandlerContext) => Promise<ReplySent> {
     return async (request, context) => {
       const own = leading();
       if (own !== undefined) return await local(signed(request, context), own, context);
@@ -37,7 +37,7 @@ export class AdminCallForwarder {
     };
   }
 
-  isForwarded(context: Pick<CallContext, "metadata">): boolean {
+  isForwarded(context: Pick<GrpcHandlerContext, "metadata">): boolean {
     return context.metadata.get(FORWARDED).length > 0;
   }
 
@@ -48,7 +48,7 @@ export class AdminCallForwarder {
   async forward<Sent, Got extends Sent, ReplySent, ReplyGot>(
     method: Method<Sent, Got, ReplySent, ReplyGot, false>,
     request: Sent,
-    context: Pick<CallContext, "signal" | "metadata">,
+    context: Pick<GrpcHandlerContext, "signal" | "metadata">,
   ): Promise<ReplyGot> {
     const { leader, metadata } = this.#route(context);
     const call = { timeoutMs: TIMEOUT_MS, signal: context.signal, metadata };
@@ -61,17 +61,23 @@ export class AdminCallForwarder {
   async *forwardStream<Sent, ReplyGot>(
     method: Method<Sent, unknown, never, ReplyGot, true>,
     request: Sent,
-    context: Pick<CallContext, "signal" | "metadata">,
+    context: Pick<GrpcHandlerContext, "signal" | "metadata">,
   ): AsyncGenerator<ReplyGot> {
     const { leader, metadata } = this.#route(context);
     try {
-      yield* callStream(this.#client(leader.apiAddress), method, request, { signal: context.signal, metadata });
+      yield* callServerStreaming(this.#client(leader.apiAddress), method, request, {
+        signal: context.signal,
+        metadata,
+      });
     } catch (error) {
       throw leaderGone(leader, error);
     }
   }
 
-  #route(context: Pick<CallContext, "metadata">): { readonly leader: MasterMember; readonly metadata: Metadata } {
+  #route(context: Pick<GrpcHandlerContext, "metadata">): {
+    readonly leader: MasterMember;
+    readonly metadata: Metadata;
+  } {
     const { replicaId } = this.#master;
     const { leaderId } = this.#master.store.leadership();
     const leader = this.#master.members().find((member) => member.replicaId === leaderId);
@@ -108,7 +114,7 @@ export class AdminCallForwarder {
  * The request's `by` field only claims an author. Replaces that field with the authenticated name of the caller, so
  * that the history records who has really made a change.
  */
-function signed<Request>(request: Request, { metadata }: Pick<CallContext, "metadata">): Request {
+function signed<Request>(request: Request, { metadata }: Pick<GrpcHandlerContext, "metadata">): Request {
   const [caller] = metadata.get(CALLER_METADATA_KEY);
   if (caller === undefined || typeof request !== "object" || request === null || !("by" in request)) return request;
   return Object.assign(request, { by: decodeURIComponent(String(caller)) });

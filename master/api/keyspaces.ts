@@ -4,8 +4,8 @@
  */
 
 import { builtinApps } from "../../nodehost/apps/index.js";
-import { MEMBER_FIELDS } from "../../shared/client/masters/index.js";
-import { firstSlotOfRange, hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";
+import { MEMBER_AND_PLACEMENT_FIELDS } from "../../shared/client/masters/index.js";
+import { firstSlotOfNthEqualRange, hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";
 import { errorText, hasErrorReason, isOpError, OpError } from "../../shared/errors.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { pluralize } from "../../shared/text/count.js";
@@ -13,16 +13,16 @@ import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import {
   checkCommandFeatureLevel,
-  describeDefaultAfterCreation,
-  describeDefaultAfterDeletion,
-  findRetiringSplit,
-  growthSettingsOf,
+  describeDefaultKeyspaceOnCreate,
+  describeDefaultKeyspaceOnDelete,
+  findSplitThatRetiredShard,
   isSplitOpen,
   KEYSPACE_SHARDS_MAX,
   type KeyspaceRecord,
+  keyspaceGrowthOf,
   keyspaceRestoreStateOf,
   listOpenSplits,
-  type MasterView,
+  type MasterStateView,
   retiredShardsOf,
   type ShardDefaults,
   type ShardSpec,
@@ -30,9 +30,9 @@ import {
   slotsByShard,
 } from "../db/index.js";
 import {
-  explainGrowth,
+  explainKeyspaceGrowth,
   findUnrecordedSplitParent,
-  forecastGrowth,
+  forecastKeyspaceGrowth,
   forecastSpecChange,
   initialShardCount,
   type PlanView,
@@ -90,7 +90,7 @@ export async function createKeyspace(
     throw new OpError("DL_ERR_KEYSPACE_EXISTS", `${spec.name} is a copy from a backup: see drumline keyspace promote`);
   }
   if (!known) checkExisting(view, request);
-  const plan = [...evenVoteCountWarnings(spec), ...describeDefaultAfterCreation(view.db, spec.name)];
+  const plan = [...evenVoteCountWarnings(spec), ...describeDefaultKeyspaceOnCreate(view.db, spec.name)];
   if (!known && request.shardIds.length === 0) {
     const hostIds = chooseReplicaHosts(view, spec, env.random.int(0x7fffffff)).map((place) => place.hostId);
     const slots = `about ${Math.round(KEYSPACE_SLOT_COUNT / shardIds.length)} of ${KEYSPACE_SLOT_COUNT} slots each`;
@@ -114,14 +114,14 @@ export async function createKeyspace(
   return { keyspace: record === undefined ? null : shown(now, record), created: !known, plan };
 }
 
-function checkAuto(db: MasterView, { app }: ShardSpec): void {
+function checkAuto(db: MasterStateView, { app }: ShardSpec): void {
   checkCommandFeatureLevel(db, "setWantedShards");
   if (builtinApps().some(({ name }) => name === app)) {
     throw invalidArgument(`shards is auto, but app ${app} has no objects, and only shards of objects can be split`);
   }
 }
 
-function specOf(request: CreateRequest, db: MasterView, settings: ReplicaSettings): ShardSpec {
+function specOf(request: CreateRequest, db: MasterStateView, settings: ReplicaSettings): ShardSpec {
   // Copy the fields by name. A decoded Protobuf request has its default values on its prototype, so `...request` would
   // miss them.
   const { name, app, voters, nonVotings, witnesses, placement } = request;
@@ -151,7 +151,7 @@ function checkExisting(view: PlanView, request: CreateRequest): void {
     );
   }
   const { defaulted = [] } = request;
-  const given = MEMBER_FIELDS.filter((field) => !defaulted.includes(field));
+  const given = MEMBER_AND_PLACEMENT_FIELDS.filter((field) => !defaulted.includes(field));
   for (const shardId of request.shardIds) {
     const spec = db.shards.get(shardId)?.spec;
     const other = given.find((field) => spec !== undefined && String(spec[field]) !== String(request[field]));
@@ -238,7 +238,7 @@ function changeOfShards(view: PlanView, record: KeyspaceRecord, request: ChangeR
       "auto never accepts a long pause: split a large shard with drumline shard split --allow-pause",
     );
   }
-  const { obstacle, lines, against } = forecastGrowth(view, record, wanted);
+  const { obstacle, lines, against } = forecastKeyspaceGrowth(view, record, wanted);
   if (obstacle !== undefined) throw new OpError(obstacle.code, obstacle.text);
   const isRefused = against !== "" && !allowsPause;
   if (isRefused && !dryRun) throw new OpError("DL_ERR_UNSAFE", `nothing was changed: ${against}`);
@@ -281,11 +281,13 @@ function changeOfMembers(
 
 function namedMembers(request: ChangeRequest): Partial<ShardDefaults> {
   const { fields } = request;
-  const expected = `expected some of ${MEMBER_FIELDS.join(", ")}, shards`;
-  const unknown = fields.find((field) => field !== "shards" && !MEMBER_FIELDS.some((known) => known === field));
+  const expected = `expected some of ${MEMBER_AND_PLACEMENT_FIELDS.join(", ")}, shards`;
+  const unknown = fields.find(
+    (field) => field !== "shards" && !MEMBER_AND_PLACEMENT_FIELDS.some((known) => known === field),
+  );
   if (unknown !== undefined) throw invalidArgument(`field ${JSON.stringify(unknown)}, ${expected}`);
   if (fields.length === 0) throw invalidArgument(`no change was specified, ${expected}`);
-  const named = MEMBER_FIELDS.filter((field) => fields.includes(field));
+  const named = MEMBER_AND_PLACEMENT_FIELDS.filter((field) => fields.includes(field));
   return Object.fromEntries(named.map((field) => [field, request[field]]));
 }
 
@@ -307,7 +309,7 @@ export async function deleteKeyspace(
   shardIds.push(...retiredShardsOf(leading.view.db, name));
   const fate = deletesShards ? "are deleted with all their data" : "stay as ordinary shards";
   const plan = [`keyspace ${name} is deleted; its shards ${shardIds.join(", ")} ${fate}`];
-  plan.push(...describeDefaultAfterDeletion(leading.view.db, name));
+  plan.push(...describeDefaultKeyspaceOnDelete(leading.view.db, name));
   if (dryRun) return { deleted: false, plan };
   const reason = formatAuditReason(request);
   await master.store.commit({ kind: "deleteKeyspace", keyspace: name, deletesShards, reason, atMs: env.wallClockMs() });
@@ -321,8 +323,8 @@ export async function deleteKeyspace(
  * an exception, a retired shard may be deleted if it is unavailable, or if its split has ended and that split belongs
  * to no keyspace.
  */
-export function checkNotInKeyspace(db: MasterView, shardId: number, isUnavailable: boolean): void {
-  const split = findRetiringSplit(db, shardId);
+export function checkNotInKeyspace(db: MasterStateView, shardId: number, isUnavailable: boolean): void {
+  const split = findSplitThatRetiredShard(db, shardId);
   if (split !== undefined && !isUnavailable && (split.keyspace !== "" || isSplitOpen(split))) {
     const what = `shard ${shardId} is retired, and forwards the calls of clients that do not know of its split`;
     throw new OpError("DL_ERR_REJECTED", `${what}: it is deleted with its keyspace`);
@@ -351,14 +353,14 @@ function shown(leading: LeadingMasterState, record: KeyspaceRecord) {
 }
 
 function growthShown(view: PlanView, record: KeyspaceRecord) {
-  const { wanted, failures } = growthSettingsOf(record);
+  const { wanted, failures } = keyspaceGrowthOf(record);
   return {
     wantedShards: wanted === "auto" ? 0 : wanted,
     autoShards: wanted === "auto",
     retiredShardIds: retiredShardsOf(view.db, record.name),
     splitOperationId: listOpenSplits(view.db).find(({ keyspace }) => keyspace === record.name)?.splitId ?? 0,
     failedSplits: failures,
-    growth: explainGrowth(view, record),
+    growth: explainKeyspaceGrowth(view, record),
   };
 }
 
@@ -387,7 +389,10 @@ async function checkExistingRanges(
       if (isOpError(error) && error.code === "DL_ERR_INVALID_OPERATION") return [];
       return [`warning: it is not checked that the objects of shard ${shardId} lie in its range: ${errorText(error)}`];
     }
-    const [first, end] = [firstSlotOfRange(at, shardIds.length), firstSlotOfRange(at + 1, shardIds.length)];
+    const [first, end] = [
+      firstSlotOfNthEqualRange(at, shardIds.length),
+      firstSlotOfNthEqualRange(at + 1, shardIds.length),
+    ];
     const stray = keys.find((key) => hashKeyToSlot(key) < first || hashKeyToSlot(key) >= end);
     if (stray === undefined) return [];
     const what = `shard ${shardId} would get slots ${first} to ${end - 1}, but has an object in slot ${hashKeyToSlot(stray)}`;

@@ -2,7 +2,7 @@
 
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { BANDWIDTH_MAX_BYTES_PER_SECOND, BANDWIDTH_MIN_BYTES_PER_SECOND } from "../../shared/input/bandwidth.js";
-import { bytesText } from "../../shared/text/size-text.js";
+import { byteSizeText } from "../../shared/text/size-text.js";
 import { DEFAULT_MASTER_LIMITS, type MasterLimits } from "../db/index.js";
 import { type AuditFields, formatAuditReason } from "./audit.js";
 import type { AdminContext } from "./host-admin.js";
@@ -55,7 +55,7 @@ export async function setLimits({ env, master, view }: AdminContext, request: Li
     // Commit the rate first, so that nothing changes if the feature level is too low for that command.
     if (isNewRate) await master.store.commit({ kind: "setSnapshotRate", bytesPerSecond: rate });
     await master.store.commit({ kind: "setLimits", limits });
-    const snapshots = rate === 0 ? "" : `, snapshots ${bytesText(rate)}/s`;
+    const snapshots = rate === 0 ? "" : `, snapshots ${byteSizeText(rate)}/s`;
     const text = `copies ${limits.repairsMax}, to one host ${limits.repairsPerHostMax}${snapshots}: ${why}`;
     const event = { kind: "appendEvent", severity: "info", event: "masters.limits" } as const;
     await master.store.commit({ ...event, subject: "", text, atMs: env.wallClockMs() });

@@ -1,7 +1,7 @@
 /** Tells an operator what happens to the messages between objects when shards return to an earlier state. */
 import type { ShardId } from "../../shared/types/ids.js";
 import { keyspacesWithCrossShardMessages } from "../backup/index.js";
-import type { MasterView } from "../db/index.js";
+import type { MasterStateView } from "../db/index.js";
 
 const EFFECTS = "may be lost, may arrive twice, or may have arrived although the command that sent them is undone";
 
@@ -10,8 +10,8 @@ const EFFECTS = "may be lost, may arrive twice, or may have arrived although the
  * keyspace. A keyspace is affected if it contains some of these shards and may have cross-shard messages. If
  * `consistent` names a keyspace, the backup saved that keyspace's shards at the same point in time.
  */
-export function describeMessageRisks(
-  db: Pick<MasterView, "keyspaces" | "shards">,
+export function describeRollbackMessageRisks(
+  db: Pick<MasterStateView, "keyspaces" | "shards">,
   shardIds: readonly ShardId[],
   consistent: readonly string[] = [],
 ): string[] {

@@ -13,19 +13,19 @@ import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { QuorumLossAssessment } from "../plan/index.js";
 import {
   assessQuorumLossById,
+  findSilentHostsOfLeaderlessShard,
   hasMoreCompleteLog,
   type Plan,
   type PlanView,
   type RecoveryRefusal,
   type ShardStatus,
   type SurvivingMember,
-  silentMemberHosts,
 } from "../plan/index.js";
 import { PROTO_ROLE_VALUES } from "../views/shard-views.js";
 import { probeSilentMemberHosts } from "./ask-silent.js";
 import { type AuditFields, formatAuditReason } from "./audit.js";
 import type { AdminContext } from "./host-admin.js";
-import { describeMessageRisks } from "./message-lines.js";
+import { describeRollbackMessageRisks } from "./message-lines.js";
 
 const LINES_MAX = 200;
 const STILL_RUNNING =
@@ -73,7 +73,7 @@ export async function recoverShards(context: AdminContext, plan: Plan, request: 
   const planHash = hashOf(view, recoveries);
   const hosts = silentHosts(view, recoveries);
   const losing = recoveries.filter(({ loss }) => loss.mayLose || loss.knownLost > 0).map(({ loss }) => loss.shardId);
-  const lines = [...recoveryText(recoveries, hosts), ...describeMessageRisks(view.db, losing)];
+  const lines = [...recoveryText(recoveries, hosts), ...describeRollbackMessageRisks(view.db, losing)];
   const summary = { planHash, notNow, lostHosts: hosts, plan: lines };
   if (request.dryRun || recoveries.length === 0) {
     return { ...summary, shards: recoveries.map((r) => toWire(r, 0)), begun: false };
@@ -114,7 +114,7 @@ function namedChoices(choices: readonly Choice[]): ReadonlyMap<ShardId, ReplicaI
  */
 function mayBeLost(view: PlanView, { shardId, health }: ShardStatus): boolean {
   if (health === "quorumLost") return true;
-  return (health === "noLeader" || health === "degraded") && silentMemberHosts(view, shardId).length > 0;
+  return (health === "noLeader" || health === "degraded") && findSilentHostsOfLeaderlessShard(view, shardId).length > 0;
 }
 
 function chosen(view: PlanView, named: ReadonlyMap<ShardId, ReplicaId>, givenUp: ReadonlySet<HostId>): Recovery[] {

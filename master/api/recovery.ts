@@ -34,7 +34,7 @@ interface ConfirmRequest extends AuditFields {
  * before every command that depends on the masters' knowledge of shards: until the confirmation, an id or a name that
  * seems free may belong to a shard that was created after the backup.
  */
-export function checkRecoveryConfirmed({ masterLineage, db }: PlanView): void {
+export function checkMasterRecoveryConfirmed({ masterLineage, db }: PlanView): void {
   if (masterLineage <= db.confirmedLineage) return;
   const what = `the masters are in observe-only mode, because shard 0 was rebuilt (lineage ${masterLineage}) and may be out of date`;
   throw new OpError("DL_ERR_REJECTED", `${what}: run drumline master recover --confirm, then try again`);

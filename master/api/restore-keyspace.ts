@@ -13,13 +13,13 @@ import { pluralize } from "../../shared/text/count.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import {
   areValidRangeStarts,
+  buildRestoreMarkerKey,
   checkCommandFeatureLevel,
-  clientKeyForRestore,
-  describeDefaultAfterCreation,
-  isRestoring,
+  describeDefaultKeyspaceOnCreate,
+  isShardOfUnfinishedRestore,
   KEYSPACE_SHARDS_MAX,
   keyspaceRestoreStateOf,
-  type MasterView,
+  type MasterStateView,
   type ReplicaLocation,
   type ShardDefaults,
   type ShardRecord,
@@ -96,7 +96,7 @@ export async function restoreAsNewKeyspaceOrShard(
   return { shards, finished };
 }
 
-function rangesOf(db: MasterView, { shards, firstSlots, isKeyspace }: CopyRequest) {
+function rangesOf(db: MasterStateView, { shards, firstSlots, isKeyspace }: CopyRequest) {
   const count = firstSlots.length || shards;
   if (count < 1 || count > KEYSPACE_SHARDS_MAX)
     throw invalidArgument(`shards is ${count}, expected 1 to ${KEYSPACE_SHARDS_MAX}`);
@@ -115,7 +115,7 @@ function checkName(name: string): void {
   checkNewShardName(name);
 }
 
-function shardsNamed(db: MasterView, { name, isKeyspace }: CopyRequest): ShardRecord[] {
+function shardsNamed(db: MasterStateView, { name, isKeyspace }: CopyRequest): ShardRecord[] {
   const keyspace = isKeyspace ? db.keyspaces.get(name) : undefined;
   if (keyspace !== undefined && keyspace.isCopy !== true) throw taken({ name, isKeyspace }, "");
   const shardIds = isKeyspace ? (keyspace?.ranges ?? []).map(({ shardId }) => shardId) : [db.names.get(name) ?? 0];
@@ -124,9 +124,9 @@ function shardsNamed(db: MasterView, { name, isKeyspace }: CopyRequest): ShardRe
 
 function checkOwn([first]: readonly ShardRecord[], request: CopyRequest): void {
   if (first === undefined) return;
-  if (!isRestoring(first)) throw taken(request, "");
+  if (!isShardOfUnfinishedRestore(first)) throw taken(request, "");
   const isSame =
-    first.clientKey === clientKeyForRestore(request.source, first.shardId) && first.spec.app === request.app;
+    first.clientKey === buildRestoreMarkerKey(request.source, first.shardId) && first.spec.app === request.app;
   if (!isSame || first.spec.voters !== request.voters)
     throw taken(request, " as the unfinished copy of another restore");
 }
@@ -182,7 +182,7 @@ function* firstPlaces(
  * Returns the progress of one restored shard. The shard is complete only when it has all its voters, because until then
  * the loss of one host could lose acknowledged writes.
  */
-function shown(db: MasterView, leading: LeadingMasterState, { shardId, bootstrap, confirmed, spec }: ShardRecord) {
+function shown(db: MasterStateView, leading: LeadingMasterState, { shardId, bootstrap, confirmed, spec }: ShardRecord) {
   const { replicaId = 0, hostId = "", dataSetId = "" } = bootstrap[0] ?? {};
   const voters = confirmed?.voters.size ?? 0;
   const why =
@@ -231,7 +231,7 @@ export async function resumeRestoredKeyspace({ env, master, view }: AdminContext
   return { plan };
 }
 
-function promotionLines(db: MasterView, name: string, promoteAs: string): string[] {
+function promotionLines(db: MasterStateView, name: string, promoteAs: string): string[] {
   const { keyspaces } = db;
   checkName(promoteAs);
   if (promoteAs !== name && keyspaces.has(promoteAs)) {
@@ -240,5 +240,5 @@ function promotionLines(db: MasterView, name: string, promoteAs: string): string
   }
   const isOnly = [...keyspaces.values()].every(({ isCopy }) => isCopy === true);
   const clients = isOnly ? ", and clients that name no keyspace find it" : "";
-  return [`it becomes the ordinary keyspace ${promoteAs}${clients}`, ...describeDefaultAfterCreation(db, promoteAs)];
+  return [`it becomes the ordinary keyspace ${promoteAs}${clients}`, ...describeDefaultKeyspaceOnCreate(db, promoteAs)];
 }

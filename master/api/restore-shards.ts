@@ -11,13 +11,13 @@ import { createRealFiles } from "../../shared/files/real-files.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { REPEATED_EFFECT_IDS_WARNING } from "../../shared/objects/message.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
-import { checkNotSplitSince, readManifest } from "../backup/index.js";
-import { checkCommandFeatureLevel, findRetiringSplit, type MasterView } from "../db/index.js";
+import { checkNotSplitSinceBackup, readManifest } from "../backup/index.js";
+import { checkCommandFeatureLevel, findSplitThatRetiredShard, type MasterStateView } from "../db/index.js";
 import { EXPORT_DIRECTORY_PATTERN, type Plan, planRestore, type RestorePlan } from "../plan/index.js";
 import { probeSilentMemberHosts } from "./ask-silent.js";
 import { type AuditFields, formatAuditReason } from "./audit.js";
 import type { AdminContext } from "./host-admin.js";
-import { describeMessageRisks } from "./message-lines.js";
+import { describeRollbackMessageRisks } from "./message-lines.js";
 
 interface RestoreRequest extends AuditFields {
   readonly directory: string;
@@ -69,7 +69,7 @@ export async function restoreShards(context: AdminContext, plan: Plan, request: 
     const upload = request.uploads.find((one) => one.shardId === shardId);
     try {
       // For an upload, the caller checks for later splits, because only the caller has the backup's manifest.
-      if (!isUploaded) checkNotSplitSince(shardId, childrenIn(view.db), manifest);
+      if (!isUploaded) checkNotSplitSinceBackup(shardId, childrenIn(view.db), manifest);
       const restorePlan = planRestore(view, { shardId, from, why, hostId: upload?.hostId ?? undefined });
       const exported = isUploaded ? uploadedExport(shardId, upload, dryRun) : await readExported(shardId, from);
       restored.push({ shardId, restorePlan, exported });
@@ -80,7 +80,7 @@ export async function restoreShards(context: AdminContext, plan: Plan, request: 
   }
   const lostHosts = [...new Set(restored.flatMap(({ restorePlan }) => restorePlan.silentHosts))].sort();
   const { consistent = [] } = isUploaded ? request : (manifest ?? {});
-  const messages = describeMessageRisks(
+  const messages = describeRollbackMessageRisks(
     view.db,
     restored.map(({ shardId }) => shardId),
     consistent,
@@ -104,8 +104,10 @@ export async function restoreShards(context: AdminContext, plan: Plan, request: 
   return { ...summary, shards };
 }
 
-function childrenIn(db: MasterView): Map<ShardId, ShardId[]> {
-  const published = [...db.splits.values()].filter(({ shardId }) => findRetiringSplit(db, shardId) !== undefined);
+function childrenIn(db: MasterStateView): Map<ShardId, ShardId[]> {
+  const published = [...db.splits.values()].filter(
+    ({ shardId }) => findSplitThatRetiredShard(db, shardId) !== undefined,
+  );
   return new Map(published.map(({ shardId, children }) => [shardId, children.map((child) => child.shardId)]));
 }
 

@@ -15,7 +15,7 @@ import {
   validateLeaderTransfer,
 } from "../plan/index.js";
 import type { LeadingMasterState } from "../views/leader-state.js";
-import { shardDetails } from "../views/shard-views.js";
+import { toDetailedShardMessage } from "../views/shard-views.js";
 import { type AuditFields, formatAuditReason } from "./audit.js";
 import { checkNewShardName, checkShardSpec, evenVoteCountWarnings } from "./create-shards.js";
 import type { AdminContext } from "./host-admin.js";
@@ -154,7 +154,11 @@ export async function updateShard(context: AdminContext, { plan }: LeadingMaster
     await master.store.commit({ kind: "changeSpec", shardId, spec, revision, reason, atMs });
     master.loop.poke();
   }
-  return { shard: shardDetails(master.loop.view() ?? view, plan, shardId), plan: [...explanation, ...advice], against };
+  return {
+    shard: toDetailedShardMessage(master.loop.view() ?? view, plan, shardId),
+    plan: [...explanation, ...advice],
+    against,
+  };
 }
 
 function changedSpec({ spec }: ShardRecord, request: UpdateRequest): ShardSpec {

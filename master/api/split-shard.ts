@@ -1,7 +1,7 @@
 /** The admin call that splits one shard. The planner carries out the split (master/plan/split). */
 import { OpError } from "../../shared/errors.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import { findRetiringSplit, slotsByShard } from "../db/index.js";
+import { findSplitThatRetiredShard, slotsByShard } from "../db/index.js";
 import { planRequestedSplit } from "../plan/index.js";
 import { type AuditFields, formatAuditReason } from "./audit.js";
 import type { AdminContext } from "./host-admin.js";
@@ -24,7 +24,7 @@ export async function splitShard({ master, view }: AdminContext, request: SplitR
     throw new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId} is not known to the masters, or deleted`);
   }
   const known = db.splits.get(shardId);
-  if (known !== undefined && (known.stage === "preparing" || findRetiringSplit(db, shardId) !== undefined)) {
+  if (known !== undefined && (known.stage === "preparing" || findSplitThatRetiredShard(db, shardId) !== undefined)) {
     const into = `split into shards ${known.children.map((child) => child.shardId).join(" and ")}`;
     const plan = [
       `shard ${shardId} ${known.stage === "done" ? "was" : "is being"} ${into} by operation ${known.splitId}`,

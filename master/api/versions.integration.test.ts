@@ -6,8 +6,8 @@ import { decodeHostDelta, decodeNodeHostInfo, nodeHostInfoToWire } from "../../s
 import { bigDeployment, hostIdOf } from "../../test/kit/big-deployment.js";
 import { info } from "../../test/kit/detect/detect-fixtures.js";
 import { ReportStore } from "../detect/index.js";
-import { shardDetails } from "../views/shard-views.js";
-import { hostList } from "../views/views.js";
+import { toDetailedShardMessage } from "../views/shard-views.js";
+import { buildHostListReply } from "../views/views.js";
 
 const incarnation = { counter: 1, nonce: "0011223344556677" };
 const SUMS = new Array<number>(64).fill(0);
@@ -27,7 +27,7 @@ test("hosts show their version: new ones, those of 0.1, which report none, and s
   const reports = new ReportStore(1_000);
   const { NodeHostInfo, HostDelta } = drumline.v1;
   const builds = () =>
-    hostList({ ...big.view, reports }).hosts.map(({ hostId, version, featureLevel }) => [
+    buildHostListReply({ ...big.view, reports }).hosts.map(({ hostId, version, featureLevel }) => [
       hostId,
       version,
       featureLevel,
@@ -43,7 +43,7 @@ test("hosts show their version: new ones, those of 0.1, which report none, and s
   const delta = decodeHostDelta(HostDelta.encode({ info: oldReport(hostIdOf(1), 2), sums: SUMS }).finish());
   assert.equal(reports.onDelta(delta), undefined);
   assert.deepEqual(builds(), expected, "a report of what changed tells the same");
-  const { replicas } = shardDetails({ ...big.view, reports }, big.plan, 1);
+  const { replicas } = toDetailedShardMessage({ ...big.view, reports }, big.plan, 1);
   assert.deepEqual(
     replicas.map((replica) => replica.version),
     ["0.2.0", "0.1", ""],

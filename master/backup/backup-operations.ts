@@ -18,7 +18,7 @@ import { BackupHostCaller } from "./backup-hosts.js";
 import { BackupResultRecorder } from "./backup-results.js";
 import { backupNameAt, isBackupName, type PrunableBackup } from "./backup-runs.js";
 import { type BackupTarget, createDirectoryTarget } from "./backup-targets.js";
-import { resumeShards } from "./keyspace-cut.js";
+import { resumeRestoredShards } from "./keyspace-cut.js";
 
 const REMEMBERED = 20;
 const RESUME_MS = 8_000;
@@ -26,7 +26,7 @@ const KEYS_MS = 4_000;
 const SETTLE_MS = 1_000;
 
 /** One backup that this master is making or has made, with its progress and outcome. */
-export interface BackupOperation {
+export interface BackupRun {
   /** Start time of the backup, which is also the name of the backup's directory. */
   readonly id: string;
   /** The directory that stores the backup; "" if the backup is streamed to the caller as a download. */
@@ -46,10 +46,10 @@ type Parts = Omit<BackupContext, "view" | "signal"> & {
 };
 
 /** Runs the backups of the leading master, one at a time, and remembers the latest ones. */
-export class BackupOperations {
+export class BackupRunner {
   readonly #parts: Parts;
   readonly #closed = new AbortController();
-  #recent: readonly BackupOperation[] = [];
+  #recent: readonly BackupRun[] = [];
   #lastMs = 0;
   readonly #results: BackupResultRecorder;
   #settleAtMs = 0;
@@ -75,7 +75,7 @@ export class BackupOperations {
   }
 
   /** The backup that this master is making. */
-  get running(): BackupOperation | undefined {
+  get running(): BackupRun | undefined {
     const last = this.#recent.at(-1);
     return last?.outcome === undefined ? last : undefined;
   }
@@ -86,12 +86,12 @@ export class BackupOperations {
   }
 
   /** The latest backups of this master, oldest first. */
-  get recent(): readonly BackupOperation[] {
+  get recent(): readonly BackupRun[] {
     return this.#recent;
   }
 
   /** Starts a backup into a directory. Throws like `begin`, and DL_ERR_INVALID_ARGUMENT for a relative path. */
-  beginInDirectory({ directory, isBackupDir, keep, mastersOnly }: BackupOptions): BackupOperation {
+  beginInDirectory({ directory, isBackupDir, keep, mastersOnly }: BackupOptions): BackupRun {
     if (!path.isAbsolute(directory)) {
       throw new OpError("DL_ERR_INVALID_ARGUMENT", `directory is ${directory}, expected an absolute path`);
     }
@@ -105,7 +105,7 @@ export class BackupOperations {
    * Starts a backup. `targetOf` creates the backup's destination from the backup's id. Throws DL_ERR_NOT_LEADER or
    * DL_ERR_SYSTEM_BUSY.
    */
-  begin(mastersOnly: boolean, targetOf: (id: string) => BackupTarget): BackupOperation {
+  begin(mastersOnly: boolean, targetOf: (id: string) => BackupTarget): BackupRun {
     const context = this.#context();
     const { running } = this;
     if (running !== undefined)
@@ -125,7 +125,7 @@ export class BackupOperations {
     // The start of the backup is recorded only after shard 0 is exported. Otherwise that export would list this backup
     // as running, and masters rebuilt from the export would consider the backup interrupted.
     const onMastersSaved = (): void => void (mastersOnly || this.#results.record(record));
-    const end = async (outcome: NonNullable<BackupOperation["outcome"]>): Promise<BackupResult> => {
+    const end = async (outcome: NonNullable<BackupRun["outcome"]>): Promise<BackupResult> => {
       await this.#record(record, mastersOnly, outcome);
       operation.outcome = outcome;
       if ("error" in outcome) throw outcome.error;
@@ -136,7 +136,7 @@ export class BackupOperations {
       (error: unknown) => end({ error }),
     );
     ended.catch(() => {});
-    const operation: BackupOperation = { id, directory, mastersOnly, progress, ended, outcome: undefined };
+    const operation: BackupRun = { id, directory, mastersOnly, progress, ended, outcome: undefined };
     this.#recent = [...this.#recent, operation].slice(-REMEMBERED);
     return operation;
   }
@@ -146,7 +146,9 @@ export class BackupOperations {
     const { env, view, access, signal } = this.#context();
     const hosts = new BackupHostCaller(view, access, signal, env.timers);
     try {
-      await resumeShards(env, shardIds, RESUME_MS, (shardId, attempt) => hosts.resume(shardId, attempt, RESUME_MS / 3));
+      await resumeRestoredShards(env, shardIds, RESUME_MS, (shardId, attempt) =>
+        hosts.resume(shardId, attempt, RESUME_MS / 3),
+      );
     } finally {
       hosts.close();
     }
@@ -203,11 +205,7 @@ export class BackupOperations {
     return { ...parts, view: () => parts.view() ?? first, signal: this.#closed.signal };
   }
 
-  async #record(
-    record: BackupRecord,
-    mastersOnly: boolean,
-    outcome: NonNullable<BackupOperation["outcome"]>,
-  ): Promise<void> {
+  async #record(record: BackupRecord, mastersOnly: boolean, outcome: NonNullable<BackupRun["outcome"]>): Promise<void> {
     const { env, store } = this.#parts;
     const atMs = Math.floor(env.wallClockMs());
     const isComplete = "result" in outcome && outcome.result.failed === 0;

@@ -8,7 +8,7 @@
  */
 import * as path from "node:path";
 import { type Files, readWholeFile } from "../../shared/files/port.js";
-import { isSafeUint, MASTER_SHARD, type ShardId } from "../../shared/types/ids.js";
+import { isSafeUint, MASTER_SHARD_ID, type ShardId } from "../../shared/types/ids.js";
 
 /** The result of exporting one shard for a backup. */
 export interface BackupEntry {
@@ -71,7 +71,7 @@ export function backupNameAt(ms: number): string {
 }
 
 /** Returns the name under which a shard's export is stored in a backup's directory. */
-export function exportName(shardId: ShardId): string {
+export function shardExportDirectoryName(shardId: ShardId): string {
   return `shard-${shardId}`;
 }
 
@@ -148,7 +148,7 @@ export function parseManifest(text: string): ParsedBackupManifest | undefined {
   const entries = fields["entries"].flatMap(entryOf);
   const shardIds = entries.map(({ shardId }) => shardId);
   // Manifests of versions 0.1 and 0.2 lack `mastersOnly`, so it is inferred from the shard ids.
-  const onlyShard0 = shardIds.every((shardId) => shardId === MASTER_SHARD);
+  const onlyShard0 = shardIds.every((shardId) => shardId === MASTER_SHARD_ID);
   const texts = (list: unknown): string[] => (Array.isArray(list) ? list.filter((one) => typeof one === "string") : []);
   return {
     id: typeof id === "string" ? id : "",
@@ -199,7 +199,8 @@ export async function listStoredBackups(files: Files, directory: string, depth =
     RUN_NAME.test(name)
   ) {
     const manifest = await readManifest(files, directory);
-    const isSaved = ({ shardId, error }: BackupEntry): boolean => error === "" && present.includes(exportName(shardId));
+    const isSaved = ({ shardId, error }: BackupEntry): boolean =>
+      error === "" && present.includes(shardExportDirectoryName(shardId));
     const saved = manifest?.entries.filter(isSaved).length ?? present.length;
     const plan = manifest ? { ...manifest, shards: manifest.entries.length } : await readStarted(files, directory);
     const { shards = 0, mastersOnly = false } = plan ?? {};
@@ -218,7 +219,7 @@ export async function listStoredBackups(files: Files, directory: string, depth =
  * The backup that has just been made, and how many backups to keep. `pruneOldBackups` uses both to decide which backups
  * to remove.
  */
-export interface JustMadeBackup {
+export interface BackupPruneOptions {
   readonly name: string;
   readonly mastersOnly: boolean;
   /** Number of backups of the same kind (full, or masters only) to keep, including this backup. */
@@ -254,7 +255,7 @@ export function isBackupName(name: string): boolean {
 export async function pruneOldBackups(
   files: Files,
   base: string,
-  made: JustMadeBackup,
+  made: BackupPruneOptions,
   elsewhere: readonly PrunableBackup[] = [],
 ): Promise<string[]> {
   const all = [...(await runsIn(files, base)), ...elsewhere];
@@ -277,7 +278,7 @@ export async function pruneOldBackups(
  * failure does not fill the disk. As an exception, a backup stays if it has the newest export of some shard, or the
  * newest error-free export of some shard.
  */
-export async function pruneIncompleteBackups(files: Files, base: string, made: JustMadeBackup): Promise<string[]> {
+export async function pruneIncompleteBackups(files: Files, base: string, made: BackupPruneOptions): Promise<string[]> {
   const runs = (await runsIn(files, base)).reverse();
   const newestFirst = [
     ...runs.filter(({ name }) => name === made.name),
@@ -314,7 +315,9 @@ async function runsIn(files: Files, base: string) {
     const present = [...names].filter((one) => /^shard-\d+$/.test(one));
     const hasData = [...names].some((one) => /^shard-[1-9]/.test(one));
     const mastersOnly = (manifest ?? (await readStarted(files, directory)))?.mastersOnly ?? !hasData;
-    const saved = (manifest?.entries ?? []).filter(({ error }) => error === "").map((e) => exportName(e.shardId));
+    const saved = (manifest?.entries ?? [])
+      .filter(({ error }) => error === "")
+      .map((e) => shardExportDirectoryName(e.shardId));
     // Check that the exports still exist, because an interrupted removal may have left the manifest behind.
     const intact = saved.filter((one) => names.has(one));
     const complete = manifest?.failed === false && intact.length === manifest.entries.length;

@@ -6,13 +6,13 @@
  */
 import { type Env, pause } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
-import { MASTER_SHARD, type ShardId } from "../../shared/types/ids.js";
-import { isSplitOpen, listOpenSplits, type MasterView, type SplitRecord } from "../db/index.js";
+import { MASTER_SHARD_ID, type ShardId } from "../../shared/types/ids.js";
+import { isSplitOpen, listOpenSplits, type MasterStateView, type SplitRecord } from "../db/index.js";
 import type { BackupEntry, ParsedBackupManifest } from "./backup-runs.js";
 
 const POLL_MS = 50;
 
-type Splits = Pick<MasterView, "splits">;
+type Splits = Pick<MasterStateView, "splits">;
 
 /** Resolves when no split is in progress, or at `untilMs`. The masters start no new split while a backup runs. */
 export async function waitForOpenSplits(
@@ -36,9 +36,9 @@ export function splitsInProgressBetween(before: Splits, after: Splits): SplitRec
  * Returns the entry, marked as failed if one of these splits makes its export unusable. A split affects the exports of
  * shard 0, of the shard that was being split, and of that shard's children.
  */
-export function failIfOverlappedSplit(splits: readonly SplitRecord[], entry: BackupEntry): BackupEntry {
+export function markFailedIfSplitOverlapped(splits: readonly SplitRecord[], entry: BackupEntry): BackupEntry {
   const isPart = ({ shardId, children }: SplitRecord): boolean =>
-    [MASTER_SHARD, shardId, ...children.map((child) => child.shardId)].includes(entry.shardId);
+    [MASTER_SHARD_ID, shardId, ...children.map((child) => child.shardId)].includes(entry.shardId);
   const split = entry.error === "" ? splits.find(isPart) : undefined;
   if (split === undefined) return entry;
   const advice = `repeat the backup when operation ${split.splitId} has ended`;
@@ -53,7 +53,7 @@ export function failIfOverlappedSplit(splits: readonly SplitRecord[], entry: Bac
  * `childrenOf` maps each shard that is now retired by a split to its children. `retired` lists the shards that were
  * already retired in the backup.
  */
-export function checkNotSplitSince(
+export function checkNotSplitSinceBackup(
   shardId: ShardId,
   childrenOf: ReadonlyMap<ShardId, readonly ShardId[]>,
   { retired = [] }: Partial<Pick<ParsedBackupManifest, "retired">> = {},

@@ -6,20 +6,20 @@ import { errorText, OpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { LIMITS } from "../../shared/limits.js";
-import { type Index, MASTER_SHARD, type ShardId } from "../../shared/types/ids.js";
+import { type Index, MASTER_SHARD_ID, type ShardId } from "../../shared/types/ids.js";
 import type { ExportSource } from "./backup-hosts.js";
 import {
   type BackupManifest,
   type BackupStartInfo,
-  exportName,
   formatManifest,
   type PrunableBackup,
   pruneIncompleteBackups,
   pruneOldBackups,
+  shardExportDirectoryName,
   writeBackupStartedFile,
   writeManifest,
 } from "./backup-runs.js";
-import { testRestoreExport } from "./restore-test.js";
+import { verifyExportByRestoring } from "./restore-test.js";
 
 /** The destination of a backup: a directory on the master, or a download by the caller. */
 export interface BackupTarget {
@@ -68,7 +68,7 @@ export function createDirectoryTarget(
       }
     },
     async save(shardId, source) {
-      const exportPath = path.join(directory, exportName(shardId));
+      const exportPath = path.join(directory, shardExportDirectoryName(shardId));
       await files.remove(exportPath);
       const index = await collect(files, exportPath, source);
       try {
@@ -112,7 +112,7 @@ async function collect(files: Files, exportPath: string, source: ExportSource): 
 
 /** Checks every block of a stored export, and resolves to its index. Shard 0 is also restored as a test. */
 async function readBack(env: Env, files: Files, exportPath: string, shardId: ShardId): Promise<Index> {
-  if (shardId === MASTER_SHARD) return await testRestoreExport(env, exportPath, shardId);
+  if (shardId === MASTER_SHARD_ID) return await verifyExportByRestoring(env, exportPath, shardId);
   const file = path.join(exportPath, EXPORT_SNAPSHOT_FILE);
   const reader = new SnapshotReader(readChunks(files, file, LIMITS.backupPieceBytes), env.crc32, file);
   return (await reader.verify()).header.index;

@@ -17,13 +17,13 @@ import { errorText, isOpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { pluralize } from "../../shared/text/count.js";
 import { REQUIRED_FEATURE_LEVELS, shardSupports, versionOfLevel } from "../../shared/types/features.js";
-import { type HostId, type Index, MASTER_SHARD, type ShardId } from "../../shared/types/ids.js";
-import { findRetiringSplit, isRestoring, type MasterView } from "../db/index.js";
+import { type HostId, type Index, MASTER_SHARD_ID, type ShardId } from "../../shared/types/ids.js";
+import { findSplitThatRetiredShard, isShardOfUnfinishedRestore, type MasterStateView } from "../db/index.js";
 import type { MasterStore } from "../members/index.js";
 import type { PlanView } from "../plan/index.js";
 import { BackupHostCaller, type ExportSource, type PinnedExportSource } from "./backup-hosts.js";
 import type { BackupEntry } from "./backup-runs.js";
-import { failIfOverlappedSplit, splitsInProgressBetween, waitForOpenSplits } from "./backup-splits.js";
+import { markFailedIfSplitOverlapped, splitsInProgressBetween, waitForOpenSplits } from "./backup-splits.js";
 import type { BackupTarget } from "./backup-targets.js";
 import { type ConsistentCutResult, pinConsistentCut } from "./keyspace-cut.js";
 import { keyspacesWithCrossShardMessages, type MessagingKeyspace } from "./linked-keyspaces.js";
@@ -103,7 +103,7 @@ export async function runBackup(context: BackupContext, job: BackupJob): Promise
   const { db, entry } = await exportMasters(run);
   job.onMastersSaved();
   const shards = shardsOf(db, mastersOnly);
-  const single = new Set(shards.filter((shard) => !isRestoring(shard)).map(({ shardId }) => shardId));
+  const single = new Set(shards.filter((shard) => !isShardOfUnfinishedRestore(shard)).map(({ shardId }) => shardId));
   progress.total = 1 + single.size;
   if (single.size < shards.length)
     warnings.push(
@@ -111,7 +111,7 @@ export async function runBackup(context: BackupContext, job: BackupJob): Promise
     );
   // A shard that was retired by a split is saved like any other shard. It has no objects, but clients with outdated
   // routes still call it.
-  const retired = [...single].filter((shardId) => findRetiringSplit(db, shardId) !== undefined);
+  const retired = [...single].filter((shardId) => findSplitThatRetiredShard(db, shardId) !== undefined);
   const exported = [entry];
   try {
     for (const keyspace of keyspacesWithCrossShardMessages(db)) {
@@ -124,7 +124,7 @@ export async function runBackup(context: BackupContext, job: BackupJob): Promise
     hosts.close();
   }
   const splits = splitsInProgressBetween(db, context.store.view());
-  const entries = exported.map((one) => failIfOverlappedSplit(splits, one)).sort((a, b) => a.shardId - b.shardId);
+  const entries = exported.map((one) => markFailedIfSplitOverlapped(splits, one)).sort((a, b) => a.shardId - b.shardId);
   const failed = entries.filter(({ error }) => error !== "").length;
   const pruned = await target.finish({
     ...{ id, deploymentId: db.deploymentId, mastersOnly, failed, warnings, entries },
@@ -151,7 +151,10 @@ export async function backUpReplica(
   };
   try {
     await target.begin({ shards: 2, mastersOnly: false });
-    const entries = [await save(MASTER_SHARD, mastersSource(context)), await save(shardId, hosts.on(shardId, hostId))];
+    const entries = [
+      await save(MASTER_SHARD_ID, mastersSource(context)),
+      await save(shardId, hosts.on(shardId, hostId)),
+    ];
     const warnings = [`it has only shard ${shardId}, as the replica on host ${hostId} had it`];
     const { deploymentId } = store.view();
     await target.finish({ deploymentId, mastersOnly: false, failed: 0, entries, consistent: [], warnings });
@@ -160,7 +163,7 @@ export async function backUpReplica(
   }
 }
 
-function shardsOf(db: MasterView, mastersOnly: boolean) {
+function shardsOf(db: MasterStateView, mastersOnly: boolean) {
   return mastersOnly ? [] : [...db.shards.values()].filter((shard) => !shard.tombstone);
 }
 
@@ -169,15 +172,15 @@ function shardsOf(db: MasterView, mastersOnly: boolean) {
  * slot ranges as that export. But `db` may differ from the export if the time or the attempts run out while a split
  * still overlaps the export.
  */
-async function exportMasters(run: Run): Promise<{ readonly db: MasterView; readonly entry: BackupEntry }> {
+async function exportMasters(run: Run): Promise<{ readonly db: MasterStateView; readonly entry: BackupEntry }> {
   const { env, store, target, progress, mastersOnly } = run;
   const untilMs = env.now() + BUSY_MS;
   for (let attempt = 1; ; attempt++) {
     await waitForOpenSplits(run, () => store.view(), untilMs);
     const db = store.view();
-    progress.total = 1 + shardsOf(db, mastersOnly).filter((shard) => !isRestoring(shard)).length;
+    progress.total = 1 + shardsOf(db, mastersOnly).filter((shard) => !isShardOfUnfinishedRestore(shard)).length;
     if (attempt === 1) await target.begin({ shards: progress.total, mastersOnly });
-    const entry = await exportShard(run, MASTER_SHARD, () => mastersSource(run));
+    const entry = await exportShard(run, MASTER_SHARD_ID, () => mastersSource(run));
     // A split that was proposed just before the backup began may have been applied since `db` was read. The export may
     // then differ from `db`, so try again.
     const isSettled = splitsInProgressBetween(db, store.view()).length === 0;
@@ -186,7 +189,7 @@ async function exportMasters(run: Run): Promise<{ readonly db: MasterView; reado
 }
 
 function mastersSource({ store: { host } }: BackupContext): ExportSource {
-  return { hostId: "", stream: () => host.streamExport(MASTER_SHARD) };
+  return { hostId: "", stream: () => host.streamExport(MASTER_SHARD_ID) };
 }
 
 /**

@@ -21,7 +21,7 @@ import type { ExportSource } from "./backup-hosts.js";
 import { backupNameAt } from "./backup-runs.js";
 import { type BackupTarget, createDirectoryTarget } from "./backup-targets.js";
 
-export interface DivergedReplicaBackupsOptions extends Pick<BackupContext, "env" | "store" | "access"> {
+export interface DivergedReplicaQuarantinerOptions extends Pick<BackupContext, "env" | "store" | "access"> {
   /** Undefined while this master does not lead. */
   readonly view: () => PlanView | undefined;
   readonly files: Files;
@@ -42,11 +42,11 @@ const CHECK_EVERY_BYTES = 4 * 2 ** 20;
 /**
  * Backs up diverged replicas before they are replaced. A scrub has found that their state differs from the majority's.
  */
-export class DivergedReplicaBackups {
-  readonly #options: DivergedReplicaBackupsOptions;
+export class DivergedReplicaQuarantiner {
+  readonly #options: DivergedReplicaQuarantinerOptions;
   readonly #abort = new AbortController();
 
-  constructor(options: DivergedReplicaBackupsOptions) {
+  constructor(options: DivergedReplicaQuarantinerOptions) {
     this.#options = options;
   }
 

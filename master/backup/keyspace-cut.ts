@@ -113,7 +113,7 @@ export async function pinConsistentCut<P extends PinnedShardState>(
  * resuming, so their DL_ERR_INVALID_OPERATION is ignored. Throws DL_ERR_REJECTED if any other shard has not resumed in
  * time.
  */
-export async function resumeShards(
+export async function resumeRestoredShards(
   env: Clock,
   shardIds: readonly ShardId[],
   withinMs: number,

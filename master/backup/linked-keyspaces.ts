@@ -1,7 +1,7 @@
 /** Finds the keyspaces whose shards may send messages to each other. Such shards depend on each other's history. */
 import { builtinApps } from "../../nodehost/apps/index.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import type { MasterView } from "../db/index.js";
+import type { MasterStateView } from "../db/index.js";
 
 /** A keyspace whose shards may send messages to each other. */
 export interface MessagingKeyspace {
@@ -16,7 +16,7 @@ export interface MessagingKeyspace {
 export function keyspacesWithCrossShardMessages({
   keyspaces,
   shards,
-}: Pick<MasterView, "keyspaces" | "shards">): MessagingKeyspace[] {
+}: Pick<MasterStateView, "keyspaces" | "shards">): MessagingKeyspace[] {
   const builtIn = new Set(builtinApps().map(({ name }) => name));
   return [...keyspaces.values()].flatMap(({ name, spec, ranges }) => {
     const shardIds = ranges.map(({ shardId }) => shardId).filter((shardId) => shards.get(shardId)?.tombstone === false);

@@ -9,7 +9,7 @@ import * as path from "node:path";
 import { exportedIds, importSnapshot, NodeHost } from "../../nodehost/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
-import { MASTER_SHARD, type ShardId } from "../../shared/types/ids.js";
+import { MASTER_SHARD_ID, type ShardId } from "../../shared/types/ids.js";
 import { MasterDb } from "../db/index.js";
 
 const READY_MS = 60_000;
@@ -18,7 +18,7 @@ const READY_MS = 60_000;
  * Tests an export by restoring it into a temporary directory. Resolves to the log index of the export. Rejects with the
  * reason if the export cannot be restored.
  */
-export async function testRestoreExport(env: Env, from: string, shardId: ShardId): Promise<number> {
+export async function verifyExportByRestoring(env: Env, from: string, shardId: ShardId): Promise<number> {
   // A container may have no writable temporary directory. The backup's directory is used only as a fallback, because it
   // may be on a network file system that has no locks.
   const scratch = await scratchIn(tmpdir()).catch(() => scratchIn(path.dirname(from)));
@@ -27,7 +27,7 @@ export async function testRestoreExport(env: Env, from: string, shardId: ShardId
     const replicaId = Math.max(0, ...(await exportedIds(from))) + 1;
     const hostId = uuidOf(env);
     const { index } = await importSnapshot({ from, dataDir, replicaId, members: new Map([[replicaId, hostId]]) });
-    if (shardId === MASTER_SHARD) await startMaster(dataDir, replicaId, index);
+    if (shardId === MASTER_SHARD_ID) await startMaster(dataDir, replicaId, index);
     return index;
   } finally {
     await rm(scratch, { recursive: true, force: true });
@@ -43,9 +43,9 @@ async function startMaster(dataDir: string, replicaId: number, index: number): P
   const db = new MasterDb();
   const host = await NodeHost.open({ raftAddress: "127.0.0.1:0", dataDir });
   try {
-    await host.startConcurrentReplica(new Map(), false, () => db, { shardId: MASTER_SHARD, replicaId });
-    await host.waitReady(MASTER_SHARD, { timeoutMs: READY_MS });
-    const { applied } = host.getShardInfo(MASTER_SHARD);
+    await host.startConcurrentReplica(new Map(), false, () => db, { shardId: MASTER_SHARD_ID, replicaId });
+    await host.waitReady(MASTER_SHARD_ID, { timeoutMs: READY_MS });
+    const { applied } = host.getShardInfo(MASTER_SHARD_ID);
     if (db.view().deploymentId === 0 || applied < index) {
       throw new OpError("DL_ERR_LOGDB_CORRUPT", `restored up to index ${applied}, expected ${index} and a deployment`);
     }

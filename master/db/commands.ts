@@ -17,10 +17,10 @@ import {
   writeOperatorCommand,
 } from "./operator-commands.js";
 import {
-  isRecoveryCommand,
-  RECOVERY_COMMAND_READERS,
-  type RecoveryCommand,
-  writeRecoveryCommand,
+  isMasterRecoveryCommand,
+  MASTER_RECOVERY_COMMAND_READERS,
+  type MasterRecoveryCommand,
+  writeMasterRecoveryCommand,
 } from "./recovery-commands.js";
 import { isScrubCommand, SCRUB_COMMAND_READERS, type ScrubCommand, writeScrubCommand } from "./scrub-commands.js";
 import {
@@ -38,7 +38,7 @@ import {
 } from "./state/keyspaces.js";
 import { type MasterReplacement, readMasterReplacement, writeMasterReplacement } from "./state/master-replacement.js";
 import {
-  minSpecEncodingVersion,
+  minShardSpecEncodingVersion,
   readHostFacts,
   readList,
   readMasterLimits,
@@ -48,8 +48,8 @@ import {
   readReplicaLocation,
   readSeverity,
   readShardDefaults,
-  readSpec,
-  type SpecEncodingVersion,
+  readShardSpec,
+  type ShardSpecEncodingVersion,
   writeHostFacts,
   writeList,
   writeMasterLimits,
@@ -59,7 +59,7 @@ import {
   writeReplicaLocation,
   writeSeverity,
   writeShardDefaults,
-  writeSpec,
+  writeShardSpec,
 } from "./state/records.js";
 import {
   isRestoredKeyspaceCommand,
@@ -172,7 +172,7 @@ export type MasterCommand =
   | KeyspaceCommand
   | ShardLifecycleCommand
   | OperatorCommand
-  | RecoveryCommand
+  | MasterRecoveryCommand
   | ScrubCommand
   | SplitCommand;
 
@@ -242,17 +242,17 @@ export function encodeMasterCommand(command: MasterCommand): Uint8Array {
   else if (isBackupCommand(command)) writeBackupCommand(w, command);
   else if (isShardLifecycleCommand(command)) writeShardLifecycleCommand(w, command);
   else if (isOperatorCommand(command)) writeOperatorCommand(w, command);
-  else if (isRecoveryCommand(command)) writeRecoveryCommand(w, command);
+  else if (isMasterRecoveryCommand(command)) writeMasterRecoveryCommand(w, command);
   else if (isScrubCommand(command)) writeScrubCommand(w, command);
   else if (isSplitCommand(command)) writeSplitCommand(w, command);
   else writeBody(w, command, version);
   return w.finish();
 }
 
-function versionOf(command: MasterCommand): SpecEncodingVersion {
+function versionOf(command: MasterCommand): ShardSpecEncodingVersion {
   if (command.kind === "createKeyspace") return command.isAuto === true ? 2 : 1;
   if (command.kind === "createCopy") return command.firstSlots === undefined ? 1 : 2;
-  return "spec" in command ? minSpecEncodingVersion(command.spec) : 1;
+  return "spec" in command ? minShardSpecEncodingVersion(command.spec) : 1;
 }
 
 type OwnCommand = Exclude<
@@ -262,12 +262,12 @@ type OwnCommand = Exclude<
   | KeyspaceCommand
   | ShardLifecycleCommand
   | OperatorCommand
-  | RecoveryCommand
+  | MasterRecoveryCommand
   | ScrubCommand
   | SplitCommand
 >;
 
-function writeBody(w: ByteWriter, c: OwnCommand, version: SpecEncodingVersion): void {
+function writeBody(w: ByteWriter, c: OwnCommand, version: ShardSpecEncodingVersion): void {
   switch (c.kind) {
     case "initDeployment":
       return void w.u64(c.deploymentId).u64(c.atMs);
@@ -290,11 +290,11 @@ function writeBody(w: ByteWriter, c: OwnCommand, version: SpecEncodingVersion): 
       return void w.text(c.hostId).text(c.reason).u64(c.atMs);
     case "createShard":
       w.text(c.clientKey);
-      writeSpec(w, c.spec, version);
+      writeShardSpec(w, c.spec, version);
       writeList(w, c.places, writeReplicaLocation);
       return void w.u64(c.atMs);
     case "updateSpec":
-      writeSpec(w.u64(c.shardId), c.spec, version);
+      writeShardSpec(w.u64(c.shardId), c.spec, version);
       return void w.u64(c.atMs);
     case "tombstoneShard":
       return void w.u64(c.shardId).text(c.reason).u64(c.atMs);
@@ -376,7 +376,7 @@ export function decodeMasterCommand(bytes: Uint8Array): MasterCommand {
  * The decoder of each kind of command. Object literals are evaluated from left to right, so the order of the fields is
  * the order of the bytes.
  */
-const READERS: { readonly [K in Kind]: (r: ByteReader, version: SpecEncodingVersion) => MasterCommand } = {
+const READERS: { readonly [K in Kind]: (r: ByteReader, version: ShardSpecEncodingVersion) => MasterCommand } = {
   initDeployment: (r) => ({ kind: "initDeployment", deploymentId: r.u64(), atMs: r.u64() }),
   registerHost: (r) => ({ kind: "registerHost", host: readHostFacts(r), atMs: r.u64() }),
   setAdmitted: (r) => ({ kind: "setAdmitted", hostId: r.text(), admitted: r.bool(), atMs: r.u64() }),
@@ -392,11 +392,11 @@ const READERS: { readonly [K in Kind]: (r: ByteReader, version: SpecEncodingVers
   createShard: (r, version) => ({
     kind: "createShard",
     clientKey: r.text(),
-    spec: readSpec(r, version),
+    spec: readShardSpec(r, version),
     places: readList(r, readReplicaLocation),
     atMs: r.u64(),
   }),
-  updateSpec: (r, v) => ({ kind: "updateSpec", shardId: r.u64(), spec: readSpec(r, v), atMs: r.u64() }),
+  updateSpec: (r, v) => ({ kind: "updateSpec", shardId: r.u64(), spec: readShardSpec(r, v), atMs: r.u64() }),
   tombstoneShard: (r) => ({ kind: "tombstoneShard", shardId: r.u64(), reason: r.text(), atMs: r.u64() }),
   confirmMembership: (r) => ({
     kind: "confirmMembership",
@@ -454,7 +454,7 @@ const READERS: { readonly [K in Kind]: (r: ByteReader, version: SpecEncodingVers
   ...KEYSPACE_COMMAND_READERS,
   ...SHARD_LIFECYCLE_COMMAND_READERS,
   ...OPERATOR_COMMAND_READERS,
-  ...RECOVERY_COMMAND_READERS,
+  ...MASTER_RECOVERY_COMMAND_READERS,
   ...SCRUB_COMMAND_READERS,
   ...SPLIT_COMMAND_READERS,
 };

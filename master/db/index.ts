@@ -15,28 +15,32 @@ export {
   applyBackupCommand,
   type BackupHistory,
   type BackupRecord,
-  type BackupScheduleRecord,
+  type BackupScheduleProgress,
   NO_BACKUPS,
 } from "./state/backups.js";
 export { isReplicaId, whyShardSpecIsInvalid } from "./state/check.js";
 export {
   defaultKeyspaceOf,
-  describeDefaultAfterCreation,
-  describeDefaultAfterDeletion,
+  describeDefaultKeyspaceOnCreate,
+  describeDefaultKeyspaceOnDelete,
 } from "./state/default-keyspace.js";
 export {
   areValidRangeStarts,
-  growthSettingsOf,
   KEYSPACE_SHARDS_MAX,
   type KeyspaceRecord,
+  keyspaceGrowthOf,
   slotRangesOfKeyspace,
   slotsByShard,
 } from "./state/keyspaces.js";
 export type { MasterReplacement } from "./state/master-replacement.js";
-export { clientKeyForRestore, isRestoring, keyspaceRestoreStateOf } from "./state/restored-keyspaces.js";
-export { encodeMasterSnapshot, MasterSnapshotDecoder, stateHash } from "./state/snapshot.js";
 export {
-  findRetiringSplit,
+  buildRestoreMarkerKey,
+  isShardOfUnfinishedRestore,
+  keyspaceRestoreStateOf,
+} from "./state/restored-keyspaces.js";
+export { encodeMasterSnapshot, hashMasterState, MasterSnapshotDecoder } from "./state/snapshot.js";
+export {
+  findSplitThatRetiredShard,
   isSplitOpen,
   type KeyspaceGrowth,
   listOpenSplits,
@@ -46,10 +50,10 @@ export {
   type SplitChild,
   type SplitRecord,
 } from "./state/splits.js";
-export { currentAndPlannedHostsOf, MasterState, type MasterView, membersOfShard } from "./state/state.js";
+export { currentAndPlannedHostsOf, MasterState, type MasterStateView, membersOfShard } from "./state/state.js";
 export { checkCommandFeatureLevel, isFeatureEnabled } from "./state/supports.js";
 export { changedKeys, compareByTableOrder, type ReadonlyTable } from "./state/table.js";
 export * from "./state/types.js";
 export { applyEncodedMasterCommand, applyMasterCommand } from "./update.js";
 export { stepTargetOf } from "./update-operations.js";
-export { compareMembership, isSameShardSpec } from "./update-shards.js";
+export { compareMembershipVersions, isSameShardSpec } from "./update-shards.js";

@@ -1,6 +1,7 @@
 /**
  * MasterDb is the state machine of shard 0. It implements the engine's ConcurrentStateMachine interface, but declares
- * its own copies of the types, because this folder must not import the engine. Reads return an immutable MasterView.
+ * its own copies of the types, because this folder must not import the engine. Reads return an immutable
+ * MasterStateView.
  *
  * Only the two snapshot methods are asynchronous, because the engine's interface requires it.
  */
@@ -9,8 +10,8 @@ import { isOpError, OpError } from "../../shared/errors.js";
 import { FEATURE_LEVEL_MAX, newerVersionNeededMessage } from "../../shared/types/features.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { type EncodedMasterCommandResult, encodeMasterCommandResult } from "./result.js";
-import { encodeMasterSnapshot, MasterSnapshotDecoder, stateHash } from "./state/snapshot.js";
-import { MasterState, type MasterView } from "./state/state.js";
+import { encodeMasterSnapshot, hashMasterState, MasterSnapshotDecoder } from "./state/snapshot.js";
+import { MasterState, type MasterStateView } from "./state/state.js";
 import type { ShardRecord } from "./state/types.js";
 import { applyEncodedMasterCommand } from "./update.js";
 
@@ -27,7 +28,7 @@ interface Sink {
 /** The state machine of shard 0, which holds the masters' replicated state. */
 export class MasterDb {
   #state = new MasterState();
-  #view: MasterView | undefined;
+  #view: MasterStateView | undefined;
   #onApplied: (() => void) | undefined;
   #refusal: OpError | undefined;
 
@@ -70,12 +71,12 @@ export class MasterDb {
    * The query "hash" returns the hash of the state. Any other query returns the whole state as an immutable view (see
    * table.ts).
    */
-  lookup(query: unknown): MasterView | string {
+  lookup(query: unknown): MasterStateView | string {
     return query === "hash" ? this.hash() : this.view();
   }
 
   /** The state after the last applied entry. It is the same object until the next update. */
-  view(): MasterView {
+  view(): MasterStateView {
     this.#view ??= this.#state.view();
     return this.#view;
   }
@@ -89,14 +90,14 @@ export class MasterDb {
     return this.#state.shards.get(shardId);
   }
 
-  prepareSnapshot(): MasterView {
+  prepareSnapshot(): MasterStateView {
     return this.view();
   }
 
   // biome-ignore lint/style/noRestrictedGlobals: the signature is the engine's
   async saveSnapshot(prepared: unknown, sink: Sink, signal: AbortSignal): Promise<void> {
     // `prepared` is the result of prepareSnapshot, which the engine passes back as `unknown`, so the cast is safe.
-    for (const chunk of encodeMasterSnapshot(prepared as MasterView)) {
+    for (const chunk of encodeMasterSnapshot(prepared as MasterStateView)) {
       signal.throwIfAborted();
       await sink.write(chunk);
     }
@@ -131,6 +132,6 @@ export class MasterDb {
    * would then call it for every report about the replica.
    */
   hash(): string {
-    return stateHash(this.view());
+    return hashMasterState(this.view());
   }
 }

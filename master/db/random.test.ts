@@ -15,10 +15,10 @@ import {
   decodeMasterCommand,
   encodeMasterCommand,
   encodeMasterSnapshot,
+  hashMasterState,
   type MasterCommand,
   MasterSnapshotDecoder,
   type MasterState,
-  stateHash,
 } from "./index.js";
 
 const text = fc.string({ maxLength: 8 });
@@ -346,9 +346,9 @@ test("M8: replaying the log and restoring a snapshot at any point give equal has
           if (i === at) restored = restore(restored, chunk);
           assert.deepEqual(applyMasterCommand(whole, c), applyEncodedMasterCommand(restored, encodeMasterCommand(c)));
         });
-        assert.equal(stateHash(restored.view()), stateHash(whole.view()));
+        assert.equal(hashMasterState(restored.view()), hashMasterState(whole.view()));
         const back = restore(whole, 1_000);
-        assert.equal(stateHash(back.view()), stateHash(whole.view()));
+        assert.equal(hashMasterState(back.view()), hashMasterState(whole.view()));
         const counts = (s: MasterState): unknown => [...s.view().placedCounts.entries()];
         assert.deepEqual(counts(back), counts(whole));
         assert.deepEqual([...back.view().clientKeys.entries()], [...whole.view().clientKeys.entries()]);

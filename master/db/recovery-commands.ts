@@ -8,7 +8,7 @@ import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
 import { readMembership, writeMembership } from "../../shared/raft/membership-codec.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
-import { readList, readSpec, writeList, writeSpec } from "./state/records.js";
+import { readList, readShardSpec, writeList, writeShardSpec } from "./state/records.js";
 import type { ShardSpec } from "./state/types.js";
 
 /** A shard that appears in host reports but is unknown to shard 0, with the spec and membership to record for it. */
@@ -19,7 +19,7 @@ export interface ShardToAdopt {
 }
 
 /** A command that finishes the recovery of the masters from a backup. */
-export type RecoveryCommand =
+export type MasterRecoveryCommand =
   /**
    * Records shards that appear in host reports but are unknown to shard 0. Known shards are not changed. Shards that
    * are created later get ids above `highestShardId`.
@@ -33,16 +33,16 @@ export type RecoveryCommand =
   /** Records that an operator accepts the state of shard 0 in this lineage, so that the masters may resume planning. */
   | { readonly kind: "confirmLineage"; readonly lineage: number; readonly reason: string; readonly atMs: number };
 
-const RECOVERY_KINDS: ReadonlySet<string> = new Set<RecoveryCommand["kind"]>(["adoptShards", "confirmLineage"]);
+const RECOVERY_KINDS: ReadonlySet<string> = new Set<MasterRecoveryCommand["kind"]>(["adoptShards", "confirmLineage"]);
 
-export function isRecoveryCommand(c: { readonly kind: string }): c is RecoveryCommand {
+export function isMasterRecoveryCommand(c: { readonly kind: string }): c is MasterRecoveryCommand {
   return RECOVERY_KINDS.has(c.kind);
 }
 
-export function writeRecoveryCommand(w: ByteWriter, c: RecoveryCommand): void {
+export function writeMasterRecoveryCommand(w: ByteWriter, c: MasterRecoveryCommand): void {
   if (c.kind === "adoptShards") {
     writeList(w, c.entries, (to, entry) => {
-      writeSpec(to.u64(entry.shardId), entry.spec, 2);
+      writeShardSpec(to.u64(entry.shardId), entry.spec, 2);
       writeMembership(to, entry.membership);
     });
     w.u64(c.highestShardId);
@@ -53,19 +53,21 @@ export function writeRecoveryCommand(w: ByteWriter, c: RecoveryCommand): void {
 }
 
 type Readers = {
-  readonly [K in RecoveryCommand["kind"]]: (r: ByteReader) => Extract<RecoveryCommand, { readonly kind: K }>;
+  readonly [K in MasterRecoveryCommand["kind"]]: (
+    r: ByteReader,
+  ) => Extract<MasterRecoveryCommand, { readonly kind: K }>;
 };
 
 /**
  * The decoder for each kind of command. Object literals are evaluated from left to right, so the order of the fields is
  * the order of the bytes.
  */
-export const RECOVERY_COMMAND_READERS: Readers = {
+export const MASTER_RECOVERY_COMMAND_READERS: Readers = {
   adoptShards: (r) => ({
     kind: "adoptShards",
     entries: readList(r, (from) => ({
       shardId: from.u64(),
-      spec: readSpec(from, 2),
+      spec: readShardSpec(from, 2),
       membership: readMembership(from),
     })),
     highestShardId: r.u64(),

@@ -7,10 +7,10 @@ import type { HostId, Index, ShardId } from "../../shared/types/ids.js";
 import {
   readList,
   readReplicaLocation,
-  readSpec,
+  readShardSpec,
   writeList,
   writeReplicaLocation,
-  writeSpec,
+  writeShardSpec,
 } from "./state/records.js";
 import type { ReplicaLocation, ShardSpec } from "./state/types.js";
 
@@ -68,7 +68,7 @@ export function writeShardLifecycleCommand(w: ByteWriter, c: ShardLifecycleComma
     return;
   }
   if (c.kind === "changeSpec") {
-    writeSpec(w.u64(c.shardId), c.spec, 2);
+    writeShardSpec(w.u64(c.shardId), c.spec, 2);
     w.u64(c.revision).text(c.reason).u64(c.atMs);
     return;
   }
@@ -106,7 +106,7 @@ export const SHARD_LIFECYCLE_COMMAND_READERS: Readers = {
   changeSpec: (r) => ({
     kind: "changeSpec",
     shardId: r.u64(),
-    spec: readSpec(r, 2),
+    spec: readShardSpec(r, 2),
     revision: r.u64(),
     reason: r.text(),
     atMs: r.u64(),

@@ -7,11 +7,11 @@ import {
   applyEncodedMasterCommand,
   encodeMasterCommand,
   encodeMasterSnapshot,
+  hashMasterState,
   type MasterCommand,
   MasterSnapshotDecoder,
   type MasterState,
   type ShardToRecover,
-  stateHash,
 } from "./index.js";
 
 function recover(change: Partial<ShardToRecover> = {}): MasterCommand {
@@ -101,7 +101,7 @@ test("only deleted shards are forgotten; their keys and ids stay reserved, also 
   const decoder = new MasterSnapshotDecoder();
   for (const chunk of encodeMasterSnapshot(state.view())) decoder.push(chunk);
   const restored = decoder.finish();
-  assert.equal(stateHash(restored.view()), stateHash(state.view()));
+  assert.equal(hashMasterState(restored.view()), hashMasterState(state.view()));
   for (const one of [state, restored]) {
     const again = apply(one, keyed);
     assert.deepEqual([again.code, again.detail], ["DL_ERR_SHARD_EXISTS", "key k made shard 2, which is deleted"]);

@@ -8,18 +8,18 @@ import { KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
 import { whyShardSpecIsInvalid } from "./state/check.js";
-import { keepOnlyKeyspaceAsDefault } from "./state/default-keyspace.js";
+import { recordSoleKeyspaceAsDefault } from "./state/default-keyspace.js";
 import {
   divideSlotsEvenly,
-  growthSettingsOf,
   KEYSPACE_SHARDS_MAX,
   type KeyspaceCommand,
   type KeyspaceRecord,
+  keyspaceGrowthOf,
   type SlotRange,
   slotRangesOfKeyspace,
 } from "./state/keyspaces.js";
 import { pruneSplits } from "./state/split-outcome.js";
-import { findRetiringSplit, retiredShardsOf } from "./state/splits.js";
+import { findSplitThatRetiredShard, retiredShardsOf } from "./state/splits.js";
 import type { MasterState } from "./state/state.js";
 import { moveOperationToHistory } from "./update-operations.js";
 import { createShard, isSameShardSpec, tombstoneShard, updateSpec } from "./update-shards.js";
@@ -58,10 +58,10 @@ function createKeyspace(state: MasterState, c: Of<"createKeyspace">): MasterComm
     const what = "the shards come from a keyspace with unequal ranges: name all of them, in the order of their slots";
     return refusedResult("DL_ERR_INVALID_ARGUMENT", what);
   }
-  keepOnlyKeyspaceAsDefault(state);
+  recordSoleKeyspaceAsDefault(state);
   const record: KeyspaceRecord = { name, spec, ranges, createdAtMs: atMs };
   const growth = {
-    ...growthSettingsOf(record),
+    ...keyspaceGrowthOf(record),
     wasCreatedAuto: c.isAuto === true,
     wanted: c.isAuto ? "auto" : 0,
   } as const;
@@ -115,13 +115,13 @@ function isAsWanted(
   known: KeyspaceRecord,
   { spec, shardIds, isAuto }: Of<"createKeyspace">,
 ): boolean {
-  const { createdShards, wasCreatedAuto, wanted } = growthSettingsOf(known);
+  const { createdShards, wasCreatedAuto, wanted } = keyspaceGrowthOf(known);
   const isOwn = (shardId: ShardId, i: number): boolean =>
     shardId === 0 ||
     (known.ranges.length === createdShards
       ? shardId === known.ranges[i]?.shardId
       : known.ranges.some((range) => range.shardId === shardId) ||
-        findRetiringSplit(state, shardId)?.keyspace === known.name);
+        findSplitThatRetiredShard(state, shardId)?.keyspace === known.name);
   const isCount = isAuto
     ? wasCreatedAuto || wanted === "auto"
     : shardIds.length === createdShards || shardIds.length === wanted;
@@ -139,7 +139,7 @@ function givenShardsProblem(
   for (const shardId of given) {
     const shard = state.shards.get(shardId);
     if (shard === undefined || shard.tombstone) return refusedResult("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId}`);
-    if (findRetiringSplit(state, shardId))
+    if (findSplitThatRetiredShard(state, shardId))
       return refusedResult("DL_ERR_INVALID_ARGUMENT", `shard ${shardId} is retired`);
     if (shard.spec.app !== app) {
       return refusedResult(

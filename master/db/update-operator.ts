@@ -11,7 +11,7 @@ import { moveOperationToHistory, stepTargetOf } from "./update-operations.js";
 export function applyOperatorCommand(state: MasterState, c: OperatorCommand): MasterCommandResult {
   switch (c.kind) {
     case "drainHosts":
-      return updateAll(state, c.hostIds, (host) => drainingFieldsOf(state, host, c.draining, c.atMs));
+      return updateAll(state, c.hostIds, (host) => hostRecordChangesForDrain(state, host, c.draining, c.atMs));
     case "acknowledgeLoss": {
       const acknowledgedAtMs = c.acknowledged ? Math.max(1, c.atMs) : 0;
       return updateAll(state, c.hostIds, () => ({ acknowledgedAtMs }));
@@ -38,7 +38,7 @@ export function applyOperatorCommand(state: MasterState, c: OperatorCommand): Ma
  * Returns the fields of the host record that change when draining starts or ends. Draining a host that is already
  * draining does not reset the start time.
  */
-export function drainingFieldsOf(
+export function hostRecordChangesForDrain(
   state: MasterState,
   host: HostRecord,
   draining: boolean,

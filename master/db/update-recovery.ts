@@ -5,16 +5,16 @@
  * existing shard. The confirmed lineage never decreases.
  */
 
-import type { RecoveryCommand } from "./recovery-commands.js";
+import type { MasterRecoveryCommand } from "./recovery-commands.js";
 import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
 import { isReplicaId, whyShardSpecIsInvalid } from "./state/check.js";
 import type { MasterState } from "./state/state.js";
 import type { ShardRecord } from "./state/types.js";
 import { highestReplicaId } from "./update-shards.js";
 
-type AdoptShards = Extract<RecoveryCommand, { readonly kind: "adoptShards" }>;
+type AdoptShards = Extract<MasterRecoveryCommand, { readonly kind: "adoptShards" }>;
 
-export function applyRecoveryCommand(state: MasterState, c: RecoveryCommand): MasterCommandResult {
+export function applyMasterRecoveryCommand(state: MasterState, c: MasterRecoveryCommand): MasterCommandResult {
   if (c.kind === "adoptShards") return adoptShards(state, c);
   if (c.lineage < state.confirmedLineage) {
     return refusedResult("DL_ERR_REJECTED", `lineage ${state.confirmedLineage} is confirmed, ${c.lineage} is older`);

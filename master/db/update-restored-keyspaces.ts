@@ -2,11 +2,11 @@
 
 import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
 import { hasValidIdLength, whyShardSpecIsInvalid } from "./state/check.js";
-import { keepOnlyKeyspaceAsDefault } from "./state/default-keyspace.js";
-import { areValidRangeStarts, divideSlotsEvenly, growthSettingsOf, KEYSPACE_SHARDS_MAX } from "./state/keyspaces.js";
+import { recordSoleKeyspaceAsDefault } from "./state/default-keyspace.js";
+import { areValidRangeStarts, divideSlotsEvenly, KEYSPACE_SHARDS_MAX, keyspaceGrowthOf } from "./state/keyspaces.js";
 import {
-  clientKeyForRestore,
-  isRestoring,
+  buildRestoreMarkerKey,
+  isShardOfUnfinishedRestore,
   keyspaceRestoreStateOf,
   type RestoredKeyspaceCommand,
 } from "./state/restored-keyspaces.js";
@@ -29,7 +29,7 @@ function createCopy(state: MasterState, c: Of<"createCopy">): MasterCommandResul
     const replicaId = state.nextReplicaId++;
     state.putShard({
       shardId,
-      clientKey: clientKeyForRestore(source, shardId),
+      clientKey: buildRestoreMarkerKey(source, shardId),
       spec: { ...spec, name: freeName(state, places.length === 1 ? spec.name : `${spec.name}-${at + 1}`) },
       specRevision: state.revision,
       bootstrap: [{ ...place, replicaId }],
@@ -54,7 +54,7 @@ function createCopy(state: MasterState, c: Of<"createCopy">): MasterCommandResul
   // cannot read the field `growth`. So setting `growth` makes those versions refuse a backup of shard 0, instead of
   // restoring wrong ranges from it.
   if (isKeyspace)
-    state.keyspaces.set(name, c.firstSlots === undefined ? record : { ...record, growth: growthSettingsOf(record) });
+    state.keyspaces.set(name, c.firstSlots === undefined ? record : { ...record, growth: keyspaceGrowthOf(record) });
   return okResult(shardIds[0]);
 }
 
@@ -92,7 +92,7 @@ function finishCopy(state: MasterState, { shardId }: Of<"finishCopy">): MasterCo
   if (shards.length === 0 || shards.some(({ tombstone, confirmed }) => tombstone || confirmed === undefined)) {
     return refusedResult("DL_ERR_REJECTED", `the copy with shard ${shardId} is deleted, or lacks data`);
   }
-  const restoring = shards.filter(isRestoring);
+  const restoring = shards.filter(isShardOfUnfinishedRestore);
   for (const shard of restoring) state.putShard({ ...shard, clientKey: "" });
   // Store a new record with the same content, because the masters' published registry detects changes by comparing
   // object identity.
@@ -109,9 +109,9 @@ function promoteCopy(state: MasterState, { keyspace: old, name }: Of<"promoteCop
   if (name !== old && state.keyspaces.has(name)) return refusedResult("DL_ERR_KEYSPACE_EXISTS", name);
   const { isCopy: _, ...ordinary } = record;
   // `lastOnlyKeyspace` names the default keyspace. A restored keyspace that takes over this name must become the
-  // default, even if another keyspace was the only one for a while. So skip `keepOnlyKeyspaceAsDefault` in that case,
+  // default, even if another keyspace was the only one for a while. So skip `recordSoleKeyspaceAsDefault` in that case,
   // because that call would make the other keyspace the default.
-  if (name !== state.lastOnlyKeyspace) keepOnlyKeyspaceAsDefault(state);
+  if (name !== state.lastOnlyKeyspace) recordSoleKeyspaceAsDefault(state);
   state.keyspaces.delete(old);
   state.keyspaces.set(name, { ...ordinary, name, spec: { ...record.spec, name } });
   for (const [at, { shardId }] of name === old ? [] : record.ranges.entries()) {

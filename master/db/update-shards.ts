@@ -12,7 +12,7 @@ import type { Membership } from "../../shared/types/membership.js";
 import type { MasterCommand, MembershipToConfirm } from "./commands.js";
 import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
 import { hasValidIdLength, isReplicaId, whyShardSpecIsInvalid } from "./state/check.js";
-import { writeSpec } from "./state/records.js";
+import { writeShardSpec } from "./state/records.js";
 import { updateSplitOfDeletedShard } from "./state/split-outcome.js";
 import type { MasterState } from "./state/state.js";
 import type { ReplicaLocation, ShardRecord, ShardSpec } from "./state/types.js";
@@ -107,7 +107,7 @@ function placesProblem(state: MasterState, c: CreateShard): MasterCommandResult 
 export function isSameShardSpec(a: ShardSpec, b: ShardSpec): boolean {
   const bytesOf = (spec: ShardSpec): Uint8Array => {
     const w = new ByteWriter(128);
-    writeSpec(w, spec, 2);
+    writeShardSpec(w, spec, 2);
     return w.finish();
   };
   const left = bytesOf(a);
@@ -153,7 +153,7 @@ export function confirmMembership(state: MasterState, entries: readonly Membersh
   for (const { shardId, membership } of entries) {
     const shard = state.shards.get(shardId);
     if (shard === undefined || membership.voters.size === 0) continue;
-    if (shard.confirmed !== undefined && compareMembership(membership, shard.confirmed) <= 0) continue;
+    if (shard.confirmed !== undefined && compareMembershipVersions(membership, shard.confirmed) <= 0) continue;
     const highest = highestReplicaId(membership);
     if (!isReplicaId(highest)) continue;
     state.nextReplicaId = Math.max(state.nextReplicaId, highest + 1);
@@ -165,7 +165,7 @@ export function confirmMembership(state: MasterState, entries: readonly Membersh
 }
 
 /** Orders two memberships of one shard by lineage, then by config change index. */
-export function compareMembership(
+export function compareMembershipVersions(
   a: Pick<Membership, "lineage" | "configChangeIndex">,
   b: Pick<Membership, "lineage" | "configChangeIndex">,
 ): number {

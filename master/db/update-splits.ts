@@ -8,10 +8,10 @@ import type { HostId, ReplicaId } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
 import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
 import { truncateCommandText } from "./state/check.js";
-import { growthSettingsOf, KEYSPACE_SHARDS_MAX, slotsByShard } from "./state/keyspaces.js";
+import { KEYSPACE_SHARDS_MAX, keyspaceGrowthOf, slotsByShard } from "./state/keyspaces.js";
 import { publishSplit } from "./state/split-outcome.js";
 import {
-  findRetiringSplit,
+  findSplitThatRetiredShard,
   isSplitOpen,
   listOpenSplits,
   type SlotBounds,
@@ -168,7 +168,10 @@ function adoptSplit(state: MasterState, c: Of<"adoptSplit">): MasterCommandResul
     const { confirmed: membership, tombstone } = state.shards.get(child.shardId) ?? {};
     const lastSlot = (c.children[at + 1]?.firstSlot ?? slots.lastSlot + 1) - 1;
     const isFree =
-      membership !== undefined && !tombstone && !owners.has(child.shardId) && !findRetiringSplit(state, child.shardId);
+      membership !== undefined &&
+      !tombstone &&
+      !owners.has(child.shardId) &&
+      !findSplitThatRetiredShard(state, child.shardId);
     return isFree && child.firstSlot <= lastSlot ? [{ ...child, lastSlot, membership, places: [] }] : [];
   });
   const [low, high] = children;
@@ -195,7 +198,7 @@ function setWantedShards(state: MasterState, c: Of<"setWantedShards">): MasterCo
   if (wanted !== "auto" && wanted > KEYSPACE_SHARDS_MAX) {
     return refusedResult("DL_ERR_INVALID_ARGUMENT", `${wanted} shards, expected at most ${KEYSPACE_SHARDS_MAX}`);
   }
-  const growth = { ...growthSettingsOf(keyspace), wanted, allowsPause, failures: 0, failedAtMs: 0 };
+  const growth = { ...keyspaceGrowthOf(keyspace), wanted, allowsPause, failures: 0, failedAtMs: 0 };
   state.keyspaces.set(c.keyspace, { ...keyspace, growth });
   return okResult();
 }

@@ -7,7 +7,7 @@ import { MalformedError } from "../../shared/codec/bytes.js";
 import { CommandVersionError, decodeMasterCommand, type MasterCommand } from "./commands.js";
 import { appendToEventLog } from "./event-retention.js";
 import { captureStateBeforeCommand, eventForCommand, eventForSplitCommand } from "./events.js";
-import { isRecoveryCommand } from "./recovery-commands.js";
+import { isMasterRecoveryCommand } from "./recovery-commands.js";
 import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
 import { isScrubCommand } from "./scrub-commands.js";
 import { isShardLifecycleCommand } from "./shard-commands.js";
@@ -20,8 +20,8 @@ import type { MasterState } from "./state/state.js";
 import { registerHost, updateHostRecord } from "./update-hosts.js";
 import { applyKeyspaceCommand } from "./update-keyspaces.js";
 import { advanceOperation, finishOperation, openOperation } from "./update-operations.js";
-import { applyOperatorCommand, drainingFieldsOf } from "./update-operator.js";
-import { applyRecoveryCommand } from "./update-recovery.js";
+import { applyOperatorCommand, hostRecordChangesForDrain } from "./update-operator.js";
+import { applyMasterRecoveryCommand } from "./update-recovery.js";
 import { applyRestoredKeyspaceCommand } from "./update-restored-keyspaces.js";
 import { applyScrubCommand } from "./update-scrub.js";
 import { applyShardLifecycleCommand } from "./update-shard-lifecycle.js";
@@ -68,7 +68,7 @@ function dispatch(state: MasterState, command: MasterCommand): MasterCommandResu
     }
     case "setDraining": {
       const host = state.hosts.get(command.hostId);
-      const change = host === undefined ? {} : drainingFieldsOf(state, host, command.draining, command.atMs);
+      const change = host === undefined ? {} : hostRecordChangesForDrain(state, host, command.draining, command.atMs);
       return updateHostRecord(state, command.hostId, change);
     }
     case "removeHost":
@@ -120,7 +120,9 @@ function dispatch(state: MasterState, command: MasterCommand): MasterCommandResu
       if (isSplitCommand(command)) return applySplitCommand(state, command);
       if (isScrubCommand(command)) return applyScrubCommand(state, command);
       if (isShardLifecycleCommand(command)) return applyShardLifecycleCommand(state, command);
-      return isRecoveryCommand(command) ? applyRecoveryCommand(state, command) : applyOperatorCommand(state, command);
+      return isMasterRecoveryCommand(command)
+        ? applyMasterRecoveryCommand(state, command)
+        : applyOperatorCommand(state, command);
   }
 }
 

@@ -6,7 +6,7 @@
  *
  * `gaps` counts the interruptions. An age that spans an interruption is not reliable.
  */
-export class EffectiveClock {
+export class ListeningTimeClock {
   readonly #loopLagMs: number;
   #lastMs: number;
   #effectiveMs = 0;

@@ -4,7 +4,7 @@
  * reports count.
  */
 import type { HostId, ShardId } from "../../shared/types/ids.js";
-import type { HostReport, LeaderClaim, ReplicaObservation, ReportView } from "./report-store.js";
+import type { HostLevelReport, LeaderClaim, ReplicaObservation, ReportView } from "./report-store.js";
 import type { DetectorView } from "./types.js";
 
 /** What `CurrentReports` reads: the failure detector's view of the hosts, and their stored reports. */
@@ -27,11 +27,11 @@ export class CurrentReports {
     return host?.fresh === true && host.state !== "Wiped" && host.state !== "Refused";
   };
 
-  of(hostId: HostId): HostReport | undefined {
+  of(hostId: HostId): HostLevelReport | undefined {
     return this.has(hostId) ? this.#observed.reports.of(hostId) : undefined;
   }
 
-  all(): HostReport[] {
+  all(): HostLevelReport[] {
     return [...this.#observed.reports.all()].filter(({ hostId }) => this.has(hostId));
   }
 

@@ -1,7 +1,7 @@
 /** Tests the time of the deployment. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CLOCK_JUMP_WAIT_MS, DeploymentClock } from "./deployment-clock.js";
+import { CLOCK_JUMP_ACCEPT_AFTER_MS, DeploymentClock } from "./deployment-clock.js";
 
 const NOON = 1_800_000_000_000;
 const HOUR = 3_600_000;
@@ -72,7 +72,7 @@ for (const stepMs of [HOUR, -HOUR]) {
   test(`a step of ${stepMs} ms on two of five machines is never followed, even while two others are silent`, () => {
     const { errorAt } = withMembers("a", "b", "c", "d", "e");
     assert.equal(errorAt(0, { a: 0, b: 0, c: 0, d: 0, e: 0 }), 0);
-    for (let nowMs = 0; nowMs < 3 * CLOCK_JUMP_WAIT_MS; nowMs += 30_000) {
+    for (let nowMs = 0; nowMs < 3 * CLOCK_JUMP_ACCEPT_AFTER_MS; nowMs += 30_000) {
       assert.equal(errorAt(nowMs, { a: stepMs, b: stepMs, c: 0 }), 0);
     }
   });
@@ -128,18 +128,18 @@ for (const [hosts, stepMs] of [
   test(`a step of ${stepMs} ms on ${hosts} hosts changes nothing if the clocks return, also with a new master`, () => {
     const { state, steps, run, master } = deployment(hosts);
     state.wrongMs = stepMs;
-    assert.deepEqual([run(CLOCK_JUMP_WAIT_MS - 5_000), state.clock.heldMs], [0, stepMs]);
+    assert.deepEqual([run(CLOCK_JUMP_ACCEPT_AFTER_MS - 5_000), state.clock.heldMs], [0, stepMs]);
     state.clock = master();
     assert.equal(run(10_000), 0);
     state.wrongMs = 0;
-    assert.deepEqual([run(2 * CLOCK_JUMP_WAIT_MS), state.clock.heldMs], [0, 0]);
+    assert.deepEqual([run(2 * CLOCK_JUMP_ACCEPT_AFTER_MS), state.clock.heldMs], [0, 0]);
     assert.deepEqual(steps, [`held ${stepMs}`, `held ${stepMs}`, `returned ${stepMs}`]);
   });
 
   test(`the time follows ${hosts} wrong clocks that are corrected by ${stepMs} ms`, () => {
     const { state, steps, run } = deployment(hosts, -stepMs);
     state.wrongMs = 0;
-    assert.equal(run(CLOCK_JUMP_WAIT_MS), -stepMs);
+    assert.equal(run(CLOCK_JUMP_ACCEPT_AFTER_MS), -stepMs);
     assert.deepEqual([run(1_000), state.clock.heldMs], [0, 0]);
     assert.deepEqual(steps, [`held ${stepMs}`, `followed ${stepMs}`]);
   });

@@ -32,7 +32,7 @@ const WAIT_MAX_MS = 4_000;
  */
 const STEP_MS = 10_000;
 /** A clock jump of more than `STEP_MS` is followed only after it has persisted for this long. */
-export const CLOCK_JUMP_WAIT_MS = 300_000;
+export const CLOCK_JUMP_ACCEPT_AFTER_MS = 300_000;
 
 /** The times in a host's report, in milliseconds since 1970. A field is 0 or absent if the host does not report it. */
 export interface ReportedClock extends HostLocation {
@@ -170,7 +170,7 @@ export class DeploymentClock {
       this.#held = { stepMs, sinceMs: nowMs };
       this.#onStep({ kind: "held", stepMs });
     }
-    return nowMs - this.#held.sinceMs < CLOCK_JUMP_WAIT_MS;
+    return nowMs - this.#held.sinceMs < CLOCK_JUMP_ACCEPT_AFTER_MS;
   }
 }
 

@@ -16,25 +16,25 @@
 import type { ErrorCode } from "../../shared/errors.js";
 import type { NodeHostInfo } from "../../shared/types/control.js";
 import type { HostId, Target } from "../../shared/types/ids.js";
-import { isConnecting } from "../../shared/types/report-rows.js";
-import { EffectiveClock } from "./clock.js";
+import { hasJustBegunConnecting } from "../../shared/types/report-rows.js";
+import { ListeningTimeClock } from "./clock.js";
 import { recordUnreachable, updateFailingHosts } from "./failing.js";
 import { type ReportVerdict, TrackedHost } from "./host.js";
 import { analyzePeerConnectivity, type PeerConnectionAttempt, type PeerConnectivity } from "./isolation.js";
 import { SilentMachineCounter } from "./machines.js";
-import { OutageGuard } from "./outage.js";
+import { OutageRepairLimiter } from "./outage.js";
 import type { DetectorTiming } from "./timing.js";
 import type {
   ApiProbeResult,
+  DetectorHostView,
   DetectorMode,
   DetectorModeReason,
   DetectorView,
   HostState,
-  HostView,
   Liveness,
   RegisteredHost,
 } from "./types.js";
-import { ZoneOutageGuard } from "./zones.js";
+import { ZoneOutageTracker } from "./zones.js";
 
 const KNOWN_PART = 0.9;
 const BRAKE_FRACTION = 0.1;
@@ -55,9 +55,9 @@ interface ActiveHost {
 /** Decides from the hosts' reports which hosts are alive, and whether this master may act. */
 export class FailureDetector {
   readonly #timing: DetectorTiming;
-  readonly #clock: EffectiveClock;
-  readonly #outage: OutageGuard;
-  readonly #zones: ZoneOutageGuard;
+  readonly #clock: ListeningTimeClock;
+  readonly #outage: OutageRepairLimiter;
+  readonly #zones: ZoneOutageTracker;
   readonly #hosts = new Map<HostId, TrackedHost>();
   #linked = false;
   #linkLostMs: number | undefined;
@@ -92,9 +92,9 @@ export class FailureDetector {
 
   constructor(timing: DetectorTiming, nowMs: number) {
     this.#timing = timing;
-    this.#clock = new EffectiveClock(timing.loopLagMs, nowMs);
-    this.#outage = new OutageGuard(timing);
-    this.#zones = new ZoneOutageGuard(timing.zoneHoldMs);
+    this.#clock = new ListeningTimeClock(timing.loopLagMs, nowMs);
+    this.#outage = new OutageRepairLimiter(timing);
+    this.#zones = new ZoneOutageTracker(timing.zoneHoldMs);
     this.#probeMs = nowMs;
   }
 
@@ -297,7 +297,7 @@ export class FailureDetector {
   view(): DetectorView {
     this.#missed = undefined;
     const nowMs = this.#clock.nowMs;
-    const hosts = new Map<HostId, HostView>();
+    const hosts = new Map<HostId, DetectorHostView>();
     for (const host of this.#hosts.values()) hosts.set(host.hostId, this.#hostView(host));
     const { mode, reasons } = this.#mode();
     const connected = this.#leading && this.#clock.running;
@@ -542,7 +542,7 @@ export class FailureDetector {
       for (const contact of caller.contacts) {
         const { hostId: to, connected, failingMs, why } = contact;
         const called = hosts.get(to);
-        if (called === undefined || isConnecting(contact)) continue;
+        if (called === undefined || hasJustBegunConnecting(contact)) continue;
         const failed = !connected && failingMs >= this.#timing.reachMs && this.#isSteady(caller, called);
         attempts.push({ from, to, connected, failed, why });
       }
@@ -590,7 +590,7 @@ export class FailureDetector {
     return nowMs < host.restartedUntilMs ? "Restarted" : "Up";
   }
 
-  #hostView(host: TrackedHost): HostView {
+  #hostView(host: TrackedHost): DetectorHostView {
     const liveness = this.#liveness(host);
     this.#settle(host, liveness);
     const ageMs = this.#clock.nowMs - host.baseMs;

@@ -41,8 +41,8 @@ export class TrackedHost {
   /** True if a report arrived since `baseMs` was set. A restarted timeout alone is not a sign of life. */
   heard = false;
   /**
-   * The value of `EffectiveClock.gaps` at `baseMs`. The clock counts the interruptions in which this master could not
-   * receive reports. If the count has changed since `baseMs`, a report may have been missed.
+   * The value of `ListeningTimeClock.gaps` at `baseMs`. The clock counts the interruptions in which this master could
+   * not receive reports. If the count has changed since `baseMs`, a report may have been missed.
    */
   gaps: number;
   /**
@@ -72,8 +72,8 @@ export class TrackedHost {
    */
   reporting = false;
   /**
-   * True if the host has been silent for a long time (see `HostView.longSilent`). A report resets it, but restarting
-   * the timeout does not.
+   * True if the host has been silent for a long time (see `DetectorHostView.longSilent`). A report resets it, but
+   * restarting the timeout does not.
    */
   longSilent = false;
   /** The result of the last API probe since the host's last report. */

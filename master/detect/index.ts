@@ -1,13 +1,13 @@
 /** Public interface of master/detect: which hosts are alive, what they reported, and whether the master may act. */
 export { eventKindForHostState, findLoggedHostSilences } from "./announced-silence.js";
 export { CurrentReports } from "./current.js";
-export { CLOCK_JUMP_WAIT_MS, type ClockJumpEvent, DeploymentClock } from "./deployment-clock.js";
+export { CLOCK_JUMP_ACCEPT_AFTER_MS, type ClockJumpEvent, DeploymentClock } from "./deployment-clock.js";
 export { FailureDetector } from "./detector.js";
 export type { ReportVerdict } from "./host.js";
 export { HOST_STATE_TRAITS } from "./host-states.js";
 export { type LoadCurves, writeLatencyWeight } from "./load-history.js";
 export {
-  type HostReport,
+  type HostLevelReport,
   type LeaderClaim,
   type ReplicaObservation,
   type ReportChecksumMismatch,
@@ -17,11 +17,11 @@ export {
 export { type DetectorTiming, deriveDetectorTiming, detectorTimingProblems } from "./timing.js";
 export {
   type ApiProbeResult,
+  type DetectorHostView,
   type DetectorMode,
   type DetectorModeReason,
   type DetectorView,
   type HostState,
-  type HostView,
   type Liveness,
   type RegisteredHost,
   registeredHosts,

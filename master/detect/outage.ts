@@ -11,7 +11,7 @@
 import type { DetectorTiming } from "./timing.js";
 
 /** The input of the outage rules. Both numbers count machines, not hosts (see SilentMachineCounter). */
-export interface OutageCounts {
+export interface OutageMachineCounts {
   /**
    * The registered hosts that are expected to report. This excludes hosts that are removed or in maintenance. It also
    * excludes a silent host if it has no members, became silent long before, or is acknowledged as lost.
@@ -35,14 +35,14 @@ const BACK_PART = 0.9;
  * True if so many machines are affected (`silent`) that they probably share a cause: at least half of all machines, or
  * more than a third if there are ten or more machines.
  */
-export function isWidespreadFailure({ hosts, silent }: OutageCounts): boolean {
+export function isWidespreadFailure({ hosts, silent }: OutageMachineCounts): boolean {
   return (
     silent > 0 && (silent >= hosts * OBSERVE_PART || (hosts >= MANY_HOSTS && silent > hosts * OBSERVE_PART_OF_MANY))
   );
 }
 
 /** Decides from the number of silent machines how far repairs are limited. */
-export class OutageGuard {
+export class OutageRepairLimiter {
   readonly #timing: DetectorTiming;
   /** The number of hosts when the outage began. Undefined while there is no outage. */
   #hostsBefore: number | undefined;
@@ -59,7 +59,7 @@ export class OutageGuard {
    * restart the timeouts of the silent hosts. `areReplaced` is true if every silent host's address now belongs to
    * another host that is reporting, so that none of the silent hosts will return.
    */
-  update(counts: OutageCounts, nowMs: number, areReplaced: boolean): RepairRestriction | "ended" {
+  update(counts: OutageMachineCounts, nowMs: number, areReplaced: boolean): RepairRestriction | "ended" {
     const { hosts, silent } = counts;
     const observe = isWidespreadFailure(counts);
     if (observe) this.#largeAtMs = nowMs;

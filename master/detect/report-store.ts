@@ -12,7 +12,7 @@ import { isEquivalentReplicaStatus } from "../../shared/types/report-rows.js";
 import { ReportChecksums, reportBucketOf, storedReplicasChecksum } from "../../shared/types/report-sums.js";
 import type { ShardRecord } from "../db/index.js";
 import { LoadHistory } from "./load-history.js";
-import { StoredReplicas } from "./stored.js";
+import { StoredReplicaIdsByShard } from "./stored.js";
 
 /**
  * A host's report that one of its replicas leads a shard. If several current reports claim the same shard, the newest
@@ -34,7 +34,7 @@ export interface ReplicaObservation {
 }
 
 /** The part of a report that is about the host itself. */
-export type HostReport = Omit<NodeHostInfo, "clusterInfo" | "logInfo" | "logInfoIncluded">;
+export type HostLevelReport = Omit<NodeHostInfo, "clusterInfo" | "logInfo" | "logInfoIncluded">;
 
 /**
  * The parts of a host's stored report that must be requested again. These parts do not match the host's checksums after
@@ -51,7 +51,7 @@ export interface ReportChecksumMismatch {
  * The highest fencing token that a host has seen in a master's request and obeyed. The token is that master's lineage
  * and term.
  */
-export type HighestSeenFencingToken = Pick<HostReport, "hostId" | "highestMasterLineage" | "highestMasterTerm">;
+export type HighestSeenFencingToken = Pick<HostLevelReport, "hostId" | "highestMasterLineage" | "highestMasterTerm">;
 
 /** The read-only interface of the ReportStore, for the planner. */
 export interface ReportView {
@@ -65,9 +65,9 @@ export interface ReportView {
    * hosts that have sent only deltas (partial reports) and no full report.
    */
   obeyedFences(): Iterable<HighestSeenFencingToken>;
-  all(): IterableIterator<HostReport>;
+  all(): IterableIterator<HostLevelReport>;
   /** The latest report of a host. */
-  of(hostId: HostId): HostReport | undefined;
+  of(hostId: HostId): HostLevelReport | undefined;
   /** Replicas that the host runs, in no particular order. */
   replicasOn(hostId: HostId): Iterable<ClusterInfo>;
   /** Shards of which the host runs or stores a replica. */
@@ -95,7 +95,7 @@ export interface ReportView {
 }
 
 interface HostEntry {
-  info: HostReport;
+  info: HostLevelReport;
   readonly byShard: Map<ShardId, ClusterInfo>;
   /**
    * Extra replicas: `byShard` already holds another replica of the same shard. They are rare, because it is always an
@@ -107,7 +107,7 @@ interface HostEntry {
   /** Checksum of the last list of stored replicas. */
   logSum: number;
   /** Stored replicas; undefined until the host has listed them since its start. */
-  readonly stored: StoredReplicas | undefined;
+  readonly stored: StoredReplicaIdsByShard | undefined;
 }
 
 /** The parts of a shard record that also appear in host reports. */
@@ -115,7 +115,7 @@ export type ReportedShardFields = Pick<ShardRecord, "confirmed" | "spec">;
 
 const NO_HOSTS: readonly HostId[] = [];
 const NO_IDS: readonly ReplicaId[] = [];
-const NOTHING = new StoredReplicas();
+const NOTHING = new StoredReplicaIdsByShard();
 
 /** Keeps the last report of every host in memory, indexed by shard. */
 export class ReportStore implements ReportView {
@@ -317,8 +317,8 @@ export class ReportStore implements ReportView {
    * Returns the replicas whose data the host stores. If the report does not list them, uses the last list from the same
    * start of the host, plus the replicas that have been running since.
    */
-  #stored(info: NodeHostInfo, before: HostEntry | undefined): StoredReplicas | undefined {
-    const stored = info.logInfoIncluded ? new StoredReplicas() : sameStart(info, before);
+  #stored(info: NodeHostInfo, before: HostEntry | undefined): StoredReplicaIdsByShard | undefined {
+    const stored = info.logInfoIncluded ? new StoredReplicaIdsByShard() : sameStart(info, before);
     if (stored === undefined) return undefined;
     for (const log of info.logInfoIncluded ? info.logInfo : []) {
       stored.add(log.shardId, log.replicaId);
@@ -353,11 +353,11 @@ export class ReportStore implements ReportView {
     yield* this.#deltaOnlyHosts.values();
   }
 
-  all(): IterableIterator<HostReport> {
+  all(): IterableIterator<HostLevelReport> {
     return [...this.#hosts.values()].map((entry) => entry.info).values();
   }
 
-  of(hostId: HostId): HostReport | undefined {
+  of(hostId: HostId): HostLevelReport | undefined {
     return this.#hosts.get(hostId)?.info;
   }
 
@@ -443,11 +443,11 @@ function compareClaims(a: ClusterInfo, b: ClusterInfo): number {
   return a.lineage - b.lineage || a.term - b.term || a.configChangeIndex - b.configChangeIndex;
 }
 
-function sameStart(info: NodeHostInfo, before: HostEntry | undefined): StoredReplicas | undefined {
+function sameStart(info: NodeHostInfo, before: HostEntry | undefined): StoredReplicaIdsByShard | undefined {
   return before !== undefined && isSameStart(info, before.info) ? before.stored : undefined;
 }
 
-function isSameStart(info: HostReport, was: HostReport): boolean {
+function isSameStart(info: HostLevelReport, was: HostLevelReport): boolean {
   return (
     was.dataSetId === info.dataSetId &&
     was.incarnation.counter === info.incarnation.counter &&

@@ -8,7 +8,7 @@ import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 const NO_IDS: readonly ReplicaId[] = [];
 
 /** Maps each shard to the ids of its replicas that have data on one host, whether or not the replicas are running. */
-export class StoredReplicas {
+export class StoredReplicaIdsByShard {
   readonly #ids = new Map<ShardId, ReplicaId | readonly ReplicaId[]>();
 
   shardIds(): Iterable<ShardId> {
@@ -36,7 +36,7 @@ export class StoredReplicas {
   }
 
   /** Shards whose stored replicas differ from those in `other`. */
-  *differing(other: StoredReplicas): Generator<ShardId> {
+  *differing(other: StoredReplicaIdsByShard): Generator<ShardId> {
     for (const shardId of this.#ids.keys()) {
       const [ids, others] = [this.of(shardId), other.of(shardId)];
       if (ids.length !== others.length || ids.some((id) => !others.includes(id))) yield shardId;

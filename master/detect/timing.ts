@@ -4,15 +4,15 @@
  * timeouts that only masters use.
  */
 import {
-  type ControlTiming,
-  controlTimingProblems,
+  type ControlPlaneTiming,
   DOWN_AFTER_DEFAULT_MS,
   DOWN_AFTER_MAX_MS,
   DOWN_AFTER_MIN_MS,
-  deriveControlTiming,
+  deriveControlPlaneTiming,
+  findControlPlaneTimingProblems,
 } from "../../shared/config/timing.js";
 
-export interface DetectorTiming extends ControlTiming {
+export interface DetectorTiming extends ControlPlaneTiming {
   /** Maximum time for which a new leader waits for reports. Hosts that are gone must not stop repairs permanently. */
   readonly warmUpCapMs: number;
   /**
@@ -60,7 +60,7 @@ export interface DetectorTiming extends ControlTiming {
 }
 
 export function deriveDetectorTiming(downMs: number = DOWN_AFTER_DEFAULT_MS): DetectorTiming {
-  const control = deriveControlTiming(downMs);
+  const control = deriveControlPlaneTiming(downMs);
   return {
     ...control,
     warmUpCapMs: Math.max(2 * control.warmUpMs, Math.min(300_000, downMs * 1.2)),
@@ -82,7 +82,7 @@ export function deriveDetectorTiming(downMs: number = DOWN_AFTER_DEFAULT_MS): De
 
 /** Validates the timeouts, and returns one message for each problem. The result is empty if they are valid. */
 export function detectorTimingProblems(t: DetectorTiming): string[] {
-  const problems = controlTimingProblems(t);
+  const problems = findControlPlaneTimingProblems(t);
   if (!(t.downMs >= DOWN_AFTER_MIN_MS && t.downMs <= DOWN_AFTER_MAX_MS)) {
     problems.push(`downMs ${t.downMs}, expected ${DOWN_AFTER_MIN_MS} to ${DOWN_AFTER_MAX_MS}`);
   }

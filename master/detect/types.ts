@@ -1,7 +1,7 @@
 /** The read-only results of failure detection. */
 import type { RunningReplica } from "../../shared/types/host-answer.js";
 import type { DataSetId, HostId, Incarnation, ShardId } from "../../shared/types/ids.js";
-import type { MasterView } from "../db/index.js";
+import type { MasterStateView } from "../db/index.js";
 import type { RoundTripEstimate } from "./round-trip.js";
 
 /**
@@ -56,7 +56,7 @@ export type ApiProbeResult =
  * What the failure detector knows about one host. "Effective" times are on a clock that advances only while this master
  * can receive reports (clock.ts).
  */
-export interface HostView {
+export interface DetectorHostView {
   readonly hostId: HostId;
   readonly state: HostState;
   readonly liveness: Liveness;
@@ -176,7 +176,7 @@ export interface DetectorView {
    * these hosts are not replaced during that time.
    */
   readonly failingAlike?: readonly HostId[];
-  readonly hosts: ReadonlyMap<HostId, HostView>;
+  readonly hosts: ReadonlyMap<HostId, DetectorHostView>;
 }
 
 /** The part of a host record that detection needs. */
@@ -202,7 +202,7 @@ export interface RegisteredHost {
  * Converts the host records into the input of FailureDetector.setHosts. `wallClockMs` is only used to determine whether
  * a maintenance has ended.
  */
-export function* registeredHosts(db: MasterView, wallClockMs: number): Generator<RegisteredHost> {
+export function* registeredHosts(db: MasterStateView, wallClockMs: number): Generator<RegisteredHost> {
   for (const host of db.hosts.values()) {
     const { hostId, raftAddress, dataSetId, pastDataSets, incarnation, removed } = host;
     const maintenance = host.maintenanceUntilMs > wallClockMs;

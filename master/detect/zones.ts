@@ -2,7 +2,7 @@
  * Detects the failure of a zone: most of its hosts are silent, while the hosts of other zones are not. Such failures
  * are usually temporary, so the zone's hosts do not count as Down until `zoneHoldMs` has passed.
  */
-import type { OutageCounts } from "./outage.js";
+import type { OutageMachineCounts } from "./outage.js";
 import type { DetectorModeReason } from "./types.js";
 
 const HOSTS_MIN = 3;
@@ -10,7 +10,7 @@ const OUT_PART = 0.55;
 const OTHERS_PART = 0.1;
 
 /** Tracks the failed zones, whose hosts do not count as Down until `zoneHoldMs` has passed. */
-export class ZoneOutageGuard {
+export class ZoneOutageTracker {
   readonly #holdMs: number;
   /** Failed zones, with the time of their failure. */
   readonly #outSinceMs = new Map<string, number>();
@@ -20,7 +20,7 @@ export class ZoneOutageGuard {
   }
 
   /** Updates which zones have failed, from the counts of each zone. A failure ends when enough hosts are back. */
-  update(counts: ReadonlyMap<string, OutageCounts>, nowMs: number): void {
+  update(counts: ReadonlyMap<string, OutageMachineCounts>, nowMs: number): void {
     let hosts = 0;
     let silent = 0;
     for (const zone of counts.values()) {
@@ -53,6 +53,6 @@ export class ZoneOutageGuard {
   }
 }
 
-function isOut(zone: OutageCounts | undefined): boolean {
+function isOut(zone: OutageMachineCounts | undefined): boolean {
   return zone !== undefined && zone.silent >= zone.hosts * OUT_PART;
 }

@@ -25,7 +25,7 @@ export interface LeaderTransfer {
 export type LeaderTransferSender = (host: HostRecord, transfers: readonly LeaderTransfer[]) => Promise<unknown>;
 
 /** Sends planned leader transfers to the API port of hosts that do not receive requests over NATS. */
-export class ApiLeaderTransfers {
+export class LeaderTransferApiFallback {
   readonly #env: Pick<Env, "now" | "logger">;
   readonly #transfer: LeaderTransferSender;
   readonly #askedMs = new Map<HostId, number>();
@@ -65,7 +65,7 @@ export class ApiLeaderTransfers {
 }
 
 /** Returns a function that requests leader transfers by calling the host's API port. */
-export function createApiTransferSender(access: ClientAccess): LeaderTransferSender {
+export function createApiLeaderTransferSender(access: ClientAccess): LeaderTransferSender {
   return async ({ apiAddress }, transfers) => {
     const client = new HostClient(apiAddress, access);
     const calls = transfers.map(({ shardId, replicaId }) =>

@@ -10,7 +10,7 @@
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import type { BackupOptions } from "../backup/index.js";
-import { type BackupScheduleRecord, isFeatureEnabled } from "../db/index.js";
+import { type BackupScheduleProgress, isFeatureEnabled } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
 import { nextCronTime } from "./cron.js";
@@ -28,7 +28,7 @@ const CLOCKS_DIFFER_MS = 300_000;
 export type ScheduledBackupOptions = BackupOptions & { readonly expression: string };
 
 /** Starts the scheduled backups on the leading master, and makes up for missed ones. */
-export class BackupSchedule {
+export class BackupScheduler {
   readonly #env: Env;
   readonly #master: Master;
   readonly #options: ScheduledBackupOptions;
@@ -89,13 +89,13 @@ export class BackupSchedule {
     return Math.floor(this.#env.wallClockMs());
   }
 
-  #record(): BackupScheduleRecord {
+  #record(): BackupScheduleProgress {
     const { schedule } = this.#master.store.view().backups;
     const own = this.#doneUntilMs || (schedule.doneUntilMs === 0 ? this.#followedAtMs : 0);
     return own > schedule.doneUntilMs ? { doneUntilMs: own, isBegun: false } : schedule;
   }
 
-  async #save(schedule: BackupScheduleRecord): Promise<void> {
+  async #save(schedule: BackupScheduleProgress): Promise<void> {
     const { store } = this.#master;
     if (isFeatureEnabled(store, "setBackupSchedule")) await store.commit({ kind: "setBackupSchedule", schedule });
   }

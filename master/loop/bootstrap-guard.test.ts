@@ -5,26 +5,33 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
-import { DISCOVER_SUBJECT, rollCallSubject } from "../../shared/bus/subjects.js";
+import { DISCOVER_DEPLOYMENT_SUBJECT, rollCallSubject } from "../../shared/bus/subjects.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { decodeDiscoverRequest, encodeDiscoverReply } from "../../shared/wire/index.js";
 import { info } from "../../test/kit/detect/detect-fixtures.js";
 import { ManualClock } from "../../test/kit/manual-clock.js";
 import { MasterState } from "../db/index.js";
 import { ReportStore } from "../detect/index.js";
-import { BootstrapGuard, type BootstrapGuardOptions } from "./bootstrap-guard.js";
+import { MasterSplitBrainGuard, type MasterSplitBrainGuardOptions } from "./bootstrap-guard.js";
 
 const DEPLOYMENT = 7;
 const LISTEN_MS = 9_000;
 
-async function open(move?: BootstrapGuardOptions["move"]) {
+async function open(move?: MasterSplitBrainGuardOptions["move"]) {
   const time = new ManualClock(1);
   const broker = new SimBroker({ env: time.env });
   const [bus, other] = [broker.createBus("a"), broker.createBus("b")];
   await time.run(0);
   const reports = new ReportStore(1_000);
   const env = { ...createRealEnv(), ...time.env };
-  const bootstrapGuard = new BootstrapGuard({ env, bus, reports, deploymentId: DEPLOYMENT, listenMs: LISTEN_MS, move });
+  const bootstrapGuard = new MasterSplitBrainGuard({
+    env,
+    bus,
+    reports,
+    deploymentId: DEPLOYMENT,
+    listenMs: LISTEN_MS,
+    move,
+  });
   return { time, broker, bus, other, reports, bootstrapGuard };
 }
 
@@ -82,7 +89,7 @@ test("leading masters of the same deployment are detected; those of another one 
     [DEPLOYMENT + 1, false],
   ] as const) {
     const { time, other, bootstrapGuard } = await open();
-    other.subscribe(DISCOVER_SUBJECT, ({ payload }) => {
+    other.subscribe(DISCOVER_DEPLOYMENT_SUBJECT, ({ payload }) => {
       other.publish(
         decodeDiscoverRequest(payload).replyTo,
         encodeDiscoverReply({ deploymentId: answered, masters: ["m:1", "n:1"], takesDeltas: true }),

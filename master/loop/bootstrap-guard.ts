@@ -14,16 +14,20 @@
  * - Shard 0 was rebuilt with a new membership (`drumline master recover`), and no operator has confirmed its state yet.
  */
 import type { Bus, BusSubscription } from "../../shared/bus/port.js";
-import { DISCOVER_SUBJECT, discoverReplySubject, rollCallSubject } from "../../shared/bus/subjects.js";
+import {
+  DISCOVER_DEPLOYMENT_SUBJECT,
+  discoverDeploymentReplySubject,
+  rollCallSubject,
+} from "../../shared/bus/subjects.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import type { TimeMs } from "../../shared/types/ids.js";
 import { decodeDiscoverReply, encodeDiscoverRequest } from "../../shared/wire/index.js";
-import type { MasterView } from "../db/index.js";
+import type { MasterStateView } from "../db/index.js";
 import type { ReportView } from "../detect/index.js";
 import type { MasterAddressMove } from "../members/index.js";
 
-export interface BootstrapGuardOptions {
+export interface MasterSplitBrainGuardOptions {
   readonly env: Env;
   readonly bus: Bus;
   readonly reports: ReportView;
@@ -47,8 +51,8 @@ const ROLL_CALL = new Uint8Array(0);
  * Keeps these masters from acting while there are signs that the deployment has another set of masters, or while shard
  * 0 has been rebuilt (`drumline master recover`) and no operator has confirmed its state.
  */
-export class BootstrapGuard {
-  readonly #options: BootstrapGuardOptions;
+export class MasterSplitBrainGuard {
+  readonly #options: MasterSplitBrainGuardOptions;
   #reply: BusSubscription | undefined;
   /** The time since which this master has been listening without interruption. Undefined while it is not listening. */
   #sinceMs: TimeMs | undefined;
@@ -60,7 +64,7 @@ export class BootstrapGuard {
    */
   #lateRefusal = "";
 
-  constructor(options: BootstrapGuardOptions) {
+  constructor(options: MasterSplitBrainGuardOptions) {
     this.#options = options;
   }
 
@@ -111,7 +115,7 @@ export class BootstrapGuard {
   }
 
   /** Returns why the masters must only observe, or "" if they may act. `own` is this leader's lineage and term. */
-  whyObserveOnly(db: MasterView, own: Fence): string {
+  whyObserveOnly(db: MasterStateView, own: Fence): string {
     // These masters have sent requests only to registered hosts. So if an unregistered host reports that it has obeyed
     // masters, those must have been other masters.
     if (this.isListening) this.#lateRefusal ||= this.#objection((hostId) => !db.hosts.has(hostId));
@@ -138,7 +142,7 @@ export class BootstrapGuard {
 
   #ask(): TimeMs {
     const { env, bus, deploymentId } = this.#options;
-    const replyTo = discoverReplySubject(env.random.hex(8));
+    const replyTo = discoverDeploymentReplySubject(env.random.hex(8));
     this.#reply = bus.subscribe(replyTo, (message) => {
       try {
         const answer = decodeDiscoverReply(message.payload);
@@ -147,7 +151,7 @@ export class BootstrapGuard {
         env.logger.warn({ error: errorText(error) }, "dropped an unreadable discovery response");
       }
     });
-    bus.publish(DISCOVER_SUBJECT, encodeDiscoverRequest("", replyTo));
+    bus.publish(DISCOVER_DEPLOYMENT_SUBJECT, encodeDiscoverRequest("", replyTo));
     this.callRoll();
     return env.now();
   }

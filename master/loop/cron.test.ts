@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import cron from "node-cron";
 import { isOpError } from "../../shared/errors.js";
-import { checkCronExpression, nextCronTime, splitCronExpression } from "./cron.js";
+import { checkCronExpression, nextCronTime, splitCronByDayFields } from "./cron.js";
 
 /** The next times in this zone, written in UTC. */
 function times(zone: string, expression: string, after: string, count: number): string[] {
@@ -27,10 +27,10 @@ test("cron expressions are checked before a master opens anything", () => {
 });
 
 test("a day of the month and a day of the week: either matches, as in cron(5)", () => {
-  assert.deepEqual(splitCronExpression("0 3 1,15 * 5"), ["0 3 1,15 * *", "0 3 * * 5"]);
-  assert.deepEqual(splitCronExpression("30 0 3 13 6 Fri"), ["30 0 3 13 6 *", "30 0 3 * 6 Fri"]);
+  assert.deepEqual(splitCronByDayFields("0 3 1,15 * 5"), ["0 3 1,15 * *", "0 3 * * 5"]);
+  assert.deepEqual(splitCronByDayFields("30 0 3 13 6 Fri"), ["30 0 3 13 6 *", "30 0 3 * 6 Fri"]);
   for (const one of ["0 3 * * 5", "0 3 1 * *", "0 3 */2 * 5", "0 3 ? * 5", "@daily"]) {
-    assert.deepEqual(splitCronExpression(one), [one]);
+    assert.deepEqual(splitCronByDayFields(one), [one]);
   }
   assert.deepEqual(times("UTC", "0 3 15 * 5", "2026-06-10T00:00", 2), ["2026-06-12T03:00", "2026-06-15T03:00"]);
 });

@@ -29,7 +29,7 @@ export function checkCronExpression(name: string, expression: string): void {
  * If an expression gives both a day of month and a day of week, splits it into two expressions, one for each field. In
  * cron(5) it is enough that one of the two fields matches, but node-cron requires both to match.
  */
-export function splitCronExpression(expression: string): readonly string[] {
+export function splitCronByDayFields(expression: string): readonly string[] {
   const fields = expression.trim().split(/\s+/);
   const dayOfMonth = fields.length - 3;
   const dayOfWeek = fields.length - 1;
@@ -44,7 +44,7 @@ export function splitCronExpression(expression: string): readonly string[] {
  * matches.
  */
 export function nextCronTime(expression: string, afterMs: number): number {
-  return Math.min(...splitCronExpression(expression).map((one) => nextOf(one, afterMs)));
+  return Math.min(...splitCronByDayFields(expression).map((one) => nextOf(one, afterMs)));
 }
 
 /**

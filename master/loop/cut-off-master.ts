@@ -7,7 +7,7 @@
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import type { DetectorTiming, FailureDetector } from "../detect/index.js";
-import { type MasterStore, transferToNextMaster } from "../members/index.js";
+import { type MasterStore, transferLeadershipToNextMaster } from "../members/index.js";
 
 export interface CutOffLeaderHandoverOptions {
   readonly env: Pick<Env, "now" | "logger">;
@@ -39,7 +39,7 @@ export class CutOffLeaderHandover {
     if (!store.leadership().leading || nowMs - this.#notReceivingAtMs > timing.steadyMs) this.#usefulAtMs = nowMs;
     if (detector.hears || nowMs - this.#usefulAtMs < timing.downMs) return;
     this.#usefulAtMs = nowMs;
-    transferToNextMaster(store).then(
+    transferLeadershipToNextMaster(store).then(
       (to) =>
         to !== undefined &&
         env.logger.warn({ to }, "this master is not receiving the hosts' reports, so it has transferred leadership"),

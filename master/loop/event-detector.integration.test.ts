@@ -4,16 +4,16 @@ import { test } from "node:test";
 import { TIMING, World, WorldMaster } from "../../test/sim/planner/planner-world.js";
 import type { Plan, PlanView } from "../plan/index.js";
 import { describeWaitReasons } from "../plan/index.js";
-import { ChangeEventDetector } from "./event-detector.js";
+import { StateChangeEventBuilder } from "./event-detector.js";
 
-function events(news: ChangeEventDetector, view: PlanView, plan: Plan | undefined): string[] {
+function events(news: StateChangeEventBuilder, view: PlanView, plan: Plan | undefined): string[] {
   assert.ok(plan !== undefined);
   return news.of(view, plan).flatMap((c) => (c.kind === "appendEvent" ? [`${c.event} ${c.subject}`] : []));
 }
 
 test("after a broker outage no shard is reported as without quorum, except those that lost it", () => {
   const world = World.ready(4, [{}, {}, {}]);
-  const news = new ChangeEventDetector();
+  const news = new StateChangeEventBuilder();
   const reported: string[] = [];
   const run = (forMs: number): void => {
     for (let passed = 0; passed < forMs; passed += 250) {
@@ -47,7 +47,7 @@ for (const [name, voters] of [
 ] as const) {
   test(`after a power cut new masters do not wait for a host with ${name} that died long before`, () => {
     const world = World.ready(3, [{ voters }]);
-    const news = new ChangeEventDetector();
+    const news = new StateChangeEventBuilder();
     const old = [1, 2, 3].find((i) => world.host(i).replicas.size === 0) ?? 3;
     const others = [1, 2, 3].filter((i) => i !== old);
     world.kill(old);
@@ -68,7 +68,7 @@ for (const [name, voters] of [
 
 /** Steps a world, and collects the events about shards and the highest number of unavailable ones. */
 function watched(world: World) {
-  const news = new ChangeEventDetector();
+  const news = new StateChangeEventBuilder();
   const seen = { events: [] as string[], unavailable: 0 };
   const run = (forMs: number): void => {
     for (let passed = 0; passed < forMs; passed += 250) {

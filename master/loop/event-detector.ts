@@ -26,7 +26,7 @@ const HEALTHS: ReadonlyMap<ShardHealth, Severity> = new Map<ShardHealth, Severit
 const SHARDS_MAX = 32;
 
 /** Compares consecutive cycles of the leading master, and turns the changes into events for the event log. */
-export class ChangeEventDetector {
+export class StateChangeEventBuilder {
   readonly #hosts = new Map<string, HostState>();
   readonly #shards = new Map<ShardId, ShardHealth>();
   readonly #longSilent = new Set<string>();

@@ -4,7 +4,7 @@
  * minute. Further events are only counted.
  */
 import type { Logger } from "../../shared/env/env.js";
-import type { EventRecord, MasterView, Severity } from "../db/index.js";
+import type { EventRecord, MasterStateView, Severity } from "../db/index.js";
 
 const PERIOD_MS = 60_000;
 const LINES_MAX = 20;
@@ -39,7 +39,7 @@ export class EventLogger {
    * Logs the new events. The leader must call this in each cycle. The first call after an election logs nothing, and
    * only remembers the current sequence number.
    */
-  write({ events, nextEventSequence }: Pick<MasterView, "events" | "nextEventSequence">, nowMs: number): void {
+  write({ events, nextEventSequence }: Pick<MasterStateView, "events" | "nextEventSequence">, nowMs: number): void {
     const from = this.#nextSequence ?? nextEventSequence;
     this.#nextSequence = nextEventSequence;
     this.#endPeriods(nowMs);

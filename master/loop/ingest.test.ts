@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
-import { DISCOVER_SUBJECT, deltaSubject, reportSubject } from "../../shared/bus/index.js";
+import { DISCOVER_DEPLOYMENT_SUBJECT, deltaReportSubject, fullReportSubject } from "../../shared/bus/index.js";
 import { silentLogger } from "../../shared/env/env.js";
 import { TimeSlicer } from "../../shared/scheduling/slicer.js";
 import type { HostDelta, NodeHostInfo, ReportReply } from "../../shared/types/control.js";
@@ -60,16 +60,17 @@ async function rig() {
   await world.until(Promise.all([bus.ready({ timeoutMs: 1_000 }), hosts.ready({ timeoutMs: 1_000 })]));
   const ask = async (subject: string, payload: Uint8Array): Promise<ReportReply> =>
     decodeReportReply(await world.until(hosts.request(subject, payload, { timeoutMs: 1_000 })));
-  const whole = (report: NodeHostInfo) => ask(reportSubject(DEPLOYMENT), encodeNodeHostInfo({ ...report, ...START }));
+  const whole = (report: NodeHostInfo) =>
+    ask(fullReportSubject(DEPLOYMENT), encodeNodeHostInfo({ ...report, ...START }));
   const delta = (one: HostDelta) =>
-    ask(deltaSubject(DEPLOYMENT), encodeHostDelta({ ...one, info: { ...one.info, ...START } }));
+    ask(deltaReportSubject(DEPLOYMENT), encodeHostDelta({ ...one, info: { ...one.info, ...START } }));
   const publish = (subject: string, payload: Uint8Array): void => hosts.publish(subject, payload);
   const answers: boolean[] = [];
   const replyTo = "drumline.discover.0123456789abcdef";
   hosts.subscribe(replyTo, ({ payload }) => answers.push(decodeDiscoverReply(payload).takesDeltas));
   /** Sends the discovery request of a host whose reports got no reply. Resolves to `takesDeltas` of the reply. */
   const discover = async (hostId: string): Promise<boolean | undefined> => {
-    hosts.publish(DISCOVER_SUBJECT, encodeDiscoverRequest(hostId, replyTo));
+    hosts.publish(DISCOVER_DEPLOYMENT_SUBJECT, encodeDiscoverRequest(hostId, replyTo));
     await world.run(50);
     return answers.pop();
   };
@@ -161,7 +162,7 @@ test("a large report is read in slices; the host's next report is read after it,
     if (watching.on) env.timers.soon(poll);
   };
   poll();
-  publish(reportSubject(DEPLOYMENT), encodeNodeHostInfo(large));
+  publish(fullReportSubject(DEPLOYMENT), encodeNodeHostInfo(large));
   const sums = new ReportChecksums();
   for (const row of rows) sums.add(row);
   const reply = await delta(deltaOf(info("h1", 2), sums.toArray()));

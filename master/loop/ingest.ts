@@ -5,11 +5,11 @@
  */
 import type { Bus, BusMessage, BusSubscription } from "../../shared/bus/port.js";
 import {
-  DISCOVER_SUBJECT,
-  deltaSubject,
+  DISCOVER_DEPLOYMENT_SUBJECT,
+  deltaReportSubject,
+  fullReportSubject,
+  hostRequestResultSubject,
   registryGetSubject,
-  reportSubject,
-  resultSubject,
 } from "../../shared/bus/subjects.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
@@ -57,8 +57,8 @@ export interface MasterBusReceiverOptions {
    */
   readonly downAfterMs: number;
   /**
-   * Returns `MasterView.snapshotRate`: each host's bandwidth for snapshot transfers in bytes per second, or 0 if each
-   * host uses its own setting. Every reply carries this value.
+   * Returns `MasterStateView.snapshotRate`: each host's bandwidth for snapshot transfers in bytes per second, or 0 if
+   * each host uses its own setting. Every reply carries this value.
    */
   readonly snapshotRate: () => number;
   /** The feature level in force, which every reply carries. */
@@ -157,15 +157,15 @@ export class MasterBusReceiver {
     };
     this.#subscriptions = [
       bus.subscribe(
-        reportSubject(deploymentId),
+        fullReportSubject(deploymentId),
         inTurn((m) => this.#report(m)),
       ),
       bus.subscribe(
-        deltaSubject(deploymentId),
+        deltaReportSubject(deploymentId),
         inTurn((m) => this.#delta(m)),
       ),
       bus.subscribe(
-        resultSubject(deploymentId),
+        hostRequestResultSubject(deploymentId),
         guarded((m) => this.#result(m)),
       ),
       bus.subscribe(
@@ -173,7 +173,7 @@ export class MasterBusReceiver {
         guarded((m) => this.#registryGet(m)),
       ),
       bus.subscribe(
-        DISCOVER_SUBJECT,
+        DISCOVER_DEPLOYMENT_SUBJECT,
         guarded((m) => this.#discover(m)),
       ),
     ];

@@ -16,7 +16,7 @@ import type { MasterStore } from "../members/index.js";
 import {
   DirtyShards,
   EMPTY_PLAN_MEMORY,
-  maxFeatureLevelOfHosts,
+  maxFeatureLevelAllowedByHosts,
   type Plan,
   type PlanConfig,
   type PlanMemory,
@@ -27,14 +27,14 @@ import {
   runPlanningPassInSteps,
   VoterSpreadTracker,
 } from "../plan/index.js";
-import type { BootstrapGuard } from "./bootstrap-guard.js";
-import { ChangeEventDetector } from "./event-detector.js";
+import type { MasterSplitBrainGuard } from "./bootstrap-guard.js";
+import { StateChangeEventBuilder } from "./event-detector.js";
 import { EventLogger } from "./event-log.js";
-import { LeaderTransferEvents } from "./leader-events.js";
+import { LeaderTransferEventBuilder } from "./leader-events.js";
 import { type LeaderFencingToken, LeadershipVerifier } from "./leadership-proof.js";
 import { InitialReportPhase } from "./report-intake.js";
 import type { HostRequestDispatcher } from "./request-dispatch.js";
-import { RequestedLeaders } from "./requested-leaders.js";
+import { RequestedLeaderTransfers } from "./requested-leaders.js";
 
 export interface LeaderLoopOptions {
   readonly env: Env;
@@ -47,7 +47,7 @@ export interface LeaderLoopOptions {
   readonly reports: ReportStore;
   readonly dispatcher: Pick<HostRequestDispatcher, "set" | "refusals" | "clear">;
   readonly bootstrapGuard: Pick<
-    BootstrapGuard,
+    MasterSplitBrainGuard,
     "whyNotInitialised" | "whyObserveOnly" | "isListening" | "callRoll" | "stop"
   >;
   /** Makes voters of the new masters that have caught up (master-members.ts). */
@@ -113,14 +113,14 @@ export class LeaderLoop {
   #maintenanceRevision = -1;
   #notInitialised = "";
   #balanceUntilMs = Number.POSITIVE_INFINITY;
-  readonly #eventDetector = new ChangeEventDetector();
-  readonly #leaderEvents = new LeaderTransferEvents();
+  readonly #eventDetector = new StateChangeEventBuilder();
+  readonly #leaderEvents = new LeaderTransferEventBuilder();
   readonly #log: EventLogger;
   readonly #dirtyShards = new DirtyShards();
   #spread = new VoterSpreadTracker();
   #spreading: Promise<void> | undefined;
   readonly #intake = new InitialReportPhase();
-  readonly #requestedLeaders: RequestedLeaders;
+  readonly #requestedLeaders: RequestedLeaderTransfers;
   readonly #givenUp = new Map<ShardId, ReadonlySet<HostId>>();
   #planner: PlannerModuleResult | undefined;
   #planMs = 0;
@@ -135,7 +135,7 @@ export class LeaderLoop {
     this.#options = options;
     this.#leadershipProof = new LeadershipVerifier(options);
     this.#log = new EventLogger(options.env.logger);
-    this.#requestedLeaders = new RequestedLeaders(options.env);
+    this.#requestedLeaders = new RequestedLeaderTransfers(options.env);
   }
 
   /**
@@ -397,7 +397,7 @@ export class LeaderLoop {
     if (observeOnly !== "" || db.scheduler.paused || db.featureLevel >= FEATURE_LEVEL_MAX) return;
     const { raiseFeatureLevel, env } = this.#options;
     try {
-      await raiseFeatureLevel(maxFeatureLevelOfHosts(view));
+      await raiseFeatureLevel(maxFeatureLevelAllowedByHosts(view));
     } catch (error) {
       env.logger.debug({ error: errorText(error) }, "the feature level is not raised yet");
     }

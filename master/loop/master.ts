@@ -5,8 +5,8 @@
 
 import type { NodeHostOptions } from "../../nodehost/index.js";
 import type { Bus, BusMessage, BusSubscription, ControlSignatures } from "../../shared/bus/port.js";
-import { signedBus } from "../../shared/bus/signed-bus.js";
-import { allProbeSubjectsPattern, registrySubject } from "../../shared/bus/subjects.js";
+import { withMessageSigning } from "../../shared/bus/signed-bus.js";
+import { masterSelfProbeSubjectPattern, registrySubject } from "../../shared/bus/subjects.js";
 import type { Env, Logger, TimerHandle } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
@@ -16,15 +16,15 @@ import type { MutualTls } from "../../shared/tls/index.js";
 import type { RegistryView } from "../../shared/types/control.js";
 import { encodeRegistryView } from "../../shared/wire/index.js";
 import {
-  type BackupOperation,
-  BackupOperations,
   type BackupOptions,
   type BackupResult,
-  DivergedReplicaBackups,
+  type BackupRun,
+  BackupRunner,
+  DivergedReplicaQuarantiner,
 } from "../backup/index.js";
 import type { HostRecord, MasterCommand } from "../db/index.js";
 import {
-  CLOCK_JUMP_WAIT_MS,
+  CLOCK_JUMP_ACCEPT_AFTER_MS,
   type ClockJumpEvent,
   CurrentReports,
   DeploymentClock,
@@ -37,24 +37,28 @@ import type { MasterAddressMove, MasterMember, ReportedMasterMembership } from "
 import {
   DeadMasterReplacer,
   EmptyMasterReplacer,
-  HostVersionLogger,
   listMasterStatuses,
   MasterCertificateMonitor,
   type MasterMemberStatus,
   MasterPeers,
   MasterStore,
+  OutdatedHostLogger,
   raiseFeatureLevel,
 } from "../members/index.js";
 import { derivePlanConfig, type PlanConfig } from "../plan/index.js";
-import { ApiLeaderTransfers, createApiTransferSender, type LeaderTransferSender } from "./api-transfers.js";
-import { BootstrapGuard } from "./bootstrap-guard.js";
+import {
+  createApiLeaderTransferSender,
+  LeaderTransferApiFallback,
+  type LeaderTransferSender,
+} from "./api-transfers.js";
+import { MasterSplitBrainGuard } from "./bootstrap-guard.js";
 import { CutOffLeaderHandover } from "./cut-off-master.js";
 import { MasterBusReceiver } from "./ingest.js";
 import { LeaderLoop, type LeaderLoopStep } from "./leader-loop.js";
-import { Registry, type RegistrySource, registryPage } from "./registry-source.js";
+import { buildRegistryPage, Registry, type RegistrySource } from "./registry-source.js";
 import { HostRequestDispatcher } from "./request-dispatch.js";
 import { grpcScrubHostCalls, Scrubber, type ScrubHostCalls } from "./scrub.js";
-import { MasterSelfMonitor } from "./self-watch.js";
+import { MasterConnectivityMonitor } from "./self-watch.js";
 import { createApiHostProbe, type SilentHostProbeFunction, SilentHostProber } from "./silent-hosts.js";
 import { UnverifiedSenders } from "./unverified-senders.js";
 
@@ -82,7 +86,7 @@ export interface MasterOptions {
   /**
    * If true, the operator confirms that the unresponsive initial masters have never run, so that a majority can start
    * without them. If the operator is wrong, the unresponsive masters and the hosts remember the earlier run, and
-   * `BootstrapGuard` keeps the new masters from acting.
+   * `MasterSplitBrainGuard` keeps the new masters from acting.
    */
   readonly assumeNew?: boolean | undefined;
   /**
@@ -145,7 +149,7 @@ export class Master {
   readonly reports: ReportStore;
   readonly loop: LeaderLoop;
   readonly scrubber: Scrubber;
-  readonly backups: BackupOperations;
+  readonly backups: BackupRunner;
   readonly peers: MasterPeers;
   readonly certificates: MasterCertificateMonitor;
   readonly silentHosts: SilentHostProber;
@@ -153,11 +157,11 @@ export class Master {
   readonly emptyMasters: EmptyMasterReplacer;
   readonly unverified: UnverifiedSenders;
   readonly clock: DeploymentClock;
-  readonly #kept: DivergedReplicaBackups;
-  readonly #watch: MasterSelfMonitor;
-  readonly #apiTransfers: ApiLeaderTransfers;
+  readonly #kept: DivergedReplicaQuarantiner;
+  readonly #watch: MasterConnectivityMonitor;
+  readonly #apiTransfers: LeaderTransferApiFallback;
   readonly #ingest: MasterBusReceiver;
-  readonly #versionLog: HostVersionLogger;
+  readonly #versionLog: OutdatedHostLogger;
   readonly #startedMs: number;
   #probes: BusSubscription | undefined;
   #faultTimer: TimerHandle | undefined;
@@ -203,12 +207,12 @@ export class Master {
     const { replicaId } = store;
     this.unverified = new UnverifiedSenders({ env, deploymentId, reportIntervalMs: timing.reportIntervalMs });
     const onRefused = (message: BusMessage): string => this.unverified.onRefused(message);
-    const bus = signedBus(options.bus, { mutualTls, signatures, env, onRefused });
+    const bus = withMessageSigning(options.bus, { mutualTls, signatures, env, onRefused });
     this.options = { ...options, bus };
     this.store = store;
     this.slicer = store.host.slicer;
     this.#startedMs = env.now();
-    this.#versionLog = new HostVersionLogger(env.logger);
+    this.#versionLog = new OutdatedHostLogger(env.logger);
     this.detector = new FailureDetector(timing, env.now());
     this.reports = new ReportStore(timing.reportIntervalMs, (shardId) => store.shard(shardId));
     const dispatcher = new HostRequestDispatcher(bus, env, deploymentId);
@@ -217,7 +221,7 @@ export class Master {
     const cycleMs = Math.max(50, Math.min(1_000, timing.reportIntervalMs / 2));
     const onCycle = (): void => this.#afterCycle();
     const listenMs = isAlone ? 0 : LISTEN_INTERVALS * timing.reportIntervalMs;
-    const bootstrapGuard = new BootstrapGuard({ env, bus, reports, deploymentId, listenMs, move: options.move });
+    const bootstrapGuard = new MasterSplitBrainGuard({ env, bus, reports, deploymentId, listenMs, move: options.move });
     const parts = { env, slicer, store, detector, reports, dispatcher, bootstrapGuard };
     this.spares = new DeadMasterReplacer({
       env,
@@ -240,14 +244,17 @@ export class Master {
     this.certificates = new MasterCertificateMonitor(env, mutualTls, this.peers);
     this.clock = deploymentClockOf(store, options);
     const view = () => this.loop.view();
-    this.backups = new BackupOperations({ env, store, access, peers: this.peers, clock: this.clock, view });
+    this.backups = new BackupRunner({ env, store, access, peers: this.peers, clock: this.clock, view });
     const ask = options.askHost ?? createApiHostProbe(access);
     const poke = (): void => this.loop.poke();
     this.silentHosts = new SilentHostProber({ env, detector, ask, onChange: poke });
-    this.#apiTransfers = new ApiLeaderTransfers(env, options.transferLeaders ?? createApiTransferSender(access));
+    this.#apiTransfers = new LeaderTransferApiFallback(
+      env,
+      options.transferLeaders ?? createApiLeaderTransferSender(access),
+    );
     const { dataDir, raftAddress } = options;
     const files = createRealFiles();
-    this.#kept = new DivergedReplicaBackups({ env, store, access, view, dataDir, raftAddress, files });
+    this.#kept = new DivergedReplicaQuarantiner({ env, store, access, view, dataDir, raftAddress, files });
     const commit = (command: MasterCommand): Promise<number> =>
       command.kind === "quarantine" ? this.#kept.quarantine(command) : store.commit(command);
     this.scrubber = new Scrubber({ env, view, commit, source: options.states ?? grpcScrubHostCalls(access) });
@@ -264,7 +271,7 @@ export class Master {
         const { fence } = this.loop;
         return fence === undefined || store.view().deploymentId === 0 ? undefined : fence;
       },
-      registry: (afterShardId) => registryPage(this.#registrySource(), afterShardId),
+      registry: (afterShardId) => buildRegistryPage(this.#registrySource(), afterShardId),
       onReport: poke,
       apiAddresses: () => this.members().map((member) => member.apiAddress),
       onUnverified: (hostId, reason) => this.unverified.onHost(hostId, reason),
@@ -294,7 +301,7 @@ export class Master {
   }
 
   /** Like `backup`, but returns immediately. */
-  beginBackup(backupOptions: BackupOptions): BackupOperation {
+  beginBackup(backupOptions: BackupOptions): BackupRun {
     return this.backups.beginInDirectory(backupOptions);
   }
 
@@ -337,7 +344,7 @@ export class Master {
     const { bus, deploymentId, mutualTls } = this.options;
     if (mutualTls !== undefined) {
       this.#probes = bus.subscribe(
-        allProbeSubjectsPattern(deploymentId),
+        masterSelfProbeSubjectPattern(deploymentId),
         (message) => void this.unverified.onProbe(message),
       );
     }
@@ -412,17 +419,17 @@ function selfMonitorOf(
   detector: FailureDetector,
   replicaId: number,
   onDown: () => void,
-): MasterSelfMonitor {
+): MasterConnectivityMonitor {
   const tickMs = Math.max(20, Math.min(250, timing.reportIntervalMs / 4));
   const { loopLagMs } = timing;
   const masterId = `${replicaId}-${env.random.hex(4)}`;
-  return new MasterSelfMonitor({ env, bus, detector, deploymentId, masterId, tickMs, loopLagMs, onDown });
+  return new MasterConnectivityMonitor({ env, bus, detector, deploymentId, masterId, tickMs, loopLagMs, onDown });
 }
 
 /** Tells the operator, in the log and as an event, what the masters do about a jump ("step") of the hosts' clocks. */
 function reportClockStep(store: Pick<MasterStore, "commit">, env: Env, { kind, stepMs }: ClockJumpEvent): void {
   const step = `${Math.round(Math.abs(stepMs) / 1000)} s ${stepMs > 0 ? "forward" : "back"}`;
-  const minutes = CLOCK_JUMP_WAIT_MS / 60_000;
+  const minutes = CLOCK_JUMP_ACCEPT_AFTER_MS / 60_000;
   const text = {
     held: `the clocks of the hosts stepped ${step}; objects follow in ${pluralize(minutes, "minute")} unless they return`,
     followed: `the time of objects followed the clocks of the hosts ${step}`,

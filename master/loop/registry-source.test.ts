@@ -6,7 +6,7 @@ import type { RegistryView } from "../../shared/types/control.js";
 import { decodeRegistryView, encodeRegistryView } from "../../shared/wire/index.js";
 import { create, facts, fresh, THREE } from "../../test/kit/db/db-fixtures.js";
 import { applyMasterCommand, type MasterCommand, type MasterState } from "../db/index.js";
-import { Registry, type RegistrySource, registryPage } from "./registry-source.js";
+import { buildRegistryPage, Registry, type RegistrySource } from "./registry-source.js";
 
 function sourceOf(state: MasterState): RegistrySource {
   return { db: state.view(), current: { leaderOf: () => undefined } };
@@ -52,7 +52,7 @@ test("a reader that gets all changes, or reads all pages, forgets what was remov
   };
   const readAll = (): void => {
     for (let after = 0, first = true; first || after !== 0; first = false) {
-      const page = registryPage(sourceOf(state), after);
+      const page = buildRegistryPage(sourceOf(state), after);
       read.take(page);
       after = page.nextShardId;
     }
@@ -80,7 +80,7 @@ test("a keyspace is published as in creation immediately, and until its last sha
   for (const view of [
     registry.news(sourceOf(state)),
     registry.turn(sourceOf(state)),
-    registryPage(sourceOf(state), 0),
+    buildRegistryPage(sourceOf(state), 0),
   ]) {
     assert.deepEqual(creatingOf(view), ["main"]);
   }

@@ -9,12 +9,12 @@ import type { HostId, ShardId } from "../../shared/types/ids.js";
 import type { Role } from "../../shared/types/membership.js";
 import {
   defaultKeyspaceOf,
-  findRetiringSplit,
+  findSplitThatRetiredShard,
   type HostRecord,
-  isRestoring,
+  isShardOfUnfinishedRestore,
   type KeyspaceRecord,
   listOpenSplits,
-  type MasterView,
+  type MasterStateView,
   parentSlotBoundsOf,
   type ShardRecord,
   slotsByShard,
@@ -39,7 +39,7 @@ const IDS_PER_PAGE = 10_000;
 
 /** The data from which the registry is built: the state of shard 0, and the leaders that hosts currently report. */
 export interface RegistrySource {
-  readonly db: MasterView;
+  readonly db: MasterStateView;
   readonly current: Pick<CurrentReports, "leaderOf">;
 }
 
@@ -94,7 +94,7 @@ export class Registry {
    * changed keyspaces, and those of new splits. The result includes all new shards, because the creation of a shard is
    * an operation.
    */
-  #shardNews(db: MasterView): ShardId[] {
+  #shardNews(db: MasterStateView): ShardId[] {
     const underWay = new Set([...db.operations.values()].map((operation) => operation.shardId));
     for (const shardId of underWay) if (!this.#underWay.has(shardId)) this.#underWay.set(shardId, undefined);
     for (const shardId of this.#ofChangedKeyspaces(db)) this.#underWay.set(shardId, undefined);
@@ -115,7 +115,7 @@ export class Registry {
    * Returns the parent and children of each split that has just taken effect. They are published in one message, and
    * before all other changes, because client calls wait until they learn the new shards.
    */
-  #ofNewSplits(db: MasterView): ShardId[] {
+  #ofNewSplits(db: MasterStateView): ShardId[] {
     const published = listOpenSplits(db).filter(({ stage }) => stage === "published");
     const added = published.filter(({ splitId }) => !this.#splitIds.includes(splitId));
     this.#splitIds = published.map(({ splitId }) => splitId);
@@ -127,7 +127,7 @@ export class Registry {
    * Watching the operations is not enough: a restored keyspace appears, is renamed and replaces a deleted keyspace
    * without any operation.
    */
-  #ofChangedKeyspaces(db: MasterView): ShardId[] {
+  #ofChangedKeyspaces(db: MasterStateView): ShardId[] {
     const now = new Set(db.keyspaces.values());
     const before = this.#keyspaces ?? now;
     this.#keyspaces = now;
@@ -148,7 +148,7 @@ const NO_RANGE = { nextShardId: 0, afterShardId: 0, throughShardId: 0 };
  * Returns one page of the registry for a client. The page has shards with ids above `afterShardId`. The first page also
  * has all hosts.
  */
-export function registryPage(source: RegistrySource, afterShardId: ShardId): RegistryView {
+export function buildRegistryPage(source: RegistrySource, afterShardId: ShardId): RegistryView {
   const { db } = source;
   const hosts = hostsOf(afterShardId === 0 ? [...db.hosts.values()] : []);
   return { ...headOf(db), ...hosts, ...shardsAfter(source, afterShardId, SHARDS_PER_PAGE) };
@@ -157,7 +157,7 @@ export function registryPage(source: RegistrySource, afterShardId: ShardId): Reg
 type Head = Pick<RegistryView, "revision" | "creatingKeyspaces" | "defaultKeyspace">;
 
 /** The fields that every part of the registry has. */
-function headOf(db: MasterView): Head {
+function headOf(db: MasterStateView): Head {
   const creating = [...db.keyspaces.values()].filter(({ ranges }) => ranges.some(({ shardId }) => shardId === 0));
   const defaultKeyspace = defaultKeyspaceOf(db);
   return {
@@ -220,9 +220,9 @@ function shardsOf({ db, current }: RegistrySource, shardIds: Iterable<ShardId>):
     const shard = db.shards.get(shardId);
     if (shard === undefined || shard.tombstone) continue;
     const claim = current.leaderOf(shardId);
-    const own = isRestoring(shard) ? undefined : slots.get(shardId);
+    const own = isShardOfUnfinishedRestore(shard) ? undefined : slots.get(shardId);
     const isCopy = own !== undefined && db.keyspaces.get(own.keyspace)?.isCopy === true;
-    const split = findRetiringSplit(db, shardId);
+    const split = findSplitThatRetiredShard(db, shardId);
     shards.push({
       shardId,
       name: shard.spec.name,

@@ -4,7 +4,7 @@
  * carry the leader's fencing token (lineage and term), so lost or repeated requests do no harm.
  */
 import type { Bus } from "../../shared/bus/port.js";
-import { hostSubject } from "../../shared/bus/subjects.js";
+import { hostRequestSubject } from "../../shared/bus/subjects.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import type { HostRequest, HostResult } from "../../shared/types/control.js";
@@ -78,7 +78,7 @@ export class HostRequestDispatcher {
 
   #push(hostId: HostId, request: HostRequest): boolean {
     try {
-      this.#bus.publish(hostSubject(this.#deploymentId, hostId), encodeHostRequest(request));
+      this.#bus.publish(hostRequestSubject(this.#deploymentId, hostId), encodeHostRequest(request));
       return true;
     } catch (error) {
       this.#env.logger.debug(

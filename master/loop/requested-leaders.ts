@@ -20,7 +20,7 @@ interface LeaderRequest {
 }
 
 /** The leader transfers that operators have requested and that are still open. */
-export class RequestedLeaders {
+export class RequestedLeaderTransfers {
   readonly #env: Env;
   readonly #requests = new Map<ShardId, LeaderRequest>();
 

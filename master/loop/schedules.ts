@@ -5,7 +5,7 @@
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
-import { BackupSchedule, type ScheduledBackupOptions } from "./backup-schedule.js";
+import { BackupScheduler, type ScheduledBackupOptions } from "./backup-schedule.js";
 import { checkCronExpression, nextCronTime } from "./cron.js";
 import type { Master } from "./master.js";
 
@@ -36,14 +36,14 @@ export function checkSchedules(settings: Readonly<Record<string, unknown>>): voi
 
 /** Runs a master's scheduled tasks: backups, scrubs, and the opening of the time windows for balancing. */
 export class ScheduledJobRunner {
-  readonly #backups: BackupSchedule | undefined;
+  readonly #backups: BackupScheduler | undefined;
   readonly #timer: TimerHandle | undefined;
 
   constructor(env: Env, master: Master, { backup, balance, scrub }: ScheduledJobRunnerOptions) {
     checkSchedules({ backupSchedule: backup?.expression, balanceWindow: balance?.expression, scrubSchedule: scrub });
     const polls: (() => void)[] = [];
     if (backup !== undefined) {
-      const backups = new BackupSchedule(env, master, backup);
+      const backups = new BackupScheduler(env, master, backup);
       this.#backups = backups;
       master.backups.schedule = backups;
       polls.push(() => void backups.poll());

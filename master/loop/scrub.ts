@@ -20,7 +20,7 @@ import { type Env, pause } from "../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import { pluralize } from "../../shared/text/count.js";
 import type { HostId, Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
-import { findRetiringSplit, type MasterCommand, type MasterView, type ShardRecord } from "../db/index.js";
+import { findSplitThatRetiredShard, type MasterCommand, type MasterStateView, type ShardRecord } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import { compareStateHashes, type PlanView, type ReplicaStateHash, type StateHashVerdict } from "../plan/index.js";
 
@@ -375,10 +375,10 @@ interface Member {
  * Returns the ids of all shards to scrub, in ascending order. Deleted shards are left out, and so are shards that a
  * split has retired, which have no objects to compare.
  */
-function livingShards(db: MasterView): ShardId[] {
+function livingShards(db: MasterStateView): ShardId[] {
   const living: ShardId[] = [];
   for (let shardId = 1; shardId < db.nextShardId; shardId++) {
-    if (db.shards.get(shardId)?.tombstone === false && findRetiringSplit(db, shardId) === undefined)
+    if (db.shards.get(shardId)?.tombstone === false && findSplitThatRetiredShard(db, shardId) === undefined)
       living.push(shardId);
   }
   return living;

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import type { Bus } from "../../shared/bus/port.js";
 import { silentLogger } from "../../shared/env/env.js";
 import { VirtualWorld } from "../../test/kit/virtual-world.js";
-import { MasterSelfMonitor } from "./self-watch.js";
+import { MasterConnectivityMonitor } from "./self-watch.js";
 
 test("a host that becomes Down is reported at the next tick, and once", async () => {
   const world = new VirtualWorld(1);
@@ -27,7 +27,7 @@ test("a host that becomes Down is reported at the next tick, and once", async ()
   const reportedMs: number[] = [];
   const times = { tickMs: 250, loopLagMs: 1_000 };
   const onDown = () => reportedMs.push(world.nowMs);
-  const watch = new MasterSelfMonitor({ env, bus, detector, deploymentId: 1, masterId: "1", ...times, onDown });
+  const watch = new MasterConnectivityMonitor({ env, bus, detector, deploymentId: 1, masterId: "1", ...times, onDown });
   watch.start();
   await world.run(1_100);
   assert.deepEqual(reportedMs, []);

@@ -6,12 +6,12 @@
  */
 import type { Bus } from "../../shared/bus/port.js";
 import { NatsServerSwitcher } from "../../shared/bus/server-search.js";
-import { probeSubject } from "../../shared/bus/subjects.js";
+import { masterSelfProbeSubject } from "../../shared/bus/subjects.js";
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { isOpError } from "../../shared/errors.js";
 import type { FailureDetector } from "../detect/index.js";
 
-/** The options of `MasterSelfMonitor`. */
+/** The options of `MasterConnectivityMonitor`. */
 export interface WatchOptions {
   readonly env: Env;
   readonly bus: Pick<Bus, "publish" | "subscribe" | "status" | "onStatus" | "move">;
@@ -49,7 +49,7 @@ const MOVE_AFTER_MS_MIN = 6_000;
  * Detects when this master itself receives no messages, and tells the failure detector, so that silent hosts are not
  * blamed.
  */
-export class MasterSelfMonitor {
+export class MasterConnectivityMonitor {
   readonly #options: WatchOptions;
   readonly #release: (() => void)[] = [];
   #timer: TimerHandle | undefined;
@@ -72,7 +72,7 @@ export class MasterSelfMonitor {
 
   start(): void {
     const { bus, env, detector, deploymentId, masterId, tickMs } = this.#options;
-    const probe = bus.subscribe(probeSubject(deploymentId, masterId), () => {
+    const probe = bus.subscribe(masterSelfProbeSubject(deploymentId, masterId), () => {
       this.#probesOut = 0;
       detector.onProbe(env.now());
     });
@@ -106,7 +106,7 @@ export class MasterSelfMonitor {
       this.#lastProbeMs = nowMs;
       this.#search();
       try {
-        bus.publish(probeSubject(deploymentId, masterId), PROBE);
+        bus.publish(masterSelfProbeSubject(deploymentId, masterId), PROBE);
         this.#probesOut += 1;
       } catch (error) {
         this.#probesOut = 0;

@@ -3,11 +3,11 @@
  * an operator sees which processes `controlSignatures: require` would cut off. A forger can add any name to the list.
  */
 import type { BusMessage } from "../../shared/bus/port.js";
-import { deltaSubject, reportSubject, resultSubject } from "../../shared/bus/subjects.js";
+import { deltaReportSubject, fullReportSubject, hostRequestResultSubject } from "../../shared/bus/subjects.js";
 import type { Env } from "../../shared/env/env.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { TimeMs } from "../../shared/types/ids.js";
-import { decodeHostResult, hostIdOfDelta, hostIdOfReport } from "../../shared/wire/index.js";
+import { decodeHostResult, hostIdOfDeltaReport, hostIdOfReport } from "../../shared/wire/index.js";
 
 export interface UnverifiedSender {
   /** The sender that the message claims to come from: `host <host id>` or `master <replica id>`. */
@@ -36,9 +36,9 @@ export class UnverifiedSenders {
     this.#env = env;
     this.#listedMs = Math.max(LISTED_MS, 3 * reportIntervalMs);
     this.#hostIdOf = new Map([
-      [reportSubject(deploymentId), hostIdOfReport],
-      [deltaSubject(deploymentId), hostIdOfDelta],
-      [resultSubject(deploymentId), (payload) => decodeHostResult(payload).hostId],
+      [fullReportSubject(deploymentId), hostIdOfReport],
+      [deltaReportSubject(deploymentId), hostIdOfDeltaReport],
+      [hostRequestResultSubject(deploymentId), (payload) => decodeHostResult(payload).hostId],
     ]);
   }
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ClusterInfo } from "../../shared/types/control.js";
 import { MasterState } from "../db/index.js";
-import { nextEmptyMasterStep } from "./empty-masters.js";
+import { nextEmptyMasterReplacementStep } from "./empty-masters.js";
 import { whyMasterReplacementIsBlocked } from "./master-members.js";
 
 const DEAD_MS = 60_000;
@@ -28,7 +28,7 @@ function stepOf(state: State): string {
   const membership = { ...members, lineage, configChangeIndex: 1, removed: new Set(removed) };
   const progress = [...mapOf(silentMs)].map(([replicaId, ms]) => ({ replicaId, match: 1, silentMs: ms }));
   const info = { isLeader: true, replicaId: 1, lineage, membership, progress } as Partial<ClusterInfo> as ClusterInfo;
-  const step = nextEmptyMasterStep(info, { deadMs: DEAD_MS, waiting, recorded });
+  const step = nextEmptyMasterReplacementStep(info, { deadMs: DEAD_MS, waiting, recorded });
   return step === undefined ? "" : `${step.kind} ${Object.values(step.replacement).slice(0, 3).join(" ")}`;
 }
 

@@ -17,10 +17,10 @@ import type { TimeMs } from "../../shared/types/ids.js";
 import { isFeatureEnabled, type MasterReplacement } from "../db/index.js";
 import {
   addMaster,
-  isJoining,
+  masterSilenceMs,
+  mayStillBeJoining,
   nextMasterId,
   removeMaster,
-  silentMs,
   whyMasterReplacementIsBlocked,
 } from "./master-members.js";
 import type { MasterStore } from "./store.js";
@@ -39,7 +39,7 @@ export interface EmptyMasterReplacerOptions {
 }
 
 /** One step in replacing a master that has lost its data. */
-export interface EmptyMasterStep {
+export interface EmptyMasterReplacementStep {
   /** `begin` records the replacement in shard 0, and `cancel` deletes that record. */
   readonly kind: "begin" | "cancel" | "remove" | "add";
   readonly replacement: MasterReplacement;
@@ -53,15 +53,16 @@ interface Rules extends Pick<EmptyMasterReplacerOptions, "deadMs"> {
 }
 
 /** Returns the leader's next step in replacing a master without data, or undefined if none is needed or possible. */
-export function nextEmptyMasterStep(
+export function nextEmptyMasterReplacementStep(
   info: ClusterInfo,
   { deadMs, waiting, recorded }: Rules,
-): EmptyMasterStep | undefined {
+): EmptyMasterReplacementStep | undefined {
   const { membership, lineage } = info;
   if (!info.isLeader || membership === undefined) return undefined;
   const newId = nextMasterId(membership);
   const lost = [...membership.voters].filter(
-    ([id, raftAddress]) => id !== info.replicaId && waiting.includes(raftAddress) && silentMs(info, id) >= deadMs,
+    ([id, raftAddress]) =>
+      id !== info.replicaId && waiting.includes(raftAddress) && masterSilenceMs(info, id) >= deadMs,
   );
   if (recorded?.lineage === lineage && recorded.newId === newId) {
     if (!membership.voters.has(recorded.oldId)) return { kind: "add", replacement: recorded };
@@ -70,7 +71,7 @@ export function nextEmptyMasterStep(
   const [oldId, raftAddress] = lost[0] ?? [];
   if (oldId === undefined || raftAddress === undefined) return undefined;
   // Make one change at a time: a spare, or a master that an operator has added, may be about to replace the lost voter.
-  if ([...membership.nonVotings.keys()].some((id) => isJoining(info, id))) return undefined;
+  if ([...membership.nonVotings.keys()].some((id) => mayStillBeJoining(info, id))) return undefined;
   return { kind: "begin", replacement: { raftAddress, oldId, newId, lineage } };
 }
 
@@ -108,7 +109,7 @@ export class EmptyMasterReplacer {
     const voters = info.isLeader ? [...(info.membership?.voters ?? [])] : [];
     return voters.flatMap(([id, raftAddress]) => {
       const ageMs = env.now() - (this.#askedMs.get(raftAddress) ?? Number.NEGATIVE_INFINITY);
-      return ageMs < Math.min(WAITING_MS, silentMs(info, id)) ? [raftAddress] : [];
+      return ageMs < Math.min(WAITING_MS, masterSilenceMs(info, id)) ? [raftAddress] : [];
     });
   }
 
@@ -147,12 +148,12 @@ export class EmptyMasterReplacer {
     }
   }
 
-  #nextStep(): EmptyMasterStep | undefined {
+  #nextStep(): EmptyMasterReplacementStep | undefined {
     const { store, deadMs } = this.#options;
     const recorded = store.view().masterReplacement;
     const waiting = this.list();
     if (recorded === undefined && waiting.length === 0) return undefined;
-    return nextEmptyMasterStep(store.info(), { deadMs, waiting, recorded });
+    return nextEmptyMasterReplacementStep(store.info(), { deadMs, waiting, recorded });
   }
 
   #whyNot(): string {
@@ -161,7 +162,7 @@ export class EmptyMasterReplacer {
     return "that needs version 0.4 on all masters and hosts; run drumline master replace";
   }
 
-  async #carryOut({ kind, replacement }: EmptyMasterStep): Promise<void> {
+  async #carryOut({ kind, replacement }: EmptyMasterReplacementStep): Promise<void> {
     const { env, store } = this.#options;
     const { raftAddress, oldId } = replacement;
     if (kind === "begin" || kind === "cancel") {

@@ -42,7 +42,7 @@ export async function raiseFeatureLevel(
  * Logs which hosts keep the feature level from rising, or are too old for the level. It logs whenever the list of these
  * hosts changes.
  */
-export class HostVersionLogger {
+export class OutdatedHostLogger {
   readonly #logger: Pick<Logger, "warn">;
   #lines: readonly string[] = [];
 

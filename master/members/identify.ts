@@ -3,8 +3,8 @@
  * running masters have added for its address, or, if no master has ever run, its entry in the list of initial masters.
  *
  * Invariants: a master with an empty directory never takes the id of a member that may have voted. Such a master never
- * creates a second shard 0 while an existing shard 0 answers. BootstrapGuard detects masters that do not answer at this
- * moment.
+ * creates a second shard 0 while an existing shard 0 answers. MasterSplitBrainGuard detects masters that do not answer
+ * at this moment.
  */
 import { OpError } from "../../shared/errors.js";
 import type { ReplicaId } from "../../shared/types/ids.js";

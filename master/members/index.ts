@@ -1,7 +1,7 @@
 /** Public interface of master/members: this master's replica of shard 0, and the membership of the masters. */
 export { confirmMasterAddressMove, type MasterAddressMove } from "./confirm-move.js";
 export { EmptyMasterReplacer } from "./empty-masters.js";
-export { HostVersionLogger, raiseFeatureLevel } from "./feature-level.js";
+export { OutdatedHostLogger, raiseFeatureLevel } from "./feature-level.js";
 export { decideMasterStart, type MasterMember, type ReportedMasterMembership } from "./identify.js";
 export { MasterCertificateMonitor } from "./master-certificates.js";
 export {
@@ -11,7 +11,7 @@ export {
   planAddMaster,
   planRemoveMaster,
   removeMaster,
-  transferToNextMaster,
+  transferLeadershipToNextMaster,
 } from "./master-members.js";
 export { MasterPeers, type PeerAnswer } from "./master-peers.js";
 export { DeadMasterReplacer, SPARE_MASTER_POLL_MS } from "./spare-masters.js";

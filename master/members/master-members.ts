@@ -9,7 +9,7 @@ import { withPortOffset } from "../../shared/input/host-port.js";
 import { pluralize } from "../../shared/text/count.js";
 import type { ClusterInfo, MemberProgress } from "../../shared/types/control.js";
 import type { Build } from "../../shared/types/features.js";
-import { MASTER_SHARD, type ReplicaId } from "../../shared/types/ids.js";
+import { MASTER_SHARD_ID, type ReplicaId } from "../../shared/types/ids.js";
 import { type Membership, membersOf, type Role, roleOf } from "../../shared/types/membership.js";
 import type { MasterMember } from "./identify.js";
 import type { MasterStore } from "./store.js";
@@ -89,13 +89,13 @@ export function isCaughtUp(info: ClusterInfo, replicaId: ReplicaId): boolean {
  * On the leader: returns the time since the leader last heard from the given master. The time restarts at each change
  * of leader.
  */
-export function silentMs({ progress }: ClusterInfo, replicaId: ReplicaId): number {
+export function masterSilenceMs({ progress }: ClusterInfo, replicaId: ReplicaId): number {
   return progress.find((p) => p.replicaId === replicaId)?.silentMs ?? 0;
 }
 
 /** On the leader: true if this non-voting master answers, or may still be starting. */
-export function isJoining(info: ClusterInfo, replicaId: ReplicaId): boolean {
-  return silentMs(info, replicaId) < JOIN_MS;
+export function mayStillBeJoining(info: ClusterInfo, replicaId: ReplicaId): boolean {
+  return masterSilenceMs(info, replicaId) < JOIN_MS;
 }
 
 /** Returns why the leader must not replace masters automatically, or "" if it may. */
@@ -113,7 +113,7 @@ export function silentVoters({ membership, progress, replicaId }: ClusterInfo): 
 }
 
 /** On the leader: promotes a new master that has caught up. A failure is retried in the next cycle. */
-export async function promoteMasters(
+export async function promoteCaughtUpMaster(
   store: MasterStore,
   mayVote: (info: ClusterInfo, raftAddress: string) => boolean,
 ): Promise<void> {
@@ -122,7 +122,7 @@ export async function promoteMasters(
   if (!info.isLeader || membership === undefined || membership.nonVotings.size === 0) return;
   for (const [replicaId, target] of membership.nonVotings) {
     if (!isCaughtUp(info, replicaId) || !mayVote(info, target)) continue;
-    await store.host.syncRequestAddReplica(MASTER_SHARD, replicaId, target, membership.configChangeIndex, STEP);
+    await store.host.syncRequestAddReplica(MASTER_SHARD_ID, replicaId, target, membership.configChangeIndex, STEP);
     return;
   }
 }
@@ -158,13 +158,13 @@ export function planAddMaster(store: MasterStore, raftAddress: string): MasterCh
 
 /**
  * On the leader: adds the master at this address to shard 0 as a non-voting member, unless it is a member already.
- * `promoteMasters` gives it a vote later.
+ * `promoteCaughtUpMaster` gives it a vote later.
  */
 export async function addMaster(store: MasterStore, raftAddress: string): Promise<MasterChange> {
   const change = planAddMaster(store, raftAddress);
   if (!change.needed) return change;
   const { configChangeIndex } = leadersMembership(store.info());
-  await store.host.syncRequestAddNonVoting(MASTER_SHARD, change.replicaId, raftAddress, configChangeIndex, STEP);
+  await store.host.syncRequestAddNonVoting(MASTER_SHARD_ID, change.replicaId, raftAddress, configChangeIndex, STEP);
   return change;
 }
 
@@ -196,12 +196,12 @@ export function planRemoveMaster(store: MasterStore, raftAddress: string): Maste
 }
 
 /** On the leader: transfers the leadership to the next reachable voter in the order of ids, and returns that voter. */
-export async function transferToNextMaster(store: MasterStore): Promise<ReplicaId | undefined> {
+export async function transferLeadershipToNextMaster(store: MasterStore): Promise<ReplicaId | undefined> {
   const { progress, membership, replicaId } = store.info();
   const heard = progress.filter((p) => membership?.voters.has(p.replicaId) && p.replicaId !== replicaId && isHeard(p));
   const ids = heard.map((p) => p.replicaId).sort((a, b) => a - b);
   const to = ids.find((id) => id > replicaId) ?? ids[0];
-  if (to !== undefined) await store.host.syncRequestLeaderTransfer(MASTER_SHARD, to, STEP);
+  if (to !== undefined) await store.host.syncRequestLeaderTransfer(MASTER_SHARD_ID, to, STEP);
   return to;
 }
 
@@ -214,13 +214,13 @@ export async function removeMaster(store: MasterStore, raftAddress: string): Pro
   if (!change.needed) return change;
   const { configChangeIndex } = leadersMembership(store.info());
   if (change.replicaId === store.replicaId) {
-    await transferToNextMaster(store);
+    await transferLeadershipToNextMaster(store);
     throw new OpError(
       "DL_ERR_NOT_LEADER",
       `master ${change.replicaId} transferred leadership, because it is being removed`,
     );
   }
-  await store.host.syncRequestDeleteReplica(MASTER_SHARD, change.replicaId, configChangeIndex, STEP);
+  await store.host.syncRequestDeleteReplica(MASTER_SHARD_ID, change.replicaId, configChangeIndex, STEP);
   return change;
 }
 

@@ -1,7 +1,7 @@
 /** Calls from the leading master to the other masters, to query their local state: backups and certificates. */
 import { Access, type ClientAccess } from "../../shared/access/index.js";
 import { MonitoredHostConnection } from "../../shared/client/hosts/connection.js";
-import { createCallLimit, HostCallSender } from "../../shared/client/hosts/host-link.js";
+import { createCallTimeLimits, HostCallSender } from "../../shared/client/hosts/host-link.js";
 import { OpError } from "../../shared/errors.js";
 import type { Method } from "../../shared/wire/index.js";
 import type { MasterMemberStatus } from "./master-members.js";
@@ -56,7 +56,7 @@ export class MasterPeers {
       const link =
         this.#links.get(apiAddress) ?? new HostCallSender(new MonitoredHostConnection(apiAddress, this.#access));
       this.#links.set(apiAddress, link);
-      return { master, reply: await link.call(method, request, createCallLimit(TIMEOUT_MS)) };
+      return { master, reply: await link.call(method, request, createCallTimeLimits(TIMEOUT_MS)) };
     } catch (error) {
       return { master, error };
     }

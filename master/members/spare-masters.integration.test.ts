@@ -6,7 +6,7 @@ import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { Deployment } from "../../test/kit/deployment.js";
 import { newlyFatal } from "../../test/kit/survival.js";
 import { eventually } from "../../test/kit/wait.js";
-import { mustDelayPromotion, nextSpareMasterStep } from "./spare-masters.js";
+import { mustDelaySparePromotion, nextSpareMasterStep } from "./spare-masters.js";
 
 const DEAD_MS = 60_000;
 
@@ -70,7 +70,7 @@ test("M9: whichever step is due for a spare that has caught up, the masters surv
   ]) {
     const info = leader(voters, ["s1"], [3]);
     const isRemoved = nextSpareMasterStep(info, { ...RULES, wanted: voters.length })?.kind === "remove";
-    assert.equal(mustDelayPromotion(info), isRemoved, "exactly one of the two steps is due");
+    assert.equal(mustDelaySparePromotion(info), isRemoved, "exactly one of the two steps is due");
     const next = new Map(info.membership.voters);
     if (isRemoved) next.delete(3);
     else next.set(voters.length + 1, "s1");

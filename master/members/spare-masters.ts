@@ -14,10 +14,10 @@ import { type Membership, membersOf } from "../../shared/types/membership.js";
 import {
   addMaster,
   isCaughtUp,
-  isJoining,
-  promoteMasters,
+  masterSilenceMs,
+  mayStillBeJoining,
+  promoteCaughtUpMaster,
   removeMaster,
-  silentMs,
   silentVoters,
   whyMasterReplacementIsBlocked,
 } from "./master-members.js";
@@ -84,7 +84,7 @@ export function nextSpareMasterStep(info: ClusterInfo, rules: Rules): SpareMaste
   if (!info.isLeader || membership === undefined || spares.length === 0) return undefined;
   const { voters, nonVotings } = membership;
   const dead = deadMaster(info, rules);
-  const joining = [...nonVotings.keys()].filter((id) => isJoining(info, id));
+  const joining = [...nonVotings.keys()].filter((id) => mayStillBeJoining(info, id));
   const isSucceeded = voters.size % 2 === 1 && joining.some((id) => isCaughtUp(info, id));
   if (dead !== undefined && (voters.size > wanted || isSucceeded)) return { kind: "remove", ...dead };
 
@@ -107,7 +107,7 @@ export function nextSpareMasterStep(info: ClusterInfo, rules: Rules): SpareMaste
 
 function deadMaster(info: ClusterInfo, { deadMs }: Rules): Omit<SpareMasterStep, "kind"> | undefined {
   for (const [replicaId, raftAddress] of info.membership?.voters ?? []) {
-    const forMs = silentMs(info, replicaId);
+    const forMs = masterSilenceMs(info, replicaId);
     if (replicaId === info.replicaId || forMs < deadMs) continue;
     return { raftAddress, why: `master ${replicaId} at ${raftAddress} is silent for ${Math.round(forMs / 1_000)} s` };
   }
@@ -124,7 +124,7 @@ function freeSpares(membership: Membership, spares: readonly string[]): string[]
  * wait ends when that voter returns or is removed. After a change of leader the removal takes longer, because the new
  * leader has to wait `deadMs` again before it considers the voter dead.
  */
-export function mustDelayPromotion(info: ClusterInfo): boolean {
+export function mustDelaySparePromotion(info: ClusterInfo): boolean {
   return (info.membership?.voters.size ?? 0) % 2 === 1 && silentVoters(info).length > 0;
 }
 
@@ -165,7 +165,7 @@ export class DeadMasterReplacer {
     for (const [replicaId, raftAddress] of info.membership?.nonVotings ?? []) {
       const silent = silentVoters(info).join(", ");
       if (!isCaughtUp(info, replicaId)) texts.push(`waiting for the master at ${raftAddress} to start and catch up`);
-      else if (mustDelayPromotion(info))
+      else if (mustDelaySparePromotion(info))
         texts.push(`${raftAddress} becomes a voter when master ${silent} is back or removed`);
     }
     if (dead === undefined) return texts.join("; ");
@@ -183,7 +183,10 @@ export class DeadMasterReplacer {
   async advance(): Promise<void> {
     const { store, spares } = this.#options;
     await this.#replace();
-    await promoteMasters(store, (info, raftAddress) => !(spares.includes(raftAddress) && mustDelayPromotion(info)));
+    await promoteCaughtUpMaster(
+      store,
+      (info, raftAddress) => !(spares.includes(raftAddress) && mustDelaySparePromotion(info)),
+    );
   }
 
   #isRecent(times: ReadonlyMap<string, TimeMs>, raftAddress: string, withinMs: number): boolean {

@@ -7,7 +7,7 @@ import { NodeHost, type NodeHostOptions, VERSION, withPeerRules } from "../../no
 import { isErrorCode, isOpError, OpError } from "../../shared/errors.js";
 import type { ClusterInfo } from "../../shared/types/control.js";
 import { type Build, FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
-import { MASTER_SHARD, type ReplicaId, type ShardId, type Term } from "../../shared/types/ids.js";
+import { MASTER_SHARD_ID, type ReplicaId, type ShardId, type Term } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
 import {
   checkCommandFeatureLevel,
@@ -16,7 +16,7 @@ import {
   type MasterCommand,
   type MasterCommandResult,
   MasterDb,
-  type MasterView,
+  type MasterStateView,
   type ShardRecord,
 } from "../db/index.js";
 import { decideMasterStart, type MasterMember, type ReportedMasterMembership } from "./identify.js";
@@ -89,7 +89,7 @@ export class MasterStore {
       const present = replicasHere(host, dataDir);
       const known = await ask(present);
       const start = decideMasterStart({ raftAddress, dataDir, initial: members }, present, known);
-      for (const removed of start.removed) await host.removeData(MASTER_SHARD, removed);
+      for (const removed of start.removed) await host.removeData(MASTER_SHARD_ID, removed);
       const first = start.how === "initial" ? members : [];
       const initial = new Map(first.map((m) => [m.replicaId, m.raftAddress]));
       const { replicaId } = start;
@@ -97,7 +97,7 @@ export class MasterStore {
       // deployment is not new, so the option is ignored.
       const isNew = assumeNew === true && start.how !== "join" && known?.led !== true;
       const snapshots = { snapshotEntries: 5_000, compactionOverhead: 1_000 };
-      const config = { shardId: MASTER_SHARD, replicaId, ...snapshots, ...(isNew ? { assumeNew: true } : {}) };
+      const config = { shardId: MASTER_SHARD_ID, replicaId, ...snapshots, ...(isNew ? { assumeNew: true } : {}) };
       await host.startConcurrentReplica(initial, start.how === "join", () => db, config);
       return new MasterStore({ host, db, replicaId, address: raftAddress, builds });
     } catch (error) {
@@ -120,7 +120,7 @@ export class MasterStore {
   }
 
   /** The locally applied state. A new leader must call `catchUp` before it relies on this state. */
-  view(): MasterView {
+  view(): MasterStateView {
     return this.#db.view();
   }
 
@@ -140,7 +140,7 @@ export class MasterStore {
   leadership(): MasterLeadership {
     // This is called for every report, so it avoids the more expensive `info()`.
     try {
-      const { leaderId, term } = this.#host.getLeaderId(MASTER_SHARD) ?? NO_LEADER;
+      const { leaderId, term } = this.#host.getLeaderId(MASTER_SHARD_ID) ?? NO_LEADER;
       return { leading: leaderId === this.#replicaId, leaderId, term };
     } catch (error) {
       if (!isOpError(error)) throw error;
@@ -154,7 +154,7 @@ export class MasterStore {
 
   /** Resolves when everything that was committed before the call is applied locally. */
   async catchUp(): Promise<void> {
-    const { error } = await this.#host.readIndex(MASTER_SHARD, { timeoutMs: PROPOSE_TIMEOUT_MS }).completed;
+    const { error } = await this.#host.readIndex(MASTER_SHARD_ID, { timeoutMs: PROPOSE_TIMEOUT_MS }).completed;
     if (error !== undefined) throw error;
   }
 
@@ -180,7 +180,7 @@ export class MasterStore {
    */
   async propose(command: MasterCommand): Promise<MasterCommandResult> {
     checkCommandFeatureLevel(this.#db, command.kind);
-    const session = this.#host.getNoOPSession(MASTER_SHARD);
+    const session = this.#host.getNoOPSession(MASTER_SHARD_ID);
     const result = await this.#host.syncPropose(session, encodeMasterCommand(command), {
       timeoutMs: PROPOSE_TIMEOUT_MS,
     });
@@ -206,7 +206,7 @@ export class MasterStore {
    * cycle, so it skips the state hash of shard 0.
    */
   info(): ClusterInfo {
-    return this.#host.getShardInfo(MASTER_SHARD, { skipStateHash: true });
+    return this.#host.getShardInfo(MASTER_SHARD_ID, { skipStateHash: true });
   }
 
   /** Locally applied membership of shard 0; undefined before the first entry is applied. */
@@ -250,7 +250,7 @@ export class MasterStore {
  */
 function replicasHere(host: NodeHost, directory: string): ReplicaId[] {
   const { logInfo } = host.getNodeHostInfo();
-  if (logInfo.some((log) => log.shardId !== MASTER_SHARD)) {
+  if (logInfo.some((log) => log.shardId !== MASTER_SHARD_ID)) {
     throw new OpError("DL_ERR_HOST_MISMATCH", `${directory} is the directory of a NodeHost, this is a master`);
   }
   return logInfo.map((log) => log.replicaId);

@@ -17,7 +17,7 @@ const BACKUP_BYTES_PER_SECOND = 25_000_000;
 const CHANGE_BYTES = 8 * 1_024;
 
 /** Returns the expected growth of each host's files, in bytes. */
-export function* forecastGrowthDuringBackup({ db, reports }: PlanView): SteppedComputation<Map<HostId, number>> {
+export function* forecastDiskGrowthDuringBackup({ db, reports }: PlanView): SteppedComputation<Map<HostId, number>> {
   const growth = new Map<HostId, number>();
   const loadOf = (shardId: number): ShardLoad | undefined => reports.lastLeaderOf(shardId)?.info.load;
   for (const { spec, ranges } of db.keyspaces.values()) {

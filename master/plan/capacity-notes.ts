@@ -4,11 +4,11 @@
  */
 
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
-import { bytesText } from "../../shared/text/size-text.js";
+import { byteSizeText } from "../../shared/text/size-text.js";
 import type { HostId } from "../../shared/types/ids.js";
 import type { HostRecord } from "../db/index.js";
 import type { ReportView } from "../detect/index.js";
-import { forecastGrowthDuringBackup } from "./backup-growth.js";
+import { forecastDiskGrowthDuringBackup } from "./backup-growth.js";
 import { PlanContext } from "./context.js";
 import { isLackOfCapacity, whyHostCannotTakeReplica } from "./placement/placement.js";
 import {
@@ -33,7 +33,7 @@ const TEXTS = {
 };
 
 /** What `status` says about one resource (disk or heap) of all hosts. */
-export interface ResourceNotes {
+export interface ResourceCapacityStatus {
   readonly lines: string[];
   /** The number of hosts with a warning that the resource is full or nearly full. */
   readonly nearlyFull: number;
@@ -42,9 +42,9 @@ export interface ResourceNotes {
 }
 
 /** What `status` says about the hosts' disk space and about their heap. */
-export type CapacityNotes = Readonly<Record<HostResourceName, ResourceNotes>>;
+export type CapacityStatus = Readonly<Record<HostResourceName, ResourceCapacityStatus>>;
 
-export function* capacityNotes(view: PlanView, plan: Plan): SteppedComputation<CapacityNotes> {
+export function* buildCapacityStatus(view: PlanView, plan: Plan): SteppedComputation<CapacityStatus> {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
   return { disk: yield* notesOf(ctx, plan, DISK_RESOURCE), heap: yield* notesOf(ctx, plan, HEAP_RESOURCE) };
 }
@@ -64,7 +64,7 @@ function warningLine(reports: ReportView, hostId: HostId, name: HostResourceName
   return warning === "" ? [] : [`host ${hostId}: ${warning}`];
 }
 
-function* notesOf(ctx: PlanContext, plan: Plan, resource: HostResource): SteppedComputation<ResourceNotes> {
+function* notesOf(ctx: PlanContext, plan: Plan, resource: HostResource): SteppedComputation<ResourceCapacityStatus> {
   const { name } = resource;
   const free = new Map(ctx.current.all().map(({ hostId }) => [hostId, ctx.capacity.freeBytes(hostId, resource)]));
   const hosts = ctx.hosts.filter(({ hostId }) => free.has(hostId));
@@ -84,10 +84,10 @@ function* notesOf(ctx: PlanContext, plan: Plan, resource: HostResource): Stepped
 }
 
 function* backupLines(view: PlanView, free: ReadonlyMap<HostId, number>): SteppedComputation<string[]> {
-  const lines = [...(yield* forecastGrowthDuringBackup(view))].flatMap(([hostId, bytes]) => {
+  const lines = [...(yield* forecastDiskGrowthDuringBackup(view))].flatMap(([hostId, bytes]) => {
     const freeBytes = Math.max(0, free.get(hostId) ?? Number.POSITIVE_INFINITY);
     if (bytes <= freeBytes) return [];
-    const what = `during a backup, its files may grow by ${bytesText(Math.round(bytes))}, but ${bytesText(freeBytes)} are free`;
+    const what = `during a backup, its files may grow by ${byteSizeText(Math.round(bytes))}, but ${byteSizeText(freeBytes)} are free`;
     return `host ${hostId}: ${what}: enlarge the disk, or make backups at a time with fewer writes`;
   });
   return lines.slice(0, NAMED_MAX);

@@ -7,17 +7,17 @@
 import type { HostLoad } from "../../shared/types/control.js";
 import type { DataSetId, HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type HostRecord, type Operation, type ShardRecord, type ShardSpec, stepTargetOf } from "../db/index.js";
-import { CurrentReports, type HostView, type LeaderClaim } from "../detect/index.js";
+import { CurrentReports, type DetectorHostView, type LeaderClaim } from "../detect/index.js";
 import { countRetiredShardsByHost, type RetiredShardCounts } from "./balance/retired-counts.js";
 import { findSlowHosts, type SlowHosts } from "./balance/slow-hosts.js";
 import { isNotApplyingOrServing } from "./member-condition.js";
 import { PlanMemoryBuilder } from "./memory.js";
-import { HostCapacity } from "./placement/capacity.js";
+import { HostCapacityTracker } from "./placement/capacity.js";
 import { type PlacementRules, parsePlacementRules } from "./placement/placement-rules.js";
 import { ReplicaAdditionSummary } from "./repair/replica-additions.js";
-import { LARGE_TRANSFER_BYTES, shardRepairWeight } from "./repair/transfer-weight.js";
+import { LARGE_SNAPSHOT_TRANSFER_BYTES, shardRepairWeight } from "./repair/transfer-weight.js";
 import type { PlanView } from "./types.js";
-import type { BalancingExclusion, EvacuationReason, PlanningRestriction, ShardHoldWait } from "./waits.js";
+import type { BalancingExclusion, HostEvacuationReason, PlanningRestriction, ShardHoldWait } from "./waits.js";
 
 /** A repair waits at least this long for a busy host, even with a short `downAfter`. */
 const BUSY_WAIT_MS_MIN = 60_000;
@@ -26,7 +26,7 @@ const BUSY_WAIT_MS_MIN = 60_000;
 export class PlanContext {
   readonly view: PlanView;
   readonly current: CurrentReports;
-  readonly capacity: HostCapacity;
+  readonly capacity: HostCapacityTracker;
   /**
    * The current time on the failure detector's effective clock, which advances only while this master can receive
    * reports (master/detect/clock.ts).
@@ -74,7 +74,7 @@ export class PlanContext {
   constructor(view: PlanView, nowMs: number, seed: number) {
     this.view = view;
     this.current = new CurrentReports(view);
-    this.capacity = new HostCapacity(view.reports);
+    this.capacity = new HostCapacityTracker(view.reports);
     this.nowMs = nowMs;
     this.seed = seed;
     this.memory = new PlanMemoryBuilder(view.memory, nowMs, view.config.coolMs);
@@ -165,7 +165,7 @@ export class PlanContext {
     return this.#hosts;
   }
 
-  host(hostId: HostId): HostView | undefined {
+  host(hostId: HostId): DetectorHostView | undefined {
     return this.view.detector.hosts.get(hostId);
   }
 
@@ -212,7 +212,7 @@ export class PlanContext {
    * Returns why leaders must leave this host although it may be alive: it is being taken out of use, or it keeps
    * failing. Undefined if they may stay.
    */
-  evacuationReason(hostId: HostId): EvacuationReason | undefined {
+  evacuationReason(hostId: HostId): HostEvacuationReason | undefined {
     const record = this.view.db.hosts.get(hostId);
     if (record === undefined) return undefined;
     if (record.removed) return "removed";
@@ -339,9 +339,9 @@ export class PlanContext {
     return this.#incomingLarge.get(hostId) ?? 0;
   }
 
-  /** True if the shard has at least `LARGE_TRANSFER_BYTES`; false if no leader has reported a size. */
+  /** True if the shard has at least `LARGE_SNAPSHOT_TRANSFER_BYTES`; false if no leader has reported a size. */
   isLarge(shardId: ShardId): boolean {
-    return (this.view.reports.lastLeaderOf(shardId)?.info.load?.sizeBytes ?? 0) >= LARGE_TRANSFER_BYTES;
+    return (this.view.reports.lastLeaderOf(shardId)?.info.load?.sizeBytes ?? 0) >= LARGE_SNAPSHOT_TRANSFER_BYTES;
   }
 
   /** If the repair transfers a large shard, adds one to the `incomingLarge` count of the target host `to`. */

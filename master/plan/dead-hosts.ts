@@ -10,7 +10,7 @@ import { exactDurationText } from "../../shared/text/duration.js";
 import type { HostId } from "../../shared/types/ids.js";
 import type { HostRecord } from "../db/index.js";
 import type { PlanContext } from "./context.js";
-import { buildCommitAction } from "./repair/host-requests.js";
+import { buildMasterCommandAction } from "./repair/host-requests.js";
 import type { PlannedAction, PlanView } from "./types.js";
 
 /**
@@ -32,7 +32,7 @@ export function planDeadHostRemovals(ctx: PlanContext): PlannedAction[] {
     .filter((host) => !inOperations.has(host.hostId) && (zoneOf(host) === "" || liveZones.has(zoneOf(host))))
     .filter(({ hostId }) => ctx.memory.host(hostId).hasLasted("removable", removeDownMs))
     .map(({ hostId }) =>
-      buildCommitAction(0, { kind: "removeHost", hostId, reason, atMs }, `removing host ${hostId}: ${reason}`),
+      buildMasterCommandAction(0, { kind: "removeHost", hostId, reason, atMs }, `removing host ${hostId}: ${reason}`),
     );
 }
 

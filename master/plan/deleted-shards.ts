@@ -9,7 +9,7 @@ import { pluralize } from "../../shared/text/count.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { membersOfShard, type ShardRecord } from "../db/index.js";
 import type { PlanContext } from "./context.js";
-import { buildCommitAction } from "./repair/host-requests.js";
+import { buildMasterCommandAction } from "./repair/host-requests.js";
 import { findReplacementHosts } from "./replacement-hosts.js";
 import type { PlannedAction } from "./types.js";
 
@@ -41,7 +41,7 @@ export class TombstoneCollector {
     const shardIds = this.#shardIds.slice(0, AT_ONCE);
     if (shardIds.length === 0) return [];
     return [
-      buildCommitAction(
+      buildMasterCommandAction(
         0,
         { kind: "forgetShards", shardIds },
         `no data is left of ${pluralize(shardIds.length, "deleted shard")}`,

@@ -10,7 +10,7 @@
  * or merely waiting.
  */
 import type { DataSetId, HostId, ShardId } from "../../shared/types/ids.js";
-import { changedKeys, compareByTableOrder, type HostRecord, type MasterView } from "../db/index.js";
+import { changedKeys, compareByTableOrder, type HostRecord, type MasterStateView } from "../db/index.js";
 import { CurrentReports, HOST_STATE_TRAITS, type HostState } from "../detect/index.js";
 import type { Plan, PlanView } from "./types.js";
 
@@ -36,7 +36,7 @@ interface HostSight {
 
 /** Tracks the shards that the next planning pass must check. */
 export class DirtyShards {
-  #db: MasterView | undefined;
+  #db: MasterStateView | undefined;
   /** True if all shards must be checked. No list of changed shards is kept then. */
   #all = true;
   readonly #hosts = new Map<HostId, HostSight>();
@@ -125,7 +125,7 @@ export class DirtyShards {
 }
 
 /** True if so many shards have changed that keeping a list of them costs more than a quick check of all shards. */
-function isMany(count: number, { shards }: MasterView): boolean {
+function isMany(count: number, { shards }: MasterStateView): boolean {
   return count > Math.max(FEW, shards.size / PART);
 }
 

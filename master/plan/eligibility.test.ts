@@ -6,13 +6,13 @@ import { World } from "../../test/sim/planner/planner-world.js";
 import { validateLeaderTransfer } from "./admin/leader-move.js";
 import { PlanContext } from "./context.js";
 import {
-  findHostLeaderConcern,
-  findMemberLeaderConcern,
+  findConcernBarringHostAsLeader,
+  findConcernBarringMemberAsLeader,
   LEADER_ELIGIBILITY,
   leaderCandidatePenalty,
 } from "./eligibility.js";
-import { transferFromCutOffLeader } from "./repair/cut-off-leaders.js";
-import { shardFacts } from "./shard-facts.js";
+import { planTransferFromCutOffLeader } from "./repair/cut-off-leaders.js";
+import { deriveShardFacts } from "./shard-facts.js";
 
 test("the eligibility table equals the documented one, row by row", () => {
   const page = readFileSync("docs/internals/masters.md", "utf8");
@@ -31,25 +31,25 @@ test("the first concern that forbids a transfer is reported, and lesser concerns
   const view = world.view();
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
   const shard = view.db.shards.get(1);
-  const facts = shardFacts(ctx, shard ?? assert.fail(), shard?.confirmed ?? assert.fail());
+  const facts = deriveShardFacts(ctx, shard ?? assert.fail(), shard?.confirmed ?? assert.fail());
   const [healthy = assert.fail()] = facts.voters;
-  assert.equal(findMemberLeaderConcern(ctx, facts, healthy, "evacuate"), undefined);
+  assert.equal(findConcernBarringMemberAsLeader(ctx, facts, healthy, "evacuate"), undefined);
 
   const unchecked = { ...healthy, unchecked: true };
-  assert.equal(findMemberLeaderConcern(ctx, facts, unchecked, "balance"), "unchecked");
-  assert.equal(findMemberLeaderConcern(ctx, facts, unchecked, "evacuate"), undefined);
+  assert.equal(findConcernBarringMemberAsLeader(ctx, facts, unchecked, "balance"), "unchecked");
+  assert.equal(findConcernBarringMemberAsLeader(ctx, facts, unchecked, "evacuate"), undefined);
   assert.equal(
     leaderCandidatePenalty(ctx, facts, unchecked, "evacuate"),
     leaderCandidatePenalty(ctx, facts, healthy, "evacuate") + 2,
   );
 
   const unconfirmed = { ...unchecked, live: false, condition: "unconfirmed" } as const;
-  assert.equal(findMemberLeaderConcern(ctx, facts, unconfirmed, "balance"), "notLive");
-  assert.equal(findMemberLeaderConcern(ctx, facts, unconfirmed, "cutOff"), "notLive");
-  assert.equal(findMemberLeaderConcern(ctx, { leader: undefined }, unconfirmed, "cutOff"), undefined);
+  assert.equal(findConcernBarringMemberAsLeader(ctx, facts, unconfirmed, "balance"), "notLive");
+  assert.equal(findConcernBarringMemberAsLeader(ctx, facts, unconfirmed, "cutOff"), "notLive");
+  assert.equal(findConcernBarringMemberAsLeader(ctx, { leader: undefined }, unconfirmed, "cutOff"), undefined);
 
-  assert.equal(findHostLeaderConcern(ctx, healthy.hostId, "admin"), undefined);
-  assert.equal(findHostLeaderConcern(ctx, "unknown host", "admin"), "hostNotUp");
+  assert.equal(findConcernBarringHostAsLeader(ctx, healthy.hostId, "admin"), undefined);
+  assert.equal(findConcernBarringHostAsLeader(ctx, "unknown host", "admin"), "hostNotUp");
 });
 
 test("an operator may choose an unchecked replica as the leader, and is warned", () => {
@@ -75,7 +75,7 @@ test("a leader without NATS never hands over to a full disk, and rarely to an un
     const unanswered = { ...(view.db.history[0] ?? assert.fail()), steps, step: 0, attempt: 3 };
     return Array.from({ length: 200 }, (_, seed) => {
       const ctx = new PlanContext(view, view.detector.effectiveMs, seed);
-      return transferFromCutOffLeader(ctx, { ...shardFacts(ctx, shard, membership), operation: unanswered });
+      return planTransferFromCutOffLeader(ctx, { ...deriveShardFacts(ctx, shard, membership), operation: unanswered });
     }).filter((transfer) => transfer?.replicaId === replicaId).length;
   };
   assert.ok(timesChosen() > 70);

@@ -61,7 +61,7 @@ export type LeaderConcern = keyof typeof LEADER_ELIGIBILITY;
 
 const CONCERNS = Object.keys(LEADER_ELIGIBILITY) as readonly LeaderConcern[];
 /** A member is a last choice for the leadership if its `leaderCandidatePenalty` is at least this. */
-export const LAST_CHOICE_PENALTY = 2;
+export const LAST_CHOICE_LEADER_PENALTY = 2;
 
 type Candidate = Pick<MemberFacts, "hostId" | "live" | "condition" | "trouble" | "unchecked" | "progress">;
 type CandidateShard = Pick<ShardFacts, "leader">;
@@ -70,7 +70,7 @@ type CandidateShard = Pick<ShardFacts, "leader">;
  * Returns the first concern (a row of `LEADER_ELIGIBILITY`) that forbids transferring any leadership to this host, or
  * undefined if there is none. Balancing calls this before it checks individual shards.
  */
-export function findHostLeaderConcern(
+export function findConcernBarringHostAsLeader(
   ctx: PlanContext,
   hostId: HostId,
   purpose: LeaderTransferPurpose,
@@ -81,7 +81,7 @@ export function findHostLeaderConcern(
 }
 
 /** The first concern about the member or its host that forbids the transfer; undefined if the member may lead. */
-export function findMemberLeaderConcern(
+export function findConcernBarringMemberAsLeader(
   ctx: PlanContext,
   shard: CandidateShard,
   member: Candidate,
@@ -104,7 +104,7 @@ export function leaderCandidatePenalty(
 ): number {
   const is = (choice: LeaderEligibility): boolean =>
     CONCERNS.some((concern) => LEADER_ELIGIBILITY[concern][purpose] === choice && applies(ctx, concern, shard, member));
-  return (is("last") ? LAST_CHOICE_PENALTY : 0) + (is("second") ? 1 : 0);
+  return (is("last") ? LAST_CHOICE_LEADER_PENALTY : 0) + (is("second") ? 1 : 0);
 }
 
 /** True if the host is healthy and in service, so that optional moves may give it replicas and leaders. */

@@ -2,12 +2,12 @@
 
 import { pluralize } from "../../shared/text/count.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
-import { findRetiringSplit } from "../db/index.js";
+import { findSplitThatRetiredShard } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import { PlanContext } from "./context.js";
 import { hostsWithBrokenLinks } from "./repair/lagging.js";
 import { ReplicaAdditionSummary } from "./repair/replica-additions.js";
-import { applyShardRules } from "./shard-rules.js";
+import { checkShardAndPlanActions } from "./shard-rules.js";
 import type { PlanView } from "./types.js";
 import { describeWaitReasons } from "./wait-text.js";
 
@@ -33,12 +33,12 @@ export function explainFailedTargetHosts(view: PlanView): ReadonlyMap<HostId, st
 export function explainShard(view: PlanView, nowMs: number, shardId: ShardId): readonly string[] {
   const shard = view.db.shards.get(shardId);
   if (shard === undefined) return [`shard ${shardId} is not known`];
-  const { facts, status, wantedOperation } = applyShardRules(new PlanContext(view, nowMs, 0), shard);
+  const { facts, status, wantedOperation } = checkShardAndPlanActions(new PlanContext(view, nowMs, 0), shard);
   const { name, app, voters, nonVotings } = shard.spec;
   const title = name === "" ? `shard ${shardId}` : `shard ${shardId} (${name})`;
   const state = status.unavailable && status.health === "degraded" ? "unavailable" : status.health;
   const lines = [`${title} of app ${app}: ${state}, wanted ${pluralize(voters, "voter")}, ${nonVotings} non-voting`];
-  const children = findRetiringSplit(view.db, shardId)?.children.map((child) => child.shardId);
+  const children = findSplitThatRetiredShard(view.db, shardId)?.children.map((child) => child.shardId);
   if (children !== undefined)
     lines.push(`retired: split into shards ${children.join(" and ")}, to which it forwards calls`);
   if (facts !== undefined) {

@@ -9,7 +9,7 @@
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import { pluralize } from "../../shared/text/count.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
-import type { HostRecord, MasterView, ReadonlyTable, ShardRecord, ShardSpec } from "../db/index.js";
+import type { HostRecord, MasterStateView, ReadonlyTable, ShardRecord, ShardSpec } from "../db/index.js";
 import { PlanContext } from "./context.js";
 import type { MemberFacts } from "./member-facts.js";
 import { matchNonVoterSlots } from "./placement/non-voter-slots.js";
@@ -17,15 +17,15 @@ import {
   findBrokenPlacementRule,
   type PlacementFailure,
   placeReplica,
-  sharedDomainScore,
+  scoreSharedFailureDomains,
 } from "./placement/placement.js";
 import { DISK_RESOURCE } from "./placement/resources.js";
 import {
+  deriveShardFacts,
   hostsWithReplicaOf,
-  remainingVoterHosts,
+  remainingVotingMemberHosts,
   type ShardFacts,
   type ShardWithMembers,
-  shardFacts,
 } from "./shard-facts.js";
 import type { PlanView, ShardExplanationLine } from "./types.js";
 import { describeWaitReasons } from "./wait-text.js";
@@ -66,7 +66,7 @@ export function* forecastDrain(
     const moving = membersOn(ctx, shard, leaving);
     members += moving.length;
     if (moving.length === 0) continue;
-    const facts = shard.confirmed === undefined ? undefined : shardFacts(ctx, shard, shard.confirmed);
+    const facts = shard.confirmed === undefined ? undefined : deriveShardFacts(ctx, shard, shard.confirmed);
     const { shardId } = shard;
     const passing = facts === undefined ? "it is still being created" : whyLater(facts);
     const why = facts === undefined || passing !== undefined ? undefined : whyFixed(facts);
@@ -77,7 +77,8 @@ export function* forecastDrain(
     // A shard with a temporary obstacle (`passing`) can change later. So also check that the members of such a shard
     // can be placed.
     const held = { shard, members: facts?.members ?? shard.bootstrap };
-    const voting = facts === undefined ? shard.bootstrap.map(({ hostId }) => hostId) : remainingVoterHosts(facts);
+    const voting =
+      facts === undefined ? shard.bootstrap.map(({ hostId }) => hostId) : remainingVotingMemberHosts(facts);
     const isPlaced = placeAll({ ctx, held, voting, found }, moving);
     if (isPlaced && passing !== undefined) found.delayed.push({ shardId, text: passing });
   }
@@ -92,7 +93,7 @@ function membersOn(ctx: PlanContext, shard: ShardRecord, hosts: ReadonlySet<Host
     return shard.bootstrap.filter((p) => hosts.has(p.hostId)).map((p) => ({ ...p, role: "voter" as const }));
   }
   const on = [m.voters, m.nonVotings, m.witnesses].some((group) => [...group.values()].some((h) => hosts.has(h)));
-  return on ? shardFacts(ctx, shard, m).members.filter((member) => hosts.has(member.hostId)) : [];
+  return on ? deriveShardFacts(ctx, shard, m).members.filter((member) => hosts.has(member.hostId)) : [];
 }
 
 /**
@@ -141,7 +142,7 @@ function placeAll({ ctx, held, voting, found }: Placing, moving: readonly Moving
       continue;
     }
     const to = placement.place.hostId;
-    worse ||= sharedDomainScore(ctx, to, staying) > sharedDomainScore(ctx, hostId, staying);
+    worse ||= scoreSharedFailureDomains(ctx, to, staying) > scoreSharedFailureDomains(ctx, hostId, staying);
     taken.add(to);
     if (role !== "nonVoting") staying.push(to);
     ctx.notePlaced(to);
@@ -168,7 +169,7 @@ export function forecastSpecChange(view: PlanView, shard: ShardRecord, spec: Sha
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
   const { shardId, confirmed } = shard;
   if (confirmed === undefined) return { lines: ["after it has been created"], against: "" };
-  const facts = shardFacts(ctx, shard, confirmed);
+  const facts = deriveShardFacts(ctx, shard, confirmed);
   const taken = hostsWithReplicaOf(ctx, facts);
   const staying = facts.members.map((m) => m.hostId);
   const { lines, against } = moveUnfit({ ctx, facts, spec, taken, staying });
@@ -259,7 +260,7 @@ export function* forecastQuorumLoss(
   for (const shard of view.db.shards.values()) {
     yield;
     if (shard.tombstone || shard.confirmed === undefined || membersOn(ctx, shard, away).length === 0) continue;
-    const { members, quorum } = shardFacts(ctx, shard, shard.confirmed);
+    const { members, quorum } = deriveShardFacts(ctx, shard, shard.confirmed);
     const live = members.filter((m) => m.live && m.role !== "nonVoting");
     const left = live.filter((m) => !away.has(m.hostId)).length;
     if (live.length < quorum || left >= quorum) continue;
@@ -296,7 +297,7 @@ class OverlayTable<K extends string | number, V> implements ReadonlyTable<K, V> 
 }
 
 /** A view of the state as if these hosts had been changed. Unknown hosts are ignored. */
-function withHosts(db: MasterView, hostIds: Iterable<HostId>, change: Partial<HostRecord>): MasterView {
+function withHosts(db: MasterStateView, hostIds: Iterable<HostId>, change: Partial<HostRecord>): MasterStateView {
   const over = new Map<HostId, HostRecord>();
   for (const hostId of hostIds) {
     const host = db.hosts.get(hostId);

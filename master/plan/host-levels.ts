@@ -11,7 +11,7 @@
 import {
   FEATURE_LEVEL_MAX,
   FIRST_LEVEL_NEEDING_ALL_HOSTS,
-  PEER_LEVEL_MIN,
+  PEER_FEATURE_LEVEL_MIN,
   peerTooOldMessage,
   versionOfLevel,
 } from "../../shared/types/features.js";
@@ -29,7 +29,7 @@ const NAMED_MAX = 5;
  * The highest feature level that the hosts allow. Until the first host reports, the result stays below the levels that
  * need the support of the hosts, so that hosts of an older version can still join new masters.
  */
-export function maxFeatureLevelOfHosts(view: FeatureLevelView): number {
+export function maxFeatureLevelAllowedByHosts(view: FeatureLevelView): number {
   let lowest: number | undefined;
   for (const hostId of knownHosts(view)) {
     const level = allowedBy(view, hostId);
@@ -43,7 +43,9 @@ export function maxFeatureLevelOfHosts(view: FeatureLevelView): number {
  * with this version (outside the upgrade window). Its peers refuse such a host.
  */
 export function isHostTooOld({ db, reports }: FeatureLevelView, hostId: HostId): boolean {
-  return (reports.of(hostId)?.featureLevel ?? Number.POSITIVE_INFINITY) < Math.max(db.featureLevel, PEER_LEVEL_MIN);
+  return (
+    (reports.of(hostId)?.featureLevel ?? Number.POSITIVE_INFINITY) < Math.max(db.featureLevel, PEER_FEATURE_LEVEL_MIN)
+  );
 }
 
 /**
@@ -54,7 +56,7 @@ export function hostFeatureLevelNote(view: FeatureLevelView, hostId: HostId): st
   const { db, reports } = view;
   const report = reports.of(hostId);
   if (isHostTooOld(view, hostId) && db.hosts.get(hostId)?.removed !== true) {
-    if (db.featureLevel < PEER_LEVEL_MIN) return `too old: it ${peerTooOldMessage(report?.version)}`;
+    if (db.featureLevel < PEER_FEATURE_LEVEL_MIN) return `too old: it ${peerTooOldMessage(report?.version)}`;
     const why = `it runs version ${report?.version}, feature level ${db.featureLevel} is in force`;
     return `refused by other hosts: ${why}; install version ${versionOfLevel(db.featureLevel)} or later`;
   }
@@ -96,7 +98,7 @@ function allowedBy({ db, detector, reports }: FeatureLevelView, hostId: HostId):
   const hasMembers = (db.placedCounts.get(hostId) ?? 0) > 0;
   const isRunning = seen?.fresh === true && seen.state !== "Stopping";
   const level = reports.of(hostId)?.featureLevel ?? 0;
-  const reported = level < PEER_LEVEL_MIN ? ANY_HOST : level;
+  const reported = level < PEER_FEATURE_LEVEL_MIN ? ANY_HOST : level;
   if (record?.removed === true) return hasMembers && isRunning ? reported : undefined;
   if (isRunning) return reported;
   if (hasMembers) return ANY_HOST;

@@ -4,9 +4,9 @@
  */
 import type { HostId } from "../../shared/types/ids.js";
 import type { HostFacts, HostRecord } from "../db/index.js";
-import type { HostReport } from "../detect/index.js";
+import type { HostLevelReport } from "../detect/index.js";
 import type { PlanContext } from "./context.js";
-import { buildCommitAction } from "./repair/host-requests.js";
+import { buildMasterCommandAction } from "./repair/host-requests.js";
 import type { PlannedAction } from "./types.js";
 
 export function planHostRegistrations(ctx: PlanContext): PlannedAction[] {
@@ -20,7 +20,7 @@ export function planHostRegistrations(ctx: PlanContext): PlannedAction[] {
     if (record !== undefined && isSame(record, report)) continue;
     const host = factsOf(report);
     const reason = record === undefined ? `new host ${host.hostId}` : `host ${host.hostId} changed`;
-    actions.push(buildCommitAction(0, { kind: "registerHost", host, atMs: wallClockMs }, reason));
+    actions.push(buildMasterCommandAction(0, { kind: "registerHost", host, atMs: wallClockMs }, reason));
   }
   return actions;
 }
@@ -34,7 +34,7 @@ function maintenanceEnds(ctx: PlanContext): PlannedAction[] {
   for (const { hostId, maintenanceUntilMs, removed } of db.hosts.values()) {
     if (removed || maintenanceUntilMs === 0 || maintenanceUntilMs > atMs) continue;
     actions.push(
-      buildCommitAction(
+      buildMasterCommandAction(
         0,
         { kind: "setMaintenance", hostId, untilMs: 0, reason: "", atMs },
         `maintenance of ${hostId} ended`,
@@ -56,15 +56,15 @@ function returns(ctx: PlanContext): PlannedAction[] {
   }
   if (hostIds.length === 0) return [];
   const reason = "reporting again";
-  return [buildCommitAction(0, { kind: "acknowledgeLoss", hostIds, acknowledged: false, reason, atMs }, reason)];
+  return [buildMasterCommandAction(0, { kind: "acknowledgeLoss", hostIds, acknowledged: false, reason, atMs }, reason)];
 }
 
-function factsOf(report: HostReport): HostFacts {
+function factsOf(report: HostLevelReport): HostFacts {
   const { hostId, raftAddress, apiAddress, region, labels, apps, incarnation, dataSetId } = report;
   return { hostId, raftAddress, apiAddress, region, labels, apps, incarnation, dataSetId };
 }
 
-function isSame(known: HostRecord, now: HostReport): boolean {
+function isSame(known: HostRecord, now: HostLevelReport): boolean {
   return (
     known.dataSetId === now.dataSetId &&
     known.incarnation.counter === now.incarnation.counter &&

@@ -10,12 +10,12 @@
 import type { HostAction } from "../../shared/types/control.js";
 import type { HostId, ReplicaId } from "../../shared/types/ids.js";
 import { roleOf } from "../../shared/types/membership.js";
-import { compareMembership, membersOfShard, type ShardRecord } from "../db/index.js";
+import { compareMembershipVersions, membersOfShard, type ShardRecord } from "../db/index.js";
 import type { LeaderClaim, ReplicaObservation } from "../detect/index.js";
 import type { PlanContext } from "./context.js";
 import { buildHostRequestAction } from "./repair/host-requests.js";
 import type { PlannedAction } from "./types.js";
-import type { WaitReason, ZombieKeptReason } from "./waits.js";
+import type { NonMemberReplicaKeptReason, WaitReason } from "./waits.js";
 
 /**
  * The result of a planner rule that works without an operation. It holds the rule's actions, their descriptions for the
@@ -44,7 +44,7 @@ export function planReplicaRestarts(ctx: PlanContext, shard: ShardRecord): House
     }
     const text = `restarting replica ${replicaId} on ${hostId}, its data is there`;
     const request = { ctx, shard, hostId, replicaId, text, key: "restart" };
-    const action = buildRetriedRequest(request, { kind: "restart", replicaId });
+    const action = buildHousekeepingRequestAction(request, { kind: "restart", replicaId });
     if (action !== undefined) actions.push(action);
     doing.push(text);
   }
@@ -64,8 +64,8 @@ function isRestartable(ctx: PlanContext, shard: ShardRecord, replicaId: ReplicaI
   return reports.dataOn(hostId, shard.shardId)?.includes(replicaId) === true;
 }
 
-/** The arguments of `buildRetriedRequest`. */
-export interface HousekeepingRequest {
+/** The arguments of `buildHousekeepingRequestAction`. */
+export interface HousekeepingRequestSpec {
   readonly ctx: PlanContext;
   readonly shard: Pick<ShardRecord, "shardId">;
   readonly hostId: HostId;
@@ -81,8 +81,8 @@ export interface HousekeepingRequest {
  * so the attempt number is derived from the elapsed time, and put into the request id. A new attempt begins every
  * `retryMs` × 8, and each time the host starts.
  */
-export function buildRetriedRequest(
-  { ctx, shard, hostId, replicaId, text, key }: HousekeepingRequest,
+export function buildHousekeepingRequestAction(
+  { ctx, shard, hostId, replicaId, text, key }: HousekeepingRequestSpec,
   action: HostAction,
 ): PlannedAction | undefined {
   const incarnation = ctx.view.reports.of(hostId)?.incarnation.counter ?? 0;
@@ -104,7 +104,7 @@ export function buildRetriedRequest(
 }
 
 /** Stops and removes replicas that a host runs or stores, but that are not members. */
-export function planZombieRemovals(ctx: PlanContext, shard: ShardRecord): HousekeepingResult {
+export function planNonMemberReplicaRemovals(ctx: PlanContext, shard: ShardRecord): HousekeepingResult {
   const actions: PlannedAction[] = [];
   const doing: string[] = [];
   const waiting: WaitReason[] = [];
@@ -126,7 +126,7 @@ export function planZombieRemovals(ctx: PlanContext, shard: ShardRecord): Housek
     }
     const kind = over ? "removeData" : "stop";
     const text = over ? `removing ${name}, not a member` : `stopping ${name}, not a member`;
-    const action = buildRetriedRequest(
+    const action = buildHousekeepingRequestAction(
       { ctx, shard, hostId, replicaId, text, key: `zombie-${kind}` },
       { kind, replicaId },
     );
@@ -168,19 +168,19 @@ function whyNotZombie(
   shard: ShardRecord,
   seen: ReplicaObservation,
   leader: LeaderClaim | undefined,
-): ZombieKeptReason | undefined {
+): NonMemberReplicaKeptReason | undefined {
   // The replicas of a deleted shard need no confirmation from a leader, because only shard 0 decides about deletion.
   if (shard.tombstone) return undefined;
   const m = shard.confirmed;
   if (m === undefined) return "unconfirmed";
   if (leader === undefined) return "noLeader";
   const { lineage, configChangeIndex } = leader.info;
-  if (compareMembership({ lineage, configChangeIndex }, m) !== 0) return "leaderUnconfirmed";
+  if (compareMembershipVersions({ lineage, configChangeIndex }, m) !== 0) return "leaderUnconfirmed";
   if (roleOf(m, seen.replicaId) !== undefined) return "memberElsewhere";
   const own = seen.info;
   if (
     own !== undefined &&
-    compareMembership({ lineage: own.lineage, configChangeIndex: own.configChangeIndex }, m) > 0
+    compareMembershipVersions({ lineage: own.lineage, configChangeIndex: own.configChangeIndex }, m) > 0
   ) {
     return "newerMembership";
   }

@@ -8,7 +8,7 @@ export { type AcceptedLeaderTransfer, validateLeaderTransfer } from "./admin/lea
 export { type AcceptedReplicaMove, prepareReplicaMove, type ReplicaMoveRequest } from "./admin/replica-move.js";
 export { countRepeatedMoves, type RepeatedMoveCounts } from "./balance/balance-thrash.js";
 export { countRetiredShardsByHost } from "./balance/retired-counts.js";
-export { type CapacityNotes, capacityNotes, hostCapacityWarnings } from "./capacity-notes.js";
+export { buildCapacityStatus, type CapacityStatus, hostCapacityWarnings } from "./capacity-notes.js";
 export { msUntilHostRemoval } from "./dead-hosts.js";
 export { DirtyShards } from "./dirty-shards.js";
 export { explainBrokenLinks, explainFailedTargetHosts, explainShard, explainSlowHosts } from "./explain.js";
@@ -28,16 +28,16 @@ export { EXPORT_DIRECTORY_PATTERN, planRestore, type RestorePlan } from "./repai
 export { compareStateHashes, type ReplicaStateHash, type StateHashVerdict } from "./repair/state-verdict.js";
 export {
   assessQuorumLossById,
+  findSilentHostsOfLeaderlessShard,
   hasMoreCompleteLog,
   type LostMember,
   type QuorumLossAssessment,
   type RecoveryRefusal,
   type SurvivingMember,
-  silentMemberHosts,
 } from "./repair/survivors.js";
 export { findReplacementHosts } from "./replacement-hosts.js";
 export { countOversizedShards, initialShardCount, largeShardWarnings } from "./split/auto-shards.js";
-export { explainGrowth, forecastGrowth, planRequestedSplit } from "./split/growth.js";
+export { explainKeyspaceGrowth, forecastKeyspaceGrowth, planRequestedSplit } from "./split/growth.js";
 export { findUnrecordedSplitParent } from "./split/unknown-split.js";
 export {
   derivePlanConfig,
@@ -71,5 +71,5 @@ export function placeNewShard(
   );
   return "places" in placement ? placement : { reason: describeHostShortage(placement) };
 }
-export { featureLevelNoteLines, hostFeatureLevelNote, maxFeatureLevelOfHosts } from "./host-levels.js";
+export { featureLevelNoteLines, hostFeatureLevelNote, maxFeatureLevelAllowedByHosts } from "./host-levels.js";
 export { checkOperationCancelable } from "./repair/replacement.js";

@@ -5,7 +5,7 @@
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import type { PlanContext } from "./context.js";
 import { chooseInitialVoterHosts } from "./placement/placement.js";
-import { buildCommitAction } from "./repair/host-requests.js";
+import { buildMasterCommandAction } from "./repair/host-requests.js";
 import type { PlannedAction } from "./types.js";
 import type { WaitReason } from "./waits.js";
 
@@ -18,7 +18,7 @@ interface Missing {
 }
 
 /** Plans the creation of the shards that keyspaces still lack: one for each range of slots that has no shard yet. */
-export function* planMissingShards(ctx: PlanContext): SteppedComputation<Missing> {
+export function* planMissingKeyspaceShards(ctx: PlanContext): SteppedComputation<Missing> {
   const actions: PlannedAction[] = [];
   const waits: WaitReason[] = [];
   if (!ctx.mayPlan) return { actions, waits };
@@ -34,7 +34,9 @@ export function* planMissingShards(ctx: PlanContext): SteppedComputation<Missing
       const { places } = placement;
       const atMs = ctx.view.wallClockMs;
       const command = { kind: "createKeyspaceShard", keyspace: name, firstSlot, places, atMs } as const;
-      actions.push(buildCommitAction(0, command, `keyspace ${name} has no shard for the slots from ${firstSlot} on`));
+      actions.push(
+        buildMasterCommandAction(0, command, `keyspace ${name} has no shard for the slots from ${firstSlot} on`),
+      );
       yield;
     }
   }

@@ -1,8 +1,8 @@
 /**
  * A fast check of whether a shard matches its spec and has no leftover replicas. Nearly all shards pass this check, and
  * a planning pass cannot afford to derive the full facts for each of 300,000 shards. If the result is true,
- * applyShardRules must report a healthy shard and no action (a test compares the two). A result of false only means
- * that the full check is needed.
+ * checkShardAndPlanActions must report a healthy shard and no action (a test compares the two). A result of false only
+ * means that the full check is needed.
  */
 import type { ClusterInfo } from "../../shared/types/control.js";
 import type { HostId, ReplicaId } from "../../shared/types/ids.js";

@@ -99,7 +99,12 @@ type DraftFacts = { -readonly [Key in keyof MemberFacts]: MemberFacts[Key] };
  * Derives the facts about one member of a shard: its condition, whether it has caught up, and whether it must be
  * replaced.
  */
-export function memberFacts(scope: MemberFactsInput, replicaId: ReplicaId, hostId: HostId, role: Role): MemberFacts {
+export function deriveMemberFacts(
+  scope: MemberFactsInput,
+  replicaId: ReplicaId,
+  hostId: HostId,
+  role: Role,
+): MemberFacts {
   const { ctx, shard, leader, operation } = scope;
   const evidence: MemberEvidence = {
     replicaId,

@@ -14,7 +14,7 @@ import type { HostResourceName } from "./placement/resources.js";
 import { NO_WAITS, type WaitReason } from "./waits.js";
 
 /** Why the planner transfers a shard's leadership before it takes the next step. */
-export type StepLeaderTransferReason = "beforeRemoval" | "beforeCopy" | "otherSender" | "diverged";
+export type PreStepLeaderTransferReason = "beforeRemoval" | "beforeCopy" | "otherSender" | "diverged";
 
 type ClusterTimer = "calm" | "loadUneven";
 type ClusterCooldown = "balanceRound" | "smallMoves" | "leaderRound" | "hotLeaderMoved" | "hotFollowerMoved";
@@ -29,7 +29,7 @@ type HostTimer =
   | `${HostResourceName}Short`;
 type HostCooldown = "unhealthyReplica";
 
-type OperationTimer = "attempt" | "parked" | "promoting" | "firstSender" | StepLeaderTransferReason;
+type OperationTimer = "attempt" | "parked" | "promoting" | "firstSender" | PreStepLeaderTransferReason;
 type SplitTimer = "splitPreparing" | "splitAwaitsReaders" | "splitEnding";
 type ShardTimer = OperationTimer | SplitTimer | "queued" | "retryDelay" | "moduleRetryDelay" | "withoutData";
 type ShardCooldown = "leaderChosen";
@@ -143,7 +143,7 @@ export interface BrokenLink {
 }
 
 /** A leadership transfer that balancing has requested. `hostId` and `replicaId` are its target. */
-export interface LeaderTransfer {
+export interface BalancingLeaderTransfer {
   readonly shardId: ShardId;
   readonly hostId: HostId;
   readonly replicaId: ReplicaId;
@@ -151,17 +151,17 @@ export interface LeaderTransfer {
 }
 
 /** A period during which a host gets no leaders, because leadership transfers to that host have failed. */
-export interface LeaderBackoff {
+export interface LeaderTransferBackoff {
   readonly sinceMs: number;
   readonly untilMs: number;
 }
 
 /** What leader balancing remembers between its runs, which are called rounds. */
 export interface LeaderBalanceMemory {
-  readonly lastRound: readonly LeaderTransfer[];
+  readonly lastRound: readonly BalancingLeaderTransfer[];
   /** The recent transfers that have not failed so far, at most one for each shard. */
-  readonly watched: readonly LeaderTransfer[];
-  readonly backoffs: ReadonlyMap<HostId, LeaderBackoff>;
+  readonly watched: readonly BalancingLeaderTransfer[];
+  readonly backoffs: ReadonlyMap<HostId, LeaderTransferBackoff>;
   /**
    * A fingerprint of the last round's inputs. It is set only if that round found nothing to do and nothing to wait for.
    * Rounds are skipped while the inputs stay the same, unless the CPU load of the hosts has been uneven for `calmMs`.

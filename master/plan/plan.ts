@@ -28,21 +28,21 @@ import { planRequestedLeaderTransfers } from "./admin/leader-move.js";
 import { planMovesFromPlannerModule } from "./admin/planner-moves.js";
 import { balanceLeaders } from "./balance/balance-leaders.js";
 import { balanceReplicas } from "./balance/balance-replicas.js";
-import { moveLeadersOffSlowHosts } from "./balance/leader-transfers.js";
-import { moveReplicasOffFullHosts } from "./balance/relief.js";
+import { planLeaderTransfersOffSlowHosts } from "./balance/leader-transfers.js";
+import { planMovesOffFullHosts } from "./balance/relief.js";
 import { PlanContext } from "./context.js";
 import { planDeadHostRemovals } from "./dead-hosts.js";
 import { planHostRegistrations } from "./host-registration.js";
-import { planMissingShards } from "./keyspaces.js";
+import { planMissingKeyspaceShards } from "./keyspaces.js";
 import { EMPTY_PLAN_MEMORY } from "./memory.js";
 import { explainRepairBacklog, type RepairBacklog } from "./repair/backlog.js";
-import { buildCommitAction } from "./repair/host-requests.js";
-import { buildRepairQueue, openQueuedOperations, repairsMaxOf } from "./repair/repair-queue.js";
+import { buildMasterCommandAction } from "./repair/host-requests.js";
+import { buildRepairQueue, currentRepairConcurrencyLimit, openQueuedOperations } from "./repair/repair-queue.js";
 import { ShardChecker } from "./shard-checks.js";
 import type { ShardCheckResult } from "./shard-rules.js";
 import { planKeyspaceGrowth } from "./split/growth.js";
 import type { Plan, PlannedAction, PlanView, ShardStatus, ShardWaitReasons } from "./types.js";
-import { createFindingNote, type FullHostReliefObstacle, type WaitReason } from "./waits.js";
+import { createNonBlockingNote, type FullHostReliefObstacle, type WaitReason } from "./waits.js";
 
 const CONFIRM_BATCH = 64;
 
@@ -85,17 +85,17 @@ export function* runPlanningPassInSteps(view: PlanView, nowMs: number, seed: num
   // could be assigned twice.
   if (replicaIds(view).length === 0) {
     opened.push(...(yield* openQueuedOperations(ctx, checks, queue, backlog)));
-    notDone.push(...explainRepairBacklog(ctx, backlog, repairsMaxOf(view)).map(ofPlanner));
-    for (const more of [yield* planMissingShards(ctx), planKeyspaceGrowth(ctx)]) {
+    notDone.push(...explainRepairBacklog(ctx, backlog, currentRepairConcurrencyLimit(view)).map(ofPlanner));
+    for (const more of [yield* planMissingKeyspaceShards(ctx), planKeyspaceGrowth(ctx)]) {
       opened.push(...more.actions);
       notDone.push(...more.waits.map(ofPlanner));
     }
   }
   const requested = planRequestedLeaderTransfers(ctx);
   notDone.push(...requested.notDone);
-  const leaving = ctx.mayPlan ? yield* moveLeadersOffSlowHosts(ctx) : [];
+  const leaving = ctx.mayPlan ? yield* planLeaderTransfersOffSlowHosts(ctx) : [];
   yield;
-  const { actions: relieving, unrelieved } = yield* moveReplicasOffFullHosts(ctx, backlog.inAll + backlog.perHost > 0);
+  const { actions: relieving, unrelieved } = yield* planMovesOffFullHosts(ctx, backlog.inAll + backlog.perHost > 0);
   notDone.push(...hostNotes(ctx, unrelieved).map(ofPlanner));
   if (view.planner?.problem) notDone.push(ofPlanner({ kind: "moduleFailed", problem: view.planner.problem }));
   const followed = replicaIds(view).length > 0 ? [] : yield* planMovesFromPlannerModule(ctx, statuses);
@@ -159,12 +159,12 @@ function hostNotes(
   const isolated = [...view.detector.hosts.values()].filter(({ state }) => state === "Isolated");
   return [
     ...[...slow.hosts].map(([hostId, why]) =>
-      createFindingNote("slowHost", `moving leaders off slow host ${hostId}: ${why}`),
+      createNonBlockingNote("slowHost", `moving leaders off slow host ${hostId}: ${why}`),
     ),
     ...isolated.map(({ hostId, reason }) =>
-      createFindingNote("isolatedHost", `host ${hostId} gets no replicas: ${reason}`),
+      createNonBlockingNote("isolatedHost", `host ${hostId} gets no replicas: ${reason}`),
     ),
-    ...(slow.tooMany === "" ? [] : [createFindingNote("slowHost", slow.tooMany)]),
+    ...(slow.tooMany === "" ? [] : [createNonBlockingNote("slowHost", slow.tooMany)]),
     ...[...unrelieved].map(([hostId, obstacles]): WaitReason => ({ kind: "relief", hostId, obstacles })),
   ];
 }
@@ -211,7 +211,7 @@ function isWatching(action: PlannedAction): boolean {
 function replicaIds(view: PlanView): PlannedAction[] {
   const highest = view.reports.highestReplicaId;
   if (highest < view.db.nextReplicaId || !isReplicaId(highest)) return [];
-  return [buildCommitAction(0, { kind: "observeReplicaIds", highest }, `replica id ${highest} was reported`)];
+  return [buildMasterCommandAction(0, { kind: "observeReplicaIds", highest }, `replica id ${highest} was reported`)];
 }
 
 function confirms(ctx: PlanContext, passes: readonly ShardCheckResult[]): PlannedAction[] {
@@ -220,7 +220,7 @@ function confirms(ctx: PlanContext, passes: readonly ShardCheckResult[]): Planne
   for (let at = 0; at < entries.length; at += CONFIRM_BATCH) {
     const batch = entries.slice(at, at + CONFIRM_BATCH);
     const command: MasterCommand = { kind: "confirmMembership", entries: batch, atMs: ctx.view.wallClockMs };
-    actions.push(buildCommitAction(batch[0]?.shardId ?? 0, command, "leaders report a newer membership"));
+    actions.push(buildMasterCommandAction(batch[0]?.shardId ?? 0, command, "leaders report a newer membership"));
   }
   return actions;
 }

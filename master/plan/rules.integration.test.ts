@@ -6,7 +6,7 @@ import { PlanContext } from "./context.js";
 import { explainShard, type PlannedAction, type PlanView, runPlanningPass } from "./index.js";
 import type { MemberFacts } from "./member-facts.js";
 import { checkQuorumForStep, type MembershipStep } from "./repair/quorum-guard.js";
-import { type ShardFacts, shardFacts } from "./shard-facts.js";
+import { deriveShardFacts, type ShardFacts } from "./shard-facts.js";
 import { describeWaitReasons } from "./wait-text.js";
 
 function opens(actions: readonly PlannedAction[]): PlannedAction[] {
@@ -64,7 +64,7 @@ function guardFacts(voters: number, live: number, learnerLive: boolean): ShardFa
     quorum,
     margin: live - quorum,
   };
-  const { verdict } = shardFacts(new PlanContext(world.view(), 0, 0), shard, shard.confirmed);
+  const { verdict } = deriveShardFacts(new PlanContext(world.view(), 0, 0), shard, shard.confirmed);
   return { shard, membership: shard.confirmed, leader, verdict, ...lists, ...rest };
 }
 
@@ -126,7 +126,11 @@ test("M1: a leader's report is as old as its arrival: members that fell silent s
   ] as const) {
     const hosts = new Map(view.detector.hosts).set(host.hostId, { ...host, ageMs });
     const ctx = new PlanContext({ ...view, detector: { ...view.detector, hosts } }, view.detector.effectiveMs, 1);
-    assert.equal(shardFacts(ctx, shard, shard.confirmed).voters.filter((m) => m.live).length, live, `${ageMs} ms`);
+    assert.equal(
+      deriveShardFacts(ctx, shard, shard.confirmed).voters.filter((m) => m.live).length,
+      live,
+      `${ageMs} ms`,
+    );
   }
 });
 

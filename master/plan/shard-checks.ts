@@ -15,7 +15,7 @@ import { membersOfShard, type ShardRecord } from "../db/index.js";
 import type { PlanContext } from "./context.js";
 import { TombstoneCollector } from "./deleted-shards.js";
 import { shardNeedsNoAction } from "./matches-spec.js";
-import { applyShardRules, type ShardCheckResult } from "./shard-rules.js";
+import { checkShardAndPlanActions, type ShardCheckResult } from "./shard-rules.js";
 import type { PlanView, RepairQueueEntry, ShardStatus, WaitingShard } from "./types.js";
 import type { WaitReason } from "./waits.js";
 
@@ -116,7 +116,7 @@ export class ShardChecker {
     const { shardId, tombstone } = shard;
     if (shardNeedsNoAction(ctx, shard)) return undefined;
     this.tombstones.see(shard);
-    const pass = applyShardRules(ctx, shard);
+    const pass = checkShardAndPlanActions(ctx, shard);
     if (!tombstone && pass.status.health !== "healthy") this.unhealthy += 1;
     // `leaderless` is used to estimate how many reports are still missing. A shard that never had a leader is not
     // counted, because it has no leader even if all reports have arrived.

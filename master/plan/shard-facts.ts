@@ -6,11 +6,11 @@
 import { isFencedFault } from "../../shared/codec/older-peers.js";
 import type { HostId } from "../../shared/types/ids.js";
 import { type Membership, quorumSize } from "../../shared/types/membership.js";
-import { compareMembership, type Operation, type ShardRecord } from "../db/index.js";
+import { compareMembershipVersions, type Operation, type ShardRecord } from "../db/index.js";
 import type { LeaderClaim } from "../detect/index.js";
 import type { PlanContext } from "./context.js";
-import { type MemberFacts, memberFacts } from "./member-facts.js";
-import { matchNonVoterSlots, type NonVoterSlots } from "./placement/non-voter-slots.js";
+import { deriveMemberFacts, type MemberFacts } from "./member-facts.js";
+import { matchNonVoterSlots, type NonVoterSlotMatchResult } from "./placement/non-voter-slots.js";
 import { assessShard, type ShardAssessment } from "./verdict.js";
 
 /** What the planner has derived about one shard in this pass, from its record and the hosts' reports. */
@@ -37,7 +37,7 @@ export interface ShardFacts {
    */
   readonly witnesses: readonly MemberFacts[];
   /** Missing and surplus non-voting members. */
-  readonly nonVoterSlots: NonVoterSlots;
+  readonly nonVoterSlots: NonVoterSlotMatchResult;
   /** The number of voters and witnesses that form a quorum. */
   readonly quorum: number;
   /** Number of live voters and witnesses minus the quorum. */
@@ -48,9 +48,9 @@ export interface ShardFacts {
 /**
  * Derives the facts about a shard. `membership` is the confirmed membership, or a newer one that a member has applied.
  */
-export function shardFacts(ctx: PlanContext, shard: ShardRecord, membership: Membership): ShardFacts {
+export function deriveShardFacts(ctx: PlanContext, shard: ShardRecord, membership: Membership): ShardFacts {
   const claim = ctx.current.leaderOf(shard.shardId);
-  const order = claim === undefined ? 0 : compareMembership(claim.info, membership);
+  const order = claim === undefined ? 0 : compareMembershipVersions(claim.info, membership);
   const leader = claim !== undefined && order === 0 ? claim : undefined;
   const toConfirm = claim !== undefined && order > 0 ? claim.membership : undefined;
   const operation = ctx.view.db.operations.get(shard.operationId);
@@ -62,7 +62,7 @@ export function shardFacts(ctx: PlanContext, shard: ShardRecord, membership: Mem
     ["nonVoting", membership.nonVotings],
   ] as const;
   for (const [role, group] of groups) {
-    for (const [replicaId, hostId] of group) members.push(memberFacts(scope, replicaId, hostId, role));
+    for (const [replicaId, hostId] of group) members.push(deriveMemberFacts(scope, replicaId, hostId, role));
   }
   members.sort((a, b) => a.replicaId - b.replicaId);
   const quorum = quorumSize(membership);
@@ -128,6 +128,6 @@ export function hostsWithReplicaOf(ctx: PlanContext, { shard, members }: ShardWi
  * Returns the hosts of the voters and witnesses that are neither lost nor `leaving`. A new member should avoid their
  * machines and zones.
  */
-export function remainingVoterHosts({ voters, witnesses }: ShardFacts, leaving?: MemberFacts): HostId[] {
+export function remainingVotingMemberHosts({ voters, witnesses }: ShardFacts, leaving?: MemberFacts): HostId[] {
   return [...voters, ...witnesses].filter((m) => m !== leaving && !m.lost).map((m) => m.hostId);
 }

@@ -7,26 +7,31 @@
 
 import type { ReplicaId } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
-import { isRestoring, type MembershipToConfirm, type Operation, type ShardRecord } from "../db/index.js";
+import { isShardOfUnfinishedRestore, type MembershipToConfirm, type Operation, type ShardRecord } from "../db/index.js";
 import { planLeaderEvacuation } from "./balance/leader-transfers.js";
 import type { PlanContext } from "./context.js";
-import { type HousekeepingResult, NO_HOUSEKEEPING, planReplicaRestarts, planZombieRemovals } from "./housekeeping.js";
+import {
+  type HousekeepingResult,
+  NO_HOUSEKEEPING,
+  planNonMemberReplicaRemovals,
+  planReplicaRestarts,
+} from "./housekeeping.js";
 import { formatHostFilters, hostLabelValue, matchesHostFilters } from "./placement/placement-rules.js";
-import { transferFromCutOffLeader } from "./repair/cut-off-leaders.js";
+import { planTransferFromCutOffLeader } from "./repair/cut-off-leaders.js";
 import { describeNewMemberLag, recordBrokenLinks } from "./repair/lagging.js";
 import { IDLE_OPERATION_RESULT, type OperationPassResult, type WantedOperation } from "./repair/operation-outcome.js";
 import { continueOperation } from "./repair/operation-steps.js";
-import { stopQuarantinedReplicas } from "./repair/quarantine.js";
-import { decideRepair, removeLeftoverNonVoter } from "./repair/repair.js";
+import { planQuarantinedReplicaStops } from "./repair/quarantine.js";
+import { decideLeftoverNonVoterRemoval, decideRepair } from "./repair/repair.js";
 import { continueRestore, isRestore } from "./repair/restore.js";
 import { continueShardCreation } from "./repair/shard-creation.js";
 import { continueShardRecovery } from "./repair/shard-recovery.js";
-import { describeApplyTroubles, isLeaderStalled, replacementGraceWaits } from "./repair/stalled.js";
-import { type ShardFacts, shardFacts } from "./shard-facts.js";
+import { describeApplyTroubles, explainReplacementGracePeriod, isLeaderStalled } from "./repair/stalled.js";
+import { deriveShardFacts, type ShardFacts } from "./shard-facts.js";
 import { continueSplit } from "./split/split-steps.js";
 import type { PlannedAction, ShardHealth, ShardStatus } from "./types.js";
 import { hasKnownOrPresumedLeader, type ShardAssessment } from "./verdict.js";
-import { createFindingNote, NO_WAITS, type WaitReason } from "./waits.js";
+import { createNonBlockingNote, NO_WAITS, type WaitReason } from "./waits.js";
 
 /** The result of applying all rules to one shard in a planning pass: its status, and the actions that it needs. */
 export interface ShardCheckResult {
@@ -71,7 +76,7 @@ const NOTHING: Omit<ShardCheckResult, "shard" | "status"> = {
   wantedOperation: undefined,
 };
 
-export function applyShardRules(ctx: PlanContext, shard: ShardRecord): ShardCheckResult {
+export function checkShardAndPlanActions(ctx: PlanContext, shard: ShardRecord): ShardCheckResult {
   const pass = passMembers(ctx, shard);
   const split = shard.tombstone ? undefined : continueSplit(ctx, shard, pass.facts);
   if (split === undefined) return pass;
@@ -83,27 +88,27 @@ export function applyShardRules(ctx: PlanContext, shard: ShardRecord): ShardChec
 function passMembers(ctx: PlanContext, shard: ShardRecord): ShardCheckResult {
   const { detector } = ctx.view;
   const restarting = detector.mayRestart ? planReplicaRestarts(ctx, shard) : NO_HOUSEKEEPING;
-  const clearing = ctx.mayPlan ? planZombieRemovals(ctx, shard) : NO_HOUSEKEEPING;
+  const clearing = ctx.mayPlan ? planNonMemberReplicaRemovals(ctx, shard) : NO_HOUSEKEEPING;
   if (shard.tombstone) return passTombstone(ctx, shard, clearing);
   if (isUnreported(ctx, shard)) return passUnreported(ctx, shard, restarting);
-  const facts = shard.confirmed === undefined ? undefined : shardFacts(ctx, shard, shard.confirmed);
+  const facts = shard.confirmed === undefined ? undefined : deriveShardFacts(ctx, shard, shard.confirmed);
   const confirm = toConfirm(ctx, shard, facts);
   const step: Step = confirm === undefined ? stepOf(ctx, shard, facts) : CONFIRM_FIRST;
   const handing = ctx.mayPlan && facts !== undefined ? planLeaderEvacuation(ctx, facts) : NO_HOUSEKEEPING;
-  const stopping = ctx.mayPlan && facts !== undefined ? stopQuarantinedReplicas(ctx, facts) : NO_HOUSEKEEPING;
+  const stopping = ctx.mayPlan && facts !== undefined ? planQuarantinedReplicaStops(ctx, facts) : NO_HOUSEKEEPING;
   const isCreate = ctx.view.db.operations.get(shard.operationId)?.kind === "create";
   const rest = [restarting, clearing, handing, stopping];
   const doing = [step.doing, ...rest.flatMap((r) => r.doing)].filter((t) => t !== "");
   const stalls = describeApplyTroubles(facts);
-  const waits = stalls.map((line) => createFindingNote("trouble", line));
-  waits.push(...replacementGraceWaits(ctx, facts), ...step.waiting);
+  const waits = stalls.map((line) => createNonBlockingNote("trouble", line));
+  waits.push(...explainReplacementGracePeriod(ctx, facts), ...step.waiting);
   for (const { waiting } of rest) waits.push(...waiting);
   const [refusal, lag] = [facts?.verdict.refusal ?? "", facts === undefined ? "" : describeNewMemberLag(ctx, facts)];
-  if (refusal !== "") waits.push(createFindingNote("refusal", `it refuses writes: ${refusal}`));
-  if (lag !== "") waits.push(createFindingNote("lag", lag));
+  if (refusal !== "") waits.push(createNonBlockingNote("refusal", `it refuses writes: ${refusal}`));
+  if (lag !== "") waits.push(createNonBlockingNote("lag", lag));
   waits.push(...notLive(facts), ...findViolatedRules(ctx, facts));
   if (facts !== undefined) recordBrokenLinks(ctx, facts);
-  const health = healthOf(isRecordingMove(facts) ? shardFacts(ctx, shard, facts.toConfirm) : facts, step);
+  const health = healthOf(isRecordingMove(facts) ? deriveShardFacts(ctx, shard, facts.toConfirm) : facts, step);
   const status: ShardStatus = {
     shardId: shard.shardId,
     health,
@@ -114,7 +119,7 @@ function passMembers(ctx: PlanContext, shard: ShardRecord): ShardCheckResult {
     troubles: stalls,
     refusal,
     lag,
-    apiTransfer: facts && transferFromCutOffLeader(ctx, facts),
+    apiTransfer: facts && planTransferFromCutOffLeader(ctx, facts),
   };
   return {
     shard,
@@ -208,7 +213,7 @@ function stepOf(ctx: PlanContext, shard: ShardRecord, facts: ShardFacts | undefi
   }
   if (operation?.kind === "create")
     return { wantedOperation: undefined, ...continueShardCreation(ctx, shard, operation) };
-  if (facts === undefined && isRestoring(shard)) return idle({ kind: "awaitsRestore" });
+  if (facts === undefined && isShardOfUnfinishedRestore(shard)) return idle({ kind: "awaitsRestore" });
   if (facts === undefined) return idle({ kind: "noLeader", at: "creation" });
   if (facts.inconsistent !== "") return idle({ kind: "inconsistent", evidence: facts.inconsistent });
   if (isLeaderStalled(facts)) return idle({ kind: "leaderStill" });
@@ -216,10 +221,12 @@ function stepOf(ctx: PlanContext, shard: ShardRecord, facts: ShardFacts | undefi
   if (facts.leader === undefined) return idle(leaderWait(facts.verdict));
   const decision = decideRepair(ctx, facts);
   if (hold !== undefined) {
-    const clearing = removeLeftoverNonVoter(facts);
+    const clearing = decideLeftoverNonVoterRemoval(facts);
     if ("wantedOperation" in clearing) return { ...IDLE, wantedOperation: clearing.wantedOperation };
     const wanted =
-      "wantedOperation" in decision ? [createFindingNote("wanted", decision.wantedOperation.reason)] : decision.waiting;
+      "wantedOperation" in decision
+        ? [createNonBlockingNote("wanted", decision.wantedOperation.reason)]
+        : decision.waiting;
     return { ...IDLE, waiting: [...wanted, hold] };
   }
   if ("wantedOperation" in decision) return { ...IDLE, wantedOperation: decision.wantedOperation };
@@ -300,7 +307,7 @@ function findViolatedRules(ctx: PlanContext, facts: ShardFacts | undefined): rea
   if (leader !== undefined && leads !== undefined && !matchesHostFilters(leads, leader)) {
     texts.push(`leader ${facts.leader?.info.replicaId} is on a host without ${formatHostFilters(leader)}`);
   }
-  return texts.map((text) => createFindingNote("rule", `rule violated: ${text}`));
+  return texts.map((text) => createNonBlockingNote("rule", `rule violated: ${text}`));
 }
 
 /**

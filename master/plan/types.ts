@@ -4,7 +4,7 @@ import { LIMITS } from "../../shared/limits.js";
 import type { HostRequest, HostResult } from "../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId, Term } from "../../shared/types/ids.js";
 import type { ShardPlacement } from "../../shared/types/placement.js";
-import type { MasterCommand, MasterView } from "../db/index.js";
+import type { MasterCommand, MasterStateView } from "../db/index.js";
 import type { DetectorTiming, DetectorView, ReportView } from "../detect/index.js";
 import type { PlanMemory } from "./memory.js";
 import type { HostResourceName } from "./placement/resources.js";
@@ -96,7 +96,7 @@ export interface PlannerModuleResult {
 
 /** The input of a planning pass: the state of shard 0, the failure detector's view, the reports, and the settings. */
 export interface PlanView {
-  readonly db: MasterView;
+  readonly db: MasterStateView;
   readonly detector: DetectorView;
   readonly reports: ReportView;
   readonly config: PlanConfig;
@@ -115,8 +115,8 @@ export interface PlanView {
    */
   readonly waiting?: ReadonlyMap<ShardId, WaitingShard> | undefined;
   /**
-   * If not empty, the reason why this master only observes and records, and sends no requests (see BootstrapGuard in
-   * master/loop).
+   * If not empty, the reason why this master only observes and records, and sends no requests (see
+   * MasterSplitBrainGuard in master/loop).
    */
   readonly observeOnly: string;
   /** Wall-clock time at which the current window for balancing ends. Infinity: balancing is always allowed. */
@@ -188,7 +188,7 @@ export type ShardHealth =
  * A leadership transfer that the masters request through the API port of the leader's host, `hostId`, instead of over
  * NATS. `replicaId` is the new leader.
  */
-export interface ApiLeaderTransfer {
+export interface LeaderTransferViaApiPort {
   readonly hostId: HostId;
   readonly replicaId: ReplicaId;
 }
@@ -212,7 +212,7 @@ export interface ShardStatus {
   /** Describes a new member that is not catching up with the log; otherwise empty. It is part of `waits`, too. */
   readonly lag?: string;
   /** Set if the leadership must move because the leader's host is cut off from NATS (repair/cut-off-leaders.ts). */
-  readonly apiTransfer?: ApiLeaderTransfer | undefined;
+  readonly apiTransfer?: LeaderTransferViaApiPort | undefined;
   /**
    * Set if the shard needs another replica, but the hosts that could take the replica lack resources. Lists those
    * resources.

@@ -161,7 +161,7 @@ export function replicaFromApiProbe(ctx: PlanContext, shard: ShardRecord, member
  * following a dead leader after an election timeout, so this proves that the member runs, even if its host cannot be
  * probed.
  */
-export function isFollowedByReportingVoter(
+export function isSilentLeaderStillFollowed(
   ctx: PlanContext,
   { shardId }: ShardRecord,
   { replicaId, hostId }: Placed,
@@ -179,7 +179,7 @@ export function isFollowedByReportingVoter(
 function unheardLeader(ctx: PlanContext, shard: ShardRecord): HostId | undefined {
   for (const [replicaId, hostId] of shard.confirmed?.voters ?? []) {
     const member = { replicaId, hostId };
-    if (replicaFromApiProbe(ctx, shard, member)?.isLeader === true || isFollowedByReportingVoter(ctx, shard, member))
+    if (replicaFromApiProbe(ctx, shard, member)?.isLeader === true || isSilentLeaderStillFollowed(ctx, shard, member))
       return hostId;
   }
   return lastLeader(ctx, shard.shardId) ?? newLeader(ctx, shard);
@@ -243,7 +243,7 @@ function mayVote(m: Member): boolean {
 function quorumOf(ctx: PlanContext, { leader, shard, members, quorum }: Evidence, isLed: boolean): EvidenceLevel {
   const voting = members.filter(({ role }) => role !== "nonVoting");
   if (voting.filter(mayVote).length >= quorum) return "confirmed";
-  if (voting.some((member) => member.role === "voter" && isFollowedByReportingVoter(ctx, shard, member)))
+  if (voting.some((member) => member.role === "voter" && isSilentLeaderStillFollowed(ctx, shard, member)))
     return "presumed";
   const counted = voting.filter((member) => {
     if (mayVote(member)) return true;

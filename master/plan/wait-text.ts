@@ -10,25 +10,25 @@ import { transferProgressText, transferTimeLeftMs } from "../../shared/text/size
 import { REQUIRED_FEATURE_LEVELS, versionOfLevel } from "../../shared/types/features.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { capacityShortageText } from "./placement/capacity.js";
-import { SPLIT_PAUSE_MS_MAX, secondsText } from "./split/pause.js";
+import { SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX, secondsText } from "./split/pause.js";
 import type {
   AwaitedSplitStep,
   BlockedPlannerModuleStep,
   FullHostReliefObstacle,
-  HostObstacle,
+  HostPlacementObstacle,
   HostShortage,
   InitialMemberState,
   LeaderBalanceObstacle,
   LeaderlessHostCause,
   LeaderTransferObstacle,
   MoveObstacle,
+  NonMemberReplicaKeptReason,
   QuorumGuardObstacle,
   ReplicaBalanceObstacle,
   ReplicaBalancePauseReason,
   SplitObstacle,
   UnknownSplitState,
   WaitReason,
-  ZombieKeptReason,
 } from "./waits.js";
 
 const NAMED_HOSTS_MAX = 8;
@@ -197,7 +197,7 @@ const NO_LEADER = {
   step: "no leader",
 };
 
-const ZOMBIE_DOUBTS: Readonly<Record<ZombieKeptReason, string>> = {
+const ZOMBIE_DOUBTS: Readonly<Record<NonMemberReplicaKeptReason, string>> = {
   unconfirmed: "the membership is not confirmed yet",
   noLeader: "no leader confirms it",
   leaderUnconfirmed: "its leader's membership is not confirmed yet",
@@ -237,7 +237,7 @@ export function describeHostShortage({ placed, voters, waits }: HostShortage): s
 }
 
 /** Describes why hosts cannot take a replica. Each text follows a host count ("3 not admitted") or "HOST is". */
-const hostObstacleText = renderer<HostObstacle>({
+const hostObstacleText = renderer<HostPlacementObstacle>({
   taken: "already hold a replica or its data",
   notAdmitted: "not admitted",
   draining: "draining",
@@ -438,7 +438,7 @@ export const splitObstacleText = renderer<SplitObstacle>({
   hostSplitting: ({ hostId, shardId }) => `${hostId} is splitting shard ${shardId}, so both pauses get longer`,
   longPause: ({ shardId, pauseMs }) => {
     const what = `a split would pause shard ${shardId} for about ${secondsText(pauseMs)}`;
-    return `${what}, which is more than ${secondsText(SPLIT_PAUSE_MS_MAX)}: accept that with --allow-pause`;
+    return `${what}, which is more than ${secondsText(SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX)}: accept that with --allow-pause`;
   },
   oversized: ({ shardId, pauseMs }) => {
     const command = `drumline shard split ${shardId} --allow-pause`;

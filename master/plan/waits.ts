@@ -44,7 +44,7 @@ type PlannerWait =
       }
     >
   | Case<"missingShards", { keyspace: string; shortage: HostShortage }>
-  | GrowthWait
+  | KeyspaceGrowthWait
   | Case<"relief", { hostId: HostId; obstacles: readonly FullHostReliefObstacle[] }>
   | Case<"balancing", { obstacle: ReplicaBalancePauseReason }>
   | Case<"unevenLeaders", HostCountImbalance & { shards: string; obstacles: readonly LeaderBalanceObstacle[] }>
@@ -53,7 +53,7 @@ type PlannerWait =
   | Case<"moduleFailed", { problem: string }>;
 
 /** A wait because a keyspace needs a split for `reason`, but `obstacle` prevents it. */
-export type GrowthWait = Case<"growth", { keyspace: string; reason: string; obstacle: SplitObstacle }>;
+export type KeyspaceGrowthWait = Case<"growth", { keyspace: string; reason: string; obstacle: SplitObstacle }>;
 /** The reason for waiting when an operator has suspended the automatic changes to a shard (`shard hold`). */
 export type ShardHoldWait = Case<"held", { reason: string }>;
 /**
@@ -82,7 +82,7 @@ type ShardWait =
   | Case<"repairLimit", { max: number }>
   | Case<"noHost", { rejected: readonly HostRejectionCount[] }>
   | Case<"betterHost", { hostId: HostId }>
-  | Case<"zombieKept", Replica & { doubt: ZombieKeptReason }>
+  | Case<"zombieKept", Replica & { doubt: NonMemberReplicaKeptReason }>
   | Case<"noNextLeader" | "transferLimit", { reason: string }>
   | Case<"leaderRequest", Replica & { obstacle: LeaderTransferObstacle }>
   | Case<"moduleStep", { step: BlockedPlannerModuleStep }>;
@@ -114,12 +114,12 @@ type Finding = Case<
 >;
 
 /** Creates a note about a shard that is shown among its reasons for waiting, but delays nothing. */
-export function createFindingNote(about: Finding["about"], text: string): WaitReason {
+export function createNonBlockingNote(about: Finding["about"], text: string): WaitReason {
   return { kind: "finding", about, text };
 }
 
 /** Why a host cannot take a replica. Two obstacles are the same if they have the same `kind` and `name`. */
-export type HostObstacle =
+export type HostPlacementObstacle =
   | Case<"taken" | "notAdmitted" | "draining" | "tooOld" | "otherDataSet" | "notCovered", { name?: never }>
   | Case<"busy" | "filling" | "clearing", { name?: never }>
   | Case<"state", { name: HostState }>
@@ -128,7 +128,7 @@ export type HostObstacle =
 
 /** How many hosts a placement has rejected because of the same obstacle. */
 export interface HostRejectionCount {
-  readonly obstacle: HostObstacle;
+  readonly obstacle: HostPlacementObstacle;
   readonly hosts: number;
 }
 
@@ -150,7 +150,12 @@ export type QuorumGuardObstacle =
   | Case<"noQuorumAfter", { live: number; voters: number; quorum: number }>;
 
 /** Why a replica that does not seem to be a member (a zombie) is not stopped or removed yet. */
-export type ZombieKeptReason = "unconfirmed" | "noLeader" | "leaderUnconfirmed" | "memberElsewhere" | "newerMembership";
+export type NonMemberReplicaKeptReason =
+  | "unconfirmed"
+  | "noLeader"
+  | "leaderUnconfirmed"
+  | "memberElsewhere"
+  | "newerMembership";
 
 /** Why an initial member of a new shard does not count as running yet. */
 export type InitialMemberState =
@@ -225,17 +230,17 @@ export type MoveObstacle =
   | Case<"lostVoter", Replica>
   | Case<"voterCount", { voters: number; wanted: number }>
   | Case<"taken" | "noSlot", { hostId: HostId }>
-  | Case<"unfit", { hostId: HostId; obstacle: HostObstacle }>
+  | Case<"unfit", { hostId: HostId; obstacle: HostPlacementObstacle }>
   | Case<"failed", { reason: string }>;
 
 /** Why a host is taken out of use. */
-export type EvacuationReason = "removed" | "draining" | "in maintenance" | "stopping" | "failing";
+export type HostEvacuationReason = "removed" | "draining" | "in maintenance" | "stopping" | "failing";
 
 /** Why an operator or the planner module cannot make a member the leader. */
 export type LeaderTransferObstacle =
   | Case<"notLive", { condition: MemberCondition; match: number }>
   | Case<"trouble" | "slow", { evidence: string }>
-  | Case<"host", { state: EvacuationReason | HostState }>
+  | Case<"host", { state: HostEvacuationReason | HostState }>
   | Case<"rule", { filters: string }>
   | Case<"diskFull" | "noVoter" | "chosenLately" | "justLeft" | "transferLimit">;
 

@@ -10,7 +10,7 @@ import { TIMING, World } from "../../test/sim/planner/planner-world.js";
 import { PlanContext } from "./context.js";
 import { explainShard } from "./index.js";
 import { shardNeedsNoAction } from "./matches-spec.js";
-import { applyShardRules } from "./shard-rules.js";
+import { checkShardAndPlanActions } from "./shard-rules.js";
 
 type Fate = "up" | "down" | "restarted" | "wiped";
 const FATES: readonly Fate[] = ["up", "down", "restarted", "wiped"];
@@ -116,7 +116,10 @@ function checkFastPath(world: World): void {
   for (const shard of view.db.shards.values()) {
     const ctx = new PlanContext(view, view.detector.effectiveMs, 1);
     const quiet = shardNeedsNoAction(ctx, shard);
-    const { status, confirm, creates, restarts, continues, zombies, wantedOperation } = applyShardRules(ctx, shard);
+    const { status, confirm, creates, restarts, continues, zombies, wantedOperation } = checkShardAndPlanActions(
+      ctx,
+      shard,
+    );
     const idle =
       status.doing === "" && status.waits.length === 0 && confirm === undefined && wantedOperation === undefined;
     const acts = creates.length + restarts.length + continues.length + zombies.length > 0;

@@ -4,7 +4,7 @@ import { explainFailedTargetHosts, type PlanView } from "../plan/index.js";
 const NAMED_MAX = 5;
 
 /** The numbers of hosts that keep failing or are avoided, with lines that describe them for operators. */
-export interface HostFaults {
+export interface HostFaultSummary {
   /** Number of hosts whose replicas are replaced because they keep failing. */
   readonly failing: number;
   /** Number of hosts that are avoided because a recent operation failed to add a replica to them. */
@@ -13,7 +13,7 @@ export interface HostFaults {
 }
 
 /** Counts and describes the hosts that keep failing, and those to which a replica could not be added. */
-export function summarizeHostFaults(view: PlanView): HostFaults {
+export function summarizeHostFaults(view: PlanView): HostFaultSummary {
   const hosts = [...view.detector.hosts.values()].filter(({ state }) => state !== "Removed");
   const failing = hosts.filter(({ fails }) => fails);
   const others = hosts.filter(({ fails, isUnsteady, state }) => !fails && (isUnsteady || state === "Failing"));

@@ -11,14 +11,14 @@ import {
   type FailingCounts,
   type KeyspaceReport,
   type KeyspaceSummary,
+  METHOD_RUN_OUTCOMES,
   type MethodName,
-  RUN_OUTCOMES,
   type RunCounts,
-  SHARD_BUDGETS,
-  SHARD_CLOCK_RATE_WHILE_AHEAD,
+  SHARD_BUDGET_DESCRIPTIONS,
+  SHARD_CLOCK_RATE_AHEAD_OF_HOSTS,
 } from "../../shared/types/object-reports.js";
 import type { KeyspaceRecord } from "../db/index.js";
-import { CLOCK_JUMP_WAIT_MS, CurrentReports } from "../detect/index.js";
+import { CLOCK_JUMP_ACCEPT_AFTER_MS, CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
 
 /**
@@ -27,7 +27,7 @@ import type { PlanView } from "../plan/index.js";
 const NOTABLE_WAIT_MS = 30_000;
 const NOTABLE_PERCENT = 80;
 const NAMES_MAX = 3;
-const FAILED = RUN_OUTCOMES.indexOf("failed");
+const FAILED = METHOD_RUN_OUTCOMES.indexOf("failed");
 
 /** The executions of one object method on all hosts, during about the last minute. */
 export interface MethodRunStats extends MethodName, RunCounts {
@@ -66,7 +66,7 @@ export function keyspaceSummaryOf({ name, shards, shardsReported, objects, faili
 }
 
 /** Converts a count of method executions from this report into a rate per second. */
-export function runsPerSecondOf(runs: number, { windowMs }: KeyspaceReport): number {
+export function toMethodRunsPerSecond(runs: number, { windowMs }: KeyspaceReport): number {
   return (1_000 * runs) / Math.max(windowMs, 1_000);
 }
 
@@ -76,8 +76,8 @@ export function sumOf<T>(items: readonly T[], read: (item: T) => number): number
 }
 
 /** Describes the capacity limit (budget) that is closest to being exhausted in this report. */
-export function describeTightestBudget({ budget }: KeyspaceReport): string {
-  return Object.entries(SHARD_BUDGETS).find(([name]) => name === budget)?.[1] ?? budget;
+export function describeTightestCapacityLimit({ budget }: KeyspaceReport): string {
+  return Object.entries(SHARD_BUDGET_DESCRIPTIONS).find(([name]) => name === budget)?.[1] ?? budget;
 }
 
 function* figuresOf(
@@ -102,7 +102,7 @@ function* figuresOf(
       const sum = methods.get(`${type} ${method}`) ?? { type, method, perSecond: 0, ...emptyRunCounts() };
       methods.set(`${type} ${method}`, sum);
       addRunCounts(sum, runs);
-      sum.perSecond += runsPerSecondOf(sumOf(runs.outcomes, Number), report);
+      sum.perSecond += toMethodRunsPerSecond(sumOf(runs.outcomes, Number), report);
     }
     yield;
   }
@@ -153,9 +153,9 @@ function* problemsOf(figures: Omit<KeyspaceObjectStats, "problems">, clockStepMs
     yield `tasks of shard ${slowest.waitingShardId} have been waiting for ${seconds} s`;
   }
   const [ahead] = figures.reports.flatMap((report) => report.ahead ?? []).sort((a, b) => b.ms - a.ms);
-  if (ahead !== undefined) yield shardTimeAheadText(ahead, clockStepMs);
+  if (ahead !== undefined) yield describeShardTimeAheadOfHosts(ahead, clockStepMs);
   if (fullest !== undefined && fullest.budgetPercent >= NOTABLE_PERCENT) {
-    yield `shard ${fullest.budgetShardId} has used ${fullest.budgetPercent} % of its capacity for ${describeTightestBudget(fullest)}`;
+    yield `shard ${fullest.budgetShardId} has used ${fullest.budgetPercent} % of its capacity for ${describeTightestCapacityLimit(fullest)}`;
   }
 }
 
@@ -164,15 +164,15 @@ function* problemsOf(figures: Omit<KeyspaceObjectStats, "problems">, clockStepMs
  * jump of the clocks that the masters have not followed yet. Once the masters follow the jump, the shard is ahead by
  * `clockStepMs` less.
  */
-export function shardTimeAheadText(
+export function describeShardTimeAheadOfHosts(
   { shardId, ms }: { readonly shardId: number; readonly ms: number },
   clockStepMs: number,
 ): string {
   const what = `the time of shard ${shardId} is ${roundedDurationText(ms)} ahead of the hosts`;
   const leftMs = ms - Math.max(0, clockStepMs);
-  if (clockStepMs > 0 && leftMs / (1 - SHARD_CLOCK_RATE_WHILE_AHEAD) <= CLOCK_JUMP_WAIT_MS)
-    return `${what}: their clocks have stepped forward, and objects follow within ${roundedDurationText(CLOCK_JUMP_WAIT_MS)}`;
-  const wait = `wait about ${roundedDurationText(leftMs / (1 - SHARD_CLOCK_RATE_WHILE_AHEAD))} until they have caught up`;
+  if (clockStepMs > 0 && leftMs / (1 - SHARD_CLOCK_RATE_AHEAD_OF_HOSTS) <= CLOCK_JUMP_ACCEPT_AFTER_MS)
+    return `${what}: their clocks have stepped forward, and objects follow within ${roundedDurationText(CLOCK_JUMP_ACCEPT_AFTER_MS)}`;
+  const wait = `wait about ${roundedDurationText(leftMs / (1 - SHARD_CLOCK_RATE_AHEAD_OF_HOSTS))} until they have caught up`;
   return `${what}: check their clocks, then ${wait}, or export the objects and import them into a new keyspace`;
 }
 

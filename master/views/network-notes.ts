@@ -3,7 +3,7 @@
  * tick (`rttMs`), which determines the election timeout. The notes also name hosts whose reports reach the masters, but
  * whose shards' Raft messages do not arrive.
  */
-import type { HostView } from "../detect/index.js";
+import type { DetectorHostView } from "../detect/index.js";
 
 /**
  * The longest round trip, in Raft ticks, that causes no warning. Two ticks are safe, and the extra 0.1 allows for the
@@ -16,7 +16,10 @@ const ROUNDING_MS = 50;
  * Returns a warning if the longest round trip between two hosts is too long for `rttMs`. Hosts do not report their
  * `rttMs`, so the master assumes that they use the same value as it does.
  */
-export function networkNotes(hosts: Iterable<Pick<HostView, "hostId" | "fresh" | "roundTrips">>, rttMs = 50): string[] {
+export function describeExcessiveRoundTrip(
+  hosts: Iterable<Pick<DetectorHostView, "hostId" | "fresh" | "roundTrips">>,
+  rttMs = 50,
+): string[] {
   let longest = { ms: 0, from: "", to: "" };
   for (const { hostId: from, fresh, roundTrips = [] } of hosts) {
     for (const [to, { roundTripMicros }] of roundTrips) {
@@ -36,7 +39,7 @@ const NAMED_MAX = 5;
  * Returns warnings about hosts that report to the masters, but lose messages to or from other hosts. Each item of
  * `hosts` is the id of such a host, with the peers whose messages are affected.
  */
-export function brokenLinkNotes(hosts: Iterable<readonly [string, readonly string[]]>): string[] {
+export function describeBrokenLinks(hosts: Iterable<readonly [string, readonly string[]]>): string[] {
   return [...hosts].slice(0, NAMED_MAX).map(([hostId, peers]) => {
     const others = peers.length === 1 ? `host ${peers[0]}` : `${peers.length} other hosts`;
     const what = `host ${hostId} reports, but messages between it and ${others} have recently been lost`;

@@ -9,7 +9,7 @@ const NAMED_MAX = 5;
 /**
  * Returns one line per overloaded host, starting with the host that rejects the most calls. Silent hosts are ignored.
  */
-export function overloadNotes(view: PlanView): string[] {
+export function describeOverloadedHosts(view: PlanView): string[] {
   const current = new CurrentReports(view);
   const lines = [...view.reports.all()]
     .flatMap(({ hostId, load: { overload } }) => (overload && current.has(hostId) ? [{ hostId, ...overload }] : []))

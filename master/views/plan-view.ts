@@ -8,13 +8,13 @@ const ITEMS_MAX = 10_000;
  * The arguments of the admin request GetPlan. `dryRun` plans as if the scheduler were not paused, and a `shardId` of 0
  * selects all shards.
  */
-export interface PlanRequest {
+export interface GetPlanArgs {
   readonly dryRun: boolean;
   readonly shardId: number;
 }
 
 /** Builds the reply to the admin request GetPlan, from the latest plan or from a dry run. */
-export function buildPlanReply({ view, plan: newest }: LeadingMasterState, { dryRun, shardId }: PlanRequest) {
+export function buildPlanReply({ view, plan: newest }: LeadingMasterState, { dryRun, shardId }: GetPlanArgs) {
   const shown = dryRun ? runPlanningPass(resumed(view), view.detector.effectiveMs, 0) : newest;
   const wanted = (item: { readonly shardId: number }): boolean => shardId === 0 || item.shardId === shardId;
   return {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { bigDeployment, hostIdOf } from "../../test/kit/big-deployment.js";
 import { membersOfShard } from "../db/index.js";
-import { shardCounts, shardList } from "./shard-views.js";
+import { buildShardListReply, countShardsByState } from "./shard-views.js";
 
 const SIZE = { hosts: 1_100, shards: 11_000, silent: 2, zones: 5 };
 const ANY = { unhealthyOnly: false, hostId: "", name: "", afterShardId: 0 };
@@ -16,7 +16,7 @@ describe("a list of 11,000 shards", () => {
     let count = 0;
     let afterShardId = 0;
     do {
-      const { shards, nextShardId } = shardList(big, { ...ANY, ...filter, afterShardId });
+      const { shards, nextShardId } = buildShardListReply(big, { ...ANY, ...filter, afterShardId });
       assert.ok(shards.length <= 500);
       found.push(...shards.map((shard) => shard.shardId));
       afterShardId = nextShardId;
@@ -52,7 +52,7 @@ describe("a list of 11,000 shards", () => {
   });
 
   it("includes the load that the leader's host reports", () => {
-    const [shard] = shardList(big, { ...ANY, name: "name-1013" }).shards;
+    const [shard] = buildShardListReply(big, { ...ANY, name: "name-1013" }).shards;
     assert.deepEqual(shard?.load, {
       writesPerSecond: 1_300,
       readsPerSecond: 2,
@@ -66,7 +66,7 @@ describe("a list of 11,000 shards", () => {
     const followers = big.view.reports
       .replicasOf(1_016)
       .flatMap(({ info }) => (info?.isLeader === false ? [info] : []));
-    const loadOf = () => shardList(big, { ...ANY, name: "name-1016" }).shards[0]?.load;
+    const loadOf = () => buildShardListReply(big, { ...ANY, name: "name-1016" }).shards[0]?.load;
     const led = loadOf();
     const load = { writesPerSecond: 0, readsPerSecond: 50, bytesPerSecond: 0, sizeBytes: 0 };
     for (const info of followers) Object.assign(info, { load });
@@ -74,7 +74,7 @@ describe("a list of 11,000 shards", () => {
   });
 
   it("counts healthy shards without visiting them", () => {
-    const counting = shardCounts(big.view, big.plan);
+    const counting = countShardsByState(big.view, big.plan);
     let slice = counting.next();
     while (slice.done !== true) slice = counting.next();
     const { healthy, degraded, unavailable, creating, tombstoned } = slice.value;

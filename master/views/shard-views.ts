@@ -6,7 +6,7 @@ import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import { applyTroubleText, type ShardLoad } from "../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type Role, roleOf } from "../../shared/types/membership.js";
-import { findRetiringSplit, membersOfShard, type ShardRecord } from "../db/index.js";
+import { findSplitThatRetiredShard, membersOfShard, type ShardRecord } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import {
   describeWaitReasons,
@@ -55,7 +55,7 @@ const IDS_PER_PAGE = 10_000;
  * Returns one page of shards, sorted by id. Pass the result's `nextShardId` as `afterShardId` to get the next page.
  * `nextShardId` is 0 on the last page.
  */
-export function shardList({ view, plan }: LeadingMasterState, filter: ShardFilter) {
+export function buildShardListReply({ view, plan }: LeadingMasterState, filter: ShardFilter) {
   const { db } = view;
   const { afterShardId, name } = filter;
   const named = name === "" ? undefined : db.names.get(name);
@@ -67,7 +67,7 @@ export function shardList({ view, plan }: LeadingMasterState, filter: ShardFilte
     const shard = db.shards.get(shardId);
     if (shard === undefined || (filter.hostId !== "" && !isOn(shard, filter.hostId))) continue;
     const text = shardStateWithReason(view, shard, plannedOf(plan, shardId));
-    if (!filter.unhealthyOnly || text.state !== "healthy") shards.push(shardOf(view, shard, text));
+    if (!filter.unhealthyOnly || text.state !== "healthy") shards.push(toShardMessage(view, shard, text));
   }
   const nextShardId = name === "" && shardId < db.nextShardId ? shardId - 1 : 0;
   return { shards, revision: db.revision, nextShardId };
@@ -92,18 +92,18 @@ function plannedOf({ shards }: Plan, shardId: ShardId): ShardStatus | undefined 
 }
 
 /** Returns one shard with the complete explanation of its state. Throws DL_ERR_SHARD_NOT_FOUND. */
-export function shardDetails(view: PlanView, plan: Plan, shardId: ShardId) {
+export function toDetailedShardMessage(view: PlanView, plan: Plan, shardId: ShardId) {
   const shard = view.db.shards.get(shardId);
   if (shard === undefined) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId} is not known to the masters`);
   const reason = explainShard(view, view.detector.effectiveMs, shardId).join("\n");
-  return shardOf(view, shard, { ...shardStateWithReason(view, shard, plannedOf(plan, shardId)), reason });
+  return toShardMessage(view, shard, { ...shardStateWithReason(view, shard, plannedOf(plan, shardId)), reason });
 }
 
 /** The number of shards in each state. */
-export type ShardCounts = Readonly<Record<ShardState, number>>;
+export type ShardCountsByState = Readonly<Record<ShardState, number>>;
 
 /** Number of shards in each state, from the latest plan, which contains all shards that are not healthy. */
-export function* shardCounts(view: PlanView, plan: Plan): SteppedComputation<ShardCounts> {
+export function* countShardsByState(view: PlanView, plan: Plan): SteppedComputation<ShardCountsByState> {
   const counts = { healthy: plan.healthyShards, creating: 0, degraded: 0, unavailable: 0, tombstoned: 0 };
   for (const status of plan.shards) {
     yield;
@@ -122,10 +122,12 @@ export function* shardCounts(view: PlanView, plan: Plan): SteppedComputation<Sha
  * Counts the shards that are not deleted. A shard that was split is "retired": its two new shards have its objects. A
  * retired shard is counted only if it is unhealthy.
  */
-export function liveShardCount(db: PlanView["db"], plan: Plan | undefined): number {
+export function countShardsShownInStatus(db: PlanView["db"], plan: Plan | undefined): number {
   const retired = [...db.splits.values()].filter(({ shardId }) => {
     const health = (plan && plannedOf(plan, shardId))?.health ?? "healthy";
-    return findRetiringSplit(db, shardId) && db.shards.get(shardId)?.tombstone === false && health === "healthy";
+    return (
+      findSplitThatRetiredShard(db, shardId) && db.shards.get(shardId)?.tombstone === false && health === "healthy"
+    );
   });
   return db.shards.size - db.tombstones - retired.length;
 }
@@ -206,7 +208,7 @@ export function shardStateWithReason(view: PlanView, shard: ShardRecord, status:
 }
 
 function splitInto({ db }: PlanView, shardId: ShardId): ShardId[] {
-  return findRetiringSplit(db, shardId)?.children.map((child) => child.shardId) ?? [];
+  return findSplitThatRetiredShard(db, shardId)?.children.map((child) => child.shardId) ?? [];
 }
 
 function stateOfMembers(shard: ShardRecord, status: ShardStatus | undefined): StateText {
@@ -240,7 +242,7 @@ const HEALTH_TEXT: Partial<Record<ShardHealth, string>> = {
 };
 
 /** Converts a shard record into its message for the admin API, with the reported state of its replicas. */
-export function shardOf(view: PlanView, shard: ShardRecord, { state, reason, refusal = "" }: StateText) {
+export function toShardMessage(view: PlanView, shard: ShardRecord, { state, reason, refusal = "" }: StateText) {
   const { shardId, spec, confirmed, operationId } = shard;
   const current = new CurrentReports(view);
   const claim = current.leaderOf(shardId);

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { specOf, World } from "../../test/sim/planner/planner-world.js";
-import { growthSettingsOf, type KeyspaceGrowth } from "../db/index.js";
+import { type KeyspaceGrowth, keyspaceGrowthOf } from "../db/index.js";
 import { collectShardWarnings } from "./shard-views.js";
 import { collectSplitMetrics } from "./split-figures.js";
 
@@ -18,7 +18,7 @@ test("a split is open until its shard runs again, and failures count while the k
   }
   const keyspace = state.keyspaces.get("main") ?? assert.fail();
   const figures = (wanted: KeyspaceGrowth["wanted"]) => {
-    state.keyspaces.set("main", { ...keyspace, growth: { ...growthSettingsOf(keyspace), wanted, failures: 3 } });
+    state.keyspaces.set("main", { ...keyspace, growth: { ...keyspaceGrowthOf(keyspace), wanted, failures: 3 } });
     return collectSplitMetrics(world.view());
   };
   assert.deepEqual(figures("auto"), { open: 2, oldestMs: 2_000, failures: 3, oversized: 0, large: 0, retired: 1 });
@@ -34,7 +34,7 @@ test("a shard is oversized if only its pause keeps auto from splitting it", () =
     for (const [at, size] of megabytes.entries())
       Object.assign(world.shards.get(at + 1) ?? {}, { writesPerSecond: 1, sizeBytes: size * 1e6 });
     world.run(5_000);
-    world.state.keyspaces.set("main", { ...keyspace, growth: { ...growthSettingsOf(keyspace), wanted } });
+    world.state.keyspaces.set("main", { ...keyspace, growth: { ...keyspaceGrowthOf(keyspace), wanted } });
     return collectSplitMetrics(world.view()).oversized;
   };
   assert.deepEqual([oversized("auto", 140, 60), oversized("auto", 140, 1), oversized(2, 140, 60)], [1, 0, 0]);

@@ -1,5 +1,5 @@
 /** Totals of the splits of all keyspaces, for metrics. */
-import { findRetiringSplit, growthSettingsOf, type KeyspaceRecord, listOpenSplits } from "../db/index.js";
+import { findSplitThatRetiredShard, type KeyspaceRecord, keyspaceGrowthOf, listOpenSplits } from "../db/index.js";
 import { countOversizedShards, largeShardWarnings, type PlanView } from "../plan/index.js";
 
 /** Returns the metrics about splits. All are 0 if `view` is undefined, as on a master that does not lead. */
@@ -15,7 +15,7 @@ export function collectSplitMetrics(view: PlanView | undefined) {
     oversized: countOversizedShards(view),
     large: largeShardWarnings(view).reduce((sum, { count }) => sum + count, 0),
     retired: [...db.splits.values()].filter(
-      ({ shardId }) => findRetiringSplit(db, shardId) && db.shards.get(shardId)?.tombstone === false,
+      ({ shardId }) => findSplitThatRetiredShard(db, shardId) && db.shards.get(shardId)?.tombstone === false,
     ).length,
   };
 }
@@ -25,6 +25,6 @@ export function collectSplitMetrics(view: PlanView | undefined) {
  * splits, by requesting at most as many shards as the keyspace already has.
  */
 function failuresOf(keyspace: KeyspaceRecord): number {
-  const { wanted, failures } = growthSettingsOf(keyspace);
+  const { wanted, failures } = keyspaceGrowthOf(keyspace);
   return wanted === "auto" || wanted > keyspace.ranges.length ? failures : 0;
 }

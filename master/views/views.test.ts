@@ -3,13 +3,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { World } from "../../test/sim/planner/planner-world.js";
 import { explainShard } from "../plan/index.js";
-import { hostList } from "./views.js";
+import { buildHostListReply } from "./views.js";
 
 test("the host list does not count the leader of a retired shard", () => {
   const world = World.ready(3, [{}, {}, {}]);
   world.run(10_000);
   const sum = (what: "leaders" | "replicas"): number =>
-    hostList(world.view()).hosts.reduce((total, { load }) => total + (load?.[what] ?? 0), 0);
+    buildHostListReply(world.view()).hosts.reduce((total, { load }) => total + (load?.[what] ?? 0), 0);
   assert.deepEqual([sum("leaders"), sum("replicas")], [3, 9]);
   const times = { pauseMaxMs: 1, begunAtMs: 0, changedAtMs: 0 };
   world.state.splits.set(1, { shardId: 1, splitId: 1, keyspace: "", stage: "done", children: [], ...times });

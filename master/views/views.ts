@@ -6,12 +6,12 @@
 import { pluralize } from "../../shared/text/count.js";
 import { roundedDurationText } from "../../shared/text/duration.js";
 import type { HostLoad } from "../../shared/types/control.js";
-import { MASTER_SHARD } from "../../shared/types/ids.js";
+import { MASTER_SHARD_ID } from "../../shared/types/ids.js";
 import type { EventRecord, HostRecord, Operation } from "../db/index.js";
-import { CurrentReports, type DetectorMode, findLoggedHostSilences, type HostView } from "../detect/index.js";
+import { CurrentReports, type DetectorHostView, type DetectorMode, findLoggedHostSilences } from "../detect/index.js";
 import type { Master, ScrubProgress } from "../loop/index.js";
 import {
-  type CapacityNotes,
+  type CapacityStatus,
   capacityWarning,
   countRetiredShardsByHost,
   describeWaitReasons,
@@ -27,10 +27,15 @@ import {
 } from "../plan/index.js";
 import { summarizeHostFaults } from "./host-notes.js";
 import type { LeadingMasterState } from "./leader-state.js";
-import { brokenLinkNotes, networkNotes } from "./network-notes.js";
-import { describeOverload, overloadNotes } from "./overload-notes.js";
+import { describeBrokenLinks, describeExcessiveRoundTrip } from "./network-notes.js";
+import { describeOverload, describeOverloadedHosts } from "./overload-notes.js";
 import { backupAndCertificateStatus } from "./protection.js";
-import { collectShardWarnings, describeTroubledReplicas, liveShardCount, type ShardCounts } from "./shard-views.js";
+import {
+  collectShardWarnings,
+  countShardsShownInStatus,
+  describeTroubledReplicas,
+  type ShardCountsByState,
+} from "./shard-views.js";
 
 const EVENTS_MAX = 1_000;
 
@@ -45,8 +50,8 @@ const MODES: Readonly<Record<DetectorMode, string>> = {
 interface StatusContext {
   readonly leading: LeadingMasterState | undefined;
   /** Undefined if another master leads. */
-  readonly counts: ShardCounts | undefined;
-  readonly capacity?: CapacityNotes | undefined;
+  readonly counts: ShardCountsByState | undefined;
+  readonly capacity?: CapacityStatus | undefined;
   /** Why the request could not be forwarded to the leading master. */
   readonly why: string;
 }
@@ -75,8 +80,8 @@ export function buildMasterStatusReply(
     configChangeIndex,
     busConnected: bus.status().connected,
     ...masterModeWithReason(leading, [why, waitingText(master)].filter((text) => text !== "").join("; ")),
-    hosts: leading === undefined ? {} : hostCounts(leading.view),
-    shards: liveShardCount(db, leading?.plan),
+    hosts: leading === undefined ? {} : countHostsByState(leading.view),
+    shards: countShardsShownInStatus(db, leading?.plan),
     shardsDegraded: counts === undefined ? 0 : counts.degraded + counts.creating,
     shardsUnavailable: counts?.unavailable ?? 0,
     // Without its connection to the bus (NATS), the leading master checks no shard, so shard health is unknown.
@@ -84,12 +89,12 @@ export function buildMasterStatusReply(
     ...(leading && collectShardWarnings(leading)),
     stalledReplicas: leading === undefined ? [] : describeTroubledReplicas(leading.plan),
     hostNotes: leading === undefined ? [] : summarizeHostFaults(leading.view).lines,
-    overloadNotes: leading === undefined ? [] : overloadNotes(leading.view),
+    overloadNotes: leading === undefined ? [] : describeOverloadedHosts(leading.view),
     heapNotes: capacity?.heap.lines ?? [],
     diskNotes: capacity?.disk.lines ?? [],
     networkNotes: [
-      ...networkNotes(leading?.view.detector.hosts.values() ?? [], master.options.rttMs),
-      ...brokenLinkNotes(leading === undefined ? [] : explainBrokenLinks(leading.view)),
+      ...describeExcessiveRoundTrip(leading?.view.detector.hosts.values() ?? [], master.options.rttMs),
+      ...describeBrokenLinks(leading === undefined ? [] : explainBrokenLinks(leading.view)),
     ],
     operationsOpen: db.operations.size,
     featureLevel: db.featureLevel,
@@ -142,7 +147,7 @@ export function masterModeWithReason(
 }
 
 /** Returns the number of hosts in each state, keyed by the state's name in lower case. */
-export function hostCounts(view: PlanView): Record<string, number> {
+export function countHostsByState(view: PlanView): Record<string, number> {
   const counts: Record<string, number> = {};
   for (const record of view.db.hosts.values()) {
     const state = stateOf(view, record);
@@ -156,7 +161,7 @@ function stateOf(view: PlanView, record: HostRecord): string {
 }
 
 /** Returns the admin API's messages for all hosts, sorted by Raft address. */
-export function hostList(view: PlanView) {
+export function buildHostListReply(view: PlanView) {
   const hosts = toHostMessages(view, [...view.db.hosts.values()]);
   hosts.sort((a, b) => (a.raftAddress < b.raftAddress ? -1 : 1));
   return { hosts, revision: view.db.revision };
@@ -232,7 +237,7 @@ interface HostExtras {
  */
 function silentMsOf(
   { config, wallClockMs }: PlanView,
-  seen: HostView | undefined,
+  seen: DetectorHostView | undefined,
   announcedAtMs: number | undefined,
 ): number {
   const observedMs = seen?.ageMs ?? 0;
@@ -296,7 +301,7 @@ interface OperationFilter {
 }
 
 /** Returns the admin API's messages for the operations that match the filter, sorted by id. */
-export function operationList(view: PlanView, plan: Plan, filter: OperationFilter) {
+export function buildOperationListReply(view: PlanView, plan: Plan, filter: OperationFilter) {
   const open = [...view.db.operations.values()];
   const all = filter.includeFinished ? [...view.db.history, ...open] : open;
   const chosen = all.filter((op) => filter.shardId === 0 || op.shardId === filter.shardId);
@@ -334,7 +339,7 @@ export function operationDetailText(plan: Plan, operation: Operation): string {
 }
 
 /** Returns one page of the masters' event log, as messages of the admin API. */
-export function eventList(view: PlanView, request: { readonly after: number; readonly limit: number }) {
+export function buildEventListReply(view: PlanView, request: { readonly after: number; readonly limit: number }) {
   const limit = request.limit === 0 ? EVENTS_MAX : Math.min(request.limit, EVENTS_MAX);
   const events = view.db.events.filter((event) => event.sequence > request.after);
   // If `after` is set, return the first events that follow it. Otherwise return the latest events.
@@ -346,7 +351,7 @@ const SHARD_SUBJECT = /^shard:(\d+)$/;
 
 function eventOf({ sequence, atMs, severity, kind, subject, text }: EventRecord) {
   const [, digits] = SHARD_SUBJECT.exec(subject) ?? [];
-  const shardId = digits === undefined ? MASTER_SHARD : Number(digits);
+  const shardId = digits === undefined ? MASTER_SHARD_ID : Number(digits);
   const hostId = digits === undefined ? subject : "";
   return { sequence, wallClockMs: atMs, kind, shardId, hostId, operationId: 0, text, severity };
 }

@@ -6,7 +6,7 @@ import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText, isOpError } from "../../shared/errors.js";
 import type { ClusterInfo, NodeHostInfo } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import { isConnecting, isMemberNearlyCaughtUp } from "../../shared/types/report-rows.js";
+import { hasJustBegunConnecting, isMemberNearlyCaughtUp } from "../../shared/types/report-rows.js";
 import type { IMasterClient } from "../api/imaster-client.js";
 
 /** The dependencies and the report interval of a `HostAgent`. */
@@ -172,7 +172,7 @@ export class HostAgent {
     const lacksLeader = ({ fault, leaderId, pending, isLeader }: ClusterInfo): boolean =>
       fault === "" && (leaderId === 0 || (isLeader && pending));
     const isElecting = env.now() - this.#pokedMs <= reportIntervalMs && clusterInfo.some(lacksLeader);
-    if (this.#stopping || !(isElecting || contacts.some(isConnecting))) return;
+    if (this.#stopping || !(isElecting || contacts.some(hasJustBegunConnecting))) return;
     this.#soon?.cancel();
     this.#soon = env.timers.after(STARTING_MS, () => this.#report());
   }

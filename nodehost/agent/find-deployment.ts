@@ -12,7 +12,7 @@ import type { MasterClientHost } from "../api/imaster-client.js";
 import type { MasterLink } from "../api/options.js";
 import { sleepUnlessCanceled } from "../api/waiting.js";
 import { logOrEmitWarning } from "../api/warn.js";
-import { connectMasters, type MasterBusOptions } from "./master-bus.js";
+import { connectMasters, type MasterConnectionOptions } from "./master-bus.js";
 
 /** How long the host waits for the deployment id. Masters that start together with the host need a moment. */
 const TIMEOUT_MS = 10_000;
@@ -28,7 +28,7 @@ const LATE_PAUSE_MS = 1_000;
 export async function fetchDeploymentId(
   link: MasterLink,
   hostId: HostId,
-  options: MasterBusOptions,
+  options: MasterConnectionOptions,
 ): Promise<number | undefined> {
   const { env } = options;
   const masters = connectMasters(link, options);

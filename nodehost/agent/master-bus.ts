@@ -2,7 +2,7 @@
  * Connects a host to its masters, either with a custom client from the options or with the default client on the
  * message bus. The default client signs its messages if the host has a certificate.
  */
-import { connectNats, signedBus } from "../../shared/bus/index.js";
+import { connectNats, withMessageSigning } from "../../shared/bus/index.js";
 import type { Bus } from "../../shared/bus/port.js";
 import type { Env } from "../../shared/env/env.js";
 import type { MutualTls } from "../../shared/tls/index.js";
@@ -21,7 +21,7 @@ export interface MasterConnection {
   close(): Promise<void>;
 }
 
-export interface MasterBusOptions {
+export interface MasterConnectionOptions {
   readonly mutualTls: MutualTls | undefined;
   readonly env: Env;
   /** Name of this connection in the broker's monitoring. */
@@ -29,7 +29,7 @@ export interface MasterBusOptions {
 }
 
 /** Prepares a host's connection to its masters. Connects to NATS, unless `link` provides a bus or a custom client. */
-export function connectMasters(link: MasterLink, { env, name, mutualTls }: MasterBusOptions): MasterConnection {
+export function connectMasters(link: MasterLink, { env, name, mutualTls }: MasterConnectionOptions): MasterConnection {
   const { nats = [], client, controlSignatures: signatures } = link;
   const servers = isBus(nats) ? [] : [nats].flat();
   const url = servers.join(",");
@@ -39,7 +39,7 @@ export function connectMasters(link: MasterLink, { env, name, mutualTls }: Maste
   }
   const settings = { ...link, tlsCert: mutualTls?.certFile, tlsKey: mutualTls?.keyFile };
   const plain = isBus(nats) ? nats : connectNats(settings, { servers, env, name });
-  const bus = signedBus(plain, { mutualTls, signatures, env });
+  const bus = withMessageSigning(plain, { mutualTls, signatures, env });
   return {
     url,
     createClient: (host, options) => new NatsMasterClient({ ...options, bus, env, host }),

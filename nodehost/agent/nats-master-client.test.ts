@@ -3,12 +3,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
   type Bus,
-  DISCOVER_SUBJECT,
-  deltaSubject,
-  hostSubject,
+  DISCOVER_DEPLOYMENT_SUBJECT,
+  deltaReportSubject,
+  fullReportSubject,
+  hostRequestResultSubject,
+  hostRequestSubject,
   registrySubject,
-  reportSubject,
-  resultSubject,
   rollCallSubject,
 } from "../../shared/bus/index.js";
 import { silentLogger } from "../../shared/env/env.js";
@@ -105,7 +105,7 @@ async function rig() {
       },
     },
   });
-  master.subscribe(resultSubject(DEPLOYMENT), ({ payload }) => results.push(decodeHostResult(payload)));
+  master.subscribe(hostRequestResultSubject(DEPLOYMENT), ({ payload }) => results.push(decodeHostResult(payload)));
   await world.until(Promise.all([master.ready({ timeoutMs: 1_000 }), bus.ready({ timeoutMs: 1_000 })]));
   assert.equal(state.pushed, 1, "a host reports as soon as it is connected");
   state.pushed = 0;
@@ -115,7 +115,7 @@ async function rig() {
 /** A master that replies to every report with these requests. */
 function answering(master: Bus, requests: () => readonly HostRequest[], refusal?: ReportRefusal): NodeHostInfo[] {
   const reports: NodeHostInfo[] = [];
-  master.subscribe(reportSubject(DEPLOYMENT), (message) => {
+  master.subscribe(fullReportSubject(DEPLOYMENT), (message) => {
     reports.push(decodeNodeHostInfo(message.payload));
     message.respond?.(encodeReportReply({ ...REPLY, requests: requests(), refusal }));
   });
@@ -174,7 +174,7 @@ function row(shardId: number, change: Partial<ClusterInfo> = {}): ClusterInfo {
 function takingDeltas(master: Bus, answer: () => Partial<ReportReply>) {
   const whole = answering(master, () => []);
   const deltas: HostDelta[] = [];
-  master.subscribe(deltaSubject(DEPLOYMENT), (message) => {
+  master.subscribe(deltaReportSubject(DEPLOYMENT), (message) => {
     deltas.push(decodeHostDelta(message.payload));
     message.respond?.(encodeReportReply({ ...REPLY, ...answer() }));
   });
@@ -184,7 +184,7 @@ function takingDeltas(master: Bus, answer: () => Partial<ReportReply>) {
 test("a host sends what has changed; buckets and a full report are sent immediately when the master asks", async () => {
   const { world, master, client } = await rig();
   const state: { answer: Partial<ReportReply> } = { answer: {} };
-  const subscription = master.subscribe(reportSubject(DEPLOYMENT), (message) => {
+  const subscription = master.subscribe(fullReportSubject(DEPLOYMENT), (message) => {
     message.respond?.(encodeReportReply(REPLY));
   });
   const send = (rows: readonly ClusterInfo[]) =>
@@ -221,8 +221,8 @@ test("a host sends what has changed; buckets and a full report are sent immediat
 async function silentMasters(takesDeltas: boolean | undefined) {
   const parts = await rig();
   const { world, master, client } = parts;
-  master.subscribe(deltaSubject(DEPLOYMENT), () => {});
-  master.subscribe(DISCOVER_SUBJECT, ({ payload }) => {
+  master.subscribe(deltaReportSubject(DEPLOYMENT), () => {});
+  master.subscribe(DISCOVER_DEPLOYMENT_SUBJECT, ({ payload }) => {
     if (takesDeltas === undefined) return;
     const { replyTo } = decodeDiscoverRequest(payload);
     master.publish(replyTo, encodeDiscoverReply({ deploymentId: DEPLOYMENT, masters: [], takesDeltas }));
@@ -290,7 +290,7 @@ test("a request is executed once per round, even if it arrives several times", a
 
 test("a roll call ends the wait for a reply that will not come, and triggers a report", async () => {
   const { world, master, client, state } = await rig();
-  master.subscribe(reportSubject(DEPLOYMENT), () => master.publish(rollCallSubject(DEPLOYMENT), new Uint8Array(0)));
+  master.subscribe(fullReportSubject(DEPLOYMENT), () => master.publish(rollCallSubject(DEPLOYMENT), new Uint8Array(0)));
   await world.run(10);
   await assert.rejects(world.until(client.sendNodeHostInfo("", REPORT)), { code: "DL_ERR_CANCELED" });
   assert.equal(state.pushed, 1);
@@ -298,9 +298,9 @@ test("a roll call ends the wait for a reply that will not come, and triggers a r
 
 test("a pushed request triggers a report; invalid messages are dropped", async () => {
   const { world, master, client, executed, state } = await rig();
-  const subject = hostSubject(DEPLOYMENT, HOST);
+  const subject = hostRequestSubject(DEPLOYMENT, HOST);
   master.publish(subject, new Uint8Array([1, 2, 3, 255]));
-  master.publish(hostSubject(DEPLOYMENT, PEER), encodeHostRequest(hostRequest("for another")));
+  master.publish(hostRequestSubject(DEPLOYMENT, PEER), encodeHostRequest(hostRequest("for another")));
   master.publish(subject, encodeHostRequest(hostRequest("a")));
   await world.run(10);
   assert.equal(state.pushed, 1);
@@ -334,13 +334,13 @@ test("after stop no messages are received", async () => {
   const { world, master, client, state } = await rig();
   await client.stop();
   await client.stop();
-  master.publish(hostSubject(DEPLOYMENT, HOST), encodeHostRequest(hostRequest("a")));
+  master.publish(hostRequestSubject(DEPLOYMENT, HOST), encodeHostRequest(hostRequest("a")));
   await world.run(10);
   assert.equal(state.pushed, 0);
 });
 
 function discoverable(master: Bus, deploymentIds: readonly number[]): void {
-  master.subscribe(DISCOVER_SUBJECT, ({ payload }) => {
+  master.subscribe(DISCOVER_DEPLOYMENT_SUBJECT, ({ payload }) => {
     const { replyTo } = decodeDiscoverRequest(payload);
     for (const id of deploymentIds)
       master.publish(replyTo, encodeDiscoverReply({ deploymentId: id, masters: [], takesDeltas: true }));
@@ -368,12 +368,12 @@ test("a host shows that it has lost a subscription, and gets requests again when
   const { world, broker, master, state, metrics } = await rig();
   const gauge = () => /^drumline_bus_connected (.*)$/m.exec(metrics.render())?.[1];
   assert.equal(gauge(), "1");
-  broker.denySubscriptions("host", (subject) => subject === hostSubject(DEPLOYMENT, HOST));
+  broker.denySubscriptions("host", (subject) => subject === hostRequestSubject(DEPLOYMENT, HOST));
   await world.run(3_000);
   assert.equal(gauge(), "0");
   broker.allowSubscriptions("host");
   await world.run(5_000);
-  master.publish(hostSubject(DEPLOYMENT, HOST), encodeHostRequest(hostRequest("a")));
+  master.publish(hostRequestSubject(DEPLOYMENT, HOST), encodeHostRequest(hostRequest("a")));
   await world.run(10);
   assert.deepEqual([gauge(), state.pushed], ["1", 1]);
 });

@@ -6,14 +6,14 @@
 import type { Bus, BusMessage, BusStatus, BusSubscription } from "../../shared/bus/port.js";
 import { NatsServerSwitcher } from "../../shared/bus/server-search.js";
 import {
-  DISCOVER_SUBJECT,
-  deltaSubject,
-  discoverReplySubject,
-  hostSubject,
+  DISCOVER_DEPLOYMENT_SUBJECT,
+  deltaReportSubject,
+  discoverDeploymentReplySubject,
+  fullReportSubject,
+  hostRequestResultSubject,
+  hostRequestSubject,
   registryGetSubject,
   registrySubject,
-  reportSubject,
-  resultSubject,
   rollCallSubject,
 } from "../../shared/bus/subjects.js";
 import { type Env, pause } from "../../shared/env/env.js";
@@ -125,7 +125,7 @@ export class NatsMasterClient implements IMasterClient {
       { close: bus.onStatus(onStatus) },
       ...(bus.move === undefined ? [] : [this.#watchSilence()]),
       bus.subscribe(rollCallSubject(deploymentId), onRollCall),
-      bus.subscribe(hostSubject(deploymentId, host.hostId), guarded(env, onPush)),
+      bus.subscribe(hostRequestSubject(deploymentId, host.hostId), guarded(env, onPush)),
       bus.subscribe(
         registrySubject(deploymentId),
         guarded(env, (message) => this.#learn(message.payload)),
@@ -193,8 +193,8 @@ export class NatsMasterClient implements IMasterClient {
     const limit = { timeoutMs, signal: this.#waiting.signal };
     let sent: Promise<Uint8Array>;
     if (delta === undefined) {
-      sent = bus.request(reportSubject(deploymentId), encodeNodeHostInfo(this.#deltas.whole(info)), limit);
-    } else sent = bus.request(deltaSubject(deploymentId), encodeHostDelta(delta), limit);
+      sent = bus.request(fullReportSubject(deploymentId), encodeNodeHostInfo(this.#deltas.whole(info)), limit);
+    } else sent = bus.request(deltaReportSubject(deploymentId), encodeHostDelta(delta), limit);
     this.#failures += 1;
     const reply = decodeReportReply(await sent);
     this.#deltas.confirm();
@@ -214,14 +214,14 @@ export class NatsMasterClient implements IMasterClient {
   #askWhoLeads(): void {
     const { bus, env, host, deploymentId } = this.#options;
     if (this.#leaderSubject === "") {
-      this.#leaderSubject = discoverReplySubject(env.random.hex(8));
+      this.#leaderSubject = discoverDeploymentReplySubject(env.random.hex(8));
       const onAnswer = ({ payload }: BusMessage): void => {
         const answer = decodeDiscoverReply(payload);
         if (answer.deploymentId === deploymentId) this.#isAsked = !answer.takesDeltas;
       };
       this.#subscriptions.push(bus.subscribe(this.#leaderSubject, guarded(env, onAnswer)));
     }
-    bus.publish(DISCOVER_SUBJECT, encodeDiscoverRequest(host.hostId, this.#leaderSubject));
+    bus.publish(DISCOVER_DEPLOYMENT_SUBJECT, encodeDiscoverRequest(host.hostId, this.#leaderSubject));
   }
 
   async handleMasterRequests(): Promise<void> {
@@ -234,7 +234,7 @@ export class NatsMasterClient implements IMasterClient {
       requests.map(async (request) => {
         const result = await host.execute(request);
         try {
-          bus.publish(resultSubject(deploymentId), encodeHostResult(result));
+          bus.publish(hostRequestResultSubject(deploymentId), encodeHostResult(result));
         } catch (error) {
           env.logger.debug({ error: errorText(error) }, "result not sent; the next report shows it");
         }
@@ -284,13 +284,13 @@ function guarded(env: Env, handle: (message: BusMessage) => void): (message: Bus
  * share the broker.
  */
 export async function discoverDeployment(bus: Bus, env: Env, options?: CallOptions): Promise<number> {
-  const replyTo = discoverReplySubject(env.random.hex(8));
+  const replyTo = discoverDeploymentReplySubject(env.random.hex(8));
   const answers = new Set<number>();
   const onAnswer = ({ payload }: BusMessage): void => void answers.add(decodeDiscoverReply(payload).deploymentId);
   const subscription = bus.subscribe(replyTo, guarded(env, onAnswer));
   try {
     await bus.ready({ timeoutMs: resolveCallTimeoutMs(options) });
-    bus.publish(DISCOVER_SUBJECT, encodeDiscoverRequest("", replyTo, true));
+    bus.publish(DISCOVER_DEPLOYMENT_SUBJECT, encodeDiscoverRequest("", replyTo, true));
     await pause(env.timers, DISCOVER_WAIT_MS);
   } finally {
     subscription.close();

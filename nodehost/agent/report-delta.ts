@@ -9,9 +9,9 @@
  */
 import type { ClusterInfo, HostDelta, LogInfo, NodeHostInfo } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import { isEquivalentReplicaStatus, isSameLoad, isSameOutsideChecksums } from "../../shared/types/report-rows.js";
+import { hasSameUnchecksummedFields, isEquivalentReplicaStatus, isSameLoad } from "../../shared/types/report-rows.js";
 import {
-  REPORT_BUCKETS,
+  REPORT_BUCKET_COUNT,
   ReportChecksums,
   reportBucketOf,
   storedReplicasChecksum,
@@ -85,7 +85,7 @@ export class ReportDeltaBuilder {
     const rows = new Map<ShardId, Sent>();
     for (const row of info.clusterInfo) {
       const was = this.#rows?.get(row.shardId)?.row;
-      if (was !== undefined && !isSameOutsideChecksums(was, row)) this.#unconfirmed.add(row.shardId);
+      if (was !== undefined && !hasSameUnchecksummedFields(was, row)) this.#unconfirmed.add(row.shardId);
       rows.set(row.shardId, { row, seenIn: this.#reports });
     }
     this.#rows = rows.size === info.clusterInfo.length ? rows : undefined;
@@ -122,7 +122,7 @@ export class ReportDeltaBuilder {
     }
     if (rows === undefined) return undefined;
     this.#reports += 1;
-    this.#turn = (this.#turn + 1) % REPORT_BUCKETS;
+    this.#turn = (this.#turn + 1) % REPORT_BUCKET_COUNT;
     this.#asked.add(this.#turn);
     const gone: LogInfo[] = [];
     const changed: ClusterInfo[] = [];
@@ -133,7 +133,7 @@ export class ReportDeltaBuilder {
       else {
         const was = sent.row;
         sent.seenIn = this.#reports;
-        if (!isSameOutsideChecksums(was, row)) this.#unconfirmed.add(row.shardId);
+        if (!hasSameUnchecksummedFields(was, row)) this.#unconfirmed.add(row.shardId);
         const isAsked = this.#asked.has(reportBucketOf(row.shardId)) || this.#unconfirmed.has(row.shardId);
         if (!isAsked && isSameLoad(was, row) && this.#isUnchanged(was, row)) continue;
         if (was.replicaId !== row.replicaId) gone.push({ shardId: was.shardId, replicaId: was.replicaId });

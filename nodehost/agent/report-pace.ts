@@ -3,7 +3,7 @@
  * setting or the value derived from the masters' `downAfterMs`, whichever is shorter. Without this limit, a healthy
  * host with a long report interval would seem to be down, and be replaced.
  */
-import { deriveControlTiming } from "../../shared/config/timing.js";
+import { deriveControlPlaneTiming } from "../../shared/config/timing.js";
 
 const DEFAULT_REPORT_INTERVAL_MS = 3_000;
 const DEFAULT_PEER_SILENCE_MS = 60_000;
@@ -27,7 +27,7 @@ export class ReportTiming {
    */
   learn(downAfterMs: number): boolean {
     const before = this.reportIntervalMs;
-    const needed = deriveControlTiming(downAfterMs);
+    const needed = deriveControlPlaneTiming(downAfterMs);
     this.reportIntervalMs = Math.min(this.#own.reportIntervalMs, needed.reportIntervalMs);
     this.peerSilenceMs = Math.min(this.#own.peerSilenceMs, needed.peerEvidenceMs);
     return this.reportIntervalMs !== before;

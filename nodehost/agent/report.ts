@@ -4,7 +4,7 @@ import type { Env } from "../../shared/env/env.js";
 import type { TimeSlicer } from "../../shared/scheduling/slicer.js";
 import {
   type ClusterInfo,
-  HOST_REQUEST_LEVEL,
+  HOST_REQUEST_PROTOCOL_LEVEL,
   type HostLoad,
   type MemberProgress,
   type NodeHostInfo,
@@ -106,7 +106,7 @@ export async function buildHostReport(host: ReportedHost, context: HostReportCon
     directoryFault,
     recoveredSequence,
     durableSequence,
-    controlLevel: HOST_REQUEST_LEVEL,
+    controlLevel: HOST_REQUEST_PROTOCOL_LEVEL,
     version: VERSION,
     featureLevel: FEATURE_LEVEL_MAX,
     uptimeMs: Math.round(context.env.now() - context.openedMs),

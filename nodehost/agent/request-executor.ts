@@ -13,10 +13,10 @@ import type { ClusterInfo, HostAction, HostRequest, HostResult, ReplicaSettings 
 import { isSafeUint, type ReplicaId, type ShardId, type Target } from "../../shared/types/ids.js";
 import type { HostCalls } from "../api/host-calls.js";
 import { uploadPlaceholderPath } from "../api/uploads.js";
-import { type HostIdentity, writeDurably } from "../datadir/host-dir.js";
+import { type HostIdentity, replaceFileDurably } from "../datadir/host-dir.js";
 import type { ReplicaConfig } from "../engine/index.js";
 import type { App } from "../rsm/index.js";
-import { createChildReplicas, runSplitPhaseRequest } from "./split-requests.js";
+import { createSplitChildReplicas, runSplitPhaseRequest } from "./split-requests.js";
 
 const REMEMBERED_RESULTS = 4096;
 const STEP = { timeoutMs: 5_000 };
@@ -152,7 +152,7 @@ export class MasterRequestExecutor {
     const { files, dataDir } = this.#options;
     const fence = this.#fence;
     if (!isNewer(fence, this.#durableFence)) return;
-    await writeDurably(files, dataDir, FILE, Buffer.from(`${JSON.stringify(fence)}\n`));
+    await replaceFileDurably(files, dataDir, FILE, Buffer.from(`${JSON.stringify(fence)}\n`));
     this.#durableFence = fence;
   }
 
@@ -190,7 +190,7 @@ export class MasterRequestExecutor {
       case "retire":
         return runSplitPhaseRequest(this.#options, shardId, action);
       case "createChildren":
-        return createChildReplicas(this.#options, action);
+        return createSplitChildReplicas(this.#options, action);
       case "stop":
         if (this.#holds(shardId, replicaId)) await host.stopReplica(shardId, replicaId);
         return;

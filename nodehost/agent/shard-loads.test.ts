@@ -1,9 +1,9 @@
 /** The load of shards: rates are measured over whole windows, and small changes are not reported. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SPLIT_LOAD_METHOD } from "../../shared/objects/port.js";
+import { SPLIT_COST_FACTORS_METHOD } from "../../shared/objects/port.js";
 import type { ShardLoad } from "../../shared/types/control.js";
-import { ESTIMATE_BYTES } from "../../shared/types/storage.js";
+import { ESTIMATE_STATE_BYTES } from "../../shared/types/storage.js";
 import { type MeteredReplica, ShardLoadMeter } from "./shard-loads.js";
 
 function rig(onDisk = false) {
@@ -92,7 +92,7 @@ test("a follower reports its reads, and nothing while nobody reads from it", asy
 
 test("objects in memory have the size that their machine estimates, however long the log is", async () => {
   const { rsm, window } = rig();
-  const machine = { bytes: 700, [ESTIMATE_BYTES]: (): number => machine.bytes };
+  const machine = { bytes: 700, [ESTIMATE_STATE_BYTES]: (): number => machine.bytes };
   Object.assign(rsm, { machine });
   assert.equal((await window(1_000_000))?.sizeBytes, 700);
   machine.bytes = 5_000;
@@ -102,7 +102,7 @@ test("objects in memory have the size that their machine estimates, however long
 test("a shard of objects reports what a split depends on from its first report, and early during an import", async () => {
   const { now, rsm, sizes, loads, window } = rig(true);
   const split = { items: 10, workBytes: 300, copiedBytes: 200 };
-  Object.assign(rsm, { machine: { [ESTIMATE_BYTES]: () => 700, [SPLIT_LOAD_METHOD]: () => split } });
+  Object.assign(rsm, { machine: { [ESTIMATE_STATE_BYTES]: () => 700, [SPLIT_COST_FACTORS_METHOD]: () => split } });
   sizes.of = () => 0;
   assert.deepEqual(await window(0), { ...NO_RATES, sizeBytes: 700, ...split });
   split.items = 60_000;

@@ -8,10 +8,10 @@
  * those reports.
  */
 import type { Env } from "../../shared/env/env.js";
-import { SPLIT_LOAD_METHOD } from "../../shared/objects/port.js";
+import { SPLIT_COST_FACTORS_METHOD } from "../../shared/objects/port.js";
 import type { ShardLoad, SplitCostFactors } from "../../shared/types/control.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../shared/types/ids.js";
-import { ESTIMATE_BYTES } from "../../shared/types/storage.js";
+import { ESTIMATE_STATE_BYTES } from "../../shared/types/storage.js";
 import type { Replica } from "../engine/index.js";
 import type { StateMachineSizeCache } from "./machine-sizes.js";
 
@@ -54,8 +54,8 @@ export type MeteredReplica = Pick<Replica, "shardId" | "replicaId" | "working"> 
 };
 
 interface ObjectEstimates {
-  [ESTIMATE_BYTES]?(): number;
-  [SPLIT_LOAD_METHOD]?(): SplitCostFactors;
+  [ESTIMATE_STATE_BYTES]?(): number;
+  [SPLIT_COST_FACTORS_METHOD]?(): SplitCostFactors;
 }
 
 /** The counters of a shard at the beginning of its measurement window, and its last reported load. */
@@ -129,7 +129,7 @@ export class ShardLoadMeter {
       sizeBytes: isLeader ? this.#sizeOf(replica) : 0,
       ...(heapBytes > 0 && { heapBytes }),
       ...(logBytes > NOTICEABLE.logBytes && { logBytes }),
-      ...(isLeader && estimatesOf(replica)?.[SPLIT_LOAD_METHOD]?.()),
+      ...(isLeader && estimatesOf(replica)?.[SPLIT_COST_FACTORS_METHOD]?.()),
     };
     const reported = known?.load;
     const isIdle = counts.writes === was.writes && counts.reads === was.reads;
@@ -145,7 +145,7 @@ export class ShardLoadMeter {
     // For objects, use the state machine's own estimate, because the masters split these shards by size. The other
     // measures mislead: a file may consist mostly of free pages, a snapshot may be outdated, and the log grows even if
     // only one object is written again and again.
-    const bytes = estimatesOf(replica)?.[ESTIMATE_BYTES]?.();
+    const bytes = estimatesOf(replica)?.[ESTIMATE_STATE_BYTES]?.();
     if (bytes !== undefined) return bytes;
     return rsm.onDisk ? this.#options.sizes.of(replica) : (snapshotter.newest?.sizeBytes ?? rsm.enqueuedBytes);
   }
@@ -164,7 +164,7 @@ function logBytesOf({ rsm, snapshotter }: MeteredReplica): number {
  * objects and of the on-disk key-value store can.
  */
 function estimatesOf({ rsm: { machine } }: MeteredReplica): ObjectEstimates | undefined {
-  return machine !== undefined && ESTIMATE_BYTES in machine ? (machine as ObjectEstimates) : undefined;
+  return machine !== undefined && ESTIMATE_STATE_BYTES in machine ? (machine as ObjectEstimates) : undefined;
 }
 
 function windowMs(replica: MeteredReplica, { isLeader, bytes, load }: Metered): number {

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, type TestContext, test } from "node:test";
-import { hostSubject, resultSubject, signedBus } from "../../shared/bus/index.js";
+import { hostRequestResultSubject, hostRequestSubject, withMessageSigning } from "../../shared/bus/index.js";
 import type { HostRequest } from "../../shared/types/control.js";
 import { decodeHostResult, encodeHostRequest } from "../../shared/wire/index.js";
 import { TestCa } from "../../test/kit/certificates.js";
@@ -24,7 +24,7 @@ async function shardsAfterRequests(t: TestContext, link: Partial<MasterLink>): P
   const env = createSteadyEnv();
   const broker = new SimBroker({ env });
   const [anybody, own] = [broker.createBus("anybody"), broker.createBus("host")];
-  const masterBus = signedBus(broker.createBus("master"), { mutualTls: master, signatures: "require", env });
+  const masterBus = withMessageSigning(broker.createBus("master"), { mutualTls: master, signatures: "require", env });
   await masterBus.ready({ timeoutMs: 10_000 });
   const dataDir = join(await tempDir(), "host");
   const options = { deploymentId: DEPLOYMENT, mutualTls: host, apps: [kvApp()], master: { nats: own, ...link } };
@@ -40,9 +40,12 @@ async function shardsAfterRequests(t: TestContext, link: Partial<MasterLink>): P
     return encodeHostRequest(request);
   };
   const done: string[] = [];
-  masterBus.subscribe(resultSubject(DEPLOYMENT), ({ payload }) => void done.push(decodeHostResult(payload).requestId));
-  anybody.publish(hostSubject(DEPLOYMENT, hostId), hostRequest(1));
-  masterBus.publish(hostSubject(DEPLOYMENT, hostId), hostRequest(2));
+  masterBus.subscribe(
+    hostRequestResultSubject(DEPLOYMENT),
+    ({ payload }) => void done.push(decodeHostResult(payload).requestId),
+  );
+  anybody.publish(hostRequestSubject(DEPLOYMENT, hostId), hostRequest(1));
+  masterBus.publish(hostRequestSubject(DEPLOYMENT, hostId), hostRequest(2));
   await eventually("the signed request is executed", () => done.includes("r2"));
   await masterBus.close();
   return opened.getNodeHostInfo().logInfo.map(({ shardId }) => shardId);

@@ -54,7 +54,7 @@ export async function runSplitPhaseRequest(
  * Stores and starts the local replicas of a split's new shards (its children). A child that is already stored is only
  * started, so an interrupted request can be completed by repeating it.
  */
-export async function createChildReplicas(on: SplitRequestContext, action: Of<"createChildren">): Promise<void> {
+export async function createSplitChildReplicas(on: SplitRequestContext, action: Of<"createChildren">): Promise<void> {
   const { host } = on;
   const children = action.children.filter(({ shardId, replicaId }) => !host.hasNodeInfo(shardId, replicaId));
   if (children.length > 0) {

@@ -6,11 +6,11 @@
 import { Slab } from "../../shared/codec/slab.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, FatalStorageError, isOpError, OpError } from "../../shared/errors.js";
-import { type BytesInput, inputBytes, inputBytesList } from "../../shared/input/input-bytes.js";
+import { type BytesInput, inputListToBytes, inputToBytes } from "../../shared/input/input-bytes.js";
 import { EntryType } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import type { JobDeadline, QueryMemoryLimiter } from "../../shared/scheduling/shard-queue.js";
-import { SLOW_RUN_MS } from "../../shared/scheduling/slow-calls.js";
+import { SLOW_CALL_RUN_TIME_MS } from "../../shared/scheduling/slow-calls.js";
 import {
   type Index,
   isSafeUint,
@@ -22,8 +22,8 @@ import {
 import type { ConfigChange, ConfigChangeKind } from "../../shared/types/membership.js";
 import {
   type AutoPromote,
+  checkAutoPromoteMaxLag,
   checkLogQueryRange,
-  checkPromotionLag,
   compactStoppedReplica,
   completePromotionPolicy,
   type Engine,
@@ -39,7 +39,7 @@ import {
   type SnapshotOptions,
 } from "../engine/index.js";
 import { isFirstWitness } from "../raft/index.js";
-import { STATE_HASH_COMMAND, witnessError, witnessRoleChangeRefusal } from "../rsm/index.js";
+import { STATE_HASH_COMMAND, witnessHasNoDataError, witnessRoleChangeRefusal } from "../rsm/index.js";
 import type { CallOptions, ProposalOptions, ReadOptions } from "./call-options.js";
 import { traceRequest } from "./diagnostics.js";
 import { checkMemberTarget, resolveCallTimeoutMs } from "./options.js";
@@ -140,7 +140,7 @@ export class Calls {
   }
 
   propose(session: Session, given: BytesInput, options?: ProposalOptions): RequestState {
-    const command = inputBytes(given, "command");
+    const command = inputToBytes(given, "command");
     if (session.isNoOp) return this.#proposeWithoutSession(session.shardId, command, options);
     resolveCallTimeoutMs(options); // throws before the session changes
     const repeats = session.beginProposal(`${command.length}-${this.#env.crc32(command)}`);
@@ -166,7 +166,7 @@ export class Calls {
   }
 
   proposeBatch(session: Session, given: readonly BytesInput[], options?: ProposalOptions): RequestState {
-    const commands = inputBytesList(given, "commands");
+    const commands = inputListToBytes(given, "commands");
     if (commands.length === 0)
       throw new OpError("DL_ERR_INVALID_ARGUMENT", "the batch is empty, expected at least one command");
     if (!session.isNoOp)
@@ -265,7 +265,7 @@ export class Calls {
       const endMs = this.#env.now();
       const runMs = endMs - startMs;
       replica.lookups.charge(runMs);
-      if (runMs >= SLOW_RUN_MS)
+      if (runMs >= SLOW_CALL_RUN_TIME_MS)
         this.#engine.slowCalls.log({ shardId, method: "lookup", runMs: Math.round(runMs) }, endMs);
     }
   }
@@ -323,7 +323,7 @@ export class Calls {
     if (replica !== undefined) {
       this.#engine.watch(request);
       if (!replica.working) this.#refuse(request, replica.whyNotWorking());
-      else if (replica.config.isWitness) this.#refuse(request, witnessError(shardId, replica.replicaId));
+      else if (replica.config.isWitness) this.#refuse(request, witnessHasNoDataError(shardId, replica.replicaId));
       else {
         this.#engine.logQueries.query(replica, range).then(
           (found) => {
@@ -402,7 +402,7 @@ export class Calls {
     const { config, raft } = this.running(shardId);
     const refusal = config.managed
       ? managedShardPromotionError(shardId)
-      : checkPromotionLag(completePromotionPolicy("autoPromote", policy), config);
+      : checkAutoPromoteMaxLag(completePromotionPolicy("autoPromote", policy), config);
     if (refusal !== undefined) throw refusal;
     if (raft.role !== "leader") throw notLeaderError(raft);
   }
@@ -413,7 +413,7 @@ export class Calls {
     if (replica === undefined) return request;
     const refusal = replica.config.managed
       ? managedShardPromotionError(shardId)
-      : checkPromotionLag(full, replica.config);
+      : checkAutoPromoteMaxLag(full, replica.config);
     this.#engine.watch(request);
     this.#refuse(request, refusal ?? replica.askLeader((requests) => requests.promote(request, replicaId, full)));
     return request;

@@ -6,10 +6,10 @@
 import { describeMismatch, invalidConfig } from "../../shared/input/arguments.js";
 import { isUnixSocketAddress } from "../../shared/input/host-port.js";
 import {
+  findUnknownOptions,
   ignoredOptionWarning,
   type OptionNames,
-  type UnknownField,
-  unknownFields,
+  type UnknownOption,
 } from "../../shared/input/option-names.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { MutualTls } from "../../shared/tls/index.js";
@@ -89,11 +89,11 @@ const FACTORY_OPTIONS: OptionNames<PortFactories> = {
 export function checkNodeHostOptions(options: NodeHostOptions): void {
   if (!isObject(options)) bad("options", options, "an object with raftAddress and dataDir");
   const unknown = [
-    ...unknownFields("", options, OPTIONS),
-    ...unknownFields("mutualTls.", options.mutualTls, TLS_OPTIONS),
-    ...unknownFields("limits.", options.limits, LIMIT_OPTIONS),
-    ...unknownFields("master.", options.master, MASTER_OPTIONS),
-    ...unknownFields("factories.", options.factories, FACTORY_OPTIONS),
+    ...findUnknownOptions("", options, OPTIONS),
+    ...findUnknownOptions("mutualTls.", options.mutualTls, TLS_OPTIONS),
+    ...findUnknownOptions("limits.", options.limits, LIMIT_OPTIONS),
+    ...findUnknownOptions("master.", options.master, MASTER_OPTIONS),
+    ...findUnknownOptions("factories.", options.factories, FACTORY_OPTIONS),
   ];
   for (const { name, meant } of unknown) {
     if ((meant !== "raftAddress" && meant !== "dataDir") || options[meant] !== undefined) continue;
@@ -126,7 +126,7 @@ export function checkNodeHostOptions(options: NodeHostOptions): void {
   for (const field of unknown) warnOf(field, options);
 }
 
-function warnOf(field: UnknownField, { env, logger = env?.logger }: NodeHostOptions): void {
+function warnOf(field: UnknownOption, { env, logger = env?.logger }: NodeHostOptions): void {
   logOrEmitWarning(logger, { option: field.name }, ignoredOptionWarning("NodeHost.open", field));
 }
 

@@ -5,12 +5,12 @@ import { silentLogger, type Timers } from "../../shared/env/env.js";
 import { VERIFY_CHECKSUMS } from "../../shared/types/storage.js";
 import { Hosts, SHARD } from "../../test/kit/hosts.js";
 import { eventually } from "../../test/kit/wait.js";
-import { KvDisk } from "../apps/kv-disk/kv-disk.js";
+import { KvDiskStateMachine } from "../apps/kv-disk/kv-disk.js";
 import type { Replica } from "../engine/index.js";
 import type { App } from "../rsm/index.js";
 import { PostCrashDataCheck } from "./crash-check.js";
 
-class Crashed extends KvDisk {
+class Crashed extends KvDiskStateMachine {
   /** Set while the check runs. */
   pass: (() => void) | undefined;
   #isChecked = false;

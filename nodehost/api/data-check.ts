@@ -13,7 +13,7 @@ import type { Files } from "../../shared/files/port.js";
 import type { ShardId, TimeMs } from "../../shared/types/ids.js";
 import {
   type DataCheckProgress,
-  NEVER_CHECKED,
+  INITIAL_DATA_CHECK_PROGRESS,
   readDataCheckProgress,
   writeDataCheckProgress,
 } from "../datadir/check-progress.js";
@@ -47,7 +47,7 @@ export class PeriodicDataCheck {
   readonly #completed: Gauge;
   readonly #stopped = new AbortController();
   readonly #running: Promise<void>;
-  #progress: Omit<DataCheckProgress, "suspects"> = NEVER_CHECKED;
+  #progress: Omit<DataCheckProgress, "suspects"> = INITIAL_DATA_CHECK_PROGRESS;
   /** Shards that were found damaged or could not be read, with the time of their next check. */
   readonly #suspects = new Map<ShardId, TimeMs>();
   /** The progress that was last stored on disk, as JSON. */

@@ -46,6 +46,6 @@ export function traceRequest(request: RequestState, now: () => TimeMs): void {
 }
 
 /** Publishes an event on the channel `drumline:event`, which has the same events as `HostListeners`. */
-export function traceEvent(event: HostEvent): void {
+export function publishDiagnosticsEvent(event: HostEvent): void {
   if (EVENTS.hasSubscribers) EVENTS.publish(event);
 }

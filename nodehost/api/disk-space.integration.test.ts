@@ -12,7 +12,7 @@ import { tempDir } from "../../test/kit/temp.js";
 import { SimCluster } from "../../test/sim/hosts/sim-cluster.js";
 import type { ReplicaConfig } from "../engine/index.js";
 import { NodeHost } from "../host/nodehost.js";
-import { lmdbCheckpointFactory } from "../logdb/lmdb-checkpoint.js";
+import { createLmdbCheckpointFactory } from "../logdb/lmdb-checkpoint.js";
 import { openWalLogDb } from "../logdb/wal-open.js";
 import type { LogDbFactory } from "./options.js";
 
@@ -94,7 +94,7 @@ async function smallSegments(t: TestContext, config: Partial<ReplicaConfig>) {
       dataDir: join(directory, "rows"),
       dataSetId,
       env,
-      checkpointStore: lmdbCheckpointFactory(env.crc32, { walk: false }),
+      checkpointStore: createLmdbCheckpointFactory(env.crc32, { walk: false }),
       onFatal,
       segmentSizes: { firstBytes: segmentBytes, maxBytes: segmentBytes },
     });

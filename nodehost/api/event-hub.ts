@@ -23,7 +23,7 @@ import type {
   SnapshotEvent,
   SnapshotSendEvent,
 } from "../engine/index.js";
-import { traceEvent } from "./diagnostics.js";
+import { publishDiagnosticsEvent } from "./diagnostics.js";
 
 /**
  * Callbacks for the events of a host. They run one at a time, outside of the host's Raft processing, in the order of
@@ -232,7 +232,7 @@ export class EventHub {
   /** Queues an event for the observers and listeners. The engine calls it from its processing loop. */
   readonly publish = (event: HostEvent): void => {
     if (this.#closed) return;
-    traceEvent(event);
+    publishDiagnosticsEvent(event);
     for (const [observer, watcher] of this.#observers) if (this.#concerns(watcher, event)) observer.push(event);
     if (this.#listeners[event.type] === undefined) return;
     this.#queue.push(event);

@@ -12,7 +12,7 @@ import type { SnapshotExporter } from "./calls.js";
 import type { Parts } from "./parts.js";
 
 /** The state of a replica at one log index. The state stays in memory until it is exported or closed. */
-export interface PinnedState {
+export interface PinnedReplicaState {
   readonly index: Index;
   /**
    * Writes the export to a directory. It can be called only once. Rejects with DL_ERR_CANCELED if the replica has
@@ -48,7 +48,7 @@ export function createSnapshotExporter(parts: Parts): SnapshotExporter {
 }
 
 /** Captures the replica's current state for a later export. It writes nothing, so it is fast even for a large state. */
-export async function pinState(parts: Parts, replica: Replica): Promise<PinnedState> {
+export async function pinReplicaStateForExport(parts: Parts, replica: Replica): Promise<PinnedReplicaState> {
   const stream = await replica.rsm.streamSnapshot(new AbortController().signal);
   const opened = { stream, atMs: parts.env.wallClockMs() };
   return {

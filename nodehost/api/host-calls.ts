@@ -43,17 +43,23 @@ import type { CallOptions, ProposalOptions, ReadOptions } from "./call-options.j
 import { awaitRequestCompletion, Calls, queryDeadlineOptions } from "./calls.js";
 import type { DataCheckResult } from "./data-reader.js";
 import type { EventObserver, EventStats, ObserveOptions } from "./event-hub.js";
-import { createSnapshotExporter, type ExportPart, type PinnedState, pinState, streamExport } from "./exporter.js";
+import {
+  createSnapshotExporter,
+  type ExportPart,
+  type PinnedReplicaState,
+  pinReplicaStateForExport,
+  streamExport,
+} from "./exporter.js";
 import { HostMetricsRenderer } from "./health.js";
 import type { HostClock } from "./host-clock.js";
 import { executeImportPlan, type ImportedReplica, type ImportReport, planImport } from "./import-replica.js";
 import {
+  collectNodeHostState,
+  collectReplicaInfo,
+  findSilentPeers,
   type HostInfoOptions,
   type NodeHostState,
-  nodeHostState,
-  replicaInfo,
   type ShardInfoOptions,
-  silentPeers,
 } from "./info.js";
 import { LogReader } from "./log-reader.js";
 import { NodeUser } from "./node-user.js";
@@ -63,20 +69,20 @@ import type { RegistryFeed } from "./registry-feed.js";
 import { noOpSession, Session } from "./session.js";
 import { type CreateChildReplicasRequest, type ObjectShardSplitter, storeChildReplicas } from "./split-children.js";
 import {
-  appStateMachineSpec,
   checkReplicaStartArgs,
-  concurrentStateMachineSpec,
-  memoryStateMachineSpec,
-  onDiskStateMachineSpec,
   type ReplicaStartArgs,
   readStoredStartSpec,
   startReplica,
+  toAppStateMachineSpec,
+  toConcurrentStateMachineSpec,
+  toMemoryStateMachineSpec,
+  toOnDiskStateMachineSpec,
   WITNESS_STATE_MACHINE_SPEC,
 } from "./starts.js";
 import { StateWatches, type WatchOptions } from "./state-watches.js";
-import { type ShardStats, shardStats } from "./stats.js";
+import { collectShardStats, type ShardStats } from "./stats.js";
 import { SnapshotUploadStore } from "./uploads.js";
-import { waitReady } from "./wait-ready.js";
+import { waitUntilReplicaReady } from "./wait-ready.js";
 import { awaitWithinTimeout, runCancellable } from "./waiting.js";
 
 /**
@@ -87,7 +93,7 @@ import { awaitWithinTimeout, runCancellable } from "./waiting.js";
 const EXPORT_READ_MS = 3_000;
 
 /** The interface through which a host drives its replicated objects. @internal */
-export interface AttachedObjects extends ObjectCalls {
+export interface HostObjectRuntime extends ObjectCalls {
   readonly splits?: ObjectShardSplitter;
   /**
    * Like `call` for each call of the batch, but shared work is done once. On a failure before any call has begun,
@@ -120,7 +126,7 @@ export interface AttachedObjects extends ObjectCalls {
 
 /** Everything that a NodeHost can do between `open` and `close`. */
 export abstract class HostCalls {
-  #objects: AttachedObjects | undefined;
+  #objects: HostObjectRuntime | undefined;
   /**
    * The registry of shards and hosts that the masters have published. Undefined on a host without masters. @internal
    */
@@ -195,7 +201,7 @@ export abstract class HostCalls {
     config: ReplicaConfig,
     options?: CallOptions,
   ): Promise<void> {
-    const machine = factory === undefined ? WITNESS_STATE_MACHINE_SPEC : memoryStateMachineSpec(factory, config);
+    const machine = factory === undefined ? WITNESS_STATE_MACHINE_SPEC : toMemoryStateMachineSpec(factory, config);
     return this.#start({ initialMembers, join, config, ...machine }, options);
   }
 
@@ -207,7 +213,7 @@ export abstract class HostCalls {
     config: ReplicaConfig,
     options?: CallOptions,
   ): Promise<void> {
-    return this.#start({ initialMembers, join, config, ...concurrentStateMachineSpec(factory, config) }, options);
+    return this.#start({ initialMembers, join, config, ...toConcurrentStateMachineSpec(factory, config) }, options);
   }
 
   /**
@@ -222,7 +228,7 @@ export abstract class HostCalls {
     config: ReplicaConfig,
     options?: CallOptions,
   ): Promise<void> {
-    return this.#start({ initialMembers, join, config, ...onDiskStateMachineSpec(factory, config) }, options);
+    return this.#start({ initialMembers, join, config, ...toOnDiskStateMachineSpec(factory, config) }, options);
   }
 
   /** Like `startReplica`, for the state machine of an app. The name of the app is stored with the replica. */
@@ -234,7 +240,7 @@ export abstract class HostCalls {
     options?: CallOptions,
   ): Promise<void> {
     this.prepareApp(app);
-    return this.#start({ initialMembers, join, config, ...appStateMachineSpec(app, config) }, options);
+    return this.#start({ initialMembers, join, config, ...toAppStateMachineSpec(app, config) }, options);
   }
 
   /** Restarts a replica from its data on disk. `apps` must contain its app, unless the replica is a witness. */
@@ -633,7 +639,11 @@ export abstract class HostCalls {
    * DL_ERR_TIMEOUT, outcome `rejected`.
    */
   waitReady(shardId: ShardId, options?: CallOptions): Promise<void> {
-    return waitReady({ calls: this.calls, env: this.parts.env, rttMs: this.options.rttMs }, shardId, options);
+    return waitUntilReplicaReady(
+      { calls: this.calls, env: this.parts.env, rttMs: this.options.rttMs },
+      shardId,
+      options,
+    );
   }
 
   /**
@@ -663,9 +673,9 @@ export abstract class HostCalls {
   }
 
   /** Captures a state that includes every write acknowledged before the call, for a later export. @internal */
-  async pinState(shardId: ShardId, options?: CallOptions): Promise<PinnedState> {
+  async pinState(shardId: ShardId, options?: CallOptions): Promise<PinnedReplicaState> {
     await awaitRequestCompletion(this.readIndex(shardId, options));
-    return await pinState(this.parts, this.calls.running(shardId));
+    return await pinReplicaStateForExport(this.parts, this.calls.running(shardId));
   }
 
   /**
@@ -742,7 +752,7 @@ export abstract class HostCalls {
   stats(shardId: ShardId): ShardStats {
     const replica = this.calls.found(shardId);
     const machineKind = this.parts.logDb.state(replica)?.bootstrap.kind ?? "memory";
-    return shardStats(replica, machineKind, this.parts.env.now());
+    return collectShardStats(replica, machineKind, this.parts.env.now());
   }
 
   /** Counters of the engine, and its numbers of replicas and of quiesced replicas. Cheap to call. */
@@ -782,7 +792,7 @@ export abstract class HostCalls {
    * Throws DL_ERR_SHARD_NOT_FOUND.
    */
   getShardInfo(shardId: ShardId, options?: ShardInfoOptions): ClusterInfo {
-    return replicaInfo(this.calls.found(shardId), this.parts.env.now(), options);
+    return collectReplicaInfo(this.calls.found(shardId), this.parts.env.now(), options);
   }
 
   /** Lets each replica that is the only voter of its shard campaign now, not after an election timeout. @internal */
@@ -815,12 +825,12 @@ export abstract class HostCalls {
   }
 
   /** The replicated objects of this host. Undefined until `attachObjects` is called. @internal */
-  get objects(): AttachedObjects | undefined {
+  get objects(): HostObjectRuntime | undefined {
     return this.#objects;
   }
 
   /** Attaches the host's replicated objects. The gRPC service passes object calls to them. @internal */
-  attachObjects(objects: AttachedObjects): void {
+  attachObjects(objects: HostObjectRuntime): void {
     this.#objects = objects;
   }
 
@@ -852,12 +862,12 @@ export abstract class HostCalls {
 
   /** Identity of the host, its running replicas, and every replica that has data here. */
   getNodeHostInfo(options: HostInfoOptions = {}): NodeHostState {
-    return nodeHostState(this.parts, options);
+    return collectNodeHostState(this.parts, options);
   }
 
   /** Hosts that have not answered the leaders on this host for more than `overMs` milliseconds. */
   silentPeers(overMs: number): { readonly target: Target; readonly silentMs: number }[] {
-    return silentPeers(this.#engine, this.parts.env.now(), overMs);
+    return findSilentPeers(this.#engine, this.parts.env.now(), overMs);
   }
 
   /**

@@ -8,7 +8,7 @@
  */
 
 import type { Env } from "../../shared/env/env.js";
-import { oncePerMinute } from "../../shared/env/line-budget.js";
+import { createOncePerMinuteLogLimiter } from "../../shared/env/line-budget.js";
 import { type HostLocation, machineOf } from "../../shared/input/host-port.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
@@ -43,7 +43,7 @@ export interface ClockFallbackSources {
 }
 
 /** The clock that one replica uses. */
-export interface ReplicaTime {
+export interface ReplicaClock {
   /** Milliseconds since 1970. Nothing irreversible may depend on this time until `knowsTime` returns true. */
   time(): number;
   /** True if `time` can be relied on. Once it is true, it stays true. */
@@ -70,7 +70,7 @@ export class HostClock {
     this.#fallback = fallback;
     this.#isTrusted = fallback === undefined;
     this.#env = env;
-    this.#mayLog = oncePerMinute(env.now);
+    this.#mayLog = createOncePerMinuteLogLimiter(env.now);
     this.#offsetMs = env.wallClockMs() - env.now();
   }
 
@@ -104,7 +104,7 @@ export class HostClock {
    * comparing the voters' clocks. Every object call reads the clock, so the result is cached: the comparison is
    * repeated only after the membership or a peer's clock has changed.
    */
-  ofReplica(shardId: ShardId): ReplicaTime {
+  ofReplica(shardId: ShardId): ReplicaClock {
     const fallback = this.#fallback;
     let counted: { readonly membership: Membership; readonly changes: number } | undefined;
     let votedMs: number | undefined;

@@ -100,7 +100,7 @@ export async function executeImportPlan(
     const what = `shard ${shardId} has replica ${replaced.join(", ")} here; replace it, or use another host`;
     throw new OpError("DL_ERR_SHARD_ALREADY_EXISTS", what);
   }
-  const report = { ...plannedImportReport(options, plan), hostId, replaced };
+  const report = { ...buildPlannedImportReport(options, plan), hostId, replaced };
   if (options.dryRun === true) return report;
   if (!isLanded) await land(place, options, plan);
   for (const old of replaced) await place.remove(old);
@@ -108,7 +108,7 @@ export async function executeImportPlan(
 }
 
 /** Builds the report of an import that has not been carried out yet. */
-export function plannedImportReport(
+export function buildPlannedImportReport(
   { replicaId }: ImportedReplica,
   { description, before, after }: ImportPlan,
 ): ImportReport {

@@ -1,5 +1,5 @@
 /** Exports for tools that work on directories of stopped hosts, and for several hosts on one machine. */
-export { type DataPlace, dataPaths } from "../datadir/data-paths.js";
+export { type DataPlace, dataPathsOf } from "../datadir/data-paths.js";
 export {
   EXPORT_DESCRIPTION_FILE,
   EXPORT_SNAPSHOT_FILE,
@@ -11,11 +11,11 @@ export {
 export { type DirectoryLock, lockDirectory, openIdentity, readIdentity } from "../datadir/host-dir.js";
 export { throwIfDirectoryRefused } from "../datadir/peer-register.js";
 export {
+  buildPlannedImportReport,
   executeImportPlan,
   type ImportedReplica,
   type ImportReport,
   planImport,
-  plannedImportReport,
   usedReplicaIds,
 } from "./import-replica.js";
 export { checkMembers, checkMemberTarget, type NodeHostOptions } from "./options.js";

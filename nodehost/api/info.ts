@@ -3,7 +3,7 @@ import type { ClusterInfo, LogInfo, MemberProgress, SilentPeer } from "../../sha
 import type { Target, TimeMs } from "../../shared/types/ids.js";
 import { memberAddressOf, roleOf } from "../../shared/types/membership.js";
 import type { HostIdentity } from "../datadir/host-dir.js";
-import type { BrokenReplica, Engine, Replica } from "../engine/index.js";
+import type { Engine, Replica, UnstartableReplica } from "../engine/index.js";
 import type { LogDb } from "../logdb/port.js";
 import type { PeerStatus } from "../raft/types.js";
 import type { Transport } from "../transport/index.js";
@@ -34,7 +34,7 @@ export interface NodeHostState {
 }
 
 /** Describes this host: its identity, its replicas, its log and its transport. */
-export function nodeHostState(parts: Parts, options: HostInfoOptions): NodeHostState {
+export function collectNodeHostState(parts: Parts, options: HostInfoOptions): NodeHostState {
   const { identity, raftAddress, engine, logDb, transport, env } = parts;
   const { refusal } = engine;
   return {
@@ -64,7 +64,7 @@ export interface HostInfoOptions extends ShardInfoOptions {
 }
 
 /** Describes a replica that runs or is fenced. */
-export function replicaInfo(replica: Replica, nowMs: TimeMs, options: ShardInfoOptions = {}): ClusterInfo {
+export function collectReplicaInfo(replica: Replica, nowMs: TimeMs, options: ShardInfoOptions = {}): ClusterInfo {
   const status = replica.status();
   const { membership } = status;
   const pending = membership.configChangeIndex === 0;
@@ -106,12 +106,12 @@ function progressOf({ snapshotter }: Replica, peer: PeerStatus, nowMs: TimeMs): 
 
 /** All replicas of the host, including those with damaged data. */
 function clusterInfoList(engine: Engine, nowMs: TimeMs, options: ShardInfoOptions): ClusterInfo[] {
-  const list = [...engine.replicas()].map((replica) => replicaInfo(replica, nowMs, options));
+  const list = [...engine.replicas()].map((replica) => collectReplicaInfo(replica, nowMs, options));
   for (const broken of engine.broken()) list.push(brokenInfo(broken));
   return list.sort((a, b) => a.shardId - b.shardId);
 }
 
-function brokenInfo(broken: BrokenReplica): ClusterInfo {
+function brokenInfo(broken: UnstartableReplica): ClusterInfo {
   return {
     ...broken,
     isLeader: false,
@@ -140,7 +140,7 @@ function logInfoList(logDb: LogDb): LogInfo[] {
  * Returns the hosts that have sent nothing for at least `overMs`. It considers only hosts that have a member in a shard
  * that this host leads. A host that sends anything is not silent, even if one of its replicas does not run.
  */
-export function silentPeers(engine: Engine, nowMs: TimeMs, overMs: number): { target: string; silentMs: number }[] {
+export function findSilentPeers(engine: Engine, nowMs: TimeMs, overMs: number): { target: string; silentMs: number }[] {
   const silences = peersOfLeaders(engine).map(({ target, heardMs }) => ({
     target,
     silentMs: Math.round(nowMs - heardMs),
@@ -154,7 +154,7 @@ export function silentPeers(engine: Engine, nowMs: TimeMs, overMs: number): { ta
  * process has stalled since it last heard from a peer, the election timeout counts from the end of the stall, because a
  * local stall is no evidence against the peer.
  */
-export function silentPeersForReport(engine: Leaders, nowMs: TimeMs, overMs: number): SilentPeer[] {
+export function findSilentPeersForReport(engine: Leaders, nowMs: TimeMs, overMs: number): SilentPeer[] {
   return peersOfLeaders(engine).flatMap(({ target, heardMs, timeoutMs }) => {
     const silentMs = Math.round(nowMs - heardMs);
     const isMissed = nowMs - Math.max(heardMs, engine.hosts.stalledMs) >= timeoutMs;

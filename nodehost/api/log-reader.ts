@@ -14,7 +14,7 @@ import { OpError } from "../../shared/errors.js";
 import type { Entry } from "../../shared/raft/block.js";
 import type { Index, ReplicaId, ShardId, Term } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
-import { type LogQueryResult, readableLogRange } from "../engine/index.js";
+import { type LogQueryResult, readableLogRangeOf } from "../engine/index.js";
 import type { LogDb } from "../logdb/port.js";
 import type { CallOptions } from "./call-options.js";
 import type { Calls } from "./calls.js";
@@ -65,7 +65,7 @@ export class LogReader {
 
   /** The log has the entries from `firstIndex` (inclusive) to `lastIndex` (exclusive). */
   range(): { readonly firstIndex: Index; readonly lastIndex: Index } {
-    return readableLogRange(this.#replica);
+    return readableLogRangeOf(this.#replica);
   }
 
   /** The durable Raft state of the replica, and its applied membership. */

@@ -172,7 +172,7 @@ export type RegistryFactory = (context: {
 export const DEFAULT_CALL_TIMEOUT_MS = 10_000;
 export const DEFAULT_RTT_MS = 50;
 /** Default time limit of `close`. */
-export const CLOSE_TIMEOUT_MS = 60_000;
+export const DEFAULT_CLOSE_TIMEOUT_MS = 60_000;
 
 /** Throws DL_ERR_INVALID_ADDRESS unless `address` is host:port with a port of 0 to 65535. */
 export function checkAddress(name: string, address: string): void {

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KV, SHARD, SimCluster } from "../../test/sim/hosts/sim-cluster.js";
-import { type HostReadinessTracker, PEER_PROBLEM_WAIT_MS } from "./readiness.js";
+import { type HostReadinessTracker, READINESS_PEER_WAIT_MS } from "./readiness.js";
 
 /** Three hosts with one shard, which host 1 leads. Host 0 is down. */
 async function openThree(): Promise<SimCluster> {
@@ -36,7 +36,7 @@ for (const [what, links, reason] of [
     const cluster = await openThree();
     block(cluster, links);
     const readiness = await start(cluster, 0);
-    await cluster.world.run(2 * PEER_PROBLEM_WAIT_MS);
+    await cluster.world.run(2 * READINESS_PEER_WAIT_MS);
     assert.match(readiness.why, reason);
     cluster.network.heal();
     await cluster.world.run(15_000);
@@ -49,9 +49,9 @@ test("a host that has caught up waits a limited time for a follower that cannot 
   const cluster = await openThree();
   block(cluster, "2>0");
   const readiness = await start(cluster, 0);
-  await cluster.world.run(PEER_PROBLEM_WAIT_MS / 2);
+  await cluster.world.run(READINESS_PEER_WAIT_MS / 2);
   assert.match(readiness.why, /^peer host-2.sim:7500 has not connected back/);
-  await cluster.world.run(PEER_PROBLEM_WAIT_MS);
+  await cluster.world.run(READINESS_PEER_WAIT_MS);
   assert.equal(readiness.why, "");
   await cluster.close();
 });
@@ -70,9 +70,9 @@ test("a shard without a quorum delays a reachable host for a limited time", asyn
   await cluster.world.until(cluster.host(1).stopShard(SHARD));
   block(cluster, "0>2 2>0");
   const readiness = await start(cluster, 0);
-  await cluster.world.run(PEER_PROBLEM_WAIT_MS / 2);
+  await cluster.world.run(READINESS_PEER_WAIT_MS / 2);
   assert.match(readiness.why, /is looking for its leader/);
-  await cluster.world.run(PEER_PROBLEM_WAIT_MS);
+  await cluster.world.run(READINESS_PEER_WAIT_MS);
   assert.equal(readiness.why, "");
   await cluster.close();
 });

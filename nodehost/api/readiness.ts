@@ -30,7 +30,7 @@ const LEADERLESS_TIMEOUTS = 3;
  * How long the host stays unready for a problem that may be caused by a peer instead of this host. The wait is longer
  * than the usual DNS cache time of 30 s. Until their caches expire, peers may still use this host's old address.
  */
-export const PEER_PROBLEM_WAIT_MS = 60_000;
+export const READINESS_PEER_WAIT_MS = 60_000;
 const NAMED_MAX = 20;
 /** These faults mean that a replica is no longer a member of its shard. */
 const LEFT = ["removed", "superseded"];
@@ -132,7 +132,8 @@ export class HostReadinessTracker {
     const problems = peers.map((peer) => engine.reachability.problemOf(peer)).filter((problem) => problem !== "");
     // Also wait, for a limited time, if messages to a peer pass in only one direction. A replica catches up through its
     // leader alone, but needs the other followers once that leader stops.
-    const waitsForPeer = env.now() - this.#sinceMs < PEER_PROBLEM_WAIT_MS && peers.some((peer) => this.#isOneWay(peer));
+    const waitsForPeer =
+      env.now() - this.#sinceMs < READINESS_PEER_WAIT_MS && peers.some((peer) => this.#isOneWay(peer));
     if (lines.length > 0 || waitsForPeer) {
       const more = lines.length > NAMED_MAX ? [`and ${lines.length - NAMED_MAX} more replicas`] : [];
       this.#why = [...lines.slice(0, NAMED_MAX), ...more, ...problems.slice(0, NAMED_MAX)].join("\n");
@@ -209,7 +210,7 @@ export class HostReadinessTracker {
     if (1 + peers.length - stopped < quorum || (stopped > 0 && replica.hold !== "")) return 0;
     const running = states.filter((state) => state !== "stopped" && state !== "silent").length;
     const isCutOffFromLeader = running >= quorum && peers.some((peer) => this.#isOneWay(peer));
-    return isIsolated || isCutOffFromLeader ? Number.POSITIVE_INFINITY : PEER_PROBLEM_WAIT_MS;
+    return isIsolated || isCutOffFromLeader ? Number.POSITIVE_INFINITY : READINESS_PEER_WAIT_MS;
   }
 
   /**

@@ -11,7 +11,7 @@
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { EntryType } from "../../shared/raft/block.js";
 import type { Index } from "../../shared/types/ids.js";
-import { SERIES_UNREGISTER } from "../../shared/types/session.js";
+import { SERIES_ID_CLOSE_SESSION } from "../../shared/types/session.js";
 import { type Engine, type Replica, RequestState } from "../engine/index.js";
 
 /**
@@ -24,7 +24,7 @@ const BATCH_MAX = 64;
 const NO_COMMAND = new Uint8Array(0);
 
 /** Closes the client sessions that have been unused for too long, in the shards that this host leads. */
-export class SessionExpiry {
+export class SessionExpirer {
   readonly #engine: Engine;
   readonly #env: Env;
   readonly #timer: TimerHandle | undefined;
@@ -86,7 +86,7 @@ export class SessionExpiry {
 
   async #close(replica: Replica, clientId: string): Promise<boolean> {
     const request = new RequestState("propose", replica.shardId, this.#env.now() + replica.electionTimeoutMs, 1);
-    const session = { clientId, seriesId: SERIES_UNREGISTER, respondedTo: 0 };
+    const session = { clientId, seriesId: SERIES_ID_CLOSE_SESSION, respondedTo: 0 };
     const refusal = replica.propose(request, EntryType.Application, [NO_COMMAND], session);
     if (refusal !== undefined || (await request.completed).code !== "completed") return false;
     this.#expired.add();

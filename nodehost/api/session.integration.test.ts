@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { OpError } from "../../shared/errors.js";
-import { SERIES_MAX, SERIES_REGISTER, SERIES_UNREGISTER } from "../../shared/types/session.js";
+import { SERIES_ID_CLOSE_SESSION, SERIES_ID_MAX, SERIES_ID_OPEN_SESSION } from "../../shared/types/session.js";
 import { noOpSession, Session } from "./session.js";
 
 const CLIENT = "00112233445566aa";
@@ -22,7 +22,7 @@ function open(): Session {
 
 test("a session is opened, used series by series, and closed", () => {
   const session = Session.prepared(3, CLIENT);
-  assert.equal(session.seriesId, SERIES_REGISTER);
+  assert.equal(session.seriesId, SERIES_ID_OPEN_SESSION);
   assert.throws(() => session.beginProposal("a"), misuse(/not open yet/));
   session.beginTransition();
   assert.throws(() => session.beginTransition(), misuse(/in flight/));
@@ -36,7 +36,7 @@ test("a session is opened, used series by series, and closed", () => {
   assert.deepEqual([session.seriesId, session.respondedTo], [102, 101]);
   session.prepareForUnregister();
   assert.ok(session.isClosing);
-  assert.deepEqual([session.seriesId, session.respondedTo], [SERIES_UNREGISTER, 101]);
+  assert.deepEqual([session.seriesId, session.respondedTo], [SERIES_ID_CLOSE_SESSION, 101]);
   session.beginTransition();
   session.endTransition(100);
   assert.throws(() => session.beginProposal("a"), misuse(/it is closed/));
@@ -87,11 +87,11 @@ test("a session that was used elsewhere is validated before it is used here", ()
     { ...good, seriesId: 0, respondedTo: -1 },
     { ...good, respondedTo: 9 },
     { ...good, respondedTo: 7 },
-    { ...good, seriesId: SERIES_REGISTER, respondedTo: SERIES_MAX },
+    { ...good, seriesId: SERIES_ID_OPEN_SESSION, respondedTo: SERIES_ID_MAX },
     { ...good, seriesId: 2 ** 60, respondedTo: 2 ** 60 - 1 },
   ];
   for (const state of bad)
     assert.throws(() => Session.resume(state), misuse(/client id|series/), JSON.stringify(state));
-  const last = Session.resume({ ...good, seriesId: SERIES_MAX, respondedTo: SERIES_MAX - 1 });
+  const last = Session.resume({ ...good, seriesId: SERIES_ID_MAX, respondedTo: SERIES_ID_MAX - 1 });
   assert.throws(() => last.proposalCompleted(), misuse(/no series left/));
 });

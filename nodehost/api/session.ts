@@ -17,10 +17,10 @@ import { isSafeUint, type ShardId } from "../../shared/types/ids.js";
 import {
   isClientId,
   NO_CLIENT_ID,
-  SERIES_MAX,
-  SERIES_NONE,
-  SERIES_REGISTER,
-  SERIES_UNREGISTER,
+  SERIES_ID_CLOSE_SESSION,
+  SERIES_ID_MAX,
+  SERIES_ID_NO_SESSION,
+  SERIES_ID_OPEN_SESSION,
   type SessionState,
 } from "../../shared/types/session.js";
 
@@ -36,7 +36,7 @@ export class Session implements SessionState {
   /** 16 hexadecimal digits; all zeros for a no-op session. */
   readonly clientId: string;
   #phase: Phase;
-  #seriesId = SERIES_NONE;
+  #seriesId = SERIES_ID_NO_SESSION;
   #respondedTo = 0;
   #inFlight = false;
   /**
@@ -50,7 +50,7 @@ export class Session implements SessionState {
     this.shardId = shardId;
     this.clientId = clientId;
     this.#phase = phase;
-    if (phase === "register") this.#seriesId = SERIES_REGISTER;
+    if (phase === "register") this.#seriesId = SERIES_ID_OPEN_SESSION;
   }
 
   /** A session without deduplication: a proposal that is retried after an unknown outcome may apply twice. */
@@ -70,7 +70,12 @@ export class Session implements SessionState {
     const { shardId, clientId, seriesId, respondedTo } = state;
     if (!isClientId(clientId))
       throw invalidSession(`client id ${JSON.stringify(clientId)}, expected 16 hexadecimal digits`);
-    if (!isSafeUint(seriesId) || seriesId <= SERIES_NONE || seriesId > SERIES_MAX || respondedTo !== seriesId - 1) {
+    if (
+      !isSafeUint(seriesId) ||
+      seriesId <= SERIES_ID_NO_SESSION ||
+      seriesId > SERIES_ID_MAX ||
+      respondedTo !== seriesId - 1
+    ) {
       throw invalidSession(
         `seriesId is ${seriesId} and respondedTo is ${respondedTo}, expected a valid seriesId and respondedTo = seriesId - 1`,
       );
@@ -102,7 +107,7 @@ export class Session implements SessionState {
    */
   proposalCompleted(): void {
     this.#mustBe("propose");
-    if (this.#seriesId >= SERIES_MAX) throw invalidSession("it has no series left");
+    if (this.#seriesId >= SERIES_ID_MAX) throw invalidSession("it has no series left");
     this.#respondedTo = this.#seriesId;
     this.#seriesId += 1;
     this.#command = undefined;
@@ -113,7 +118,7 @@ export class Session implements SessionState {
   prepareForUnregister(): void {
     this.#mustBe("propose");
     this.#phase = "unregister";
-    this.#seriesId = SERIES_UNREGISTER;
+    this.#seriesId = SERIES_ID_CLOSE_SESSION;
   }
 
   /** True after `prepareForUnregister`. */

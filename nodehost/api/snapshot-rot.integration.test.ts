@@ -5,12 +5,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KV, SHARD, SimCluster, type SimMachine } from "../../test/sim/hosts/sim-cluster.js";
-import { dataPaths } from "../datadir/data-paths.js";
+import { dataPathsOf } from "../datadir/data-paths.js";
 import type { NodeHostOptions } from "../index.js";
 
 /** Path of the only snapshot file of replica `id` on the machine. */
 function snapshotFile({ disk }: SimMachine, id: number): string {
-  const directory = `${dataPaths({ dataDir: "/data" }).snapshots}/${SHARD}-${id}`;
+  const directory = `${dataPathsOf({ dataDir: "/data" }).snapshots}/${SHARD}-${id}`;
   const [name] = disk.peekNames(directory);
   return `${directory}/${name}/snapshot.dls`;
 }

@@ -55,22 +55,25 @@ export interface ReplicaStartArgs extends Omit<ReplicaStartSpec, "config"> {
 type MachineSpec = Pick<ReplicaStartArgs, "app" | "kind" | "make" | "whileLeader">;
 
 /** Describes how to create a replica's in-memory state machine from a factory. */
-export function memoryStateMachineSpec(create: StateMachineFactory, config: ReplicaConfig): MachineSpec {
-  return appStateMachineSpec({ name: "", kind: "memory", create }, config);
+export function toMemoryStateMachineSpec(create: StateMachineFactory, config: ReplicaConfig): MachineSpec {
+  return toAppStateMachineSpec({ name: "", kind: "memory", create }, config);
 }
 
 /** Describes how to create a replica's concurrent state machine from a factory. */
-export function concurrentStateMachineSpec(create: ConcurrentStateMachineFactory, config: ReplicaConfig): MachineSpec {
-  return appStateMachineSpec({ name: "", kind: "concurrent", create }, config);
+export function toConcurrentStateMachineSpec(
+  create: ConcurrentStateMachineFactory,
+  config: ReplicaConfig,
+): MachineSpec {
+  return toAppStateMachineSpec({ name: "", kind: "concurrent", create }, config);
 }
 
 /** Describes how to create a replica's on-disk state machine from a factory. */
-export function onDiskStateMachineSpec(create: OnDiskStateMachineFactory, config: ReplicaConfig): MachineSpec {
-  return appStateMachineSpec({ name: "", kind: "onDisk", create }, config);
+export function toOnDiskStateMachineSpec(create: OnDiskStateMachineFactory, config: ReplicaConfig): MachineSpec {
+  return toAppStateMachineSpec({ name: "", kind: "onDisk", create }, config);
 }
 
 /** Describes how to create a replica's state machine from an app. Throws DL_ERR_APP_INVALID. */
-export function appStateMachineSpec(app: App, config: ReplicaConfig): MachineSpec {
+export function toAppStateMachineSpec(app: App, config: ReplicaConfig): MachineSpec {
   const given: unknown = app.whileLeader;
   if (given !== undefined && typeof given !== "function") {
     throw new OpError(
@@ -267,5 +270,5 @@ export function readStoredStartSpec(
     const known = [...apps.keys()].join(", ");
     throw new OpError("DL_ERR_APP_UNKNOWN", `shard ${shardId} runs ${bootstrap.app}, this host has ${known}`);
   }
-  return { ...appStateMachineSpec(app, config), config };
+  return { ...toAppStateMachineSpec(app, config), config };
 }

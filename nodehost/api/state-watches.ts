@@ -18,8 +18,8 @@ import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { isBytes } from "../../shared/kinds.js";
 import { LIMITS } from "../../shared/limits.js";
-import type { MemoryLimitedQuery } from "../../shared/objects/port.js";
-import { ShardQueue } from "../../shared/scheduling/shard-queue.js";
+import type { MemoryLimitedQueryExecutor } from "../../shared/objects/port.js";
+import { ShardJobQueue } from "../../shared/scheduling/shard-queue.js";
 import type { TimeSlicer } from "../../shared/scheduling/slicer.js";
 import type { Index, ShardId, TimeMs } from "../../shared/types/ids.js";
 import { WATCH_ANSWER_UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
@@ -71,7 +71,7 @@ export interface WatchOptions extends CallOptions {
    * that memory.
    * @internal
    */
-  readonly lookUp?: MemoryLimitedQuery;
+  readonly lookUp?: MemoryLimitedQueryExecutor;
 }
 
 type Step = IteratorResult<WatchedValue<unknown>, undefined>;
@@ -144,7 +144,7 @@ class Reader {
 interface Watched {
   readonly readers: Set<Reader>;
   /** The queue for the first query of each watch, and for queries that were cheap on their previous run. */
-  readonly queue: ShardQueue;
+  readonly queue: ShardJobQueue;
   /** Time of the last known contact with a leader. */
   contactMs: TimeMs;
   /** The replica's applied index at the last poll. */
@@ -246,7 +246,7 @@ export class StateWatches {
     if (reader.end !== "left") throw reader.end;
   }
 
-  #askInTurn(replica: Replica, query: unknown, reader: Reader, lookUp: MemoryLimitedQuery): Promise<unknown> {
+  #askInTurn(replica: Replica, query: unknown, reader: Reader, lookUp: MemoryLimitedQueryExecutor): Promise<unknown> {
     const ask = (): unknown => this.#ask(replica, query, reader);
     // Most changes of a shard concern other objects than the watched one, and the query then returns UNCHANGED at no
     // cost. Such queries must not wait behind costly queries.
@@ -320,7 +320,7 @@ export class StateWatches {
     const readers = new Set([reader]);
     const nowMs = this.#env.now();
     const { applied } = replica.rsm;
-    const queue = new ShardQueue(this.#slicer.calls, replica.shardId);
+    const queue = new ShardJobQueue(this.#slicer.calls, replica.shardId);
     this.#watched.set(replica, { readers, queue, contactMs: nowMs, applied, stillMs: nowMs, isChecking: false });
     replica.onStateChange = () => {
       for (const other of readers) other.onStateChange();

@@ -93,7 +93,7 @@ export interface PeerStats {
 }
 
 /** Collects the current statistics of one replica. */
-export function shardStats(replica: Replica, machineKind: MachineKind, nowMs: TimeMs): ShardStats {
+export function collectShardStats(replica: Replica, machineKind: MachineKind, nowMs: TimeMs): ShardStats {
   const status = replica.status();
   const { membership } = status;
   return {

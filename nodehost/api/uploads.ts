@@ -9,7 +9,7 @@ import { OpError, toDiskOpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { EXPORT_DESCRIPTION_FILE, EXPORT_SNAPSHOT_FILE, parseExportDescription } from "../datadir/exported.js";
-import { writeDurably } from "../datadir/host-dir.js";
+import { replaceFileDurably } from "../datadir/host-dir.js";
 
 /** An upload that has been idle for this long is removed when another upload begins. */
 const IDLE_MS_MAX = 24 * 3_600_000;
@@ -90,7 +90,7 @@ export class SnapshotUploadStore {
       const what = `${found.sizeBytes} bytes of shard ${found.shardId}`;
       throw new OpError("DL_ERR_INVALID_ARGUMENT", `the upload of shard ${shardId} is described as ${what}`);
     }
-    await writeDurably(files, directory, EXPORT_DESCRIPTION_FILE, new TextEncoder().encode(description));
+    await replaceFileDurably(files, directory, EXPORT_DESCRIPTION_FILE, new TextEncoder().encode(description));
   }
 
   /** Deletes the shard's upload. Never rejects: files that cannot be deleted now are removed at the next start. */

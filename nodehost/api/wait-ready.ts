@@ -8,8 +8,8 @@ import type { Calls } from "./calls.js";
 import { DEFAULT_RTT_MS, resolveCallTimeoutMs } from "./options.js";
 import { sleepUnlessCanceled } from "./waiting.js";
 
-/** The dependencies of `waitReady`. */
-export interface WaitReadyContext {
+/** The dependencies of `waitUntilReplicaReady`. */
+export interface ReplicaReadyWaitContext {
   readonly calls: Calls;
   readonly env: Env;
   readonly rttMs: number | undefined;
@@ -19,8 +19,8 @@ export interface WaitReadyContext {
  * Resolves when the replica can serve its shard. Rejects immediately with the errors that waiting cannot resolve:
  * DL_ERR_SHARD_NOT_FOUND, DL_ERR_REPLICA_REMOVED, DL_ERR_REPLICA_FENCED and DL_ERR_CANCELED.
  */
-export async function waitReady(
-  { calls, env, rttMs = DEFAULT_RTT_MS }: WaitReadyContext,
+export async function waitUntilReplicaReady(
+  { calls, env, rttMs = DEFAULT_RTT_MS }: ReplicaReadyWaitContext,
   shardId: ShardId,
   options?: CallOptions,
 ): Promise<void> {

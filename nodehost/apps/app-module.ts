@@ -3,7 +3,7 @@
  * first shard of the app is created.
  */
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
-import { type App, missingMethods } from "../rsm/index.js";
+import { type App, missingStateMachineMethods } from "../rsm/index.js";
 
 const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 const CALLBACKS = ["whileLeader", "onHostStart"];
@@ -57,7 +57,7 @@ function checkedApp(app: App, file: string): App {
     } catch (error) {
       throw isOpError(error) ? error : invalidApp(file, `app.create threw: ${errorText(error)}`, error);
     }
-    const missing = missingMethods(app.kind, machine);
+    const missing = missingStateMachineMethods(app.kind, machine);
     if (missing.length > 0)
       throw invalidApp(
         file,

@@ -9,7 +9,7 @@ import { errorText } from "../../shared/errors.js";
 import { type Files, readWholeFile } from "../../shared/files/port.js";
 import type { HostId, Target } from "../../shared/types/ids.js";
 import type { AddressBook } from "../transport/port.js";
-import { isHostId, writeDurably } from "./host-dir.js";
+import { isHostId, replaceFileDurably } from "./host-dir.js";
 
 interface Place {
   readonly raftAddress: string;
@@ -87,7 +87,7 @@ export class DurableAddressBook implements AddressBook {
       while (this.#dirty) {
         this.#dirty = false;
         const text = `${JSON.stringify(Object.fromEntries(this.#places), null, 2)}\n`;
-        await writeDurably(this.#files, this.#directory, FILE, Buffer.from(text));
+        await replaceFileDurably(this.#files, this.#directory, FILE, Buffer.from(text));
       }
     } catch (error) {
       this.#logger.warn({ error: errorText(error) }, "could not write the address book");

@@ -5,7 +5,7 @@
 import * as path from "node:path";
 import { type Files, readWholeFile } from "../../shared/files/port.js";
 import { isSafeUint, type ShardId } from "../../shared/types/ids.js";
-import { writeDurably } from "./host-dir.js";
+import { replaceFileDurably } from "./host-dir.js";
 
 const FILE = "data-check.json";
 
@@ -25,21 +25,31 @@ export interface DataCheckProgress {
 }
 
 /** The progress of a host whose data has never been checked. */
-export const NEVER_CHECKED: DataCheckProgress = { begunAtMs: 0, completedAtMs: 0, nextShardId: null, suspects: [] };
+export const INITIAL_DATA_CHECK_PROGRESS: DataCheckProgress = {
+  begunAtMs: 0,
+  completedAtMs: 0,
+  nextShardId: null,
+  suspects: [],
+};
 
-/** Reads the stored progress of the background data check. A missing or damaged file gives `NEVER_CHECKED`. */
+/**
+ * Reads the stored progress of the background data check. A missing or damaged file gives
+ * `INITIAL_DATA_CHECK_PROGRESS`.
+ */
 export async function readDataCheckProgress(files: Files, dataDir: string): Promise<DataCheckProgress> {
   try {
     const text = Buffer.from(await readWholeFile(files, path.join(dataDir, FILE))).toString("utf8");
     const { begunAtMs, completedAtMs, nextShardId, suspects }: DataCheckProgress = JSON.parse(text);
     const isValid = [begunAtMs, completedAtMs, nextShardId ?? 0].every(isSafeUint) && suspects.every(isSafeUint);
-    return isValid ? { begunAtMs, completedAtMs, nextShardId: nextShardId ?? null, suspects } : NEVER_CHECKED;
+    return isValid
+      ? { begunAtMs, completedAtMs, nextShardId: nextShardId ?? null, suspects }
+      : INITIAL_DATA_CHECK_PROGRESS;
   } catch {
-    return NEVER_CHECKED;
+    return INITIAL_DATA_CHECK_PROGRESS;
   }
 }
 
 /** Stores the progress of the background data check durably. Rejects with DL_ERR_DISK_FULL or DL_ERR_STORAGE_FAILED. */
 export function writeDataCheckProgress(files: Files, dataDir: string, progress: DataCheckProgress): Promise<void> {
-  return writeDurably(files, dataDir, FILE, Buffer.from(`${JSON.stringify(progress)}\n`));
+  return replaceFileDurably(files, dataDir, FILE, Buffer.from(`${JSON.stringify(progress)}\n`));
 }

@@ -1,7 +1,7 @@
 /** Locations of the log, WAL and snapshots in a host's data directory. */
 import * as path from "node:path";
 
-/** The configured directories of a host, from which `dataPaths` derives where each kind of data is stored. */
+/** The configured directories of a host, from which `dataPathsOf` derives where each kind of data is stored. */
 export interface DataPlace {
   readonly dataDir: string;
   /** Default: the subdirectory `wal` of `dataDir`. */
@@ -15,7 +15,7 @@ export interface DataPaths {
   readonly snapshots: string;
 }
 
-export function dataPaths(place: DataPlace): DataPaths {
+export function dataPathsOf(place: DataPlace): DataPaths {
   const { dataDir, walDir } = place;
   return {
     logDb: path.join(dataDir, "logdb"),

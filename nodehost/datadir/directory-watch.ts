@@ -6,7 +6,7 @@ import * as path from "node:path";
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
-import { dataPaths } from "./data-paths.js";
+import { dataPathsOf } from "./data-paths.js";
 import { IDENTITY_FILE_NAME } from "./host-dir.js";
 
 const POLL_MS = 5_000;
@@ -19,7 +19,7 @@ export interface WatchedDirectory {
 }
 
 /** Checks periodically that a running host's data directory still exists, and calls `onGone` if it does not. */
-export class DirectoryWatch {
+export class DataDirExistenceMonitor {
   readonly #files: Pick<Files, "exists">;
   readonly #paths: readonly string[];
   readonly #onGone: (error: OpError) => void;
@@ -32,7 +32,7 @@ export class DirectoryWatch {
     directory: WatchedDirectory,
     onGone: (error: OpError) => void,
   ) {
-    const { logDb, wal } = dataPaths(directory);
+    const { logDb, wal } = dataPathsOf(directory);
     this.#paths = [path.join(directory.dataDir, IDENTITY_FILE_NAME), ...(directory.hasOwnLog ? [] : [logDb, wal])];
     this.#files = files;
     this.#onGone = onGone;

@@ -6,7 +6,7 @@ import type { DiskReserveState } from "../../shared/types/disk-state.js";
 import { ManualClock } from "../../test/kit/manual-clock.js";
 import { SimDisk } from "../testkit/files/sim-files.js";
 import { DiskReserve, writeReleasingReserveIfFull } from "./disk-reserve.js";
-import { writeDurably } from "./host-dir.js";
+import { replaceFileDurably } from "./host-dir.js";
 
 const MIB = 1024 * 1024;
 
@@ -42,7 +42,7 @@ class Host {
 
   async restart(): Promise<void> {
     await writeReleasingReserveIfFull(this.files, "/data", () =>
-      writeDurably(this.files, "/data", "host.json", Buffer.of(1)),
+      replaceFileDurably(this.files, "/data", "host.json", Buffer.of(1)),
     );
     this.reserve = this.#newReserve();
   }

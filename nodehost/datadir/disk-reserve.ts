@@ -16,7 +16,7 @@ import { LIMITS } from "../../shared/limits.js";
 import {
   clampReserveBytes,
   type DiskReserveState,
-  type DiskState,
+  type DiskSpaceState,
   reservedFreeBytes,
 } from "../../shared/types/disk-state.js";
 import type { DataPlace } from "./data-paths.js";
@@ -73,7 +73,7 @@ export interface DiskReserveOptions {
   /** True while the log cannot get more space. Unlike the reported free space, this also reflects quotas. */
   isLogFull(): boolean;
   /** Called after each poll of the disk. */
-  onState(state: DiskState): void;
+  onState(state: DiskSpaceState): void;
 }
 
 /** Polls the free disk space, and grows or shrinks the file that reserves space for recovering from a full disk. */

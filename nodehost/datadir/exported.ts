@@ -10,7 +10,7 @@ import { errorText, OpError, toDiskOpError } from "../../shared/errors.js";
 import { type Files, readWholeFile } from "../../shared/files/port.js";
 import { type Index, isSafeUint, type ShardId, type Term } from "../../shared/types/ids.js";
 import type { MachineKind } from "../logdb/port.js";
-import { writeDurably } from "./host-dir.js";
+import { replaceFileDurably } from "./host-dir.js";
 
 /** The name of the file that holds an export's snapshot. */
 export const EXPORT_SNAPSHOT_FILE = "snapshot.dls";
@@ -54,7 +54,7 @@ export async function writeExport(
     const sizeBytes = await writeChunks(files, path.join(temporary, EXPORT_SNAPSHOT_FILE), chunks);
     const whole: ExportDescription = { version: VERSION, ...description, sizeBytes };
     const text = `${JSON.stringify(whole, null, 2)}\n`;
-    await writeDurably(files, temporary, EXPORT_DESCRIPTION_FILE, new TextEncoder().encode(text));
+    await replaceFileDurably(files, temporary, EXPORT_DESCRIPTION_FILE, new TextEncoder().encode(text));
     await files.rename(temporary, directory);
     await files.syncDirectory(path.dirname(directory));
     return whole;

@@ -9,7 +9,7 @@ import { createRealEnv } from "../../shared/env/real-env.js";
 import { OpError } from "../../shared/errors.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { SimDisk } from "../testkit/files/sim-files.js";
-import { isHostId, lockDirectory, openIdentity, readIdentity, writeDurably } from "./host-dir.js";
+import { isHostId, lockDirectory, openIdentity, readIdentity, replaceFileDurably } from "./host-dir.js";
 
 const ENV = createRealEnv();
 const NO_WISH = { hostId: undefined, deploymentId: undefined };
@@ -145,16 +145,16 @@ test("an invalid identity file is refused with the reason", async () => {
   ];
   for (const [content, expected] of cases) {
     const text = typeof content === "string" ? content : JSON.stringify(content);
-    await writeDurably(files, "/d", "host.json", Buffer.from(text));
+    await replaceFileDurably(files, "/d", "host.json", Buffer.from(text));
     await assert.rejects(openIdentity(files, "/d", NO_WISH, ENV), code(expected), text);
   }
 });
 
 test("a full disk is reported as such, and the old file stays", async () => {
   const files = await disk();
-  await writeDurably(files, "/d", "x.json", Buffer.from("old"));
+  await replaceFileDurably(files, "/d", "x.json", Buffer.from("old"));
   files.fault = ({ kind }) => (kind === "write" ? "ENOSPC" : undefined);
-  await assert.rejects(writeDurably(files, "/d", "x.json", Buffer.from("new")), code("DL_ERR_DISK_FULL"));
+  await assert.rejects(replaceFileDurably(files, "/d", "x.json", Buffer.from("new")), code("DL_ERR_DISK_FULL"));
   files.fault = undefined;
-  await writeDurably(files, "/d", "x.json", Buffer.from("new"));
+  await replaceFileDurably(files, "/d", "x.json", Buffer.from("new"));
 });

@@ -65,7 +65,10 @@ export interface DirectoryLock {
 
 export const DEFAULT_DEPLOYMENT_ID = 1;
 
-/** Name of the identity file. Each start replaces the whole file. DirectoryWatch checks that the file still exists. */
+/**
+ * Name of the identity file. Each start replaces the whole file. DataDirExistenceMonitor checks that the file still
+ * exists.
+ */
 export const IDENTITY_FILE_NAME = "host.json";
 
 /**
@@ -193,14 +196,19 @@ async function existingIdentity(files: Files, dataDir: string): Promise<Identity
 }
 
 function writeIdentity(files: Files, dataDir: string, identity: IdentityFile): Promise<void> {
-  return writeDurably(files, dataDir, IDENTITY_FILE_NAME, Buffer.from(`${JSON.stringify(identity, null, 2)}\n`));
+  return replaceFileDurably(files, dataDir, IDENTITY_FILE_NAME, Buffer.from(`${JSON.stringify(identity, null, 2)}\n`));
 }
 
 /**
  * Replaces a small file atomically: after a crash either the old or the new content exists. Throws DL_ERR_DISK_FULL or
  * DL_ERR_STORAGE_FAILED.
  */
-export async function writeDurably(files: Files, directory: string, name: string, bytes: Uint8Array): Promise<void> {
+export async function replaceFileDurably(
+  files: Files,
+  directory: string,
+  name: string,
+  bytes: Uint8Array,
+): Promise<void> {
   try {
     await replaceFile(files, directory, name, bytes);
   } catch (error) {

@@ -8,7 +8,7 @@ import { createRealEnv } from "../../shared/env/real-env.js";
 import { OpError } from "../../shared/errors.js";
 import { SimDisk } from "../testkit/files/sim-files.js";
 import type { Hello } from "../transport/index.js";
-import { PeerRegister } from "./peer-register.js";
+import { DurablePeerRecordStore } from "./peer-register.js";
 import { DurableStringMap } from "./row-file.js";
 
 const OWN = "00000000-0000-4000-8000-0000000000d0";
@@ -33,15 +33,15 @@ class Machine {
     this.#t = t;
   }
 
-  async open(): Promise<PeerRegister> {
+  async open(): Promise<DurablePeerRecordStore> {
     await this.files.makeDirectory("/d");
     const rows = await DurableStringMap.open({ files: this.files, directory: "/d", name: "peers", crc32: ENV.crc32 });
-    const register = new PeerRegister(SELF, rows, ENV);
+    const register = new DurablePeerRecordStore(SELF, rows, ENV);
     this.#t.after(() => register.close());
     return register;
   }
 
-  again(): Promise<PeerRegister> {
+  again(): Promise<DurablePeerRecordStore> {
     this.files.crash(() => 0.9);
     return this.open();
   }
@@ -62,7 +62,7 @@ function hello(change: Partial<Omit<Hello, "incarnation">> & { counter?: number;
   };
 }
 
-function refused(register: PeerRegister, peer: Hello): string {
+function refused(register: DurablePeerRecordStore, peer: Hello): string {
   try {
     register.check(peer);
     return "";
@@ -72,7 +72,7 @@ function refused(register: PeerRegister, peer: Hello): string {
   }
 }
 
-async function met(register: PeerRegister, peer: Hello): Promise<void> {
+async function met(register: DurablePeerRecordStore, peer: Hello): Promise<void> {
   register.check(peer);
   await register.settled(peer);
 }

@@ -70,7 +70,7 @@ export interface LocalHostIdentity {
 }
 
 /** The durable records about other hosts, with which a host detects outdated or copied data directories. */
-export class PeerRegister implements PeerRecordStore {
+export class DurablePeerRecordStore implements PeerRecordStore {
   readonly #self: LocalHostIdentity;
   readonly #rows: DurableStringMap;
   readonly #env: Env;

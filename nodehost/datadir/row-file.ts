@@ -1,6 +1,6 @@
 /**
- * A small durable map from string to string in a single file, for PeerRegister. The whole map is in memory. Each change
- * is appended and synced; changes that arrive during a write go into the next write.
+ * A small durable map from string to string in a single file, for DurablePeerRecordStore. The whole map is in memory.
+ * Each change is appended and synced; changes that arrive during a write go into the next write.
  *
  * Each write appends one line: the CRC as 8 hexadecimal digits, a space, and a JSON array of [key, value] pairs, where
  * null removes the key. Invariant: a line is written only when the previous one is durable. So only the last line can
@@ -12,7 +12,7 @@ import * as path from "node:path";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { OpError, toDiskOpError } from "../../shared/errors.js";
 import { type FileHandle, type Files, readWholeFile } from "../../shared/files/port.js";
-import { writeDurably } from "./host-dir.js";
+import { replaceFileDurably } from "./host-dir.js";
 
 type Change = readonly [key: string, value: string | null];
 
@@ -118,7 +118,7 @@ export class DurableStringMap {
   async #rewrite(): Promise<void> {
     const { files, directory, name, crc32 } = this.#options;
     const bytes = Buffer.concat([lineOf(FIRST_LINE, crc32), lineOf([...this.#rows], crc32)]);
-    await writeDurably(files, directory, name, bytes);
+    await replaceFileDurably(files, directory, name, bytes);
     const before = this.#handle;
     this.#handle = await files.open(this.#file, {});
     this.#sizeBytes = bytes.length;

@@ -14,10 +14,10 @@ import type { ApplyTrouble } from "../../shared/types/control.js";
 import type { ShardId, TimeMs } from "../../shared/types/ids.js";
 import type { StateMachineCorruption } from "../rsm/index.js";
 import type { Hello } from "../transport/port.js";
-import { DamagedReplicaTracker } from "./applying/damage-case.js";
+import { HealthyVoterTracker } from "./applying/damage-case.js";
 import { ApplyDiagnosis, type ApplyMeasurements } from "./applying/diagnosis.js";
-import { UnreadyReplicaTracker } from "./applying/unready-case.js";
-import type { Replica, TurnPorts } from "./replica.js";
+import { WillingSuccessorTracker } from "./applying/unready-case.js";
+import type { Replica, ReplicaEnginePorts } from "./replica.js";
 
 const POLL_MS = 500;
 /**
@@ -47,8 +47,8 @@ const OPENING_STALLED_MS = 5_000;
 interface Case {
   readonly diagnosis: ApplyDiagnosis;
   /** Set once the state machine is damaged. This tracker is then used instead of `diagnosis`. */
-  damaged?: DamagedReplicaTracker;
-  unready?: UnreadyReplicaTracker | undefined;
+  damaged?: HealthyVoterTracker;
+  unready?: WillingSuccessorTracker | undefined;
   nextHandOverMs: TimeMs;
 }
 
@@ -58,7 +58,7 @@ interface Case {
 export class ApplyProgressMonitor {
   /** True until clients can reach this host. */
   isOpening = false;
-  readonly #ports: TurnPorts;
+  readonly #ports: ReplicaEnginePorts;
   readonly #replicas: ReadonlyMap<ShardId, Replica>;
   readonly #cases = new Map<Replica, Case>();
   readonly #backoffs = new WeakMap<Replica, { readonly forMs: number; readonly untilMs: TimeMs }>();
@@ -66,7 +66,7 @@ export class ApplyProgressMonitor {
   #steps = 0;
   #lastStartMs: TimeMs = 0;
 
-  constructor(ports: TurnPorts, replicas: ReadonlyMap<ShardId, Replica>) {
+  constructor(ports: ReplicaEnginePorts, replicas: ReadonlyMap<ShardId, Replica>) {
     this.#ports = ports;
     this.#replicas = replicas;
   }
@@ -175,7 +175,7 @@ export class ApplyProgressMonitor {
   #pollUnready(replica: Replica, open: Case, nowMs: TimeMs): void {
     const { rsm } = replica;
     const lasts = (): boolean => replica.serving && this.#isUnready(replica);
-    open.unready = lasts() ? (open.unready ?? new UnreadyReplicaTracker(rsm.applied)) : undefined;
+    open.unready = lasts() ? (open.unready ?? new WillingSuccessorTracker(rsm.applied)) : undefined;
     const successors = open.unready?.poll(rsm.applied, this.#runningMs(nowMs)) ?? [];
     replica.deferToReady(successors.length > 0);
     if (successors.length === 0 || replica.raft.role !== "leader" || nowMs < open.nextHandOverMs) return;
@@ -190,7 +190,7 @@ export class ApplyProgressMonitor {
 
   #pollDamaged(replica: Replica, open: Case, damage: StateMachineCorruption, nowMs: TimeMs): void {
     const { shardId, replicaId, raft, rsm, trouble } = replica;
-    open.damaged ??= new DamagedReplicaTracker(rsm.applied, this.#runningMs(nowMs));
+    open.damaged ??= new HealthyVoterTracker(rsm.applied, this.#runningMs(nowMs));
     open.damaged.poll(damage, rsm.applied, this.#runningMs(nowMs));
     if (damage.verdict === "undecided") return;
     const isHalted = rsm.isHalted === true;

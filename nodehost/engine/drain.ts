@@ -4,9 +4,9 @@
  * host avoid leadership (`avoidLeadership` in nodehost/raft/timers.ts).
  */
 import type { ShardId, TimeMs } from "../../shared/types/ids.js";
-import { type HostRestartSource, LeaderSpread, shardActivityOf } from "./leader-spread.js";
+import { type HostRestartSource, LeadershipTargetRanker, shardActivityOf } from "./leader-spread.js";
 import type { Replica } from "./replica.js";
-import { bestTransferTarget } from "./requests/leader-transfer.js";
+import { pickLeadershipTransferTarget } from "./requests/leader-transfer.js";
 import { RequestState } from "./requests/requests.js";
 
 const CONCURRENT_TRANSFERS = 64;
@@ -50,7 +50,12 @@ export class LeadershipDrain {
   async begin(endMs: TimeMs, signal: AbortSignal | undefined): Promise<DrainResult> {
     if (signal?.aborted !== true) this.#avoidLeadership(true);
     const ports = this.#ports;
-    const move = { endMs, signal, spread: new LeaderSpread(this.#replicas.values(), ports.hosts, ports.now()), ports };
+    const move = {
+      endMs,
+      signal,
+      spread: new LeadershipTargetRanker(this.#replicas.values(), ports.hosts, ports.now()),
+      ports,
+    };
     const result = await moveLeaders(this.#replicas.values(), move);
     if (signal?.aborted === true) this.end();
     return result;
@@ -101,7 +106,7 @@ interface Move {
   readonly endMs: TimeMs;
   /** After an abort no further leadership is moved or given up. */
   readonly signal: AbortSignal | undefined;
-  readonly spread: LeaderSpread;
+  readonly spread: LeadershipTargetRanker;
   readonly ports: LeadershipDrainPorts;
 }
 
@@ -111,7 +116,7 @@ async function moveOne(replica: Replica, { endMs, signal, spread, ports }: Move)
   const kind = shardActivityOf(replica);
   while (leads(replica) && ports.now() < endMs && signal?.aborted !== true) {
     const status = replica.status();
-    const target = bestTransferTarget(status, { tried, compare: (a, b) => spread.compare(kind, a, b) });
+    const target = pickLeadershipTransferTarget(status, { tried, compare: (a, b) => spread.compare(kind, a, b) });
     if (target === undefined) return false;
     tried.add(target);
     const host = status.membership.voters.get(target) ?? "";

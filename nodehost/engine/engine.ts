@@ -20,36 +20,42 @@ import type { Hello, SnapshotChunks, SnapshotHeader } from "../transport/port.js
 import { AbandonedStateMachines } from "./abandoned-machines.js";
 import { ApplyProgressMonitor } from "./apply-watch.js";
 import { CapacityGuard } from "./capacity/capacity.js";
-import type { CapacityParts, CapacityReplica } from "./capacity/ports.js";
-import { SnapshotLatencyMonitor } from "./common/client-delay.js";
+import type { CapacityGuardParts, CapacityGuardReplica } from "./capacity/ports.js";
+import { SnapshotTransferImpactMonitor } from "./common/client-delay.js";
 import { DEFAULT_ELECTION_TICKS } from "./common/config.js";
-import { LeaderlessShards } from "./common/leaderless.js";
+import { LeaderlessShardMonitor } from "./common/leaderless.js";
 import { type DirectoryRefusal, formatDirectoryRefusal } from "./common/peer-memory.js";
-import type { BrokenReplica, EngineOptions, EngineStats, ReplicaPorts, StoppedShardStorage } from "./common/ports.js";
+import type {
+  EngineOptions,
+  EngineStats,
+  ReplicaPorts,
+  StoppedShardStorage,
+  UnstartableReplica,
+} from "./common/ports.js";
 import { SnapshotRateLimiter } from "./common/rate-limit.js";
-import { latencyMeters } from "./common/request-latency.js";
+import { createLatencyMeters } from "./common/request-latency.js";
 import { RequestSequenceStore } from "./common/request-sequences.js";
 import { SnapshotSendSemaphore } from "./common/send-slots.js";
 import { WalQueue } from "./common/wal-queue.js";
 import { LeadershipDrain, type LeadershipDrainPorts } from "./drain.js";
 import { LeadershipHandovers } from "./hand-over.js";
-import type { HostProbe } from "./identity/host-probes.js";
+import type { NewMemberHostProbe } from "./identity/host-probes.js";
 import { JobQueue } from "./job-queue.js";
 import { IdleReplicaPacker } from "./packing.js";
 import { PeerVerifier } from "./peers.js";
-import { HostWatch } from "./quiesce/host-watch.js";
-import { Reachability } from "./reachability.js";
+import { QuiescenceHostWatch } from "./quiesce/host-watch.js";
+import { PeerReachabilityTracker } from "./reachability.js";
 import { type ReloadableConfig, reloadReplicaConfig } from "./reload.js";
-import type { Replica, TurnPorts } from "./replica.js";
+import type { Replica, ReplicaEnginePorts } from "./replica.js";
 import { LogQueryLimiter } from "./requests/log-query.js";
 import { type RequestState, timeOutOverdueRequests } from "./requests/requests.js";
 import { ShardLocks } from "./shard-locks.js";
 import { SlowDiskMonitor } from "./slow-disk.js";
 import { receiveIncomingSnapshot } from "./snapshot-intake.js";
-import { heartbeatGapMaxMs, StallWatch } from "./stall.js";
-import { appendDurably, permanentStartFailureText, type ReplicaStartSpec, startReplica } from "./start.js";
-import type { TurnContext } from "./turn.js";
-import { TurnLoop } from "./turn-loop.js";
+import { computeHeartbeatGapMaxMs, ProcessStallDetector } from "./stall.js";
+import { appendDurably, describePermanentStartFailure, type ReplicaStartSpec, startReplica } from "./start.js";
+import type { EngineTurnContext } from "./turn.js";
+import { EngineTurnLoop } from "./turn-loop.js";
 
 const TURN_BUDGET_MS = 10;
 const RELEASE_AFTER_FATAL_MS = 1_000;
@@ -67,7 +73,7 @@ export class Engine {
   /** Starts, stops and removals in progress. `close` waits for them. */
   readonly #locks = new ShardLocks();
   /** Replicas whose data cannot be used. They are reported, so that a master can replace them. */
-  readonly #broken = new Map<ShardId, BrokenReplica>();
+  readonly #broken = new Map<ShardId, UnstartableReplica>();
   /**
    * Replicas that the host has stopped in order to start them again. If a caller stops such a replica, it is removed
    * from this map.
@@ -81,20 +87,20 @@ export class Engine {
    */
   onStarted: ((replica: Replica) => void) | undefined;
   readonly #wal: WalQueue;
-  readonly #ports: TurnPorts;
+  readonly #ports: ReplicaEnginePorts;
   readonly #slowDisk: SlowDiskMonitor;
   readonly #applying: ApplyProgressMonitor;
   readonly #abandoned: AbandonedStateMachines;
   readonly #receiveRate: SnapshotRateLimiter;
-  readonly #turns: TurnLoop;
+  readonly #turns: EngineTurnLoop;
   readonly #peers: PeerVerifier;
   #refusal: DirectoryRefusal | undefined;
   #ticker: TimerHandle | undefined;
   readonly #saves: JobQueue;
   readonly #watched = new Set<RequestState>();
-  readonly hosts: HostWatch;
-  readonly reachability: Reachability;
-  readonly #leaderless: LeaderlessShards;
+  readonly hosts: QuiescenceHostWatch;
+  readonly reachability: PeerReachabilityTracker;
+  readonly #leaderless: LeaderlessShardMonitor;
   readonly #packing = new IdleReplicaPacker();
   readonly logQueries: LogQueryLimiter;
   readonly drain: LeadershipDrain;
@@ -104,10 +110,10 @@ export class Engine {
 
   constructor(options: EngineOptions) {
     const { env, logDb, transport, snapshots, snapshotRates, incarnation, rttMs } = options;
-    const clients = new SnapshotLatencyMonitor(env.now);
+    const clients = new SnapshotTransferImpactMonitor(env.now);
     this.#receiveRate = new SnapshotRateLimiter(env, snapshotRates.receiveBytesPerSecond, clients);
     this.#options = options;
-    this.slicer = new TimeSlicer(env, heartbeatGapMaxMs(DEFAULT_ELECTION_TICKS, rttMs));
+    this.slicer = new TimeSlicer(env, computeHeartbeatGapMaxMs(DEFAULT_ELECTION_TICKS, rttMs));
     this.#saves = new JobQueue(LIMITS.snapshotSavesBudget, env.now);
     this.logQueries = new LogQueryLimiter(logDb);
     const appended = (hasWaiting: boolean): void => {
@@ -115,15 +121,15 @@ export class Engine {
       this.#turns.appended();
     };
     this.#wal = new WalQueue(logDb, (error) => this.fatal(error), appended, env.now);
-    const stall = new StallWatch(rttMs, env.now());
+    const stall = new ProcessStallDetector(rttMs, env.now());
     const ready = (replica: Replica): void => this.#turns.add(replica);
-    this.hosts = new HostWatch(transport);
-    this.#leaderless = new LeaderlessShards({ ...options, hosts: this.hosts });
-    this.reachability = new Reachability({ ...options, hosts: this.hosts });
+    this.hosts = new QuiescenceHostWatch(transport);
+    this.#leaderless = new LeaderlessShardMonitor({ ...options, hosts: this.hosts });
+    this.reachability = new PeerReachabilityTracker({ ...options, hosts: this.hosts });
     const watch: LeadershipDrainPorts["watch"] = (one) => this.watch(one);
     this.drain = new LeadershipDrain(this.#replicas, { now: env.now, ready, hosts: this.hosts, watch });
     this.slowCalls = new SlowCallLogger(env.logger);
-    const context: TurnContext = {
+    const context: EngineTurnContext = {
       now: env.now,
       wal: this.#wal,
       transport,
@@ -131,9 +137,9 @@ export class Engine {
       turnBudgetMs: TURN_BUDGET_MS,
       slowCalls: this.slowCalls,
     };
-    this.#turns = new TurnLoop({ env, tickMs: rttMs, context, hosts: this.hosts, stall });
+    this.#turns = new EngineTurnLoop({ env, tickMs: rttMs, context, hosts: this.hosts, stall });
     const handovers = new LeadershipHandovers(env.logger, env.now);
-    const giveUp: CapacityParts["giveUp"] = (replica, error) => void this.#giveUp(replica, error);
+    const giveUp: CapacityGuardParts["giveUp"] = (replica, error) => void this.#giveUp(replica, error);
     const replicas = this.#replicas;
     this.capacity = new CapacityGuard({ env, logDb, wal: this.#wal, transport, handovers, replicas, giveUp });
     this.#ports = {
@@ -161,7 +167,7 @@ export class Engine {
       sequences: new RequestSequenceStore(),
       events: options.events ?? (() => {}),
       notifyCommit: options.notifyCommit,
-      latency: latencyMeters(env.metrics, clients),
+      latency: createLatencyMeters(env.metrics, clients),
       draw: () => env.random.next(),
       lostMs: () => stall.lostMs,
       wait: (forMs) => this.pause(forMs),
@@ -214,7 +220,7 @@ export class Engine {
   }
 
   /** Replicas with data on this host that cannot or must not start. */
-  broken(): Iterable<BrokenReplica> {
+  broken(): Iterable<UnstartableReplica> {
     return this.#broken.values();
   }
 
@@ -249,7 +255,7 @@ export class Engine {
         this.#checkTakesPart();
         this.#replicas.set(shardId, replica);
         this.#broken.delete(shardId);
-        this.slicer.fitInto(heartbeatGapMaxMs(replica.config.electionTicks, this.#options.rttMs));
+        this.slicer.fitInto(computeHeartbeatGapMaxMs(replica.config.electionTicks, this.#options.rttMs));
         this.#slowDisk.expect(replica);
         this.#applying.started();
         this.drain.started(replica);
@@ -269,7 +275,7 @@ export class Engine {
   }
 
   #noteDamage({ app, config: { shardId, replicaId } }: ReplicaStartSpec, error: unknown): void {
-    const fault = this.#options.logDb.state({ shardId, replicaId })?.fence ?? permanentStartFailureText(error);
+    const fault = this.#options.logDb.state({ shardId, replicaId })?.fence ?? describePermanentStartFailure(error);
     if (fault !== "") this.#broken.set(shardId, { shardId, replicaId, app, fault });
   }
 
@@ -277,7 +283,7 @@ export class Engine {
    * Stops a new replica whose data does not fit. Stopping immediately frees the replica's heap or ends its snapshot
    * transfer. The masters learn of the fault, and remove the member and its data.
    */
-  async #giveUp({ shardId, replicaId, app }: CapacityReplica, error: OpError): Promise<void> {
+  async #giveUp({ shardId, replicaId, app }: CapacityGuardReplica, error: OpError): Promise<void> {
     this.#broken.set(shardId, { shardId, replicaId, app, fault: error.message });
     // Ignore the error: the replica is stopped even if its state machine fails to close.
     await this.stopReplica(shardId, replicaId).catch(() => {});
@@ -394,7 +400,7 @@ export class Engine {
   }
 
   /** Checks whether the host of a future member is running, and reports the result to `probe.done`. */
-  probe(probe: HostProbe): void {
+  probe(probe: NewMemberHostProbe): void {
     this.#peers.probes.begin(probe);
   }
 
@@ -402,7 +408,7 @@ export class Engine {
   reload(replica: Replica, changes: ReloadableConfig): void {
     this.hosts.inform(replica);
     reloadReplicaConfig(replica, changes, this.#ports);
-    this.slicer.fitInto(heartbeatGapMaxMs(replica.config.electionTicks, this.#options.rttMs));
+    this.slicer.fitInto(computeHeartbeatGapMaxMs(replica.config.electionTicks, this.#options.rttMs));
   }
 
   // From the transport.

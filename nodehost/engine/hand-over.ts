@@ -9,7 +9,7 @@
 import type { Logger } from "../../shared/env/env.js";
 import type { Index, ReplicaId, ShardId, TimeMs } from "../../shared/types/ids.js";
 import type { RaftCore, RaftStatus } from "../raft/types.js";
-import { bestTransferTarget, hasQuorumOfPeers } from "./requests/leader-transfer.js";
+import { hasQuorumWithoutLeader, pickLeadershipTransferTarget } from "./requests/leader-transfer.js";
 
 /** The part of a replica that is needed to transfer its leadership when it cannot serve its clients. */
 export interface HandoverReplica {
@@ -131,10 +131,10 @@ export class LeadershipHandovers {
 function targetOf(status: RaftStatus, { cause, tried, commit }: Attempts): ReplicaId | undefined {
   if (cause !== undefined) {
     const peers = status.peers.filter(({ replicaId }) => cause.successors.includes(replicaId));
-    return bestTransferTarget({ ...status, peers }, { tried });
+    return pickLeadershipTransferTarget({ ...status, peers }, { tried });
   }
   // This host's disk is full, so transfer only if the other members can commit without this replica. Otherwise the next
   // leader would accept proposals that time out with an unknown outcome, whereas this leader refuses them with a
   // reason.
-  return hasQuorumOfPeers(status, commit) ? bestTransferTarget(status, { tried }) : undefined;
+  return hasQuorumWithoutLeader(status, commit) ? pickLeadershipTransferTarget(status, { tried }) : undefined;
 }

@@ -8,14 +8,14 @@
 import { errorText } from "../../shared/errors.js";
 import { type Message, MessageType } from "../../shared/raft/message.js";
 import type { TimeMs } from "../../shared/types/ids.js";
-import type { HostWatch } from "./quiesce/host-watch.js";
+import type { QuiescenceHostWatch } from "./quiesce/host-watch.js";
 import type { Replica } from "./replica.js";
-import type { StallWatch } from "./stall.js";
+import type { ProcessStallDetector } from "./stall.js";
 
 /** The parts of the engine that are needed to handle heartbeats on the fast path, without waiting for a turn. */
 export interface HeartbeatFastPathPorts {
-  readonly hosts: HostWatch;
-  readonly stall: StallWatch;
+  readonly hosts: QuiescenceHostWatch;
+  readonly stall: ProcessStallDetector;
   /** Schedules the replica for the engine's next turn, its batched pass over replicas (engine/turn.ts). */
   ready(replica: Replica): void;
   /**

@@ -2,7 +2,7 @@
 
 export type { AutoPromote, ReplicaConfig } from "../../shared/types/replica-config.js";
 export {
-  checkPromotionLag,
+  checkAutoPromoteMaxLag,
   completePromotionPolicy,
   completeReplicaConfig,
   managedShardPromotionError,
@@ -24,7 +24,7 @@ export type {
   SnapshotSendEvent,
 } from "./common/events.js";
 export type { DirectoryRefusal, PeerRecordStore } from "./common/peer-memory.js";
-export type { BrokenReplica, EngineStats, StoppedShardStorage } from "./common/ports.js";
+export type { EngineStats, StoppedShardStorage, UnstartableReplica } from "./common/ports.js";
 export { compactStoppedReplica } from "./compaction.js";
 export type { DrainResult } from "./drain.js";
 export { Engine } from "./engine.js";
@@ -32,7 +32,7 @@ export type { PeerConnectionState } from "./reachability.js";
 export type { ReloadableConfig } from "./reload.js";
 export { Replica } from "./replica.js";
 export { notLeaderError } from "./requests/leader-transfer.js";
-export { checkLogQueryRange, type LogQueryResult, type LogRange, readableLogRange } from "./requests/log-query.js";
+export { checkLogQueryRange, type LogQueryResult, type LogRange, readableLogRangeOf } from "./requests/log-query.js";
 export {
   type RequestCode,
   type RequestKind,
@@ -43,4 +43,4 @@ export {
 export type { SnapshotOptions } from "./snapshots/snapshotter.js";
 export { buildSoleMemberUpdate, type ExpectedLog, forceSoleMember } from "./sole-member.js";
 export type { ReplicaStartSpec } from "./start.js";
-export { membershipAtLogEnd } from "./stopped-membership.js";
+export { readMembershipAtLogEnd } from "./stopped-membership.js";

@@ -31,7 +31,7 @@ export function shardActivityOf({ raft }: Replica): ShardActivity {
 }
 
 /** Ranks the hosts that could take over the leaderships of a draining host. */
-export class LeaderSpread {
+export class LeadershipTargetRanker {
   readonly #leaders: Record<ShardActivity, Map<Target, number>> = { active: new Map(), idle: new Map() };
   /**
    * The hosts that have just restarted, so that V8 has not optimized their code yet. They rank last among equally

@@ -1,7 +1,7 @@
 /** Messages that are dropped before they reach the queue of a replica. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type BlockBody, EntryType, singleEntryBlockBody } from "../../shared/raft/block.js";
+import { type BlockBody, buildSingleEntryBlockBody, EntryType } from "../../shared/raft/block.js";
 import { compressBlockBody } from "../../shared/raft/compressed-block.js";
 import { type Message, MessageType } from "../../shared/raft/message.js";
 import { compress } from "../rsm/index.js";
@@ -14,7 +14,7 @@ function propose(body: BlockBody): Message {
 }
 
 test("a compressed proposal that cannot be expanded is refused: applied, it would stop every replica", () => {
-  const plain = singleEntryBlockBody(EntryType.Application, KEY, Buffer.alloc(1000, "x"));
+  const plain = buildSingleEntryBlockBody(EntryType.Application, KEY, Buffer.alloc(1000, "x"));
   const packed = compressBlockBody(plain, compress);
   assert.ok(packed.bytes.length < plain.bytes.length);
   assert.ok(canDecompressProposal(propose(plain)));

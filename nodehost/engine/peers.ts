@@ -14,7 +14,7 @@ import { uncompress } from "../rsm/index.js";
 import type { Hello, SnapshotHeader, Transport } from "../transport/port.js";
 import type { ApplyProgressMonitor } from "./apply-watch.js";
 import type { ReplicaPorts } from "./common/ports.js";
-import { HostProbes } from "./identity/host-probes.js";
+import { NewMemberHostProber } from "./identity/host-probes.js";
 import { IdentityCheck } from "./identity/identity-check.js";
 import { PeerDataDirGuard } from "./identity/peer-data-dirs.js";
 import type { Replica } from "./replica.js";
@@ -31,7 +31,7 @@ export class PeerVerifier {
   readonly #peerDataDirs: PeerDataDirGuard;
   readonly #identityCheck: IdentityCheck;
   readonly #beat: DurabilityHeartbeat;
-  readonly probes: HostProbes;
+  readonly probes: NewMemberHostProber;
   #isInFrame = false;
   #isFlushDue = false;
 
@@ -45,7 +45,7 @@ export class PeerVerifier {
     this.#peerDataDirs = new PeerDataDirGuard({ ports, replica, deliver, flush });
     this.#identityCheck = new IdentityCheck({ ports, replica, flush });
     this.#beat = new DurabilityHeartbeat(ports.logDb, ports.transport);
-    this.probes = new HostProbes(ports);
+    this.probes = new NewMemberHostProber(ports);
   }
 
   /**

@@ -7,7 +7,7 @@ import type { FullReplicaConfig } from "./common/config.js";
  * Converts a replica's settings to those of its Raft core. The result is written out field by field: with a spread, V8
  * would keep a separate object shape for each result.
  */
-export function raftConfig(config: FullReplicaConfig, rttMs: number): RaftConfig {
+export function toRaftConfig(config: FullReplicaConfig, rttMs: number): RaftConfig {
   return {
     shardId: config.shardId,
     replicaId: config.replicaId,
@@ -30,8 +30,8 @@ export function raftConfig(config: FullReplicaConfig, rttMs: number): RaftConfig
 }
 
 /** The settings that can change while the replica runs. */
-export function tunableRaftConfig(config: FullReplicaConfig, rttMs: number): TunableRaftConfig {
-  const { electionTimeoutMs, heartbeatIntervalMs, quiesceAfterMs, ...rest } = raftConfig(config, rttMs);
+export function toTunableRaftConfig(config: FullReplicaConfig, rttMs: number): TunableRaftConfig {
+  const { electionTimeoutMs, heartbeatIntervalMs, quiesceAfterMs, ...rest } = toRaftConfig(config, rttMs);
   const { preVote, checkQuorum, maxInMemLogBytes, promotionLagEntriesMax, strictReconfig } = rest;
   const times = { electionTimeoutMs, heartbeatIntervalMs, quiesceAfterMs };
   return { ...times, preVote, checkQuorum, maxInMemLogBytes, promotionLagEntriesMax, strictReconfig };

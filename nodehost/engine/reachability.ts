@@ -26,7 +26,7 @@ const RECENT_MS = 3_000;
  */
 export type PeerConnectionState = "connected" | "outboundOnly" | "inboundOnly" | "stopped" | "unresolved" | "silent";
 
-export interface ReachabilityPorts {
+export interface PeerReachabilityPorts {
   readonly env: { readonly now: () => TimeMs };
   readonly transport: { hostAt(target: Target): HostId | undefined };
   readonly hosts: { heardMs(target: Target): TimeMs };
@@ -34,12 +34,12 @@ export interface ReachabilityPorts {
 }
 
 /** Tracks, for each peer, in which directions messages pass between it and this host. */
-export class Reachability {
-  readonly #ports: ReachabilityPorts;
+export class PeerReachabilityTracker {
+  readonly #ports: PeerReachabilityPorts;
   readonly #senders = new Set<HostId>();
   readonly #failures = new Map<Target, "stopped" | "unresolved">();
 
-  constructor(ports: ReachabilityPorts) {
+  constructor(ports: PeerReachabilityPorts) {
     this.#ports = ports;
   }
 

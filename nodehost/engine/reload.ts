@@ -8,7 +8,7 @@ import type { ReplicaConfig } from "../../shared/types/replica-config.js";
 import type { RaftCore } from "../raft/types.js";
 import { completeReplicaConfig, type FullReplicaConfig, toUserConfig } from "./common/config.js";
 import type { ReplicaPorts } from "./common/ports.js";
-import { tunableRaftConfig } from "./raft-config.js";
+import { toTunableRaftConfig } from "./raft-config.js";
 import type { Snapshotter } from "./snapshots/snapshotter.js";
 
 const RELOADABLE = [
@@ -63,6 +63,6 @@ export function reloadReplicaConfig(
     throw new OpError("DL_ERR_INVALID_CONFIG", `${name} cannot change while leaseRead is on, expected a restart`);
   }
   replica.config = full;
-  replica.raft.reconfigure(tunableRaftConfig(full, rttMs), env.now());
+  replica.raft.reconfigure(toTunableRaftConfig(full, rttMs), env.now());
   replica.snapshotter.reschedule();
 }

@@ -11,7 +11,7 @@ import { LIMITS } from "../../shared/limits.js";
 import { type EntrySession, EntryType } from "../../shared/raft/block.js";
 import { type Message, MessageType, type SnapshotMeta } from "../../shared/raft/message.js";
 import { QueueLoadShedder } from "../../shared/scheduling/queue-wait.js";
-import { ShardQueue } from "../../shared/scheduling/shard-queue.js";
+import { ShardJobQueue } from "../../shared/scheduling/shard-queue.js";
 import type { CallDeadline, WriteRefusal } from "../../shared/types/capacity.js";
 import { type ApplyTrouble, applyTroubleText } from "../../shared/types/control.js";
 import type { Index, ReplicaId, RequestKey, ShardId, Target, TimeMs } from "../../shared/types/ids.js";
@@ -22,11 +22,11 @@ import {
   type Role,
   roleOf,
 } from "../../shared/types/membership.js";
-import type { SessionRefusal } from "../../shared/types/session.js";
+import type { SessionErrorCode } from "../../shared/types/session.js";
 import type { RaftCore, RaftOutput, RaftStatus, RaftUpdate } from "../raft/types.js";
 import type { Result } from "../rsm/state-machine.js";
 import { MachineFailure, MachineLost, type ReplicaStateMachine, type RsmListener } from "../rsm/types.js";
-import { ApplyDelay } from "./applying/apply-delay.js";
+import { ApplyDelayMeter } from "./applying/apply-delay.js";
 import { ApplyLoop, type ApplyLoopListener } from "./applying/apply-loop.js";
 import { type CapacityGuard, writerKindOf } from "./capacity/capacity.js";
 import { DelayedProposals, type ProposalDelayReason, type UnsequencedProposal } from "./capacity/held-proposals.js";
@@ -36,15 +36,15 @@ import type { ReplicaEvent } from "./common/events.js";
 import { formatDirectoryRefusal } from "./common/peer-memory.js";
 import type { ReplicaPorts } from "./common/ports.js";
 import type { LeadershipHandovers } from "./hand-over.js";
-import { FENCE_CODES, RemovalGrace } from "./identity/removal-grace.js";
-import { HostWatchState, type WatchedReplica } from "./quiesce/host-table.js";
+import { FENCE_CODES, RemovedReplicaFencer } from "./identity/removal-grace.js";
+import { ReplicaQuiescenceState, type WatchedReplica } from "./quiesce/host-table.js";
 import type { PendingTransferAndPromotions } from "./requests/leader-requests.js";
 import { checkWitnessProposal } from "./requests/proposal-queue.js";
 import {
   admissionBytesOf,
-  INITIAL_REQUEST_COUNTS,
-  type RequestCounts,
+  INITIAL_RETAINED_REQUEST_STATE,
   RequestTracker,
+  type RetainedRequestState,
 } from "./requests/request-tracker.js";
 import { NewProposal, type RequestState } from "./requests/requests.js";
 import type { SnapshottingReplica } from "./snapshots/snapshot-outbox.js";
@@ -68,7 +68,7 @@ export interface ReplicaParts {
 }
 
 /** The parts of the engine that run replicas. */
-export interface TurnPorts extends ReplicaPorts {
+export interface ReplicaEnginePorts extends ReplicaPorts {
   readonly beats: BeatPort;
   readonly handovers: LeadershipHandovers;
   readonly capacity: CapacityGuard;
@@ -109,11 +109,11 @@ export class Replica
   /** Tracks the pending requests. Undefined until the first request, and after `pack` has freed the tracker. */
   #requests: RequestTracker | undefined;
   /** The request counters, kept here while `#requests` is undefined. */
-  #counts: RequestCounts;
+  #counts: RetainedRequestState;
   /** True while the replica is queued for the engine's next turn (turn.ts). */
   scheduled = false;
   armedSlot = NO_DEADLINE_SLOT;
-  readonly watched = new HostWatchState();
+  readonly watched = new ReplicaQuiescenceState();
   /** Reason why this replica no longer works, or empty. A replica with a fault only waits to be stopped. */
   fault = "";
   /** Reason why this replica does not take part in its shard yet; empty if it does (see identity-check.ts). */
@@ -121,7 +121,7 @@ export class Replica
   /** Set while the replica does not keep up with its shard, or is damaged. Only apply-watch.ts changes it. */
   trouble: ApplyTrouble | undefined;
   /** Measures how long committed entries wait to be applied. Undefined until the first entry, and after `pack`. */
-  applyDelay: ApplyDelay | undefined;
+  applyDelay: ApplyDelayMeter | undefined;
   #isDrained = false;
   #defersToReady = false;
   #faultCode: ErrorCode = "DL_ERR_REPLICA_FENCED";
@@ -132,7 +132,7 @@ export class Replica
    * `whileLeader`.
    */
   onLeadershipChange: (() => void) | undefined;
-  readonly #ports: TurnPorts;
+  readonly #ports: ReplicaEnginePorts;
   readonly #routes: Routes;
   /** The messages that wait for the next `step`; undefined if there are none. Usually there is only one. */
   #inbox: Message[] | undefined;
@@ -142,14 +142,14 @@ export class Replica
   #asked = false;
   readonly #applyLoop: ApplyLoop;
   /** This field and the next three are created on demand, because most replicas never need them. */
-  #lookups: ShardQueue | undefined;
+  #lookups: ShardJobQueue | undefined;
   #held: DelayedProposals | undefined;
   #restorer: SnapshotRestorer | undefined;
-  #removalGrace: RemovalGrace | undefined;
+  #removalGrace: RemovedReplicaFencer | undefined;
   #stopped = false;
   #reportedApplied: Index;
 
-  constructor(parts: ReplicaParts, ports: TurnPorts) {
+  constructor(parts: ReplicaParts, ports: ReplicaEnginePorts) {
     this.config = parts.config;
     this.shardId = parts.config.shardId;
     this.replicaId = parts.config.replicaId;
@@ -161,9 +161,9 @@ export class Replica
     this.#routes = new Routes(ports.send);
     const nextSequence = ports.sequences.first(this);
     this.#counts =
-      nextSequence === INITIAL_REQUEST_COUNTS.nextSequence
-        ? INITIAL_REQUEST_COUNTS
-        : { ...INITIAL_REQUEST_COUNTS, nextSequence };
+      nextSequence === INITIAL_RETAINED_REQUEST_STATE.nextSequence
+        ? INITIAL_RETAINED_REQUEST_STATE
+        : { ...INITIAL_RETAINED_REQUEST_STATE, nextSequence };
     this.#reportedApplied = parts.rsm.applied;
     this.snapshotter = new Snapshotter(this, ports, parts.snapshot);
   }
@@ -177,14 +177,14 @@ export class Replica
     return this.#requests;
   }
 
-  get #grace(): RemovalGrace {
-    this.#removalGrace ??= new RemovalGrace(this, this.#ports);
+  get #grace(): RemovedReplicaFencer {
+    this.#removalGrace ??= new RemovedReplicaFencer(this, this.#ports);
     return this.#removalGrace;
   }
 
   /** The queue in which queries wait for event loop time to call the state machine's `lookup`. */
-  get lookups(): ShardQueue {
-    this.#lookups ??= new ShardQueue(this.#ports.slicer.calls, this.shardId);
+  get lookups(): ShardJobQueue {
+    this.#lookups ??= new ShardJobQueue(this.#ports.slicer.calls, this.shardId);
     return this.#lookups;
   }
 
@@ -196,7 +196,7 @@ export class Replica
     return this.#restorer?.busy === true;
   }
 
-  get requestCounts(): RequestCounts {
+  get requestCounts(): RetainedRequestState {
     return this.#requests ?? this.#counts;
   }
 
@@ -650,7 +650,7 @@ export class Replica
     this.#requests?.proposals.arrive(sequence, index, result);
   }
 
-  onRejected(sequence: number, _index: Index, code: SessionRefusal): void {
+  onRejected(sequence: number, _index: Index, code: SessionErrorCode): void {
     this.#requests?.passed(sequence);
     this.#requests?.proposals.refuse(sequence, code);
   }
@@ -769,7 +769,7 @@ export class Replica
     if (out.committed.length > 0 && this.working) {
       this.#requests?.committed(out.committed);
       this.rsm.enqueue(out.committed);
-      this.applyDelay ??= new ApplyDelay();
+      this.applyDelay ??= new ApplyDelayMeter();
       if (!this.applyDelay.isTiming) this.applyDelay.begin(this.rsm.applied + this.rsm.backlog, this.#ports.env.now());
     }
     if (out.readStates.length > 0) {

@@ -6,7 +6,7 @@ import type { Logger } from "../../shared/env/env.js";
 import type { ShardId, Target, TimeMs } from "../../shared/types/ids.js";
 import { memberAddressOf } from "../../shared/types/membership.js";
 import type { RaftCore } from "../raft/types.js";
-import { bestTransferTarget, hasQuorumOfPeers } from "./requests/leader-transfer.js";
+import { hasQuorumWithoutLeader, pickLeadershipTransferTarget } from "./requests/leader-transfer.js";
 
 /** An append counts as hanging when its age exceeds this multiple of `#slowAfterMs`. */
 const HANG_FACTOR = 20;
@@ -26,7 +26,7 @@ const FIRST_TRIALS = 16;
 const BACKLOG = { share: 3 / 4, afterMs: 1_000, pauseMs: 1_000 };
 
 /** What `SlowDiskMonitor` needs from its host. */
-export interface SlowDiskPorts {
+export interface SlowDiskMonitorPorts {
   readonly rttMs: number;
   readonly logger: Logger;
   /** Returns how long the log's in-flight append has been waiting, or 0 if no append is in flight. */
@@ -38,7 +38,7 @@ export interface SlowDiskPorts {
 }
 
 /** The part of a replica that `SlowDiskMonitor` needs. */
-export interface SlowDiskReplica {
+export interface SlowDiskMonitorReplica {
   readonly shardId: ShardId;
   readonly working: boolean;
   readonly config: { readonly electionTicks: number };
@@ -63,7 +63,7 @@ export interface SlowDiskReplica {
  * then, and so does the vote for a successor. With a transfer, the shard would only lose its leader.
  */
 export class SlowDiskMonitor {
-  readonly #ports: SlowDiskPorts;
+  readonly #ports: SlowDiskMonitorPorts;
   /** For each shard, when the transfer of its leadership began. */
   readonly #since = new Map<ShardId, TimeMs>();
   /** Tolerated age of an append: half of the shortest election timeout of all replicas. */
@@ -76,7 +76,7 @@ export class SlowDiskMonitor {
    */
   #waitedMs = 0;
   /** The replicas that began a leadership transfer during the current append. */
-  readonly #trials = new Set<SlowDiskReplica>();
+  readonly #trials = new Set<SlowDiskMonitorReplica>();
   /**
    * How many leaderships may move on trial during one slow append. It doubles after each append that reaches this
    * limit, so that a disk that stays slow soon loses all its leaders.
@@ -96,14 +96,14 @@ export class SlowDiskMonitor {
   #outrun: { readonly sinceMs: TimeMs; readonly hosts: ReadonlySet<Target> } | undefined;
   #nextBacklogCheckMs: TimeMs = 0;
 
-  constructor(ports: SlowDiskPorts) {
+  constructor(ports: SlowDiskMonitorPorts) {
     this.#ports = ports;
   }
 
   /**
    * Adapts the tolerated append time to the replica's election timeout. Must be called for every replica that starts.
    */
-  expect(replica: SlowDiskReplica): void {
+  expect(replica: SlowDiskMonitorReplica): void {
     this.#slowAfterMs = Math.min(this.#slowAfterMs, this.#electionTimeoutMs(replica) / 2);
   }
 
@@ -111,7 +111,7 @@ export class SlowDiskMonitor {
    * Starts the leadership transfers that are necessary. Returns the affected replicas. Their Raft cores now have
    * output, which the caller must process.
    */
-  check<R extends SlowDiskReplica>(given: Iterable<R>, nowMs: TimeMs): R[] {
+  check<R extends SlowDiskMonitorReplica>(given: Iterable<R>, nowMs: TimeMs): R[] {
     const isHoldingBack = this.#ports.isHoldingBack?.() === true;
     const isBacklogged = isHoldingBack && nowMs >= this.#nextBacklogCheckMs;
     const replicas = isBacklogged ? [...given] : given;
@@ -152,7 +152,7 @@ export class SlowDiskMonitor {
    * this time like the age of one long append. This substitute is needed while commands are held back before they enter
    * the log, because the real appends are then too short to reveal a slow disk.
    */
-  #backlogAgeMs(replicas: Iterable<SlowDiskReplica>, nowMs: TimeMs): number {
+  #backlogAgeMs(replicas: Iterable<SlowDiskMonitorReplica>, nowMs: TimeMs): number {
     const { sinceMs = nowMs, hosts: before } = this.#outrun ?? {};
     const hosts = new Set([...hostsAhead(replicas, BACKLOG.share)].filter((host) => before?.has(host) ?? true));
     this.#outrun = hosts.size > 0 ? { sinceMs, hosts } : undefined;
@@ -169,11 +169,11 @@ export class SlowDiskMonitor {
     if (this.#trials.size > 0) this.#trials.clear();
   }
 
-  #electionTimeoutMs(replica: SlowDiskReplica): number {
+  #electionTimeoutMs(replica: SlowDiskMonitorReplica): number {
     return replica.config.electionTicks * this.#ports.rttMs;
   }
 
-  #isConcerned(replica: SlowDiskReplica, ageMs: number, nowMs: TimeMs): boolean {
+  #isConcerned(replica: SlowDiskMonitorReplica, ageMs: number, nowMs: TimeMs): boolean {
     const { shardId, raft } = replica;
     const electionTimeoutMs = this.#electionTimeoutMs(replica);
     const leads = replica.working && raft.role === "leader";
@@ -184,12 +184,12 @@ export class SlowDiskMonitor {
     const sinceMs = this.#since.get(shardId);
     if (sinceMs !== undefined && nowMs - sinceMs < electionTimeoutMs) return false;
     const status = raft.status();
-    if (!hasQuorumOfPeers(status, status.durable)) {
+    if (!hasQuorumWithoutLeader(status, status.durable)) {
       this.#since.delete(shardId);
       return false;
     }
     const among = this.#faster ?? new Set();
-    const target = sinceMs === undefined ? bestTransferTarget(status, { among }) : undefined;
+    const target = sinceMs === undefined ? pickLeadershipTransferTarget(status, { among }) : undefined;
     if (sinceMs === undefined && target === undefined) return false;
     const refusal = target === undefined ? "notLeader" : raft.transferLeadership(target, nowMs);
     if (refusal === undefined || refusal === "busy") {
@@ -210,7 +210,7 @@ export class SlowDiskMonitor {
  * lead proves nothing: a host with an equally slow disk is often ahead by a few entries, because its writes end at
  * other moments.
  */
-function hostsAhead(replicas: Iterable<SlowDiskReplica>, share: number): Set<Target> {
+function hostsAhead(replicas: Iterable<SlowDiskMonitorReplica>, share: number): Set<Target> {
   const leads = new Map<Target, number>();
   for (const { working, raft } of replicas) {
     if (!working || raft.role !== "leader") continue;

@@ -15,7 +15,7 @@ import type { LogDb, LogUpdate, RecoveredReplica, ReplicaKey } from "../logdb/po
 import { applyConfigChange } from "../rsm/index.js";
 import type { ReplicaPorts } from "./common/ports.js";
 import { appendDurably } from "./start.js";
-import { membershipAtLogEnd } from "./stopped-membership.js";
+import { readMembershipAtLogEnd } from "./stopped-membership.js";
 
 /** The master's request is valid only if the replica's log is in this state. */
 export interface ExpectedLog {
@@ -44,7 +44,7 @@ export async function buildSoleMemberUpdate(
   target: Target,
 ): Promise<SoleMemberUpdate> {
   const { shardId, replicaId, hardState, last } = replica;
-  const before = await membershipAtLogEnd(logDb, replica);
+  const before = await readMembershipAtLogEnd(logDb, replica);
   checkSurvivor(before, replicaId, target);
   const expectedConfigChangeIndex = before.configChangeIndex;
   const change = { kind: "shrink", replicaId, target, expectedConfigChangeIndex, bootstrap: false } as const;

@@ -1,10 +1,10 @@
-/** StallWatch: what counts as a stall of this process, and which deadlines are postponed after it. */
+/** ProcessStallDetector: what counts as a stall of this process, and which deadlines are postponed after it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { StallWatch } from "./stall.js";
+import { ProcessStallDetector } from "./stall.js";
 
 test("an election deadline is extended once, if it passed during a stall of at least half an election timeout (P52)", () => {
-  const watch = new StallWatch(50, 0);
+  const watch = new ProcessStallDetector(50, 0);
   for (let nowMs = 50; nowMs <= 1_000; nowMs += 50) assert.equal(watch.note(nowMs, "tick"), false);
   assert.equal(watch.note(1_100, "tick"), false, "a late tick is no stall");
   assert.equal(watch.excuses(1_050, 100), false);
@@ -20,7 +20,7 @@ test("an election deadline is extended once, if it passed during a stall of at l
 });
 
 test("a long round of the event loop counts as two ticks towards election timeouts, whenever its turns run", () => {
-  const watch = new StallWatch(50, 0);
+  const watch = new ProcessStallDetector(50, 0);
   watch.note(90, "tick");
   assert.equal(watch.lostMs, 0);
   for (const nowMs of [170, 250]) watch.note(nowMs, "turn");

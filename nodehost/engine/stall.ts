@@ -21,12 +21,12 @@ const ROUND_TICKS = 2;
  * latest event loop iteration, so the peer counts that iteration as silence too. The second margin is one tick for the
  * network, and for iterations of varying length.
  */
-export function heartbeatGapMaxMs(electionTicks: number, tickMs: number): number {
+export function computeHeartbeatGapMaxMs(electionTicks: number, tickMs: number): number {
   return (electionTicks - ROUND_TICKS - 1) * tickMs;
 }
 
 /** Detects periods in which this process did not run, such as a blocked event loop. */
-export class StallWatch {
+export class ProcessStallDetector {
   readonly #tickMs: number;
   #aliveMs: TimeMs;
   #startMs: TimeMs = Number.NEGATIVE_INFINITY;

@@ -14,7 +14,7 @@ import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import { errorLogFields } from "../../shared/text/thrown.js";
 import type { Index, ReplicaId, Target } from "../../shared/types/ids.js";
 import { emptyMembership, type Membership } from "../../shared/types/membership.js";
-import type { SessionRefusal } from "../../shared/types/session.js";
+import type { SessionErrorCode } from "../../shared/types/session.js";
 import type { BootstrapRecord, LogUpdate, MachineKind, RecoveredReplica } from "../logdb/port.js";
 import { Raft } from "../raft/index.js";
 import {
@@ -31,8 +31,8 @@ import type { FullReplicaConfig } from "./common/config.js";
 import type { ReplicaPorts, StateMachineDirectoryStore } from "./common/ports.js";
 import { AsyncLogReader, type LogReadListener } from "./disk/entry-reader.js";
 import { FENCE_CODES } from "./identity/removal-grace.js";
-import { raftConfig } from "./raft-config.js";
-import { Replica, type TurnPorts } from "./replica.js";
+import { toRaftConfig } from "./raft-config.js";
+import { Replica, type ReplicaEnginePorts } from "./replica.js";
 
 /** Describes a replica to start: its configuration, its state machine, and whether it is an initial member or joins. */
 export interface ReplicaStartSpec {
@@ -72,7 +72,7 @@ const NO_PLACE: MachinePlace = { dataDir: "" };
 /** Creates a replica that is ready to run. */
 export async function startReplica(
   spec: ReplicaStartSpec,
-  ports: TurnPorts,
+  ports: ReplicaEnginePorts,
   machines: StateMachineDirectoryStore,
 ): Promise<StartedReplica> {
   const { shardId, replicaId } = spec.config;
@@ -91,7 +91,7 @@ export async function startReplica(
  * Returns the text for an error that will always prevent this replica from starting, so that the replica is reported
  * and replaced. Returns "" for other errors.
  */
-export function permanentStartFailureText(error: unknown): string {
+export function describePermanentStartFailure(error: unknown): string {
   if (isOpError(error) && error.code === "DL_ERR_HEAP_FULL") return errorText(error);
   const damaged = error instanceof MachineFailure || (isOpError(error) && DAMAGE.includes(error.code));
   return damaged ? `damaged: ${errorText(error)}` : "";
@@ -151,7 +151,7 @@ async function prepareRecord(spec: ReplicaStartSpec, ports: ReplicaPorts): Promi
 }
 
 /** Restores the newest snapshot, loads the entries after it, and creates the replica. */
-async function makeReplica(spec: MadeSpec, found: RecoveredReplica, ports: TurnPorts): Promise<Replica> {
+async function makeReplica(spec: MadeSpec, found: RecoveredReplica, ports: ReplicaEnginePorts): Promise<Replica> {
   const { config } = spec;
   const key = { shardId: config.shardId, replicaId: config.replicaId };
   const link = new ReplicaLink(config, ports);
@@ -160,7 +160,7 @@ async function makeReplica(spec: MadeSpec, found: RecoveredReplica, ports: TurnP
   const from = Math.max(found.first, rsm.applied + 1);
   const blocks = await readAll(ports, found, from);
   const raft = new Raft({
-    config: raftConfig(config, ports.rttMs),
+    config: toRaftConfig(config, ports.rttMs),
     start: {
       hardState: found.hardState,
       membership: rsm.membership,
@@ -330,7 +330,7 @@ class ReplicaLink implements RsmListener, LogReadListener {
     this.replica?.onDamaged();
   }
 
-  onRejected(sequence: number, index: Index, code: SessionRefusal): void {
+  onRejected(sequence: number, index: Index, code: SessionErrorCode): void {
     this.replica?.onRejected(sequence, index, code);
   }
 

@@ -11,7 +11,7 @@ import { applyConfigChange } from "../rsm/index.js";
 const READ_BYTES = 4 * 1024 * 1024;
 
 /** Resolves to a stopped replica's membership after all changes in its log, committed or not. */
-export async function membershipAtLogEnd(logDb: LogDb, replica: RecoveredReplica): Promise<Membership> {
+export async function readMembershipAtLogEnd(logDb: LogDb, replica: RecoveredReplica): Promise<Membership> {
   let membership = replica.snapshot?.membership ?? replica.bootstrap.initial;
   let next = Math.max(replica.first, (replica.snapshot?.index ?? 0) + 1);
   while (next <= replica.last) {

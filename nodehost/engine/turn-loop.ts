@@ -7,43 +7,43 @@ import type { Env } from "../../shared/env/env.js";
 import type { TimeMs } from "../../shared/types/ids.js";
 import { DeadlineWheel } from "./common/deadlines.js";
 import { HeartbeatFastPath } from "./heartbeats.js";
-import type { HostWatch } from "./quiesce/host-watch.js";
+import type { QuiescenceHostWatch } from "./quiesce/host-watch.js";
 import type { Replica } from "./replica.js";
-import type { StallWatch } from "./stall.js";
-import { runTurn, type TurnContext } from "./turn.js";
-import { TurnPacer } from "./turn-pace.js";
+import type { ProcessStallDetector } from "./stall.js";
+import { type EngineTurnContext, runEngineTurn } from "./turn.js";
+import { EngineTurnPacer } from "./turn-pace.js";
 
-/** The dependencies of a `TurnLoop`. */
-export interface TurnLoopParts {
+/** The dependencies of an `EngineTurnLoop`. */
+export interface EngineTurnLoopParts {
   readonly env: Env;
   readonly tickMs: number;
-  readonly context: TurnContext;
-  readonly hosts: HostWatch;
-  readonly stall: StallWatch;
+  readonly context: EngineTurnContext;
+  readonly hosts: QuiescenceHostWatch;
+  readonly stall: ProcessStallDetector;
 }
 
 /** Collects the replicas that have something to do, and runs them together in the engine's next turn (turn.ts). */
-export class TurnLoop {
+export class EngineTurnLoop {
   readonly beats: HeartbeatFastPath;
-  readonly #parts: TurnLoopParts;
+  readonly #parts: EngineTurnLoopParts;
   /**
    * A timer wheel that holds the replicas by their next deadline. Each replica is put back into the wheel after it has
    * been processed.
    */
   readonly #deadlines: DeadlineWheel<Replica>;
   readonly #counts = { ticks: 0, turns: 0, steps: 0 };
-  readonly #pace: TurnPacer;
+  readonly #pace: EngineTurnPacer;
   #ready: Replica[] = [];
   #stopped = false;
   /** True if a stall of this process has ended since the last tick (stall.ts). */
   #stalled = false;
 
-  constructor(parts: TurnLoopParts) {
+  constructor(parts: EngineTurnLoopParts) {
     this.#parts = parts;
     this.#deadlines = new DeadlineWheel(parts.tickMs, parts.env.now());
     const { hosts, stall } = parts;
     const writing = (): boolean => parts.context.wal.writing;
-    this.#pace = new TurnPacer({ timers: parts.env.timers, writing, turn: () => this.#run() });
+    this.#pace = new EngineTurnPacer({ timers: parts.env.timers, writing, turn: () => this.#run() });
     const settled = (replica: Replica): void => {
       this.#settle(replica);
       this.#pace.want();
@@ -67,7 +67,10 @@ export class TurnLoop {
     this.#pace.want();
   }
 
-  /** Schedules a turn if `HostWatch` has messages from other hosts to evaluate, or quiesced (idle) replicas to wake. */
+  /**
+   * Schedules a turn if `QuiescenceHostWatch` has messages from other hosts to evaluate, or quiesced (idle) replicas to
+   * wake.
+   */
   hostsChanged(): void {
     if (this.#parts.hosts.pending && !this.#stopped) this.#pace.want();
   }
@@ -98,8 +101,8 @@ export class TurnLoop {
   }
 
   /**
-   * Updates the replica's deadline and its state in `HostWatch`. Must be called after every activity of the replica,
-   * whether it was caused by input or by a deadline.
+   * Updates the replica's deadline and its state in `QuiescenceHostWatch`. Must be called after every activity of the
+   * replica, whether it was caused by input or by a deadline.
    */
   #settle(replica: Replica): void {
     this.#parts.hosts.track(replica);
@@ -115,7 +118,7 @@ export class TurnLoop {
     this.#ready = [];
     this.#counts.turns += 1;
     this.#counts.steps += ready.length;
-    const unfinished = runTurn(ready, context, (replica) => this.#settle(replica));
+    const unfinished = runEngineTurn(ready, context, (replica) => this.#settle(replica));
     if (unfinished.length > 0) {
       this.#pace.begin();
       for (const replica of unfinished) this.add(replica);

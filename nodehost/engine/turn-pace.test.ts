@@ -1,15 +1,15 @@
-/** TurnPacer: a turn begins immediately, but on a busy host it waits for a fast append to end. */
+/** EngineTurnPacer: a turn begins immediately, but on a busy host it waits for a fast append to end. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Timers } from "../../shared/env/env.js";
-import { TurnPacer } from "./turn-pace.js";
+import { EngineTurnPacer } from "./turn-pace.js";
 
 /** A host with `parts` replicas per turn. The test controls time and input. */
 class Host implements Timers {
   turns = 0;
   parts = 1;
   writing = false;
-  readonly pace = new TurnPacer({
+  readonly pace = new EngineTurnPacer({
     timers: this,
     writing: () => this.writing,
     turn: () => {

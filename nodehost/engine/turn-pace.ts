@@ -10,8 +10,8 @@ const BUSY_PARTS = 4;
 const WAIT_MAX_MS = 2;
 const HURRY_TICKS = 2;
 
-/** The dependencies of a `TurnPacer`, which decides when the engine begins its next pass over its replicas. */
-export interface TurnPacerOptions {
+/** The dependencies of an `EngineTurnPacer`, which decides when the engine begins its next pass over its replicas. */
+export interface EngineTurnPacerOptions {
   readonly timers: Timers;
   /** True while an append is in progress. */
   readonly writing: () => boolean;
@@ -25,8 +25,8 @@ export interface TurnPacerOptions {
  * while appends are fast. A turn waits at most `WAIT_MAX_MS`; if the append takes longer, waiting is suspended for the
  * next few ticks. A slow disk therefore does not delay work that does not need the disk.
  */
-export class TurnPacer {
-  readonly #options: TurnPacerOptions;
+export class EngineTurnPacer {
+  readonly #options: EngineTurnPacerOptions;
   #next: TimerHandle | undefined;
   #waitTimer: TimerHandle | undefined;
   /** True if `WAIT_MAX_MS` passed before the append had finished. */
@@ -36,7 +36,7 @@ export class TurnPacer {
   #parts = 0;
   #stopped = false;
 
-  constructor(options: TurnPacerOptions) {
+  constructor(options: EngineTurnPacerOptions) {
     this.#options = options;
   }
 

@@ -1,7 +1,7 @@
 /** The order of a turn's phases, and its time budget, on a clock that only the replicas advance. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { runTurn } from "./turn.js";
+import { runEngineTurn } from "./turn.js";
 
 function turnOf(replicas: number, cost: { readonly stepMs: number; readonly applyMs: number }) {
   let nowMs = 0;
@@ -29,7 +29,7 @@ function turnOf(replicas: number, cost: { readonly stepMs: number; readonly appl
   const wal = { writing: false, start: () => ofHost.push("append") };
   const transport = { flush: () => ofHost.push("flush") };
   const context = { now: () => nowMs, wal, transport, applyBudgetMs: 2, turnBudgetMs: 10, slowCalls: { log() {} } };
-  const unfinished = runTurn(parts, context, (part) => {
+  const unfinished = runEngineTurn(parts, context, (part) => {
     part.phases += ", settle";
   });
   return { parts, unfinished, ofHost };

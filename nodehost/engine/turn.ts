@@ -3,7 +3,7 @@
  * together, so that one log append and one buffer per peer carry the output of all of them. A turn never waits for the
  * log.
  */
-import { SLOW_RUN_MS, type SlowCallLogger } from "../../shared/scheduling/slow-calls.js";
+import { SLOW_CALL_RUN_TIME_MS, type SlowCallLogger } from "../../shared/scheduling/slow-calls.js";
 import type { TimeMs } from "../../shared/types/ids.js";
 import type { Transport } from "../transport/port.js";
 import type { WalQueue } from "./common/wal-queue.js";
@@ -16,13 +16,13 @@ import type { Replica } from "./replica.js";
 const GROUP_REPLICAS = 128;
 
 /** The part of a replica that is used in a turn (the engine's pass over its replicas). */
-export interface TurnReplica extends Pick<Replica, "shardId" | "scheduled" | "step" | "emit" | "apply"> {
+export interface EngineTurnReplica extends Pick<Replica, "shardId" | "scheduled" | "step" | "emit" | "apply"> {
   readonly rsm: { readonly backlog: number };
   chargeApply?(tookMs: number): void;
 }
 
 /** What all replicas of a turn share: the clock, the log, the transport and the time budgets. */
-export interface TurnContext {
+export interface EngineTurnContext {
   readonly now: () => TimeMs;
   readonly wal: Pick<WalQueue, "start" | "writing">;
   readonly transport: Pick<Transport, "flush">;
@@ -55,9 +55,9 @@ export interface TurnContext {
  * Returns the replicas with more entries to apply. Those that got no time in this turn come first. The next turn keeps
  * that order, because otherwise a slow `update` would starve the shards behind it.
  */
-export function runTurn<R extends TurnReplica>(
+export function runEngineTurn<R extends EngineTurnReplica>(
   ready: readonly R[],
-  context: TurnContext,
+  context: EngineTurnContext,
   settle: (part: R) => void,
 ): R[] {
   const skipped: R[] = [];
@@ -101,11 +101,11 @@ export function runTurn<R extends TurnReplica>(
  * budget is checked between two updates, so a time far above the budget can only come from a single slow update. That
  * is why the log message names `update` as the slow method.
  */
-function endOfApply(replica: TurnReplica, startMs: TimeMs, { now, slowCalls }: TurnContext): TimeMs {
+function endOfApply(replica: EngineTurnReplica, startMs: TimeMs, { now, slowCalls }: EngineTurnContext): TimeMs {
   const { shardId } = replica;
   const endMs = now();
   replica.chargeApply?.(endMs - startMs);
-  if (endMs - startMs >= SLOW_RUN_MS)
+  if (endMs - startMs >= SLOW_CALL_RUN_TIME_MS)
     slowCalls.log({ shardId, method: "update", runMs: Math.round(endMs - startMs) }, endMs);
   return endMs;
 }

@@ -17,7 +17,7 @@ import type { RegistryFeed } from "../api/registry-feed.js";
 const SHOWN_CHARS = 128;
 
 /** Creates the handler of the gRPC method AskHost, which says which replicas this host or another host runs. */
-export function askHostHandlers(
+export function createAskHostHandlers(
   host: HostCalls,
   registry: RegistryFeed,
 ): Pick<GrpcHandlers<typeof NODE_HOST_SERVICE>, "askHost"> {

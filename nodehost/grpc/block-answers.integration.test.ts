@@ -6,7 +6,7 @@ import { Client, credentials } from "@grpc/grpc-js";
 import { HostClient } from "../../shared/client/index.js";
 import { isOpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
-import { CallPacker, PACKED_BYTES_MAX } from "../../shared/objects/call-block.js";
+import { CallPacker, PACKABLE_PAYLOAD_BYTES_MAX } from "../../shared/objects/call-block.js";
 import { unwrapAnswer } from "../../shared/objects/handle.js";
 import { encodeShardOperationCall } from "../../shared/objects/operations.js";
 import type { CallBatch, ObjectCall } from "../../shared/objects/port.js";
@@ -30,7 +30,7 @@ const List = defineObject("list", {
   authorize: (_, key) => key !== "secret",
   commands: {
     add: ({ state }, item: string) => state.items.push(item.slice(0, 4)),
-    large: () => "x".repeat(2 * PACKED_BYTES_MAX),
+    large: () => "x".repeat(2 * PACKABLE_PAYLOAD_BYTES_MAX),
     refuse() {
       throw new Refusal("no");
     },
@@ -79,7 +79,7 @@ for (const storage of ["memory", "disk"] as const) {
       [callOf("a", "fail"), "DL_ERR_COMMAND_FAILED"],
       [{ ...repeated }, 1],
       [callOf("a", "add", "two"), 2],
-      [callOf("b", "large"), "x".repeat(2 * PACKED_BYTES_MAX)],
+      [callOf("b", "large"), "x".repeat(2 * PACKABLE_PAYLOAD_BYTES_MAX)],
       [callOf("b", "text", 3), "xxx"],
       [callOf("b", "text", 500_000), "x".repeat(500_000)],
       [callOf("secret", "items"), "DL_ERR_NOT_AUTHORIZED"],
@@ -95,7 +95,9 @@ for (const storage of ["memory", "disk"] as const) {
 test("calls keep their order over full blocks and calls that travel alone", async (t) => {
   const { batches, callOf, send } = await open(t);
   const items = Array.from({ length: 2 * LIMITS.blockCallsMax }, (_, i) => String(i).padEnd(4));
-  const calls = items.map((item, i) => callOf("a", "add", i === 3 ? item.padEnd(2 * PACKED_BYTES_MAX) : item));
+  const calls = items.map((item, i) =>
+    callOf("a", "add", i === 3 ? item.padEnd(2 * PACKABLE_PAYLOAD_BYTES_MAX) : item),
+  );
   await Promise.all(calls.map(send));
   assert.ok(batches.every((batch) => batch.calls.length <= LIMITS.blockCallsMax));
   assert.deepEqual(await send(callOf("a", "items")), items);

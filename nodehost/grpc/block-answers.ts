@@ -6,7 +6,7 @@
  * Invariant: the bytes of the block count against the memory limit until its last call is answered, and the bytes of an
  * answer count until it is sent.
  */
-import { answerWriter, PACKED_BYTES_MAX, packAnswer } from "../../shared/objects/call-block.js";
+import { createAnswerWriter, PACKABLE_PAYLOAD_BYTES_MAX, packAnswer } from "../../shared/objects/call-block.js";
 import type { BatchCallRef, CallBatch, ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
 import type { ValueWriter } from "../../shared/objects/value.js";
 import type { ShardId, TimeMs } from "../../shared/types/ids.js";
@@ -65,7 +65,7 @@ export class CallBlockAnswers implements CallBatch {
   }
 
   answer(position: number, answer: ObjectAnswer): void {
-    if (answer.value.length <= PACKED_BYTES_MAX) this.#pack(position, answer);
+    if (answer.value.length <= PACKABLE_PAYLOAD_BYTES_MAX) this.#pack(position, answer);
     else this.#sendAlone(position, answer, this.#block.memory.sibling());
   }
 
@@ -97,7 +97,7 @@ export class CallBlockAnswers implements CallBatch {
         this.fail(position, error);
         continue;
       }
-      if (answer.value.length > PACKED_BYTES_MAX) this.#sendAlone(position, answer, memory);
+      if (answer.value.length > PACKABLE_PAYLOAD_BYTES_MAX) this.#sendAlone(position, answer, memory);
       else {
         memory.end();
         this.#pack(position, answer);
@@ -117,7 +117,7 @@ export class CallBlockAnswers implements CallBatch {
   }
 
   #pack(position: number, answer: ObjectAnswer): void {
-    this.#packed ??= { writer: answerWriter(this.#open), memory: this.#block.memory.sibling(), count: 0 };
+    this.#packed ??= { writer: createAnswerWriter(this.#open), memory: this.#block.memory.sibling(), count: 0 };
     const packed = this.#packed;
     packAnswer(packed.writer, position, answer);
     packed.count += 1;

@@ -6,7 +6,7 @@ import { PassThrough } from "node:stream";
 import { type TestContext, test } from "node:test";
 import { Client, credentials, Metadata, Server } from "@grpc/grpc-js";
 import { GrpcServerLimiter } from "../../shared/access/index.js";
-import { QUEUED_CALLS_MAX } from "../../shared/client/hosts/call-queue.js";
+import { QUEUED_CALLS_PER_HOST_MAX } from "../../shared/client/hosts/call-queue.js";
 import { HostClient, ShardClient } from "../../shared/client/index.js";
 import { isOpError, OpError } from "../../shared/errors.js";
 import { OverloadMeter } from "../../shared/scheduling/overload-meter.js";
@@ -354,7 +354,7 @@ test("a full queue refuses a write of a ShardClient without an attempt, at the e
   // The client learns the address of each shard with its first call.
   client.propose(1, "x", LONG_TIMEOUT).catch(() => {});
   await client.propose(2, "x", LONG_TIMEOUT);
-  for (let i = 0; i < 512 + QUEUED_CALLS_MAX; i++) host.propose(1, "x", LONG_TIMEOUT).catch(() => {});
+  for (let i = 0; i < 512 + QUEUED_CALLS_PER_HOST_MAX; i++) host.propose(1, "x", LONG_TIMEOUT).catch(() => {});
   const { message, retryable }: OpError = await host.propose(1, "x", LONG_TIMEOUT).catch((error) => error);
   const attempts = t.mock.method(host, "propose");
   let hasTurned = false;

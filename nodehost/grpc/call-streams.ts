@@ -16,12 +16,12 @@ import { isSafeUint, type ShardId, type TimeMs } from "../../shared/types/ids.js
 import { type CallMemoryAccount, CallMemoryBudget } from "../../shared/wire/call-memory.js";
 import {
   callPayloadBytes,
-  callWindowSlots,
   type IncomingCall,
   type OutgoingAnswer,
   type OutgoingCallBlock,
   type OutgoingCallsReply,
   type OutgoingCallsRequest,
+  openCallSlotsOf,
 } from "../../shared/wire/calls.js";
 import { errorToWire } from "../../shared/wire/grpc-status.js";
 import type { CallBlockAnswers, CallBlockStream } from "./block-answers.js";
@@ -251,7 +251,7 @@ class CallStream implements CallBlockStream {
       let weight = 0;
       for (let call = calls[next]; call !== undefined && !this.#isLeaving && !this.#isEnded; call = calls[++next]) {
         if (weight >= CALLS_PER_START_BATCH) return true;
-        weight += callWindowSlots(call);
+        weight += openCallSlotsOf(call);
         this.#lastId = Math.max(this.#lastId, call.id ?? 0);
         if (call.objectBlock) this.#runBlock(call, call.objectBlock, sinceMs);
         else void this.#run(call, sinceMs);
@@ -281,7 +281,7 @@ class CallStream implements CallBlockStream {
       else if (objects && call.forward) answer = { id, ...(await objects.forward(call.forward, limit)) };
       else throw notImplemented();
       memory.takeAnswer(sizeOf(answer));
-      this.onAnswered(shardIdOf(call), sinceMs, callWindowSlots(call));
+      this.onAnswered(shardIdOf(call), sinceMs, openCallSlotsOf(call));
     } catch (error) {
       answer = { id, error: this.errorOf(error) };
     }
@@ -292,7 +292,7 @@ class CallStream implements CallBlockStream {
   #runBlock(call: IncomingCall, request: OutgoingCallBlock, sinceMs: TimeMs): void {
     const { objects } = this.#options;
     const block = { stream: this, id: call.id ?? 0, sinceMs, memory: this.#memory.sibling() };
-    const count = callWindowSlots(call);
+    const count = openCallSlotsOf(call);
     try {
       this.#admit(count, callPayloadBytes(call), block.memory);
       if (objects === undefined) throw notImplemented();

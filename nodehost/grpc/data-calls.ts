@@ -5,11 +5,11 @@
 
 import type { Metadata } from "@grpc/grpc-js";
 import type { Env } from "../../shared/env/env.js";
-import { oncePerMinute } from "../../shared/env/line-budget.js";
+import { createOncePerMinuteLogLimiter } from "../../shared/env/line-budget.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
-import { inputBytes } from "../../shared/input/input-bytes.js";
+import { inputToBytes } from "../../shared/input/input-bytes.js";
 import { isBytes, isError } from "../../shared/kinds.js";
-import type { MemoryLimitedQuery } from "../../shared/objects/port.js";
+import type { MemoryLimitedQueryExecutor } from "../../shared/objects/port.js";
 import type { SessionState } from "../../shared/types/session.js";
 import type { CallMemoryAccount } from "../../shared/wire/call-memory.js";
 import type { CallOptions } from "../api/call-options.js";
@@ -41,7 +41,7 @@ export type NullableFields<T> = { readonly [K in keyof T]?: T[K] | null };
 /** A client's session, as a gRPC request carries it. */
 export type SessionOnWire = NullableFields<SessionState>;
 /** The request that proposes one command. */
-export type ProposeOnWire = NullableFields<{
+export type ProposeRequestOnWire = NullableFields<{
   shardId: number;
   command: Uint8Array;
   session: SessionOnWire;
@@ -49,13 +49,13 @@ export type ProposeOnWire = NullableFields<{
   atCommit: boolean;
 }>;
 /** The request that proposes several commands to one shard. */
-export type BatchProposalOnWire = NullableFields<{
+export type BatchProposalRequestOnWire = NullableFields<{
   shardId: number;
   commands: readonly Uint8Array[];
   timeoutMs: number;
 }>;
 /** The request that runs a query on a shard. */
-export type ReadOnWire = NullableFields<{
+export type ReadRequestOnWire = NullableFields<{
   shardId: number;
   query: Uint8Array;
   consistency: number;
@@ -64,11 +64,16 @@ export type ReadOnWire = NullableFields<{
 }>;
 
 /** The request that starts a watch of a query. */
-export type WatchOnWire = NullableFields<{ shardId: number; query: Uint8Array; afterIndex: number; timeoutMs: number }>;
+export type WatchRequestOnWire = NullableFields<{
+  shardId: number;
+  query: Uint8Array;
+  afterIndex: number;
+  timeoutMs: number;
+}>;
 /** The request that opens a session. */
-export type OpenSessionOnWire = NullableFields<{ shardId: number; timeoutMs: number }>;
+export type OpenSessionRequestOnWire = NullableFields<{ shardId: number; timeoutMs: number }>;
 /** The request that closes a session. */
-export type CloseSessionOnWire = NullableFields<{ session: SessionOnWire; timeoutMs: number }>;
+export type CloseSessionRequestOnWire = NullableFields<{ session: SessionOnWire; timeoutMs: number }>;
 
 /** The reply to a proposal: the command's result and log index, and the shard's leader. */
 export interface ProposeReply {
@@ -111,10 +116,10 @@ export class LocalShardCalls {
     this.#host = host;
     this.#registry = registry;
     this.#env = env;
-    this.#mayLog = oncePerMinute(env.now);
+    this.#mayLog = createOncePerMinuteLogLimiter(env.now);
   }
 
-  async propose(request: ProposeOnWire, limit: GrpcCallContext): Promise<ProposeReply> {
+  async propose(request: ProposeRequestOnWire, limit: GrpcCallContext): Promise<ProposeReply> {
     const { timeoutMs, command, atCommit } = request;
     const shardId = request.shardId ?? 0;
     throwIfObjectShard(this.#host, shardId);
@@ -126,7 +131,7 @@ export class LocalShardCalls {
     // `atCommit` asks for an answer as soon as the command is committed. Honor it only if there is no session: the
     // session check can still reject a committed command when it is applied.
     const notifyCommit = atCommit === true && session.isNoOp;
-    const options = callOptions(timeoutMs, limit);
+    const options = toRemoteCallOptions(timeoutMs, limit);
     const state = this.#host.propose(
       session,
       command ?? NOTHING,
@@ -140,22 +145,24 @@ export class LocalShardCalls {
   }
 
   async proposeBatch(
-    request: BatchProposalOnWire,
+    request: BatchProposalRequestOnWire,
     limit: Pick<GrpcCallContext, "signal">,
   ): Promise<BatchProposalReply> {
     const { commands, timeoutMs } = request;
     const session = this.#host.getNoOPSession(request.shardId ?? 0);
     throwIfObjectShard(this.#host, session.shardId);
-    const state = this.#host.proposeBatch(session, commands ?? [], callOptions(timeoutMs, limit));
+    const state = this.#host.proposeBatch(session, commands ?? [], toRemoteCallOptions(timeoutMs, limit));
     const { results, index } = throwUnlessCompleted(await state.completed);
     // Only the index of the last entry is known.
     return { results: (results ?? []).map((r, i, all) => resultToWire(r, i === all.length - 1 ? index : 0)) };
   }
 
-  async read(request: ReadOnWire, limit: GrpcCallContext): Promise<ReadReply> {
+  async read(request: ReadRequestOnWire, limit: GrpcCallContext): Promise<ReadReply> {
     const { consistency, timeoutMs, maxAgeMs } = request;
     const shardId = request.shardId ?? 0;
-    const options = maxAgeMs ? { maxAgeMs, ...callOptions(timeoutMs, limit) } : callOptions(timeoutMs, limit);
+    const options = maxAgeMs
+      ? { maxAgeMs, ...toRemoteCallOptions(timeoutMs, limit) }
+      : toRemoteCallOptions(timeoutMs, limit);
     const query = request.query ?? NOTHING;
     const cold = this.#host.prefetchQuery(shardId, query);
     if (cold !== undefined) await cold;
@@ -182,11 +189,11 @@ export class LocalShardCalls {
    * Starts a watch. It ends with an error, or when the signal of `limit` aborts. The iterator keeps no reference to a
    * reply that it has returned, so the reply's memory can be freed.
    */
-  watch(request: WatchOnWire, limit: GrpcCallContext): AsyncIterator<WatchReply> {
+  watch(request: WatchRequestOnWire, limit: GrpcCallContext): AsyncIterator<WatchReply> {
     const { query, afterIndex, timeoutMs } = request;
     const shardId = request.shardId ?? 0;
-    const lookUp: MemoryLimitedQuery = (find) => limit.bytes.lookUp(find);
-    const options = { ...callOptions(timeoutMs, limit), after: afterIndex ?? 0, lookUp };
+    const lookUp: MemoryLimitedQueryExecutor = (find) => limit.bytes.lookUp(find);
+    const options = { ...toRemoteCallOptions(timeoutMs, limit), after: afterIndex ?? 0, lookUp };
     const watch = holdsObjects(this.#host, shardId)
       ? this.#objects.watch(shardId, query ?? NOTHING, options, limit.metadata)
       : this.#host.watch(shardId, query ?? NOTHING, options);
@@ -207,17 +214,17 @@ export class LocalShardCalls {
     return { next, return: leave };
   }
 
-  async openSession(request: OpenSessionOnWire, limit: GrpcCallContext): Promise<SessionState> {
+  async openSession(request: OpenSessionRequestOnWire, limit: GrpcCallContext): Promise<SessionState> {
     const shardId = request.shardId ?? 0;
-    const session = await this.#host.syncGetSession(shardId, callOptions(request.timeoutMs, limit));
+    const session = await this.#host.syncGetSession(shardId, toRemoteCallOptions(request.timeoutMs, limit));
     const { clientId, seriesId, respondedTo } = session;
     return { shardId, clientId, seriesId, respondedTo };
   }
 
-  async closeSession(request: CloseSessionOnWire, limit: GrpcCallContext): Promise<Record<string, never>> {
+  async closeSession(request: CloseSessionRequestOnWire, limit: GrpcCallContext): Promise<Record<string, never>> {
     const session = sessionFromWire(request.session);
     if (session === undefined) throw new OpError("DL_ERR_INVALID_SESSION", "no session is given");
-    await this.#host.syncCloseSession(session, callOptions(request.timeoutMs, limit));
+    await this.#host.syncCloseSession(session, toRemoteCallOptions(request.timeoutMs, limit));
     return {};
   }
 
@@ -234,7 +241,7 @@ export class LocalShardCalls {
 }
 
 /** Builds the host's `CallOptions` for a call of a remote client, from its timeout and abort signal. */
-export function callOptions(
+export function toRemoteCallOptions(
   timeoutMs: number | null | undefined,
   { signal }: Pick<GrpcCallContext, "signal">,
 ): CallOptions {
@@ -254,7 +261,7 @@ export function throwUnlessCompleted(outcome: RequestResult): RequestResult {
 function foundToWire(answer: unknown): Omit<ReadReply, "applied"> {
   if (answer === undefined || answer === null) return { data: NOTHING, found: false };
   if (isBytes(answer) || typeof answer === "string") {
-    return { data: inputBytes(answer, "what the app's lookup answers"), found: true };
+    return { data: inputToBytes(answer, "what the app's lookup answers"), found: true };
   }
   throw new OpError("DL_ERR_INVALID_OPERATION", "over gRPC an app's lookup must answer bytes, a string, or nothing");
 }

@@ -19,7 +19,7 @@ import { HANG_MS, insist } from "../../test/kit/wait.js";
 import { decodeKvAnswer, encodeKvQuery, encodeKvText, kvApp } from "../apps/index.js";
 import { type IMasterClient, NodeHost, type NodeHostOptions } from "../index.js";
 import { SimBroker } from "../testkit/bus/sim-bus.js";
-import { Forwarder } from "./forwarder.js";
+import { CallForwarder } from "./forwarder.js";
 
 const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 const OFFERS = { apiAddress: "127.0.0.1:0", apps: [kvApp()] };
@@ -196,7 +196,7 @@ test("only a write that certainly had no effect is sent to the next host", async
       return "done";
     };
     const refused = { shardId: 1, refusal: local, metadata: new grpc.Metadata() };
-    const end = await new Forwarder(options)
+    const end = await new CallForwarder(options)
       .forward(refused, call)
       .catch((error: OpError) => `${error.code} ${error.outcome}`);
     return `${asked.join()} ${end}`;

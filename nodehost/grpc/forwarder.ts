@@ -16,11 +16,11 @@
  */
 
 import { Metadata } from "@grpc/grpc-js";
-import { Access, type ApiNetwork, copyCaller } from "../../shared/access/index.js";
+import { Access, type ApiNetwork, copyCallerMetadata } from "../../shared/access/index.js";
 import {
   ANSWER_GRACE_MS,
   canRetryOnAnotherHost,
-  createCallLimit,
+  createCallTimeLimits,
   DEFAULT_TIMEOUT_MS,
   HostCallSender,
   HostRanking,
@@ -42,13 +42,13 @@ export const FORWARDED_METADATA_KEY = "drumline-forwarded";
  * Metadata key that marks a forwarded call as carrying the name and role of its caller. Hosts before 0.4 send neither
  * the name nor the role.
  */
-export const FOR_CALLER_METADATA_KEY = "drumline-for-caller";
+export const CARRIES_CALLER_METADATA_KEY = "drumline-for-caller";
 
 /** Timeout for connecting to the host that a caller names. That host may be dead, and the caller has others to try. */
 const REACH_MS = 500;
 
 /** The identity, certificate and shard registry of the host that forwards calls. */
-export interface ForwarderOptions {
+export interface CallForwarderOptions {
   readonly hostId: HostId;
   readonly registry: Pick<RegistryFeed, "hostsOf">;
   /** Certificate of this host, if it has one. */
@@ -62,7 +62,7 @@ export interface ForwarderOptions {
 }
 
 /** A call that this host cannot serve. */
-export interface RefusedCall {
+export interface CallToForward {
   readonly shardId: ShardId;
   readonly refusal: unknown;
   readonly metadata: Metadata;
@@ -72,8 +72,8 @@ export interface RefusedCall {
 }
 
 /** Forwards the calls that this host cannot serve to other hosts that have a replica of the shard. */
-export class Forwarder {
-  readonly #options: ForwarderOptions;
+export class CallForwarder {
+  readonly #options: CallForwarderOptions;
   readonly #links = new Map<string, HostCallSender>();
   readonly #ranking: HostRanking;
   /**
@@ -85,7 +85,7 @@ export class Forwarder {
   readonly #forwarded: ReturnType<Metrics["counter"]> | undefined;
   #access: Access | undefined;
 
-  constructor(options: ForwarderOptions) {
+  constructor(options: CallForwarderOptions) {
     this.#options = options;
     this.#ranking = new HostRanking(options.network?.env ?? REAL_CLIENT_ENV);
     this.#forwarded = options.metrics?.counter(
@@ -99,7 +99,7 @@ export class Forwarder {
    * `call` gets the remaining time as `timeoutMs`. Rethrows this host's refusal if other hosts would refuse the call
    * too, or if no other host is known.
    */
-  async forward<T>(refused: RefusedCall, call: (link: HostCallSender, timeoutMs: number) => Promise<T>): Promise<T> {
+  async forward<T>(refused: CallToForward, call: (link: HostCallSender, timeoutMs: number) => Promise<T>): Promise<T> {
     const { shardId, refusal, metadata, signal } = refused;
     if (metadata.get(FORWARDED_METADATA_KEY).length > 0 || !isLocalRefusal(refusal)) throw refusal;
     const { now, hostId, registry } = this.#options;
@@ -165,7 +165,7 @@ export class Forwarder {
       const answer = await link.ask(
         shardId,
         objectCall ? { objectCall } : { objectList: request },
-        createCallLimit(request.timeoutMs),
+        createCallTimeLimits(request.timeoutMs),
       );
       this.#forwarded?.add();
       return answer;
@@ -184,8 +184,8 @@ export class Forwarder {
     let link = links.get(address);
     if (link === undefined) {
       const passed = this.#forwardingMetadata();
-      passed.set(FOR_CALLER_METADATA_KEY, "1");
-      copyCaller(metadata, passed);
+      passed.set(CARRIES_CALLER_METADATA_KEY, "1");
+      copyCallerMetadata(metadata, passed);
       link = new HostCallSender(this.#link(address).connection, passed);
       links.set(address, link);
     }

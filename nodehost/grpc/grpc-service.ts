@@ -19,7 +19,7 @@ import {
   createGrpcHandlers,
   DEPLOYMENT_METADATA_KEY,
   errorToGrpcStatus,
-  GRPC_OPTIONS,
+  GRPC_MESSAGE_SIZE_OPTIONS,
   type GrpcHandlers,
   membershipToWire,
   NODE_HOST_SERVICE,
@@ -32,15 +32,15 @@ import { checkAddress } from "../api/options.js";
 import type { RegistryFeed } from "../api/registry-feed.js";
 import { DEFAULT_DEPLOYMENT_ID } from "../datadir/host-dir.js";
 import type { App } from "../rsm/index.js";
-import { askHostHandlers } from "./ask-calls.js";
+import { createAskHostHandlers } from "./ask-calls.js";
 import { CallStreams, type CallsDuplex } from "./call-streams.js";
-import { callOptions, LocalShardCalls, throwUnlessCompleted } from "./data-calls.js";
-import { Forwarder } from "./forwarder.js";
+import { LocalShardCalls, throwUnlessCompleted, toRemoteCallOptions } from "./data-calls.js";
+import { CallForwarder } from "./forwarder.js";
 import { holdsObjects, ObjectService } from "./object-calls.js";
-import { NODE_HOST_ROLES } from "./permissions.js";
-import { pinHandlers } from "./pin-calls.js";
+import { NODE_HOST_REQUIRED_ROLES } from "./permissions.js";
+import { createBackupPinHandlers } from "./pin-calls.js";
 import { RoutedShardCalls } from "./routed-calls.js";
-import { uploadHandlers } from "./upload-calls.js";
+import { createExportUploadHandlers } from "./upload-calls.js";
 
 /** The options of `startNodeHostService`, which starts a host's gRPC API. */
 export interface GrpcServiceOptions {
@@ -86,7 +86,7 @@ export async function startNodeHostService(options: GrpcServiceOptions): Promise
       { method, error: errorText(error) },
       "a call failed with an internal error; please report this bug",
     );
-  const forwarder = new Forwarder({
+  const forwarder = new CallForwarder({
     hostId: host.hostId,
     registry,
     tls: host.options.mutualTls,
@@ -105,9 +105,9 @@ export async function startNodeHostService(options: GrpcServiceOptions): Promise
     streams.serve(stream);
   };
   const listenOnGrpc = async (): Promise<Listener> => {
-    const guarded = guard?.serverOptions(service, NODE_HOST_ROLES).interceptors ?? [];
+    const guarded = guard?.serverOptions(service, NODE_HOST_REQUIRED_ROLES).interceptors ?? [];
     const interceptors = [...guarded, refuseOtherDeployments(deploymentId)];
-    const server = new Server({ ...GRPC_OPTIONS, ...limits.serverOptions({ interceptors }) });
+    const server = new Server({ ...GRPC_MESSAGE_SIZE_OPTIONS, ...limits.serverOptions({ interceptors }) });
     server.addService(service, { ...unary, calls: (stream: CallsDuplex) => streams.serve(stream) });
     const bound = await bindServer(server, options.address, guard);
     limits.limitConnections(server);
@@ -177,9 +177,9 @@ function handlers(
   return {
     ...dataHandlers(host, options.calls),
     ...membershipHandlers(host),
-    ...askHostHandlers(host, registry),
-    ...pinHandlers(host),
-    ...uploadHandlers(host, apps),
+    ...createAskHostHandlers(host, registry),
+    ...createBackupPinHandlers(host),
+    ...createExportUploadHandlers(host, apps),
     async getNodeHostInfo(request) {
       const report = await info();
       return nodeHostInfoToWire(request.skipLogInfo ? { ...report, logInfoIncluded: false, logInfo: [] } : report);
@@ -189,7 +189,7 @@ function handlers(
       const initial = membersFromWire(request.initial);
       const settings = { ...settingsOf(request.settings), ...configOf(request.config) };
       const config = { ...settings, shardId, replicaId, isWitness };
-      const limit = timeoutMs === 0 ? {} : callOptions(timeoutMs, { signal });
+      const limit = timeoutMs === 0 ? {} : toRemoteCallOptions(timeoutMs, { signal });
       if (isWitness && request.app === "") {
         await host.startReplica(initial, join, undefined, config, limit);
         return {};
@@ -202,7 +202,7 @@ function handlers(
       return {};
     },
     async stopReplica({ shardId, replicaId, timeoutMs }) {
-      await host.stopReplica(shardId, replicaId, callOptions(timeoutMs, {}));
+      await host.stopReplica(shardId, replicaId, toRemoteCallOptions(timeoutMs, {}));
       return {};
     },
     leaderUpdates({ shardId }, { signal }) {
@@ -284,7 +284,7 @@ function dataHandlers(host: HostCalls, calls: RoutedShardCalls): Pick<Service, D
       if (holdsObjects(host, request.shardId)) demandRole(metadata, "admin", "the log of objects");
       const { shardId, firstIndex, lastIndex, maxBytes, timeoutMs } = request;
       const bytes = maxBytes === 0 ? LOG_QUERY_BYTES : maxBytes;
-      const call = callOptions(timeoutMs, { signal });
+      const call = toRemoteCallOptions(timeoutMs, { signal });
       const found = await host.queryRaftLog(shardId, firstIndex, lastIndex, bytes, call);
       const entries = found.entries.map(({ index, term, type, cmd: command, session }) => {
         return { index, term, type, command, clientId: session?.clientId ?? "", seriesId: session?.seriesId ?? 0 };
@@ -293,7 +293,7 @@ function dataHandlers(host: HostCalls, calls: RoutedShardCalls): Pick<Service, D
       return { outOfRange: code === "outOfRange", firstIndex: first, lastIndex: last, entries };
     },
     async markState({ shardId, timeoutMs }, { signal }) {
-      return { index: await host.markState(shardId, callOptions(timeoutMs, { signal })) };
+      return { index: await host.markState(shardId, toRemoteCallOptions(timeoutMs, { signal })) };
     },
     async getStateHash({ shardId, index, readData }) {
       const { replicaId } = host.getShardInfo(shardId, { skipStateHash: true });
@@ -306,7 +306,7 @@ function dataHandlers(host: HostCalls, calls: RoutedShardCalls): Pick<Service, D
         ...(compactionOverhead === 0 ? {} : { compactionOverhead }),
         ...(exportPath === "" ? {} : { exportPath }),
       };
-      const index = await host.syncRequestSnapshot(shardId, snapshot, callOptions(timeoutMs, { signal }));
+      const index = await host.syncRequestSnapshot(shardId, snapshot, toRemoteCallOptions(timeoutMs, { signal }));
       return { index };
     },
   };
@@ -323,36 +323,39 @@ type MembershipCalls =
 function membershipHandlers(host: HostCalls): Pick<Service, MembershipCalls> {
   return {
     async getShardMembership(request, { signal }) {
-      const membership = await host.syncGetShardMembership(request.shardId, callOptions(request.timeoutMs, { signal }));
+      const membership = await host.syncGetShardMembership(
+        request.shardId,
+        toRemoteCallOptions(request.timeoutMs, { signal }),
+      );
       return membershipToWire(membership);
     },
     async requestAddReplica(request, { signal }) {
       const { shardId, replicaId, target, configChangeIndex, timeoutMs } = request;
-      const call = callOptions(timeoutMs, { signal });
+      const call = toRemoteCallOptions(timeoutMs, { signal });
       const state = host.requestAddReplica(shardId, replicaId, target, configChangeIndex, call);
       return { configChangeIndex: throwUnlessCompleted(await state.completed).index };
     },
     async requestAddNonVoting(request, { signal }) {
       const { shardId, replicaId, target, configChangeIndex, timeoutMs } = request;
-      const call = callOptions(timeoutMs, { signal });
+      const call = toRemoteCallOptions(timeoutMs, { signal });
       const state = host.requestAddNonVoting(shardId, replicaId, target, configChangeIndex, call);
       return { configChangeIndex: throwUnlessCompleted(await state.completed).index };
     },
     async requestDeleteReplica(request, { signal }) {
       const { shardId, replicaId, configChangeIndex, timeoutMs } = request;
-      const call = callOptions(timeoutMs, { signal });
+      const call = toRemoteCallOptions(timeoutMs, { signal });
       const state = host.requestDeleteReplica(shardId, replicaId, configChangeIndex, call);
       return { configChangeIndex: throwUnlessCompleted(await state.completed).index };
     },
     async requestAddWitness(request, { signal }) {
       const { shardId, replicaId, target, configChangeIndex, timeoutMs } = request;
-      const call = callOptions(timeoutMs, { signal });
+      const call = toRemoteCallOptions(timeoutMs, { signal });
       const state = host.requestAddWitness(shardId, replicaId, target, configChangeIndex, call);
       return { configChangeIndex: throwUnlessCompleted(await state.completed).index };
     },
     requestLeaderTransfer(request, { signal }) {
       const { shardId, targetReplicaId, timeoutMs } = request;
-      return host.syncRequestLeaderTransfer(shardId, targetReplicaId, callOptions(timeoutMs, { signal }));
+      return host.syncRequestLeaderTransfer(shardId, targetReplicaId, toRemoteCallOptions(timeoutMs, { signal }));
     },
   };
 }

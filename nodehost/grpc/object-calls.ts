@@ -10,30 +10,30 @@ import { CALLER_METADATA_KEY, demandRole } from "../../shared/access/index.js";
 import { OpError } from "../../shared/errors.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { unpackCalls } from "../../shared/objects/call-block.js";
-import { SHARD_OPERATIONS, type ShardOperationSpec, shardOperationSpec } from "../../shared/objects/operations.js";
+import { findShardOperationSpec, SHARD_OPERATIONS, type ShardOperationSpec } from "../../shared/objects/operations.js";
 import {
-  HOLDS_OBJECTS,
+  HOLDS_OBJECTS_MARKER,
   isShardOperationCall,
   type ObjectCall,
   type ObjectCallOptions,
   type ObjectWatchOptions,
-  stripBrowserPrefix,
+  stripOnBehalfTypePrefix,
 } from "../../shared/objects/port.js";
 import { encodeValue } from "../../shared/objects/value.js";
 import { decodeWatchQuery, encodeWatchQuery } from "../../shared/objects/watch-codec.js";
 import type { CallMemoryAccount } from "../../shared/wire/call-memory.js";
 import type { OutgoingCallBlock } from "../../shared/wire/calls.js";
 import type { OutgoingAnswer, OutgoingForwardRequest } from "../../shared/wire/index.js";
-import type { AttachedObjects, HostCalls } from "../api/host-calls.js";
+import type { HostCalls, HostObjectRuntime } from "../api/host-calls.js";
 import type { RegistryFeed } from "../api/registry-feed.js";
 import { CallBlockAnswers, type ReceivedCallBlock } from "./block-answers.js";
-import { FOR_CALLER_METADATA_KEY, FORWARDED_METADATA_KEY, type Forwarder } from "./forwarder.js";
+import { CARRIES_CALLER_METADATA_KEY, type CallForwarder, FORWARDED_METADATA_KEY } from "./forwarder.js";
 
 type Sent<T> = { readonly [K in keyof T]?: T[K] | null };
 type IdOnWire = Sent<{ client: string; number: number; latestMs: number; confirmed: number; alias: string }>;
 
 /** The gRPC request that calls a command or query of an object, or a built-in operation. */
-export type ObjectCallOnWire = Sent<{
+export type ObjectCallRequestOnWire = Sent<{
   shardId: number;
   type: string;
   key: string;
@@ -46,7 +46,7 @@ export type ObjectCallOnWire = Sent<{
   timeoutMs: number;
 }>;
 /** The gRPC request for one page of the keys of an object type in a shard. */
-export type ObjectListOnWire = Sent<{
+export type ListObjectsRequestOnWire = Sent<{
   shardId: number;
   type: string;
   after: string;
@@ -66,7 +66,7 @@ const BROWSER_CALL = "a call in the name of a user";
 export interface ObjectServiceOptions {
   readonly host: Pick<HostCalls, "objects" | "machineOf">;
   readonly registry: Pick<RegistryFeed, "leaderOf">;
-  readonly forwarder: Pick<Forwarder, "forwardTo">;
+  readonly forwarder: Pick<CallForwarder, "forwardTo">;
   /** True if callers are authenticated. Otherwise the caller name in the metadata cannot be trusted. */
   readonly isGuarded: boolean;
 }
@@ -79,7 +79,7 @@ export class ObjectService {
     this.#options = options;
   }
 
-  async call(request: ObjectCallOnWire, limit: ObjectLimit) {
+  async call(request: ObjectCallRequestOnWire, limit: ObjectLimit) {
     const { metadata } = limit;
     const shardId = request.shardId ?? 0;
     const { type, key, name, args, callId } = request;
@@ -115,7 +115,7 @@ export class ObjectService {
       needsSchema,
     };
     const admitted =
-      stripBrowserPrefix(call.type) !== undefined
+      stripOnBehalfTypePrefix(call.type) !== undefined
         ? asUserCall({ ...call, caller: request.caller ?? "", isFromServer: request.isFromServer === true }, metadata)
         : call;
     const { value, refusal, index } = await this.#objects().call(admitted, optionsOf(request, limit));
@@ -125,8 +125,8 @@ export class ObjectService {
 
   /**
    * Starts a block (a batch) of object calls, or throws. No further role check is needed. A single call may need a
-   * higher role if its type is empty (a built-in operation) or has `BROWSER_TYPE_PREFIX`. In a block, such a type gets
-   * no special treatment, and is simply an unknown object type.
+   * higher role if its type is empty (a built-in operation) or has `ON_BEHALF_TYPE_PREFIX`. In a block, such a type
+   * gets no special treatment, and is simply an unknown object type.
    */
   callAll(request: OutgoingCallBlock, block: ReceivedCallBlock, metadata: Metadata): void {
     const shardId = request.shardId ?? 0;
@@ -152,7 +152,7 @@ export class ObjectService {
     return { leaderReplicaId: leader?.replicaId ?? 0, leaderTerm: leader?.term ?? 0 };
   }
 
-  async list(request: ObjectListOnWire, callLimit: ObjectLimit) {
+  async list(request: ListObjectsRequestOnWire, callLimit: ObjectLimit) {
     const { shardId, type, after, limit } = request;
     const listing = { shardId: shardId ?? 0, type: type ?? "", limit: limit ?? 0, ...(after ? { after } : {}) };
     const caller = this.#callerOf(callLimit.metadata, undefined);
@@ -174,14 +174,14 @@ export class ObjectService {
   watch(shardId: number, query: Uint8Array, options: ObjectWatchOptions, metadata: Metadata) {
     // Refuse a watch that a host before 0.4 has forwarded. Such a host does not say on whose behalf it forwards. Its
     // forwarded query arrives with a host's certificate, and so could name any caller.
-    if (metadata.get(FORWARDED_METADATA_KEY).length > 0 && metadata.get(FOR_CALLER_METADATA_KEY).length === 0) {
+    if (metadata.get(FORWARDED_METADATA_KEY).length > 0 && metadata.get(CARRIES_CALLER_METADATA_KEY).length === 0) {
       throw new OpError(
         "DL_ERR_SHARD_NOT_READY",
         `a host before 0.4 cannot forward a watch: ask a host with a replica of shard ${shardId}`,
       );
     }
     const named = decodeWatchQuery(query);
-    if (stripBrowserPrefix(named.type) !== undefined) {
+    if (stripOnBehalfTypePrefix(named.type) !== undefined) {
       const admitted = asUserCall(named, metadata);
       const needsAuthorize = admitted.needsAuthorize === true;
       return this.#objects().watch(shardId, encodeWatchQuery(admitted), { ...options, needsAuthorize });
@@ -200,7 +200,7 @@ export class ObjectService {
     return caller === undefined ? named : decodeURIComponent(String(caller));
   }
 
-  #objects(): AttachedObjects {
+  #objects(): HostObjectRuntime {
     const { objects } = this.#options.host;
     if (objects === undefined) throw new OpError("DL_ERR_SHARD_NOT_READY", "this host serves no objects yet");
     return objects;
@@ -211,14 +211,14 @@ export class ObjectService {
  * Returns the built-in operation that the request calls. Undefined for an ordinary call of an object, and for an
  * operation that this version does not know.
  */
-function operationOf({ type, name }: Pick<ObjectCallOnWire, "type" | "name">): ShardOperationSpec | undefined {
-  return isShardOperationCall({ type: type ?? "" }) ? shardOperationSpec(name ?? "") : undefined;
+function operationOf({ type, name }: Pick<ObjectCallRequestOnWire, "type" | "name">): ShardOperationSpec | undefined {
+  return isShardOperationCall({ type: type ?? "" }) ? findShardOperationSpec(name ?? "") : undefined;
 }
 
 /** Throws DL_ERR_PERMISSION_DENIED if the call needs a higher role than "data", and the caller lacks that role. */
-function demandRoleFor(request: ObjectCallOnWire, metadata: Metadata): void {
+function demandRoleFor(request: ObjectCallRequestOnWire, metadata: Metadata): void {
   const type = request.type ?? "";
-  if (stripBrowserPrefix(type) !== undefined) demandRole(metadata, "web", BROWSER_CALL);
+  if (stripOnBehalfTypePrefix(type) !== undefined) demandRole(metadata, "web", BROWSER_CALL);
   if (!isShardOperationCall({ type })) return;
   // An unknown operation needs "admin", because this host may forward it to a host of a later version. That host knows
   // the operation and trusts this host's certificate.
@@ -232,8 +232,8 @@ function demandRoleFor(request: ObjectCallOnWire, metadata: Metadata): void {
  */
 function asUserCall<Call extends Omit<ObjectCall, "shardId">>(call: Call, metadata: Metadata): Call {
   demandRole(metadata, "web", BROWSER_CALL);
-  const type = stripBrowserPrefix(call.type) ?? call.type;
-  if (!call.caller || (isShardOperationCall({ type }) && !shardOperationSpec(call.name)?.isOpenToBrowsers)) {
+  const type = stripOnBehalfTypePrefix(call.type) ?? call.type;
+  if (!call.caller || (isShardOperationCall({ type }) && !findShardOperationSpec(call.name)?.isOpenToBrowsers)) {
     throw invalidArgument("a browser client's call needs a caller, and an object or a collection");
   }
   const isFromBrowser = call.isFromServer !== true;
@@ -243,7 +243,7 @@ function asUserCall<Call extends Omit<ObjectCall, "shardId">>(call: Call, metada
 /** True if this host runs a replica of the shard, and that replica's state machine holds replicated objects. */
 export function holdsObjects(host: Pick<HostCalls, "machineOf">, shardId: number): boolean {
   const machine = host.machineOf(shardId);
-  return machine !== undefined && HOLDS_OBJECTS in machine;
+  return machine !== undefined && HOLDS_OBJECTS_MARKER in machine;
 }
 
 /** Throws DL_ERR_INVALID_OPERATION if the shard runs on this host with a state machine that does not hold objects. */

@@ -6,7 +6,7 @@ import type { RoleTable } from "../../shared/access/index.js";
 import type { CALLS_STREAM_METHOD, NODE_HOST_SERVICE } from "../../shared/wire/index.js";
 
 /** The role that a caller needs for each gRPC method of a host. */
-export const NODE_HOST_ROLES: RoleTable<typeof NODE_HOST_SERVICE & { calls: typeof CALLS_STREAM_METHOD }> = {
+export const NODE_HOST_REQUIRED_ROLES: RoleTable<typeof NODE_HOST_SERVICE & { calls: typeof CALLS_STREAM_METHOD }> = {
   getNodeHostInfo: "read",
   getShardMembership: "read",
   leaderUpdates: "read",

@@ -9,17 +9,17 @@
 import { OpError } from "../../shared/errors.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { GrpcHandlers, NODE_HOST_SERVICE } from "../../shared/wire/index.js";
-import type { PinnedState } from "../api/exporter.js";
+import type { PinnedReplicaState } from "../api/exporter.js";
 import type { HostCalls } from "../api/host-calls.js";
-import { callOptions } from "./data-calls.js";
+import { toRemoteCallOptions } from "./data-calls.js";
 import { throwUnlessObjectShard } from "./object-calls.js";
 
 type PinHandlers = Pick<GrpcHandlers<typeof NODE_HOST_SERVICE>, "pinState" | "exportPinned" | "streamExport">;
 
 /** Creates the handlers of the gRPC methods that capture ("pin") a replica's state for a backup, and export it. */
-export function pinHandlers(host: HostCalls): PinHandlers {
-  const pins = new Map<ShardId, PinnedState>();
-  const take = (shardId: ShardId, index: number): PinnedState => {
+export function createBackupPinHandlers(host: HostCalls): PinHandlers {
+  const pins = new Map<ShardId, PinnedReplicaState>();
+  const take = (shardId: ShardId, index: number): PinnedReplicaState => {
     const pin = pins.get(shardId);
     if (pin?.index !== index) {
       const why = "the host was restarted, or another backup has begun";
@@ -34,7 +34,7 @@ export function pinHandlers(host: HostCalls): PinHandlers {
       // A custom state machine is not required to support two prepared snapshots at a time.
       throwUnlessObjectShard(host, shardId);
       await pins.get(shardId)?.close();
-      const pin = await host.pinState(shardId, callOptions(timeoutMs, { signal }));
+      const pin = await host.pinState(shardId, toRemoteCallOptions(timeoutMs, { signal }));
       pins.set(shardId, pin);
       try {
         yield { index: pin.index };

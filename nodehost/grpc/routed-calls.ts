@@ -1,20 +1,20 @@
 /** Serves each call with the replica on this host, or forwards it if this host cannot serve it. */
 
-import { createCallLimit, type HostCallSender, LatestValueBuffer } from "../../shared/client/port.js";
+import { createCallTimeLimits, type HostCallSender, LatestValueBuffer } from "../../shared/client/port.js";
 import { NODE_HOST_SERVICE, type OutgoingAnswer } from "../../shared/wire/index.js";
 import type {
-  BatchProposalOnWire,
-  CloseSessionOnWire,
+  BatchProposalRequestOnWire,
+  CloseSessionRequestOnWire,
   GrpcCallContext,
   LocalShardCalls,
   NullableFields,
-  OpenSessionOnWire,
-  ProposeOnWire,
-  ReadOnWire,
-  WatchOnWire,
+  OpenSessionRequestOnWire,
+  ProposeRequestOnWire,
+  ReadRequestOnWire,
   WatchReply,
+  WatchRequestOnWire,
 } from "./data-calls.js";
-import type { Forwarder } from "./forwarder.js";
+import type { CallForwarder } from "./forwarder.js";
 
 type Reply<Kind extends "propose" | "proposeBatch" | "read"> = NonNullable<OutgoingAnswer[Kind]>;
 type RemoteCall<T> = (link: HostCallSender, timeoutMs: number) => Promise<T>;
@@ -27,38 +27,41 @@ type Replies = AsyncIterator<NullableFields<WatchReply>>;
 /** Serves proposals, reads, watches and sessions with the local replica, or else forwards them to another host. */
 export class RoutedShardCalls {
   readonly #local: LocalShardCalls;
-  readonly #forwarder: Pick<Forwarder, "forward" | "forCaller">;
+  readonly #forwarder: Pick<CallForwarder, "forward" | "forCaller">;
 
-  constructor(local: LocalShardCalls, forwarder: Pick<Forwarder, "forward" | "forCaller">) {
+  constructor(local: LocalShardCalls, forwarder: Pick<CallForwarder, "forward" | "forCaller">) {
     this.#local = local;
     this.#forwarder = forwarder;
   }
 
-  async propose(request: ProposeOnWire, limit: GrpcCallContext): Promise<Reply<"propose">> {
+  async propose(request: ProposeRequestOnWire, limit: GrpcCallContext): Promise<Reply<"propose">> {
     try {
       return await this.#local.propose(request, limit);
     } catch (refusal) {
       return await this.#forward(refusal, { request, limit }, async (link, timeoutMs) => {
         const question = { propose: { ...request, timeoutMs } };
-        return (await link.ask(request.shardId ?? 0, question, createCallLimit(timeoutMs, limit.signal))).propose ?? {};
+        return (
+          (await link.ask(request.shardId ?? 0, question, createCallTimeLimits(timeoutMs, limit.signal))).propose ?? {}
+        );
       });
     }
   }
 
-  async proposeBatch(request: BatchProposalOnWire, limit: GrpcCallContext): Promise<Reply<"proposeBatch">> {
+  async proposeBatch(request: BatchProposalRequestOnWire, limit: GrpcCallContext): Promise<Reply<"proposeBatch">> {
     try {
       return await this.#local.proposeBatch(request, limit);
     } catch (refusal) {
       return await this.#forward(refusal, { request, limit }, async (link, timeoutMs) => {
         const question = { proposeBatch: { ...request, commands: [...(request.commands ?? [])], timeoutMs } };
         return (
-          (await link.ask(request.shardId ?? 0, question, createCallLimit(timeoutMs, limit.signal))).proposeBatch ?? {}
+          (await link.ask(request.shardId ?? 0, question, createCallTimeLimits(timeoutMs, limit.signal)))
+            .proposeBatch ?? {}
         );
       });
     }
   }
 
-  async read(request: ReadOnWire, limit: GrpcCallContext): Promise<Reply<"read">> {
+  async read(request: ReadRequestOnWire, limit: GrpcCallContext): Promise<Reply<"read">> {
     try {
       return await this.#local.read(request, limit);
     } catch (refusal) {
@@ -67,7 +70,8 @@ export class RoutedShardCalls {
         // Refuses the answer if there is no memory for it.
         await limit.bytes.lookUp(async () => {
           const question = { read: { ...request, timeoutMs } };
-          reply = (await link.ask(request.shardId ?? 0, question, createCallLimit(timeoutMs, limit.signal))).read ?? {};
+          reply =
+            (await link.ask(request.shardId ?? 0, question, createCallTimeLimits(timeoutMs, limit.signal))).read ?? {};
           return reply.data;
         });
         return reply;
@@ -79,7 +83,7 @@ export class RoutedShardCalls {
    * Starts a watch, here or on another host. It ends with an error, or when the signal of `limit` aborts. The iterator
    * keeps no reference to a reply that it has returned, so the reply's memory can be freed.
    */
-  watch(request: WatchOnWire, limit: GrpcCallContext): AsyncIterable<NullableFields<WatchReply>> {
+  watch(request: WatchRequestOnWire, limit: GrpcCallContext): AsyncIterable<NullableFields<WatchReply>> {
     let replies: Replies | undefined;
     const open = async (opened: Replies): Promise<IteratorResult<NullableFields<WatchReply>>> => {
       const first = await opened.next();
@@ -92,7 +96,7 @@ export class RoutedShardCalls {
         return await open(this.#local.watch(request, limit));
       } catch (refusal) {
         return await this.#forward(refusal, { request, limit }, ({ address }, timeoutMs) => {
-          const call = createCallLimit(timeoutMs, limit.signal);
+          const call = createCallTimeLimits(timeoutMs, limit.signal);
           const link = this.#forwarder.forCaller(address, limit.metadata);
           return open(relay(link.newest(NODE_HOST_SERVICE.watch, { ...request, timeoutMs }, call, true), limit));
         });
@@ -104,19 +108,23 @@ export class RoutedShardCalls {
   }
 
   async openSession(
-    request: OpenSessionOnWire,
+    request: OpenSessionRequestOnWire,
     limit: GrpcCallContext,
-  ): Promise<NonNullable<CloseSessionOnWire["session"]>> {
+  ): Promise<NonNullable<CloseSessionRequestOnWire["session"]>> {
     try {
       return await this.#local.openSession(request, limit);
     } catch (refusal) {
       return await this.#forward(refusal, { request, limit }, (link, timeoutMs) =>
-        link.call(NODE_HOST_SERVICE.openSession, { ...request, timeoutMs }, createCallLimit(timeoutMs, limit.signal)),
+        link.call(
+          NODE_HOST_SERVICE.openSession,
+          { ...request, timeoutMs },
+          createCallTimeLimits(timeoutMs, limit.signal),
+        ),
       );
     }
   }
 
-  async closeSession(request: CloseSessionOnWire, limit: GrpcCallContext): Promise<object> {
+  async closeSession(request: CloseSessionRequestOnWire, limit: GrpcCallContext): Promise<object> {
     try {
       return await this.#local.closeSession(request, limit);
     } catch (refusal) {
@@ -126,7 +134,7 @@ export class RoutedShardCalls {
         link.call(
           NODE_HOST_SERVICE.closeSession,
           { ...request, timeoutMs: leftMs },
-          createCallLimit(leftMs, limit.signal),
+          createCallTimeLimits(leftMs, limit.signal),
         ),
       );
     }
@@ -134,7 +142,7 @@ export class RoutedShardCalls {
 
   #forward<T>(
     refusal: unknown,
-    { request, limit }: { readonly request: OpenSessionOnWire; readonly limit: GrpcCallContext },
+    { request, limit }: { readonly request: OpenSessionRequestOnWire; readonly limit: GrpcCallContext },
     call: RemoteCall<T>,
   ): Promise<T> {
     const { signal, metadata } = limit;

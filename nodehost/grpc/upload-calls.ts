@@ -7,7 +7,7 @@
  * replica the only voter of a shard that has continued without it.
  */
 import { OpError } from "../../shared/errors.js";
-import { HOLDS_OBJECTS } from "../../shared/objects/port.js";
+import { HOLDS_OBJECTS_MARKER } from "../../shared/objects/port.js";
 import type { GrpcHandlers, NODE_HOST_SERVICE } from "../../shared/wire/index.js";
 import type { HostCalls } from "../api/host-calls.js";
 import type { App } from "../rsm/index.js";
@@ -15,7 +15,7 @@ import type { App } from "../rsm/index.js";
 type UploadHandlers = Pick<GrpcHandlers<typeof NODE_HOST_SERVICE>, "uploadExport" | "importUpload">;
 
 /** Creates the handlers of the gRPC methods that upload an export to this host, and start a replica from it. */
-export function uploadHandlers(host: HostCalls, apps: ReadonlyMap<string, App>): UploadHandlers {
+export function createExportUploadHandlers(host: HostCalls, apps: ReadonlyMap<string, App>): UploadHandlers {
   const cleared = host.uploads.clear();
   return {
     async uploadExport(piece) {
@@ -30,7 +30,7 @@ export function uploadHandlers(host: HostCalls, apps: ReadonlyMap<string, App>):
         }
         const app = apps.get(name);
         if (app === undefined) throw new OpError("DL_ERR_APP_UNKNOWN", name);
-        if (HOLDS_OBJECTS in app !== holdsObjects) {
+        if (HOLDS_OBJECTS_MARKER in app !== holdsObjects) {
           const what = holdsObjects ? "holds objects, but app" : "holds no objects that this version can read, but app";
           throw new OpError(
             "DL_ERR_REJECTED",

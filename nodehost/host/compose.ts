@@ -21,12 +21,17 @@ import { EventHub } from "../api/event-hub.js";
 import { HostClock } from "../api/host-clock.js";
 import { LeaderUpdateHub } from "../api/leader-hub.js";
 import { WhileLeaderRunners } from "../api/leader-runs.js";
-import { CLOSE_TIMEOUT_MS, DEFAULT_RTT_MS, type NodeHostOptions, type RegistryFactory } from "../api/options.js";
+import {
+  DEFAULT_CLOSE_TIMEOUT_MS,
+  DEFAULT_RTT_MS,
+  type NodeHostOptions,
+  type RegistryFactory,
+} from "../api/options.js";
 import type { Parts } from "../api/parts.js";
-import { SessionExpiry } from "../api/session-expiry.js";
+import { SessionExpirer } from "../api/session-expiry.js";
 import { DurableAddressBook } from "../datadir/address-book.js";
-import { dataPaths } from "../datadir/data-paths.js";
-import { DirectoryWatch } from "../datadir/directory-watch.js";
+import { dataPathsOf } from "../datadir/data-paths.js";
+import { DataDirExistenceMonitor } from "../datadir/directory-watch.js";
 import { DiskReserve, writeReleasingReserveIfFull } from "../datadir/disk-reserve.js";
 import {
   DEFAULT_DEPLOYMENT_ID,
@@ -41,17 +46,17 @@ import {
   storeFeatureLevels,
 } from "../datadir/host-dir.js";
 import { StateMachineDirectories } from "../datadir/machine-directories.js";
-import { PEERS_FILE, PeerRegister } from "../datadir/peer-register.js";
+import { DurablePeerRecordStore, PEERS_FILE } from "../datadir/peer-register.js";
 import { DurableStringMap } from "../datadir/row-file.js";
 import { type DirectoryRefusal, Engine } from "../engine/index.js";
-import { lmdbCheckpointFactory } from "../logdb/lmdb-checkpoint.js";
+import { createLmdbCheckpointFactory } from "../logdb/lmdb-checkpoint.js";
 import type { LogDb } from "../logdb/port.js";
 import { openWalLogDb } from "../logdb/wal-open.js";
 import { HostFeatureLevel } from "../peers/host-level.js";
 import { PeerClocks } from "../peers/peer-clocks.js";
 import { PeerConnectivityCheck } from "../peers/peer-contacts.js";
 import { PeerMessageFilter } from "../peers/peer-gate.js";
-import { withPeerLevels } from "../peers/peer-rules.js";
+import { withPeerFeatureLevelCheck } from "../peers/peer-rules.js";
 import { createSnapshotStore, type SnapshotStore } from "../rsm/index.js";
 import { type AddressBook, createTcpTransport, type Transport, type TransportTls } from "../transport/index.js";
 import { CleanupStack } from "./cleanup-stack.js";
@@ -78,7 +83,7 @@ export async function openHostParts(options: NodeHostOptions): Promise<Parts> {
     cleanup.add("log", () => logDb.close());
     const snapshots = createSnapshotStore({
       files,
-      directory: dataPaths(options).snapshots,
+      directory: dataPathsOf(options).snapshots,
       crc32: env.crc32,
     });
     await snapshots.removeOrphans(recordedSnapshots(logDb));
@@ -108,7 +113,7 @@ export async function openHostParts(options: NodeHostOptions): Promise<Parts> {
     const { raftAddress } = await transport.start(gate);
     addressBook.learn(identity.hostId, raftAddress, identity.incarnation.counter);
     engine.start();
-    const expiry = new SessionExpiry(engine, env, options.sessionTimeoutMs ?? 0);
+    const expiry = new SessionExpirer(engine, env, options.sessionTimeoutMs ?? 0);
     cleanup.add("expiry of sessions", async () => expiry.stop());
     const reader = checkData(options, { env, files, snapshots, engine }, cleanup);
     // Watch only a real directory: no other process can remove or fill a simulated one.
@@ -129,7 +134,7 @@ export async function openHostParts(options: NodeHostOptions): Promise<Parts> {
     return { ...network, ...replicas, env, metrics, files, identity, logDb, events, refuse, close };
   } catch (error) {
     // Report the original failure, not a later one during cleanup.
-    await cleanup.run(env, CLOSE_TIMEOUT_MS).catch(() => {});
+    await cleanup.run(env, DEFAULT_CLOSE_TIMEOUT_MS).catch(() => {});
     throw await explainPermissionError(error);
   }
 }
@@ -158,7 +163,12 @@ async function watchDirectory(
   cleanup: CleanupStack,
 ): Promise<void> {
   const place = { dataDir, walDir };
-  const watch = new DirectoryWatch(env, files, { ...place, hasOwnLog: factories?.logDb !== undefined }, fatal.fromLog);
+  const watch = new DataDirExistenceMonitor(
+    env,
+    files,
+    { ...place, hasOwnLog: factories?.logDb !== undefined },
+    fatal.fromLog,
+  );
   cleanup.add("watch of the directory", async () => watch.stop());
   const { capacity } = engine;
   const isLogFull = (): boolean => capacity.isLogFull;
@@ -207,7 +217,7 @@ function withMetrics({ env, logger, metrics }: NodeHostOptions, own: PrometheusT
  * vote twice in a term (P49 in docs/internals/pitfalls.md).
  */
 async function checkLogDirectory(files: Files, dataDir: string): Promise<void> {
-  const directory = dataPaths({ dataDir }).logDb;
+  const directory = dataPathsOf({ dataDir }).logDb;
   if ((await readIdentity(files, dataDir)) === undefined) {
     await files.makeDirectory(directory);
     return;
@@ -264,7 +274,7 @@ function openLogDb(options: NodeHostOptions, context: LogContext): Promise<LogDb
   const { dataSetId } = identity;
   const onFatal = fatal.fromLog;
   if (options.factories?.logDb !== undefined) return options.factories.logDb({ env, dataSetId, onFatal });
-  const { logDb: dataDir, wal: walDir } = dataPaths(options);
+  const { logDb: dataDir, wal: walDir } = dataPathsOf(options);
   return openWalLogDb({
     files,
     walDir,
@@ -272,7 +282,7 @@ function openLogDb(options: NodeHostOptions, context: LogContext): Promise<LogDb
     dataSetId,
     env,
     onFatal,
-    checkpointStore: lmdbCheckpointFactory(env.crc32),
+    checkpointStore: createLmdbCheckpointFactory(env.crc32),
   });
 }
 
@@ -310,7 +320,7 @@ function tlsOf({ mutualTls, raftAddress }: NodeHostOptions, env: Env): Transport
 
 function makeTransport(options: NodeHostOptions, context: TransportContext): Transport {
   const { env, identity, logDb, addressBook, tls, level, clock } = context;
-  const make = withPeerLevels(level.peers, options.factories?.transport ?? createTcpTransport);
+  const make = withPeerFeatureLevelCheck(level.peers, options.factories?.transport ?? createTcpTransport);
   return make({
     env,
     hostId: identity.hostId,
@@ -337,7 +347,7 @@ interface EngineContext extends Omit<TransportContext, "tls" | "level" | "clock"
   readonly leaders: LeaderUpdateHub;
   readonly events: EventHub;
   readonly fatal: FatalRelay;
-  readonly peers: PeerRegister;
+  readonly peers: DurablePeerRecordStore;
 }
 
 function makeEngine(options: NodeHostOptions, context: EngineContext): Engine {
@@ -386,9 +396,10 @@ async function openRegistry(options: NodeHostOptions, context: Omit<LogContext, 
 }
 
 /**
- * Opens the durable records about other hosts. The returned `PeerRegister` owns their file, and closes it in `close`.
+ * Opens the durable records about other hosts. The returned `DurablePeerRecordStore` owns their file, and closes it in
+ * `close`.
  */
-async function openPeers(options: NodeHostOptions, context: LogContext): Promise<PeerRegister> {
+async function openPeers(options: NodeHostOptions, context: LogContext): Promise<DurablePeerRecordStore> {
   const { env, files, identity } = context;
   const { hostId, dataSetId, incarnation } = identity;
   const file = { files, directory: options.dataDir, name: PEERS_FILE, crc32: env.crc32 };
@@ -400,7 +411,7 @@ async function openPeers(options: NodeHostOptions, context: LogContext): Promise
       return identity.deploymentId;
     },
   };
-  return new PeerRegister(self, await DurableStringMap.open(file), env);
+  return new DurablePeerRecordStore(self, await DurableStringMap.open(file), env);
 }
 
 function recordedSnapshots(logDb: LogDb): Map<string, SnapshotMeta> {

@@ -8,7 +8,7 @@ import { createRealEnv } from "../../shared/env/real-env.js";
 import type { CallOptions } from "../api/call-options.js";
 import { checkNodeHostOptions } from "../api/check-options.js";
 import { HostCalls } from "../api/host-calls.js";
-import { CLOSE_TIMEOUT_MS, type NodeHostOptions, resolveCallTimeoutMs } from "../api/options.js";
+import { DEFAULT_CLOSE_TIMEOUT_MS, type NodeHostOptions, resolveCallTimeoutMs } from "../api/options.js";
 import type { Parts } from "../api/parts.js";
 import { HostReadinessTracker } from "../api/readiness.js";
 import { awaitWithinTimeout } from "../api/waiting.js";
@@ -90,7 +90,7 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
         asked: () => parts.engine.whenAsked(),
       });
     } catch (error) {
-      await parts.close(CLOSE_TIMEOUT_MS).catch(() => {});
+      await parts.close(DEFAULT_CLOSE_TIMEOUT_MS).catch(() => {});
       throw error;
     }
     return host;
@@ -160,7 +160,7 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
    * stays locked until the process ends. If effects of objects are still running, they first get some time to finish.
    */
   close(options?: Pick<CallOptions, "timeoutMs">): Promise<void> {
-    this.#closing ??= this.#close(resolveCallTimeoutMs(options, CLOSE_TIMEOUT_MS));
+    this.#closing ??= this.#close(resolveCallTimeoutMs(options, DEFAULT_CLOSE_TIMEOUT_MS));
     return this.#closing;
   }
   async #close(timeoutMs: number): Promise<void> {

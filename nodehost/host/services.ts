@@ -12,7 +12,7 @@ import { withPortOf } from "../../shared/input/host-port.js";
 import { CertificateExpiryWatch } from "../../shared/tls/index.js";
 import type { NodeHostInfo } from "../../shared/types/control.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
-import { appNameForStorage, CREATE_ON_DISK } from "../../shared/types/storage.js";
+import { appNameForStorage, CREATE_DISK_STATE_MACHINE } from "../../shared/types/storage.js";
 import { HostAgent } from "../agent/agent.js";
 import { waitForDeploymentId } from "../agent/find-deployment.js";
 import { DiskSpaceMeter } from "../agent/fullest-disk.js";
@@ -27,7 +27,7 @@ import { ShardLoadMeter } from "../agent/shard-loads.js";
 import type { CallOptions } from "../api/call-options.js";
 import type { HostCalls } from "../api/host-calls.js";
 import type { MasterClientHost } from "../api/imaster-client.js";
-import { replicaInfo, silentPeersForReport } from "../api/info.js";
+import { collectReplicaInfo, findSilentPeersForReport } from "../api/info.js";
 import type { MasterLink } from "../api/options.js";
 import type { Parts } from "../api/parts.js";
 import { RegistryFeed } from "../api/registry-feed.js";
@@ -38,7 +38,7 @@ import type { DirectoryRefusal, Engine } from "../engine/index.js";
 import { type GrpcService, startNodeHostService } from "../grpc/grpc-service.js";
 import type { LogDb } from "../logdb/port.js";
 import type { PeerConnectivityCheck } from "../peers/peer-contacts.js";
-import { REFUSED_DIRECTORY_ADVICE } from "../peers/peer-gate.js";
+import { REFUSED_DATA_DIRECTORY_ADVICE } from "../peers/peer-gate.js";
 import type { App } from "../rsm/index.js";
 
 /** The parts of an opened host that `startHostServices` needs. */
@@ -145,7 +145,7 @@ export async function startHostServices(context: HostServicesContext): Promise<H
 function appsByName(given: readonly App[]): Map<string, App> {
   const apps = new Map(given.map((app) => [app.name, app]));
   for (const app of given) {
-    const create = Reflect.get(app, CREATE_ON_DISK);
+    const create = Reflect.get(app, CREATE_DISK_STATE_MACHINE);
     const name = appNameForStorage(app.name, "disk");
     if (create !== undefined && !apps.has(name)) apps.set(name, { ...app, name, kind: "onDisk", create });
   }
@@ -195,7 +195,7 @@ async function restartAll(context: HostServicesContext, apps: ReadonlyMap<string
  */
 function refuseDirectory({ env, refuse, host }: HostServicesContext, code: string, detail: string): void {
   if (code === "DL_ERR_DATA_STALE" || code === "DL_ERR_HOST_CLONED") {
-    refuse({ code, detail: `${detail}; ${REFUSED_DIRECTORY_ADVICE}` });
+    refuse({ code, detail: `${detail}; ${REFUSED_DATA_DIRECTORY_ADVICE}` });
   } else if (code === "DL_ERR_HOST_REMOVED" && host.engineStats().replicas === 0) {
     refuse({ code, detail: `${detail}; ${REMOVED_TODO}` });
   } else env.logger.warn({ code, detail }, "a master refuses this host");
@@ -347,10 +347,10 @@ async function startAgent(context: HostServicesContext, link: MasterLink, rest: 
     ...(link.client !== undefined && { onAnswered: () => host.clock.expectNoTime() }),
     rowOf: (shardId) => {
       const replica = context.engine.replica(shardId);
-      return replica && replicaInfo(replica, env.now(), { skipStateHash: true });
+      return replica && collectReplicaInfo(replica, env.now(), { skipStateHash: true });
     },
     info: async (sequence, stopping) => {
-      const silentPeers = () => silentPeersForReport(context.engine, env.now(), pace.peerSilenceMs);
+      const silentPeers = () => findSilentPeersForReport(context.engine, env.now(), pace.peerSilenceMs);
       const { highestMaster } = executor;
       const state = { sequence, stopping, silentPeers, highestMaster, skipStateHash: true };
       const report = await buildHostReport(host, { env, disk, meter, loads, openedMs, apiAddress, apps, ...state });

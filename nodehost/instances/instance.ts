@@ -4,7 +4,7 @@ import { OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { parseHostPort } from "../../shared/input/host-port.js";
 import {
-  checkNoInstanceDropped,
+  checkNoDataBeyondInstanceCount,
   instanceAddress,
   instanceDirectory,
   instanceLabels,
@@ -34,13 +34,13 @@ export interface Instance {
 }
 
 /** Creates the `Instance` that is passed to the application's `start`. `number` runs from 1 to `count`. */
-export function createInstance(number: number, count: number): Instance {
+export function createHostInstance(number: number, count: number): Instance {
   return {
     number,
     count,
     openHost: async (options) => {
-      await checkNoInstanceDropped(options.dataDir, count, hostIdIn);
-      return await NodeHost.open(instanceOptionsOf(options, number));
+      await checkNoDataBeyondInstanceCount(options.dataDir, count, hostIdIn);
+      return await NodeHost.open(hostOptionsForInstance(options, number));
     },
   };
 }
@@ -50,7 +50,7 @@ async function hostIdIn(directory: string): Promise<string | undefined> {
 }
 
 /** Derives the host options of an instance from those of the first instance. */
-export function instanceOptionsOf(options: NodeHostOptions, instance: number): NodeHostOptions {
+export function hostOptionsForInstance(options: NodeHostOptions, instance: number): NodeHostOptions {
   const { raftAddress, listenAddress, apiAddress, apiListenAddress, dataDir, walDir, hostId, labels } = options;
   if (hostId !== undefined) {
     throw new OpError(

@@ -3,9 +3,9 @@
  * gracefully on a signal, or when the parent's IPC channel closes. On a second signal it exits immediately.
  */
 import { errorText, OpError } from "../../shared/errors.js";
-import { awaitParent } from "../../shared/instances/index.js";
-import { createInstance } from "./instance.js";
-import { type RunningInstance, START_FUNCTION_NAME } from "./start-instances.js";
+import { waitForParentConnection } from "../../shared/instances/index.js";
+import { createHostInstance } from "./instance.js";
+import { INSTANCE_START_FUNCTION_NAME, type RunningInstance } from "./start-instances.js";
 
 /**
  * Timeout for transferring leaderships at shutdown. If a leadership is transferred, clients wait only for a round trip
@@ -28,19 +28,19 @@ function stopRequested(): Promise<void> {
   });
 }
 
-async function start(module: unknown, instance: ReturnType<typeof createInstance>): Promise<RunningInstance> {
+async function start(module: unknown, instance: ReturnType<typeof createHostInstance>): Promise<RunningInstance> {
   const exported: object = await import(String(module));
-  const call: unknown = Object.entries(exported).find(([name]) => name === START_FUNCTION_NAME)?.[1];
+  const call: unknown = Object.entries(exported).find(([name]) => name === INSTANCE_START_FUNCTION_NAME)?.[1];
   if (typeof call !== "function") {
-    throw new OpError("DL_ERR_INVALID_CONFIG", `${String(module)} exports no function ${START_FUNCTION_NAME}`);
+    throw new OpError("DL_ERR_INVALID_CONFIG", `${String(module)} exports no function ${INSTANCE_START_FUNCTION_NAME}`);
   }
   return await call(instance);
 }
 
-const parent = await awaitParent();
+const parent = await waitForParentConnection();
 const stopped = stopRequested();
 try {
-  const running = await start(parent.data, createInstance(parent.instance, parent.count));
+  const running = await start(parent.data, createHostInstance(parent.instance, parent.count));
   parent.sendReady();
   await stopped;
   await running.drain?.({ timeoutMs: DRAIN_MS });

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { tempDir } from "../../test/kit/temp.js";
 import { eventually } from "../../test/kit/wait.js";
-import { instanceOptionsOf } from "./instance.js";
+import { hostOptionsForInstance } from "./instance.js";
 import { startInstances } from "./start-instances.js";
 
 interface Row {
@@ -54,19 +54,19 @@ test("a module that no instance can use fails with the reason", async () => {
 
 test("options: ports and directories follow the instance, the machine is the host name, an id is refused", () => {
   const base = { raftAddress: "db1:7500", apiAddress: "db1:7501", dataDir: "data", walDir: "wal" };
-  assert.deepEqual(instanceOptionsOf({ ...base, labels: { zone: "a", name: "db" } }, 3), {
+  assert.deepEqual(hostOptionsForInstance({ ...base, labels: { zone: "a", name: "db" } }, 3), {
     raftAddress: "db1:7520",
     apiAddress: "db1:7521",
     dataDir: join("data", "instances", "3"),
     walDir: join("wal", "instances", "3"),
     labels: { machine: "db1", zone: "a", name: "db-3" },
   });
-  assert.deepEqual(instanceOptionsOf({ ...base, labels: { machine: "rack1" } }, 1), {
+  assert.deepEqual(hostOptionsForInstance({ ...base, labels: { machine: "rack1" } }, 1), {
     ...base,
     labels: { machine: "rack1" },
   });
   assert.throws(
-    () => instanceOptionsOf({ ...base, hostId: "1b9d6bcd-bbfd-4b2d-9b5d-ab8dfbbd4bed" }, 1),
+    () => hostOptionsForInstance({ ...base, hostId: "1b9d6bcd-bbfd-4b2d-9b5d-ab8dfbbd4bed" }, 1),
     /hostId .* leave it out/,
   );
 });

@@ -3,10 +3,10 @@ import type { Logger } from "../../shared/env/env.js";
 import { warnIfHeapsExceedMemory } from "../../shared/env/heap.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { OpError } from "../../shared/errors.js";
-import { instanceCountForCores, Supervisor, startChild } from "../../shared/instances/index.js";
+import { InstanceSupervisor, instanceCountForCores, startChild } from "../../shared/instances/index.js";
 
 /** Name of the function that the application's module exports. */
-export const START_FUNCTION_NAME = "start";
+export const INSTANCE_START_FUNCTION_NAME = "start";
 
 const COUNT_MAX = 256;
 const PROGRAM = new URL("./program.js", import.meta.url);
@@ -66,7 +66,7 @@ export function startInstances(options: InstancesOptions): Instances {
   }
   const env = createRealEnv(logger === undefined ? {} : { logger });
   warnIfHeapsExceedMemory(count, env.logger);
-  const supervisor = new Supervisor({
+  const supervisor = new InstanceSupervisor({
     count,
     data: module.href,
     env,

@@ -9,8 +9,8 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { Socket } from "node:net";
 import { LIMITS } from "../../shared/limits.js";
 import type { LmdbCheckRequest } from "./live-reader.js";
-import { firstErrorLine, type LmdbCheckResult, verdictOfChildExit } from "./walk.js";
-import { CheckProgressLine } from "./walk-steps.js";
+import { findFirstErrorLine, type LmdbCheckResult, verdictOfChildExit } from "./walk.js";
+import { LmdbCheckProgressLine } from "./walk-steps.js";
 
 /** Only the end of the child's output is kept. */
 const OUTPUT_LENGTH_MAX = 4_096;
@@ -44,7 +44,9 @@ export class LmdbCheckProcess {
     this.#child = child;
     child.on("error", (error) => this.#onExit({ verdict: "notBegun", ended: error.message }));
     child.on("close", (code, signal) => {
-      const ended = child.killed ? `no progress for ${LIMITS.lmdbWalkMs} ms` : (signal ?? firstErrorLine(this.#stderr));
+      const ended = child.killed
+        ? `no progress for ${LIMITS.lmdbWalkMs} ms`
+        : (signal ?? findFirstErrorLine(this.#stderr));
       this.#onExit({ verdict: verdictOfChildExit(this.#stdout, { signal, code }), ended });
     });
     // The pipes may be missing: if the spawn failed for lack of file descriptors, the child has no pipes.
@@ -74,7 +76,7 @@ export class LmdbCheckProcess {
     if (this.#settle === undefined) return;
     this.#timer?.refresh();
     this.#stdout = (this.#stdout + text.replaceAll(".", "")).slice(-OUTPUT_LENGTH_MAX);
-    if (this.#child.killed || !this.#stdout.includes(CheckProgressLine.Healthy)) return;
+    if (this.#child.killed || !this.#stdout.includes(LmdbCheckProgressLine.Healthy)) return;
     if (this.#idle.has(this.#program)) this.#kill();
     else {
       this.#idle.set(this.#program, this);

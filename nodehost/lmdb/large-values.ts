@@ -8,12 +8,12 @@
 import { closeSync, openSync, readSync } from "node:fs";
 import {
   findChildPageNumber,
-  findLargeValue,
+  findOverflowValue,
   LMDB_MAGIC,
   LMDB_META_OFFSETS,
   LMDB_PAGE_LAYOUT,
   LMDB_TREE_DEPTH_MAX,
-  newerMetaPage,
+  pickNewerMetaPage,
   readUint48At,
 } from "./pages.js";
 
@@ -72,11 +72,11 @@ export class LargeValueLoader {
     const first = read(0, META_BYTES);
     if (first.readUInt32LE(LMDB_META_OFFSETS.magic) !== LMDB_MAGIC) return undefined;
     const pageSize = first.readUInt32LE(LMDB_META_OFFSETS.pageSize);
-    const meta = newerMetaPage(first, read(pageSize, META_BYTES, META_BYTES));
+    const meta = pickNewerMetaPage(first, read(pageSize, META_BYTES, META_BYTES));
     let page = readUint48At(meta, LMDB_META_OFFSETS.root);
     for (let depth = Math.min(meta.readUInt16LE(LMDB_META_OFFSETS.depth), LMDB_TREE_DEPTH_MAX); depth > 1; depth--)
       page = findChildPageNumber(read(page * pageSize, pageSize), key);
-    const value = findLargeValue(read(page * pageSize, pageSize), key);
+    const value = findOverflowValue(read(page * pageSize, pageSize), key);
     if (value === undefined) return undefined;
     const start = value.first * pageSize + LMDB_PAGE_LAYOUT.header;
     const end = start + value.bytes;

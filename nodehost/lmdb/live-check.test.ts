@@ -11,7 +11,7 @@ import { toLmdbKey } from "../apps/kv-disk/pair-codec.js";
 import { KvDiskTable } from "../apps/kv-disk/pair-table.js";
 import { openCheckedLmdb, openLmdb } from "./index.js";
 import { feedRecordsToChecker } from "./live-reader.js";
-import { CheckProgressLine } from "./walk-steps.js";
+import { LmdbCheckProgressLine } from "./walk-steps.js";
 
 const NEVER = new AbortController().signal;
 const PAGE_BYTES = 4_096;
@@ -119,7 +119,7 @@ test("closing cancels a check, and a child that is killed from outside does not 
   const check = (name: string, code: string): Promise<void> => {
     writeFileSync(
       join(directory, name),
-      `require("fs").writeSync(1, ${JSON.stringify(CheckProgressLine.Begun)}); ${code}`,
+      `require("fs").writeSync(1, ${JSON.stringify(LmdbCheckProgressLine.Begun)}); ${code}`,
     );
     return lmdb.check?.(pathToFileURL(join(directory, name)), NEVER) ?? assert.fail();
   };

@@ -13,11 +13,11 @@ import { type IdleLmdbCheckProcesses, LmdbCheckProcess } from "./check-process.j
 import { type LmdbCheckResult, runChildWithoutPreloadsFirst } from "./walk.js";
 
 /** The options of `checkLiveLmdb`, which checks an LMDB environment while it is in use. */
-export interface LiveCheckOptions {
+export interface LiveLmdbCheckOptions {
   readonly db: Pick<RootDatabase, "readerCheck">;
   readonly directory: string;
   readonly idle: IdleLmdbCheckProcesses;
-  /** A module that calls `runCheckChildProcess`. */
+  /** A module that calls `serveLmdbCheckRequests`. */
   readonly program: URL;
   /**
    * If true, the child reads everything in one transaction, so that counts and checksums can be compared even under
@@ -32,7 +32,7 @@ export interface LiveCheckOptions {
  * with DL_ERR_CANCELED if the signal aborts, and with DL_ERR_STORAGE_FAILED if the check could not finish. Settles only
  * once no child has the file open.
  */
-export async function checkLiveLmdb(check: LiveCheckOptions): Promise<void> {
+export async function checkLiveLmdb(check: LiveLmdbCheckOptions): Promise<void> {
   const file = join(check.directory, "data.mdb");
   const program = fileURLToPath(check.program);
   const read = (): Promise<LmdbCheckResult> =>
@@ -49,7 +49,7 @@ export async function checkLiveLmdb(check: LiveCheckOptions): Promise<void> {
   throw new OpError("DL_ERR_STORAGE_FAILED", what, { outcome: "rejected" });
 }
 
-async function run(check: LiveCheckOptions, child: () => LmdbCheckProcess | undefined): Promise<LmdbCheckResult> {
+async function run(check: LiveLmdbCheckOptions, child: () => LmdbCheckProcess | undefined): Promise<LmdbCheckResult> {
   const { directory, isWhole = false, signal } = check;
   if (signal.aborted) return { verdict: "unfinished", ended: "canceled" };
   try {

@@ -15,9 +15,9 @@ import { createInterface } from "node:readline";
 import { open, type RootDatabase, type Transaction } from "lmdb";
 import { errorDetailOf, errorText, isOpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
-import { isSystemFailure } from "./open.js";
-import { lmdbOptions } from "./options.js";
-import { CheckProgressLine } from "./walk-steps.js";
+import { isOperatingSystemError } from "./open.js";
+import { buildLmdbOpenOptions } from "./options.js";
+import { LmdbCheckProgressLine } from "./walk-steps.js";
 
 /** Validates records in the format of one kind of store. Both methods throw if they find damage. */
 export interface RecordChecker {
@@ -49,13 +49,13 @@ export interface LmdbCheckRequest {
 }
 
 /** The main function of a child. It checks one environment per request, and exits after a check that does not pass. */
-export async function runCheckChildProcess(createChecker: () => RecordChecker): Promise<never> {
+export async function serveLmdbCheckRequests(createChecker: () => RecordChecker): Promise<never> {
   try {
     lowerPriority();
     for await (const line of createInterface({ input: process.stdin })) await check(JSON.parse(line), createChecker());
   } catch (error) {
     writeSync(STDERR, `${isOpError(error) ? errorDetailOf(error) : errorText(error)}\n`);
-    writeSync(STDOUT, isSystemFailure(error) ? CheckProgressLine.Hindered : CheckProgressLine.Damaged);
+    writeSync(STDOUT, isOperatingSystemError(error) ? LmdbCheckProgressLine.Hindered : LmdbCheckProgressLine.Damaged);
   }
   // Exit explicitly, because a preloaded module may have left timers or servers running.
   process.exit(0);
@@ -65,12 +65,12 @@ async function check({ directory, isWhole }: LmdbCheckRequest, checker: RecordCh
   // Check the access to the files first: lmdb may crash on a file that it cannot open, which would look like damage.
   accessSync(join(directory, "data.mdb"), constants.R_OK);
   accessSync(join(directory, "lock.mdb"), constants.R_OK | constants.W_OK);
-  writeSync(STDOUT, CheckProgressLine.Begun);
-  const db: Db = open({ ...lmdbOptions(directory), keyEncoding: "binary", encoder: UNCOPIED, readOnly: true });
+  writeSync(STDOUT, LmdbCheckProgressLine.Begun);
+  const db: Db = open({ ...buildLmdbOpenOptions(directory), keyEncoding: "binary", encoder: UNCOPIED, readOnly: true });
   feedRecordsToChecker(db, checker, pace, isWhole ? Number.POSITIVE_INFINITY : COMMITS_MAX);
   // Close the file first, because the host may remove or replace the file as soon as it has the verdict.
   await db.close();
-  writeSync(STDOUT, CheckProgressLine.Healthy);
+  writeSync(STDOUT, LmdbCheckProgressLine.Healthy);
 }
 
 function lowerPriority(): void {

@@ -13,12 +13,12 @@ import type { RootDatabase } from "lmdb";
 import { isOpError } from "../../shared/errors.js";
 import type { SharedStoreResources } from "../../shared/types/storage.js";
 import { SharedLmdbResources } from "./host-resources.js";
-import { checkLiveLmdb, type LiveCheckOptions } from "./live-check.js";
+import { checkLiveLmdb, type LiveLmdbCheckOptions } from "./live-check.js";
 import { type LmdbEncoding, openLmdb } from "./open.js";
 import {
   hasMostlyFreePages,
+  type LmdbRewriteOptions,
   type LmdbRewriteResult,
-  type RewriteOptions,
   removeRewriteLeftovers,
   rewriteLmdb,
 } from "./rewrite.js";
@@ -74,15 +74,15 @@ export interface CheckedLmdb {
  * Queues the rewrites of files that share a disk. If a rewrite's signal is aborted, the rewrite need not wait in the
  * queue, because it copies nothing.
  */
-export type RewriteQueue = (
+export type LmdbRewriteQueue = (
   rewrite: () => Promise<LmdbRewriteResult>,
   signal?: AbortSignal,
 ) => Promise<LmdbRewriteResult>;
 
 /** The options of `openCheckedLmdb`. */
-export interface OpenOptions extends RewriteOptions {
-  readonly env?: (NonNullable<RewriteOptions["env"]> & { readonly shared?: SharedStoreResources }) | undefined;
-  readonly inTurn?: RewriteQueue | undefined;
+export interface OpenOptions extends LmdbRewriteOptions {
+  readonly env?: (NonNullable<LmdbRewriteOptions["env"]> & { readonly shared?: SharedStoreResources }) | undefined;
+  readonly inTurn?: LmdbRewriteQueue | undefined;
   readonly coding?: LmdbEncoding;
   /**
    * Set this option if the caller will run `check` soon whenever `isUnchecked` is true. Without this option, a file
@@ -153,7 +153,7 @@ export async function openCheckedLmdb<T>(
   }
 }
 
-type CheckTarget = Pick<LiveCheckOptions, "db" | "directory" | "idle">;
+type CheckTarget = Pick<LiveLmdbCheckOptions, "db" | "directory" | "idle">;
 
 /** The checks in progress. The file may be removed or replaced after `close`, so no check may outlive `close`. */
 class Checks {

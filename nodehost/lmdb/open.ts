@@ -11,7 +11,7 @@ import { type Key, open, type RootDatabase } from "lmdb";
 import { isDiskFull, systemErrorCode } from "../../shared/errors.js";
 import { isError } from "../../shared/kinds.js";
 import { lmdbDiskFullError } from "./commit.js";
-import { lmdbOptions } from "./options.js";
+import { buildLmdbOpenOptions } from "./options.js";
 
 /** Size of the lock file, which has space for 190 readers. LMDB accepts a file that is longer than it needs. */
 const LOCK_BYTES = 3 * 4096;
@@ -38,7 +38,7 @@ const SYSTEM_ERRNOS: readonly unknown[] = [
 ];
 
 /** True if the error comes from the operating system, and so says nothing about the content of a file. */
-export function isSystemFailure(error: unknown): boolean {
+export function isOperatingSystemError(error: unknown): boolean {
   if (isDiskFull(error) || systemErrorCode(error) !== undefined) return true;
   return isError(error) && "code" in error && SYSTEM_ERRNOS.includes(error.code);
 }
@@ -73,7 +73,7 @@ export async function openLmdb<V, K extends Key>(
   try {
     mkdirSync(directory, { recursive: true, mode: 0o700 });
     await allocateLock(join(directory, "lock.mdb"));
-    return open<V, K>({ ...lmdbOptions(directory), ...options });
+    return open<V, K>({ ...buildLmdbOpenOptions(directory), ...options });
   } catch (error) {
     throw isDiskFull(error) ? lmdbDiskFullError(directory, error) : error;
   }

@@ -7,7 +7,7 @@
  * Without `eventTurnBatching: false`, lmdb creates a promise for each batch. Callers cannot reach that promise, so its
  * rejection would be unhandled when the commit fails.
  */
-export function lmdbOptions(directory: string) {
+export function buildLmdbOpenOptions(directory: string) {
   return {
     path: directory,
     noSubdir: false,

@@ -28,7 +28,7 @@ const PAGE_NUMBER_BYTES = 6;
 export const LMDB_TREE_DEPTH_MAX = 32;
 
 /** A value that is stored in overflow pages. `first` is the number of its first page. */
-export interface LargeValue {
+export interface OverflowValueLocation {
   readonly first: number;
   readonly bytes: number;
 }
@@ -37,11 +37,11 @@ export interface LargeValue {
 export interface LeafPageSummary {
   readonly records: number;
   /** The values that are stored in overflow pages. */
-  readonly values: readonly LargeValue[];
+  readonly values: readonly OverflowValueLocation[];
 }
 
 /** Returns the valid meta page. Of the file's two meta pages, that is the one with the higher transaction id. */
-export function newerMetaPage(first: Buffer, second: Buffer): Buffer {
+export function pickNewerMetaPage(first: Buffer, second: Buffer): Buffer {
   return readUint48At(first, LMDB_META_OFFSETS.transaction) > readUint48At(second, LMDB_META_OFFSETS.transaction)
     ? first
     : second;
@@ -64,7 +64,7 @@ export function findChildPageNumber(page: Buffer, key: Buffer): number {
 }
 
 /** Finds the key's overflow pages. Returns undefined if the leaf does not have the key, or stores its value inline. */
-export function findLargeValue(page: Buffer, key: Buffer): LargeValue | undefined {
+export function findOverflowValue(page: Buffer, key: Buffer): OverflowValueLocation | undefined {
   const node = findNode(page, LMDB_PAGE_LAYOUT.isLeaf, key);
   return compareWithNode(key, page, node) === 0 ? largeValueAt(page, node) : undefined;
 }
@@ -88,7 +88,7 @@ function compareWithNode(key: Buffer, page: Buffer, node: number): number {
   return key.compare(page, node + NODE.header, endOfKey(page, node));
 }
 
-function largeValueAt(page: Buffer, node: number): LargeValue | undefined {
+function largeValueAt(page: Buffer, node: number): OverflowValueLocation | undefined {
   if ((page.readUInt16LE(node + NODE.flags) & NODE.hasOwnPages) === 0) return undefined;
   return { first: readUint48At(page, endOfKey(page, node)), bytes: page.readUInt32LE(node) };
 }

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { tempDir } from "../../test/kit/temp.js";
 import { openLmdb } from "./open.js";
-import { Prefetcher } from "./prefetch.js";
+import { LmdbKeyPrefetcher } from "./prefetch.js";
 
 test("keys of any length share a few threads, and nothing is read after the close", async (t) => {
   const db = await openLmdb<Buffer, Buffer>(await tempDir(), { keyEncoding: "binary" });
@@ -12,7 +12,7 @@ test("keys of any length share a few threads, and nothing is read after the clos
     for (const key of keys) void db.put(key, key);
   });
   const { mock } = t.mock.method(db, "prefetch");
-  const prefetcher = new Prefetcher(db);
+  const prefetcher = new LmdbKeyPrefetcher(db);
   await Promise.all(keys.map((key) => prefetcher.fetch(key)));
   await prefetcher.close();
   await prefetcher.fetch(Buffer.of(1));

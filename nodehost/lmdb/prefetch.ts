@@ -12,7 +12,7 @@ const KEYS_PER_THREAD_MIN = 8;
  * Prefetches keys in batches ("rounds"). The keys that arrive during one batch form the next batch, so the promises
  * resolve in the order of the calls.
  */
-export class Prefetcher {
+export class LmdbKeyPrefetcher {
   readonly #db: Pick<RootDatabase<Buffer, Buffer>, "prefetch">;
   #keys: Buffer[] = [];
   #lastRound: Promise<void> = Promise.resolve();

@@ -8,7 +8,7 @@ import { fc } from "../../test/kit/fast-check.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { LargeValueLoader } from "./large-values.js";
 import { openLmdb } from "./open.js";
-import { readAheadWindows, withReadAhead } from "./read-ahead.js";
+import { readPagesInWindows, withReadAhead } from "./read-ahead.js";
 
 const NEVER = new AbortController().signal;
 
@@ -39,7 +39,7 @@ for (const [name, sizeOf] of [
     const { mock } = t.mock.method(Object.getPrototypeOf(handle) as FileHandle, "read");
     const seen = new Set<number>();
     let records = 0;
-    for await (const count of readAheadWindows(file, 64 * 1_024, NEVER)) {
+    for await (const count of readPagesInWindows(file, 64 * 1_024, NEVER)) {
       for (const call of mock.calls) {
         const [, , length = 0, position = 0] = call.arguments as unknown as number[];
         for (const [, n] of content.slice(position, position + length).matchAll(/<(\d+)>/g)) seen.add(Number(n));

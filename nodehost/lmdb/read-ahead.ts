@@ -17,8 +17,8 @@ import {
   LMDB_META_OFFSETS,
   LMDB_PAGE_LAYOUT,
   LMDB_TREE_DEPTH_MAX,
-  newerMetaPage,
   parseLeafPage,
+  pickNewerMetaPage,
   readUint48At,
 } from "./pages.js";
 
@@ -50,7 +50,7 @@ class ReadAhead {
    * writer.
    */
   constructor(file: string) {
-    this.#windows = readAheadWindows(file, WINDOW_BYTES, this.#closed.signal);
+    this.#windows = readPagesInWindows(file, WINDOW_BYTES, this.#closed.signal);
   }
 
   /**
@@ -113,7 +113,7 @@ export async function withReadAhead(
  * Reads the file's pages, about `windowBytes` at a time, and yields the number of records in each such window. The
  * windows follow each other in key order, but the pages within a window are read in file order.
  */
-export async function* readAheadWindows(
+export async function* readPagesInWindows(
   file: string,
   windowBytes: number,
   signal: AbortSignal,
@@ -125,7 +125,7 @@ export async function* readAheadWindows(
     const pageSize = first.readUInt32LE(LMDB_META_OFFSETS.pageSize);
     if (first.readUInt32LE(LMDB_META_OFFSETS.magic) !== LMDB_MAGIC || pageSize < 512 || READ.bytes % pageSize !== 0)
       return;
-    const meta = newerMetaPage(first, await metaAt(pageSize));
+    const meta = pickNewerMetaPage(first, await metaAt(pageSize));
     const [depth, leaves] = [meta.readUInt16LE(LMDB_META_OFFSETS.depth), readUint48At(meta, LMDB_META_OFFSETS.leaves)];
     if (depth === 0 || depth > LMDB_TREE_DEPTH_MAX || leaves === 0) return;
     const windowPages = Math.ceil(windowBytes / pageSize);

@@ -11,7 +11,7 @@ import { join } from "node:path";
 import type { RootDatabase } from "lmdb";
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
-import { diskSpace } from "../../shared/files/real-files.js";
+import { readDiskSpace } from "../../shared/files/real-files.js";
 import { commitLmdb } from "./commit.js";
 import { openLmdb } from "./open.js";
 import { withReadAhead } from "./read-ahead.js";
@@ -36,7 +36,7 @@ const PROGRESS_MS = 5_000;
 type LogEnv = Pick<Env, "logger" | "now">;
 
 /** The options of `rewriteLmdb`, which copies an LMDB file's records to a new, smaller file. */
-export interface RewriteOptions {
+export interface LmdbRewriteOptions {
   /** Cancels the copy after its current transaction. The file then stays unchanged. */
   readonly signal?: AbortSignal | undefined;
   readonly env?: LogEnv | undefined;
@@ -60,7 +60,7 @@ interface Stats {
 }
 
 /** Returns the size of all pages (`bytes`), and the size of the pages that hold records (`usedBytes`). */
-export function lmdbPageUsage(db: Db): { readonly bytes: number; readonly usedBytes: number } {
+export function lmdbPageUsageOf(db: Db): { readonly bytes: number; readonly usedBytes: number } {
   const { pageSize, lastPageNumber, treeBranchPageCount, treeLeafPageCount, overflowPages } = db.getStats() as Stats;
   const used = treeBranchPageCount + treeLeafPageCount + overflowPages;
   return { bytes: pageSize * (lastPageNumber + 1), usedBytes: pageSize * used };
@@ -79,9 +79,9 @@ export function hasMostlyFreePages(db: Db, fileBytes?: number): boolean {
   return pages.usedBytes < bytes / 2 && bytes - pages.usedBytes >= GAIN_BYTES_MIN;
 }
 
-function tryPagesOf(db: Db): ReturnType<typeof lmdbPageUsage> | undefined {
+function tryPagesOf(db: Db): ReturnType<typeof lmdbPageUsageOf> | undefined {
   try {
-    return lmdbPageUsage(db);
+    return lmdbPageUsageOf(db);
   } catch {
     // The file is damaged. The next read of the file reports the damage.
     return undefined;
@@ -101,10 +101,10 @@ export async function rewriteLmdb(
   db: Db,
   directory: string,
   fileBytes: number,
-  options: RewriteOptions,
+  options: LmdbRewriteOptions,
 ): Promise<LmdbRewriteResult> {
   const { signal, env } = options;
-  const sizes = { fileBytes, usedBytes: lmdbPageUsage(db).usedBytes };
+  const sizes = { fileBytes, usedBytes: lmdbPageUsageOf(db).usedBytes };
   try {
     try {
       await copyRecords(db, directory, sizes, options).finally(() => db.close());
@@ -129,10 +129,10 @@ async function copyRecords(
   db: Db,
   directory: string,
   sizes: LmdbRewriteResult,
-  { signal, env }: RewriteOptions,
+  { signal, env }: LmdbRewriteOptions,
 ): Promise<void> {
   signal?.throwIfAborted();
-  const [free, needed] = [(await diskSpace(directory)).freeBytes, sizes.usedBytes + MARGIN_BYTES];
+  const [free, needed] = [(await readDiskSpace(directory)).freeBytes, sizes.usedBytes + MARGIN_BYTES];
   if (free < needed) throw new Error(`a copy needs ${needed} bytes, and the disk has ${free}`);
   env?.logger.info(sizes, "rewriting the file of a shard, which is mostly free; the replica starts afterwards");
   let loggedMs = env?.now() ?? 0;

@@ -8,9 +8,9 @@ import { join } from "node:path";
 import { ABORT, open, type RootDatabase } from "lmdb";
 import { errorText, isDiskFull } from "../../shared/errors.js";
 import { commitLmdb } from "./commit.js";
-import { isSystemFailure, openLmdb } from "./open.js";
-import { lmdbOptions } from "./options.js";
-import { CheckProgressLine } from "./walk-steps.js";
+import { isOperatingSystemError, openLmdb } from "./open.js";
+import { buildLmdbOpenOptions } from "./options.js";
+import { LmdbCheckProgressLine } from "./walk-steps.js";
 
 type Db = RootDatabase<Uint8Array | number, Buffer>;
 
@@ -86,10 +86,10 @@ async function walk(directory: string, mode: string): Promise<void> {
   const mayWrite = mode !== "read";
   // Check the file's permissions first. lmdb may crash on a file that it cannot open, which would look like damage.
   accessSync(join(directory, "data.mdb"), constants.R_OK | (mayWrite ? constants.W_OK : 0));
-  writeSync(STDOUT, CheckProgressLine.Begun);
+  writeSync(STDOUT, LmdbCheckProgressLine.Begun);
   const db: Db = mayWrite
     ? await openLmdb(directory, CODING)
-    : open({ ...lmdbOptions(directory), ...CODING, readOnly: true });
+    : open({ ...buildLmdbOpenOptions(directory), ...CODING, readOnly: true });
   const sum = readAll(db);
   if (mode === "write") await commitSome(db, directory, sum % 256);
   if (mode === "abort") abortOne(db);
@@ -98,10 +98,10 @@ async function walk(directory: string, mode: string): Promise<void> {
 
 try {
   await walk(process.argv[2] ?? "", process.argv[3] ?? "read");
-  writeSync(STDOUT, CheckProgressLine.Healthy);
+  writeSync(STDOUT, LmdbCheckProgressLine.Healthy);
 } catch (error) {
   writeSync(STDERR, `${errorText(error)}\n`);
-  writeSync(STDOUT, isSystemFailure(error) ? CheckProgressLine.Hindered : CheckProgressLine.Damaged);
+  writeSync(STDOUT, isOperatingSystemError(error) ? LmdbCheckProgressLine.Hindered : LmdbCheckProgressLine.Damaged);
 }
 // Exit explicitly, because a preloaded module may have left timers or servers running.
 process.exit(0);

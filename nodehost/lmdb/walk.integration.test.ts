@@ -10,7 +10,7 @@ import { type TestContext, test } from "node:test";
 import { LIMITS } from "../../shared/limits.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { openCheckedLmdb, openLmdb, verifyLmdbInChildProcess } from "./index.js";
-import { CheckProgressLine } from "./walk-steps.js";
+import { LmdbCheckProgressLine } from "./walk-steps.js";
 
 const PAGE_BYTES = 4096;
 
@@ -107,7 +107,7 @@ test("a child that cannot start without the preloads gets them, and exits despit
   await assert.rejects(verifyLmdbInChildProcess(directory), { code: "DL_ERR_LOGDB_CORRUPT" });
 });
 
-const BEGIN = `printf '${CheckProgressLine.Begun}'`;
+const BEGIN = `printf '${LmdbCheckProgressLine.Begun}'`;
 const NO_FINDINGS = {
   "fails before it begins": "exit 1",
   "crashes before it begins": "kill -SEGV $$",
@@ -128,7 +128,7 @@ for (const [what, script] of Object.entries(NO_FINDINGS)) {
 
 test("the original is read if the copy cannot be used", async (t) => {
   const directory = await environment();
-  await replaceNode(t, `[ "$3" = read ] && exec "$node" "$@"; ${BEGIN}; printf '${CheckProgressLine.Hindered}'`);
+  await replaceNode(t, `[ "$3" = read ] && exec "$node" "$@"; ${BEGIN}; printf '${LmdbCheckProgressLine.Hindered}'`);
   await verifyLmdbInChildProcess(directory);
 });
 

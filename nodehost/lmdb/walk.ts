@@ -15,9 +15,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { errorText, OpError } from "../../shared/errors.js";
-import { diskSpace } from "../../shared/files/real-files.js";
+import { readDiskSpace } from "../../shared/files/real-files.js";
 import { LIMITS } from "../../shared/limits.js";
-import { CheckProgressLine } from "./walk-steps.js";
+import { LmdbCheckProgressLine } from "./walk-steps.js";
 
 const PROGRAM = fileURLToPath(new URL("./walk-main.js", import.meta.url));
 const FILE = "data.mdb";
@@ -102,7 +102,7 @@ async function copied(directory: string, size: number): Promise<string | undefin
 async function copiedTo(place: string, directory: string, size: number): Promise<string | undefined> {
   let copy: string | undefined;
   try {
-    if ((await diskSpace(place)).freeBytes < size + LEFT_BYTES) return undefined;
+    if ((await readDiskSpace(place)).freeBytes < size + LEFT_BYTES) return undefined;
     copy = await mkdtemp(join(place, COPY));
     await copyFile(join(directory, FILE), join(copy, FILE));
     return copy;
@@ -115,7 +115,7 @@ async function copiedTo(place: string, directory: string, size: number): Promise
 function run(args: readonly string[], env: NodeJS.ProcessEnv, timeout: number): Promise<LmdbCheckResult> {
   return new Promise<LmdbCheckResult>((resolve) => {
     execFile(process.execPath, [PROGRAM, ...args], { env, timeout, killSignal: "SIGKILL" }, (error, stdout, stderr) => {
-      const cause = typeof error?.code === "string" ? error.code : (error?.signal ?? firstErrorLine(stderr));
+      const cause = typeof error?.code === "string" ? error.code : (error?.signal ?? findFirstErrorLine(stderr));
       resolve({
         verdict: verdictOfChildExit(stdout, error),
         ended: error?.killed === true ? `a timeout after ${timeout} ms` : cause,
@@ -132,17 +132,17 @@ interface Ending {
 
 /** Decides the result of a check from the progress lines that the child has printed, and from how it exited. */
 export function verdictOfChildExit(stdout: string, error: Ending | null): LmdbCheckResult["verdict"] {
-  if (stdout.includes(CheckProgressLine.Healthy)) return "sound";
-  if (stdout.includes(CheckProgressLine.Damaged)) return "damaged";
-  if (!stdout.includes(CheckProgressLine.Begun)) return "notBegun";
+  if (stdout.includes(LmdbCheckProgressLine.Healthy)) return "sound";
+  if (stdout.includes(LmdbCheckProgressLine.Damaged)) return "damaged";
+  if (!stdout.includes(LmdbCheckProgressLine.Begun)) return "notBegun";
   // Windows has no signals: there a crash gives an exit code with the highest bit set.
   const hasCrashed =
     CRASHES.includes(error?.signal ?? "") || (typeof error?.code === "number" && error.code >= 2 ** 31);
-  return hasCrashed && !stdout.includes(CheckProgressLine.Hindered) ? "damaged" : "unfinished";
+  return hasCrashed && !stdout.includes(LmdbCheckProgressLine.Hindered) ? "damaged" : "unfinished";
 }
 
 /** Searches a child's output for the first line that mentions an error. Falls back to the output's first line. */
-export function firstErrorLine(text: string): string {
+export function findFirstErrorLine(text: string): string {
   const lines = text.split("\n").filter((line) => line.trim() !== "");
   return lines.find((line) => /error|MDB_/i.test(line))?.trim() ?? lines[0] ?? "no output";
 }

@@ -6,12 +6,12 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { open } from "lmdb";
 import { crc32 } from "../../shared/codec/crc32.js";
-import { lmdbCheckpointFactory } from "./lmdb-checkpoint.js";
+import { createLmdbCheckpointFactory } from "./lmdb-checkpoint.js";
 
 test("rows survive a restart, after replacements and removals", async () => {
   const root = await mkdtemp(join(tmpdir(), "drumline-lmdb-"));
   try {
-    const open = lmdbCheckpointFactory(crc32);
+    const open = createLmdbCheckpointFactory(crc32);
     let store = await open(root);
     assert.equal((await store.load()).size, 0);
     const long = new Uint8Array(100_000).fill(7);
@@ -44,10 +44,10 @@ test("rows survive a restart, after replacements and removals", async () => {
 test("a row whose checksum does not match is refused", async () => {
   const root = await mkdtemp(join(tmpdir(), "drumline-lmdb-"));
   try {
-    const store = await lmdbCheckpointFactory(crc32)(root);
+    const store = await createLmdbCheckpointFactory(crc32)(root);
     await store.commit([{ key: "a", value: Uint8Array.of(1) }]);
     await store.close();
-    const other = await lmdbCheckpointFactory((bytes, seed) => crc32(bytes, seed) ^ 1)(root);
+    const other = await createLmdbCheckpointFactory((bytes, seed) => crc32(bytes, seed) ^ 1)(root);
     await assert.rejects(other.load(), { code: "DL_ERR_LOGDB_CORRUPT", message: /data\.mdb: row / });
     await other.close();
   } finally {
@@ -58,14 +58,14 @@ test("a row whose checksum does not match is refused", async () => {
 test("missing rows are detected, and damaged pages by a child process, both with the file's name", async () => {
   const root = await mkdtemp(join(tmpdir(), "drumline-lmdb-"));
   try {
-    const store = await lmdbCheckpointFactory(crc32)(root);
+    const store = await createLmdbCheckpointFactory(crc32)(root);
     for (const key of ["a", "b", "c"]) await store.commit([{ key, value: Uint8Array.of(1) }]);
     await store.close();
     for (const key of ["b", "!sum"]) {
       const raw = open<Uint8Array, string>({ path: root, noSubdir: false, encoding: "binary", maxDbs: 0 });
       await raw.remove(key);
       await raw.close();
-      const damaged = await lmdbCheckpointFactory(crc32, { walk: false })(root);
+      const damaged = await createLmdbCheckpointFactory(crc32, { walk: false })(root);
       await assert.rejects(damaged.load(), { code: "DL_ERR_LOGDB_CORRUPT", message: /data\.mdb: rows are missing/ });
       await damaged.close();
     }
@@ -81,8 +81,8 @@ test("missing rows are detected, and damaged pages by a child process, both with
     for (const { start, end, message } of damages) {
       await writeFile(file, Buffer.from(bytes).fill(0x5a, start, end));
       const corrupt = { code: "DL_ERR_LOGDB_CORRUPT", message };
-      await assert.rejects(lmdbCheckpointFactory(crc32)(root), corrupt);
-      await assert.rejects(lmdbCheckpointFactory(crc32, { readOnly: true })(root), corrupt);
+      await assert.rejects(createLmdbCheckpointFactory(crc32)(root), corrupt);
+      await assert.rejects(createLmdbCheckpointFactory(crc32, { readOnly: true })(root), corrupt);
     }
   } finally {
     await rm(root, { recursive: true });

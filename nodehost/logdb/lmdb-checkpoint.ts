@@ -10,7 +10,13 @@ import { existsSync } from "node:fs";
 import { open, type RootDatabase } from "lmdb";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
-import { isSystemFailure, LmdbWriter, lmdbOptions, openLmdb, verifyLmdbInChildProcess } from "../lmdb/index.js";
+import {
+  buildLmdbOpenOptions,
+  isOperatingSystemError,
+  LmdbWriter,
+  openLmdb,
+  verifyLmdbInChildProcess,
+} from "../lmdb/index.js";
 import type { CheckpointChange, CheckpointStore, CheckpointStoreFactory } from "./checkpoint-store.js";
 
 const CRC_BYTES = 4;
@@ -18,7 +24,7 @@ const CRC_BYTES = 4;
 const SUM_KEY = "!sum";
 const SUM_BYTES = 8;
 
-/** How `lmdbCheckpointFactory` opens a checkpoint store. */
+/** How `createLmdbCheckpointFactory` opens a checkpoint store. */
 export interface LmdbCheckpointOptions {
   /** Opens only an existing store, and refuses commits. */
   readonly readOnly?: boolean;
@@ -30,19 +36,19 @@ export interface LmdbCheckpointOptions {
 }
 
 /** Returns the function that opens the log's `CheckpointStore` on LMDB. */
-export function lmdbCheckpointFactory(crc32: Crc32, how: LmdbCheckpointOptions = {}): CheckpointStoreFactory {
+export function createLmdbCheckpointFactory(crc32: Crc32, how: LmdbCheckpointOptions = {}): CheckpointStoreFactory {
   return async (directory) => {
     const file = `${directory}/data.mdb`;
     if (how.walk !== false && existsSync(file)) await verifyLmdbInChildProcess(directory);
     try {
       const db =
         how.readOnly === true
-          ? open<Uint8Array, string>({ ...lmdbOptions(directory), readOnly: true })
+          ? open<Uint8Array, string>({ ...buildLmdbOpenOptions(directory), readOnly: true })
           : await openLmdb<Uint8Array, string>(directory);
       return new LmdbCheckpoint(db, crc32, directory);
     } catch (error) {
       if (isOpError(error)) throw error;
-      const code = isSystemFailure(error) ? "DL_ERR_STORAGE_FAILED" : "DL_ERR_LOGDB_CORRUPT";
+      const code = isOperatingSystemError(error) ? "DL_ERR_STORAGE_FAILED" : "DL_ERR_LOGDB_CORRUPT";
       throw new OpError(code, `LMDB cannot open ${file}: ${errorText(error)}`, { outcome: "rejected", cause: error });
     }
   };

@@ -9,7 +9,7 @@ import { ManualClock } from "../../test/kit/manual-clock.js";
 import { SimDisk } from "../testkit/files/sim-files.js";
 import { createMemoryLogDb, MemoryLogStore } from "../testkit/logdb/memory-logdb.js";
 import { logDbSuite } from "../testkit/logdb/suite.js";
-import { lmdbCheckpointFactory } from "./lmdb-checkpoint.js";
+import { createLmdbCheckpointFactory } from "./lmdb-checkpoint.js";
 import { openWalLogDb } from "./wal-open.js";
 
 const DATA_SET = "0a1b2c3d-0000-4000-8000-000000000001";
@@ -35,7 +35,7 @@ logDbSuite("WAL + LMDB", async () => {
       dataDir: join(root, "data"),
       dataSetId: DATA_SET,
       env,
-      checkpointStore: lmdbCheckpointFactory(env.crc32, { walk: false }),
+      checkpointStore: createLmdbCheckpointFactory(env.crc32, { walk: false }),
       onFatal: failed,
       segmentSizes: SEGMENTS,
     });

@@ -9,7 +9,7 @@ import type { ReplicaKey } from "./port.js";
 export type LogSpaceState = "ample" | "short" | "none";
 
 /** The optional method with which a log says how much it can still accept on a full disk. */
-export interface ReportsLogSpace {
+export interface LogSpaceReporter {
   /**
    * Returns how much the log can still accept. It must be cheap, because it is called for every proposal. A log without
    * this method is treated as if it always returned "ample".
@@ -45,6 +45,6 @@ export interface ShrinkableLog {
 }
 
 /** The optional method with which a log reports what occupies its disk space. */
-export interface ReportsDiskUsage {
+export interface LogDiskUsageReporter {
   use?(): LogDiskUsage;
 }

@@ -7,11 +7,11 @@ import type { LogUpdate, ReplicaKey } from "./port.js";
 import { checkAndProjectLogUpdate, type ProjectedLogState } from "./update-check.js";
 import { type FrameBuilder, frameLayout } from "./wal-format.js";
 import {
-  type CheckpointRow,
-  checkpointRowBytes,
   type EncodedUpdate,
   encodeUpdate,
-  writeCheckpointRow,
+  type ReplicaCheckpoint,
+  replicaCheckpointBytes,
+  writeReplicaCheckpoint,
   writeUpdate,
 } from "./wal-record.js";
 import {
@@ -188,18 +188,18 @@ function applyParts(
 
 /** Current state of all replicas, and the size of a checkpoint frame that holds this state. */
 export interface PreparedCheckpoint {
-  readonly rows: readonly { readonly replica: WalReplica; readonly row: CheckpointRow; readonly bytes: number }[];
+  readonly rows: readonly { readonly replica: WalReplica; readonly row: ReplicaCheckpoint; readonly bytes: number }[];
   readonly bodyBytes: number;
   readonly totalBytes: number;
 }
 
 /** Collects the current state of all replicas for a checkpoint frame, and computes that frame's size. */
 export function prepareCheckpoint(table: WalReplicaTable): PreparedCheckpoint {
-  const rows: { replica: WalReplica; row: CheckpointRow; bytes: number }[] = [];
+  const rows: { replica: WalReplica; row: ReplicaCheckpoint; bytes: number }[] = [];
   let bodyBytes = 0;
   for (const replica of table.values()) {
     const row = replica.row();
-    const bytes = checkpointRowBytes(row);
+    const bytes = replicaCheckpointBytes(row);
     rows.push({ replica, row, bytes });
     bodyBytes += bytes;
   }
@@ -211,6 +211,6 @@ export function writeCheckpoint(frame: FrameBuilder, checkpoint: PreparedCheckpo
   frame.begin(checkpoint.rows.length, checkpoint.bodyBytes);
   for (const { replica, row, bytes } of checkpoint.rows) {
     frame.record(replica, replica.lastSequence, bytes);
-    writeCheckpointRow(frame, row);
+    writeReplicaCheckpoint(frame, row);
   }
 }

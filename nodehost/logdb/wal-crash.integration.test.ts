@@ -12,7 +12,7 @@ import {
   hardStateOf,
   LogModel,
   LogUpdateGenerator,
-  makeBlock,
+  makeEntryBlock,
   SAMPLE_BOOTSTRAP_RECORD,
   seededRandomFunction,
 } from "../testkit/logdb/support.js";
@@ -54,8 +54,8 @@ async function run(machine: Machine, seed: number, steps: number): Promise<Run> 
 
 /** A replica that is never compacted, so its blocks must be moved before a segment can be reused. */
 function quietShard(): LogUpdate[] {
-  const blocks = [1, 2, 3, 4, 5].map((index) => makeBlock(9, index, 1, { bytes: 1000 }));
-  const truncated = makeBlock(9, 5, 2, { count: 3 });
+  const blocks = [1, 2, 3, 4, 5].map((index) => makeEntryBlock(9, index, 1, { bytes: 1000 }));
+  const truncated = makeEntryBlock(9, 5, 2, { count: 3 });
   const key = { shardId: 9, replicaId: 1 };
   return [
     { ...key, bootstrap: SAMPLE_BOOTSTRAP_RECORD, blocks, hardState: hardStateOf(1, 2) },

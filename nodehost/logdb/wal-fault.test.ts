@@ -11,7 +11,7 @@ import { SimDisk } from "../testkit/files/sim-files.js";
 import {
   dumpLogDb,
   hardStateOf,
-  makeBlock,
+  makeEntryBlock,
   makeSnapshotMeta,
   runPendingCallbacks,
   seededRandomFunction,
@@ -221,7 +221,9 @@ test("pinning names the replicas that hold the oldest segment", async () => {
 test("a frame larger than a segment gets a segment of its own size", async () => {
   const host = new Host();
   const { db } = await sixFrames(host);
-  await db.append([{ ...A, blocks: [makeBlock(1, 3, 1, { count: 20, bytes: 10_000 })], hardState: hardStateOf(1, 2) }]);
+  await db.append([
+    { ...A, blocks: [makeEntryBlock(1, 3, 1, { count: 20, bytes: 10_000 })], hardState: hardStateOf(1, 2) },
+  ]);
   await db.append([entry(B, 3)]);
   const text = await dumpLogDb(db);
   host.kill();

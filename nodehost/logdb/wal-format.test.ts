@@ -4,14 +4,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { crc32 } from "../../shared/codec/crc32.js";
-import { hardStateOf, makeBlock, makeSnapshotMeta, SAMPLE_BOOTSTRAP_RECORD } from "../testkit/logdb/support.js";
+import { hardStateOf, makeEntryBlock, makeSnapshotMeta, SAMPLE_BOOTSTRAP_RECORD } from "../testkit/logdb/support.js";
 import { FrameBuilder, FrameKind, FrameParser, segmentChecksumSeed, WAL_BLOCK_BYTES } from "./wal-format.js";
 import { decodeBootstrap, decodeSnapshotMeta, decodeUpdate, encodeUpdate, writeUpdate } from "./wal-record.js";
 
 const SEGMENT = { id: 3, generation: 2, seed: segmentChecksumSeed(crc32, "set-1", 3, 2) };
 
 function goldenFrame(): Uint8Array {
-  const block = makeBlock(7, 21, 4, { count: 2 });
+  const block = makeEntryBlock(7, 21, 4, { count: 2 });
   const key = { shardId: 7, replicaId: 9 };
   const update = { ...key, blocks: [block.clip(22, 22)], hardState: hardStateOf(4, 20, 9), compactTo: 11 };
   const encoded = encodeUpdate(update, 3);

@@ -31,8 +31,8 @@ export type FrameKind = (typeof FrameKind)[keyof typeof FrameKind];
  * A frame has two copies of its header. `Head` is the copy at the frame's start, and `Trailer` is the copy in its
  * trailer.
  */
-export const FrameHeaderCopy = { Head: 0, Trailer: 1 } as const;
-export type FrameHeaderCopy = (typeof FrameHeaderCopy)[keyof typeof FrameHeaderCopy];
+export const FrameHeaderPlacement = { Head: 0, Trailer: 1 } as const;
+export type FrameHeaderPlacement = (typeof FrameHeaderPlacement)[keyof typeof FrameHeaderPlacement];
 
 /** Identifies one use of a segment file, which may be reused. Frames from an earlier use are never accepted. */
 export interface SegmentIdentity {
@@ -45,7 +45,7 @@ export interface SegmentIdentity {
 /** The decoded header of a frame, which is one write of the write-ahead log. */
 export interface FrameHeader {
   readonly kind: FrameKind;
-  readonly part: FrameHeaderCopy;
+  readonly part: FrameHeaderPlacement;
   readonly sequence: number;
   /** Position of the frame's first block in the segment. */
   readonly startBlock: number;
@@ -58,7 +58,7 @@ export interface FrameHeader {
 }
 
 /** An entry of a frame's table of contents: replica and position of a record. */
-export interface TocEntry extends ReplicaKey {
+export interface FrameTocEntry extends ReplicaKey {
   /**
    * Sequence of the frame with the replica's previous record, 0 if there is none. In a checkpoint frame, it is the
    * sequence of the frame with the replica's last record.
@@ -174,7 +174,7 @@ export class FrameBuilder {
     bytes.fill(0, trailerOffset + bodyOffset, totalBytes);
     const header = {
       kind: place.kind,
-      part: FrameHeaderCopy.Head as FrameHeaderCopy,
+      part: FrameHeaderPlacement.Head as FrameHeaderPlacement,
       sequence: place.sequence,
       startBlock: place.startBlock,
       frameBlocks: totalBytes / WAL_BLOCK_BYTES,
@@ -185,7 +185,7 @@ export class FrameBuilder {
     };
     this.#header(0, header, place.segment);
     bytes.copyWithin(trailerOffset + FRAME_HEADER_BYTES, FRAME_HEADER_BYTES, bodyOffset);
-    header.part = FrameHeaderCopy.Trailer;
+    header.part = FrameHeaderPlacement.Trailer;
     this.#header(trailerOffset, header, place.segment);
     return bytes.subarray(0, totalBytes);
   }
@@ -262,7 +262,7 @@ export class FrameParser {
     const part = view.getUint8(at + 10);
     const header: FrameHeader = {
       kind: kind as FrameKind,
-      part: part as FrameHeaderCopy,
+      part: part as FrameHeaderPlacement,
       sequence: getU64(view, at + 16),
       startBlock: view.getUint32(at + 60, true),
       frameBlocks: view.getUint32(at + 40, true),
@@ -275,7 +275,7 @@ export class FrameParser {
     const own = getU64(view, at + 24) === this.#segment.id && getU64(view, at + 32) === this.#segment.generation;
     const layout = frameLayout(header.recordCount, header.bodyBytes);
     const expectedBlock =
-      header.startBlock + (part === FrameHeaderCopy.Head ? 0 : layout.trailerOffset / WAL_BLOCK_BYTES);
+      header.startBlock + (part === FrameHeaderPlacement.Head ? 0 : layout.trailerOffset / WAL_BLOCK_BYTES);
     const placed = view.getUint32(at + 12, true) === block && expectedBlock === block;
     const whole =
       layout.totalBytes === header.frameBlocks * WAL_BLOCK_BYTES &&
@@ -284,17 +284,17 @@ export class FrameParser {
   }
 
   /** The frame's table of contents, from the head or else from the trailer; undefined if both are damaged. */
-  toc(header: FrameHeader): readonly TocEntry[] | undefined {
+  toc(header: FrameHeader): readonly FrameTocEntry[] | undefined {
     const start = header.startBlock * WAL_BLOCK_BYTES;
     const { trailerOffset } = frameLayout(header.recordCount, header.bodyBytes);
     return this.#tocAt(start, header) ?? this.#tocAt(start + trailerOffset, header);
   }
 
-  #tocAt(headerAt: number, header: FrameHeader): readonly TocEntry[] | undefined {
+  #tocAt(headerAt: number, header: FrameHeader): readonly FrameTocEntry[] | undefined {
     const begin = headerAt + FRAME_HEADER_BYTES;
     const end = begin + header.recordCount * TOC_ENTRY_BYTES;
     if (this.#crc32(this.#bytes.subarray(begin, end)) !== header.tocCrc) return undefined;
-    const entries: TocEntry[] = [];
+    const entries: FrameTocEntry[] = [];
     for (let at = begin; at < end; at += TOC_ENTRY_BYTES) {
       const offset = this.#view.getUint32(at + 24, true);
       const length = this.#view.getUint32(at + 28, true);
@@ -327,8 +327,8 @@ export class FrameParser {
     const toc = this.#tocAt(start, header) === undefined ? layout.trailerOffset : 0;
     const tocBytes = this.#bytes.slice(start + toc + FRAME_HEADER_BYTES, start + toc + layout.bodyOffset);
     for (const [at, part] of [
-      [0, FrameHeaderCopy.Head] as const,
-      [layout.trailerOffset, FrameHeaderCopy.Trailer] as const,
+      [0, FrameHeaderPlacement.Head] as const,
+      [layout.trailerOffset, FrameHeaderPlacement.Trailer] as const,
     ]) {
       writeHeader(view, at, { ...header, part }, this.#segment);
       view.setUint32(at, this.#crc32(frame.subarray(at + 4, at + FRAME_HEADER_BYTES), this.#segment.seed), true);

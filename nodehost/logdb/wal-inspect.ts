@@ -8,18 +8,18 @@ import { errorText, OpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import type { CheckpointStoreFactory } from "./checkpoint-store.js";
 import type { RecoveredReplica, ReplicaKey } from "./port.js";
-import { type GoodFrame, WalReplay } from "./wal-merge.js";
+import { type VerifiedFrame, WalReplay } from "./wal-merge.js";
 import { RemovedReplicaSet } from "./wal-replica.js";
 import {
-  FORMAT_ROW,
-  LOST_RECORDS_ROW,
-  MIN_DURABLE_SEQUENCE_ROW,
+  FORMAT_ROW_KEY,
+  LOST_RECORDS_ROW_KEY,
+  MIN_DURABLE_SEQUENCE_ROW_KEY,
   parseRemovedReplicaRowKey,
   readFormatRow,
   readNumberRow,
 } from "./wal-rows.js";
 import { WalScanner } from "./wal-scan.js";
-import { decodeSegmentList, SEGMENTS_ROW, segmentFileName, segmentFromRecord } from "./wal-segments.js";
+import { decodeSegmentList, SEGMENT_LIST_ROW_KEY, segmentFileName, segmentFromListItem } from "./wal-segments.js";
 
 /** The options of `inspectWal`: where the log is, and how to read it. */
 export interface InspectWalOptions {
@@ -74,7 +74,7 @@ interface Counted {
 class CountingMerge extends WalReplay {
   readonly counts = new Map<number, Counted>();
 
-  override frame(frame: GoodFrame): void {
+  override frame(frame: VerifiedFrame): void {
     const { id } = frame.segment;
     const counted = this.counts.get(id) ?? { frames: 0, firstSequence: undefined, lastSequence: undefined };
     counted.frames += 1;
@@ -115,31 +115,31 @@ async function readRows({
 }
 
 async function inspectRows(options: InspectWalOptions, rows: ReadonlyMap<string, Uint8Array>): Promise<InspectedLog> {
-  const format = rows.get(FORMAT_ROW);
+  const format = rows.get(FORMAT_ROW_KEY);
   if (format === undefined) throw new OpError("DL_ERR_DATA_LOST", `${options.dataDir} holds no log`);
   const { version, dataSetId } = readFormatRow(format);
-  const listRow = rows.get(SEGMENTS_ROW);
+  const listRow = rows.get(SEGMENT_LIST_ROW_KEY);
   const list = listRow === undefined ? { used: [], spares: [] } : decodeSegmentList(listRow);
   const removed = new RemovedReplicaSet();
   for (const key of [...rows.keys()].map(parseRemovedReplicaRowKey)) if (key !== undefined) removed.add(key);
   const merge = new CountingMerge(removed);
   const scan = new WalScanner(merge, options.crc32);
   const segments: {
-    readonly segment: ReturnType<typeof segmentFromRecord>;
+    readonly segment: ReturnType<typeof segmentFromListItem>;
     readonly foundBytes: number | undefined;
   }[] = [];
   for (const record of list.used) {
-    const segment = segmentFromRecord({ crc32: options.crc32, dataSetId }, record, undefined);
+    const segment = segmentFromListItem({ crc32: options.crc32, dataSetId }, record, undefined);
     const bytes = await readFile(options.files, `${options.walDir}/${segment.fileName}`);
     segment.damaged = false;
     if (bytes === undefined) scan.missing(segment);
     else scan.segment(segment, bytes.subarray(0, segment.length));
     segments.push({ segment, foundBytes: bytes?.length });
   }
-  const floor = rows.get(MIN_DURABLE_SEQUENCE_ROW);
+  const floor = rows.get(MIN_DURABLE_SEQUENCE_ROW_KEY);
   const found = scan.finish(floor === undefined ? 0 : readNumberRow(floor));
   merge.finish();
-  const incomplete = rows.get(LOST_RECORDS_ROW);
+  const incomplete = rows.get(LOST_RECORDS_ROW_KEY);
   return {
     formatVersion: version,
     dataSetId,

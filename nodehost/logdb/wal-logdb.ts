@@ -19,7 +19,7 @@ import { type PreparedAppend, prepareAppend, type WalReplicaRegistry } from "./w
 import { MovedError, readBlocks } from "./wal-reader.js";
 import { reclaimableBytes, WalBlockRelocator } from "./wal-relocate.js";
 import type { WalBlockLocation } from "./wal-replica.js";
-import { encodeNumberRow, MIN_DURABLE_SEQUENCE_ROW, removedReplicaRowKey } from "./wal-rows.js";
+import { encodeNumberRow, MIN_DURABLE_SEQUENCE_ROW_KEY, removedReplicaRowKey } from "./wal-rows.js";
 import { WalWriter, type WalWriterOptions } from "./wal-writer.js";
 
 /** The metrics of the write-ahead log. */
@@ -67,7 +67,7 @@ interface Job {
 }
 
 /** The implementation of `WalLogDb`. It queues appends, and writes each of them durably as one frame. */
-export class WalLog implements WalLogDb {
+export class WalLogDbImpl implements WalLogDb {
   readonly #start: WalStartState;
   readonly #env: Env;
   readonly #replicas: WalReplicaRegistry;
@@ -394,7 +394,7 @@ export class WalLog implements WalLogDb {
     const value = encodeNumberRow(this.#writer.sequence);
     const rows = this.#removedRows.map((key) => ({ key: removedReplicaRowKey(key), value }));
     this.#removedRows = [];
-    return [...rows, { key: MIN_DURABLE_SEQUENCE_ROW, value }];
+    return [...rows, { key: MIN_DURABLE_SEQUENCE_ROW_KEY, value }];
   }
 
   #idle(): void {

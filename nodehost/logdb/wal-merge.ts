@@ -9,19 +9,19 @@
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
 import type { ReplicaKey } from "./port.js";
-import { FrameKind, type TocEntry } from "./wal-format.js";
+import { FrameKind, type FrameTocEntry } from "./wal-format.js";
 import {
-  type CheckpointRow,
   type DecodedUpdate,
   decodeBootstrap,
   decodeSnapshotMeta,
   decodeUpdate,
-  readCheckpointRow,
+  type ReplicaCheckpoint,
+  readReplicaCheckpoint,
 } from "./wal-record.js";
 import { type RemovedReplicaSet, WalReplica, WalReplicaTable, type WalSegment } from "./wal-replica.js";
 
 /** A frame (one write of the log) with valid checksums. */
-export interface GoodFrame {
+export interface VerifiedFrame {
   readonly kind: FrameKind;
   readonly sequence: number;
   readonly segment: WalSegment;
@@ -29,14 +29,14 @@ export interface GoodFrame {
   readonly bytes: Uint8Array;
   /** The offset of the frame's body in `bytes`. */
   readonly bodyAt: number;
-  readonly toc: readonly TocEntry[];
+  readonly toc: readonly FrameTocEntry[];
 }
 
 /** Frames (writes of the log) that were durable once and cannot be read. */
 export interface LostFrames {
   readonly what: string;
   /** The tables of contents of the lost frames, as far as they are still readable. */
-  readonly named: readonly { readonly kind: FrameKind; readonly toc: readonly TocEntry[] }[];
+  readonly named: readonly { readonly kind: FrameKind; readonly toc: readonly FrameTocEntry[] }[];
   /** True if some of the lost frames could not be identified. */
   readonly unknown: boolean;
 }
@@ -64,7 +64,7 @@ export class WalReplay {
     this.removed = removed;
   }
 
-  frame(frame: GoodFrame): void {
+  frame(frame: VerifiedFrame): void {
     if (frame.kind === FrameKind.Data) for (const entry of frame.toc) this.#record(frame, entry);
     if (frame.kind === FrameKind.Checkpoint) this.#checkpoint(frame);
   }
@@ -130,7 +130,7 @@ export class WalReplay {
     return replica;
   }
 
-  #record(frame: GoodFrame, entry: TocEntry): void {
+  #record(frame: VerifiedFrame, entry: FrameTocEntry): void {
     if (this.removed.has(entry)) return;
     const replica = this.#replica(entry);
     const doubt = this.#doubts.get(replica);
@@ -147,7 +147,7 @@ export class WalReplay {
     }
   }
 
-  #apply(replica: WalReplica, update: DecodedUpdate, { segment, sequence }: GoodFrame): void {
+  #apply(replica: WalReplica, update: DecodedUpdate, { segment, sequence }: VerifiedFrame): void {
     if (update.remove) {
       this.#remove(replica);
       return;
@@ -186,14 +186,14 @@ export class WalReplay {
     this.#doubts.delete(replica);
   }
 
-  #checkpoint(frame: GoodFrame): void {
+  #checkpoint(frame: VerifiedFrame): void {
     this.incomplete = undefined;
     const listed = new Set<WalReplica>();
     for (const entry of frame.toc) {
       if (this.removed.has(entry)) continue;
       const replica = this.#replica(entry);
       listed.add(replica);
-      const row = readCheckpointRow(frame.bytes, frame.bodyAt + entry.offset, entry.length);
+      const row = readReplicaCheckpoint(frame.bytes, frame.bodyAt + entry.offset, entry.length);
       const doubt = this.#doubts.get(replica);
       const same = replica.lastSequence === entry.previousSequence && doubt?.broken === undefined;
       if (same && agrees(replica, row)) {
@@ -213,7 +213,7 @@ export class WalReplay {
   /**
    * Replaces the replica's replayed state, which is incomplete, by the checkpoint's state. Replay continues from there.
    */
-  #adopt(replica: WalReplica, row: CheckpointRow, lastSequence: number): void {
+  #adopt(replica: WalReplica, row: ReplicaCheckpoint, lastSequence: number): void {
     if (row.bootstrap.length > 0) decodeBootstrap(row.bootstrap);
     replica.bootstrapBytes = row.bootstrap;
     replica.hardState = row.hardState;
@@ -226,7 +226,7 @@ export class WalReplay {
   }
 }
 
-function agrees(replica: WalReplica, row: CheckpointRow): boolean {
+function agrees(replica: WalReplica, row: ReplicaCheckpoint): boolean {
   const { log, hardState } = replica;
   return (
     replica.fence === row.fence &&

@@ -14,15 +14,15 @@ import { LIMITS } from "../../shared/limits.js";
 import type { DataSetId } from "../../shared/types/ids.js";
 import type { CheckpointStore, CheckpointStoreFactory } from "./checkpoint-store.js";
 import { FrameKind, WAL_BLOCK_BYTES } from "./wal-format.js";
-import { WalLog, type WalLogDb, type WalStartState } from "./wal-logdb.js";
+import { type WalLogDb, WalLogDbImpl, type WalStartState } from "./wal-logdb.js";
 import { WalReplay } from "./wal-merge.js";
 import { RemovedReplicaSet, type WalSegment } from "./wal-replica.js";
 import {
   encodeFormatRow,
   encodeNumberRow,
-  FORMAT_ROW,
-  LOST_RECORDS_ROW,
-  MIN_DURABLE_SEQUENCE_ROW,
+  FORMAT_ROW_KEY,
+  LOST_RECORDS_ROW_KEY,
+  MIN_DURABLE_SEQUENCE_ROW_KEY,
   parseRemovedReplicaRowKey,
   readFormatRow,
   readNumberRow,
@@ -31,7 +31,7 @@ import { WalScanner, type WalScanResult } from "./wal-scan.js";
 import {
   decodeSegmentList,
   isSegmentFileName,
-  SEGMENTS_ROW,
+  SEGMENT_LIST_ROW_KEY,
   type SegmentList,
   SegmentSet,
   type SegmentSizes,
@@ -76,7 +76,7 @@ interface Opening {
 
 /** The resources to release if opening fails. */
 interface OpenResources {
-  log: WalLog | undefined;
+  log: WalLogDbImpl | undefined;
   store: CheckpointStore | undefined;
   segments: SegmentSet | undefined;
   fail: (error: Error) => void;
@@ -148,7 +148,7 @@ function typed(error: unknown): Error {
 async function checkDirectories(opening: Opening, rows: ReadonlyMap<string, Uint8Array>): Promise<void> {
   const { files, walDir, dataDir, dataSetId } = opening.options;
   const present = (await files.list(walDir)).filter(isSegmentFileName);
-  const format = rows.get(FORMAT_ROW);
+  const format = rows.get(FORMAT_ROW_KEY);
   if (format === undefined) {
     if (present.length > 0) {
       const rows = `${dataDir}/checkpoint/data.mdb`;
@@ -158,7 +158,7 @@ async function checkDirectories(opening: Opening, rows: ReadonlyMap<string, Uint
         `${what}: it is damaged, or one of the two is of another data directory`,
       );
     }
-    const claim = { key: FORMAT_ROW, value: encodeFormatRow(dataSetId) };
+    const claim = { key: FORMAT_ROW_KEY, value: encodeFormatRow(dataSetId) };
     await opening.watch.during("the first commit", opening.store.commit([claim]));
     return;
   }
@@ -172,7 +172,7 @@ async function checkDirectories(opening: Opening, rows: ReadonlyMap<string, Uint
   }
 }
 
-async function recover(opening: Opening, rows: ReadonlyMap<string, Uint8Array>): Promise<WalLog> {
+async function recover(opening: Opening, rows: ReadonlyMap<string, Uint8Array>): Promise<WalLogDbImpl> {
   const { options, segments, merge } = opening;
   await segments.openListed(listOf(rows));
   const scan = new WalScanner(merge, options.env.crc32);
@@ -186,20 +186,20 @@ async function recover(opening: Opening, rows: ReadonlyMap<string, Uint8Array>):
     const bytes = new Uint8Array(segment.length);
     scan.segment(segment, bytes.subarray(0, await segment.handle.read(bytes, 0)));
   }
-  const floor = rows.get(MIN_DURABLE_SEQUENCE_ROW);
+  const floor = rows.get(MIN_DURABLE_SEQUENCE_ROW_KEY);
   const found = scan.finish(floor === undefined ? 0 : readNumberRow(floor));
   merge.finish();
   await syncRecoveredLog(opening, found);
-  const incomplete = merge.incomplete ?? textOf(rows.get(LOST_RECORDS_ROW));
+  const incomplete = merge.incomplete ?? textOf(rows.get(LOST_RECORDS_ROW_KEY));
   // This row records that the log has lost data. Commit it before a new segment begins. The segment's checkpoint frame
   // claims to list all replicas, so without the row the next start would wrongly consider the log complete.
-  if (incomplete !== undefined && !rows.has(LOST_RECORDS_ROW)) {
-    await segments.commit([{ key: LOST_RECORDS_ROW, value: new TextEncoder().encode(incomplete) }]);
+  if (incomplete !== undefined && !rows.has(LOST_RECORDS_ROW_KEY)) {
+    await segments.commit([{ key: LOST_RECORDS_ROW_KEY, value: new TextEncoder().encode(incomplete) }]);
   }
-  const log = new WalLog(startOf(opening, found, incomplete));
+  const log = new WalLogDbImpl(startOf(opening, found, incomplete));
   if (found.corrupt || found.current === undefined) await log.begin();
   if (found.corrupt || floor === undefined) {
-    await segments.commit([{ key: MIN_DURABLE_SEQUENCE_ROW, value: encodeNumberRow(log.durableSequence()) }]);
+    await segments.commit([{ key: MIN_DURABLE_SEQUENCE_ROW_KEY, value: encodeNumberRow(log.durableSequence()) }]);
   }
   log.opened();
   return log;
@@ -291,7 +291,7 @@ function unusedAfter(used: readonly WalSegment[], current: WalSegment | undefine
 }
 
 function listOf(rows: ReadonlyMap<string, Uint8Array>): SegmentList {
-  const row = rows.get(SEGMENTS_ROW);
+  const row = rows.get(SEGMENT_LIST_ROW_KEY);
   return row === undefined ? { used: [], spares: [] } : decodeSegmentList(row);
 }
 

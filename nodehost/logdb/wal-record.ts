@@ -91,7 +91,7 @@ export function writeUpdate(
 
 type Placed<B> = (block: B, offset: number) => void;
 
-function writeBlock<B extends RecordBlock>(frame: FrameBuilder, block: B, placed: Placed<B>): void {
+function writeBlock<B extends BlockToWrite>(frame: FrameBuilder, block: B, placed: Placed<B>): void {
   frame.u64(block.first);
   frame.u64(block.last);
   frame.u32(block.bytes.length);
@@ -101,14 +101,14 @@ function writeBlock<B extends RecordBlock>(frame: FrameBuilder, block: B, placed
 }
 
 /** Entries [first, last] of an encoded block. */
-export interface RecordBlock {
+export interface BlockToWrite {
   readonly first: Index;
   readonly last: Index;
   readonly bytes: Uint8Array;
 }
 
 /** Returns the size of the record that `writeRelocationRecord` writes for these blocks. */
-export function relocationRecordBytes(blocks: readonly RecordBlock[]): number {
+export function relocationRecordBytes(blocks: readonly BlockToWrite[]): number {
   let bytes = RECORD_FIXED_BYTES;
   for (const block of blocks) bytes += RECORD_BLOCK_BYTES + block.bytes.length;
   return bytes;
@@ -118,7 +118,7 @@ export function relocationRecordBytes(blocks: readonly RecordBlock[]): number {
  * Writes a record that moves blocks into this frame. The blocks are already in the log. `relocationRecordBytes` returns
  * the record's size.
  */
-export function writeRelocationRecord<B extends RecordBlock>(
+export function writeRelocationRecord<B extends BlockToWrite>(
   frame: FrameBuilder,
   blocks: readonly B[],
   placed: Placed<B>,
@@ -135,7 +135,7 @@ function writeBlob(frame: FrameBuilder, bytes: Uint8Array): void {
 }
 
 /** The range of a block's entries, and the block's position in a record. */
-export interface StoredBlock {
+export interface DecodedBlockRef {
   readonly first: Index;
   readonly last: Index;
   readonly term: Term;
@@ -156,7 +156,7 @@ export interface DecodedUpdate {
   readonly fence: FenceReason | undefined;
   /** True if the blocks have only moved to a new position on disk. The log's content stays the same. */
   readonly relocated: boolean;
-  readonly blocks: readonly StoredBlock[];
+  readonly blocks: readonly DecodedBlockRef[];
 }
 
 /** Decodes one record of a data frame, whose checksum must already be verified. Throws MalformedError. */
@@ -171,7 +171,7 @@ export function decodeUpdate(bytes: Uint8Array, offset: number, length: number):
   const compactTerm = compact ? r.u64() : 0;
   const bootstrap = (flags & Flag.Bootstrap) !== 0 ? r.blob() : undefined;
   const snapshot = (flags & Flag.Snapshot) !== 0 ? r.blob() : undefined;
-  const blocks: StoredBlock[] = [];
+  const blocks: DecodedBlockRef[] = [];
   for (let i = 0; i < count; i++) blocks.push(decodeBlock(r));
   r.end();
   return {
@@ -188,7 +188,7 @@ export function decodeUpdate(bytes: Uint8Array, offset: number, length: number):
   };
 }
 
-function decodeBlock(r: ByteReader): StoredBlock {
+function decodeBlock(r: ByteReader): DecodedBlockRef {
   const first = r.u64();
   const last = r.u64();
   const length = r.u32();
@@ -200,7 +200,7 @@ function decodeBlock(r: ByteReader): StoredBlock {
 }
 
 /** The whole state of a replica without its entries, as in a checkpoint frame. */
-export interface CheckpointRow {
+export interface ReplicaCheckpoint {
   readonly hardState: HardState;
   readonly first: Index;
   readonly last: Index;
@@ -212,13 +212,13 @@ export interface CheckpointRow {
   readonly fence: FenceReason | undefined;
 }
 
-/** Returns the number of bytes that `writeCheckpointRow` writes for this row. */
-export function checkpointRowBytes(row: CheckpointRow): number {
+/** Returns the number of bytes that `writeReplicaCheckpoint` writes for this row. */
+export function replicaCheckpointBytes(row: ReplicaCheckpoint): number {
   return 56 + row.bootstrap.length + row.snapshot.length + 8 + damageBytes(row).length;
 }
 
 /** Writes the state of one replica into a checkpoint frame. */
-export function writeCheckpointRow(frame: FrameBuilder, row: CheckpointRow): void {
+export function writeReplicaCheckpoint(frame: FrameBuilder, row: ReplicaCheckpoint): void {
   const damage = damageBytes(row);
   frame.u32((row.damage === undefined ? 0 : Flag.Damage) | fenceFlag(row.fence));
   frame.u32(damage.length);
@@ -234,7 +234,7 @@ export function writeCheckpointRow(frame: FrameBuilder, row: CheckpointRow): voi
 }
 
 /** Decodes one row of a checkpoint. Throws MalformedError. */
-export function readCheckpointRow(bytes: Uint8Array, offset: number, length: number): CheckpointRow {
+export function readReplicaCheckpoint(bytes: Uint8Array, offset: number, length: number): ReplicaCheckpoint {
   const r = new ByteReader(bytes, offset, offset + length);
   const flags = r.u32();
   const damageLength = r.u32();
@@ -264,7 +264,7 @@ function fenceOf(flags: number): FenceReason | undefined {
   return (flags & Flag.FencedRemoved) !== 0 ? "removed" : undefined;
 }
 
-function damageBytes(row: CheckpointRow): Uint8Array {
+function damageBytes(row: ReplicaCheckpoint): Uint8Array {
   return row.damage === undefined ? EMPTY : new TextEncoder().encode(row.damage);
 }
 

@@ -9,7 +9,7 @@ import {
   dumpLogDb,
   hardStateOf,
   LogModel,
-  makeBlock,
+  makeEntryBlock,
   makeSnapshotMeta,
   runPendingCallbacks,
 } from "../testkit/logdb/support.js";
@@ -120,7 +120,7 @@ test("entries that are truncated or compacted before their record is written are
     const jobs = [[entry(B, index, 8000)]];
     if (index % 5 === 0) jobs.push([compacted(B, index)]);
     if (index === 40)
-      jobs.push([{ ...A, blocks: [makeBlock(A.shardId, 12, 2, { count: 2 })], hardState: hardStateOf(2, 3) }]);
+      jobs.push([{ ...A, blocks: [makeEntryBlock(A.shardId, 12, 2, { count: 2 })], hardState: hardStateOf(2, 3) }]);
     if (index === 41) jobs.push([compacted(A, 4)]);
     for (const updates of jobs) model.apply(updates);
     await Promise.all(jobs.map((updates) => db.append(updates)));

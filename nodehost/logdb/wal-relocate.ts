@@ -23,7 +23,7 @@ import type { ReplicaKey } from "./port.js";
 import { describeReplicaKey } from "./update-check.js";
 import type { FramePosition, PreparedAppend } from "./wal-batch.js";
 import type { FrameBuilder } from "./wal-format.js";
-import { type RecordBlock, relocationRecordBytes, writeRelocationRecord } from "./wal-record.js";
+import { type BlockToWrite, relocationRecordBytes, writeRelocationRecord } from "./wal-record.js";
 import type { WalBlockLocation, WalReplica, WalReplicaTable, WalSegment } from "./wal-replica.js";
 
 /** Maximum size of the blocks in one record. */
@@ -81,7 +81,7 @@ interface Move {
   readonly range: WalBlockLocation;
 }
 
-interface MovedBlock extends RecordBlock {
+interface MovedBlock extends BlockToWrite {
   readonly range: WalBlockLocation;
 }
 

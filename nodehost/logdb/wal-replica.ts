@@ -12,7 +12,7 @@ import type { BootstrapRecord, FenceReason, RecoveredReplica, ReplicaKey } from 
 import { type LogRange, ReplicaLog } from "./replica-log.js";
 import type { ProjectedLogState } from "./update-check.js";
 import type { SegmentIdentity } from "./wal-format.js";
-import { type CheckpointRow, decodeBootstrap } from "./wal-record.js";
+import { decodeBootstrap, type ReplicaCheckpoint } from "./wal-record.js";
 
 /** One segment file in use. */
 export interface WalSegment extends SegmentIdentity {
@@ -118,7 +118,7 @@ export class WalReplica implements ReplicaKey {
     return fence === undefined ? found : Object.assign(found, { fence });
   }
 
-  row(): CheckpointRow {
+  row(): ReplicaCheckpoint {
     const { first, last, precedingTerm } = this.log;
     const { hardState, bootstrapBytes: bootstrap, snapshotBytes: snapshot, damage, fence } = this;
     return { hardState, first, last, precedingTerm, bootstrap, snapshot, damage, fence };

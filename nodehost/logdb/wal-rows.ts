@@ -5,14 +5,14 @@ import type { DataSetId } from "../../shared/types/ids.js";
 import type { ReplicaKey } from "./port.js";
 
 /** Key of the row that stores the log's format version and the id of its data set. */
-export const FORMAT_ROW = "format";
+export const FORMAT_ROW_KEY = "format";
 /**
  * Key of the row that stores the log's floor: a sequence that was durable when the row was written. If the log ends
  * below that sequence, its tail is lost.
  */
-export const MIN_DURABLE_SEQUENCE_ROW = "floor";
+export const MIN_DURABLE_SEQUENCE_ROW_KEY = "floor";
 /** Key of the row that exists if the log has lost records of unknown replicas. Its value says what is lost. */
-export const LOST_RECORDS_ROW = "incomplete";
+export const LOST_RECORDS_ROW_KEY = "incomplete";
 const REMOVED_PREFIX = "removed/";
 
 /** Returns the key of the row that marks this replica as removed. */
@@ -40,17 +40,17 @@ export function readNumberRow(bytes: Uint8Array): number {
   return value;
 }
 
-/** The log's format version, which is stored in `FORMAT_ROW`. Frame headers have a version of their own. */
+/** The log's format version, which is stored in `FORMAT_ROW_KEY`. Frame headers have a version of their own. */
 const LOG_FORMAT_VERSION = 2;
 
-/** Encodes the value of `FORMAT_ROW`. */
+/** Encodes the value of `FORMAT_ROW_KEY`. */
 export function encodeFormatRow(dataSetId: DataSetId): Uint8Array {
   return new ByteWriter(64).u32(LOG_FORMAT_VERSION).text(dataSetId).finish();
 }
 
 /**
- * Decodes the value of `FORMAT_ROW`. Throws MalformedError if the bytes are invalid, and DL_ERR_VERSION if the log has
- * another format version.
+ * Decodes the value of `FORMAT_ROW_KEY`. Throws MalformedError if the bytes are invalid, and DL_ERR_VERSION if the log
+ * has another format version.
  */
 export function readFormatRow(bytes: Uint8Array): { readonly version: number; readonly dataSetId: DataSetId } {
   const r = new ByteReader(bytes);

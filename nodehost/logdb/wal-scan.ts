@@ -10,11 +10,11 @@
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import {
   type FrameHeader,
-  FrameHeaderCopy,
+  FrameHeaderPlacement,
   FrameKind,
   FrameParser,
+  type FrameTocEntry,
   frameLayout,
-  type TocEntry,
   WAL_BLOCK_BYTES,
 } from "./wal-format.js";
 import type { WalReplay } from "./wal-merge.js";
@@ -29,7 +29,7 @@ export interface WalScanResult {
   /** End of the last good frame in `current`. */
   readonly offset: number;
   /** The last good frame. Recovery must rewrite it in place, to make sure that it is durable. */
-  readonly lastFrame: LastFrame | undefined;
+  readonly lastFrame: LastVerifiedFrame | undefined;
   /**
    * Positions of the headers of a torn frame, which is a write that a crash has interrupted. The headers must be
    * overwritten with zeros, or a later scan could mistake them for another frame.
@@ -40,7 +40,7 @@ export interface WalScanResult {
 }
 
 /** The last good frame (write of the log) that a scan has found. `at` is its offset in its segment. */
-export interface LastFrame {
+export interface LastVerifiedFrame {
   readonly at: number;
   readonly kind: FrameKind;
   /** Returns the frame's bytes as they were written. */
@@ -54,7 +54,7 @@ export interface LastFrame {
 interface Gap {
   readonly where: string;
   /** The gap's damaged frames whose header is still readable, by sequence. */
-  readonly named: Map<number, { readonly kind: FrameKind; readonly toc: readonly TocEntry[] | undefined }>;
+  readonly named: Map<number, { readonly kind: FrameKind; readonly toc: readonly FrameTocEntry[] | undefined }>;
   /**
    * True if the gap is certainly lost data and not a torn write: a segment is missing or short, or the log ends below a
    * sequence that is known to have been durable.
@@ -72,7 +72,7 @@ export class WalScanner {
   #gap: Gap | undefined;
   #current: WalSegment | undefined;
   #offset = 0;
-  #lastFrame: LastFrame | undefined;
+  #lastFrame: LastVerifiedFrame | undefined;
   #corrupt = false;
 
   constructor(merge: WalReplay, crc32: Crc32) {
@@ -94,7 +94,7 @@ export class WalScanner {
       if (header === undefined || header.sequence <= this.#last) {
         this.#openGap(`${segment.fileName} at offset ${block * WAL_BLOCK_BYTES}`);
         block += 1;
-      } else if (header.part === FrameHeaderCopy.Head) {
+      } else if (header.part === FrameHeaderPlacement.Head) {
         this.#head(segment, parser, header, bytes);
         block += header.frameBlocks;
       } else {

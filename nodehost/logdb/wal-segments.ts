@@ -24,8 +24,8 @@ import type { IoDeadlineWatchdog } from "./wal-watch.js";
  */
 const ZERO_PIECE_BYTES = 32 * 1024;
 /**
- * Segments are zero-filled in steps, each of which ends with a sync. A step is larger than this only if appends would
- * otherwise have to wait.
+ * Minimum size of a zero-fill step. Segments are zero-filled in steps, each of which ends with a sync. If appends are
+ * about to run out of space, the steps grow, so that fewer syncs are needed and the segment is ready in time.
  */
 const ZERO_STEP_BYTES_MIN = 1024 * 1024;
 /**
@@ -36,7 +36,7 @@ const ZERO_STEP_BYTES_MAX = 32 * 1024 * 1024;
 const ZERO_SPEED_FACTOR = 2;
 
 /** Key of the checkpoint store's row that holds the `SegmentList`. */
-export const SEGMENTS_ROW = "segments";
+export const SEGMENT_LIST_ROW_KEY = "segments";
 /**
  * Maximum number of spare files that are kept for reuse. When its replicas are compacted, a busy log frees up to this
  * many segments at once. With fewer spares, some files would be removed, and soon be created and zero-filled again.
@@ -48,7 +48,7 @@ const FILE_PREFIX = "wal-";
 const FILE_SUFFIX = ".seg";
 
 /** One file in the segment list, which is kept in the checkpoint store. */
-export interface SegmentRecord {
+export interface SegmentListItem {
   readonly id: number;
   readonly generation: number;
   readonly length: number;
@@ -56,9 +56,9 @@ export interface SegmentRecord {
 
 /** The durable list of the log's segment files: those in use, oldest first, and the spare ones. */
 export interface SegmentList {
-  readonly used: readonly SegmentRecord[];
+  readonly used: readonly SegmentListItem[];
   /** Zero-filled files that can be reused under a new id. */
-  readonly spares: readonly SegmentRecord[];
+  readonly spares: readonly SegmentListItem[];
 }
 
 /** Returns the file name of the log segment with this id. */
@@ -94,7 +94,7 @@ export class SegmentSet {
   readonly #options: SegmentSetOptions;
   /** The segments in the durable list, oldest first. */
   readonly #used: WalSegment[] = [];
-  readonly #spares: SegmentRecord[] = [];
+  readonly #spares: SegmentListItem[] = [];
   #tail: Promise<unknown> = Promise.resolve();
   /** Maximum length of new segments. It is lowered while the disk has little free space. */
   lengthMax = Number.POSITIVE_INFINITY;
@@ -127,7 +127,7 @@ export class SegmentSet {
     for (const record of list.used) {
       const fileName = segmentFileName(record.id);
       const handle = present.has(fileName) ? await files.open(this.path(fileName), { durable: true }) : undefined;
-      this.#used.push(segmentFromRecord(this.#options, record, handle));
+      this.#used.push(segmentFromListItem(this.#options, record, handle));
     }
     for (const record of list.spares) if (present.has(segmentFileName(record.id))) this.#spares.push(record);
     const records = [...list.used, ...list.spares];
@@ -222,7 +222,7 @@ export class SegmentSet {
     const { files, watch } = this.#options;
     const path = this.path(segmentFileName(record.id));
     const handle = await watch.during("opening a segment", files.open(path, { durable: true }));
-    const segment = segmentFromRecord(this.#options, record, handle);
+    const segment = segmentFromListItem(this.#options, record, handle);
     this.#used.push(segment);
     if (spare !== undefined) this.#spares.splice(fit, 1);
     await this.#commitList([]).catch(async (error: unknown) => {
@@ -241,7 +241,7 @@ export class SegmentSet {
    * Creates a segment file. If the disk has no space for the regular length, the file is shorter, but at least
    * `minBytes` long.
    */
-  async #createWhatFits(record: SegmentRecord, minBytes: number, spaceLeft: () => number): Promise<SegmentRecord> {
+  async #createWhatFits(record: SegmentListItem, minBytes: number, spaceLeft: () => number): Promise<SegmentListItem> {
     const { files, walDir, sizes, watch } = this.#options;
     const least = roundUpToWalBlock(Math.max(minBytes, Math.min(LEAST_BYTES, sizes.firstBytes)));
     const freeBytes = await watch
@@ -259,7 +259,7 @@ export class SegmentSet {
     }
   }
 
-  async #create(record: SegmentRecord, spaceLeft: () => number): Promise<SegmentRecord> {
+  async #create(record: SegmentListItem, spaceLeft: () => number): Promise<SegmentListItem> {
     const { files, walDir, watch } = this.#options;
     const path = this.path(segmentFileName(record.id));
     try {
@@ -283,7 +283,7 @@ export class SegmentSet {
    * lacks the new name and still has the old name, whose file is gone. Recovery drops both the stale list item and the
    * unlisted file.
    */
-  async #reuse(spare: SegmentRecord, record: SegmentRecord): Promise<SegmentRecord> {
+  async #reuse(spare: SegmentListItem, record: SegmentListItem): Promise<SegmentListItem> {
     const { files, walDir, watch } = this.#options;
     const from = this.path(segmentFileName(spare.id));
     const to = this.path(segmentFileName(record.id));
@@ -327,7 +327,7 @@ export class SegmentSet {
 
   #commitList(rows: readonly CheckpointChange[]): Promise<void> {
     const value = encodeSegmentList({ used: this.#used, spares: this.#spares });
-    return this.#commit("the segment list", [...rows, { key: SEGMENTS_ROW, value }]);
+    return this.#commit("the segment list", [...rows, { key: SEGMENT_LIST_ROW_KEY, value }]);
   }
 
   async #commit(what: string, rows: readonly CheckpointChange[]): Promise<void> {
@@ -339,9 +339,9 @@ export class SegmentSet {
  * Builds the in-memory `WalSegment` for a segment file. It starts without live entries, and is marked as damaged if
  * there is no `handle`.
  */
-export function segmentFromRecord(
+export function segmentFromListItem(
   owner: { readonly crc32: Crc32; readonly dataSetId: DataSetId },
-  record: SegmentRecord,
+  record: SegmentListItem,
   handle: FileHandle | undefined,
 ): WalSegment {
   const { id, generation, length } = record;
@@ -360,11 +360,11 @@ function encodeSegmentList(list: SegmentList): Uint8Array {
   return w.finish();
 }
 
-/** Decodes the value of `SEGMENTS_ROW`. Throws MalformedError. */
+/** Decodes the value of `SEGMENT_LIST_ROW_KEY`. Throws MalformedError. */
 export function decodeSegmentList(bytes: Uint8Array): SegmentList {
   const r = new ByteReader(bytes);
-  const read = (): SegmentRecord[] => {
-    const records: SegmentRecord[] = [];
+  const read = (): SegmentListItem[] => {
+    const records: SegmentListItem[] = [];
     const count = r.u32();
     for (let i = 0; i < count; i++) records.push({ id: r.u64(), generation: r.u64(), length: r.u64() });
     return records;

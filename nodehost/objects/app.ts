@@ -8,8 +8,8 @@ import type { OptionNames } from "../../shared/input/option-names.js";
 import { LIMITS } from "../../shared/limits.js";
 import { checkWholeNumber } from "../../shared/objects/collection.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
-import { HOLDS_OBJECTS } from "../../shared/objects/port.js";
-import { CREATE_ON_DISK, checkStorage, type ObjectStorage } from "../../shared/types/storage.js";
+import { HOLDS_OBJECTS_MARKER } from "../../shared/objects/port.js";
+import { CREATE_DISK_STATE_MACHINE, checkStorageOption, type ObjectStorage } from "../../shared/types/storage.js";
 import type { App, OnDiskStateMachineFactory } from "../rsm/state-machine.js";
 import type * as MachineCode from "./machines.js";
 
@@ -48,7 +48,7 @@ export function definitionsByName(
 
 /**
  * Creates the app for a map of object definitions. All replicas share that map, so after changing the map, the caller
- * must call `redefine` on the host's `AttachedObjects` (api/host-calls.ts).
+ * must call `redefine` on the host's `HostObjectRuntime` (api/host-calls.ts).
  */
 export function createObjectApp(
   name: string,
@@ -68,11 +68,15 @@ export function createObjectApp(
   const onDisk: OnDiskStateMachineFactory = async (_, replicaId, { dataDir }) =>
     await (await machines()).onDisk(replicaId, dataDir);
   const app: App =
-    checkStorage(storage) === "disk"
+    checkStorageOption(storage) === "disk"
       ? { name, kind: "onDisk", create: onDisk }
       : { name, kind: "concurrent", create: async (_, replicaId) => (await machines()).inMemory(replicaId) };
   const createOnDisk = Object.assign(onDisk, { cacheBytes });
-  return Object.assign(app, { [HOLDS_OBJECTS]: true, [CREATE_ON_DISK]: createOnDisk, [TAKE_CODE]: takeCode });
+  return Object.assign(app, {
+    [HOLDS_OBJECTS_MARKER]: true,
+    [CREATE_DISK_STATE_MACHINE]: createOnDisk,
+    [TAKE_CODE]: takeCode,
+  });
 }
 
 /**
@@ -85,7 +89,7 @@ export function injectStateMachineModule(app: App | undefined, code: typeof Mach
 
 /** True if `objectApp` made the app. @internal */
 export function isObjectApp(app: App): boolean {
-  return HOLDS_OBJECTS in app;
+  return HOLDS_OBJECTS_MARKER in app;
 }
 
 /**

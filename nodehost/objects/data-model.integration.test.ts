@@ -12,7 +12,7 @@ import { eventually } from "../../test/kit/wait.js";
 import { type Collection, collection, defineObject, type ObjectStorage } from "../objects.js";
 import { TestObjects } from "../testkit/test-objects.js";
 import { indexStatusOf } from "./state/index-status.js";
-import type { ShardMachine } from "./state/machine.js";
+import type { BaseObjectMachine } from "./state/machine.js";
 
 const Box = boxOf(1);
 
@@ -79,7 +79,7 @@ async function withFaults(t: TestContext, storage: ObjectStorage): Promise<void>
 }
 
 /** True once the shards have done what a release asks of them, and count what the model counts. */
-function hasReleased(machines: readonly ShardMachine[], model: DataModel): boolean {
+function hasReleased(machines: readonly BaseObjectMachine[], model: DataModel): boolean {
   const statuses = machines.flatMap(indexStatusOf);
   const leftOut: Record<string, number> = {};
   for (const { name, failed } of statuses.flatMap(({ each = [] }) => each))

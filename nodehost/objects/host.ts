@@ -22,14 +22,14 @@ import type {
   ObjectWatchOptions,
 } from "../../shared/objects/port.js";
 import { isShardOperationCall } from "../../shared/objects/port.js";
-import { checkEmptyAsyncContext, createEmptyAsyncContext } from "../../shared/patches/empty-context.js";
+import { createEmptyAsyncContext, warnIfAsyncContextLeaks } from "../../shared/patches/empty-context.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { KeyspaceReport } from "../../shared/types/object-reports.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
-import { type OperationHostDeps, runHostOperation } from "./admin/shard-operations.js";
+import { type HostOperationDeps, runHostOperation } from "./admin/shard-operations.js";
 import { createSplitHooks } from "./admin/split-requests.js";
-import { type MethodNames, RolloutDetector, UnknownMethod } from "./calls/rollout.js";
+import { type MethodNamesByType, RolloutDetector, UnknownMethod } from "./calls/rollout.js";
 import { HostObjectClient } from "./host-peers.js";
 import { KeyspaceMeter } from "./metrics/keyspace-meter.js";
 import { objectMetrics } from "./metrics/object-metrics.js";
@@ -38,12 +38,12 @@ import { ObjectReplica } from "./object-replica.js";
 import { Application } from "./run/application.js";
 import { CrashMarker } from "./run/crash-marker.js";
 import { EffectScopes } from "./run/effect-scope.js";
-import { FIXED_BUDGETS, HeapBudgets } from "./run/heap-budgets.js";
+import { FIXED_SHARD_MEMORY_BUDGETS, HeapBudgets } from "./run/heap-budgets.js";
 import type { ObjectPeers, ReplicaPort } from "./run/replica-port.js";
 import { WITHDRAW_VERSIONS_MAX_MS } from "./run/runner-election.js";
 import { InterruptedAttemptsFile } from "./run/unsent-requeues.js";
 import { Watchdog } from "./run/watchdog.js";
-import { ShardMachine } from "./state/machine.js";
+import { BaseObjectMachine } from "./state/machine.js";
 
 /** Error reporting, command time limit and message routing for all objects of a host. */
 export interface ObjectCallsOptions {
@@ -82,7 +82,7 @@ export function objectCalls(host: ObjectHost, options: ObjectCallsOptions = {}):
 }
 
 /** Returns the `Env` from the host's options, or else creates a real one with the host's logger. */
-export function envOf({ options: { env, logger } }: ObjectHost): Env {
+export function hostEnvOrDefault({ options: { env, logger } }: ObjectHost): Env {
   return env ?? createRealEnv(logger === undefined ? {} : { logger });
 }
 
@@ -124,7 +124,7 @@ class HostObjects implements ObjectCalls {
   readonly #budgets: HeapBudgets | undefined;
   readonly #meter: KeyspaceMeter;
   readonly #rollout: RolloutDetector;
-  readonly #operated: OperationHostDeps;
+  readonly #operated: HostOperationDeps;
   readonly #finishMs: number;
   /**
    * An empty async context for batches of calls, which would otherwise inherit the context of the caller that opened
@@ -144,8 +144,8 @@ class HostObjects implements ObjectCalls {
     );
     const showsKeys = options.showKeys === true;
     const { dataDir } = host.options;
-    const env = envOf(host);
-    checkEmptyAsyncContext();
+    const env = hostEnvOrDefault(host);
+    warnIfAsyncContextLeaks();
     // Detach the timers from any caller's async context: commands, tasks and effects run in timer callbacks, and one
     // callback serves many callers.
     this.#env = { ...env, timers: detachedTimers(env.timers) };
@@ -241,7 +241,8 @@ class HostObjects implements ObjectCalls {
 
   requeueEffects(shardId: ShardId, replicaId: number | undefined, timeoutMs: number): Promise<void> | undefined {
     const machine = this.#host.machineOf(shardId);
-    if (!(machine instanceof ShardMachine) || machine.replicaId !== (replicaId ?? machine.replicaId)) return undefined;
+    if (!(machine instanceof BaseObjectMachine) || machine.replicaId !== (replicaId ?? machine.replicaId))
+      return undefined;
     return this.#replicas.get(machine)?.requeueEffects(timeoutMs);
   }
 
@@ -263,7 +264,7 @@ class HostObjects implements ObjectCalls {
     return objectMetrics(this.#meter.measure());
   }
 
-  #methodsOf(app: string): MethodNames {
+  #methodsOf(app: string): MethodNamesByType {
     for (const replica of this.#replicas.values())
       if (this.#appOf(replica.shardId) === app) return replica.methodNames();
     return new Map();
@@ -283,7 +284,8 @@ class HostObjects implements ObjectCalls {
    */
   async #followLeaders(): Promise<void> {
     for await (const { shardId } of this.#host.leaderUpdates()) {
-      if (!this.#isClosed && this.#host.machineOf(shardId) instanceof ShardMachine) this.#replica(shardId).review();
+      if (!this.#isClosed && this.#host.machineOf(shardId) instanceof BaseObjectMachine)
+        this.#replica(shardId).review();
     }
   }
 
@@ -292,7 +294,7 @@ class HostObjects implements ObjectCalls {
     const machine = this.#host.machineOf(shardId);
     const known = this.#replicas.get(machine);
     if (known !== undefined) return known;
-    if (!(machine instanceof ShardMachine)) {
+    if (!(machine instanceof BaseObjectMachine)) {
       // Throws if the host has no replica.
       const { role } = this.#host.getShardInfo(shardId, { skipStateHash: true });
       throw new OpError(
@@ -309,12 +311,12 @@ class HostObjects implements ObjectCalls {
     return replica;
   }
 
-  #portOf(shardId: ShardId, machine: ShardMachine): ReplicaPort {
+  #portOf(shardId: ShardId, machine: BaseObjectMachine): ReplicaPort {
     const host = this.#host;
     // Treat every call as if a remote client had sent it: it fails instead of waiting for a stalled replica or a leader
     // transfer. Every caller of an object, including this host's gateway, can fail over to another replica.
     const isRemote = true;
-    const isThis = (running: ShardMachine): void => {
+    const isThis = (running: BaseObjectMachine): void => {
       if (running !== machine) throw new OpError("DL_ERR_SHARD_NOT_READY", "the replica was started again");
     };
     const session = host.getNoOPSession(shardId);
@@ -326,7 +328,7 @@ class HostObjects implements ObjectCalls {
       shardId,
       machine,
       peers: this.#peers,
-      budgets: this.#budgets?.add(machine) ?? FIXED_BUDGETS,
+      budgets: this.#budgets?.add(machine) ?? FIXED_SHARD_MEMORY_BUDGETS,
       ...host.clock.ofReplica(shardId),
       level: () => host.featureLevelOf(shardId),
       keepLevel: (level) => void host.level.keep(level),

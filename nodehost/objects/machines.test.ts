@@ -12,7 +12,7 @@ import { NodeHost } from "../index.js";
 import { commitLmdb, openCheckedLmdb } from "../lmdb/index.js";
 import { objectApp } from "../objects.js";
 import type { App } from "../rsm/index.js";
-import { createRewriteQueue } from "./machines.js";
+import { createFileRewriteQueue } from "./machines.js";
 
 const Note = defineObject("note", { initial: () => ({}), commands: {} });
 const APPS = [objectApp("notes", [Note], { storage: "disk" }), kvDiskApp()];
@@ -50,7 +50,7 @@ for (const app of APPS) {
 }
 
 test("an aborted rewrite does not wait for its turn, and does not let the next one overtake", async () => {
-  const inTurn = createRewriteQueue();
+  const inTurn = createFileRewriteQueue();
   const begun: string[] = [];
   let endFirst = (): void => {};
   const firstEnded = new Promise<void>((resolve) => (endFirst = resolve));

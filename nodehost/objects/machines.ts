@@ -22,7 +22,7 @@ export function createStateMachineFactories(
   const cache = new TableCache(cacheBytes, cacheBytes);
   const decoded = new TableCache(LIMITS.objectCacheBytes);
   // Rewrite one file at a time, because concurrent rewrites would need disk space for all their copies.
-  const inTurn = createRewriteQueue();
+  const inTurn = createFileRewriteQueue();
   return {
     inMemory: (replicaId) => new ObjectMachine(replicaId, definitions, { cache: decoded }),
     async onDisk(replicaId, directory) {
@@ -34,10 +34,10 @@ export function createStateMachineFactories(
 }
 
 /**
- * Returns a `RewriteQueue`, which runs file rewrites one after the other. The type is spelled out, because importing
- * `RewriteQueue` would also pull in lmdb's types.
+ * Returns an `LmdbRewriteQueue`, which runs file rewrites one after the other. The type is spelled out, because
+ * importing `LmdbRewriteQueue` would also pull in lmdb's types.
  */
-export function createRewriteQueue(): <T>(rewrite: () => Promise<T>, signal?: AbortSignal) => Promise<T> {
+export function createFileRewriteQueue(): <T>(rewrite: () => Promise<T>, signal?: AbortSignal) => Promise<T> {
   let last: Promise<unknown> = Promise.resolve();
   return (rewrite, signal) => {
     const before = last;

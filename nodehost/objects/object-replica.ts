@@ -9,25 +9,25 @@ import type { ShardId } from "../../shared/types/ids.js";
 import { CallAdmission } from "./calls/admission.js";
 import { Calls } from "./calls/calls.js";
 import { ObjectReads } from "./calls/reads.js";
-import type { MethodNames } from "./calls/rollout.js";
+import type { MethodNamesByType } from "./calls/rollout.js";
 import { SplitCallForwarder } from "./calls/split-calls.js";
 import { EffectObjectCalls } from "./effects/inside-calls.js";
 import { EffectRunner } from "./effects/runner.js";
 import { ObjectShardMeter, type ObjectShardStats } from "./metrics/shard-figures.js";
 import type { Application } from "./run/application.js";
-import { BlockedTasks } from "./run/backpressure.js";
-import { CrashGuard } from "./run/crash-guard.js";
+import { BackpressuredTasks } from "./run/backpressure.js";
+import { TaskCrashGuard } from "./run/crash-guard.js";
 import type { CrashMarker } from "./run/crash-marker.js";
-import { Executor } from "./run/executor.js";
-import { mayRun } from "./run/gate.js";
+import { CommandExecutor } from "./run/executor.js";
+import { canRunInShardState } from "./run/gate.js";
 import { publicMethodNames } from "./run/method.js";
 import { MethodCounters, type MethodRunCounts } from "./run/method-counters.js";
 import type { ReplicaPort } from "./run/replica-port.js";
 import { RunnerElection } from "./run/runner-election.js";
 import { isEffect } from "./state/task.js";
 import { OutboxSender } from "./tasks/courier.js";
-import { Expirer } from "./tasks/expirer.js";
-import { ExpiryWaits } from "./tasks/expiry-waits.js";
+import { ObjectExpirer } from "./tasks/expirer.js";
+import { ExpiredObjectCallWaits } from "./tasks/expiry-waits.js";
 import { Inbox } from "./tasks/inbox.js";
 import { ShardMaintenanceJob } from "./tasks/maintenance.js";
 import { TaskScheduler } from "./tasks/scheduler.js";
@@ -39,19 +39,27 @@ function partsOf(replica: ReplicaPort, application: Application, marker: CrashMa
   const election = new RunnerElection(replica);
   const clock = new ShardClock(replica, election);
   const running = { ...replica, time: () => clock.now() };
-  const crashGuard = new CrashGuard(replica, marker, () => election.wakeJobs());
+  const crashGuard = new TaskCrashGuard(replica, marker, () => election.wakeJobs());
   const counters = new MethodCounters(application.countsKeys);
   const slices = replica.slices ?? new CallScheduler(replica.env);
 
   // Messages between shards.
-  const waiting = new BlockedTasks();
+  const waiting = new BackpressuredTasks();
   const inbox = new Inbox(replica, waiting);
   const courier = new OutboxSender(replica, election, inbox);
 
   // Commands and tasks.
-  const expirer = new Expirer(running, application.effects);
-  const expiry = new ExpiryWaits(replica, election, expirer);
-  const executor = new Executor(running, { election, application, courier, crashGuard, counters, expiry, slices });
+  const expirer = new ObjectExpirer(running, application.effects);
+  const expiry = new ExpiredObjectCallWaits(replica, election, expirer);
+  const executor = new CommandExecutor(running, {
+    election,
+    application,
+    courier,
+    crashGuard,
+    counters,
+    expiry,
+    slices,
+  });
   const scheduler = new TaskScheduler(running, { election, executor, crashGuard, waiting, expirer });
   const maintenance = new ShardMaintenanceJob(replica, election, application);
 
@@ -162,7 +170,7 @@ export class ObjectReplica {
    * False while a split blocks calls: in the parent shard once it is frozen, and in a child shard until it is thawed.
    */
   get takesCalls(): boolean {
-    return mayRun("command", this.#replica.machine);
+    return canRunInShardState("command", this.#replica.machine);
   }
 
   /**
@@ -185,7 +193,7 @@ export class ObjectReplica {
     return this.#parts.gauge.measure();
   }
 
-  methodNames(): MethodNames {
+  methodNames(): MethodNamesByType {
     const all = [...this.#replica.machine.definitions.values()];
     return new Map(all.map((definition) => [definition.name, new Set(publicMethodNames(definition))]));
   }

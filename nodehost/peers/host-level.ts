@@ -7,7 +7,7 @@
  * an older version can fall below the level at which data was written.
  */
 import type { Env } from "../../shared/env/env.js";
-import { oncePerMinute } from "../../shared/env/line-budget.js";
+import { createOncePerMinuteLogLimiter } from "../../shared/env/line-budget.js";
 import { errorText } from "../../shared/errors.js";
 import {
   FEATURE_LEVEL_MAX,
@@ -44,7 +44,7 @@ export class HostFeatureLevel {
 
   constructor(options: HostFeatureLevelOptions) {
     this.#options = options;
-    this.#mayLog = oncePerMinute(options.env.now);
+    this.#mayLog = createOncePerMinuteLogLimiter(options.env.now);
     this.#stored = options.stored;
     this.#wanted = options.stored;
     const requiredLevel = (): number => (options.hasMasters ? this.#wanted.levelInForce : 0);

@@ -5,14 +5,14 @@
  * A host's time advances with its monotonic clock, so one reading per connection is enough. The reading was taken
  * before it arrived, so a peer's time is never overestimated. The reading stays valid after the peer has disconnected.
  */
-import { type ClockVote, medianClockRange } from "../../shared/clock-votes.js";
+import { type HostClockOffset, medianClockRange } from "../../shared/clock-votes.js";
 import { machineOf } from "../../shared/input/host-port.js";
 import type { HostId, ReplicaId, Target, TimeMs } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import type { AddressBook, HelloWithBuild } from "../transport/index.js";
 
 /** One host's clock reading, with the host's Raft address and the name of its machine. */
-interface Clock extends ClockVote {
+interface Clock extends HostClockOffset {
   readonly raftAddress: string;
 }
 
@@ -71,7 +71,7 @@ export class PeerClocks {
    * Returns a placeholder for a member whose host has not reported its clock. The host's `machine` label is unknown, so
    * it counts as a separate machine, unless it has the same host name as a member that has reported.
    */
-  #unheard(target: Target, heard: readonly Clock[]): ClockVote {
+  #unheard(target: Target, heard: readonly Clock[]): HostClockOffset {
     const name = machineOf({ raftAddress: this.#addressBook.resolve(target) ?? target }) || target;
     const neighbour = heard.find(({ raftAddress }) => machineOf({ raftAddress }) === name);
     return { machine: neighbour?.machine ?? name, offsetMs: undefined };

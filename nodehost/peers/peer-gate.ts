@@ -1,6 +1,7 @@
 /**
- * The transport's handler: filters what arrives from other hosts before the engine gets it. PeerRegister decides which
- * peers are accepted. An accepted peer's messages wait until its incarnation is durably recorded on this host.
+ * The transport's handler: filters what arrives from other hosts before the engine gets it. DurablePeerRecordStore
+ * decides which peers are accepted. An accepted peer's messages wait until its incarnation is durably recorded on this
+ * host.
  *
  * A peer refuses the connection if it has seen a newer incarnation of this data directory, or a later position of this
  * directory's log. Invariant: a single such refusal stops all replicas in this directory permanently. The directory is
@@ -8,14 +9,14 @@
  * a quorum, because the other peers may not know about the newer incarnation.
  */
 import type { Counter, Env } from "../../shared/env/env.js";
-import { oncePerMinute } from "../../shared/env/line-budget.js";
+import { createOncePerMinuteLogLimiter } from "../../shared/env/line-budget.js";
 import { errorText, type OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { WireMessage } from "../../shared/raft/message.js";
 import type { HostPulse } from "../../shared/raft/pulse.js";
 import type { HostId, Target } from "../../shared/types/ids.js";
 import { HostMoveVerifier } from "../datadir/moved-hosts.js";
-import type { PeerRegister } from "../datadir/peer-register.js";
+import type { DurablePeerRecordStore } from "../datadir/peer-register.js";
 import type { DirectoryRefusal, Engine } from "../engine/index.js";
 import {
   type AddressBook,
@@ -30,13 +31,13 @@ import type { PeerClocks } from "./peer-clocks.js";
 import type { PeerConnectivityCheck } from "./peer-contacts.js";
 
 /** Instruction for operators, appended to errors about a refused directory. */
-export const REFUSED_DIRECTORY_ADVICE =
+export const REFUSED_DATA_DIRECTORY_ADVICE =
   "stop it permanently, let its replicas be replaced under new ids, and start this host again with an empty directory";
 
 export interface PeerMessageFilterOptions {
   readonly env: Env;
   readonly engine: Engine;
-  readonly peers: PeerRegister;
+  readonly peers: DurablePeerRecordStore;
   readonly addressBook: AddressBook;
   readonly transport: Pick<Transport, "beat" | "flush" | "peerAt">;
   readonly contacts: Pick<PeerConnectivityCheck, "onUnreachable">;
@@ -55,7 +56,7 @@ export class PeerMessageFilter implements TransportHandler {
 
   constructor(options: PeerMessageFilterOptions) {
     this.#options = options;
-    this.#mayLog = oncePerMinute(options.env.now);
+    this.#mayLog = createOncePerMinuteLogLimiter(options.env.now);
     this.#moved = new HostMoveVerifier(options.env, options.transport);
     this.#refusedPeers = options.env.metrics.counter(
       "drumline_peers_refused_total",
@@ -113,7 +114,7 @@ export class PeerMessageFilter implements TransportHandler {
     }
     if (!byPeer || (code !== "DL_ERR_DATA_STALE" && code !== "DL_ERR_HOST_CLONED")) return;
     const said = message.slice(message.lastIndexOf(PEER_ERROR_PREFIX) + PEER_ERROR_PREFIX.length);
-    this.refuse({ code, detail: `${peer} refuses this directory: ${said}; ${REFUSED_DIRECTORY_ADVICE}` });
+    this.refuse({ code, detail: `${peer} refuses this directory: ${said}; ${REFUSED_DATA_DIRECTORY_ADVICE}` });
   }
 
   async onSnapshot(from: Hello, header: SnapshotHeader, chunks: SnapshotChunks): Promise<void> {
@@ -164,6 +165,6 @@ export class PeerMessageFilter implements TransportHandler {
     }
     if (!peers.startedAfter(hello)) return;
     const what = `the process at ${raftAddress} has the same identity and started before this one`;
-    this.refuse({ code: "DL_ERR_HOST_CLONED", detail: `${what}; ${REFUSED_DIRECTORY_ADVICE}` });
+    this.refuse({ code: "DL_ERR_HOST_CLONED", detail: `${what}; ${REFUSED_DATA_DIRECTORY_ADVICE}` });
   }
 }

@@ -3,7 +3,7 @@
  * a connection is open, so it is checked for every message, not only in the handshake.
  */
 import { OpError } from "../../shared/errors.js";
-import { type Build, FEATURE_LEVEL_MAX, UNREPORTED_BUILD, versionOfLevel } from "../../shared/types/features.js";
+import { BUILD_IF_UNREPORTED, type Build, FEATURE_LEVEL_MAX, versionOfLevel } from "../../shared/types/features.js";
 import type { HostId, Target } from "../../shared/types/ids.js";
 import { VERSION } from "../../shared/version.js";
 import type { TransportFactory } from "../transport/index.js";
@@ -38,11 +38,11 @@ export interface PeerBuild extends Build {
  * transport, by default TCP.
  */
 export function withPeerRules(rules: PeerRules, make: TransportFactory = createTcpTransport): TransportFactory {
-  return (setup) => withPeerLevels(new PeerFeatureLevels(rules), make)(setup);
+  return (setup) => withPeerFeatureLevelCheck(new PeerFeatureLevels(rules), make)(setup);
 }
 
 /** Like `withPeerRules`, for a caller that also reads the levels of the peers. */
-export function withPeerLevels(levels: PeerFeatureLevels, make: TransportFactory): TransportFactory {
+export function withPeerFeatureLevelCheck(levels: PeerFeatureLevels, make: TransportFactory): TransportFactory {
   return (setup) => guarded(make({ ...setup, hello: () => ({ ...setup.hello(), build: levels.build() }) }), levels);
 }
 
@@ -74,7 +74,7 @@ export class PeerFeatureLevels {
 
   /** Records the level for a target, which may differ from the address that the peer reports in its handshake. */
   onConnected(target: Target, { build }: HelloWithBuild): void {
-    this.#levels.set(target, (build ?? UNREPORTED_BUILD).featureLevel);
+    this.#levels.set(target, (build ?? BUILD_IF_UNREPORTED).featureLevel);
   }
 
   /**
@@ -83,7 +83,7 @@ export class PeerFeatureLevels {
    */
   check({ hostId, raftAddress, build }: HelloWithBuild): void {
     const { version, featureLevel, requiredLevel, startedAtMs }: Omit<PeerBuild, "raftAddress"> = build ?? {
-      ...UNREPORTED_BUILD,
+      ...BUILD_IF_UNREPORTED,
       requiredLevel: 0,
     };
     for (const target of [hostId, raftAddress]) this.#levels.set(target, featureLevel);

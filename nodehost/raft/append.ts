@@ -6,12 +6,12 @@ import type { RaftState } from "./state.js";
  * Turns `body` into the next block (a batch of consecutive entries) of the log. It "seals" the block by giving it an
  * index, a term and a checksum, but does not append it.
  */
-export function sealNextBlock(s: RaftState, body: BlockBody): EntryBlock {
+export function buildNextEntryBlock(s: RaftState, body: BlockBody): EntryBlock {
   return sealBlock(body, { shardId: s.shardId, firstIndex: s.log.last + 1, term: s.term }, s.crc32);
 }
 
-/** Appends a block made by `sealNextBlock`. The next `takeOutput` sends it to the followers. */
-export function appendSealed(s: RaftState, block: EntryBlock): void {
+/** Appends a block made by `buildNextEntryBlock`. The next `takeOutput` sends it to the followers. */
+export function appendEntryBlock(s: RaftState, block: EntryBlock): void {
   s.log.append(block);
   s.replicateDue = true;
   s.activeMs = s.nowMs;
@@ -19,5 +19,5 @@ export function appendSealed(s: RaftState, block: EntryBlock): void {
 
 /** Appends an entry that the leader itself created. */
 export function appendLeaderEntry(s: RaftState, body: BlockBody): void {
-  appendSealed(s, sealNextBlock(s, body));
+  appendEntryBlock(s, buildNextEntryBlock(s, body));
 }

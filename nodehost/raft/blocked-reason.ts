@@ -13,14 +13,14 @@ import type { LeaderlessStatus, RaftStatus } from "./types.js";
  * Tells a candidate that this replica's log is more up to date than the candidate's. Sent together with the refusal of
  * a vote or pre-vote, because the refusal cannot carry a reason.
  */
-export function sendLogAhead(s: RaftState, to: ReplicaId): void {
+export function sendLogAheadOfCandidate(s: RaftState, to: ReplicaId): void {
   const { shardId, id: from, term, lineage } = s;
   const { last: lastIndex, lastTerm } = s.log;
   send(s, { type: MessageType.LogAhead, shardId, from, to, term, lineage, lastIndex, lastTerm });
 }
 
 /** Remembers the most up-to-date log that another voter or a witness has reported, until a leader is known. */
-export function handleLogAhead(s: RaftState, m: LogAheadMessage): void {
+export function handleLogAheadOfCandidate(s: RaftState, m: LogAheadMessage): void {
   const { lastIndex, lastTerm } = m;
   if (s.leaderId !== 0 || !s.voterIds.includes(m.from)) return;
   const known =
@@ -33,7 +33,7 @@ export function handleLogAhead(s: RaftState, m: LogAheadMessage): void {
  * Records that a member answered a vote or pre-vote request, whether it granted or refused. This is only for diagnosis:
  * a member that has answered is reachable, so the election is not waiting for that member.
  */
-export function recordVoteResponse(s: RaftState, { type, from }: Message): void {
+export function recordTimeOfVoteResponse(s: RaftState, { type, from }: Message): void {
   if (type !== MessageType.PreVoteResp && type !== MessageType.VoteResp) return;
   if (s.voterIds.includes(from)) s.answeredMs.set(from, s.nowMs);
 }
@@ -65,7 +65,7 @@ export function recordWitnessMismatch(s: RaftState, m: Message): void {
 }
 
 /** Explains in one sentence why this replica cannot lead or follow. Returns an empty string if no reason is known. */
-export function blockedReasonText(status: Pick<RaftStatus, "blockedReason" | "last" | "lastTerm">): string {
+export function explainWhyCannotLeadOrFollow(status: Pick<RaftStatus, "blockedReason" | "last" | "lastTerm">): string {
   const { blockedReason, last, lastTerm } = status;
   if (blockedReason === undefined) return "";
   const { by } = blockedReason;

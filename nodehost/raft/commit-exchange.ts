@@ -31,7 +31,7 @@ function tellCommit(s: RaftState, to: ReplicaId): void {
   send(s, { type: MessageType.CommitNews, shardId, from, to, term, lineage, index, entryTerm });
 }
 
-export function handleCommitNews(s: RaftState, m: CommitNewsMessage): void {
+export function handleCommitIndexExchange(s: RaftState, m: CommitNewsMessage): void {
   const { log } = s;
   if (m.lineage !== s.lineage) return;
   if (m.index < log.commit) tellCommit(s, m.from);

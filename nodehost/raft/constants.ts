@@ -2,7 +2,7 @@
 import { LIMITS } from "../../shared/limits.js";
 
 /** Highest term, lineage and index accepted from a peer. Far enough below 2^53 that additions to them stay exact. */
-export const RAFT_COUNTER_MAX = 2 ** 52;
+export const TERM_LINEAGE_AND_INDEX_MAX = 2 ** 52;
 /** Approximate maximum size of `Output.committed`; further entries follow with the next outputs. */
 export const OUTPUT_COMMITTED_BYTES_MAX = 4 * 1024 * 1024;
 /** Default of `RaftConfig.busyBytesMax`. */
@@ -17,18 +17,18 @@ export const READ_ROUNDS_MAX = 64;
  */
 export const READ_REQUESTS_MAX = LIMITS.readIndexQueueMax;
 /** Maximum size of `noticesSentMs`, the map that rate-limits RemovedNotice and Superseded messages. */
-export const NOTICE_RECIPIENTS_MAX = 1024;
+export const REMOVAL_NOTICE_RECIPIENTS_MAX = 1024;
 /**
  * Heartbeat interval, in election timeouts, of a leader that has lost contact with its quorum but does not step down. A
  * follower's randomized timeout is at most 2 election timeouts. This interval must be longer, so that a follower times
  * out even if it still gets the heartbeats. The followers can then elect another leader.
  */
-export const ISOLATED_HEARTBEAT_TIMEOUTS = 3;
+export const ISOLATED_HEARTBEAT_ELECTION_TIMEOUTS = 3;
 /** A leader abandons a snapshot stream that has not ended after this number of election timeouts. */
-export const SNAPSHOT_WAIT_TIMEOUTS = 600;
+export const SNAPSHOT_SEND_ELECTION_TIMEOUTS_MAX = 600;
 
 /**
  * A replica that avoids leadership waits this many extra election timeouts before it campaigns. That is enough for two
  * or three campaigns of other members.
  */
-export const AVOID_LEADERSHIP_TIMEOUTS = 4;
+export const AVOID_LEADERSHIP_ELECTION_TIMEOUTS = 4;

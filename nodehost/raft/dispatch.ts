@@ -30,8 +30,8 @@ import {
   type VoteMessage,
   type VoteRespMessage,
 } from "../../shared/raft/message.js";
-import { handleLogAhead, recordVoteResponse, recordWitnessMismatch } from "./blocked-reason.js";
-import { handleCommitNews } from "./commit-exchange.js";
+import { handleLogAheadOfCandidate, recordTimeOfVoteResponse, recordWitnessMismatch } from "./blocked-reason.js";
+import { handleCommitIndexExchange } from "./commit-exchange.js";
 import {
   handlePreVote,
   handlePreVoteResp,
@@ -43,17 +43,17 @@ import {
   refuseVote,
 } from "./election.js";
 import { handleHeartbeat, handleInstallSnapshot, handleReplicate } from "./follower.js";
-import { handleLeaseAsk, handleLeaseGrant, isBoundByLease } from "./lease.js";
-import { handleRemovalNotice, isFromRemoved, isOutdatedLineage } from "./membership.js";
+import { handleLeaseAsk, handleLeaseGrant, isVotingBarredByLease } from "./lease.js";
+import { handleRemovalNotice, rejectIfLineageOutdated, rejectIfSenderRemoved } from "./membership.js";
 import { handleMemoryReport } from "./memory-limit.js";
-import { handleLatePropose, handlePropose, handleProposeDropped } from "./proposals.js";
+import { handlePropose, handleProposeAfterStepDown, handleProposeDropped } from "./proposals.js";
 import { endsQuiescence, handleQuiesce, wake } from "./quiesce.js";
 import { handleReadIndex, handleReadIndexResp } from "./readindex.js";
 import { handleHeartbeatResp, handleReplicateResp } from "./replication.js";
 import { becomeFollower, scheduleCampaignRetry } from "./roles.js";
 import { sendHeartbeatResp } from "./send.js";
 import type { RaftState } from "./state.js";
-import { expectSuccessor } from "./transfer.js";
+import { expectNewLeaderAfterTransfer } from "./transfer.js";
 import type { RaftRole } from "./types.js";
 import { isWellFormedMessage } from "./validate.js";
 
@@ -95,8 +95,8 @@ const ALL: Pick<Row, 1 | 3 | 13 | 15 | 16 | 18 | 26 | 27> = {
   [MessageType.ProposeRefused]: handleProposeDropped,
   [MessageType.RemovedNotice]: handleRemovalNotice,
   [MessageType.Superseded]: handleRemovalNotice,
-  [MessageType.LogAhead]: handleLogAhead,
-  [MessageType.CommitNews]: handleCommitNews,
+  [MessageType.LogAhead]: handleLogAheadOfCandidate,
+  [MessageType.CommitNews]: handleCommitIndexExchange,
 };
 
 const FOLLOWER: Row = {
@@ -110,7 +110,7 @@ const FOLLOWER: Row = {
   [MessageType.InstallSnapshot]: handleInstallSnapshot,
   [MessageType.ReadIndex]: "ignore",
   [MessageType.ReadIndexResp]: handleReadIndexResp,
-  [MessageType.Propose]: handleLatePropose,
+  [MessageType.Propose]: handleProposeAfterStepDown,
   [MessageType.TimeoutNow]: handleTimeoutNow,
   [MessageType.MemoryReport]: "ignore",
   [MessageType.LeaseAsk]: handleLeaseAsk,
@@ -168,12 +168,12 @@ export function receive(s: RaftState, m: Message): void {
     if (!s.membership.removed.has(m.from)) handleRemovalNotice(s, m);
     return;
   }
-  if (isFromRemoved(s, m) || isOutdatedLineage(s, m)) return;
+  if (rejectIfSenderRemoved(s, m) || rejectIfLineageOutdated(s, m)) return;
   if (m.type === MessageType.CommitNews) {
-    handleCommitNews(s, m);
+    handleCommitIndexExchange(s, m);
     return;
   }
-  if (s.leaderId === 0) recordVoteResponse(s, m);
+  if (s.leaderId === 0) recordTimeOfVoteResponse(s, m);
   if (s.quiesced && endsQuiescence(s, m)) wake(s);
   if (!passesTermRule(s, m)) return;
   call(s, MESSAGE_HANDLERS_BY_ROLE[s.role], m.type, m);
@@ -197,7 +197,7 @@ function call<T extends MessageType>(
  */
 function passesTermRule(s: RaftState, m: Message): boolean {
   if ((m.type === MessageType.Vote && !m.transfer) || m.type === MessageType.PreVote) {
-    if (m.term >= s.term && (isBoundByLease(s) || isLeaderSticky(s, m.from))) return false;
+    if (m.term >= s.term && (isVotingBarredByLease(s) || isLeaderSticky(s, m.from))) return false;
   }
   if (m.term === s.term) return true;
   if (m.term < s.term) {
@@ -212,7 +212,7 @@ function passesTermRule(s: RaftState, m: Message): boolean {
   // ProposeRefused with a higher term comes from a former leader, so expect a new leader soon. This replica cannot
   // count on learning that from the successor's vote request: the request can arrive after the refusal, and a
   // non-voting member gets none at all.
-  if (m.type === MessageType.ProposeRefused) expectSuccessor(s);
+  if (m.type === MessageType.ProposeRefused) expectNewLeaderAfterTransfer(s);
   // The campaign was answered with a newer term, so retry it soon. Do this only with pre-vote, because then the
   // campaign itself does not raise the term.
   if (isLate && s.config.preVote) scheduleCampaignRetry(s);
@@ -230,7 +230,7 @@ function isCampaign(s: RaftState): boolean {
 function answerLowerTerm(s: RaftState, m: Message): void {
   if (m.type === MessageType.PreVote) refusePreVote(s, m.from);
   else if (m.type === MessageType.Vote) refuseVote(s, m.from);
-  else if (m.type === MessageType.Propose) handleLatePropose(s, m);
+  else if (m.type === MessageType.Propose) handleProposeAfterStepDown(s, m);
   // The refusal of a forwarded proposal stays valid in any later term, because a proposal is forwarded only once. Such
   // a late refusal is normal during a leadership transfer: the leader refuses proposals and also sends TimeoutNow, so
   // the transfer's target may already be a candidate in the next term when the refusal arrives.

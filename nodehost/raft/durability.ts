@@ -4,7 +4,7 @@
  * R10 in test/sim/raft/invariants).
  */
 import type { EntryBlock } from "../../shared/raft/block.js";
-import { sendPendingVote, tallyVotes, voteIsDurable } from "./election.js";
+import { isVoteDurable, sendPendingVote, tallyVotes } from "./election.js";
 import { pendingAckIndex, sendPendingAck } from "./follower.js";
 import { maybeCommit } from "./replication.js";
 import { sendDeferredMessages } from "./send.js";
@@ -18,15 +18,15 @@ import type { RaftUpdate } from "./types.js";
  * They would ask removed members for their votes, and a removed replica would campaign because it does not know of its
  * removal.
  */
-export function isUpdateDue(s: RaftState): boolean {
+export function hasUpdateToPersist(s: RaftState): boolean {
   if (s.term !== s.handedTerm || s.vote !== s.handedVote) return true;
   if (s.membership.configChangeIndex > s.handedCommit && s.log.commit > s.handedCommit) return true;
   return s.log.hasUnsaved || s.unsavedSnapshot !== undefined;
 }
 
 /** Returns what the log store must write next, and records it as handed over. Undefined if nothing is due. */
-export function takeUpdate(s: RaftState): RaftUpdate | undefined {
-  if (!isUpdateDue(s)) return undefined;
+export function takeUpdateToPersist(s: RaftState): RaftUpdate | undefined {
+  if (!hasUpdateToPersist(s)) return undefined;
   const { term, vote, unsavedSnapshot: meta } = s;
   s.sequence += 1;
   s.handedTerm = term;
@@ -54,7 +54,7 @@ export function handleUpdatesPersisted(s: RaftState, sequence: number): void {
     // A witness gets only entries that are durable on the leader (witness.ts). More entries are durable now, so they
     // can be sent to the witnesses.
     if (s.membership.witnesses.size > 0) s.replicateDue = true;
-  } else if (s.role === "candidate" && voteIsDurable(s)) {
+  } else if (s.role === "candidate" && isVoteDurable(s)) {
     s.votes.set(s.id, true);
     tallyVotes(s);
   }
@@ -62,11 +62,11 @@ export function handleUpdatesPersisted(s: RaftState, sequence: number): void {
 
 /** True if a pending vote or acknowledgement can be sent, because the state that it confirms is now durable. */
 export function isDurableResponseDue(s: RaftState): boolean {
-  return (s.owedVote !== 0 && voteIsDurable(s)) || pendingAckIndex(s) !== undefined;
+  return (s.owedVote !== 0 && isVoteDurable(s)) || pendingAckIndex(s) !== undefined;
 }
 
 /** Sends the pending vote and acknowledgement, provided that the state that they confirm is durable. */
 export function sendDurableResponses(s: RaftState): void {
-  if (s.owedVote !== 0 && voteIsDurable(s)) sendPendingVote(s);
+  if (s.owedVote !== 0 && isVoteDurable(s)) sendPendingVote(s);
   if (s.ackOwed) sendPendingAck(s);
 }

@@ -12,8 +12,8 @@ import { HEARTBEAT, membershipOf, Net, SHARD, T } from "../../test/kit/raft/raft
 import {
   DEFAULT_BUSY_LOG_BYTES_MAX,
   DEFERRED_MESSAGES_MAX,
-  NOTICE_RECIPIENTS_MAX,
-  SNAPSHOT_WAIT_TIMEOUTS,
+  REMOVAL_NOTICE_RECIPIENTS_MAX,
+  SNAPSHOT_SEND_ELECTION_TIMEOUTS_MAX,
 } from "./constants.js";
 
 function led(config = {}): Net {
@@ -129,7 +129,7 @@ test("messages that wait for a slow disk are bounded; a dropped proposal is repo
 });
 
 test("removal notices reach more removed members than are remembered", () => {
-  const removed = new Set(Array.from({ length: NOTICE_RECIPIENTS_MAX + 1 }, (_, i) => 100 + i));
+  const removed = new Set(Array.from({ length: REMOVAL_NOTICE_RECIPIENTS_MAX + 1 }, (_, i) => 100 + i));
   const net = new Net({ voters: [] });
   net.add(1, membershipOf([1, 2, 3], { removed }));
   for (const from of removed) net.deliver(heartbeatOf([from, 1, 5]));
@@ -253,7 +253,7 @@ test("a snapshot stream without any report for a long time is abandoned and prob
   net.isolate();
   net.elapse(2 * HEARTBEAT);
   assert.equal(peerOf(net, 3)?.state, "snapshot");
-  net.elapse((SNAPSHOT_WAIT_TIMEOUTS - 1) * T, HEARTBEAT);
+  net.elapse((SNAPSHOT_SEND_ELECTION_TIMEOUTS_MAX - 1) * T, HEARTBEAT);
   assert.equal(net.node(1).snapshotRequests.length, 1);
   net.elapse(2 * T);
   assert.equal(net.node(1).snapshotRequests.length, 2, "asked for again");

@@ -14,9 +14,9 @@ import {
   type VoteRespMessage,
 } from "../../shared/raft/message.js";
 import type { ReplicaId } from "../../shared/types/ids.js";
-import { sendLogAhead } from "./blocked-reason.js";
+import { sendLogAheadOfCandidate } from "./blocked-reason.js";
 import { exchangeCommitIndex } from "./commit-exchange.js";
-import { isBoundByLease } from "./lease.js";
+import { isVotingBarredByLease } from "./lease.js";
 import { voteResult } from "./quorum.js";
 import {
   becomeCandidate,
@@ -29,7 +29,7 @@ import {
 } from "./roles.js";
 import { send } from "./send.js";
 import type { RaftState } from "./state.js";
-import { expectSuccessor } from "./transfer.js";
+import { expectNewLeaderAfterTransfer } from "./transfer.js";
 
 /**
  * Starts a campaign, with a pre-vote first if configured. Requires `canCampaign`. This replica may have granted a read
@@ -37,7 +37,7 @@ import { expectSuccessor } from "./transfer.js";
  * waits another election timeout instead.
  */
 export function startElection(s: RaftState): void {
-  if (isBoundByLease(s)) {
+  if (isVotingBarredByLease(s)) {
     resetElectionTimer(s);
     return;
   }
@@ -60,7 +60,7 @@ export function startElection(s: RaftState): void {
 
 function runForLeader(s: RaftState, transfer: boolean): void {
   becomeCandidate(s);
-  if (transfer) expectSuccessor(s);
+  if (transfer) expectNewLeaderAfterTransfer(s);
   const { shardId, id: from, term, lineage } = s;
   const { last: lastIndex, lastTerm } = s.log;
   for (const to of s.voterIds) {
@@ -78,7 +78,7 @@ export function tallyVotes(s: RaftState): void {
   const result = voteResult(s.voterIds, s.votes);
   if (result === "lost") becomeFollower(s, s.term, 0);
   else if (result === "won" && s.role === "preCandidate") runForLeader(s, false);
-  else if (result === "won" && voteIsDurable(s)) becomeLeader(s);
+  else if (result === "won" && isVoteDurable(s)) becomeLeader(s);
 }
 
 /**
@@ -107,13 +107,13 @@ function canVoteFor(s: RaftState, candidate: ReplicaId): boolean {
  * message has the current term.
  */
 export function handleVote(s: RaftState, m: VoteMessage): void {
-  if (m.transfer) expectSuccessor(s);
+  if (m.transfer) expectNewLeaderAfterTransfer(s);
   if (canVoteFor(s, m.from) && s.log.isUpToDate(m.lastIndex, m.lastTerm)) {
     giveVote(s, m.from);
     return;
   }
   refuseVote(s, m.from);
-  if (!s.log.isUpToDate(m.lastIndex, m.lastTerm)) sendLogAhead(s, m.from);
+  if (!s.log.isUpToDate(m.lastIndex, m.lastTerm)) sendLogAheadOfCandidate(s, m.from);
 }
 
 /** Refuses a vote. Also used for a candidate of a lower term, which learns the current term from the response. */
@@ -122,14 +122,14 @@ export function refuseVote(s: RaftState, to: ReplicaId): void {
   send(s, { type: MessageType.VoteResp, shardId, from, to, term, lineage, granted: false });
 }
 
-/** Sends the vote that this replica has granted, but has held back until it was durable. Requires `voteIsDurable`. */
+/** Sends the vote that this replica has granted, but has held back until it was durable. Requires `isVoteDurable`. */
 export function sendPendingVote(s: RaftState): void {
   const { shardId, id: from, term, lineage, owedVote: to } = s;
   s.owedVote = 0;
   send(s, { type: MessageType.VoteResp, shardId, from, to, term, lineage, granted: true });
 }
 
-export function voteIsDurable(s: RaftState): boolean {
+export function isVoteDurable(s: RaftState): boolean {
   return s.durableTerm === s.term && s.durableVote === s.vote;
 }
 
@@ -146,7 +146,7 @@ export function handlePreVote(s: RaftState, m: PreVoteMessage): void {
   const granted = (m.term > s.term || canVoteFor(s, m.from)) && isUpToDate;
   if (!granted) {
     refusePreVote(s, m.from);
-    if (!isUpToDate) sendLogAhead(s, m.from);
+    if (!isUpToDate) sendLogAheadOfCandidate(s, m.from);
     return;
   }
   const { shardId, id: from, lineage } = s;
@@ -178,7 +178,7 @@ export function handleTimeoutNow(s: RaftState, m: TimeoutNowMessage): void {
  * TimeoutNow as soon as it has applied its own removal, but this replica must not campaign until it has applied that
  * removal too.
  */
-export function campaignIfAsked(s: RaftState): void {
+export function campaignIfTimeoutNowPending(s: RaftState): void {
   if (s.askedTerm !== s.term || s.role !== "follower" || !canCampaign(s)) return;
   s.askedTerm = 0;
   runForLeader(s, true);

@@ -14,7 +14,7 @@ import {
   type ReplicateMessage,
 } from "../../shared/raft/message.js";
 import type { Index, ReplicaId } from "../../shared/types/ids.js";
-import { reportMemory } from "./memory-limit.js";
+import { reportLogMemoryToLeader } from "./memory-limit.js";
 import { findConflictByTerm } from "./replication.js";
 import { becomeFollower, resetElectionTimer } from "./roles.js";
 import { send, sendHeartbeatResp } from "./send.js";
@@ -42,7 +42,7 @@ export function handleHeartbeat(s: RaftState, m: HeartbeatMessage): void {
   if (!acceptLeader(s, m.from)) return;
   s.log.commitTo(Math.min(m.commit, s.verified));
   sendHeartbeatResp(s, m.from, m.round);
-  reportMemory(s);
+  reportLogMemoryToLeader(s);
   // `verified` is the last index known to match this leader's log. After a restart, it can be lower than the match
   // index that the leader has recorded for this replica. Acknowledging the lower index makes the leader send a
   // Replicate, whose consistency check raises `verified` again.

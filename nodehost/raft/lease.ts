@@ -13,7 +13,7 @@
 import { defined } from "../../shared/assert.js";
 import { type LeaseAskMessage, type LeaseGrantMessage, MessageType } from "../../shared/raft/message.js";
 import type { TimeMs } from "../../shared/types/ids.js";
-import { quorumValue } from "./quorum.js";
+import { highestValueReachedByQuorum } from "./quorum.js";
 import { send } from "./send.js";
 import type { RaftState } from "./state.js";
 
@@ -79,7 +79,7 @@ export function leaseUntilMs(s: RaftState): TimeMs {
   for (const id of s.voterIds) {
     scratch.push(id === s.id ? Number.POSITIVE_INFINITY : s.peer(id).leaseUntilMs);
   }
-  return quorumValue(scratch);
+  return highestValueReachedByQuorum(scratch);
 }
 
 /** True if this leader can answer reads without a heartbeat round. */
@@ -88,6 +88,6 @@ export function holdsLease(s: RaftState): boolean {
 }
 
 /** True while this replica must not vote, because a read lease that it granted to a leader may still be valid. */
-export function isBoundByLease(s: RaftState): boolean {
+export function isVotingBarredByLease(s: RaftState): boolean {
   return s.nowMs < s.promisedUntilMs;
 }

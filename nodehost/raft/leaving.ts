@@ -37,7 +37,7 @@ export function pendingSelfRemovalIndex(s: RaftState): Index {
  * Called once the leader has applied its own removal. Among the voters that have the whole log, sends TimeoutNow to the
  * voter that was in contact most recently.
  */
-export function transferAfterRemoval(s: RaftState): void {
+export function transferLeadershipAfterOwnRemoval(s: RaftState): void {
   if (s.role !== "leader") return;
   let successor: Progress | undefined;
   for (const peer of s.peers.values()) {

@@ -14,9 +14,9 @@ import {
 } from "../../shared/raft/message.js";
 import type { Index, ReplicaId } from "../../shared/types/ids.js";
 import { type ConfigChange, type Membership, roleOf } from "../../shared/types/membership.js";
-import { NOTICE_RECIPIENTS_MAX } from "./constants.js";
-import { campaignIfAsked, tallyVotes } from "./election.js";
-import { transferAfterRemoval } from "./leaving.js";
+import { REMOVAL_NOTICE_RECIPIENTS_MAX } from "./constants.js";
+import { campaignIfTimeoutNowPending, tallyVotes } from "./election.js";
+import { transferLeadershipAfterOwnRemoval } from "./leaving.js";
 import { recheckPromotions } from "./promotion.js";
 import { confirmReadRounds } from "./readindex.js";
 import { maybeCommit } from "./replication.js";
@@ -32,7 +32,7 @@ export function setMembership(s: RaftState, membership: Membership): void {
   if (membership.lineage === old.lineage && membership.configChangeIndex < old.configChangeIndex) return;
   const wasVoter = s.isVoter;
   s.membership = membership;
-  refreshMembership(s);
+  updateMembershipDependentState(s);
   if (!wasVoter && s.isVoter) resetElectionTimer(s);
 }
 
@@ -44,13 +44,13 @@ export function updateVoterFields(s: RaftState): void {
 }
 
 /** Updates all state that depends on the membership. */
-export function refreshMembership(s: RaftState): void {
+export function updateMembershipDependentState(s: RaftState): void {
   const { membership } = s;
   updateVoterFields(s);
   s.lineage = Math.max(s.lineage, membership.lineage);
   for (const id of s.joining) if (!membership.nonVotings.has(id)) s.joining.delete(id);
   if (membership.removed.has(s.id)) s.removed ??= "removed";
-  if (!s.isVoter) transferAfterRemoval(s);
+  if (!s.isVoter) transferLeadershipAfterOwnRemoval(s);
   if (!s.isVoter && s.role !== "follower") becomeFollower(s, s.term, 0);
   if (s.role === "leader") {
     for (const id of s.peers.keys()) if (roleOf(membership, id) === undefined) s.peers.delete(id);
@@ -67,11 +67,16 @@ export function refreshMembership(s: RaftState): void {
 }
 
 /** Called when the state machine has processed a membership change, whether it has accepted or refused it (P41). */
-export function configChangeApplied(s: RaftState, index: Index, membership: Membership, change?: ConfigChange): void {
+export function handleConfigChangeApplied(
+  s: RaftState,
+  index: Index,
+  membership: Membership,
+  change?: ConfigChange,
+): void {
   s.log.configsAppliedTo(index);
   if (change?.kind === "addNonVoting" && change.bootstrap) s.joining.add(change.replicaId);
   setMembership(s, membership);
-  campaignIfAsked(s);
+  campaignIfTimeoutNowPending(s);
 }
 
 /** Called when the state machine has restored the snapshot `meta`. */
@@ -92,7 +97,7 @@ export function handleSnapshotRestored(s: RaftState, meta: SnapshotMeta): void {
  * True if the sender was removed. Its messages are ignored, and occasionally answered with RemovedNotice. The only
  * exception is a TimeoutNow of the current leader: a leader sends it right after it has applied its own removal.
  */
-export function isFromRemoved(s: RaftState, m: Message): boolean {
+export function rejectIfSenderRemoved(s: RaftState, m: Message): boolean {
   if (!s.membership.removed.has(m.from)) return false;
   if (m.type === MessageType.TimeoutNow && m.term === s.term && m.from === s.leaderId) return false;
   s.counters.removedSender += 1;
@@ -106,7 +111,7 @@ export function isFromRemoved(s: RaftState, m: Message): boolean {
  * for example by a recovery from a lost quorum or by the import of a snapshot. So it rejects no sender, and adopts the
  * sender's lineage if that is higher.
  */
-export function isOutdatedLineage(s: RaftState, m: Message): boolean {
+export function rejectIfLineageOutdated(s: RaftState, m: Message): boolean {
   if (m.lineage === s.lineage) return false;
   if (roleOf(s.membership, s.id) === undefined) {
     if (m.lineage > s.lineage) s.lineage = m.lineage;
@@ -135,7 +140,7 @@ export function handleRemovalNotice(s: RaftState, m: RemovedNoticeMessage | Supe
 function mayNotify(s: RaftState, to: ReplicaId): boolean {
   const sentMs = s.noticesSentMs.get(to);
   if (sentMs !== undefined && s.nowMs - sentMs < s.config.electionTimeoutMs) return false;
-  if (s.noticesSentMs.size >= NOTICE_RECIPIENTS_MAX) s.noticesSentMs.clear();
+  if (s.noticesSentMs.size >= REMOVAL_NOTICE_RECIPIENTS_MAX) s.noticesSentMs.clear();
   s.noticesSentMs.set(to, s.nowMs);
   return true;
 }

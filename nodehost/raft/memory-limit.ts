@@ -20,7 +20,7 @@ const RELEASE_RATIO = 0.7;
  * election timeout, so that a member that fell silent cannot block the shard. Non-voting members do not count, because
  * they can catch up from disk or with a snapshot.
  */
-export function isMemoryLimited(s: RaftState): boolean {
+export function isOverLogMemoryLimit(s: RaftState): boolean {
   const { maxInMemLogBytes: max } = s.config;
   if (max === 0) return false;
   let bytes = s.log.busyBytes;
@@ -35,7 +35,7 @@ export function isMemoryLimited(s: RaftState): boolean {
  * Reports to the leader the size of this replica's entries that are not yet both applied and durable. It does so while
  * that size is close to the limit or above it, and once more when the size has fallen again.
  */
-export function reportMemory(s: RaftState): void {
+export function reportLogMemoryToLeader(s: RaftState): void {
   const { maxInMemLogBytes: max } = s.config;
   if (max === 0) return;
   const bytes = s.log.busyBytes;

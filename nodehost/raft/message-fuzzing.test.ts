@@ -4,12 +4,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
   type BlockBody,
+  buildSingleEntryBlockBody,
+  buildWitnessBlockBody,
   EntryBlock,
   EntryType,
   parseForwardedBlockBody,
   sealBlock,
-  singleEntryBlockBody,
-  witnessBlockBody,
 } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import { type Message, MessageType, PROPOSAL_REFUSAL_REASONS } from "../../shared/raft/message.js";
@@ -35,14 +35,14 @@ const command = fc.oneof(fc.constant(change), fc.uint8Array({ maxLength: 40 }));
 const body = fc.tuple(fc.integer({ min: 0, max: 2 }), key, command).map(([type, k, cmd]) => {
   const entryType = Object.values(EntryType)[type] ?? EntryType.Noop;
   const plain = { replicaId: 2, incarnation: 1, sequence: Number.isSafeInteger(k.sequence) ? Math.abs(k.sequence) : 0 };
-  return singleEntryBlockBody(entryType, plain, cmd);
+  return buildSingleEntryBlockBody(entryType, plain, cmd);
 });
 
 const place = (b: BlockBody, firstIndex: number, term: number): EntryBlock =>
   sealBlock(parseForwardedBlockBody(b.bytes), { shardId: SHARD, firstIndex, term });
 /** The block in the form that witnesses get. */
 const reduced = (data: EntryBlock): EntryBlock =>
-  sealBlock(witnessBlockBody(data), { shardId: SHARD, firstIndex: data.baseIndex, term: data.term });
+  sealBlock(buildWitnessBlockBody(data), { shardId: SHARD, firstIndex: data.baseIndex, term: data.term });
 
 const block = fc.tuple(body, small, small, fc.integer({ min: 0, max: 9 })).map(([b, index, term, skew]) => {
   const sealed = place(b, index, term);
@@ -156,7 +156,7 @@ test("an undecodable config change is refused, whether forwarded or replicated",
   const leader = net.elect(1);
   const { term, last } = leader.raft;
   const bad = () =>
-    singleEntryBlockBody(EntryType.ConfigChange, { replicaId: 2, incarnation: 1, sequence: 9 }, new Uint8Array(3));
+    buildSingleEntryBlockBody(EntryType.ConfigChange, { replicaId: 2, incarnation: 1, sequence: 9 }, new Uint8Array(3));
   leader.raft.receive(
     { type: MessageType.Propose, shardId: SHARD, from: 2, to: 1, term, lineage: 0, body: bad() },
     net.nowMs,

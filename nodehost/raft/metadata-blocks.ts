@@ -1,7 +1,7 @@
 /** The blocks that a leader sends to witnesses: index and term of every entry, without its data. */
 
 import type { Crc32 } from "../../shared/codec/crc32.js";
-import { type EntryBlock, sealBlock, witnessBlockBody } from "../../shared/raft/block.js";
+import { buildWitnessBlockBody, type EntryBlock, sealBlock } from "../../shared/raft/block.js";
 import type { ShardId } from "../../shared/types/ids.js";
 
 interface Sealing {
@@ -23,7 +23,7 @@ export class WitnessBlockCache {
     let reduced = this.#reduced.get(block.bytes);
     if (reduced === undefined) {
       const at = { shardId, firstIndex: block.baseIndex, term: block.term };
-      reduced = sealBlock(witnessBlockBody(block), at, crc32);
+      reduced = sealBlock(buildWitnessBlockBody(block), at, crc32);
       this.#reduced.set(block.bytes, reduced);
     }
     return reduced.clip(block.first, block.last);

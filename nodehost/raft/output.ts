@@ -6,7 +6,7 @@
 import { EMPTY_LIST } from "../../shared/lazy-list.js";
 import type { Message } from "../../shared/raft/message.js";
 import { OUTPUT_COMMITTED_BYTES_MAX } from "./constants.js";
-import { isDurableResponseDue, isUpdateDue, sendDurableResponses, takeUpdate } from "./durability.js";
+import { hasUpdateToPersist, isDurableResponseDue, sendDurableResponses, takeUpdateToPersist } from "./durability.js";
 import { isReadRoundDue, startReadRound } from "./readindex.js";
 import { replicateToPeers } from "./replication.js";
 import type { RaftState } from "./state.js";
@@ -19,7 +19,7 @@ import type { RaftOutput } from "./types.js";
  */
 export function hasOutput(s: RaftState): boolean {
   const { out } = s;
-  if (out.messages.length > 0 || s.replicateDue || isUpdateDue(s) || isDurableResponseDue(s) || committedDue(s))
+  if (out.messages.length > 0 || s.replicateDue || hasUpdateToPersist(s) || isDurableResponseDue(s) || committedDue(s))
     return true;
   if (out.transfer !== undefined || out.promotions.length > 0 || isTimeoutNowDue(s)) return true;
   if (out.readStates.length > 0 || out.dropped.length > 0 || out.snapshotRequests.length > 0) return true;
@@ -49,7 +49,7 @@ export function takeOutput(s: RaftState): RaftOutput {
   const { out } = s;
   const leader = leaderChanged(s) ? { leaderId: s.leaderId, term: s.term } : undefined;
   const output: RaftOutput = {
-    update: takeUpdate(s),
+    update: takeUpdateToPersist(s),
     messages: out.messages,
     committed: committedDue(s) ? s.log.takeCommitted(OUTPUT_COMMITTED_BYTES_MAX) : EMPTY_LIST,
     readStates: out.readStates,

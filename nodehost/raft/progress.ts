@@ -13,8 +13,8 @@ interface Sent {
 }
 
 /**
- * Replicate messages that are sent and not yet acknowledged. There is usually at most one such message, so this class
- * is a plain linked list.
+ * The `Replicate` messages that were sent and are not yet acknowledged. There is usually at most one such message, so
+ * this class is a plain linked list.
  */
 class Inflight {
   #oldest: Sent | undefined;

@@ -8,14 +8,14 @@
 
 import { defined } from "../../shared/assert.js";
 import { pushOrCreate } from "../../shared/lazy-list.js";
-import { EntryType, singleEntryBlockBody } from "../../shared/raft/block.js";
+import { buildSingleEntryBlockBody, EntryType } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import type { ReplicaId, TimeMs } from "../../shared/types/ids.js";
 import type { ConfigChange } from "../../shared/types/membership.js";
 import { appendLeaderEntry } from "./append.js";
 import type { Progress } from "./progress.js";
 import { isPeerReachable, wouldLoseQuorum } from "./reconfig.js";
-import type { Promotion, RaftState } from "./state.js";
+import type { PromotionProgress, RaftState } from "./state.js";
 import { isTransferringLeadership } from "./transfer.js";
 import type { PromotionPolicy, PromotionRefusal, PromotionResult, PromotionStatus } from "./types.js";
 
@@ -23,7 +23,7 @@ import type { PromotionPolicy, PromotionRefusal, PromotionResult, PromotionStatu
  * Promotion policy for members that were requested as voters, but were added as non-voting members so that they catch
  * up first (reconfig.ts). Its timeout practically never expires.
  */
-export const JOINING_PROMOTION_POLICY: PromotionPolicy = { maxLagEntries: 100, rounds: 3, timeoutMs: 2 ** 52 };
+export const NEW_VOTER_PROMOTION_POLICY: PromotionPolicy = { maxLagEntries: 100, rounds: 3, timeoutMs: 2 ** 52 };
 
 /**
  * Starts promoting a non-voting member: the leader makes it a voter once it has caught up as `policy` requires. Returns
@@ -62,7 +62,7 @@ export function recheckPromotions(s: RaftState): void {
     }
   }
   for (const id of nonVotings.keys()) {
-    const policy = s.config.autoPromote ?? (s.joining.has(id) ? JOINING_PROMOTION_POLICY : undefined);
+    const policy = s.config.autoPromote ?? (s.joining.has(id) ? NEW_VOTER_PROMOTION_POLICY : undefined);
     if (policy !== undefined && !s.promotions.has(id)) beginPromotion(s, id, policy);
   }
 }
@@ -93,7 +93,7 @@ export function advancePromotion(s: RaftState, peer: Progress): void {
  * Appends the promotion, unless another change is pending or the promotion is unsafe. In those cases, the next
  * successful catch-up round tries again.
  */
-function append(s: RaftState, replicaId: ReplicaId, promotion: Promotion): void {
+function append(s: RaftState, replicaId: ReplicaId, promotion: PromotionProgress): void {
   if (isTransferringLeadership(s) || s.log.pendingConfigs.length > 0 || s.log.commit < s.termStart) return;
   const change: ConfigChange = {
     kind: "addVoter",
@@ -105,7 +105,7 @@ function append(s: RaftState, replicaId: ReplicaId, promotion: Promotion): void 
   // Skip a promotion that could be committed and then leave the shard without a reachable quorum.
   if (wouldLoseQuorum(s, change)) return;
   const nobody = { replicaId: 0, incarnation: 0, sequence: 0 };
-  appendLeaderEntry(s, singleEntryBlockBody(EntryType.ConfigChange, nobody, encodeConfigChange(change)));
+  appendLeaderEntry(s, buildSingleEntryBlockBody(EntryType.ConfigChange, nobody, encodeConfigChange(change)));
   promotion.appendedAt = s.log.last;
 }
 
@@ -149,17 +149,22 @@ export function abandonPromotions(s: RaftState): void {
   s.promotions.clear();
 }
 
-function giveUp(s: RaftState, id: ReplicaId, promotion: Promotion, reason: PromotionResult["reason"]): void {
+function giveUp(s: RaftState, id: ReplicaId, promotion: PromotionProgress, reason: PromotionResult["reason"]): void {
   promotion.gaveUp = true;
   end(s, id, promotion, reason);
 }
 
-function end(s: RaftState, replicaId: ReplicaId, promotion: Promotion, reason: PromotionResult["reason"]): void {
+function end(
+  s: RaftState,
+  replicaId: ReplicaId,
+  promotion: PromotionProgress,
+  reason: PromotionResult["reason"],
+): void {
   s.out.promotions = pushOrCreate(s.out.promotions, { replicaId, reason, index: promotion.appendedAt });
 }
 
 /** Returns the progress of each promotion (from non-voting member to voter) that this leader tracks. */
-export function promotionStatus(s: RaftState): PromotionStatus[] {
+export function listPromotionStatuses(s: RaftState): PromotionStatus[] {
   const all: PromotionStatus[] = [];
   for (const [replicaId, { goodRounds, appendedAt, gaveUp, deadlineMs, policy }] of s.promotions) {
     const state = gaveUp ? "gaveUp" : appendedAt === 0 ? "catchingUp" : "appended";

@@ -4,7 +4,7 @@
  * forwarded proposal at most once, and appends no forwarded proposal while it transfers its leadership (P19 in
  * docs/internals/pitfalls.md).
  */
-import { type BlockBody, EntryType, singleEntryBlockBody } from "../../shared/raft/block.js";
+import { type BlockBody, buildSingleEntryBlockBody, EntryType } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import {
   MessageType,
@@ -14,9 +14,9 @@ import {
   type RefusalReason,
 } from "../../shared/raft/message.js";
 import { roleOf } from "../../shared/types/membership.js";
-import { appendLeaderEntry, appendSealed, sealNextBlock } from "./append.js";
+import { appendEntryBlock, appendLeaderEntry, buildNextEntryBlock } from "./append.js";
 import { isRemovingSelf } from "./leaving.js";
-import { isMemoryLimited } from "./memory-limit.js";
+import { isOverLogMemoryLimit } from "./memory-limit.js";
 import { isPrematurePromotion } from "./promotion.js";
 import { toSafeConfigChange } from "./reconfig.js";
 import { dropProposal, send } from "./send.js";
@@ -52,13 +52,13 @@ function appendOrRefuse(s: RaftState, body: BlockBody): RefusalReason | undefine
   if (isRemovingSelf(s)) return body.hasConfigChange ? "configChangePending" : "transferring";
   if (!body.hasConfigChange) {
     if (s.log.busyBytes > s.busyBytesMax) return "busy";
-    s.memoryLimited = isMemoryLimited(s);
+    s.memoryLimited = isOverLogMemoryLimit(s);
     if (s.memoryLimited) return "busy";
   } else {
     const free = s.log.pendingConfigs.length === 0 && s.log.commit >= s.termStart && body.count === 1;
     if (!free) return "configChangePending";
   }
-  const block = sealNextBlock(s, body);
+  const block = buildNextEntryBlock(s, body);
   if (block.hasConfigChange) {
     const change = decodeBlockConfigChanges(block)?.[0];
     if (change === undefined) return "configChangePending";
@@ -66,11 +66,11 @@ function appendOrRefuse(s: RaftState, body: BlockBody): RefusalReason | undefine
     const safe = toSafeConfigChange(s, change);
     if (safe === undefined) return "unsafe";
     if (safe !== change) {
-      appendLeaderEntry(s, singleEntryBlockBody(EntryType.ConfigChange, body.firstKey, encodeConfigChange(safe)));
+      appendLeaderEntry(s, buildSingleEntryBlockBody(EntryType.ConfigChange, body.firstKey, encodeConfigChange(safe)));
       return undefined;
     }
   }
-  appendSealed(s, block);
+  appendEntryBlock(s, block);
   return undefined;
 }
 
@@ -89,7 +89,7 @@ export function handlePropose(s: RaftState, m: ProposeMessage): void {
  * be. So it is refused, and the client can retry immediately. If the same proposal already arrived during that term,
  * its outcome is unknown, and it is not answered.
  */
-export function handleLatePropose(s: RaftState, m: ProposeMessage): void {
+export function handleProposeAfterStepDown(s: RaftState, m: ProposeMessage): void {
   if (s.ledBefore?.term === m.term && isNew(s, s.ledBefore.seen, m)) refuse(s, m, "leaderChanged");
 }
 

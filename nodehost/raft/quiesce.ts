@@ -15,7 +15,7 @@ import { startElection } from "./election.js";
 import { acceptLeader } from "./follower.js";
 import type { Progress } from "./progress.js";
 import { isPromoting } from "./promotion.js";
-import { quorumValue } from "./quorum.js";
+import { highestValueReachedByQuorum } from "./quorum.js";
 import { sendHeartbeats } from "./replication.js";
 import { canCampaign, resetElectionTimer, setLeader } from "./roles.js";
 import { send } from "./send.js";
@@ -44,7 +44,7 @@ function isIdle(s: RaftState): boolean {
  * host prevents quiescence: the member would miss the Quiesce message, and nobody would notice when the member starts
  * later.
  */
-export function quiesce(s: RaftState, hostOf: (member: ReplicaId) => MemberHostLiveness): boolean {
+export function quiesceIfPossible(s: RaftState, hostOf: (member: ReplicaId) => MemberHostLiveness): boolean {
   if (!isQuiesceDue(s)) return false;
   const idleIds = new Set<ReplicaId>();
   const silentSinceMs = s.nowMs - s.config.electionTimeoutMs;
@@ -56,7 +56,7 @@ export function quiesce(s: RaftState, hostOf: (member: ReplicaId) => MemberHostL
   }
   const scratch: number[] = [];
   for (const id of s.voterIds) scratch.push(id === s.id || idleIds.has(id) ? 1 : 0);
-  if (quorumValue(scratch) === 0) return false;
+  if (highestValueReachedByQuorum(scratch) === 0) return false;
   const { shardId, id: from, term, lineage } = s;
   for (const to of idleIds) send(s, { type: MessageType.Quiesce, shardId, from, to, term, lineage, index: s.log.last });
   s.quiesced = true;
@@ -101,7 +101,7 @@ export function endsQuiescence(s: RaftState, m: Message): boolean {
  */
 export function wake(s: RaftState): void {
   if (!s.quiesced) return;
-  wakeForRequest(s);
+  wakeWithoutHeartbeats(s);
   if (s.role === "leader") sendHeartbeats(s);
 }
 
@@ -109,7 +109,7 @@ export function wake(s: RaftState): void {
  * Like `wake`, but sends no heartbeats: the entries of a proposal, or the heartbeat round of a read, wake the other
  * members. If the request causes no message, the heartbeats of the next tick wake them.
  */
-export function wakeForRequest(s: RaftState): void {
+export function wakeWithoutHeartbeats(s: RaftState): void {
   if (!s.quiesced) return;
   s.quiesced = false;
   if (s.role !== "leader") {
@@ -141,7 +141,7 @@ export function handleLeaderHostFailure(s: RaftState): void {
  * counts as contact with the peer, and contact with the leader's host as contact with the leader. For the leader's
  * host, `atMs` must be a time at which that host still reported this shard as quiesced.
  */
-export function recordQuiescedContact(s: RaftState, member: ReplicaId, atMs: TimeMs): void {
+export function recordHostContactWhileQuiesced(s: RaftState, member: ReplicaId, atMs: TimeMs): void {
   if (!s.quiesced) return;
   const peer = s.peers.get(member);
   if (peer !== undefined) peer.hostHeardMs = Math.max(peer.hostHeardMs, atMs);

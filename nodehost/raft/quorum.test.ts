@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { members } from "../../test/kit/raft/raft-disk.js";
 import { voteRespOf } from "../../test/kit/raft/raft-logs.js";
 import { membershipOf, Net } from "../../test/kit/raft/raft-net.js";
-import { quorumSizeOf, quorumValue, voteResult } from "./quorum.js";
+import { highestValueReachedByQuorum, quorumSizeOf, voteResult } from "./quorum.js";
 
 /** All sequences of `length` values 0 … base − 1. */
 function* sequences(length: number, base: number): Generator<number[]> {
@@ -27,10 +27,10 @@ test("P22: the quorum value is the largest that a quorum reached (all cases up t
     for (const values of sequences(n, 4)) {
       let expected = -1;
       for (let v = 0; v < 4; v++) if (values.filter((x) => x >= v).length >= quorumSizeOf(n)) expected = v;
-      assert.equal(quorumValue([...values]), expected, values.join());
+      assert.equal(highestValueReachedByQuorum([...values]), expected, values.join());
     }
   }
-  assert.equal(quorumValue([]), -1);
+  assert.equal(highestValueReachedByQuorum([]), -1);
 });
 
 test("P22: elections: every pattern of replies of up to 5 voters, and 2 non-voters that must not count", () => {

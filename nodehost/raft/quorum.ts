@@ -13,7 +13,7 @@ export function quorumSizeOf(members: number): number {
  * Returns the largest value that a quorum of the members has reached: for example, 5 for [7, 5, 3]. Returns −1 if there
  * are no members. Sorts `values` in place.
  */
-export function quorumValue(values: number[]): number {
+export function highestValueReachedByQuorum(values: number[]): number {
   for (let i = 1; i < values.length; i++) {
     const value = at(values, i);
     let place = i - 1;

@@ -12,19 +12,38 @@ import { handleUpdatesPersisted } from "./durability.js";
 import { startElection } from "./election.js";
 import { leaseUntilMs } from "./lease.js";
 import { isRemovingSelf } from "./leaving.js";
-import { configChangeApplied, handleSnapshotRestored, refreshMembership } from "./membership.js";
-import { isMemoryLimited } from "./memory-limit.js";
+import { handleConfigChangeApplied, handleSnapshotRestored, updateMembershipDependentState } from "./membership.js";
+import { isOverLogMemoryLimit } from "./memory-limit.js";
 import { hasOutput, takeMessages, takeOutput } from "./output.js";
-import { beginPromotion, promotionStatus } from "./promotion.js";
+import { beginPromotion, listPromotionStatuses } from "./promotion.js";
 import { propose } from "./proposals.js";
-import { handleLeaderHostFailure, quiesce, recordQuiescedContact, wake, wakeForRequest } from "./quiesce.js";
+import {
+  handleLeaderHostFailure,
+  quiesceIfPossible,
+  recordHostContactWhileQuiesced,
+  wake,
+  wakeWithoutHeartbeats,
+} from "./quiesce.js";
 import { requestReadIndex } from "./readindex.js";
-import { evictAppliedEntries, mayWait } from "./replication.js";
+import { evictAppliedEntries, isDeferrableAck } from "./replication.js";
 import { canCampaign, resetElectionTimer } from "./roles.js";
-import { canPackRaftState, type PackedRaftState, packedStatus, packRaftState, unpackRaftState } from "./row.js";
-import { snapshotCreated, snapshotSent } from "./snapshots.js";
+import {
+  canPackRaftState,
+  type PackedRaftState,
+  packRaftState,
+  statusOfPackedRaftState,
+  unpackRaftState,
+} from "./row.js";
+import { handleSnapshotCreated, handleSnapshotSendEnded } from "./snapshots.js";
 import { createInitialLog, RaftState } from "./state.js";
-import { applyTunableConfig, avoidLeadership, deadlineMs, extendTimeoutsAfterStall, stepDown, tick } from "./timers.js";
+import {
+  applyTunableConfig,
+  extendTimeoutsAfterStall,
+  nextTickDueMs,
+  setAvoidsLeadership,
+  stepDown,
+  tick,
+} from "./timers.js";
 import { beginLeaderTransfer, isTransferringLeadership } from "./transfer.js";
 import type {
   Counters,
@@ -52,7 +71,7 @@ export class Raft implements RaftCore {
   constructor(deps: RaftDeps) {
     const s = new RaftState(deps, createInitialLog(deps));
     this.#kept = s;
-    refreshMembership(s);
+    updateMembershipDependentState(s);
     s.log.commitEarlierConfigs();
     resetElectionTimer(s);
   }
@@ -63,7 +82,7 @@ export class Raft implements RaftCore {
   }
 
   get deadlineMs(): TimeMs {
-    return this.#kept.packed ? Number.POSITIVE_INFINITY : deadlineMs(this.#kept);
+    return this.#kept.packed ? Number.POSITIVE_INFINITY : nextTickDueMs(this.#kept);
   }
   get role(): RaftRole {
     return this.#kept.role;
@@ -123,7 +142,7 @@ export class Raft implements RaftCore {
   }
 
   mayWait(message: Message): boolean {
-    return mayWait(this.#state(), message);
+    return isDeferrableAck(this.#state(), message);
   }
 
   receive(message: Message, nowMs: TimeMs): void {
@@ -133,13 +152,13 @@ export class Raft implements RaftCore {
 
   propose(body: BlockBody, nowMs: TimeMs): void {
     this.#advance(nowMs);
-    wakeForRequest(this.#state());
+    wakeWithoutHeartbeats(this.#state());
     propose(this.#state(), body);
   }
 
   readIndex(key: RequestKey, nowMs: TimeMs): void {
     this.#advance(nowMs);
-    wakeForRequest(this.#state());
+    wakeWithoutHeartbeats(this.#state());
     requestReadIndex(this.#state(), key);
   }
 
@@ -153,7 +172,7 @@ export class Raft implements RaftCore {
   }
 
   configChangeApplied(index: Index, membership: Membership, change?: ConfigChange): void {
-    configChangeApplied(this.#state(), index, membership, change);
+    handleConfigChangeApplied(this.#state(), index, membership, change);
   }
 
   restored(meta: SnapshotMeta): void {
@@ -161,11 +180,11 @@ export class Raft implements RaftCore {
   }
 
   snapshotCreated(meta: SnapshotMeta, compactTo: Index): void {
-    snapshotCreated(this.#state(), meta, compactTo);
+    handleSnapshotCreated(this.#state(), meta, compactTo);
   }
 
   snapshotSent(to: ReplicaId, index: Index, ok: boolean): void {
-    snapshotSent(this.#state(), to, index, ok);
+    handleSnapshotSendEnded(this.#state(), to, index, ok);
   }
 
   entriesFetched(): void {
@@ -207,7 +226,7 @@ export class Raft implements RaftCore {
 
   avoidLeadership(on: boolean, nowMs: TimeMs): void {
     this.#advance(nowMs);
-    avoidLeadership(this.#state(), on);
+    setAvoidsLeadership(this.#state(), on);
   }
 
   reconfigure(config: TunableRaftConfig, nowMs: TimeMs): void {
@@ -218,7 +237,7 @@ export class Raft implements RaftCore {
 
   quiesce(nowMs: TimeMs, hostOf: (member: ReplicaId) => MemberHostLiveness): boolean {
     this.#advance(nowMs);
-    return quiesce(this.#state(), hostOf);
+    return quiesceIfPossible(this.#state(), hostOf);
   }
 
   wake(nowMs: TimeMs): void {
@@ -231,7 +250,7 @@ export class Raft implements RaftCore {
   }
 
   heardAtRest(member: ReplicaId, atMs: TimeMs): void {
-    recordQuiescedContact(this.#state(), member, atMs);
+    recordHostContactWhileQuiesced(this.#state(), member, atMs);
   }
 
   pack(): boolean {
@@ -250,7 +269,7 @@ export class Raft implements RaftCore {
   /** Builds the status as one object literal without spreads. That is faster, and callers ask for the status often. */
   status(): RaftStatus {
     const s = this.#kept;
-    if (s.packed) return packedStatus(s);
+    if (s.packed) return statusOfPackedRaftState(s);
     const { log } = s;
     const activeSinceMs = s.nowMs - s.config.electionTimeoutMs;
     const peers: PeerStatus[] = [];
@@ -274,10 +293,10 @@ export class Raft implements RaftCore {
       leaderless: leaderlessStatusOf(s),
       transferTarget: s.transfer?.target ?? 0,
       memoryBytes: log.busyBytes,
-      memoryLimited: s.role === "leader" && isMemoryLimited(s),
+      memoryLimited: s.role === "leader" && isOverLogMemoryLimit(s),
       leaseUntilMs: leaseUntilMs(s),
       peers,
-      promotions: promotionStatus(s),
+      promotions: listPromotionStatuses(s),
     };
   }
 

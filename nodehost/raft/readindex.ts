@@ -10,7 +10,7 @@ import type { Index, RequestKey } from "../../shared/types/ids.js";
 import { READ_REQUESTS_MAX, READ_ROUNDS_MAX } from "./constants.js";
 import { holdsLease } from "./lease.js";
 import type { Progress } from "./progress.js";
-import { quorumValue } from "./quorum.js";
+import { highestValueReachedByQuorum } from "./quorum.js";
 import type { ReadRequest } from "./read-queue.js";
 import { dropRead, send } from "./send.js";
 import type { RaftState } from "./state.js";
@@ -95,7 +95,7 @@ export function confirmReadRounds(s: RaftState): void {
   for (const id of s.voterIds) {
     scratch.push(id === s.id ? Number.MAX_SAFE_INTEGER : s.peer(id).confirmedRound);
   }
-  const confirmed = quorumValue(scratch);
+  const confirmed = highestValueReachedByQuorum(scratch);
   for (let round = reads.rounds[0]; round !== undefined && round.round <= confirmed; round = reads.rounds[0]) {
     reads.rounds.shift();
     reads.inRounds -= round.requests.length;

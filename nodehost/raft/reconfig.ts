@@ -18,7 +18,7 @@ import type { RaftState } from "./state.js";
  *
  * The leader has no contact with a new voter until that voter is a member, and so cannot count on it. Therefore, if the
  * quorum would depend on the new voter, the voter first joins as a non-voting member, and is promoted when it has
- * caught up (`JOINING_PROMOTION_POLICY` in promotion.ts).
+ * caught up (`NEW_VOTER_PROMOTION_POLICY` in promotion.ts).
  *
  * A witness cannot join this way, so a witness on which the quorum would depend is refused. The one exception is the
  * first witness of a sole voter, which could never be added otherwise. The proposer first probes that witness's host,

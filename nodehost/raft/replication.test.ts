@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type EntryBlock, EntryType, sealBlock, singleEntryBlockBody } from "../../shared/raft/block.js";
+import { buildSingleEntryBlockBody, type EntryBlock, EntryType, sealBlock } from "../../shared/raft/block.js";
 import { type Message, MessageType, type ReplicateMessage } from "../../shared/raft/message.js";
 import { inspect } from "../../test/kit/raft/invariants.js";
 import { HEARTBEAT, membershipOf, Net, SHARD, T, type TestNode } from "../../test/kit/raft/raft-net.js";
@@ -11,7 +11,7 @@ const three = { voters: [1, 2, 3] };
 
 function entry(index: number, term: number, text = `${index}/${term}`): EntryBlock {
   const key = { replicaId: 9, incarnation: 1, sequence: index };
-  const body = singleEntryBlockBody(EntryType.Application, key, new TextEncoder().encode(text));
+  const body = buildSingleEntryBlockBody(EntryType.Application, key, new TextEncoder().encode(text));
   return sealBlock(body, { shardId: SHARD, firstIndex: index, term });
 }
 

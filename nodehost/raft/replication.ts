@@ -17,14 +17,14 @@ import {
   type ReplicateRespMessage,
 } from "../../shared/raft/message.js";
 import type { Index, Term } from "../../shared/types/ids.js";
-import { SNAPSHOT_WAIT_TIMEOUTS } from "./constants.js";
+import { SNAPSHOT_SEND_ELECTION_TIMEOUTS_MAX } from "./constants.js";
 import type { Progress } from "./progress.js";
 import { advancePromotion, isPromoting } from "./promotion.js";
-import { quorumValue } from "./quorum.js";
+import { highestValueReachedByQuorum } from "./quorum.js";
 import { confirmReadRounds, sendHeartbeat } from "./readindex.js";
 import { send } from "./send.js";
 import type { RaftState } from "./state.js";
-import { lastSendableIndex, maxCommitIndex } from "./witness.js";
+import { commitLimitDuringSelfRemoval, lastSendableIndex } from "./witness.js";
 
 /**
  * Advances the commit index to the highest index that is durable on a quorum. Must be called when a match index, the
@@ -33,7 +33,7 @@ import { lastSendableIndex, maxCommitIndex } from "./witness.js";
 export function maybeCommit(s: RaftState): void {
   const scratch: number[] = [];
   for (const id of s.voterIds) scratch.push(id === s.id ? s.log.durable : s.peer(id).match);
-  const index = Math.min(quorumValue(scratch), maxCommitIndex(s));
+  const index = Math.min(highestValueReachedByQuorum(scratch), commitLimitDuringSelfRemoval(s));
   if (index >= s.termStart && s.log.commitTo(index)) s.replicateDue = true;
 }
 
@@ -239,7 +239,7 @@ function seemsLost(s: RaftState, peer: Progress): boolean {
 export function hasQuorumContact(s: RaftState): boolean {
   const scratch: number[] = [];
   for (const id of s.voterIds) scratch.push(id === s.id ? s.nowMs : s.peer(id).contactMs);
-  return Math.max(quorumValue(scratch), s.contactSinceMs) >= s.nowMs - s.config.electionTimeoutMs;
+  return Math.max(highestValueReachedByQuorum(scratch), s.contactSinceMs) >= s.nowMs - s.config.electionTimeoutMs;
 }
 
 export function handleHeartbeatResp(s: RaftState, m: HeartbeatRespMessage): void {
@@ -270,7 +270,7 @@ function heard(s: RaftState, peer: Progress): void {
 }
 
 function snapshotOverdue(s: RaftState, peer: Progress): boolean {
-  return s.nowMs - peer.snapshotSinceMs > SNAPSHOT_WAIT_TIMEOUTS * s.config.electionTimeoutMs;
+  return s.nowMs - peer.snapshotSinceMs > SNAPSHOT_SEND_ELECTION_TIMEOUTS_MAX * s.config.electionTimeoutMs;
 }
 
 /**
@@ -279,7 +279,7 @@ function snapshotOverdue(s: RaftState, peer: Progress): boolean {
  * deferred acknowledgement must be handled before the next heartbeat is due, because it also counts as contact with the
  * peer.
  */
-export function mayWait(s: RaftState, m: Message): boolean {
+export function isDeferrableAck(s: RaftState, m: Message): boolean {
   if (m.type !== MessageType.ReplicateResp || m.rejected || m.index > s.log.commit || m.term !== s.term) return false;
   if (s.role !== "leader" || s.quiesced || s.transfer !== undefined) return false;
   const peer = s.peers.get(m.from);

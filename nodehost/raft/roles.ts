@@ -5,16 +5,16 @@
  */
 
 import { LazyMap } from "../../shared/lazy-map.js";
-import { EntryType, singleEntryBlockBody } from "../../shared/raft/block.js";
+import { buildSingleEntryBlockBody, EntryType } from "../../shared/raft/block.js";
 import type { ReplicaId, Term } from "../../shared/types/ids.js";
 import { appendLeaderEntry } from "./append.js";
-import { AVOID_LEADERSHIP_TIMEOUTS, RAFT_COUNTER_MAX } from "./constants.js";
+import { AVOID_LEADERSHIP_ELECTION_TIMEOUTS, TERM_LINEAGE_AND_INDEX_MAX } from "./constants.js";
 import { Progress } from "./progress.js";
 import { abandonPromotions, recheckPromotions } from "./promotion.js";
 import { abandonForwardedReads, abandonLeaderReads } from "./readindex.js";
 import { dropDeferredMessages } from "./send.js";
 import type { RaftState } from "./state.js";
-import { endTransferOnNewLeader, expectSuccessor, isTransferringLeadership } from "./transfer.js";
+import { endTransferOnNewLeader, expectNewLeaderAfterTransfer, isTransferringLeadership } from "./transfer.js";
 
 /**
  * Sets the election deadline to a random time between one and two election timeouts from now. The deadline is later for
@@ -22,7 +22,7 @@ import { endTransferOnNewLeader, expectSuccessor, isTransferringLeadership } fro
  */
 export function resetElectionTimer(s: RaftState, extraMs = 0): void {
   const timeoutMs = s.config.electionTimeoutMs;
-  const behindMs = s.avoidsLeadership ? AVOID_LEADERSHIP_TIMEOUTS * timeoutMs : 0;
+  const behindMs = s.avoidsLeadership ? AVOID_LEADERSHIP_ELECTION_TIMEOUTS * timeoutMs : 0;
   s.electionDeadlineMs = s.nowMs + extraMs + behindMs + timeoutMs + s.random() * timeoutMs;
 }
 
@@ -72,7 +72,7 @@ export function becomeFollower(s: RaftState, term: Term, leaderId: ReplicaId): v
   s.role = "follower";
   if (term > s.term) setTerm(s, term, 0);
   setLeader(s, leaderId);
-  if (wasTransferring) expectSuccessor(s);
+  if (wasTransferring) expectNewLeaderAfterTransfer(s);
   s.votes.clear();
 }
 
@@ -109,7 +109,7 @@ export function becomeLeader(s: RaftState): void {
   s.termStart = s.log.last + 1;
   appendLeaderEntry(
     s,
-    singleEntryBlockBody(EntryType.Noop, { replicaId: 0, incarnation: 0, sequence: 0 }, new Uint8Array(0)),
+    buildSingleEntryBlockBody(EntryType.Noop, { replicaId: 0, incarnation: 0, sequence: 0 }, new Uint8Array(0)),
   );
   recheckPromotions(s);
 }
@@ -154,7 +154,7 @@ export function canCampaign(s: RaftState): boolean {
     s.config.witness ||
     s.removed !== undefined ||
     s.restoring !== undefined ||
-    s.term >= RAFT_COUNTER_MAX
+    s.term >= TERM_LINEAGE_AND_INDEX_MAX
   )
     return false;
   const config = s.log.pendingConfigs[0];

@@ -11,7 +11,7 @@ import type { Index, Term, TimeMs } from "../../shared/types/ids.js";
 import { leaseUntilMs } from "./lease.js";
 import { RaftLog } from "./log/index.js";
 import { updateVoterFields } from "./membership.js";
-import { isMemoryLimited } from "./memory-limit.js";
+import { isOverLogMemoryLimit } from "./memory-limit.js";
 import { hasOutput } from "./output.js";
 import type { Progress } from "./progress.js";
 import { RaftState, type SeenProposalSequences } from "./state.js";
@@ -74,7 +74,7 @@ export function canPackRaftState(s: RaftState): boolean {
   const { log, out } = s;
   if (!s.quiesced || hasOutput(s) || log.applied !== log.last || log.writesInFlight > 0) return false;
   if (s.owedVote !== 0 || s.ackOwed || out.waiting.length > 0 || s.reads.forwarded.size > 0) return false;
-  return s.removed === undefined && s.promotions.size === 0 && s.joining.size === 0 && !isMemoryLimited(s);
+  return s.removed === undefined && s.promotions.size === 0 && s.joining.size === 0 && !isOverLogMemoryLimit(s);
 }
 
 /** Converts the state of a quiesced replica to its compact form. Requires `canPackRaftState`. */
@@ -168,7 +168,7 @@ export function unpackRaftState(row: PackedRaftState): RaftState {
  * Returns the status of a packed replica without unpacking it, because every report to the masters asks for the status
  * of every replica.
  */
-export function packedStatus(row: PackedRaftState): RaftStatus {
+export function statusOfPackedRaftState(row: PackedRaftState): RaftStatus {
   const { last } = row;
   return {
     shardId: row.config.shardId,

@@ -9,7 +9,7 @@ import { type Message, MessageType } from "../../shared/raft/message.js";
 import type { ReplicaId, RequestKey } from "../../shared/types/ids.js";
 import { DEFERRED_MESSAGES_MAX } from "./constants.js";
 import type { RaftState } from "./state.js";
-import type { DropReason } from "./types.js";
+import type { RequestDropReason } from "./types.js";
 
 /**
  * Adds a message to the output. A message that carries the current term first waits until that term is durable, and is
@@ -51,17 +51,17 @@ export function dropDeferredMessages(s: RaftState): void {
   for (const message of waiting) abandonMessage(s, message, "leaderChanged");
 }
 
-function abandonMessage(s: RaftState, message: Message, reason: DropReason): void {
+function abandonMessage(s: RaftState, message: Message, reason: RequestDropReason): void {
   if (message.type !== MessageType.Propose) return;
   dropProposal(s, message.body.firstKey, message.body.count, reason);
 }
 
 /** Reports in the next output that `count` proposals, from `firstKey` on, were not appended. */
-export function dropProposal(s: RaftState, firstKey: RequestKey, count: number, reason: DropReason): void {
+export function dropProposal(s: RaftState, firstKey: RequestKey, count: number, reason: RequestDropReason): void {
   s.out.dropped = pushOrCreate(s.out.dropped, { kind: "propose", firstKey, count, reason });
 }
 
-export function dropRead(s: RaftState, key: RequestKey, reason: DropReason): void {
+export function dropRead(s: RaftState, key: RequestKey, reason: RequestDropReason): void {
   s.out.dropped = pushOrCreate(s.out.dropped, { kind: "readIndex", firstKey: key, count: 1, reason });
 }
 

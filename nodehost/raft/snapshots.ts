@@ -12,7 +12,7 @@ import type { RaftState } from "./state.js";
  * compacted up to `compactTo` at most. The log is never compacted beyond the snapshot or the applied index, and not at
  * all while the replica restores a snapshot.
  */
-export function snapshotCreated(s: RaftState, meta: SnapshotMeta, compactTo: Index): void {
+export function handleSnapshotCreated(s: RaftState, meta: SnapshotMeta, compactTo: Index): void {
   if (s.snapshot === undefined || s.snapshot.index < meta.index) s.snapshot = meta;
   if (s.restoring !== undefined) return;
   const index = Math.min(compactTo, meta.index, s.log.applied);
@@ -26,7 +26,7 @@ export function snapshotCreated(s: RaftState, meta: SnapshotMeta, compactTo: Ind
  * heartbeat response and then sends it the entries after the snapshot. After a failure it waits an election timeout
  * before the next attempt.
  */
-export function snapshotSent(s: RaftState, to: ReplicaId, index: Index, ok: boolean): void {
+export function handleSnapshotSendEnded(s: RaftState, to: ReplicaId, index: Index, ok: boolean): void {
   const peer = s.peers.get(to);
   if (peer === undefined || peer.state !== "snapshot") return;
   peer.becomeProbe(ok ? Math.min(index, s.log.last) + 1 : peer.match + 1);

@@ -16,7 +16,7 @@ import { WitnessBlockCache } from "./metadata-blocks.js";
 import type { Progress } from "./progress.js";
 import { ReadQueue } from "./read-queue.js";
 import type {
-  BlockedReason,
+  CannotLeadOrFollowReason,
   Counters,
   DroppedRequests,
   LeaderTransferResult,
@@ -63,7 +63,7 @@ export interface PendingLeaderTransfer {
 /**
  * State of one promotion. Kept until the leadership ends, so that the leader does not restart a promotion that failed.
  */
-export interface Promotion {
+export interface PromotionProgress {
   readonly policy: PromotionPolicy;
   readonly deadlineMs: TimeMs;
   roundEnd: Index;
@@ -212,7 +212,7 @@ export class RaftState {
    */
   successorDueMs: TimeMs = Number.NEGATIVE_INFINITY;
   /** The promotions of non-voting members to voters. Empty unless this replica is the leader. */
-  readonly promotions = new LazyMap<ReplicaId, Promotion>();
+  readonly promotions = new LazyMap<ReplicaId, PromotionProgress>();
   /**
    * Members that were requested as voters but joined as non-voting members (reconfig.ts). The leader promotes them
    * automatically (promotion.ts). The set has only the additions that this replica has applied since its last start.
@@ -244,7 +244,7 @@ export class RaftState {
   /** Received snapshot that the next update must record. */
   unsavedSnapshot: SnapshotMeta | undefined;
   removed: "removed" | "superseded" | undefined;
-  blockedReason: BlockedReason | undefined;
+  blockedReason: CannotLeadOrFollowReason | undefined;
   /** The `reported…` fields are the values of `leaderId`, `term` and `removed` as of the last output. */
   reportedLeaderId: ReplicaId = 0;
   reportedTerm: Term;

@@ -3,7 +3,7 @@
  * other members have the election timeout.
  */
 import type { TimeMs } from "../../shared/types/ids.js";
-import { ISOLATED_HEARTBEAT_TIMEOUTS } from "./constants.js";
+import { ISOLATED_HEARTBEAT_ELECTION_TIMEOUTS } from "./constants.js";
 import { startElection } from "./election.js";
 import { askForLease } from "./lease.js";
 import { earliestPromotionDeadlineMs, expirePromotions } from "./promotion.js";
@@ -14,7 +14,7 @@ import { expireLeaderTransfer, resendTimeoutNow } from "./transfer.js";
 import type { TunableRaftConfig } from "./types.js";
 
 /** Time at which `tick` next has something to do. */
-export function deadlineMs(s: RaftState): TimeMs {
+export function nextTickDueMs(s: RaftState): TimeMs {
   const never = Number.POSITIVE_INFINITY;
   if (s.quiesced) return never;
   if (s.role === "leader")
@@ -23,7 +23,7 @@ export function deadlineMs(s: RaftState): TimeMs {
 }
 
 export function tick(s: RaftState): void {
-  if (s.nowMs < deadlineMs(s)) return;
+  if (s.nowMs < nextTickDueMs(s)) return;
   if (s.role === "leader") leaderTick(s);
   else if (canCampaign(s)) startElection(s);
   else {
@@ -44,7 +44,9 @@ function leaderTick(s: RaftState): void {
   // Without check-quorum, a leader that has lost contact with its quorum (`cutOff`) does not step down. Instead it
   // sends heartbeats so rarely that the followers which still receive them can elect another leader between two
   // heartbeats (P17 in docs/internals/pitfalls.md).
-  const intervalMs = s.cutOff ? ISOLATED_HEARTBEAT_TIMEOUTS * s.config.electionTimeoutMs : s.config.heartbeatIntervalMs;
+  const intervalMs = s.cutOff
+    ? ISOLATED_HEARTBEAT_ELECTION_TIMEOUTS * s.config.electionTimeoutMs
+    : s.config.heartbeatIntervalMs;
   // Add the interval to the due time, not to the current time. Ticks are handled slightly late. If the interval were
   // counted from now, the next heartbeat would be due just after the next tick, and so would wait for the tick after
   // that.
@@ -66,7 +68,7 @@ export function stepDown(s: RaftState): void {
  * extra election timeouts before it campaigns. If no other member wins in that time it campaigns anyway, because a
  * leader on this host is better than no leader. A current leader keeps leading until somebody transfers its leadership.
  */
-export function avoidLeadership(s: RaftState, on: boolean): void {
+export function setAvoidsLeadership(s: RaftState, on: boolean): void {
   s.avoidsLeadership = on;
   if (s.role !== "leader" && !s.quiesced) resetElectionTimer(s);
 }

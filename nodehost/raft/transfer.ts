@@ -84,7 +84,7 @@ export function abortTransferIfTargetRemoved(s: RaftState): void {
 /**
  * Records that this replica has no leader because of a leadership transfer, and should soon learn of the new leader.
  */
-export function expectSuccessor(s: RaftState): void {
+export function expectNewLeaderAfterTransfer(s: RaftState): void {
   if (s.leaderId === 0) s.successorDueMs = s.nowMs + SUCCESSOR_TIMEOUTS * s.config.electionTimeoutMs;
 }
 

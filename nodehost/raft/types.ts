@@ -174,7 +174,7 @@ export interface ReadState {
   readonly index: Index;
 }
 
-export type DropReason = "noLeader" | "notMember" | "witness" | RefusalReason;
+export type RequestDropReason = "noLeader" | "notMember" | "witness" | RefusalReason;
 
 /**
  * A report that this replica has dropped `count` requests, from `firstKey` on. It certainly did not append them, so the
@@ -184,7 +184,7 @@ export interface DroppedRequests {
   readonly kind: "propose" | "readIndex";
   readonly firstKey: RequestKey;
   readonly count: number;
-  readonly reason: DropReason;
+  readonly reason: RequestDropReason;
 }
 
 /** A follower needs compacted entries: stream the newest snapshot to it, then call `snapshotSent`. */
@@ -192,7 +192,8 @@ export interface SnapshotSendRequest {
   readonly to: ReplicaId;
   readonly term: Term;
   /**
-   * The follower is a witness: send no data, only the result of `witnessSnapshot` for the newest snapshot's metadata.
+   * The follower is a witness: send no data, only the result of `toWitnessSnapshotMeta` for the newest snapshot's
+   * metadata.
    */
   readonly witness: boolean;
 }
@@ -305,7 +306,7 @@ export interface LeaderlessStatus {
 }
 
 /** Why a replica cannot lead or follow, as another member reported. */
-export type BlockedReason =
+export type CannotLeadOrFollowReason =
   /**
    * The member `by` refused its vote because its log is more complete: that log ends at `lastIndex` and `lastTerm`. The
    * entries that this replica lacks may be committed.
@@ -331,7 +332,7 @@ export interface RaftStatus {
   readonly durable: Index;
   readonly membership: Membership;
   /** Why this replica cannot lead or follow, if another member reported a reason. */
-  readonly blockedReason: BlockedReason | undefined;
+  readonly blockedReason: CannotLeadOrFollowReason | undefined;
   /** Since when this replica has had no leader, and which members answer it. Undefined while a leader is known. */
   readonly leaderless: LeaderlessStatus | undefined;
   /** Target of the current leadership transfer, 0 = none. A leader refuses proposals until the transfer ends. */

@@ -13,11 +13,11 @@ import {
 } from "../../shared/raft/message.js";
 import { isSafeUint } from "../../shared/types/ids.js";
 import type { ConfigChange } from "../../shared/types/membership.js";
-import { RAFT_COUNTER_MAX } from "./constants.js";
+import { TERM_LINEAGE_AND_INDEX_MAX } from "./constants.js";
 import type { RaftState } from "./state.js";
 
 function inRange(value: number): boolean {
-  return isSafeUint(value) && value <= RAFT_COUNTER_MAX;
+  return isSafeUint(value) && value <= TERM_LINEAGE_AND_INDEX_MAX;
 }
 
 /** True if the message is for this replica and all its numbers are in range. */

@@ -9,8 +9,8 @@ import { emptyMembership, quorumSize } from "../../shared/types/membership.js";
 import { inspect } from "../../test/kit/raft/invariants.js";
 import { members } from "../../test/kit/raft/raft-disk.js";
 import { HEARTBEAT, membershipOf, Net, SHARD, T } from "../../test/kit/raft/raft-net.js";
-import { blockedReasonText } from "./blocked-reason.js";
-import { quorumValue } from "./quorum.js";
+import { explainWhyCannotLeadOrFollow } from "./blocked-reason.js";
+import { highestValueReachedByQuorum } from "./quorum.js";
 
 /** Voters 1 and 2 and witness 3, with leader 1. */
 function twoAndOne(): Net {
@@ -85,7 +85,7 @@ function allSets(v: number, l: number, w: number): void {
     assert.equal(leader.raft.commit, leader.raft.last);
   }
   const marks = Array.from({ length: counting }, (_, i) => i);
-  assert.equal(quorumValue(marks), counting - (Math.floor(counting / 2) + 1));
+  assert.equal(highestValueReachedByQuorum(marks), counting - (Math.floor(counting / 2) + 1));
 }
 
 test("P23: 2 voters + 1 witness: one voter dies, the other continues with the witness", () => {
@@ -213,7 +213,7 @@ test("the reason of refused campaigns is kept until a leader is known: the longe
   tell(2, 9, 1);
   tell(3, 7, 1);
   assert.deepEqual(raft.status().blockedReason, { kind: "logAhead", by: 2, lastIndex: 9, lastTerm: 1 });
-  assert.equal(blockedReasonText({ ...raft.status(), blockedReason: undefined }), "");
+  assert.equal(explainWhyCannotLeadOrFollow({ ...raft.status(), blockedReason: undefined }), "");
   net.elect(2);
   assert.equal(raft.status().blockedReason, undefined);
   tell(3, 99, 2);
@@ -238,7 +238,7 @@ test("blocks and snapshots of the wrong kind are counted and change nothing", ()
     assert.equal(raft.last, last, `of replica ${to}`);
     assert.equal(inspect(raft).counters.malformed, 1);
     assert.match(
-      blockedReasonText(raft.status()),
+      explainWhyCannotLeadOrFollow(raft.status()),
       /leader 1 and this replica disagree on whether this replica is a witness/,
     );
     const snapshot = {
@@ -271,7 +271,7 @@ test("P23: with one voter lost and the other behind the witness, the shard refus
   const status = net.node(2).raft.status();
   assert.deepEqual(status.blockedReason, { kind: "logAhead", by: 3, lastIndex: last, lastTerm });
   assert.equal(
-    blockedReasonText(status),
+    explainWhyCannotLeadOrFollow(status),
     `replica 3 refuses its vote, its log ends at index ${last} of term ${lastTerm}, this one at ${status.last} of ` +
       `term ${status.lastTerm}: if no leader is elected, a voter that holds those entries must return`,
   );

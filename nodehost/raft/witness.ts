@@ -21,7 +21,7 @@ export function lastSendableIndex(s: RaftState, peer: Progress): Index {
  * removing itself: it commits its own removal only when another voter has its whole log. Otherwise entries that only
  * the leader and a witness have would be lost with the leader. The log does not grow in the meantime.
  */
-export function maxCommitIndex(s: RaftState): Index {
+export function commitLimitDuringSelfRemoval(s: RaftState): Index {
   const removalAt = s.membership.witnesses.size === 0 ? 0 : pendingSelfRemovalIndex(s);
   if (removalAt === 0) return Number.POSITIVE_INFINITY;
   for (const peer of s.peers.values()) {

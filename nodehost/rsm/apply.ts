@@ -31,7 +31,7 @@ import { isCorruptionError } from "./damage.js";
 import { isDiskFullError } from "./disk-full.js";
 import { OnDiskApplyProgress } from "./disk-progress.js";
 import { hashText } from "./hash.js";
-import { callAndReportErrors } from "./machine-errors.js";
+import { callStateMachineAndReportErrors } from "./machine-errors.js";
 import { applyConfigEntry } from "./members.js";
 import { batchResultsProblem, copyResult, EntryFailure, errorTextWithoutStack } from "./results.js";
 import { SessionTable } from "./sessions.js";
@@ -403,7 +403,7 @@ export class Applier {
     const { machine: owned, slicer, sink } = this.#options;
     const machine: Pick<StateMachine, "getHash"> & Partial<StepHashingStateMachine> = owned.machine;
     const call = () => machine[HASH_IN_STEPS]?.(() => slicer?.nextStep(priority)) ?? machine.getHash?.();
-    return callAndReportErrors(sink, "getHash", call);
+    return callStateMachineAndReportErrors(sink, "getHash", call);
   }
 
   /**

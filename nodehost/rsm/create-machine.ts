@@ -15,7 +15,7 @@ const METHODS = {
 const KINDS_BY_METHODS = ["onDisk", "concurrent", "memory"] as const;
 
 /** Names of the methods that `kind` requires and `machine` lacks. */
-export function missingMethods(kind: StateMachineWithKind["kind"], machine: unknown): readonly string[] {
+export function missingStateMachineMethods(kind: StateMachineWithKind["kind"], machine: unknown): readonly string[] {
   return METHODS[kind].filter((method) => !hasMethod(machine, method));
 }
 
@@ -25,10 +25,10 @@ export function missingMethods(kind: StateMachineWithKind["kind"], machine: unkn
  * programs never need that method.
  */
 export function checkStateMachineMethods({ kind, machine }: StateMachineWithKind): string | undefined {
-  const missing = missingMethods(kind, machine).filter(
+  const missing = missingStateMachineMethods(kind, machine).filter(
     (method) => !(kind === "memory" && method === "update" && hasMethod(machine, "updateBatch")),
   );
-  const fitting = KINDS_BY_METHODS.find((other) => missingMethods(other, machine).length === 0);
+  const fitting = KINDS_BY_METHODS.find((other) => missingStateMachineMethods(other, machine).length === 0);
   const hint = fitting === undefined || fitting === kind ? "" : `; its methods are those of kind "${fitting}"`;
   if (missing.length === 0) return hint === "" ? undefined : `a state machine is started as kind "${kind}"${hint}`;
   const problem = `a state machine of kind "${kind}" needs ${missing.join(", ")}${hint}`;

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { OpError } from "../../shared/errors.js";
 import type { EntryBlock } from "../../shared/raft/block.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
-import { SERIES_REGISTER } from "../../shared/types/session.js";
+import { SERIES_ID_OPEN_SESSION } from "../../shared/types/session.js";
 import {
   block,
   change,
@@ -55,7 +55,7 @@ function under(index: number, seriesId: number, cmd: string, owner = key(index))
 }
 
 function register(index: number): EntryBlock {
-  return block(index, [{ cmd: "", session: { clientId: CLIENT, seriesId: SERIES_REGISTER, respondedTo: 0 } }]);
+  return block(index, [{ cmd: "", session: { clientId: CLIENT, seriesId: SERIES_ID_OPEN_SESSION, respondedTo: 0 } }]);
 }
 
 test("P31: a machine that opens at index 120, after a snapshot at 100, gets only the entries from 121 on", async () => {

@@ -9,7 +9,7 @@
 import { OpError } from "../../shared/errors.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index } from "../../shared/types/ids.js";
-import { checkOpenedIndex, type OnDiskApplyProgress } from "./disk-progress.js";
+import { checkStateMachineOpenIndex, type OnDiskApplyProgress } from "./disk-progress.js";
 import type { ErrorTrackingSnapshotSource } from "./guarded-source.js";
 import { openResultProblem } from "./results.js";
 import type { OnDiskSnapshotInfo } from "./snapshot-format.js";
@@ -41,7 +41,7 @@ export class OnDiskStateMachineManager {
     if (problem !== undefined) throw new OpError("DL_ERR_APP_INVALID", problem);
     const recorded =
       snapshot === undefined || described === undefined ? undefined : { ...described, index: snapshot.index };
-    checkOpenedIndex(index, { last, snapshot: recorded });
+    checkStateMachineOpenIndex(index, { last, snapshot: recorded });
     this.#progress.opened(index);
   }
 

@@ -13,7 +13,7 @@ import type { Index } from "../../shared/types/ids.js";
 import type { OnDiskSnapshotInfo } from "./snapshot-format.js";
 
 /** The log and the newest recorded snapshot at the time the state machine is opened. */
-export interface LogAtOpen {
+export interface LogAtStateMachineOpen {
   /** Last entry in the log, 0 if the log never had one. */
   readonly last: Index;
   readonly snapshot: (OnDiskSnapshotInfo & { readonly index: Index }) | undefined;
@@ -76,7 +76,7 @@ export class OnDiskApplyProgress {
  * state machine and the log do not belong together, so neither can be trusted. If the state machine is behind a
  * snapshot that has a payload, the check passes, because the state machine is then recovered from that snapshot.
  */
-export function checkOpenedIndex(index: Index, found: LogAtOpen): void {
+export function checkStateMachineOpenIndex(index: Index, found: LogAtStateMachineOpen): void {
   const { last, snapshot } = found;
   if (!Number.isSafeInteger(index) || index < 0) {
     throw new OpError("DL_ERR_MACHINE_AHEAD", `open returned ${String(index)}, expected a log index`);

@@ -8,8 +8,8 @@ import type { Crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import { LIMITS } from "../../shared/limits.js";
-import { readChunks, SnapshotFile } from "./snapshot-file.js";
-import { type ExternalFile, externalFileName } from "./snapshot-files.js";
+import { readChunks, WritableSnapshotFile } from "./snapshot-file.js";
+import { type ExternalSnapshotFile, externalFileName } from "./snapshot-files.js";
 import type { SnapshotParser } from "./snapshot-parser.js";
 
 /** The options of an `IncomingSnapshot`. */
@@ -30,24 +30,24 @@ export interface IncomingSnapshotOptions {
 /** Writes the stream of a received snapshot into a directory, and checks it on the way. */
 export class IncomingSnapshot {
   readonly #options: IncomingSnapshotOptions;
-  #file: SnapshotFile;
+  #file: WritableSnapshotFile;
   /**
    * The external file that is being received. External files follow the snapshot file in the stream, so this is
    * undefined while the snapshot file is still being received.
    */
-  #external: ExternalFile | undefined;
+  #external: ExternalSnapshotFile | undefined;
   #externalCrc = 0;
   #externalsDone = 0;
   #sizeBytes = 0;
 
-  private constructor(options: IncomingSnapshotOptions, file: SnapshotFile) {
+  private constructor(options: IncomingSnapshotOptions, file: WritableSnapshotFile) {
     this.#options = options;
     this.#file = file;
   }
 
   static async open(options: IncomingSnapshotOptions): Promise<IncomingSnapshot> {
     const { files, directory, fileName } = options;
-    return new IncomingSnapshot(options, await SnapshotFile.open(files, `${directory}/${fileName}`));
+    return new IncomingSnapshot(options, await WritableSnapshotFile.open(files, `${directory}/${fileName}`));
   }
 
   /** Number of bytes of the stream received so far. */
@@ -131,7 +131,7 @@ export class IncomingSnapshot {
     if (next === undefined) return;
     await this.#file.sync();
     await this.#file.close();
-    this.#file = await SnapshotFile.open(files, `${directory}/${externalFileName(next.fileId)}`);
+    this.#file = await WritableSnapshotFile.open(files, `${directory}/${externalFileName(next.fileId)}`);
     this.#external = next;
     this.#externalCrc = 0;
   }

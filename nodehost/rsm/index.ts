@@ -1,7 +1,7 @@
 /** Public API of nodehost/rsm: the state machine manager, state machine types, snapshots and the conformance check. */
 
 export type { Compression } from "../../shared/types/replica-config.js";
-export { checkStateMachineMethods, createAppStateMachine, missingMethods } from "./create-machine.js";
+export { checkStateMachineMethods, createAppStateMachine, missingStateMachineMethods } from "./create-machine.js";
 export { isCorruptionError, type StateMachineCorruption } from "./damage.js";
 export type { KitDisk } from "./machine-driver.js";
 export { applyConfigChange, witnessRoleChangeRefusal } from "./members.js";
@@ -39,4 +39,4 @@ export {
   type SnapshotStore,
   type StateMachineWithKind,
 } from "./types.js";
-export { WitnessRsm, witnessError } from "./witness.js";
+export { WitnessRsm, witnessHasNoDataError } from "./witness.js";

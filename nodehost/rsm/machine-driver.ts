@@ -5,7 +5,7 @@
 import { crc32 } from "../../shared/codec/crc32.js";
 import { errorText } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
-import { type BytesInput, inputBytes } from "../../shared/input/input-bytes.js";
+import { type BytesInput, inputToBytes } from "../../shared/input/input-bytes.js";
 import { stackOf } from "../../shared/text/thrown.js";
 import { batchResultsProblem, copyResult, entryResultProblem } from "./results.js";
 import { externalFileName, SnapshotFileCollector } from "./snapshot-files.js";
@@ -144,7 +144,7 @@ export class StateMachineTestDriver {
     const chunks: Uint8Array[] = [];
     const sink = {
       write: async (bytes: BytesInput) => {
-        chunks.push(copySnapshotWrite(bytes));
+        chunks.push(copyWrittenSnapshotBytes(bytes));
         await Promise.resolve();
       },
     };
@@ -273,8 +273,8 @@ async function* inChunks(bytes: Uint8Array, chunkBytes: number): AsyncGenerator<
 }
 
 /** Copies what a state machine writes to a snapshot. It accepts the same types as the snapshot sink of a real host. */
-export function copySnapshotWrite(bytes: BytesInput): Uint8Array {
-  return new Uint8Array(inputBytes(bytes, "what the machine writes"));
+export function copyWrittenSnapshotBytes(bytes: BytesInput): Uint8Array {
+  return new Uint8Array(inputToBytes(bytes, "what the machine writes"));
 }
 
 function textOf({ value, data }: Result): string {

@@ -10,7 +10,12 @@ import type { RsmListener } from "./types.js";
  * too. OpErrors, a full disk and errors after an abort are not reported: they are not bugs of the state machine, and
  * the host handles them.
  */
-export function callAndReportErrors<T>(sink: RsmListener, method: string, call: () => T, signal?: AbortSignal): T {
+export function callStateMachineAndReportErrors<T>(
+  sink: RsmListener,
+  method: string,
+  call: () => T,
+  signal?: AbortSignal,
+): T {
   const report = (error: unknown): void => {
     if (!isOpError(error) && !isDiskFull(error) && signal?.aborted !== true) sink.onMachineError?.(method, error);
   };

@@ -49,7 +49,7 @@ export function entryResultProblem(result: unknown): string | undefined {
 }
 
 /** Describes what is wrong with a value that `getHash` has returned; undefined if it is valid. */
-export function hashProblem(hash: unknown): string | undefined {
+export function stateHashResultProblem(hash: unknown): string | undefined {
   if (hash === undefined || typeof hash === "string") return undefined;
   return `getHash returned ${describeValue(hash)}, expected a string`;
 }

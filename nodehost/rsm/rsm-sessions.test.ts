@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { EntryBlock } from "../../shared/raft/block.js";
-import { SERIES_REGISTER, SERIES_UNREGISTER } from "../../shared/types/session.js";
+import { SERIES_ID_CLOSE_SESSION, SERIES_ID_OPEN_SESSION } from "../../shared/types/session.js";
 import {
   block,
   concurrentRig,
@@ -20,7 +20,7 @@ import { MachineFailure } from "./types.js";
 const CLIENT = "00112233445566aa";
 
 function register(index: number, clientId = CLIENT): EntryBlock {
-  return block(index, [{ cmd: "", session: { clientId, seriesId: SERIES_REGISTER, respondedTo: 0 } }]);
+  return block(index, [{ cmd: "", session: { clientId, seriesId: SERIES_ID_OPEN_SESSION, respondedTo: 0 } }]);
 }
 
 /** One command of a client session, with a key of this replica unless `owner` is given. */
@@ -70,7 +70,7 @@ for (const kind of ["memory", "concurrent"] as const) {
 
   test(`${kind}: commands with an unknown or closed session are refused and not applied`, async () => {
     const rig = make();
-    const close = { clientId: CLIENT, seriesId: SERIES_UNREGISTER, respondedTo: 1 };
+    const close = { clientId: CLIENT, seriesId: SERIES_ID_CLOSE_SESSION, respondedTo: 1 };
     await applied(rig, under(1, 1, "a"), register(2), block(3, [{ cmd: "", session: close }]), under(4, 3, "b"));
     assert.deepEqual(rig.machine.applied, []);
     assert.deepEqual(

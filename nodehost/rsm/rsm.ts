@@ -27,9 +27,9 @@ import { isDiskFullError } from "./disk-full.js";
 import { OnDiskStateMachineManager } from "./disk-machine.js";
 import { ErrorTrackingSnapshotSource } from "./guarded-source.js";
 import { type ReplicaJob, ReplicaJobs } from "./jobs.js";
-import { callAndReportErrors } from "./machine-errors.js";
-import { copyIfBytes, hashProblem } from "./results.js";
-import type { SessionAges } from "./sessions.js";
+import { callStateMachineAndReportErrors } from "./machine-errors.js";
+import { copyIfBytes, stateHashResultProblem } from "./results.js";
+import type { SessionIdleTracker } from "./sessions.js";
 import type { OnDiskSnapshotInfo, SnapshotHeader } from "./snapshot-format.js";
 import {
   asStreamableStateMachine,
@@ -300,7 +300,7 @@ export class Rsm implements ReplicaStateMachine {
     if (this.#isHashing) return undefined;
     const hash = this.#applier.hash("background");
     if (hash === undefined || typeof hash === "string") return hash;
-    if (typeof hash.then !== "function") throw new OpError("DL_ERR_APP_INVALID", hashProblem(hash));
+    if (typeof hash.then !== "function") throw new OpError("DL_ERR_APP_INVALID", stateHashResultProblem(hash));
     // The hash is asynchronous, so this call starts it and returns undefined. A later call gets the result without
     // requesting it again, unless another entry was applied meanwhile.
     const end = (late?: string): void => {
@@ -316,7 +316,7 @@ export class Rsm implements ReplicaStateMachine {
     return this.#applier.checks.at(index, this.applied);
   }
 
-  get sessionAges(): SessionAges {
+  get sessionAges(): SessionIdleTracker {
     return this.#applier.sessions;
   }
 
@@ -340,7 +340,7 @@ export class Rsm implements ReplicaStateMachine {
   }
 
   #call<T>(method: string, call: () => T, signal?: AbortSignal): T {
-    return callAndReportErrors(this.#options.sink, method, call, signal);
+    return callStateMachineAndReportErrors(this.#options.sink, method, call, signal);
   }
 
   /** Waits for the update in flight and ignores its outcome. */

@@ -2,14 +2,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { EntrySession } from "../../shared/raft/block.js";
-import { SERIES_REGISTER, SERIES_UNREGISTER } from "../../shared/types/session.js";
+import { SERIES_ID_CLOSE_SESSION, SERIES_ID_OPEN_SESSION } from "../../shared/types/session.js";
 import { fc } from "../../test/kit/fast-check.js";
 import { block, drain, NEVER } from "../../test/kit/rsm/rsm-kit.js";
 import { diskRig } from "../../test/kit/rsm/simulated-disk-machine.js";
 import type { SmEntry } from "./state-machine.js";
 
 const CLIENTS = ["00000000000000aa", "f0000000000000bb", "00000000000000cc"];
-const REGISTRATIONS = CLIENTS.map((clientId) => ({ clientId, seriesId: SERIES_REGISTER, respondedTo: 0 }));
+const REGISTRATIONS = CLIENTS.map((clientId) => ({ clientId, seriesId: SERIES_ID_OPEN_SESSION, respondedTo: 0 }));
 
 /** Applies the entries in blocks of `blockSize`. The machine ends each batch after `appliedMax` entries. */
 async function play(sessions: readonly (EntrySession | undefined)[], blockSize: number, appliedMax: number) {
@@ -39,7 +39,7 @@ test("entries of different sessions share a batch, and a second entry of a sessi
 test("results, refusals and the session table do not depend on the batches", async () => {
   const session = fc.record({
     clientId: fc.constantFrom(...CLIENTS),
-    seriesId: fc.constantFrom(2, 10, 11, 12, 13, 14, 15, 16, SERIES_REGISTER, SERIES_UNREGISTER),
+    seriesId: fc.constantFrom(2, 10, 11, 12, 13, 14, 15, 16, SERIES_ID_OPEN_SESSION, SERIES_ID_CLOSE_SESSION),
     respondedTo: fc.constantFrom(0, 0, 9, 10, 12),
   });
   const entries = fc.array(fc.option(session, { nil: undefined }), { minLength: 10, maxLength: 40 });

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MalformedError } from "../../shared/codec/bytes.js";
 import type { EntrySession } from "../../shared/raft/block.js";
-import { SERIES_MAX, SERIES_REGISTER, SERIES_UNREGISTER } from "../../shared/types/session.js";
+import { SERIES_ID_CLOSE_SESSION, SERIES_ID_MAX, SERIES_ID_OPEN_SESSION } from "../../shared/types/session.js";
 import { fc } from "../../test/kit/fast-check.js";
 import { type SessionLimits, SessionTable } from "./sessions.js";
 import type { Result } from "./state-machine.js";
@@ -23,11 +23,11 @@ class Rig {
   }
 
   register(clientId: string): string {
-    return this.propose({ clientId, seriesId: SERIES_REGISTER, respondedTo: 0 });
+    return this.propose({ clientId, seriesId: SERIES_ID_OPEN_SESSION, respondedTo: 0 });
   }
 
   unregister(clientId: string): string {
-    return this.propose({ clientId, seriesId: SERIES_UNREGISTER, respondedTo: 0 });
+    return this.propose({ clientId, seriesId: SERIES_ID_CLOSE_SESSION, respondedTo: 0 });
   }
 
   /** Returns "applied 3", "answered 3", or the error code. */
@@ -180,7 +180,7 @@ test("the size of all results is bounded: the least recently used sessions go fi
 
 test("results are copies: changes of the machine's or a caller's buffer do not affect them", () => {
   const { table } = new Rig();
-  table.begin({ clientId: A, seriesId: SERIES_REGISTER, respondedTo: 0 }, 1);
+  table.begin({ clientId: A, seriesId: SERIES_ID_OPEN_SESSION, respondedTo: 0 }, 1);
   const data = Uint8Array.of(1);
   table.begin(at(A, 2), 2);
   table.record(at(A, 2), { value: 1, data });
@@ -199,14 +199,14 @@ test("invalid entries are refused in the same way on every replica, and never th
   rig.register(A);
   assert.equal(rig.propose(at(A, 0, 0)), "DL_ERR_SESSION_STALE");
   assert.equal(rig.propose(at(A, 5, 9)), "DL_ERR_SESSION_STALE");
-  assert.equal(rig.propose(at(A, SERIES_MAX, SERIES_UNREGISTER)), "DL_ERR_SESSION_STALE");
-  assert.equal(rig.propose(at(A, SERIES_MAX)), "DL_ERR_SESSION_STALE");
+  assert.equal(rig.propose(at(A, SERIES_ID_MAX, SERIES_ID_CLOSE_SESSION)), "DL_ERR_SESSION_STALE");
+  assert.equal(rig.propose(at(A, SERIES_ID_MAX)), "DL_ERR_SESSION_STALE");
   assert.equal(rig.applied, 0);
 });
 
 test("golden bytes of the session area", () => {
   const { table } = new Rig();
-  const b = { clientId: "fedcba9876543210", seriesId: SERIES_REGISTER, respondedTo: 0 };
+  const b = { clientId: "fedcba9876543210", seriesId: SERIES_ID_OPEN_SESSION, respondedTo: 0 };
   table.begin({ ...b, clientId: "0123456789abcdef" }, 5);
   table.begin(b, 258);
   const first = at(b.clientId, 259);
@@ -242,7 +242,7 @@ test("golden bytes of the session area", () => {
 
 test("invalid areas are refused and leave the table unchanged", () => {
   const { table } = new Rig();
-  table.begin({ clientId: A, seriesId: SERIES_REGISTER, respondedTo: 0 }, 5);
+  table.begin({ clientId: A, seriesId: SERIES_ID_OPEN_SESSION, respondedTo: 0 }, 5);
   const hash = table.hash();
   const session = (id: string, respondedTo: string, results: string): string =>
     `${id}0500000000000000${respondedTo}${results}`;
@@ -276,13 +276,13 @@ interface ModelSession {
 function model(list: ModelSession[], { clientId, seriesId, respondedTo }: EntrySession, index: number, max: number) {
   const found = list.find((session) => session.clientId === clientId);
   if (found !== undefined) list.splice(list.indexOf(found), 1);
-  if (seriesId === SERIES_REGISTER) {
+  if (seriesId === SERIES_ID_OPEN_SESSION) {
     list.push(found ?? { clientId, respondedTo: index, answers: new Map() });
     if (list.length > max) list.shift();
     return "known";
   }
   if (found === undefined) return "DL_ERR_SESSION_NOT_FOUND";
-  if (seriesId === SERIES_UNREGISTER) return "known";
+  if (seriesId === SERIES_ID_CLOSE_SESSION) return "known";
   list.push(found);
   found.respondedTo = Math.max(found.respondedTo, respondedTo);
   if (seriesId <= found.respondedTo) return "DL_ERR_SESSION_STALE";
@@ -310,7 +310,11 @@ test("random histories agree with a simple model, and a restored replica with on
         const clientId = ids[client] ?? A;
         const base = newest.get(clientId) ?? rig.index;
         const seriesId =
-          kind === "register" ? SERIES_REGISTER : kind === "unregister" ? SERIES_UNREGISTER : Math.max(0, base + ahead);
+          kind === "register"
+            ? SERIES_ID_OPEN_SESSION
+            : kind === "unregister"
+              ? SERIES_ID_CLOSE_SESSION
+              : Math.max(0, base + ahead);
         const entry = { clientId, seriesId, respondedTo: Math.max(0, base - behind) };
         const expected = model(list, entry, rig.index + 1, sessionsMax);
         const outcome = rig.propose(entry);
@@ -321,7 +325,7 @@ test("random histories agree with a simple model, and a restored replica with on
           list.at(-1)?.answers.set(seriesId, `${rig.applied}`);
           newest.set(clientId, seriesId + 1);
         }
-        if (outcome.startsWith("answered") && seriesId === SERIES_REGISTER) {
+        if (outcome.startsWith("answered") && seriesId === SERIES_ID_OPEN_SESSION) {
           newest.set(clientId, Math.max(newest.get(clientId) ?? 0, Number(outcome.slice(9)) + 1));
         }
         assert.deepEqual(

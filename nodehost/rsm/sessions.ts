@@ -26,10 +26,10 @@ import type { EntrySession } from "../../shared/raft/block.js";
 import type { Index } from "../../shared/types/ids.js";
 import {
   isClientId,
-  SERIES_MAX,
-  SERIES_REGISTER,
-  SERIES_UNREGISTER,
-  type SessionRefusal,
+  SERIES_ID_CLOSE_SESSION,
+  SERIES_ID_MAX,
+  SERIES_ID_OPEN_SESSION,
+  type SessionErrorCode,
 } from "../../shared/types/session.js";
 import { hash64 } from "./hash.js";
 import type { Result } from "./state-machine.js";
@@ -37,10 +37,10 @@ import type { Result } from "./state-machine.js";
 /**
  * What happens to an entry of a session: the state machine applies it, its result is known already, or it is refused.
  */
-export type SessionVerdict =
+export type SessionEntryVerdict =
   | { readonly kind: "apply" }
   | { readonly kind: "answered"; readonly result: Result }
-  | { readonly kind: "refused"; readonly code: SessionRefusal };
+  | { readonly kind: "refused"; readonly code: SessionErrorCode };
 
 /** A read-only view of one session. */
 export interface SessionView {
@@ -67,7 +67,7 @@ export interface SessionLimits {
  * Measures how long each session has been unused. Ages are local to a replica: no entry, snapshot or hash depends on
  * them.
  */
-export interface SessionAges {
+export interface SessionIdleTracker {
   readonly size: number;
   /**
    * Makes every session one period older. A session's age returns to 0 when the session is used or a snapshot is
@@ -79,13 +79,13 @@ export interface SessionAges {
 }
 
 interface Session extends SessionView {
-  /** The period of the last use; see SessionAges. */
+  /** The period of the last use; see SessionIdleTracker. */
   usedIn: number;
   respondedTo: number;
   readonly results: Map<number, Result | undefined>;
 }
 
-const APPLY: SessionVerdict = { kind: "apply" };
+const APPLY: SessionEntryVerdict = { kind: "apply" };
 const FLAG_NEGATIVE = 1;
 const FLAG_DATA = 2;
 const FLAG_LOST = 4;
@@ -106,7 +106,7 @@ const DEFAULT_LIMITS: SessionLimits = {
 };
 
 /** The client sessions of one shard, which ensure that a retried proposal is applied only once. */
-export class SessionTable implements SessionAges {
+export class SessionTable implements SessionIdleTracker {
   readonly #limits: SessionLimits;
   /** In order of last use, least recently used first. */
   #sessions = new LazyMap<string, Session>();
@@ -144,12 +144,12 @@ export class SessionTable implements SessionAges {
    * Decides whether the entry at `index` is applied, answered with a known result, or refused. After the verdict
    * "apply", pass the state machine's result to `record`.
    */
-  begin(entry: EntrySession, index: Index): SessionVerdict {
+  begin(entry: EntrySession, index: Index): SessionEntryVerdict {
     const { clientId, seriesId, respondedTo } = entry;
-    if (seriesId === SERIES_REGISTER) return this.#register(clientId, index);
+    if (seriesId === SERIES_ID_OPEN_SESSION) return this.#register(clientId, index);
     const session = this.#sessions.get(clientId);
     if (session === undefined) return refused("DL_ERR_SESSION_NOT_FOUND");
-    if (seriesId === SERIES_UNREGISTER) {
+    if (seriesId === SERIES_ID_CLOSE_SESSION) {
       this.#remove(session);
       return answered({ value: session.registeredAt });
     }
@@ -163,7 +163,7 @@ export class SessionTable implements SessionAges {
 
   /** True if `begin` would return "apply" now. Changes nothing. */
   wouldApply({ clientId, seriesId, respondedTo }: EntrySession): boolean {
-    const session = seriesId > SERIES_MAX ? undefined : this.#sessions.get(clientId);
+    const session = seriesId > SERIES_ID_MAX ? undefined : this.#sessions.get(clientId);
     if (session === undefined) return false;
     return seriesId > Math.max(session.respondedTo, respondedTo) && !session.results.has(seriesId);
   }
@@ -231,7 +231,7 @@ export class SessionTable implements SessionAges {
   }
 
   /** Registers a client. Registering again returns the same value and only counts as a use of the session. */
-  #register(clientId: string, index: Index): SessionVerdict {
+  #register(clientId: string, index: Index): SessionEntryVerdict {
     if (!isClientId(clientId)) return refused("DL_ERR_INVALID_SESSION");
     let session = this.#sessions.get(clientId);
     if (session === undefined) {
@@ -288,11 +288,11 @@ export class SessionTable implements SessionAges {
   }
 }
 
-function answered(result: Result): SessionVerdict {
+function answered(result: Result): SessionEntryVerdict {
   return { kind: "answered", result };
 }
 
-function refused(code: SessionRefusal): SessionVerdict {
+function refused(code: SessionErrorCode): SessionEntryVerdict {
   return { kind: "refused", code };
 }
 

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { FileHandle, Files } from "../../shared/files/port.js";
-import { SnapshotFile } from "./snapshot-file.js";
+import { WritableSnapshotFile } from "./snapshot-file.js";
 
 const CHUNK = new Uint8Array(256 * 1024);
 
@@ -48,7 +48,7 @@ function settle(): Promise<void> {
 
 test("writing continues during one sync, up to 2 MiB of unsynced data", async () => {
   const disk = new HandFile();
-  const file = await SnapshotFile.create(disk.files, "f");
+  const file = await WritableSnapshotFile.create(disk.files, "f");
   for (let i = 0; i < 7; i++) await file.append(CHUNK);
   assert.equal(disk.syncs.length, 1, "one sync at a time");
   let taken = false;
@@ -68,7 +68,7 @@ test("writing continues during one sync, up to 2 MiB of unsynced data", async ()
 
 test("a failed background sync fails later writes, and closing waits for a sync", async () => {
   const disk = new HandFile();
-  const file = await SnapshotFile.create(disk.files, "f");
+  const file = await WritableSnapshotFile.create(disk.files, "f");
   await file.append(CHUNK);
   const closing = file.close();
   await settle();

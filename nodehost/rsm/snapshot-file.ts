@@ -11,7 +11,7 @@ const SYNC_EVERY_BYTES = 256 * 1024;
 const UNSYNCED_BYTES_MAX = 2 * 1024 * 1024;
 
 /** A snapshot file that is being written. It syncs in the background, so that little unsynced data piles up. */
-export class SnapshotFile {
+export class WritableSnapshotFile {
   readonly #handle: FileHandle;
   #sizeBytes = 0;
   #syncedBytes = 0;
@@ -23,13 +23,13 @@ export class SnapshotFile {
     this.#handle = handle;
   }
 
-  static async create(files: Files, path: string): Promise<SnapshotFile> {
-    return new SnapshotFile(await files.open(path, { create: true, exclusive: true }));
+  static async create(files: Files, path: string): Promise<WritableSnapshotFile> {
+    return new WritableSnapshotFile(await files.open(path, { create: true, exclusive: true }));
   }
 
   /** Creates the file if missing. Writing starts at offset 0; call `skip` to resume a partial file. */
-  static async open(files: Files, path: string): Promise<SnapshotFile> {
-    return new SnapshotFile(await files.open(path, { create: true }));
+  static async open(files: Files, path: string): Promise<WritableSnapshotFile> {
+    return new WritableSnapshotFile(await files.open(path, { create: true }));
   }
 
   get sizeBytes(): number {

@@ -10,7 +10,7 @@ import { emptyMembership } from "../../shared/types/membership.js";
 import { FilingMachine, put } from "../../test/kit/rsm/filing-machine.js";
 import { block, drain, hasCode, key, NEVER, rig, textOf } from "../../test/kit/rsm/rsm-kit.js";
 import { SimDisk } from "../testkit/files/sim-files.js";
-import { decodeFilesBlock, encodeFilesBlock, SnapshotFileCollector } from "./snapshot-files.js";
+import { decodeFileListBlock, encodeFileListBlock, SnapshotFileCollector } from "./snapshot-files.js";
 import { SNAPSHOT_BLOCK_HEADER_BYTES } from "./snapshot-format.js";
 import { createSnapshotStore } from "./snapshot-store.js";
 import type { SnapshotFileInfo, SnapshotFiles, SnapshotSink } from "./state-machine.js";
@@ -269,23 +269,23 @@ test("a machine may reuse the buffer of a file's metadata", async () => {
 
 test("golden bytes of the list, and malformed lists", () => {
   const file = { fileId: 2, sizeBytes: 10, crc: 0x01020304, metadata: Uint8Array.of(7) };
-  const { bytes } = encodeFilesBlock([file], 1, crc32);
+  const { bytes } = encodeFileListBlock([file], 1, crc32);
   const payload = "01000000" + "0200000000000000" + "0a00000000000000" + "04030201" + "01000000" + "07" + "2d000000";
   assert.equal(Buffer.from(bytes).toString("hex").slice(8), `21000080${"01000000"}${payload}`);
   const listed = bytes.subarray(SNAPSHOT_BLOCK_HEADER_BYTES);
-  assert.deepEqual(decodeFilesBlock(listed), [file]);
+  assert.deepEqual(decodeFileListBlock(listed), [file]);
   const bad = (at: number, value: number): void => {
     const copy = Buffer.from(listed);
     copy[at] = value;
-    assert.throws(() => decodeFilesBlock(copy), { name: "MalformedError" }, `byte ${at} is ${value}`);
+    assert.throws(() => decodeFileListBlock(copy), { name: "MalformedError" }, `byte ${at} is ${value}`);
   };
   bad(0, 0);
   bad(0, 2);
   bad(2, 1);
   bad(24, 200);
   bad(29, 9);
-  const twice = encodeFilesBlock([file, file], 0, crc32).bytes.subarray(SNAPSHOT_BLOCK_HEADER_BYTES);
-  assert.throws(() => decodeFilesBlock(twice), /out of order/);
+  const twice = encodeFileListBlock([file, file], 0, crc32).bytes.subarray(SNAPSHOT_BLOCK_HEADER_BYTES);
+  assert.throws(() => decodeFileListBlock(twice), /out of order/);
 });
 
 test("a machine in memory saves and recovers with its files; a damaged one stops the replica", async () => {

@@ -14,9 +14,9 @@ import type { Files } from "../../shared/files/port.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { LIMITS } from "../../shared/limits.js";
 import { isSafeUint } from "../../shared/types/ids.js";
-import { readChunks, SnapshotFile } from "./snapshot-file.js";
+import { readChunks, WritableSnapshotFile } from "./snapshot-file.js";
 import {
-  FILES_BLOCK_MARK,
+  FILE_LIST_BLOCK_FLAG,
   SNAPSHOT_BLOCK_HEADER_BYTES,
   SNAPSHOT_TRAILER_BYTES,
   sealSnapshotBlock,
@@ -24,7 +24,7 @@ import {
 import type { SnapshotFiles } from "./state-machine.js";
 
 /** A file that a state machine has added to a snapshot, as the snapshot file lists it. */
-export interface ExternalFile {
+export interface ExternalSnapshotFile {
   readonly fileId: number;
   readonly sizeBytes: number;
   readonly crc: number;
@@ -35,7 +35,7 @@ export interface ExternalFile {
 const FILES_BLOCK_FIXED_BYTES = SNAPSHOT_BLOCK_HEADER_BYTES + 8;
 const FILE_FIXED_BYTES = 24;
 /** The size limit for the block that lists a snapshot's external files. */
-export const FILES_BLOCK_BYTES_MAX =
+export const FILE_LIST_BLOCK_BYTES_MAX =
   FILES_BLOCK_FIXED_BYTES + LIMITS.snapshotFilesMax * (FILE_FIXED_BYTES + LIMITS.snapshotFileMetadataBytesMax);
 
 export function externalFileName(fileId: number): string {
@@ -46,27 +46,27 @@ export function externalFileName(fileId: number): string {
  * Encodes the block that lists the external files, and returns it with its crc. `files` must be in ascending order of
  * id and not empty.
  */
-export function encodeFilesBlock(
-  files: readonly ExternalFile[],
+export function encodeFileListBlock(
+  files: readonly ExternalSnapshotFile[],
   ordinal: number,
   crc32: Crc32,
 ): { readonly bytes: Uint8Array; readonly crc: number } {
   const w = new ByteWriter(256).bytes(new Uint8Array(SNAPSHOT_BLOCK_HEADER_BYTES)).u32(files.length);
   for (const { fileId, sizeBytes, crc, metadata } of files) w.u64(fileId).u64(sizeBytes).u32(crc).blob(metadata);
   const bytes = w.u32(w.length + 4).finish();
-  return { bytes, crc: sealSnapshotBlock(bytes, ordinal, crc32, FILES_BLOCK_MARK) };
+  return { bytes, crc: sealSnapshotBlock(bytes, ordinal, crc32, FILE_LIST_BLOCK_FLAG) };
 }
 
 /**
  * Decodes the payload of the block that lists the external files. The block's checksum must already be verified. Throws
  * MalformedError.
  */
-export function decodeFilesBlock(payload: Uint8Array): ExternalFile[] {
+export function decodeFileListBlock(payload: Uint8Array): ExternalSnapshotFile[] {
   const r = new ByteReader(payload);
   const count = r.u32();
   if (count < 1 || count > LIMITS.snapshotFilesMax)
     throw new MalformedError(`invalid number of external files: ${count}`);
-  const files: ExternalFile[] = [];
+  const files: ExternalSnapshotFile[] = [];
   for (let i = 0; i < count; i++) {
     const file = { fileId: r.u64(), sizeBytes: r.u64(), crc: r.u32(), metadata: copyBytes(r.blob()) };
     if (file.metadata.length > LIMITS.snapshotFileMetadataBytesMax) {
@@ -83,7 +83,7 @@ export function decodeFilesBlock(payload: Uint8Array): ExternalFile[] {
 }
 
 /** Reads the list of external files from a snapshot file that has such files. Throws MalformedError. */
-export async function readFilesBlock(files: Files, path: string, crc32: Crc32): Promise<ExternalFile[]> {
+export async function readFileListBlock(files: Files, path: string, crc32: Crc32): Promise<ExternalSnapshotFile[]> {
   const handle = await files.open(path, { readOnly: true });
   try {
     const sizeBytes = await handle.size();
@@ -95,14 +95,14 @@ export async function readFilesBlock(files: Files, path: string, crc32: Crc32): 
       return bytes;
     };
     const length = new ByteReader(await read(4, SNAPSHOT_TRAILER_BYTES + 4)).u32();
-    if (length < FILES_BLOCK_FIXED_BYTES || length > FILES_BLOCK_BYTES_MAX) {
+    if (length < FILES_BLOCK_FIXED_BYTES || length > FILE_LIST_BLOCK_BYTES_MAX) {
       throw new MalformedError(`the list of external files has an invalid length of ${length} bytes`);
     }
     const block = await read(length, SNAPSHOT_TRAILER_BYTES + length);
     if (new ByteReader(block).u32() !== crc32(block.subarray(4))) {
       throw new MalformedError("checksum of the list of external files does not match");
     }
-    return decodeFilesBlock(block.subarray(SNAPSHOT_BLOCK_HEADER_BYTES));
+    return decodeFileListBlock(block.subarray(SNAPSHOT_BLOCK_HEADER_BYTES));
   } finally {
     await handle.close();
   }
@@ -115,7 +115,7 @@ export async function readFilesBlock(files: Files, path: string, crc32: Crc32): 
 export async function checkExternalFiles(
   files: Files,
   directory: string,
-  listed: readonly ExternalFile[],
+  listed: readonly ExternalSnapshotFile[],
   crc32: Crc32,
 ): Promise<void> {
   for (const { fileId, sizeBytes, crc } of listed) {
@@ -141,7 +141,7 @@ export class SnapshotFileCollector implements SnapshotFiles {
   readonly #files: Files;
   readonly #directory: string;
   readonly #crc32: Crc32;
-  readonly #found = new Map<number, ExternalFile | undefined>();
+  readonly #found = new Map<number, ExternalSnapshotFile | undefined>();
 
   constructor(files: Files, directory: string, crc32: Crc32) {
     this.#files = files;
@@ -159,7 +159,7 @@ export class SnapshotFileCollector implements SnapshotFiles {
     }
     this.#found.set(fileId, undefined);
     const ownMetadata = new Uint8Array(metadata);
-    const copy = await SnapshotFile.create(this.#files, `${this.#directory}/${externalFileName(fileId)}`);
+    const copy = await WritableSnapshotFile.create(this.#files, `${this.#directory}/${externalFileName(fileId)}`);
     let crc = 0;
     try {
       for await (const chunk of readChunks(this.#files, path, LIMITS.snapshotChunkBytes)) {
@@ -174,8 +174,8 @@ export class SnapshotFileCollector implements SnapshotFiles {
   }
 
   /** Returns the added files in ascending order of id. Call this after the state machine has saved its snapshot. */
-  list(): ExternalFile[] {
-    const files: ExternalFile[] = [];
+  list(): ExternalSnapshotFile[] {
+    const files: ExternalSnapshotFile[] = [];
     for (const [fileId, file] of this.#found) {
       if (file === undefined) throw new Error(`snapshot: await addFile(${fileId}) before saving ends`);
       files.push(file);
@@ -185,6 +185,6 @@ export class SnapshotFileCollector implements SnapshotFiles {
 }
 
 /** Returns the total size of a snapshot's external files. */
-export function totalExternalFileBytes(files: readonly ExternalFile[]): number {
+export function totalExternalFileBytes(files: readonly ExternalSnapshotFile[]): number {
   return files.reduce((sum, file) => sum + file.sizeBytes, 0);
 }

@@ -51,7 +51,7 @@ const FLAG_FILES = 8;
 export const SNAPSHOT_PAYLOAD_PLAIN = 0;
 export const SNAPSHOT_PAYLOAD_SNAPPY = 1;
 /** Added to a block's length field to mark it as the block that lists the external files. */
-export const FILES_BLOCK_MARK = 0x8000_0000;
+export const FILE_LIST_BLOCK_FLAG = 0x8000_0000;
 export const SNAPSHOT_BLOCK_PAYLOAD_BYTES_MAX = 256 * 1024;
 export const SNAPSHOT_BLOCK_HEADER_BYTES = 12;
 export const SNAPSHOT_TRAILER_BYTES = 32;
@@ -59,7 +59,7 @@ export const SNAPSHOT_TRAILER_BYTES = 32;
  * Size of the start of a snapshot file: the magic, the version and the header length. A reader reads these three fields
  * first, to learn how much more to read.
  */
-export const SNAPSHOT_PREFIX_BYTES = 16;
+export const SNAPSHOT_HEADER_PREFIX_BYTES = 16;
 const SNAPSHOT_HEADER_BYTES_MAX = 16 * 1024 * 1024;
 /** Maximum size of the encoded sessions in a snapshot. It exceeds the largest table that shared/limits.ts allows. */
 export const SNAPSHOT_SESSIONS_BYTES_MAX = 16 * 1024 * 1024;
@@ -130,8 +130,8 @@ function hasSessionsCrc(version: number, sessionBytes: number): boolean {
 }
 
 /**
- * Reads the header's length from the first SNAPSHOT_PREFIX_BYTES of a file. Throws MalformedError, or DL_ERR_VERSION if
- * the file's format is newer than this release supports.
+ * Reads the header's length from the first SNAPSHOT_HEADER_PREFIX_BYTES of a file. Throws MalformedError, or
+ * DL_ERR_VERSION if the file's format is newer than this release supports.
  */
 export function snapshotHeaderLength(prefix: Uint8Array): number {
   const r = new ByteReader(prefix);
@@ -142,7 +142,7 @@ export function snapshotHeaderLength(prefix: Uint8Array): number {
   }
   if (version < 1) throw new MalformedError(`invalid snapshot version ${version}`);
   const length = r.u32();
-  if (length < SNAPSHOT_PREFIX_BYTES || length > SNAPSHOT_HEADER_BYTES_MAX) {
+  if (length < SNAPSHOT_HEADER_PREFIX_BYTES || length > SNAPSHOT_HEADER_BYTES_MAX) {
     throw new MalformedError(`snapshot header has an invalid length of ${length} bytes`);
   }
   return length;
@@ -151,12 +151,12 @@ export function snapshotHeaderLength(prefix: Uint8Array): number {
 /** Decodes the whole header. Throws MalformedError. */
 export function decodeSnapshotHeader(bytes: Uint8Array, crc32: Crc32): DecodedSnapshotHeader {
   const body = bytes.length - 4;
-  if (body < SNAPSHOT_PREFIX_BYTES) throw new MalformedError(`snapshot header of ${bytes.length} bytes`);
+  if (body < SNAPSHOT_HEADER_PREFIX_BYTES) throw new MalformedError(`snapshot header of ${bytes.length} bytes`);
   if (new ByteReader(bytes, body).u32() !== crc32(bytes.subarray(0, body))) {
     throw new MalformedError("snapshot header checksum does not match");
   }
   const version = new ByteReader(bytes, MAGIC.length).u32();
-  const r = new ByteReader(bytes, SNAPSHOT_PREFIX_BYTES, body);
+  const r = new ByteReader(bytes, SNAPSHOT_HEADER_PREFIX_BYTES, body);
   const flags = checkedFlags(version, r.u32());
   if (r.u32() !== 0) throw new MalformedError("a reserved field of the snapshot header is not zero");
   const metaReader = new ByteReader(r.blob());
@@ -193,7 +193,7 @@ function checkedFlags(version: number, flags: number): number {
 
 /**
  * Fills in the header of `block`, and returns the block's crc. The payload starts at offset
- * SNAPSHOT_BLOCK_HEADER_BYTES. `mark` is 0 or FILES_BLOCK_MARK.
+ * SNAPSHOT_BLOCK_HEADER_BYTES. `mark` is 0 or FILE_LIST_BLOCK_FLAG.
  */
 export function sealSnapshotBlock(block: Uint8Array, ordinal: number, crc32: Crc32, mark = 0): number {
   const view = new DataView(block.buffer, block.byteOffset, block.byteLength);

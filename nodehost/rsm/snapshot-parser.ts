@@ -10,17 +10,17 @@ import { MalformedError } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import { uncompress } from "./snappy.js";
-import { decodeFilesBlock, type ExternalFile, FILES_BLOCK_BYTES_MAX } from "./snapshot-files.js";
+import { decodeFileListBlock, type ExternalSnapshotFile, FILE_LIST_BLOCK_BYTES_MAX } from "./snapshot-files.js";
 import {
   chainBlockCrc,
   decodeSnapshotHeader,
   decodeSnapshotTrailer,
-  FILES_BLOCK_MARK,
+  FILE_LIST_BLOCK_FLAG,
   SNAPSHOT_BLOCK_HEADER_BYTES,
   SNAPSHOT_BLOCK_PAYLOAD_BYTES_MAX,
+  SNAPSHOT_HEADER_PREFIX_BYTES,
   SNAPSHOT_PAYLOAD_PLAIN,
   SNAPSHOT_PAYLOAD_SNAPPY,
-  SNAPSHOT_PREFIX_BYTES,
   SNAPSHOT_TRAILER_BYTES,
   type SnapshotHeader,
   snapshotHeaderLength,
@@ -49,7 +49,7 @@ export class SnapshotParser {
    * The buffer for the part of the file that is being read, such as the header or a block. Its length is the number of
    * bytes that the part needs, and `#have` is the number received so far.
    */
-  #part = new Uint8Array(SNAPSHOT_PREFIX_BYTES);
+  #part = new Uint8Array(SNAPSHOT_HEADER_PREFIX_BYTES);
   #have = 0;
   /** Offset in the file at which the current part begins. */
   #partOffset = 0;
@@ -60,7 +60,7 @@ export class SnapshotParser {
   #sessionsCrc = 0;
   #isCompressed = false;
   #hasFiles = false;
-  #files: readonly ExternalFile[] = [];
+  #files: readonly ExternalSnapshotFile[] = [];
   #rest: Uint8Array = new Uint8Array(0);
 
   constructor(options: SnapshotParserOptions) {
@@ -78,7 +78,7 @@ export class SnapshotParser {
   }
 
   /** The external files that the snapshot lists. The list is complete once `done` is true. */
-  get files(): readonly ExternalFile[] {
+  get files(): readonly ExternalSnapshotFile[] {
     return this.#files;
   }
 
@@ -145,7 +145,7 @@ export class SnapshotParser {
         case "block":
           return this.#block();
         case "files":
-          this.#files = decodeFilesBlock(this.#checkedBlock());
+          this.#files = decodeFileListBlock(this.#checkedBlock());
           this.#next("blockHeader", SNAPSHOT_BLOCK_HEADER_BYTES);
           return undefined;
         default:
@@ -163,12 +163,12 @@ export class SnapshotParser {
       this.#grow("trailer", SNAPSHOT_TRAILER_BYTES);
       return;
     }
-    const isList = length >= FILES_BLOCK_MARK;
+    const isList = length >= FILE_LIST_BLOCK_FLAG;
     if (this.#files.length > 0 || (isList && !this.#hasFiles))
       throw new MalformedError(`unexpected block of ${length} bytes`);
-    const bytes = isList ? length - FILES_BLOCK_MARK : length;
+    const bytes = isList ? length - FILE_LIST_BLOCK_FLAG : length;
     const form = this.#isCompressed ? 1 : 0;
-    const max = isList ? FILES_BLOCK_BYTES_MAX : SNAPSHOT_BLOCK_PAYLOAD_BYTES_MAX + form;
+    const max = isList ? FILE_LIST_BLOCK_BYTES_MAX : SNAPSHOT_BLOCK_PAYLOAD_BYTES_MAX + form;
     if (bytes > max) throw new MalformedError(`oversized block of ${bytes} bytes`);
     if (this.#u32(8) !== this.#blockCount) {
       throw new MalformedError(`block ${this.#u32(8)}, expected block ${this.#blockCount}`);

@@ -16,7 +16,7 @@ import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { PartialSnapshots } from "./broken-transfers.js";
 import { IncomingSnapshot } from "./incoming-snapshot.js";
-import { readChunks, SnapshotFile } from "./snapshot-file.js";
+import { readChunks, WritableSnapshotFile } from "./snapshot-file.js";
 import { checkExternalFiles, SnapshotFileCollector, totalExternalFileBytes } from "./snapshot-files.js";
 import type { OnDiskSnapshotInfo, SnapshotHeader } from "./snapshot-format.js";
 import { SnapshotParser } from "./snapshot-parser.js";
@@ -86,7 +86,7 @@ class FileSnapshotStore implements SnapshotStore {
       { header, suffix: "generating" },
       async (directory) => {
         const collector = new SnapshotFileCollector(this.#files, directory, this.#crc32);
-        const file = await SnapshotFile.create(this.#files, `${directory}/${FILE_NAME}`);
+        const file = await WritableSnapshotFile.create(this.#files, `${directory}/${FILE_NAME}`);
         try {
           const writer = new SnapshotWriter(this.#crc32, (bytes) => {
             signal.throwIfAborted();
@@ -180,7 +180,7 @@ class FileSnapshotStore implements SnapshotStore {
     try {
       // An earlier start may have left this file.
       await this.#files.remove(temporary);
-      const file = await SnapshotFile.create(this.#files, temporary);
+      const file = await WritableSnapshotFile.create(this.#files, temporary);
       try {
         const writer = new SnapshotWriter(this.#crc32, (bytes) => file.append(bytes));
         await writer.begin({ ...header, disk: { ...disk, shrunk: true } }, sessions);

@@ -3,9 +3,9 @@
  * for one block. `output` may use the given bytes only until its promise settles.
  */
 import type { Crc32 } from "../../shared/codec/crc32.js";
-import { type BytesInput, inputBytes } from "../../shared/input/input-bytes.js";
+import { type BytesInput, inputToBytes } from "../../shared/input/input-bytes.js";
 import { compress } from "./snappy.js";
-import { type ExternalFile, encodeFilesBlock } from "./snapshot-files.js";
+import { type ExternalSnapshotFile, encodeFileListBlock } from "./snapshot-files.js";
 import {
   chainBlockCrc,
   encodeSnapshotHeader,
@@ -50,7 +50,7 @@ export class SnapshotWriter implements SnapshotSink {
 
   /** Adds payload. The buffer may be reused when the promise resolves. */
   async write(given: BytesInput): Promise<void> {
-    const bytes = inputBytes(given, "what the machine writes");
+    const bytes = inputToBytes(given, "what the machine writes");
     // There is only one block buffer. A write while `#output` is in flight, or after `#output` has failed, would
     // corrupt the file.
     if (this.#busy) throw new Error("snapshot sink: await each write before the next one");
@@ -77,11 +77,11 @@ export class SnapshotWriter implements SnapshotSink {
    * which the caller must write over the original header. When `begin` wrote the original header, the external files
    * were not known yet.
    */
-  async finish(files: readonly ExternalFile[] = []): Promise<Uint8Array | undefined> {
+  async finish(files: readonly ExternalSnapshotFile[] = []): Promise<Uint8Array | undefined> {
     if (this.#busy || this.#failed) throw new Error("snapshot sink: a write was not awaited or failed");
     if (this.#filled > SNAPSHOT_BLOCK_HEADER_BYTES) await this.#flush();
     if (files.length > 0) {
-      const { bytes, crc } = encodeFilesBlock(files, this.#blockCount, this.#crc32);
+      const { bytes, crc } = encodeFileListBlock(files, this.#blockCount, this.#crc32);
       this.#blocksCrc = chainBlockCrc(this.#blocksCrc, crc, this.#crc32);
       this.#blockCount += 1;
       await this.#output(bytes);

@@ -10,10 +10,15 @@ import type { FileHandle, Files } from "../../shared/files/port.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
 import { readChunks } from "./snapshot-file.js";
-import { checkExternalFiles, type ExternalFile, externalFileName, readFilesBlock } from "./snapshot-files.js";
+import {
+  checkExternalFiles,
+  type ExternalSnapshotFile,
+  externalFileName,
+  readFileListBlock,
+} from "./snapshot-files.js";
 import {
   decodeSnapshotHeader,
-  SNAPSHOT_PREFIX_BYTES,
+  SNAPSHOT_HEADER_PREFIX_BYTES,
   type SnapshotHeader,
   snapshotHeaderLength,
 } from "./snapshot-format.js";
@@ -124,7 +129,7 @@ export class StoredSnapshot {
     for (const external of listed) yield* this.#external(external);
   }
 
-  async *#external({ fileId, crc }: ExternalFile): AsyncGenerator<Uint8Array> {
+  async *#external({ fileId, crc }: ExternalSnapshotFile): AsyncGenerator<Uint8Array> {
     const { files, directory, crc32 } = this.#place;
     const path = `${directory}/${externalFileName(fileId)}`;
     let sum = 0;
@@ -139,12 +144,12 @@ export class StoredSnapshot {
     if (sum !== crc) throw new OpError(CODE, `${path} at offset 0: its checksum does not match`);
   }
 
-  async #listed(): Promise<readonly ExternalFile[]> {
+  async #listed(): Promise<readonly ExternalSnapshotFile[]> {
     const { files, crc32 } = this.#place;
     const { header } = await this.head();
     if (header.hasFiles !== true) return [];
     try {
-      return await readFilesBlock(files, this.#file, crc32);
+      return await readFileListBlock(files, this.#file, crc32);
     } catch (error) {
       if (!(error instanceof MalformedError)) throw this.#explained(error, this.#file);
       throw new OpError(CODE, `${this.#file} at its end: ${error.message}`, { cause: error });
@@ -202,7 +207,7 @@ export function checkSnapshotMatches(
 export async function readSnapshotHeader(files: Files, path: string, crc32: Crc32): Promise<SnapshotHeader> {
   const handle = await files.open(path, { readOnly: true });
   try {
-    const length = snapshotHeaderLength(await readExactly(handle, SNAPSHOT_PREFIX_BYTES));
+    const length = snapshotHeaderLength(await readExactly(handle, SNAPSHOT_HEADER_PREFIX_BYTES));
     return decodeSnapshotHeader(await readExactly(handle, length), crc32).header;
   } catch (error) {
     if (!(error instanceof MalformedError)) throw error;

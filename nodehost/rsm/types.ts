@@ -13,9 +13,9 @@ import type { TimeSlicer } from "../../shared/scheduling/slicer.js";
 import type { Index, ReplicaId, RequestKey, ShardId, Term, TimeMs } from "../../shared/types/ids.js";
 import type { ConfigChange, Membership } from "../../shared/types/membership.js";
 import type { Compression } from "../../shared/types/replica-config.js";
-import type { SessionRefusal } from "../../shared/types/session.js";
+import type { SessionErrorCode } from "../../shared/types/session.js";
 import type { StateMachineCorruption } from "./damage.js";
-import type { SessionAges, SessionLimits } from "./sessions.js";
+import type { SessionIdleTracker, SessionLimits } from "./sessions.js";
 import type { OnDiskSnapshotInfo, SnapshotHeader } from "./snapshot-format.js";
 import type { StateAt } from "./state-checks.js";
 import type {
@@ -40,7 +40,7 @@ export interface RsmListener {
   /** An application entry proposed by this incarnation of this replica was applied. */
   onResult(sequence: number, index: Index, result: Result): void;
   /** As `onResult`, but the client session rejected the entry, so it was not applied. Every replica rejects it. */
-  onRejected(sequence: number, index: Index, code: SessionRefusal): void;
+  onRejected(sequence: number, index: Index, code: SessionErrorCode): void;
   /**
    * A config change entry was applied, or refused for the reason `refusal`. `membership` is in force after the entry.
    */
@@ -246,7 +246,7 @@ export interface ReplicaStateMachine {
   /** Hash of the client sessions at `applied`; undefined during an update or a restore. */
   sessionHash(): string | undefined;
   /** The ages of the client sessions, for their expiry. Absent on a witness, which has no sessions. */
-  readonly sessionAges?: SessionAges;
+  readonly sessionAges?: SessionIdleTracker;
   close(): Promise<void>;
 }
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
-import { type EntryBlock, sealBlock, witnessBlockBody } from "../../shared/raft/block.js";
+import { buildWitnessBlockBody, type EntryBlock, sealBlock } from "../../shared/raft/block.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
 import { type ConfigChange, emptyMembership, type Membership } from "../../shared/types/membership.js";
 import { block, key, SHARD } from "../../test/kit/rsm/rsm-kit.js";
@@ -20,7 +20,7 @@ const ADD: ConfigChange = {
 const MEMBERS: Membership = { ...emptyMembership(), voters: new Map([[1, "a"]]), witnesses: new Map([[3, "c"]]) };
 
 function reduced(data: EntryBlock): EntryBlock {
-  return sealBlock(witnessBlockBody(data), { shardId: SHARD, firstIndex: data.baseIndex, term: data.term });
+  return sealBlock(buildWitnessBlockBody(data), { shardId: SHARD, firstIndex: data.baseIndex, term: data.term });
 }
 
 /** Three entries: a command, a config change proposed by replica `by`, and a change that cannot be decoded. */

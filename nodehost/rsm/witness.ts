@@ -101,7 +101,7 @@ export class WitnessRsm implements ReplicaStateMachine {
   }
 
   lookup(): never {
-    throw witnessError(this.#options.shardId, this.#options.replicaId);
+    throw witnessHasNoDataError(this.#options.shardId, this.#options.replicaId);
   }
 
   async start(found: LogStateAtStart): Promise<void> {
@@ -123,7 +123,7 @@ export class WitnessRsm implements ReplicaStateMachine {
   async sync(): Promise<void> {}
 
   streamSnapshot(): Promise<SnapshotStream> {
-    return Promise.reject(witnessError(this.#options.shardId, this.#options.replicaId));
+    return Promise.reject(witnessHasNoDataError(this.#options.shardId, this.#options.replicaId));
   }
 
   async restore(meta: SnapshotMeta): Promise<void> {
@@ -141,7 +141,7 @@ export class WitnessRsm implements ReplicaStateMachine {
   }
 
   stateAt(): never {
-    throw witnessError(this.#options.shardId, this.#options.replicaId);
+    throw witnessHasNoDataError(this.#options.shardId, this.#options.replicaId);
   }
 
   sessionHash(): undefined {
@@ -161,6 +161,6 @@ export class WitnessRsm implements ReplicaStateMachine {
 }
 
 /** The error for requests that need data, which a witness does not have. */
-export function witnessError(shardId: number, replicaId: number): OpError {
+export function witnessHasNoDataError(shardId: number, replicaId: number): OpError {
   return new OpError("DL_ERR_WITNESS", `shard ${shardId} replica ${replicaId}`);
 }

@@ -18,12 +18,12 @@
  * state.
  */
 import { OpError } from "../../shared/errors.js";
-import { type BytesInput, inputBytesList } from "../../shared/input/input-bytes.js";
+import { type BytesInput, inputListToBytes } from "../../shared/input/input-bytes.js";
 import { STATE_MACHINE_KINDS } from "../api/check-options.js";
 import { checkStateMachineMethods, createAppStateMachine } from "../rsm/create-machine.js";
 import {
   concatChunks,
-  copySnapshotWrite,
+  copyWrittenSnapshotBytes,
   errorTextWithSourceLine,
   type KitDisk,
   NEVER_ABORTED_SIGNAL,
@@ -31,7 +31,7 @@ import {
   StateMachineTestDriver,
   TestSnapshotFiles,
 } from "../rsm/machine-driver.js";
-import { hashProblem, openResultProblem } from "../rsm/results.js";
+import { openResultProblem, stateHashResultProblem } from "../rsm/results.js";
 import type { App, MachinePlace } from "../rsm/state-machine.js";
 import { OnDiskMachineCheck } from "./machine-kit-disk.js";
 
@@ -96,7 +96,7 @@ export async function checkStateMachine(
   if (app.kind === "onDisk" && disk === undefined) {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", "an on-disk machine is checked on a disk: give one");
   }
-  const check = new Check(app, inputBytesList(commands, "commands"), disk ?? NOWHERE);
+  const check = new Check(app, inputListToBytes(commands, "commands"), disk ?? NOWHERE);
   await check.run();
   return check.problems;
 }
@@ -132,7 +132,8 @@ class Check {
     // A host would stop the replica after such a failure. Further checks would only report its consequences.
     if (reference.hasFailed) return await reference.close();
     const end = await this.#moment(reference, this.#commands.length);
-    const invalidHash = hashProblem(emptyHash) ?? hashProblem(middle.hash) ?? hashProblem(end.hash);
+    const invalidHash =
+      stateHashResultProblem(emptyHash) ?? stateHashResultProblem(middle.hash) ?? stateHashResultProblem(end.hash);
     if (invalidHash !== undefined) {
       this.#report("results", invalidHash);
       return await reference.close();
@@ -273,7 +274,7 @@ class Check {
     let next = half;
     const sink = {
       write: async (bytes: Uint8Array) => {
-        chunks.push(copySnapshotWrite(bytes));
+        chunks.push(copyWrittenSnapshotBytes(bytes));
         const upTo = Math.min(this.#commands.length, next + 3);
         await writer.apply(next, upTo, 1);
         next = upTo;

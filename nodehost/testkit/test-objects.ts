@@ -13,11 +13,11 @@ import {
   createFollowTransport,
   type KeyspaceCallRoute,
 } from "../../shared/client/objects/data-calls.js";
-import { existsAsCaller, readExistsCallerOption } from "../../shared/client/objects/exists.js";
+import { objectExistsForUser, readExistsCallerOption } from "../../shared/client/objects/exists.js";
 import { deriveIdempotentClientIds } from "../../shared/client/objects/idempotency-key.js";
 import type { FeedClient } from "../../shared/client/objects/object-client.js";
 import { checkObjectOptions, type ObjectOptions } from "../../shared/client/objects/object-options.js";
-import { NO_SUCCESSORS } from "../../shared/client/objects/successors.js";
+import { NEVER_SPLIT_SUCCESSOR_FINDER } from "../../shared/client/objects/successors.js";
 import type { ImportCounts, ImportOptions } from "../../shared/client/objects/transfer.js";
 import { KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";
 import { silentLogger, type TimerHandle } from "../../shared/env/env.js";
@@ -25,10 +25,10 @@ import { errorText, OpError } from "../../shared/errors.js";
 import { describeMismatch, invalidArgument } from "../../shared/input/arguments.js";
 import { LIMITS } from "../../shared/limits.js";
 import {
-  CallWarnings,
+  CallWarningDeduplicator,
   extractCallerOption,
   type OnWarning,
-  warnOfUnknownKeysOptions,
+  warnOfUnknownOptionsOfKeysMethod,
 } from "../../shared/objects/call-warnings.js";
 import {
   checkObjectKey,
@@ -54,7 +54,7 @@ import {
 } from "../../shared/objects/operations.js";
 import type { IndexInput } from "../../shared/objects/order.js";
 import type { CallId, ObjectAnswer, ObjectCall, ObjectWatchOptions } from "../../shared/objects/port.js";
-import { UNLIMITED_CAPACITY } from "../../shared/types/capacity.js";
+import { UNLIMITED_WRITE_ADMISSION } from "../../shared/types/capacity.js";
 import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import { WATCH_ANSWER_UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import { type Attachment, attachGateway, type WebServer } from "../../shared/web/gateway/attach.js";
@@ -63,13 +63,13 @@ import { objectShardStatusOf, runHostOperation } from "../objects/admin/shard-op
 import { ObjectReplica } from "../objects/object-replica.js";
 import { Application } from "../objects/run/application.js";
 import type { EffectLimiter } from "../objects/run/effect-host.js";
-import { FIXED_BUDGETS } from "../objects/run/heap-budgets.js";
+import { FIXED_SHARD_MEMORY_BUDGETS } from "../objects/run/heap-budgets.js";
 import type { ReplicaPort } from "../objects/run/replica-port.js";
-import { featureLevelEntry } from "../objects/state/entry.js";
+import { encodeFeatureLevelEntry } from "../objects/state/entry.js";
 import { ObjectMachine } from "../objects/state/machine.js";
 import { ErrorCauseTracker } from "./test-causes.js";
 import { keysAsArrayAndGenerator } from "./test-keys.js";
-import { browserClientRoute } from "./test-pages.js";
+import { createTestGatewayTransport } from "./test-pages.js";
 
 const SHARD = 1;
 const LATEST_MS = 60_000;
@@ -117,7 +117,7 @@ export class TestObjects extends Administration implements FeedClient {
   /** The timeouts of running effects. */
   readonly #timeouts = new Set<{ readonly dueMs: number; readonly call: () => void }>();
   readonly #causes = new ErrorCauseTracker();
-  readonly #warnings = new CallWarnings();
+  readonly #warnings = new CallWarningDeduplicator();
   readonly #check = new IgnoredOptionWarner("TestObjects");
   readonly #attachments = new Set<Attachment>();
   readonly #closing = new AbortController();
@@ -143,14 +143,20 @@ export class TestObjects extends Administration implements FeedClient {
       links: () => ({ registry: { addressesOf: () => ["test"] }, shards, timeoutMs: LATEST_MS }),
       shardIds: async () => [SHARD],
       shardOf: async () => SHARD,
-      successors: NO_SUCCESSORS,
+      successors: NEVER_SPLIT_SUCCESSOR_FINDER,
       withId: (_, use) => use(callObject),
       call: callObject,
       feed: async () => {
         await this.setChangeLog(true);
         const shards = async () => [{ shardId: SHARD, firstSlot: 0, lastSlot: KEYSPACE_SLOT_COUNT - 1 }];
         const route = this.#route(undefined);
-        return { route, successors: NO_SUCCESSORS, closed: this.#closing.signal, shards, now: () => this.#nowMs };
+        return {
+          route,
+          successors: NEVER_SPLIT_SUCCESSOR_FINDER,
+          closed: this.#closing.signal,
+          shards,
+          now: () => this.#nowMs,
+        };
       },
     });
     // Check for a `map` method instead of an array, because an iterator also has `map` and works here.
@@ -173,7 +179,7 @@ export class TestObjects extends Administration implements FeedClient {
     this.#effects = application.effects;
     this.#nowMs = nowMs;
     this.#machine = new ObjectMachine(1, byName);
-    this.#machine.update([{ index: 1, cmd: featureLevelEntry(FEATURE_LEVEL_MAX) }]);
+    this.#machine.update([{ index: 1, cmd: encodeFeatureLevelEntry(FEATURE_LEVEL_MAX) }]);
     this.#replica = new ObjectReplica(this.#port(), application, () => {});
   }
 
@@ -334,7 +340,7 @@ export class TestObjects extends Administration implements FeedClient {
   keys(definition: string | ObjectDefinition, options?: ClientCallOptions): AsyncGenerator<string>;
   keys(definition: string | ObjectDefinition, options?: ClientCallOptions): readonly string[] | AsyncGenerator<string> {
     const onWarning = this.#warnings.at(this.keys);
-    warnOfUnknownKeysOptions(options, Object.keys(CALL_OPTION_NAMES), onWarning);
+    warnOfUnknownOptionsOfKeysMethod(options, Object.keys(CALL_OPTION_NAMES), onWarning);
     const type = nameOf(definition);
     const hasExpired = this.#replica.reads.leftOut("keys", type);
     const keys = this.#machine.keys(type, undefined, Number.MAX_SAFE_INTEGER).filter((key) => !hasExpired?.(key));
@@ -363,7 +369,8 @@ export class TestObjects extends Administration implements FeedClient {
     const caller = readExistsCallerOption(options, this.#check);
     await this.#ready(options?.signal);
     const type = nameOf(definition);
-    if (caller !== undefined) return await existsAsCaller(this.#route(caller), SHARD, { type, key }, options?.signal);
+    if (caller !== undefined)
+      return await objectExistsForUser(this.#route(caller), SHARD, { type, key }, options?.signal);
     this.#replica.admission.admitListing(type, undefined);
     return this.#machine.find(type, key) !== undefined && this.#replica.reads.leftOut("keys", type)?.(key) !== true;
   }
@@ -445,7 +452,7 @@ export class TestObjects extends Administration implements FeedClient {
    */
   attach(server: WebServer, options: AttachOptions): Attachment {
     this.#checkOpen();
-    const route = browserClientRoute(SHARD, {
+    const route = createTestGatewayTransport(SHARD, {
       time: () => this.#nowMs,
       call: (call) => this.#ready().then(() => this.#settling(call)),
       watch: (query, signal) => this.#watchUntilClosed(query, [signal], { needsAuthorize: true }),
@@ -520,8 +527,8 @@ export class TestObjects extends Administration implements FeedClient {
       },
       shardId: SHARD,
       machine: this.#machine,
-      budgets: FIXED_BUDGETS,
-      capacity: UNLIMITED_CAPACITY,
+      budgets: FIXED_SHARD_MEMORY_BUDGETS,
+      capacity: UNLIMITED_WRITE_ADMISSION,
       peers: { shardOf: () => SHARD, call: (call, options) => this.#replica.calls.call(call, options) },
       time: () => this.#nowMs,
       level: () => FEATURE_LEVEL_MAX,

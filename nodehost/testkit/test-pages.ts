@@ -6,7 +6,7 @@ import type { ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
 import { encodeWatchQuery } from "../../shared/objects/watch-codec.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
-import type { GatewayTransport } from "../../shared/web/gateway/route.js";
+import type { GatewayHostTransport } from "../../shared/web/gateway/route.js";
 
 interface Shard {
   time(): number;
@@ -16,7 +16,7 @@ interface Shard {
 }
 
 /** Returns the route through which the calls and watches of browser clients reach the shard of `TestObjects`. */
-export function browserClientRoute(shardId: ShardId, shard: Shard): GatewayTransport {
+export function createTestGatewayTransport(shardId: ShardId, shard: Shard): GatewayHostTransport {
   return {
     time: shard.time,
     as(caller) {

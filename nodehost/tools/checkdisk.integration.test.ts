@@ -3,20 +3,21 @@ import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import { test } from "node:test";
 import { tempDir } from "../../test/kit/temp.js";
-import { checkDisk, type DiskMeasurement, rateDisk } from "./checkdisk.js";
+import { assessDiskLatency, checkDisk, type DiskMeasurement } from "./checkdisk.js";
 
 function measured(p50Ms: number, p99Ms: number): DiskMeasurement {
   return { writeBytes: 8192, writes: 100, p50Ms, p99Ms, maxMs: p99Ms, writesPerSecond: 1, bytesPerSecond: 1 };
 }
 
 test("the verdict depends on the slowest writes, and flags implausible measurements", () => {
-  const verdict = (p50Ms: number, p99Ms: number) => rateDisk([measured(0.3, 1), measured(p50Ms, p99Ms)]).verdict;
+  const verdict = (p50Ms: number, p99Ms: number) =>
+    assessDiskLatency([measured(0.3, 1), measured(p50Ms, p99Ms)]).verdict;
   assert.equal(verdict(0.5, 2), "good");
   assert.equal(verdict(4, 20), "usable");
   assert.equal(verdict(10, 60), "slow");
   assert.equal(verdict(10, 500), "unsuitable");
   assert.equal(verdict(0.003, 0.01), "implausible");
-  assert.match(rateDisk([measured(10, 60)]).advice, /rttMs to 250/);
+  assert.match(assessDiskLatency([measured(10, 60)]).advice, /rttMs to 250/);
 });
 
 test("a run measures both sizes, shows its progress and leaves no files", async () => {

@@ -80,7 +80,7 @@ export async function checkDisk(options: CheckDiskOptions): Promise<CheckDiskRep
         const onProgress = (part: number): void => progress((i + part) * share);
         measurements.push(await measure(handle, env, { writeBytes, forMs: forMs * share, onProgress }));
       }
-      return { directory, measurements, ...rateDisk(measurements) };
+      return { directory, measurements, ...assessDiskLatency(measurements) };
     } finally {
       await handle.close();
     }
@@ -135,7 +135,9 @@ async function measure(
 }
 
 /** Rates a disk by its measurements, and gives advice. Exported for its test. */
-export function rateDisk(measurements: readonly DiskMeasurement[]): Pick<CheckDiskReport, "verdict" | "advice"> {
+export function assessDiskLatency(
+  measurements: readonly DiskMeasurement[],
+): Pick<CheckDiskReport, "verdict" | "advice"> {
   const p50Ms = Math.max(...measurements.map((m) => m.p50Ms));
   const p99Ms = Math.max(...measurements.map((m) => m.p99Ms));
   const fastestMs = Math.min(...measurements.map((m) => m.p50Ms));

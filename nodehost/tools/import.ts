@@ -11,7 +11,8 @@ import type { Files } from "../../shared/files/port.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { isUuid, type ReplicaId } from "../../shared/types/ids.js";
 import {
-  dataPaths,
+  buildPlannedImportReport,
+  dataPathsOf,
   EXPORT_SNAPSHOT_FILE,
   executeImportPlan,
   type ImportedReplica,
@@ -19,14 +20,13 @@ import {
   lockDirectory,
   openIdentity,
   planImport,
-  plannedImportReport,
   readExportDescription,
   readIdentity,
   usedReplicaIds,
 } from "../api/index.js";
 import type { LogUpdate } from "../logdb/port.js";
 import { readSnapshotHeader } from "../rsm/index.js";
-import { type DataOptions, withOpenDataDirectory, withTypedDiskErrors } from "./open-data.js";
+import { type DataOptions, withDiskErrorsAsOpErrors, withOpenDataDirectory } from "./open-data.js";
 
 /** The options of `importSnapshot`: the exported snapshot, the new replica, and the data directory of its host. */
 export interface ImportOptions extends DataOptions, ImportedReplica {}
@@ -37,7 +37,7 @@ export interface ImportOptions extends DataOptions, ImportedReplica {}
  * DL_ERR_SHARD_ALREADY_EXISTS (the shard has data here: use `replace`), DL_ERR_LOGDB_CORRUPT or DL_ERR_DISK_FULL.
  */
 export function importSnapshot(options: ImportOptions): Promise<ImportReport> {
-  return withTypedDiskErrors(`import from ${options.from}`, () => importFrom(options));
+  return withDiskErrorsAsOpErrors(`import from ${options.from}`, () => importFrom(options));
 }
 
 async function importFrom(options: ImportOptions): Promise<ImportReport> {
@@ -45,7 +45,7 @@ async function importFrom(options: ImportOptions): Promise<ImportReport> {
   const files = options.files ?? createRealFiles();
   const plan = await planImport(files, env.crc32, options);
   if ((await readIdentity(files, options.dataDir)) === undefined) {
-    if (options.dryRun === true) return plannedImportReport(options, plan);
+    if (options.dryRun === true) return buildPlannedImportReport(options, plan);
     await makeHost({ ...options, env, files }, plan.description.deploymentId);
   }
   return withOpenDataDirectory({ ...options, env, files }, ({ logDb, snapshots, hostId }) => {
@@ -81,7 +81,7 @@ async function makeHost(
   try {
     // Create the log directory before the identity file, because an identity without a log directory means that the log
     // was lost.
-    await files.makeDirectory(dataPaths(options).logDb);
+    await files.makeDirectory(dataPathsOf(options).logDb);
     const target = members.get(replicaId) ?? "";
     await openIdentity(files, dataDir, { hostId: isUuid(target) ? target : undefined, deploymentId }, env);
   } finally {

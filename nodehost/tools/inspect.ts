@@ -10,11 +10,11 @@ import { createRealFiles } from "../../shared/files/real-files.js";
 import { isWitnessSnapshot, type SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, ReplicaId, ShardId, Term } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
-import { dataPaths, lockDirectory, readIdentity } from "../api/index.js";
-import { type InspectedLog, inspectWal, lmdbCheckpointFactory } from "../logdb/index.js";
+import { dataPathsOf, lockDirectory, readIdentity } from "../api/index.js";
+import { createLmdbCheckpointFactory, type InspectedLog, inspectWal } from "../logdb/index.js";
 import type { MachineKind, RecoveredReplica } from "../logdb/port.js";
 import { createSnapshotStore, type SnapshotStore } from "../rsm/index.js";
-import { type DataOptions, withTypedDiskErrors } from "./open-data.js";
+import { type DataOptions, withDiskErrorsAsOpErrors } from "./open-data.js";
 
 /** The stored state of one replica. */
 export interface InspectedReplica {
@@ -60,7 +60,7 @@ export interface Inspection {
  * runs, and with DL_ERR_INVALID_ARGUMENT if no host has used the directory.
  */
 export function inspectData(options: DataOptions): Promise<Inspection> {
-  return withTypedDiskErrors(`inspection of ${options.dataDir}`, () => inspect(options));
+  return withDiskErrorsAsOpErrors(`inspection of ${options.dataDir}`, () => inspect(options));
 }
 
 async function inspect(options: DataOptions): Promise<Inspection> {
@@ -83,7 +83,7 @@ type Locked = DataOptions & Required<Pick<DataOptions, "env" | "files">>;
 
 async function inspectLocked(options: Locked): Promise<Inspection> {
   const { env, files, dataDir } = options;
-  const paths = dataPaths(options);
+  const paths = dataPathsOf(options);
   const identity = await readIdentity(files, dataDir);
   const problems: string[] = [];
   const log = await readLog(options, problems);
@@ -106,9 +106,9 @@ async function inspectLocked(options: Locked): Promise<Inspection> {
 
 async function readLog(options: Locked, problems: string[]): Promise<InspectedLog | undefined> {
   const { env, files } = options;
-  const { wal, logDb } = dataPaths(options);
+  const { wal, logDb } = dataPathsOf(options);
   const { crc32 } = env;
-  const checkpointStore = options.checkpointStore ?? lmdbCheckpointFactory(crc32, { readOnly: true });
+  const checkpointStore = options.checkpointStore ?? createLmdbCheckpointFactory(crc32, { readOnly: true });
   try {
     return await inspectWal({ files, walDir: wal, dataDir: logDb, crc32, checkpointStore });
   } catch (error) {
@@ -137,7 +137,7 @@ async function inspectReplica(
   const { shardId, replicaId, bootstrap, hardState, snapshot, first, last, damage } = replica;
   const name = `shard ${shardId} replica ${replicaId}`;
   if (damage !== undefined) context.problems.push(`${name} is damaged: ${damage}`);
-  const snapshotFile = snapshot === undefined ? "none" : await checkSnapshot(context.snapshots, snapshot);
+  const snapshotFile = snapshot === undefined ? "none" : await describeSnapshotIntegrity(context.snapshots, snapshot);
   if (snapshotFile !== "none" && snapshotFile !== "ok") context.problems.push(`${name}: ${snapshotFile}`);
   return {
     shardId,
@@ -158,7 +158,7 @@ async function inspectReplica(
  * Reads the whole snapshot file, and verifies its header and checksums. Returns "ok" or the error's text. For a
  * witness, which has no file, returns "none".
  */
-export async function checkSnapshot(snapshots: SnapshotStore, meta: SnapshotMeta): Promise<string> {
+export async function describeSnapshotIntegrity(snapshots: SnapshotStore, meta: SnapshotMeta): Promise<string> {
   if (isWitnessSnapshot(meta)) return "none";
   try {
     for await (const _ of snapshots.load(meta)) {

@@ -9,8 +9,13 @@ import { OpError, toDiskOpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
-import { type DataPlace, type DirectoryLock, dataPaths, lockDirectory, readIdentity } from "../api/index.js";
-import { type CheckpointStoreFactory, lmdbCheckpointFactory, openWalLogDb, type WalLogDb } from "../logdb/index.js";
+import { type DataPlace, type DirectoryLock, dataPathsOf, lockDirectory, readIdentity } from "../api/index.js";
+import {
+  type CheckpointStoreFactory,
+  createLmdbCheckpointFactory,
+  openWalLogDb,
+  type WalLogDb,
+} from "../logdb/index.js";
 import type { RecoveredReplica } from "../logdb/port.js";
 import { createSnapshotStore, type SnapshotStore } from "../rsm/index.js";
 
@@ -39,7 +44,7 @@ export interface OpenDataDirectory {
  * Runs a tool, and converts disk errors to OpErrors. These errors have the outcome "unknown", because the tool may have
  * done its work.
  */
-export async function withTypedDiskErrors<T>(what: string, work: () => Promise<T>): Promise<T> {
+export async function withDiskErrorsAsOpErrors<T>(what: string, work: () => Promise<T>): Promise<T> {
   try {
     return await work();
   } catch (error) {
@@ -58,7 +63,7 @@ export async function withOpenDataDirectory<T>(
 ): Promise<T> {
   const env = options.env ?? createRealEnv();
   const files = options.files ?? createRealFiles();
-  const paths = dataPaths(options);
+  const paths = dataPathsOf(options);
   if ((await readIdentity(files, options.dataDir)) === undefined) throw notAHost(options.dataDir);
   const lock = await (options.lock ?? lockDirectory)(options.dataDir);
   try {
@@ -70,7 +75,7 @@ export async function withOpenDataDirectory<T>(
       dataDir: paths.logDb,
       dataSetId: identity.dataSetId,
       env,
-      checkpointStore: options.checkpointStore ?? lmdbCheckpointFactory(env.crc32),
+      checkpointStore: options.checkpointStore ?? createLmdbCheckpointFactory(env.crc32),
       // A fatal storage error needs no handling here, because the next append, or `close`, reports it.
       onFatal: () => {},
     });

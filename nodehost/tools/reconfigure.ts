@@ -15,25 +15,25 @@ import type { Crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
 import { BlockBuilder, EntryType, sealBlock } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
-import { isUuid, MASTER_SHARD, type ReplicaId, type ShardId, type Target } from "../../shared/types/ids.js";
+import { isUuid, MASTER_SHARD_ID, type ReplicaId, type ShardId, type Target } from "../../shared/types/ids.js";
 import { type ConfigChange, emptyMembership, membersOf, roleOf } from "../../shared/types/membership.js";
 import { throwIfDirectoryRefused, usedReplicaIds } from "../api/index.js";
-import { membershipAtLogEnd } from "../engine/index.js";
+import { readMembershipAtLogEnd } from "../engine/index.js";
 import type { LogUpdate, RecoveredReplica } from "../logdb/port.js";
-import { checkSnapshot } from "./inspect.js";
+import { describeSnapshotIntegrity } from "./inspect.js";
 import {
   type DataOptions,
   findStoredReplica,
   type OpenDataDirectory,
+  withDiskErrorsAsOpErrors,
   withOpenDataDirectory,
-  withTypedDiskErrors,
 } from "./open-data.js";
 import {
   encodeSurvivorToken,
   parseSurvivorToken,
   planRecoveryMembership,
   type RecoveryMembershipPlan,
-  type Survivor,
+  type SurvivingReplicaLogState,
   type SurvivorTokenScope,
 } from "./survivors.js";
 
@@ -124,7 +124,7 @@ function withReplica<T>(
   work: (data: OpenDataDirectory, replica: RecoveredReplica, scope: SurvivorTokenScope) => Promise<T>,
 ): Promise<T> {
   const { shardId, dataDir } = options;
-  return withTypedDiskErrors(`reconfiguring shard ${shardId}`, () =>
+  return withDiskErrorsAsOpErrors(`reconfiguring shard ${shardId}`, () =>
     withOpenDataDirectory(options, async (data) => {
       const { files, env, deploymentId } = data;
       await throwIfDirectoryRefused({ files, directory: dataDir, crc32: env.crc32 });
@@ -145,21 +145,24 @@ function planOf({ survivors, members, force }: ReconfigureOptions, scope: Surviv
   throw new OpError("DL_ERR_UNSAFE", `${what}; add their tokens, or keep them switched off and force it`);
 }
 
-async function survivorOf({ logDb, snapshots }: OpenDataDirectory, replica: RecoveredReplica): Promise<Survivor> {
+async function survivorOf(
+  { logDb, snapshots }: OpenDataDirectory,
+  replica: RecoveredReplica,
+): Promise<SurvivingReplicaLogState> {
   const { shardId, replicaId, bootstrap, snapshot, last } = replica;
-  if (shardId === MASTER_SHARD || JSON.parse(bootstrap.config).managed === true) {
-    const verb = shardId === MASTER_SHARD ? "master recover" : "recover";
+  if (shardId === MASTER_SHARD_ID || JSON.parse(bootstrap.config).managed === true) {
+    const verb = shardId === MASTER_SHARD_ID ? "master recover" : "recover";
     throw new OpError(
       "DL_ERR_INVALID_OPERATION",
       `masters choose the members of shard ${shardId}: use drumline ${verb}`,
     );
   }
   if (bootstrap.kind === "witness") throw rejected(replica, "is a witness, which has no data: leave it out");
-  const membership = await membershipAtLogEnd(logDb, replica);
+  const membership = await readMembershipAtLogEnd(logDb, replica);
   if (replica.fence !== undefined || roleOf(membership, replicaId) === undefined) {
     throw rejected(replica, "was removed, or has not finished joining: leave it out");
   }
-  const problem = snapshot === undefined ? "ok" : await checkSnapshot(snapshots, snapshot);
+  const problem = snapshot === undefined ? "ok" : await describeSnapshotIntegrity(snapshots, snapshot);
   if (problem !== "ok") throw new OpError("DL_ERR_LOGDB_CORRUPT", `shard ${shardId} replica ${replicaId}: ${problem}`);
   return {
     replicaId,
@@ -176,7 +179,7 @@ async function isInstalled(
   replica: RecoveredReplica,
   plan: RecoveryMembershipPlan,
 ): Promise<boolean> {
-  const membership = await membershipAtLogEnd(logDb, replica);
+  const membership = await readMembershipAtLogEnd(logDb, replica);
   const found = [...membersOf(membership)];
   const isSame = found.length === plan.members.size && found.every(([id, target]) => plan.members.get(id) === target);
   return isSame && membership.lineage === plan.source.lineage + 1;

@@ -14,7 +14,7 @@ import type { HostId, Index, ReplicaId, ShardId, Target, Term } from "../../shar
 import type { Membership } from "../../shared/types/membership.js";
 import { throwIfDirectoryRefused } from "../api/index.js";
 import { buildSoleMemberUpdate } from "../engine/index.js";
-import { type DataOptions, findStoredReplica, withOpenDataDirectory, withTypedDiskErrors } from "./open-data.js";
+import { type DataOptions, findStoredReplica, withDiskErrorsAsOpErrors, withOpenDataDirectory } from "./open-data.js";
 
 /** The surviving replica and its data directory. */
 export interface ShrinkOptions extends DataOptions {
@@ -52,7 +52,7 @@ export interface ShrinkReport {
  * DL_ERR_HOST_CLONED (peers refused this directory permanently, so no replica starts there).
  */
 export function shrinkToSurvivors(options: ShrinkOptions): Promise<ShrinkReport> {
-  return withTypedDiskErrors(`shrinking shard ${options.shardId}`, () => shrink(options));
+  return withDiskErrorsAsOpErrors(`shrinking shard ${options.shardId}`, () => shrink(options));
 }
 
 function shrink(options: ShrinkOptions): Promise<ShrinkReport> {

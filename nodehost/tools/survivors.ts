@@ -11,7 +11,7 @@ import { normalizedTarget } from "../../shared/types/membership.js";
 import { checkMembers, checkMemberTarget } from "../api/index.js";
 
 /** A replica that still has its data: where its log ends, and the shard's membership at that point. */
-export interface Survivor {
+export interface SurvivingReplicaLogState {
   readonly replicaId: ReplicaId;
   readonly lineage: number;
   readonly lastTerm: Term;
@@ -34,7 +34,7 @@ export interface SurvivorTokenScope {
  */
 export interface RecoveryMembershipPlan {
   /** The survivor with the most complete log. It has every acknowledged write that any survivor has. */
-  readonly source: Survivor;
+  readonly source: SurvivingReplicaLogState;
   /** The new replica id of each survivor. Only the source keeps its id, because the others get an empty log. */
   readonly newIds: ReadonlyMap<ReplicaId, ReplicaId>;
   /** All members, under their new ids. */
@@ -43,7 +43,10 @@ export interface RecoveryMembershipPlan {
 }
 
 /** Encodes a survivor as a token: a string with a checksum, which the operator copies to the other hosts. */
-export function encodeSurvivorToken(survivor: Survivor, { deploymentId, shardId, crc32 }: SurvivorTokenScope): string {
+export function encodeSurvivorToken(
+  survivor: SurvivingReplicaLogState,
+  { deploymentId, shardId, crc32 }: SurvivorTokenScope,
+): string {
   const { replicaId, lineage, lastTerm, lastIndex, highestId, votingIds } = survivor;
   const text = [replicaId, lineage, lastTerm, lastIndex, highestId, ...votingIds].join(".");
   const checksum = crc32(new TextEncoder().encode(`${deploymentId}.${shardId}.${text}`));
@@ -54,7 +57,7 @@ export function encodeSurvivorToken(survivor: Survivor, { deploymentId, shardId,
  * The inverse of `encodeSurvivorToken`. Throws DL_ERR_INVALID_ARGUMENT if the token is damaged, or is not valid in
  * `scope`.
  */
-export function parseSurvivorToken(token: string, scope: SurvivorTokenScope): Survivor {
+export function parseSurvivorToken(token: string, scope: SurvivorTokenScope): SurvivingReplicaLogState {
   const numbers = (String(token).match(/\d+(?=[.-])/g) ?? []).map(Number);
   const [replicaId = 0, lineage = 0, lastTerm = 0, lastIndex = 0, highestId = 0, ...votingIds] = numbers;
   const survivor = { replicaId, lineage, lastTerm, lastIndex, highestId, votingIds };
@@ -68,7 +71,7 @@ export function parseSurvivorToken(token: string, scope: SurvivorTokenScope): Su
  * members, with the survivors under their current ids.
  */
 export function planRecoveryMembership(
-  survivors: readonly Survivor[],
+  survivors: readonly SurvivingReplicaLogState[],
   wanted: ReadonlyMap<ReplicaId, Target>,
 ): RecoveryMembershipPlan {
   const [source, ...others] = [...survivors].sort(

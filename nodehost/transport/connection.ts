@@ -12,7 +12,7 @@ import { OpError } from "../../shared/errors.js";
 import type { Closable, TransportCore } from "./core.js";
 import { FRAME_HEADER_BYTES, FrameKind, FrameReader, type FrameSink } from "./frame.js";
 import {
-  HANDSHAKE_BYTES_MAX,
+  HANDSHAKE_FRAME_BYTES_MAX,
   Lane,
   readErrorFromPeer,
   readHello,
@@ -86,7 +86,7 @@ export class TransportConnection implements FrameSink, Closable {
     this.#refusal = options.refusal;
     this.#lane = options.lane ?? Lane.Messages;
     this.#state = this.#dialing ? "connecting" : "hello";
-    this.#reader = new FrameReader(core.env.crc32, this, HANDSHAKE_BYTES_MAX);
+    this.#reader = new FrameReader(core.env.crc32, this, HANDSHAKE_FRAME_BYTES_MAX);
     core.track(this);
     let isResolving = options.needsLookup === true;
     socket.once("lookup", () => {

@@ -5,13 +5,13 @@
  * or checks `closed` first.
  */
 import type { Counter, Env } from "../../shared/env/env.js";
-import { oncePerMinute } from "../../shared/env/line-budget.js";
+import { createOncePerMinuteLogLimiter } from "../../shared/env/line-budget.js";
 import { OpError } from "../../shared/errors.js";
 import { TlsPeers } from "../../shared/tls/index.js";
 import type { Target } from "../../shared/types/ids.js";
 import { isAddress } from "./address.js";
 import { JoinBuffer } from "./frame.js";
-import { checkPeerCompatible, checkPeerNotTooOld, completeHello, type LocalHello } from "./hello.js";
+import { buildFullHello, checkPeerCompatible, checkPeerNotTooOld, type LocalHello } from "./hello.js";
 import type { TransportLimits } from "./limits.js";
 import { MessageDecoder, MessageEncoder } from "./message-codec.js";
 import type { AddressBook, Hello, TransportHandler, TransportStats } from "./port.js";
@@ -83,7 +83,7 @@ export class TransportCore {
     this.env = options.env;
     this.tls = options.tls;
     this.tlsPeers = options.tls === undefined ? undefined : new TlsPeers(options.env, options.tls.certificates);
-    this.#mayLog = oncePerMinute(options.env.now);
+    this.#mayLog = createOncePerMinuteLogLimiter(options.env.now);
     this.limits = options.limits;
     this.durableSequence = options.durableSequence;
     this.decoder = new MessageDecoder(options.env.crc32);
@@ -117,12 +117,12 @@ export class TransportCore {
   }
 
   listening(raftAddress: string): void {
-    completeHello(this.#hello(), raftAddress);
+    buildFullHello(this.#hello(), raftAddress);
     this.#raftAddress = raftAddress;
   }
 
   hello(): Hello {
-    return completeHello(this.#hello(), this.#raftAddress);
+    return buildFullHello(this.#hello(), this.#raftAddress);
   }
 
   /** Throws an OpError if this peer must be refused. */

@@ -61,7 +61,7 @@ export function beginFrame(w: ByteWriter, kind: FrameKind): number {
  * Completes the header of the frame at [start, end) in `w` by filling in its length, checksum and sequence. The frame
  * need not be the last one in `w`.
  */
-export function sealFrame(w: ByteWriter, range: FrameRange, durableSequence: number, crc: Crc32): void {
+export function sealFrame(w: ByteWriter, range: FrameByteRange, durableSequence: number, crc: Crc32): void {
   sealFrameParts([w.view().subarray(range.start, range.end)], durableSequence, crc);
 }
 
@@ -83,7 +83,7 @@ export function sealFrameParts(parts: readonly Uint8Array[], durableSequence: nu
 }
 
 /** The position of one frame in a writer's bytes, from `start` (inclusive) to `end` (exclusive). */
-export interface FrameRange {
+export interface FrameByteRange {
   readonly start: number;
   readonly end: number;
 }

@@ -15,7 +15,7 @@
 import { type ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { errorText, isErrorCode, isOpError, OpError } from "../../shared/errors.js";
-import { type Build, PEER_LEVEL_MIN, peerTooOldMessage } from "../../shared/types/features.js";
+import { type Build, PEER_FEATURE_LEVEL_MIN, peerTooOldMessage } from "../../shared/types/features.js";
 import { isUuid, type Target } from "../../shared/types/ids.js";
 import { isAddress, parseAddress } from "./address.js";
 import { beginFrame, FrameKind, sealFrame, WIRE_VERSION_MAX, WIRE_VERSION_MIN } from "./frame.js";
@@ -24,7 +24,7 @@ import type { Hello } from "./port.js";
 /** "DRML" as little-endian u32. */
 const HELLO_MAGIC = 0x4c4d5244;
 /** Maximum size of a frame during the handshake. */
-export const HANDSHAKE_BYTES_MAX = 2048;
+export const HANDSHAKE_FRAME_BYTES_MAX = 2048;
 const DETAIL_CHARS_MAX = 300;
 const MACHINE_CHARS_MAX = 256;
 const NONCE = /^[0-9a-f]{16}$/;
@@ -74,7 +74,7 @@ export type LocalHello = Omit<HelloWithBuild, "raftAddress" | "wireVersionMin" |
  * Returns the full handshake message, by adding the address and the default wire versions to `local`. Throws
  * DL_ERR_INVALID_ARGUMENT if an id has the wrong format.
  */
-export function completeHello(local: LocalHello, raftAddress: string): HelloWithBuild {
+export function buildFullHello(local: LocalHello, raftAddress: string): HelloWithBuild {
   const { deploymentId, hostId, dataSetId, incarnation, recoveredWalSequence, build, clock } = local;
   if (!isUuid(hostId)) throw new OpError("DL_ERR_INVALID_ARGUMENT", `hostId ${hostId}, expected a UUID`);
   if (!isUuid(dataSetId)) throw new OpError("DL_ERR_INVALID_ARGUMENT", `dataSetId ${dataSetId}, expected a UUID`);
@@ -111,20 +111,20 @@ export function checkPeerCompatible(local: Hello, peer: Hello): void {
 
 /**
  * Throws DL_ERR_VERSION if the peer's release is too old for this release. Too old means that the peer's feature level
- * is below PEER_LEVEL_MIN.
+ * is below PEER_FEATURE_LEVEL_MIN.
  *
- * The check is skipped if this host already requires its peers to have at least PEER_LEVEL_MIN. In that case
+ * The check is skipped if this host already requires its peers to have at least PEER_FEATURE_LEVEL_MIN. In that case
  * nodehost/peers/peer-rules.ts refuses the peer. That module's error is more useful, because it names a shorter upgrade
  * path.
  *
- * It would be simpler to announce PEER_LEVEL_MIN as `requiredLevel` in the hello. But an older master exits when a peer
- * requires a level unknown to that master, so one new master would stop all other masters.
+ * It would be simpler to announce PEER_FEATURE_LEVEL_MIN as `requiredLevel` in the hello. But an older master exits
+ * when a peer requires a level unknown to that master, so one new master would stop all other masters.
  *
  * The check is made here, and not in a wrapper around the transport, because a custom transport might not forward the
  * peer's build.
  */
 export function checkPeerNotTooOld({ build: own }: HelloWithBuild, { build, raftAddress }: HelloWithBuild): void {
-  if (own === undefined || Math.max(own.requiredLevel, build?.featureLevel ?? 0) >= PEER_LEVEL_MIN) return;
+  if (own === undefined || Math.max(own.requiredLevel, build?.featureLevel ?? 0) >= PEER_FEATURE_LEVEL_MIN) return;
   throw new OpError("DL_ERR_VERSION", `${raftAddress} ${peerTooOldMessage(build?.version)}`);
 }
 

@@ -15,7 +15,7 @@ import { readPulse } from "./pulse-codec.js";
 import { SnapshotReceiver } from "./snapshot-receiver.js";
 
 /** The part of the transport that an accepted connection needs. */
-export interface InboundTransport {
+export interface InboundConnectionContext {
   readonly core: TransportCore;
   /**
    * Reserves capacity for one incoming snapshot. Returns false if the host already receives the maximum number of
@@ -30,7 +30,7 @@ export interface InboundTransport {
 
 /** A connection that this host has accepted. It receives either Raft messages or one snapshot. */
 export class InboundConnection implements ConnectionOwner {
-  readonly #host: InboundTransport;
+  readonly #host: InboundConnectionContext;
   readonly #core: TransportCore;
   readonly #connection: TransportConnection;
   #peer: Hello | undefined;
@@ -39,7 +39,7 @@ export class InboundConnection implements ConnectionOwner {
   #ackTimer: TimerHandle | undefined;
 
   /** If `refusal` is set, the peer only gets this error. */
-  constructor(host: InboundTransport, socket: Socket, refusal?: OpError) {
+  constructor(host: InboundConnectionContext, socket: Socket, refusal?: OpError) {
     this.#host = host;
     this.#core = host.core;
     this.#connection = new TransportConnection({ core: host.core, socket, owner: this, refusal });

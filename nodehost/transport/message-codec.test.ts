@@ -13,7 +13,7 @@ import { GOLDEN_BYTES } from "../../test/kit/transport/wire-golden-bytes.js";
 import {
   numberedMessage,
   SAMPLE_SNAPSHOT_HEADER,
-  sampleBlock,
+  sampleEntryBlock,
   sampleMessages,
   samplePulses,
 } from "../testkit/transport/suite-kit.js";
@@ -23,14 +23,14 @@ import { MessageBatch } from "./message-batch.js";
 import { MessageDecoder, MessageEncoder } from "./message-codec.js";
 import { readPulse, writePulse } from "./pulse-codec.js";
 import {
-  decodeSnapshotChunk,
-  decodeSnapshotEnd,
-  decodeSnapshotHeader,
-  decodeSnapshotStatus,
-  encodeSnapshotChunk,
-  encodeSnapshotEnd,
-  encodeSnapshotHeader,
-  encodeSnapshotStatus,
+  decodeSnapshotChunkFrame,
+  decodeSnapshotEndFrame,
+  decodeSnapshotHeaderFrame,
+  decodeSnapshotStatusFrame,
+  encodeSnapshotChunkFrame,
+  encodeSnapshotEndFrame,
+  encodeSnapshotHeaderFrame,
+  encodeSnapshotStatusFrame,
 } from "./snapshot-codec.js";
 
 function encode(message: WireMessage): Uint8Array {
@@ -82,11 +82,11 @@ function goldenFrames(): Map<string, Uint8Array> {
   w.reset();
   writeRefuseFrame(w, new OpError("DL_ERR_DATA_STALE", "sequence 5, seen 9"), crc32);
   frames.set("refuse", w.finish());
-  frames.set("snapshot header", encodeSnapshotHeader(SAMPLE_SNAPSHOT_HEADER, crc32));
-  frames.set("snapshot chunk", encodeSnapshotChunk(65_536, new Uint8Array([1, 2, 3]), crc32));
-  frames.set("snapshot end", encodeSnapshotEnd(65_539, 0x12345678, crc32));
-  frames.set("snapshot stored", encodeSnapshotStatus(undefined, crc32));
-  frames.set("snapshot refused", encodeSnapshotStatus(new OpError("DL_ERR_DISK_FULL"), crc32));
+  frames.set("snapshot header", encodeSnapshotHeaderFrame(SAMPLE_SNAPSHOT_HEADER, crc32));
+  frames.set("snapshot chunk", encodeSnapshotChunkFrame(65_536, new Uint8Array([1, 2, 3]), crc32));
+  frames.set("snapshot end", encodeSnapshotEndFrame(65_539, 0x12345678, crc32));
+  frames.set("snapshot stored", encodeSnapshotStatusFrame(undefined, crc32));
+  frames.set("snapshot refused", encodeSnapshotStatusFrame(new OpError("DL_ERR_DISK_FULL"), crc32));
   return frames;
 }
 
@@ -202,10 +202,10 @@ test("random and mutated bytes give MalformedError or messages, never anything e
     (f) => readHello(new ByteReader(f, Math.min(f.length, FRAME_HEADER_BYTES))),
     (f) => readErrorFromPeer(new ByteReader(f, Math.min(f.length, FRAME_HEADER_BYTES))),
     (f) => readPulse(new ByteReader(f, Math.min(f.length, FRAME_HEADER_BYTES))),
-    (f) => decodeSnapshotHeader(f),
-    (f) => decodeSnapshotChunk(f),
-    (f) => decodeSnapshotEnd(f),
-    (f) => decodeSnapshotStatus(f),
+    (f) => decodeSnapshotHeaderFrame(f),
+    (f) => decodeSnapshotChunkFrame(f),
+    (f) => decodeSnapshotEndFrame(f),
+    (f) => decodeSnapshotStatusFrame(f),
     (f) => new FrameReader(crc32, { onFrame: () => true }, 1 << 20).push(f),
   ];
   const edits = fc.array(fc.tuple(fc.nat(2000), fc.integer({ min: 0, max: 255 })), { minLength: 1, maxLength: 4 });
@@ -251,7 +251,7 @@ test("unknown types, flags and integers, zero ids and too large integers are mal
 });
 
 test("blocks must be complete, of their shard, contiguous and within the sender's term", () => {
-  const block = sampleBlock({ shardId: 5, firstIndex: 8, term: 2, count: 4, cmdBytes: 3 });
+  const block = sampleEntryBlock({ shardId: 5, firstIndex: 8, term: 2, count: 4, cmdBytes: 3 });
   const replicate = (change: object): WireMessage => ({
     ...{ type: MessageType.Replicate, shardId: 5, from: 1, to: 2, term: 3, lineage: 0 },
     ...{ prevIndex: 7, prevTerm: 2, commit: 7, blocks: [block], ...change },
@@ -273,7 +273,7 @@ test("blocks must be complete, of their shard, contiguous and within the sender'
 test("decoded blocks do not keep the frame's memory", () => {
   const chunk = new Uint8Array(65_536);
   for (const cmdBytes of [3, 5000]) {
-    const block = sampleBlock({ shardId: 5, firstIndex: 1, term: 2, count: 1, cmdBytes });
+    const block = sampleEntryBlock({ shardId: 5, firstIndex: 1, term: 2, count: 1, cmdBytes });
     const head = { type: MessageType.Replicate, shardId: 5, from: 1, to: 2, term: 3, lineage: 0 } as const;
     const bytes = encode({ ...head, prevIndex: 0, prevTerm: 0, commit: 0, blocks: [block] });
     chunk.set(bytes);
@@ -289,7 +289,7 @@ test("a batch above the soft limit becomes several frames, all with the durable 
   const batch = new MessageBatch(new MessageEncoder(), crc32);
   const head = { type: MessageType.Replicate, shardId: 5, from: 1, to: 2, term: 3, lineage: 0 } as const;
   for (let i = 0; i < 5; i++) {
-    const block = sampleBlock({ shardId: 5, firstIndex: i + 1, term: 3, count: 1, cmdBytes: 600_000 });
+    const block = sampleEntryBlock({ shardId: 5, firstIndex: i + 1, term: 3, count: 1, cmdBytes: 600_000 });
     batch.add({ ...head, prevIndex: i, prevTerm: i === 0 ? 0 : 3, commit: 0, blocks: [block] });
   }
   const frames: number[] = [];
@@ -313,7 +313,7 @@ test("long blocks are sent without a copy, and outlive the buffer in which their
   const property = fc.property(fc.array(fc.tuple(blockSizes, fc.boolean())), (plan) => {
     const batch = new MessageBatch(new MessageEncoder(), crc32);
     const sent = plan.map(([sizes, endsFrame], commit) => {
-      const blocks = sizes.map((cmdBytes, i) => sampleBlock({ ...head, firstIndex: i + 1, count: 1, cmdBytes }));
+      const blocks = sizes.map((cmdBytes, i) => sampleEntryBlock({ ...head, firstIndex: i + 1, count: 1, cmdBytes }));
       const message = { ...head, prevIndex: 0, prevTerm: 0, commit, blocks };
       batch.add(message);
       if (endsFrame) batch.addPulse({ kind: "stale", rows: [] });

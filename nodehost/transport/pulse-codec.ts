@@ -10,7 +10,7 @@
  * rows: u32 count, each u64 shardId, u64 term, u64 leaderId, u64 memberId. See shared/raft/pulse.ts for their meaning.
  */
 import { type ByteReader, type ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
-import { type HostPulse, QUIESCENT_DIGEST_GROUPS, type QuiescentShardRow } from "../../shared/raft/pulse.js";
+import { type HostPulse, QUIESCENT_DIGEST_GROUP_COUNT, type QuiescentShardRow } from "../../shared/raft/pulse.js";
 
 const FORMS = ["digest", "held", "stale", "heap"] as const;
 const ROW_BYTES = 32;
@@ -56,7 +56,7 @@ function readForm(r: ByteReader, kind: HostPulse["kind"] | undefined, form: numb
     case "digest": {
       const sequence = r.u64();
       const count = r.u32();
-      const sums = new Uint32Array(2 * QUIESCENT_DIGEST_GROUPS);
+      const sums = new Uint32Array(2 * QUIESCENT_DIGEST_GROUP_COUNT);
       for (let i = 0; i < sums.length; i++) sums[i] = r.u32();
       return { kind, sequence, count, sums };
     }

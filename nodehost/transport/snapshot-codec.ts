@@ -17,7 +17,7 @@ import { beginFrame, FRAME_HEADER_BYTES, FrameKind, sealFrame } from "./frame.js
 import { readErrorFromPeer, writeErrorForPeer } from "./hello.js";
 import type { SnapshotHeader } from "./port.js";
 
-export function encodeSnapshotHeader(header: SnapshotHeader, crc: Crc32): Uint8Array {
+export function encodeSnapshotHeaderFrame(header: SnapshotHeader, crc: Crc32): Uint8Array {
   const w = new ByteWriter(1024);
   const start = beginFrame(w, FrameKind.SnapshotHeader);
   w.u64(header.shardId).u64(header.from).u64(header.to).u64(header.term).u64(header.lineage);
@@ -26,7 +26,7 @@ export function encodeSnapshotHeader(header: SnapshotHeader, crc: Crc32): Uint8A
   return w.finish();
 }
 
-export function decodeSnapshotHeader(frame: Uint8Array): SnapshotHeader {
+export function decodeSnapshotHeaderFrame(frame: Uint8Array): SnapshotHeader {
   const r = new ByteReader(frame, FRAME_HEADER_BYTES);
   const shardId = r.u64();
   const from = r.u64();
@@ -41,7 +41,7 @@ export function decodeSnapshotHeader(frame: Uint8Array): SnapshotHeader {
   return { shardId, from, to, term, lineage, snapshot };
 }
 
-export function encodeSnapshotChunk(offset: number, bytes: Uint8Array, crc: Crc32): Uint8Array {
+export function encodeSnapshotChunkFrame(offset: number, bytes: Uint8Array, crc: Crc32): Uint8Array {
   const w = new ByteWriter(FRAME_HEADER_BYTES + 8 + bytes.length);
   const start = beginFrame(w, FrameKind.SnapshotChunk);
   w.u64(offset).bytes(bytes);
@@ -51,7 +51,7 @@ export function encodeSnapshotChunk(offset: number, bytes: Uint8Array, crc: Crc3
 }
 
 /** `bytes` is a view into the frame. */
-export function decodeSnapshotChunk(frame: Uint8Array): { readonly offset: number; readonly bytes: Uint8Array } {
+export function decodeSnapshotChunkFrame(frame: Uint8Array): { readonly offset: number; readonly bytes: Uint8Array } {
   const r = new ByteReader(frame, FRAME_HEADER_BYTES);
   const offset = r.u64();
   return { offset, bytes: r.bytes(r.remaining) };
@@ -60,7 +60,7 @@ export function decodeSnapshotChunk(frame: Uint8Array): { readonly offset: numbe
 /**
  * Encodes the sender's last frame. `crcOfAll` is the CRC of the chunks' bytes, and `crc` computes the frame's own CRC.
  */
-export function encodeSnapshotEnd(totalBytes: number, crcOfAll: number, crc: Crc32): Uint8Array {
+export function encodeSnapshotEndFrame(totalBytes: number, crcOfAll: number, crc: Crc32): Uint8Array {
   const w = new ByteWriter(32);
   const start = beginFrame(w, FrameKind.SnapshotEnd);
   w.u64(totalBytes).u32(crcOfAll);
@@ -68,7 +68,7 @@ export function encodeSnapshotEnd(totalBytes: number, crcOfAll: number, crc: Crc
   return w.finish();
 }
 
-export function decodeSnapshotEnd(frame: Uint8Array): { readonly totalBytes: number; readonly crcOfAll: number } {
+export function decodeSnapshotEndFrame(frame: Uint8Array): { readonly totalBytes: number; readonly crcOfAll: number } {
   const r = new ByteReader(frame, FRAME_HEADER_BYTES);
   const end = { totalBytes: r.u64(), crcOfAll: r.u32() };
   r.end();
@@ -76,7 +76,7 @@ export function decodeSnapshotEnd(frame: Uint8Array): { readonly totalBytes: num
 }
 
 /** Encodes the frame with which the receiver tells the sender the byte offset of the first chunk to send. */
-export function encodeSnapshotResumeOffset(offset: number, crc: Crc32): Uint8Array {
+export function encodeSnapshotResumeOffsetFrame(offset: number, crc: Crc32): Uint8Array {
   const w = new ByteWriter(32);
   const start = beginFrame(w, FrameKind.SnapshotResume);
   w.u64(offset);
@@ -85,7 +85,7 @@ export function encodeSnapshotResumeOffset(offset: number, crc: Crc32): Uint8Arr
 }
 
 /** Decodes the frame with which the receiver tells the sender the byte offset of the first chunk to send. */
-export function decodeSnapshotResumeOffset(frame: Uint8Array): number {
+export function decodeSnapshotResumeOffsetFrame(frame: Uint8Array): number {
   const r = new ByteReader(frame, FRAME_HEADER_BYTES);
   const offset = r.u64();
   r.end();
@@ -93,7 +93,7 @@ export function decodeSnapshotResumeOffset(frame: Uint8Array): number {
 }
 
 /** Encodes the receiver's final status. `error` is undefined if the snapshot was stored. */
-export function encodeSnapshotStatus(error: OpError | undefined, crc: Crc32): Uint8Array {
+export function encodeSnapshotStatusFrame(error: OpError | undefined, crc: Crc32): Uint8Array {
   const w = new ByteWriter();
   const start = beginFrame(w, FrameKind.SnapshotStatus);
   w.u8(error === undefined ? 1 : 0);
@@ -103,7 +103,7 @@ export function encodeSnapshotStatus(error: OpError | undefined, crc: Crc32): Ui
 }
 
 /** Decodes the receiver's final status. Returns its error, or undefined if the snapshot was stored. */
-export function decodeSnapshotStatus(frame: Uint8Array): OpError | undefined {
+export function decodeSnapshotStatusFrame(frame: Uint8Array): OpError | undefined {
   const r = new ByteReader(frame, FRAME_HEADER_BYTES);
   const error = r.bool() ? undefined : readErrorFromPeer(r);
   r.end();

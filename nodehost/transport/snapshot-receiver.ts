@@ -14,13 +14,13 @@ import { encodeEmptyFrame, toErrorForPeer } from "./hello.js";
 import type { TransportLimits } from "./limits.js";
 import type { SnapshotChunks, SnapshotHeader } from "./port.js";
 import {
-  decodeSnapshotChunk,
-  decodeSnapshotEnd,
-  decodeSnapshotHeader,
-  encodeSnapshotResumeOffset,
-  encodeSnapshotStatus,
+  decodeSnapshotChunkFrame,
+  decodeSnapshotEndFrame,
+  decodeSnapshotHeaderFrame,
+  encodeSnapshotResumeOffsetFrame,
+  encodeSnapshotStatusFrame,
 } from "./snapshot-codec.js";
-import { SnapshotInbox } from "./snapshot-inbox.js";
+import { IncomingSnapshotChunkQueue } from "./snapshot-inbox.js";
 
 /** The connection of a snapshot stream, real or simulated. */
 export interface StreamLink {
@@ -46,7 +46,7 @@ export interface SnapshotReceiverOptions {
 /** Receives one snapshot from another host, verifies it, and tells the sender whether it was stored. */
 export class SnapshotReceiver {
   readonly #options: SnapshotReceiverOptions;
-  readonly #inbox: SnapshotInbox;
+  readonly #inbox: IncomingSnapshotChunkQueue;
   #state: "header" | "chunks" | "ended" | "over" = "header";
   #receivedBytes = 0;
   /**
@@ -59,7 +59,7 @@ export class SnapshotReceiver {
 
   constructor(options: SnapshotReceiverOptions) {
     this.#options = options;
-    this.#inbox = new SnapshotInbox(() => this.#wanted());
+    this.#inbox = new IncomingSnapshotChunkQueue(() => this.#wanted());
     this.#watch();
   }
 
@@ -69,7 +69,7 @@ export class SnapshotReceiver {
    */
   frame(kind: number, frame: Uint8Array): void {
     if (kind === FrameKind.SnapshotHeader && this.#state === "header") {
-      this.#start(decodeSnapshotHeader(frame));
+      this.#start(decodeSnapshotHeaderFrame(frame));
     } else if (kind === FrameKind.SnapshotChunk && this.#state === "chunks") {
       this.#chunk(frame);
     } else if (kind === FrameKind.SnapshotEnd && this.#state === "chunks") {
@@ -119,7 +119,7 @@ export class SnapshotReceiver {
   #wanted(): void {
     if (this.#state !== "chunks") return;
     const { env, link } = this.#options;
-    if (this.#owesResumeOffset) link.write(encodeSnapshotResumeOffset(this.#receivedBytes, env.crc32));
+    if (this.#owesResumeOffset) link.write(encodeSnapshotResumeOffsetFrame(this.#receivedBytes, env.crc32));
     this.#owesResumeOffset = false;
     link.resume();
     this.#watch();
@@ -139,7 +139,7 @@ export class SnapshotReceiver {
   }
 
   #chunk(frame: Uint8Array): void {
-    const { offset, bytes } = decodeSnapshotChunk(frame);
+    const { offset, bytes } = decodeSnapshotChunkFrame(frame);
     if (offset !== this.#receivedBytes) {
       throw new MalformedError(`snapshot chunk at ${offset}, expected ${this.#receivedBytes}`);
     }
@@ -151,7 +151,7 @@ export class SnapshotReceiver {
   }
 
   #end(frame: Uint8Array): void {
-    const { totalBytes, crcOfAll } = decodeSnapshotEnd(frame);
+    const { totalBytes, crcOfAll } = decodeSnapshotEndFrame(frame);
     if (totalBytes !== this.#receivedBytes || crcOfAll !== this.#crcOfAll) {
       throw new MalformedError(`snapshot ends at ${totalBytes} bytes, received ${this.#receivedBytes}`);
     }
@@ -171,7 +171,7 @@ export class SnapshotReceiver {
     this.#timer?.cancel();
     if (this.#state !== "over") {
       this.#state = "over";
-      this.#options.link.finish(encodeSnapshotStatus(error, this.#options.env.crc32));
+      this.#options.link.finish(encodeSnapshotStatusFrame(error, this.#options.env.crc32));
     }
     this.#options.done(error === undefined);
   }

@@ -11,11 +11,11 @@ import { FrameKind } from "./frame.js";
 import type { TransportLimits } from "./limits.js";
 import type { SnapshotHeader, SnapshotRange } from "./port.js";
 import {
-  decodeSnapshotResumeOffset,
-  decodeSnapshotStatus,
-  encodeSnapshotChunk,
-  encodeSnapshotEnd,
-  encodeSnapshotHeader,
+  decodeSnapshotResumeOffsetFrame,
+  decodeSnapshotStatusFrame,
+  encodeSnapshotChunkFrame,
+  encodeSnapshotEndFrame,
+  encodeSnapshotHeaderFrame,
 } from "./snapshot-codec.js";
 import type { StreamLink } from "./snapshot-receiver.js";
 
@@ -55,11 +55,11 @@ export class SnapshotSender {
 
   frame(kind: number, frame: Uint8Array): void {
     if (kind === FrameKind.SnapshotStatus) {
-      const error = decodeSnapshotStatus(frame);
+      const error = decodeSnapshotStatusFrame(frame);
       if (error !== undefined) this.fail(error);
       else this.#succeed();
     } else if (kind === FrameKind.SnapshotResume) {
-      this.#resumeAt(decodeSnapshotResumeOffset(frame));
+      this.#resumeAt(decodeSnapshotResumeOffsetFrame(frame));
     } else if (this.#timer !== undefined) {
       this.#watch();
     }
@@ -122,7 +122,7 @@ export class SnapshotSender {
       );
     }
     const { env, header } = this.#options;
-    await this.#write(() => encodeSnapshotHeader(header, env.crc32));
+    await this.#write(() => encodeSnapshotHeaderFrame(header, env.crc32));
   }
 
   /** Waits for the offset at which the receiver wants the first chunk to begin. */
@@ -146,7 +146,7 @@ export class SnapshotSender {
       if (next === undefined) break;
       await this.#chunk(next);
     }
-    await this.#write(() => encodeSnapshotEnd(this.#sentBytes, this.#crcOfAll, env.crc32));
+    await this.#write(() => encodeSnapshotEndFrame(this.#sentBytes, this.#crcOfAll, env.crc32));
     if (this.#over) return;
     this.#watch();
     await this.#wait(new Promise<void>(() => {}));
@@ -181,7 +181,7 @@ export class SnapshotSender {
     for (let at = 0; at < bytes.length && !this.#over; at += limits.snapshotChunkBytes) {
       const piece = bytes.subarray(at, at + limits.snapshotChunkBytes);
       const offset = this.#sentBytes;
-      await this.#write(() => encodeSnapshotChunk(offset, piece, env.crc32));
+      await this.#write(() => encodeSnapshotChunkFrame(offset, piece, env.crc32));
       this.#sentBytes += piece.length;
       this.#crcOfAll = env.crc32(piece, this.#crcOfAll);
     }

@@ -14,7 +14,7 @@ import type { HostId, Target, TimeMs } from "../../shared/types/ids.js";
 import { formatAddress, isWildcardHost, parseAddress } from "./address.js";
 import { type DetailedStats, TransportCore } from "./core.js";
 import { checkExpectedHost, Lane, type LocalHello } from "./hello.js";
-import { InboundConnection, type InboundTransport } from "./inbound.js";
+import { InboundConnection, type InboundConnectionContext } from "./inbound.js";
 import { DEFAULT_TRANSPORT_LIMITS, type TransportLimits } from "./limits.js";
 import { dial, OutboundPeerConnection } from "./peer.js";
 import type { AddressBook, Hello, SnapshotHeader, SnapshotRange, Transport, TransportHandler } from "./port.js";
@@ -50,7 +50,7 @@ export function createTcpTransport(options: TcpTransportOptions): TcpTransport {
 }
 
 /** Carries Raft messages and snapshots between this host and other hosts over TCP, optionally with mutual TLS. */
-export class TcpTransport implements Transport, InboundTransport {
+export class TcpTransport implements Transport, InboundConnectionContext {
   readonly core: TransportCore;
   readonly #listenAddress: string;
   readonly #advertiseAddress: string | undefined;

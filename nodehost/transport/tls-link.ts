@@ -18,7 +18,7 @@ export interface TransportTls {
 /**
  * TLS_HANDSHAKE_RECORD_TYPE and TLS_MAJOR are the first two bytes of a TLS connection. A host without TLS expects a
  * frame length at this position, and so misreads these two bytes and the following minor version as a length. That
- * length is above HANDSHAKE_BYTES_MAX, so the host refuses the connection immediately.
+ * length is above HANDSHAKE_FRAME_BYTES_MAX, so the host refuses the connection immediately.
  */
 export const TLS_HANDSHAKE_RECORD_TYPE = 0x16;
 const TLS_MAJOR = 0x03;

@@ -9,9 +9,9 @@ import { defined } from "../../shared/assert.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { TimeMs } from "../../shared/types/ids.js";
 import { batchResultsProblem, copyResult, type Result, type SmEntry, type StateMachineWithKind } from "../rsm/index.js";
-import { type Answer, copyIfView, InvalidResultError, type StateMachineRequest } from "./protocol.js";
+import { type Answer, copyIfPartialBufferView, InvalidResultError, type StateMachineRequest } from "./protocol.js";
 import { packResults, unpackEntries } from "./records.js";
-import { type SnapshotStreamRequestSender, WorkerSnapshotSink, workerSnapshotSource } from "./thread-streams.js";
+import { readSnapshotChunksFromHost, type SnapshotStreamRequestSender, WorkerSnapshotSink } from "./thread-streams.js";
 
 const BATCH_ENTRIES_MAX = 256;
 
@@ -57,14 +57,14 @@ export class WorkerStateMachineRunner {
       case "update":
         return { bytes: packResults(await this.#update(unpackEntries(request.bytes))) };
       case "lookup":
-        return { value: copyIfView(await machine.lookup(request.query)) };
+        return { value: copyIfPartialBufferView(await machine.lookup(request.query)) };
       case "prepare":
         if (kind !== "memory") this.#prepared.set(request.prepared, machine.prepareSnapshot());
         return {};
       case "save":
         return this.#save(request, signal);
       case "recover": {
-        const source = workerSnapshotSource(this.#parts.ask, request.stream);
+        const source = readSnapshotChunksFromHost(this.#parts.ask, request.stream);
         await machine.recoverFromSnapshot(source, signal, request.files);
         return {};
       }

@@ -5,14 +5,14 @@
 import { parentPort, workerData } from "node:worker_threads";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { OpError } from "../../shared/errors.js";
-import { errorTextWithoutStack, missingMethods, type StateMachineWithKind } from "../rsm/index.js";
+import { errorTextWithoutStack, missingStateMachineMethods, type StateMachineWithKind } from "../rsm/index.js";
 import { Channel } from "./channel.js";
 import { WorkerStateMachineRunner } from "./hosted-machine.js";
-import type { Answer, SnapshotStreamRequest, StateMachineRequest, ThreadSetup } from "./protocol.js";
+import type { Answer, SnapshotStreamRequest, StateMachineRequest, StateMachineThreadParams } from "./protocol.js";
 
 type CreateRequest = Extract<StateMachineRequest, { readonly to: "create" }>;
 
-const setup: ThreadSetup = workerData;
+const setup: StateMachineThreadParams = workerData;
 const { now } = createRealEnv();
 
 async function loadFactory(): Promise<(...args: readonly unknown[]) => unknown> {
@@ -39,7 +39,7 @@ function isMachine(made: {
   readonly kind: StateMachineWithKind["kind"];
   readonly machine: unknown;
 }): made is StateMachineWithKind {
-  return missingMethods(made.kind, made.machine).length === 0;
+  return missingStateMachineMethods(made.kind, made.machine).length === 0;
 }
 
 function serveMachines(port: NonNullable<typeof parentPort>): void {
@@ -50,7 +50,9 @@ function serveMachines(port: NonNullable<typeof parentPort>): void {
   const create = async ({ machine: id, kind, shardId, replicaId, place }: CreateRequest): Promise<Answer> => {
     const made = { kind, machine: await (await loading)(shardId, replicaId, place) };
     if (!isMachine(made)) {
-      throw invalidApp(`what it makes has no ${missingMethods(kind, made.machine).join(", ")}, as kind "${kind}" must`);
+      throw invalidApp(
+        `what it makes has no ${missingStateMachineMethods(kind, made.machine).join(", ")}, as kind "${kind}" must`,
+      );
     }
     const machine = new WorkerStateMachineRunner({
       machine: made,

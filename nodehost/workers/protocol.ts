@@ -19,7 +19,7 @@ import { stackOf } from "../../shared/text/thrown.js";
 import type { MachinePlace, SnapshotFileInfo, StateMachineWithKind } from "../rsm/index.js";
 
 /** Parameters of a new thread. */
-export interface ThreadSetup {
+export interface StateMachineThreadParams {
   /** URL of the module that makes the state machines. */
   readonly module: string;
   /** Name of the factory that the module exports. */
@@ -108,6 +108,6 @@ export function copyToOwnBuffer(bytes: Uint8Array): Uint8Array {
 }
 
 /** Copies a view before it is cloned, because cloning it would clone its whole buffer. */
-export function copyIfView(value: unknown): unknown {
+export function copyIfPartialBufferView(value: unknown): unknown {
   return isBytes(value) && value.length < value.buffer.byteLength ? copyToOwnBuffer(value) : value;
 }

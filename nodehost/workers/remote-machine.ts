@@ -21,7 +21,7 @@ import {
   type StateMachineWithKind,
 } from "../rsm/index.js";
 import { HostSnapshotEndpoint } from "./host-stream.js";
-import { type Answer, copyIfView } from "./protocol.js";
+import { type Answer, copyIfPartialBufferView } from "./protocol.js";
 import { packEntries, unpackEntries, unpackResults } from "./records.js";
 import type { StateMachineThread, StateMachineThreadPool } from "./threads.js";
 
@@ -147,7 +147,7 @@ export class WorkerStateMachineProxy {
     if (this.#lookups >= LIMITS.workerLookupsMax) throw new OpError("DL_ERR_SYSTEM_BUSY", "too many reads wait");
     this.#lookups += 1;
     try {
-      const request = { machine: this.#machine, to: "lookup", query: copyIfView(query) } as const;
+      const request = { machine: this.#machine, to: "lookup", query: copyIfPartialBufferView(query) } as const;
       return (await this.#thread.call(request)).value;
     } finally {
       this.#lookups -= 1;

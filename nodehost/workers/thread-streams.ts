@@ -2,7 +2,7 @@
  * The thread's end of a snapshot stream between a state machine and its host. Chunks have a limited size, and a chunk
  * is sent only after the previous chunk has been consumed. This provides backpressure.
  */
-import { type BytesInput, inputBytes } from "../../shared/input/input-bytes.js";
+import { type BytesInput, inputToBytes } from "../../shared/input/input-bytes.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { SnapshotFiles, SnapshotSink } from "../rsm/index.js";
 import { type Answer, copyToOwnBuffer, type SnapshotStreamRequest } from "./protocol.js";
@@ -27,7 +27,7 @@ export class WorkerSnapshotSink implements SnapshotSink, SnapshotFiles {
   }
 
   async write(given: BytesInput): Promise<void> {
-    let rest = inputBytes(given, "what the machine writes");
+    let rest = inputToBytes(given, "what the machine writes");
     while (rest.length > 0) {
       if (this.#chunk.length === 0) this.#chunk = new Uint8Array(CHUNK_BYTES);
       const part = rest.subarray(0, CHUNK_BYTES - this.#used);
@@ -62,7 +62,7 @@ export class WorkerSnapshotSink implements SnapshotSink, SnapshotFiles {
 }
 
 /** The snapshot source in a worker thread. It requests one chunk at a time from the host's end of the stream. */
-export async function* workerSnapshotSource(
+export async function* readSnapshotChunksFromHost(
   ask: SnapshotStreamRequestSender,
   stream: number,
 ): AsyncGenerator<Uint8Array> {

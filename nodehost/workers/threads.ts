@@ -20,7 +20,7 @@ import type { Answer, SnapshotStreamRequest, StateMachineRequest } from "./proto
 
 /** The options of a `StateMachineThreadPool`. */
 export interface ThreadPoolOptions {
-  /** See ThreadSetup. */
+  /** See StateMachineThreadParams. */
   readonly module: string;
   readonly exportName: string;
   readonly threadsMax: number;
@@ -56,7 +56,7 @@ export class StateMachineThreadPool {
 export class StateMachineThread {
   readonly #worker: Worker;
   readonly #channel: Channel<StateMachineRequest, SnapshotStreamRequest>;
-  /** Shared with the thread, and readable after it has died; see `ThreadSetup.running`. */
+  /** Shared with the thread, and readable after it has died; see `StateMachineThreadParams.running`. */
   readonly #running = new Int32Array(new SharedArrayBuffer(2 * Int32Array.BYTES_PER_ELEMENT));
   /** Maps the number of each state machine in this thread to the callback that runs if that state machine is lost. */
   readonly #machines = new Map<number, () => void>();

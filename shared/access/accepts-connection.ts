@@ -9,7 +9,7 @@ import type { HostPort } from "../input/host-port.js";
  * Resolves to true if the address accepts a TCP connection. The function closes that connection without sending
  * anything. Never rejects.
  */
-export function acceptsConnection({ host, port }: HostPort, timeoutMs: number): Promise<boolean> {
+export function canConnectOverTcp({ host, port }: HostPort, timeoutMs: number): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect({ host, port, timeout: timeoutMs }).unref();
     const end = (isAccepted: boolean): void => {

@@ -18,7 +18,7 @@ import {
 import type { Timers } from "../env/env.js";
 import { createRealEnv } from "../env/real-env.js";
 import { CallMemoryBudget } from "../wire/call-memory.js";
-import { callUnary, createGrpcHandlers, GRPC_OPTIONS, NODE_HOST_SERVICE } from "../wire/grpc.js";
+import { callUnary, createGrpcHandlers, GRPC_MESSAGE_SIZE_OPTIONS, NODE_HOST_SERVICE } from "../wire/grpc.js";
 import { GrpcServerLimiter } from "./call-limits.js";
 import { Access, GrpcClient } from "./index.js";
 
@@ -42,7 +42,7 @@ async function start(t: TestContext, idleMax?: number) {
   const limits = new GrpcServerLimiter(env, new CallMemoryBudget(timers.soon, 2 * MIB), idleMax);
   // Takes the place of a Guard's interceptor.
   const interceptors: ServerInterceptor[] = [(_method, call) => new ServerInterceptingCall(call)];
-  const server = new Server({ ...GRPC_OPTIONS, ...limits.serverOptions({ interceptors }) });
+  const server = new Server({ ...GRPC_MESSAGE_SIZE_OPTIONS, ...limits.serverOptions({ interceptors }) });
   const proposed: number[] = [];
   const handlers: Parameters<typeof createGrpcHandlers<typeof SERVICE>>[1] = {
     propose: async ({ command }) => {

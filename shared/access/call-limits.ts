@@ -15,7 +15,7 @@ import { errorText, OpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
 import { type CallMemoryAccount, CallMemoryBudget } from "../wire/call-memory.js";
 import { errorToGrpcStatus } from "../wire/grpc-status.js";
-import { pingWhileClosing } from "./closing-session.js";
+import { keepPingsWorkingWhileClosing } from "./closing-session.js";
 
 /** A client with large unread answers is disconnected if it reads less than `TAKEN_BYTES_MIN` in this time. */
 const STALL_TIMEOUT_MS = 30_000;
@@ -87,7 +87,7 @@ export class GrpcServerLimiter {
     const { http2Servers } = server as unknown as { readonly http2Servers: ReadonlyMap<Http2Server, unknown> };
     for (const http2Server of http2Servers.keys()) {
       http2Server.on("session", (session) => {
-        pingWhileClosing(session);
+        keepPingsWorkingWhileClosing(session);
         session.settings({ initialWindowSize: LIMITS.flowWindowBytes });
         session.setLocalWindowSize(LIMITS.flowWindowBytes);
         session.once("close", () => {

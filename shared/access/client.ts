@@ -3,12 +3,12 @@
 import { isIP } from "node:net";
 import { checkServerIdentity } from "node:tls";
 import { type ChannelCredentials, type ChannelOptions, credentials, experimental, Metadata } from "@grpc/grpc-js";
-import { type ClientEnv, createPlainEnv, REAL_CLIENT_ENV } from "../env/plain-env.js";
+import { type ClientEnv, createPureJsEnv, REAL_CLIENT_ENV } from "../env/plain-env.js";
 import { OpError } from "../errors.js";
 import { isUnixSocketAddress, parseHostPort } from "../input/host-port.js";
 import type { OptionNames } from "../input/option-names.js";
 import { type Certificates, type ClientCertificateFiles, openCertificates } from "../tls/index.js";
-import { GrpcCertificates } from "./grpc-certificates.js";
+import { GrpcCertificateProvider } from "./grpc-certificates.js";
 import { IgnoredOptionWarner } from "./option-check.js";
 import type { ApiNetwork, CallsDuplex } from "./port.js";
 
@@ -91,7 +91,7 @@ export class Access {
       const expected = "expected printable ASCII characters without spaces: copy it again";
       throw new OpError("DL_ERR_INVALID_CONFIG", `the token holds the character ${name}, ${expected}`);
     }
-    this.#certificates = tls === undefined ? undefined : openCertificates(tls, "client", createPlainEnv());
+    this.#certificates = tls === undefined ? undefined : openCertificates(tls, "client", createPureJsEnv());
     this.#checkHostName = tls?.checkHostName ?? true;
     this.#token = token;
     this.ownHost = ownHost;
@@ -113,7 +113,7 @@ export class Access {
       return { credentials: credentials.createInsecure(), options: {} };
     }
     const host = parseHostPort(address)?.host ?? address;
-    const provider = new GrpcCertificates(certificates);
+    const provider = new GrpcCertificateProvider(certificates);
     const identity = certificates.current.pem.cert === undefined ? null : provider;
     const secure = experimental.createCertificateProviderChannelCredentials(provider, identity, {
       checkServerIdentity: (_name, shown) => (this.#checkHostName ? checkServerIdentity(host, shown) : undefined),

@@ -11,7 +11,7 @@ export interface PingableSession {
  * destroys the session with its calls (grpc-node issue 3068). So an empty SETTINGS frame is sent in place of the ping,
  * because the peer must acknowledge that frame too.
  */
-export function pingWhileClosing(session: Http2Session): void {
+export function keepPingsWorkingWhileClosing(session: Http2Session): void {
   const pinging: PingableSession = session;
   const ping = pinging.ping.bind(session);
   pinging.ping = (done) => {

@@ -29,7 +29,7 @@ export interface ConnectionAuthState {
 }
 
 /** Returns the connection's certificate if it is trusted and has not expired, and otherwise undefined. */
-export function validCertificate(
+export function peerCertificateIfValid(
   connection: ConnectionAuthState,
   env: Pick<Env, "wallClockMs">,
 ): PeerCertificate | undefined {

@@ -2,14 +2,14 @@
 import { parseHostPort } from "../input/host-port.js";
 import { inEmptyContext } from "../patches/empty-context.js";
 import { CALLS_STREAM_METHOD } from "../wire/calls.js";
-import { callStream, callUnary, connectOrGetError } from "../wire/grpc.js";
-import { acceptsConnection } from "./accepts-connection.js";
+import { callServerStreaming, callUnary, connectOrGetError } from "../wire/grpc.js";
+import { canConnectOverTcp } from "./accepts-connection.js";
 import type { Access } from "./client.js";
 import { GrpcClient } from "./grpc-client.js";
 import type { HostChannel } from "./port.js";
 
 /** Opens a channel to a host. The channel uses gRPC, unless `access` belongs to a simulated process. */
-export function openChannel(address: string, access: Access): HostChannel {
+export function openHostChannel(address: string, access: Access): HostChannel {
   if (access.network !== undefined) return access.network.open(address);
   const client = new GrpcClient(address, access);
   client.idleWhenUnused();
@@ -21,7 +21,7 @@ export function openChannel(address: string, access: Access): HostChannel {
     preconnect: () => void client.getChannel().getConnectivityState(true),
     connect: (timeoutMs) => connectOrGetError(client, timeoutMs),
     call: (method, request, options) => callUnary(client, method, request, options),
-    stream: (method, request, options) => callStream(client, method, request, options),
+    stream: (method, request, options) => callServerStreaming(client, method, request, options),
     openCalls: (metadata) =>
       ownHost?.openCalls(metadata) ??
       // The stream outlives the call that opens it, so it must not join that call's trace.
@@ -38,7 +38,7 @@ export function openChannel(address: string, access: Access): HostChannel {
       const target = parseHostPort(address);
       // A Unix socket needs no probe, because its connection closes when the host's process exits.
       if (target === undefined || !client.isConnected) return client.isConnected;
-      return await acceptsConnection(target, timeoutMs);
+      return await canConnectOverTcp(target, timeoutMs);
     },
     close: () => client.close(),
     destroy: () => client.destroy(),

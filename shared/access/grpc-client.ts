@@ -24,10 +24,10 @@ import {
 } from "@grpc/grpc-js";
 import { OpError } from "../errors.js";
 import type { Certificates, TlsMaterial } from "../tls/index.js";
-import { CHANNEL_OPTIONS } from "../wire/channel.js";
+import { GRPC_CHANNEL_OPTIONS } from "../wire/channel.js";
 import { errorToGrpcStatus } from "../wire/grpc-status.js";
 import type { Access } from "./client.js";
-import { type PingableSession, pingWhileClosing } from "./closing-session.js";
+import { keepPingsWorkingWhileClosing, type PingableSession } from "./closing-session.js";
 
 const CONNECT_MS = 10_000;
 /** A channel that cannot connect stops trying after it has not been used for this long. See `idleWhenUnused`. */
@@ -86,7 +86,7 @@ export class GrpcClient extends Client {
   constructor(address: string, access: Access) {
     const { credentials, options: own, identity } = access.channel(address);
     const interceptors = identity === undefined ? [] : [reopenAfterRenewal(identity)];
-    super(address, credentials, { ...CHANNEL_OPTIONS, ...own, interceptors });
+    super(address, credentials, { ...GRPC_CHANNEL_OPTIONS, ...own, interceptors });
     const pool = this.#internal.subchannelPool;
     const create = pool.getOrCreateSubchannel.bind(pool);
     pool.getOrCreateSubchannel = (...parts) => {
@@ -97,7 +97,7 @@ export class GrpcClient extends Client {
         "grpc.http_connect_target" in options ? tcpConnect.call(connector, target, options) : this.#connect(target);
       connector.createSession = async (...given) => {
         const transport = await createSession.apply(connector, given);
-        pingWhileClosing(transport.session);
+        keepPingsWorkingWhileClosing(transport.session);
         if (identity !== undefined) leaveAtRenewal(transport, identity);
         return this.#keepWhileMoving(transport);
       };

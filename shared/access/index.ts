@@ -1,7 +1,7 @@
 /** Exports of this folder: TLS, roles and memory limits for gRPC servers and clients. */
 export { GrpcServerLimiter } from "./call-limits.js";
 export { Access, type ClientAccess, type ClientTls, clientEnvOf, type OwnHost } from "./client.js";
-export { openChannel } from "./grpc-channel.js";
+export { openHostChannel } from "./grpc-channel.js";
 export { GrpcClient } from "./grpc-client.js";
 export { bindHttpServer, type HttpServer, isAllowedHostName } from "./http.js";
 export type { ApiNetwork, CallsDuplex, HostChannel } from "./port.js";
@@ -9,7 +9,7 @@ export { apiAccessWarning } from "./port-warning.js";
 export {
   type AuthorizedRequest,
   CALLER_METADATA_KEY,
-  copyCaller,
+  copyCallerMetadata,
   demandRole,
   Guard,
   type RoleTable,

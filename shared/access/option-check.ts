@@ -3,7 +3,7 @@
  * object that has other fields besides the options. Clients have no logger, so the warnings go to
  * `process.emitWarning`.
  */
-import { ignoredOptionWarning, type OptionNames, unknownFields } from "../input/option-names.js";
+import { findUnknownOptions, ignoredOptionWarning, type OptionNames } from "../input/option-names.js";
 
 /** The names of the options that every call accepts, for `IgnoredOptionWarner.names`. */
 export const CALL_OPTION_NAMES: OptionNames<{ timeoutMs: number; signal: AbortSignal }> = {
@@ -30,7 +30,7 @@ export class IgnoredOptionWarner {
   names(options: object | undefined, names: Readonly<Record<string, true>> = CALL_OPTION_NAMES, prefix = ""): void {
     for (const name in options) {
       if (names[name] === true || Reflect.get(options, name) === undefined || !this.#isNew(name)) continue;
-      const field = unknownFields(prefix, options, names).find((found) => found.name === `${prefix}${name}`);
+      const field = findUnknownOptions(prefix, options, names).find((found) => found.name === `${prefix}${name}`);
       if (field !== undefined) emit(ignoredOptionWarning(this.#client, field));
     }
   }

@@ -18,7 +18,7 @@ import {
   type OutgoingCallsReply,
   type OutgoingCallsRequest,
 } from "../wire/index.js";
-import { Access, type HostChannel, openChannel } from "./index.js";
+import { Access, type HostChannel, openHostChannel } from "./index.js";
 
 const { read, watch, ping } = NODE_HOST_SERVICE;
 const LIMIT = { timeoutMs: HANG_MS };
@@ -35,7 +35,7 @@ interface Rig {
 async function grpcRig(t: TestContext, handlers: UntypedServiceImplementation): Promise<Rig> {
   const server = new Server();
   server.addService({ read, watch, calls: CALLS_STREAM_METHOD }, handlers);
-  const channel = openChannel(await bindServer(server, "127.0.0.1:0"), new Access({}));
+  const channel = openHostChannel(await bindServer(server, "127.0.0.1:0"), new Access({}));
   t.after(() => {
     channel.destroy();
     server.forceShutdown();

@@ -27,26 +27,26 @@ import {
   type ServerOptions,
 } from "@grpc/grpc-js";
 import { type Env, silentLogger, type TimerHandle } from "../env/env.js";
-import { oncePerMinute } from "../env/line-budget.js";
+import { createOncePerMinuteLogLimiter } from "../env/line-budget.js";
 import { OpError } from "../errors.js";
 import {
-  type Caller,
+  type CallerIdentity,
   type Certificates,
+  callerForCertificate,
   callerForToken,
-  callerOf,
   hasRemovedCa,
   isCallerRole,
   type MutualTls,
   openCertificates,
-  openTokens,
+  openTokenFile,
   type Role,
   roleIncludes,
   type TlsMaterial,
-  type WatchedTokens,
+  type WatchedTokenFile,
 } from "../tls/index.js";
 import { errorToGrpcStatus } from "../wire/grpc-status.js";
-import { type ConnectionAuthState, TlsConnectionTracker, validCertificate } from "./connections.js";
-import { GrpcCertificates } from "./grpc-certificates.js";
+import { type ConnectionAuthState, peerCertificateIfValid, TlsConnectionTracker } from "./connections.js";
+import { GrpcCertificateProvider } from "./grpc-certificates.js";
 
 type Methods = Readonly<Record<string, { readonly path: string }>>;
 /** Assigns exactly one role to each method of a service. */
@@ -84,7 +84,7 @@ export function demandRole(metadata: Metadata, needed: Role, what: string): void
 }
 
 /** Copies the caller's name and role into the metadata of a call that a host makes for this caller. */
-export function copyCaller(from: Metadata, to: Metadata): void {
+export function copyCallerMetadata(from: Metadata, to: Metadata): void {
   for (const key of [CALLER_METADATA_KEY, ROLE_KEY]) for (const value of from.get(key)) to.add(key, value);
 }
 
@@ -99,7 +99,7 @@ type Review = () => void;
 
 /** An HTTP request that the guard has authorized. Call `end` when the request is finished. */
 export interface AuthorizedRequest {
-  readonly caller: Caller;
+  readonly caller: CallerIdentity;
   end(): void;
 }
 
@@ -114,7 +114,7 @@ export class UnknownCaller extends OpError {}
  */
 export class Guard {
   readonly #certificates: Certificates;
-  readonly #tokens: WatchedTokens | undefined;
+  readonly #tokens: WatchedTokenFile | undefined;
   readonly #env: GuardOptions["env"];
   readonly #unfollow: (() => void)[];
   readonly #timer: TimerHandle;
@@ -133,9 +133,9 @@ export class Guard {
   constructor({ mutualTls, tokenFile, env }: GuardOptions) {
     // The transport on the Raft port watches the same files and logs their changes, so this instance does not log.
     this.#certificates = openCertificates(mutualTls, "host", { ...env, logger: silentLogger });
-    this.#tokens = tokenFile === undefined ? undefined : openTokens(tokenFile, env);
+    this.#tokens = tokenFile === undefined ? undefined : openTokenFile(tokenFile, env);
     this.#env = env;
-    this.#mayLog = oncePerMinute(env.now);
+    this.#mayLog = createOncePerMinuteLogLimiter(env.now);
     this.#sessions = new TlsConnectionTracker(env);
     this.#sockets = new TlsConnectionTracker(env);
     this.#material = this.#certificates.current;
@@ -154,7 +154,7 @@ export class Guard {
   }
 
   credentials(): ServerCredentials {
-    const provider = new GrpcCertificates(this.#certificates);
+    const provider = new GrpcCertificateProvider(this.#certificates);
     return experimental.createCertificateProviderServerCredentials(provider, provider, false);
   }
 
@@ -235,7 +235,7 @@ export class Guard {
   #interceptor(needed: ReadonlyMap<string, Role | undefined>): ServerInterceptor {
     return (method, call) => {
       const role = needed.get(method.path);
-      const refuse = (caller: Caller | undefined): void => {
+      const refuse = (caller: CallerIdentity | undefined): void => {
         const error = refusalOf(method.path, role, caller);
         const peer = call.getPeer();
         // The key for rate-limiting the log leaves out the peer's port, which differs for each connection.
@@ -243,7 +243,7 @@ export class Guard {
         if (this.#mayLog(kind)) this.#env.logger.info({ peer, error: error.message }, "a call was refused");
         call.sendStatus(errorToGrpcStatus(error));
       };
-      const mayCall = (caller: Caller | undefined): caller is Caller =>
+      const mayCall = (caller: CallerIdentity | undefined): caller is CallerIdentity =>
         caller !== undefined && role !== undefined && roleIncludes(caller.role, role);
       let review: Review | undefined;
       let isEnded = false;
@@ -291,12 +291,12 @@ export class Guard {
     };
   }
 
-  #callerOf(shown: Shown): Caller | undefined {
+  #callerOf(shown: Shown): CallerIdentity | undefined {
     if (shown === undefined) return undefined;
     if ("token" in shown)
       return this.#tokens === undefined ? undefined : callerForToken(shown.token, this.#tokens.current);
-    const certificate = validCertificate(shown.connection, this.#env);
-    return certificate && callerOf(certificate);
+    const certificate = peerCertificateIfValid(shown.connection, this.#env);
+    return certificate && callerForCertificate(certificate);
   }
 }
 
@@ -321,7 +321,7 @@ function callerChanged(): OpError {
 const AUTHORIZATION = "authorization";
 const BEARER = /^Bearer +(\S+)$/i;
 
-function refusalOf(path: string, needed: Role | undefined, caller: Caller | undefined): OpError {
+function refusalOf(path: string, needed: Role | undefined, caller: CallerIdentity | undefined): OpError {
   const method = path.slice(path.lastIndexOf("/") + 1);
   const who =
     caller === undefined

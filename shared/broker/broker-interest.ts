@@ -117,7 +117,7 @@ function group<T extends SubjectSubscription>(found: readonly T[]): MatchedSubsc
 }
 
 /** True if the subject has no empty token, and has `>` only as last token. */
-export function isBrokerSubject(subject: string): boolean {
+export function isValidSubscriptionSubject(subject: string): boolean {
   const tokens = subject.split(".");
   return tokens.every((token, at) => token !== "" && (token !== ">" || at === tokens.length - 1));
 }
@@ -127,5 +127,5 @@ export function isBrokerSubject(subject: string): boolean {
  * to such subjects.
  */
 export function isLiteralSubject(subject: string): boolean {
-  return isBrokerSubject(subject) && !subject.split(".").some((token) => token === "*" || token === ">");
+  return isValidSubscriptionSubject(subject) && !subject.split(".").some((token) => token === "*" || token === ">");
 }

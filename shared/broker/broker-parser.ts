@@ -20,7 +20,7 @@ export interface NatsParserLimits {
 }
 
 /** A published message. The first `headerBytes` bytes of `payload` are headers. */
-export interface PublishCommand {
+export interface NatsPublishCommand {
   readonly subject: string;
   readonly reply: string | undefined;
   readonly headerBytes: number;
@@ -32,7 +32,7 @@ export interface NatsCommandSink {
   connect(options: string): void;
   ping(): void;
   pong(): void;
-  publish(command: PublishCommand): void;
+  publish(command: NatsPublishCommand): void;
   subscribe(subject: string, queue: string | undefined, sid: string): void;
   unsubscribe(sid: string, max: number | undefined): void;
 }

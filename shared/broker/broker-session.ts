@@ -7,14 +7,14 @@
 import type { Socket } from "node:net";
 import type { Env, TimerHandle } from "../env/env.js";
 import { errorText } from "../errors.js";
-import { isBrokerSubject, isLiteralSubject, type SubscriptionTrie } from "./broker-interest.js";
+import { isLiteralSubject, isValidSubscriptionSubject, type SubscriptionTrie } from "./broker-interest.js";
 import { BrokerOutputBuffer } from "./broker-output.js";
 import {
   NatsCommandParser,
   type NatsCommandSink,
   type NatsParserLimits,
+  type NatsPublishCommand,
   ProtocolViolation,
-  type PublishCommand,
 } from "./broker-parser.js";
 
 /** The limits that the embedded NATS broker applies to each client connection. */
@@ -61,7 +61,7 @@ export interface BrokerSessionContext {
   /** Returns the INFO message for this client. */
   info(clientId: number): string;
   authorize(options: ConnectOptions): boolean;
-  route(from: BrokerSession, command: PublishCommand): void;
+  route(from: BrokerSession, command: NatsPublishCommand): void;
   /** Must be called when the output of a session has grown. */
   touched(session: BrokerSession): void;
   /** Sends the collected output of all sessions. */
@@ -154,7 +154,7 @@ export class BrokerSession implements NatsCommandSink {
   }
 
   /** Sends a message to a subscription of this client. Returns false if the session or the subscription has ended. */
-  deliver(subscription: BrokerSubscription, command: PublishCommand): boolean {
+  deliver(subscription: BrokerSubscription, command: NatsPublishCommand): boolean {
     if (this.#over || !subscription.active) return false;
     const { subject, reply, headerBytes, payload } = command;
     const target = reply === undefined ? `${subject} ${subscription.sid}` : `${subject} ${subscription.sid} ${reply}`;
@@ -210,7 +210,7 @@ export class BrokerSession implements NatsCommandSink {
     this.#pingsOut = 0;
   }
 
-  publish(command: PublishCommand): void {
+  publish(command: NatsPublishCommand): void {
     if (!this.#admitted()) return;
     if (this.#options?.pedantic === true && !isLiteralSubject(command.subject))
       this.#reply("-ERR 'Invalid Publish Subject'");
@@ -220,7 +220,7 @@ export class BrokerSession implements NatsCommandSink {
 
   subscribe(subject: string, queue: string | undefined, sid: string): void {
     if (!this.#admitted()) return;
-    if (!isBrokerSubject(subject)) {
+    if (!isValidSubscriptionSubject(subject)) {
       this.#reply("-ERR 'Invalid Subject'");
       return;
     }

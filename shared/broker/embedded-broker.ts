@@ -15,7 +15,7 @@ import type { Env, TimerHandle } from "../env/env.js";
 import { createRealEnv } from "../env/real-env.js";
 import { errorText, OpError } from "../errors.js";
 import { SubscriptionTrie } from "./broker-interest.js";
-import type { PublishCommand } from "./broker-parser.js";
+import type { NatsPublishCommand } from "./broker-parser.js";
 import {
   BrokerSession,
   type BrokerSessionContext,
@@ -202,7 +202,7 @@ class Broker implements EmbeddedBroker, BrokerSessionContext {
     return user !== undefined && sameSecret(given.user, user) && sameSecret(given.pass, pass ?? "");
   }
 
-  route(from: BrokerSession, command: PublishCommand): void {
+  route(from: BrokerSession, command: NatsPublishCommand): void {
     this.#counts.inMessages += 1;
     this.#counts.inBytes += command.payload.length;
     const matched = this.interest.match(command.subject);
@@ -256,7 +256,7 @@ class Broker implements EmbeddedBroker, BrokerSessionContext {
    * Sends the message to one member of a queue group. Members take turns; if one cannot receive the message, the next
    * one gets it.
    */
-  #toOneOf(members: readonly BrokerSubscription[], from: BrokerSession, command: PublishCommand): boolean {
+  #toOneOf(members: readonly BrokerSubscription[], from: BrokerSession, command: NatsPublishCommand): boolean {
     this.#queueTurn = (this.#queueTurn + 1) >>> 0;
     for (let at = 0; at < members.length; at++) {
       const member = members[(this.#queueTurn + at) % members.length];

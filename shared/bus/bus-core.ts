@@ -2,8 +2,8 @@
  * The part of a Bus that does not depend on the broker: subscriptions, requests, splitting of large messages, status
  * and closing. The NATS bus and the simulated bus both use it, so that they behave in the same way.
  *
- * The code that manages the broker connection (a BusLink) calls `linkUp`, `linkDown`, `receive`, `noResponders` and
- * `subscriptionEnded`. All other methods implement Bus.
+ * The code that manages the broker connection (a BrokerConnection) calls `linkUp`, `linkDown`, `receive`,
+ * `noResponders` and `subscriptionEnded`. All other methods implement Bus.
  *
  * Invariants:
  * - Nothing is buffered across a disconnect: without a link `publish` throws, and requests in flight are rejected.
@@ -15,13 +15,13 @@ import { MalformedError } from "../codec/bytes.js";
 import type { Env, TimerHandle } from "../env/env.js";
 import { errorText, isOpError, OpError } from "../errors.js";
 import { FRAMING_LIMITS, MessageIdGenerator, PayloadReassembler, splitPayload } from "./framing.js";
-import { LostSubscriptions } from "./lost-subscriptions.js";
+import { LostSubscriptionRetrier } from "./lost-subscriptions.js";
 import type { Bus, BusMessage, BusStatus, BusSubscription, RequestOptions } from "./port.js";
 import { checkSubject, checkSubjectPattern, isSubject } from "./subjects.js";
 import { PendingPromiseTable } from "./wait-table.js";
 
 /** A connection to a broker. A connection that has been lost is never used again. */
-export interface BusLink {
+export interface BrokerConnection {
   /** Maximum size of one message. */
   readonly frameBytesMax: number;
   /** Throws DL_ERR_BUS_LOST if the message cannot be sent. */
@@ -61,7 +61,7 @@ interface Subscriber {
 const INBOX_SID = 0;
 const LONGEST_TIMEOUT_MS = 2 ** 31 - 1;
 
-/** Implements `Bus` on top of a replaceable connection to a broker (`BusLink`). */
+/** Implements `Bus` on top of a replaceable connection to a broker (`BrokerConnection`). */
 export class BusCore implements Bus {
   readonly #env: BusCoreOptions["env"];
   readonly #onClose: () => Promise<void>;
@@ -73,8 +73,8 @@ export class BusCore implements Bus {
   readonly #readiness: PendingPromiseTable<undefined>;
   readonly #subscribers = new Map<number, Subscriber>();
   readonly #listeners = new Set<(status: BusStatus) => void>();
-  readonly #lostSubscriptions: LostSubscriptions;
-  #link: BusLink | undefined;
+  readonly #lostSubscriptions: LostSubscriptionRetrier;
+  #link: BrokerConnection | undefined;
   #connects = 0;
   #lost = 0;
   #nextSid = INBOX_SID + 1;
@@ -91,7 +91,7 @@ export class BusCore implements Bus {
     this.#reassembler = new PayloadReassembler({ crc32: options.env.crc32, onLost: (count) => this.countLost(count) });
     this.#requests = new PendingPromiseTable(options.env.timers);
     this.#readiness = new PendingPromiseTable(options.env.timers);
-    this.#lostSubscriptions = new LostSubscriptions({
+    this.#lostSubscriptions = new LostSubscriptionRetrier({
       env: options.env,
       resubscribe: (sids, handled) => this.#resubscribe(sids, handled),
       onChange: () => this.#notify(),
@@ -104,7 +104,7 @@ export class BusCore implements Bus {
    * Must be called after connecting. It restores the subscriptions before it notifies any listener. The new link may
    * replace an existing link. In that case the bus stays connected, but the answers to requests in flight are lost.
    */
-  linkUp(link: BusLink): void {
+  linkUp(link: BrokerConnection): void {
     if (this.#closing !== undefined) return;
     this.#dropLink("the bus has moved to another server");
     this.#link = link;

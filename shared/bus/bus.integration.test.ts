@@ -11,7 +11,7 @@ import { TestCa } from "../../test/kit/certificates.js";
 import { startEmbeddedBroker } from "../broker/embedded-broker.js";
 import { createRealEnv } from "../env/real-env.js";
 import { createNatsBus } from "./nats-bus.js";
-import { signedBus } from "./signed-bus.js";
+import { withMessageSigning } from "./signed-bus.js";
 
 const FAST = { reconnectMinMs: 10, reconnectMaxMs: 50 };
 
@@ -35,8 +35,8 @@ async function signed(): Promise<BusSetup> {
   const options = { mutualTls: ca.issue("host"), signatures: "require", env: createRealEnv() } as const;
   return {
     ...setup,
-    createBus: (name) => signedBus(setup.createBus(name), options),
-    createStrandedBus: (name) => signedBus(setup.createStrandedBus(name), options),
+    createBus: (name) => withMessageSigning(setup.createBus(name), options),
+    createStrandedBus: (name) => withMessageSigning(setup.createStrandedBus(name), options),
     close: async () => {
       await setup.close();
       ca.remove();

@@ -2,14 +2,14 @@
 export { connectNats, loadNatsCredentials, type NatsAccess } from "./nats-access.js";
 export { createNatsBus, type NatsBusOptions } from "./nats-bus.js";
 export type { Bus } from "./port.js";
-export { serverWithoutCredentials } from "./server-address.js";
-export { signedBus } from "./signed-bus.js";
+export { natsUrlWithoutCredentials } from "./server-address.js";
+export { withMessageSigning } from "./signed-bus.js";
 export {
-  DISCOVER_SUBJECT,
-  deltaSubject,
-  hostSubject,
+  DISCOVER_DEPLOYMENT_SUBJECT,
+  deltaReportSubject,
+  fullReportSubject,
+  hostRequestResultSubject,
+  hostRequestSubject,
   registrySubject,
-  reportSubject,
-  resultSubject,
   rollCallSubject,
 } from "./subjects.js";

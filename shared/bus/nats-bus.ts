@@ -17,7 +17,7 @@ import { backoffMs } from "../backoff.js";
 import { type Env, pause, type TimerHandle } from "../env/env.js";
 import { errorText, OpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
-import { BusCore, type BusLink } from "./bus-core.js";
+import { type BrokerConnection, BusCore } from "./bus-core.js";
 import type { Bus } from "./port.js";
 import {
   formatNatsHostPort,
@@ -320,7 +320,7 @@ class Connector {
   }
 }
 
-class NatsLink implements BusLink {
+class NatsLink implements BrokerConnection {
   readonly frameBytesMax: number;
   readonly #connection: NatsConnection;
   readonly #core: BusCore;

@@ -61,7 +61,7 @@ export function formatNatsHostPort(server: NatsServerAddress): string {
  * on which this address is configured. If `machine` is given, it replaces a loopback host name, so that
  * `localhost:4222` becomes `nats://MACHINE:4222`.
  */
-export function serverWithoutCredentials(text: string, machine?: string): string | undefined {
+export function natsUrlWithoutCredentials(text: string, machine?: string): string | undefined {
   try {
     const server = parseNatsServerAddress(text);
     const host = machine !== undefined && isLoopback(server.host) ? machine : server.host;

@@ -7,7 +7,7 @@ import { VirtualWorld } from "../../test/kit/virtual-world.js";
 import { type Env, type Logger, silentLogger } from "../env/env.js";
 import type { CertificateFiles } from "../tls/index.js";
 import type { Bus, BusMessage, ControlSignatures } from "./port.js";
-import { signedBus } from "./signed-bus.js";
+import { withMessageSigning } from "./signed-bus.js";
 
 const SUBJECT = "drumline.7.host.h1";
 const LIMIT = { timeoutMs: 1_000 };
@@ -34,7 +34,7 @@ async function rig(signatures: ControlSignatures) {
   const env: Env = { ...world.hostEnv(logger).env, wallClockMs: () => startMs + world.nowMs };
   const broker = new SimBroker({ env });
   const busOf = (name: string, mutualTls?: CertificateFiles, mode = signatures): Bus =>
-    signedBus(broker.createBus(name), { mutualTls, signatures: mode, env, onRefused: () => "somebody" });
+    withMessageSigning(broker.createBus(name), { mutualTls, signatures: mode, env, onRefused: () => "somebody" });
   const signing = { forger: busOf("forger", foreign), master: busOf("master", master), host: busOf("host", host) };
   const buses = { anybody: busOf("anybody"), ...signing };
   await world.until(Promise.all(Object.values(buses).map((bus) => bus.ready(LIMIT))));

@@ -18,10 +18,10 @@
 import { createHash } from "node:crypto";
 import { ByteWriter } from "../codec/bytes.js";
 import { type Env, silentLogger } from "../env/env.js";
-import { oncePerMinute } from "../env/line-budget.js";
+import { createOncePerMinuteLogLimiter } from "../env/line-budget.js";
 import { errorText, OpError } from "../errors.js";
 import { MessageSigner, type MutualTls, openCertificates } from "../tls/index.js";
-import { type ControlSignature, splitSignature, withSignature } from "../wire/signature-codec.js";
+import { appendSignature, type ControlSignature, splitOffSignature } from "../wire/signature-codec.js";
 import type { Bus, BusMessage, BusStatus, BusSubscription, ControlSignatures, RequestOptions } from "./port.js";
 
 export interface SignedBusOptions {
@@ -69,7 +69,7 @@ const SENDERS_MAX = 16_384;
  * Wraps `bus` so that it signs and verifies messages. Without `mutualTls`, returns `bus` unchanged. Throws
  * DL_ERR_INVALID_CONFIG if the certificate files cannot be used.
  */
-export function signedBus(
+export function withMessageSigning(
   bus: Bus,
   options: Omit<SignedBusOptions, "mutualTls" | "signatures"> & {
     readonly mutualTls: MutualTls | undefined;
@@ -97,7 +97,7 @@ class SignedBus implements Bus {
     const certificates = openCertificates(mutualTls, "host", { ...env, logger: silentLogger });
     this.#keys = new MessageSigner(certificates, env);
     this.#sender = Buffer.from(env.random.hex(8), "hex");
-    this.#mayLog = oncePerMinute(env.now);
+    this.#mayLog = createOncePerMinuteLogLimiter(env.now);
   }
 
   status(): BusStatus {
@@ -181,12 +181,12 @@ class SignedBus implements Bus {
     this.#number += 1;
     const mark = { sender: this.#sender, number: this.#number };
     const text = signedText(message, context, mark);
-    return { bytes: withSignature(message, { ...this.#keys.sign(text), ...mark }), text };
+    return { bytes: appendSignature(message, { ...this.#keys.sign(text), ...mark }), text };
   }
 
   #verify(bytes: Uint8Array, context: Context): Verified {
     try {
-      const { message, signature } = splitSignature(bytes);
+      const { message, signature } = splitOffSignature(bytes);
       if (signature === undefined) return { message, mark: undefined, text: NONE, why: UNSIGNED };
       const text = signedText(message, context, signature);
       return { message, mark: signature, text, why: this.#keys.whyUnverified(text, signature) };

@@ -5,34 +5,34 @@ import { fc } from "../../test/kit/fast-check.js";
 import { SubscriptionTrie } from "../broker/broker-interest.js";
 import { isOpError } from "../errors.js";
 import {
-  DISCOVER_SUBJECT,
-  hostSubject,
+  DISCOVER_DEPLOYMENT_SUBJECT,
+  fullReportSubject,
+  hostRequestResultSubject,
+  hostRequestSubject,
   isSubject,
   isSubjectPattern,
-  probeSubject,
+  masterSelfProbeSubject,
   registryGetSubject,
   registrySubject,
-  reportSubject,
-  resultSubject,
   subjectMatches,
 } from "./subjects.js";
 
 it("every subject except discover contains the deployment", () => {
-  assert.equal(reportSubject(7), "drumline.7.report");
-  assert.equal(resultSubject(7), "drumline.7.result");
-  assert.equal(hostSubject(7, "2f1c-a"), "drumline.7.host.2f1c-a");
+  assert.equal(fullReportSubject(7), "drumline.7.report");
+  assert.equal(hostRequestResultSubject(7), "drumline.7.result");
+  assert.equal(hostRequestSubject(7, "2f1c-a"), "drumline.7.host.2f1c-a");
   assert.equal(registrySubject(7), "drumline.7.registry");
   assert.equal(registryGetSubject(7), "drumline.7.registry.get");
-  assert.equal(probeSubject(7, 3), "drumline.7.probe.3");
-  assert.equal(DISCOVER_SUBJECT, "drumline.discover");
+  assert.equal(masterSelfProbeSubject(7, 3), "drumline.7.probe.3");
+  assert.equal(DISCOVER_DEPLOYMENT_SUBJECT, "drumline.discover");
 });
 
 it("tokens that would change the subject are refused", () => {
   const invalid = (error: unknown): boolean => isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT";
-  for (const id of [0, -1, 1.5, Number.NaN, 2 ** 53]) assert.throws(() => reportSubject(id), invalid, String(id));
+  for (const id of [0, -1, 1.5, Number.NaN, 2 ** 53]) assert.throws(() => fullReportSubject(id), invalid, String(id));
   for (const host of ["", "a.b", "*", ">", "a b", "a\r\n", "ü", "x".repeat(129)]) {
-    assert.throws(() => hostSubject(1, host), invalid, host);
-    assert.throws(() => probeSubject(1, host), invalid, host);
+    assert.throws(() => hostRequestSubject(1, host), invalid, host);
+    assert.throws(() => masterSelfProbeSubject(1, host), invalid, host);
   }
 });
 

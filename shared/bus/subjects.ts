@@ -12,12 +12,12 @@ const SUBJECT_CHARS_MAX = 512;
 
 /**
  * A host that does not know its deployment id asks for the id on this subject. Only this subject and the subjects for
- * its answers (`discoverReplySubject`) contain no deployment id.
+ * its answers (`discoverDeploymentReplySubject`) contain no deployment id.
  */
-export const DISCOVER_SUBJECT = "drumline.discover";
+export const DISCOVER_DEPLOYMENT_SUBJECT = "drumline.discover";
 
 /** The NATS subject on which hosts send their full reports to the masters. */
-export function reportSubject(deploymentId: number): string {
+export function fullReportSubject(deploymentId: number): string {
   return `${prefix(deploymentId)}.report`;
 }
 
@@ -25,24 +25,24 @@ export function reportSubject(deploymentId: number): string {
  * The NATS subject on which hosts send deltas to the masters. A delta has only the changes since the host's last
  * report.
  */
-export function deltaSubject(deploymentId: number): string {
+export function deltaReportSubject(deploymentId: number): string {
   return `${prefix(deploymentId)}.delta`;
 }
 
 /** The NATS subject on which hosts report the results of the masters' requests back to the masters. */
-export function resultSubject(deploymentId: number): string {
+export function hostRequestResultSubject(deploymentId: number): string {
   return `${prefix(deploymentId)}.result`;
 }
 
 /** The NATS subject on which the masters send requests to one host. */
-export function hostSubject(deploymentId: number, hostId: string): string {
+export function hostRequestSubject(deploymentId: number, hostId: string): string {
   return `${prefix(deploymentId)}.host.${token("host id", hostId)}`;
 }
 
 /**
  * The NATS subject of the roll call, with which the leading master asks all hosts to report immediately when it
- * initialises a new deployment. The subject has the same form as `hostSubject`, so that the NATS permissions of hosts
- * allow subscribing to it.
+ * initialises a new deployment. The subject has the same form as `hostRequestSubject`, so that the NATS permissions of
+ * hosts allow subscribing to it.
  */
 export function rollCallSubject(deploymentId: number): string {
   return `${prefix(deploymentId)}.host._all`;
@@ -50,10 +50,10 @@ export function rollCallSubject(deploymentId: number): string {
 
 /**
  * The subject for the answers to one discovery, which `nonce` identifies. A discovery may send its request on
- * DISCOVER_SUBJECT several times.
+ * DISCOVER_DEPLOYMENT_SUBJECT several times.
  */
-export function discoverReplySubject(nonce: string): string {
-  return `${DISCOVER_SUBJECT}.${token("nonce", nonce)}`;
+export function discoverDeploymentReplySubject(nonce: string): string {
+  return `${DISCOVER_DEPLOYMENT_SUBJECT}.${token("nonce", nonce)}`;
 }
 
 /**
@@ -72,12 +72,12 @@ export function registryGetSubject(deploymentId: number): string {
 /**
  * The NATS subject on which a master sends messages to itself, to test its connection to the broker in both directions.
  */
-export function probeSubject(deploymentId: number, masterId: string | number): string {
+export function masterSelfProbeSubject(deploymentId: number, masterId: string | number): string {
   return `${prefix(deploymentId)}.probe.${token("master id", String(masterId))}`;
 }
 
 /** Matches the probe subjects of all masters. */
-export function allProbeSubjectsPattern(deploymentId: number): string {
+export function masterSelfProbeSubjectPattern(deploymentId: number): string {
   return `${prefix(deploymentId)}.probe.*`;
 }
 

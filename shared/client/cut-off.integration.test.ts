@@ -13,7 +13,7 @@ import { kvPut, SHARD } from "../../test/kit/hosts.js";
 import { eventually, HANG_MS, insist } from "../../test/kit/wait.js";
 import { Access, type ClientAccess } from "../access/index.js";
 import { encodeShardOperationCall } from "../objects/operations.js";
-import { BROWSER_TYPE_PREFIX, type ObjectCall } from "../objects/port.js";
+import { type ObjectCall, ON_BEHALF_TYPE_PREFIX } from "../objects/port.js";
 import { decodeValue, encodeValue } from "../objects/value.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../objects/watch-codec.js";
 import { MonitoredHostConnection } from "./hosts/connection.js";
@@ -116,7 +116,7 @@ describe("a client that is cut off", { concurrency: true }, () => {
       return assert.fail("no value");
     };
     const denied = { code: "DL_ERR_PERMISSION_DENIED" };
-    const ofPage = { ...ME, type: `${BROWSER_TYPE_PREFIX}room`, caller: "ann" };
+    const ofPage = { ...ME, type: `${ON_BEHALF_TYPE_PREFIX}room`, caller: "ann" };
     for (const ask of [answerOf, watched]) {
       assert.equal(await eventually("an answer", () => ask(eve, { ...ME, caller: "ann" })), "eve");
       assert.equal(await ask(web, ofPage), "ann");

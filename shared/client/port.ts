@@ -3,7 +3,7 @@
 export { fetchHostIdentity } from "./hosts/ask-host.js";
 export { SilenceError } from "./hosts/call-stream.js";
 export { MonitoredHostConnection } from "./hosts/connection.js";
-export { checkUint, createCallLimit, HostCallSender } from "./hosts/host-link.js";
+export { checkUint, createCallTimeLimits, HostCallSender } from "./hosts/host-link.js";
 export { HostRanking } from "./hosts/host-ranking.js";
 export { LatestValueBuffer } from "./hosts/newest.js";
 export { canRetryOnAnotherHost, isErrorFromReplica } from "./hosts/retry.js";
@@ -11,7 +11,7 @@ export { canRetryOnAnotherHost, isErrorFromReplica } from "./hosts/retry.js";
 export {
   ANSWER_GRACE_MS,
   DEFAULT_TIMEOUT_MS,
-  HEALTHY_RESPONSE_MS as RELAY_MS,
+  HEALTHY_RESPONSE_MAX_MS as RELAY_MS,
   HOST_CONNECT_TIMEOUT_MS as ASK_MS,
   HOST_SILENCE_TIMEOUT_MS,
 } from "./hosts/timing.js";

@@ -69,7 +69,7 @@ export function wrongArgumentsErrorFields(text: string): ErrorFields {
 }
 
 /** True for the stored reason of an operation that restores a shard. */
-export function isRestoreReason(reason: string): boolean {
+export function isRestoreOperationReason(reason: string): boolean {
   return /^restore from /.test(reason);
 }
 

@@ -20,6 +20,6 @@ export function hashKeyBytesToSlot(bytes: Uint8Array, start: number, end: number
 }
 
 /** Divides all slots into `count` ranges of equal length, and returns the first slot of range number `index`. */
-export function firstSlotOfRange(index: number, count: number): number {
+export function firstSlotOfNthEqualRange(index: number, count: number): number {
   return Math.floor((index * KEYSPACE_SLOT_COUNT) / count);
 }

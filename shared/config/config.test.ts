@@ -5,11 +5,16 @@ import { fc } from "../../test/kit/fast-check.js";
 import { OpError } from "../errors.js";
 import { exactDurationText, parseDuration } from "../text/duration.js";
 import { newDeploymentId } from "../types/ids.js";
-import { addressesOf, describeConfig, listenAddressesOf } from "./describe.js";
+import { advertisedAddressesOf, describeConfig, listenAddressesOf } from "./describe.js";
 import { initFileText } from "./init-file.js";
 import { type ConfigSources, loadConfig } from "./load.js";
 import { settingsOf } from "./schema.js";
-import { controlTimingProblems, DOWN_AFTER_MAX_MS, DOWN_AFTER_MIN_MS, deriveControlTiming } from "./timing.js";
+import {
+  DOWN_AFTER_MAX_MS,
+  DOWN_AFTER_MIN_MS,
+  deriveControlPlaneTiming,
+  findControlPlaneTimingProblems,
+} from "./timing.js";
 
 const NEEDED = { data: "d", ports: 7500 };
 
@@ -208,7 +213,8 @@ test("listenHost binds API and HTTP, unless they have an address of their own", 
 });
 
 test("addresses come from host and ports unless given", () => {
-  const of = (flags: Record<string, unknown>) => addressesOf(loadConfig("nodehost", sources({ flags })).values);
+  const of = (flags: Record<string, unknown>) =>
+    advertisedAddressesOf(loadConfig("nodehost", sources({ flags })).values);
   assert.deepEqual(of({}), {
     raftAddress: "127.0.0.1:7500",
     apiAddress: "127.0.0.1:7501",
@@ -250,7 +256,7 @@ test("any duration survives formatting and parsing", () => {
 });
 
 test("derived times at 5 seconds and at 5 minutes", () => {
-  const { downMs: _five, ...five } = deriveControlTiming(5_000);
+  const { downMs: _five, ...five } = deriveControlPlaneTiming(5_000);
   assert.deepEqual(five, {
     reportIntervalMs: 500,
     suspectMs: 1_500,
@@ -259,7 +265,7 @@ test("derived times at 5 seconds and at 5 minutes", () => {
     warmUpMs: 3_000,
     zombieHoldMs: 5_000,
   });
-  const { downMs: _minutes, ...minutes } = deriveControlTiming(300_000);
+  const { downMs: _minutes, ...minutes } = deriveControlPlaneTiming(300_000);
   assert.deepEqual(minutes, {
     reportIntervalMs: 3_000,
     suspectMs: 10_000,
@@ -272,14 +278,18 @@ test("derived times at 5 seconds and at 5 minutes", () => {
 
 test("derived times are consistent at every allowed setting", () => {
   const downAfterMs = fc.integer({ min: DOWN_AFTER_MIN_MS, max: DOWN_AFTER_MAX_MS });
-  fc.assert(fc.property(downAfterMs, (ms) => assert.deepEqual(controlTimingProblems(deriveControlTiming(ms)), [])));
+  fc.assert(
+    fc.property(downAfterMs, (ms) =>
+      assert.deepEqual(findControlPlaneTimingProblems(deriveControlPlaneTiming(ms)), []),
+    ),
+  );
 });
 
 test("inconsistent times are refused", () => {
-  const good = deriveControlTiming(5_000);
+  const good = deriveControlPlaneTiming(5_000);
   const broken = [{ suspectMs: 1_400 }, { disconnectedMs: 1_500 }, { downMs: 3_000 }, { warmUpMs: 2_999 }];
   for (const change of broken)
-    assert.ok(controlTimingProblems({ ...good, ...change }).length > 0, JSON.stringify(change));
+    assert.ok(findControlPlaneTimingProblems({ ...good, ...change }).length > 0, JSON.stringify(change));
 });
 
 test("values as people type them mean the same as the canonical form", () => {
@@ -301,7 +311,7 @@ test("values as people type them mean the same as the canonical form", () => {
   assert.deepEqual(read("labels: {zone: 1.10, rack: true}\n").labels, { zone: "1.10", rack: "true" });
   const digits = read("natsUser: 1\nnatsPassword: 0012345678\nregion: 7\n");
   assert.deepEqual([digits.natsUser, digits.natsPassword, digits.region], ["1", "0012345678", "7"]);
-  assert.equal(addressesOf(read("host: '::1'\n")).apiAddress, "[::1]:7501");
+  assert.equal(advertisedAddressesOf(read("host: '::1'\n")).apiAddress, "[::1]:7501");
   const env = { DRUMLINE_DATA: "/data\r", DRUMLINE_REGION: "north\n" };
   const { data, region } = loadConfig("nodehost", sources({ env, flags: { data: undefined } })).values;
   assert.deepEqual([data, region], ["/data", "north"]);

@@ -1,6 +1,6 @@
 /** Derives addresses from a loaded configuration, and formats it for `config print`. */
 
-import { hostPortText } from "../input/host-port.js";
+import { formatHostPort } from "../input/host-port.js";
 import { exactDurationText } from "../text/duration.js";
 import type { LoadedConfig } from "./load.js";
 import { type ConfigByProcessKind, PORT_OFFSETS, type ProcessKind, settingsOf } from "./schema.js";
@@ -15,12 +15,12 @@ export interface ProcessAddresses {
 }
 
 /** Returns the addresses that others connect to. Explicit addresses take precedence over `host` and `ports`. */
-export function addressesOf(config: ConfigByProcessKind[ProcessKind]): ProcessAddresses {
+export function advertisedAddressesOf(config: ConfigByProcessKind[ProcessKind]): ProcessAddresses {
   const { host, ports } = config;
   const at = (offset: number) =>
-    ports === undefined ? undefined : hostPortText(host, ports === 0 ? 0 : ports + offset);
+    ports === undefined ? undefined : formatHostPort(host, ports === 0 ? 0 : ports + offset);
   return {
-    raftAddress: config.raftAddress ?? at(PORT_OFFSETS.raft) ?? hostPortText(host, 0),
+    raftAddress: config.raftAddress ?? at(PORT_OFFSETS.raft) ?? formatHostPort(host, 0),
     apiAddress: config.apiAddress ?? at(PORT_OFFSETS.api),
     httpAddress: config.httpAddress ?? at(PORT_OFFSETS.http),
   };
@@ -28,7 +28,7 @@ export function addressesOf(config: ConfigByProcessKind[ProcessKind]): ProcessAd
 
 /** Returns the addresses to listen on. `listenHost` replaces `host`, except in explicit addresses. */
 export function listenAddressesOf(config: ConfigByProcessKind[ProcessKind]): Omit<ProcessAddresses, "raftAddress"> {
-  return addressesOf({ ...config, host: config.listenHost ?? config.host });
+  return advertisedAddressesOf({ ...config, host: config.listenHost ?? config.host });
 }
 
 /** One setting as `config print` shows it: its name, its value, and where the value came from. */

@@ -1,7 +1,7 @@
 /** Exports of this folder: the configuration of masters and NodeHosts. */
 
 export { newDeploymentId } from "../types/ids.js";
-export { addressesOf, describeConfig, listenAddressesOf } from "./describe.js";
+export { advertisedAddressesOf, describeConfig, listenAddressesOf } from "./describe.js";
 export type { ConfigFile } from "./file.js";
 export { initFileText } from "./init-file.js";
 export { type LoadedConfig, loadConfig } from "./load.js";

@@ -18,9 +18,9 @@ import {
   settingsOf,
 } from "./schema.js";
 import { formatMaskedValue } from "./secrets.js";
-import { controlTimingProblems, deriveControlTiming } from "./timing.js";
+import { deriveControlPlaneTiming, findControlPlaneTimingProblems } from "./timing.js";
 import { tlsFilesIn } from "./tls-directory.js";
-import { configWarnings } from "./warnings.js";
+import { collectConfigWarnings } from "./warnings.js";
 
 /** The inputs from which the settings of a process are read: flags, environment variables and the file. */
 export interface ConfigSources {
@@ -85,7 +85,7 @@ export function loadConfig<Kind extends ProcessKind>(kind: Kind, sources: Config
     if (mistake !== undefined) problems.unshift(`${sources.file?.path}, ${mistake}`);
     throw new ConfigError(problems, missing);
   }
-  const warnings = [...configWarnings(kind, parsed.data, origins), ...ofOtherKind(kind, layers, origins)];
+  const warnings = [...collectConfigWarnings(kind, parsed.data, origins), ...ofOtherKind(kind, layers, origins)];
   return { kind, values: parsed.data as ConfigByProcessKind[Kind], origins, warnings };
 }
 
@@ -192,7 +192,7 @@ function lacksPorts({ ports, raftAddress }: ConfigByProcessKind[ProcessKind]): b
 
 /** Checks rules that involve several settings. */
 function mismatches(c: ConfigByProcessKind[ProcessKind]): string[] {
-  const problems = controlTimingProblems(deriveControlTiming(c.downAfter));
+  const problems = findControlPlaneTimingProblems(deriveControlPlaneTiming(c.downAfter));
   if (c.electionTicks < 2 * c.heartbeatTicks) problems.push("electionTicks must be at least twice heartbeatTicks");
   const tls = [c.tlsCert, c.tlsKey, c.tlsCa].filter((value) => value !== undefined);
   if (tls.length !== 0 && tls.length !== 3)

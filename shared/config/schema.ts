@@ -272,7 +272,7 @@ export const UNUSED_SETTINGS: Readonly<Record<ProcessKind, Readonly<Record<strin
 };
 
 /** Describes one setting: its names in the file, as a flag and as an environment variable, and its help text. */
-export interface Setting {
+export interface SettingDescriptor {
   /** Name in YAML and in code. */
   readonly key: string;
   /** Name on the command line, with the two dashes. */
@@ -284,7 +284,7 @@ export interface Setting {
 }
 
 /** Returns all settings of one kind of process, in the order of the schema. */
-export function settingsOf(kind: ProcessKind): Setting[] {
+export function settingsOf(kind: ProcessKind): SettingDescriptor[] {
   return Object.entries(SCHEMAS[kind].shape).map(([key, schema]) => {
     const words = key.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
     const env = `DRUMLINE_${words.replaceAll("-", "_").toUpperCase()}`;

@@ -8,7 +8,7 @@
  * | 5 s       | 0.5 s  | 1.5 s   | 3 s          | 3 s           | 3 s     | 5 s         |
  * | 5 min     | 3 s    | 10 s    | 30 s         | 60 s          | 30 s    | 60 s        |
  */
-export interface ControlTiming {
+export interface ControlPlaneTiming {
   /** Interval of the hosts' reports (± 10 %). */
   readonly reportIntervalMs: number;
   /** A host that has not reported for this long gets no new replicas. */
@@ -40,7 +40,7 @@ export const DOWN_AFTER_DEFAULT_MS = 300_000;
 export const DOWN_AFTER_MIN_MS = 2_000;
 export const DOWN_AFTER_MAX_MS = 86_400_000;
 
-export function deriveControlTiming(downAfterMs: number): ControlTiming {
+export function deriveControlPlaneTiming(downAfterMs: number): ControlPlaneTiming {
   // Round up to whole milliseconds, so that three report intervals always fit into `suspectMs`.
   const threeTenths = Math.ceil((downAfterMs * 3) / 10);
   return {
@@ -55,7 +55,7 @@ export function deriveControlTiming(downAfterMs: number): ControlTiming {
 }
 
 /** Returns one line for each contradiction; empty if the times are valid. Works for derived and for explicit times. */
-export function controlTimingProblems(t: ControlTiming): string[] {
+export function findControlPlaneTimingProblems(t: ControlPlaneTiming): string[] {
   const problems: string[] = [];
   const need = (holds: boolean, problem: string) => {
     if (!holds) problems.push(problem);

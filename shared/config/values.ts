@@ -4,10 +4,10 @@
  */
 import { isIPv6 } from "node:net";
 import { z } from "zod";
-import { BANDWIDTH_FORM, parseBandwidth } from "../input/bandwidth.js";
+import { BANDWIDTH_FORMAT_HINT, parseBandwidth } from "../input/bandwidth.js";
 import { parseHostPort, parseMasterList, splitCommaList } from "../input/host-port.js";
-import { settingTextProblem } from "../input/input-text.js";
-import { HOST_NAME_FORM, ORIGIN_FORM, parseHostName, parseOrigin } from "../input/origins.js";
+import { findSettingTextMistake } from "../input/input-text.js";
+import { HOST_NAME_FORMAT_HINT, ORIGIN_FORMAT_HINT, parseHostName, parseOrigin } from "../input/origins.js";
 import { exactDurationText, parseDuration } from "../text/duration.js";
 
 /**
@@ -69,7 +69,9 @@ export function integerSetting(min: number, max: number) {
 /** The schema of a bandwidth setting, in bytes per second; 0 = no limit. */
 export const bandwidthSetting = form((value) => {
   const typed = String(value).trim();
-  return typed === "0" ? 0 : (parseBandwidth(typed) ?? new Refused(`expected 0 for no limit, or ${BANDWIDTH_FORM}`));
+  return typed === "0"
+    ? 0
+    : (parseBandwidth(typed) ?? new Refused(`expected 0 for no limit, or ${BANDWIDTH_FORMAT_HINT}`));
 });
 
 /** Returns the schema of a setting that is a count of at least 1, or "auto". */
@@ -108,7 +110,7 @@ export function textSetting(expected: string) {
     .string({ error: expected })
     .min(1, { error: expected })
     .superRefine((value, context) => {
-      const problem = settingTextProblem(value);
+      const problem = findSettingTextMistake(value);
       if (problem !== undefined) context.addIssue({ code: "custom", message: problem });
     });
 }
@@ -135,7 +137,7 @@ export function enumSetting<const Word extends string>(expected: string, words: 
 /** The schema of a setting that is a host name or address, without port. IPv6 addresses may have brackets. */
 export const hostNameSetting = form((value) => {
   const given = typeof value === "string" ? value.trim().replace(/^\[(.*)\]$/, "$1") : "";
-  const isName = /^[^\s:/@[\]]{1,253}$/.test(given) && settingTextProblem(given) === undefined;
+  const isName = /^[^\s:/@[\]]{1,253}$/.test(given) && findSettingTextMistake(given) === undefined;
   return isName || isIPv6(given) ? given : new Refused("expected a host name or address, without port");
 });
 
@@ -145,7 +147,7 @@ const ADDRESS_EXPECTED = "expected host:port";
 export const addressSetting = form((value) => {
   const given = trimmed(value);
   const isOne =
-    typeof given === "string" && parseHostPort(given) !== undefined && settingTextProblem(given) === undefined;
+    typeof given === "string" && parseHostPort(given) !== undefined && findSettingTextMistake(given) === undefined;
   return isOne ? given : new Refused(ADDRESS_EXPECTED);
 });
 
@@ -163,14 +165,14 @@ function listWith(parse: (item: string) => string | undefined, itemForm: string)
 }
 
 /** The schema of a setting that lists browser origins. */
-export const originListSetting = listWith(parseOrigin, ORIGIN_FORM);
+export const originListSetting = listWith(parseOrigin, ORIGIN_FORMAT_HINT);
 /** The schema of a setting that lists host names. */
-export const hostNameListSetting = listWith(parseHostName, HOST_NAME_FORM);
+export const hostNameListSetting = listWith(parseHostName, HOST_NAME_FORMAT_HINT);
 
 /** The schema of a setting that lists the addresses of the masters as host:port. A bare port means this machine. */
 export const masterListSetting = form((value) => {
   const addresses = parseMasterList(value);
-  const hasProblem = addresses?.some((item) => settingTextProblem(item) !== undefined) ?? true;
+  const hasProblem = addresses?.some((item) => findSettingTextMistake(item) !== undefined) ?? true;
   return addresses === undefined || hasProblem ? new Refused("expected host:port, or a list of them") : [...addresses];
 });
 
@@ -206,7 +208,7 @@ export const labelsSetting = form((value) => {
   for (const [key, label] of pairs) {
     if (!LABEL_KEY.test(key) || typeof label !== "string" || label.includes(";")) return new Refused(LABELS_EXPECTED);
     if (found.has(key)) return new Refused(`${key} occurs twice`);
-    const problem = settingTextProblem(label);
+    const problem = findSettingTextMistake(label);
     if (problem !== undefined) return new Refused(`of ${key}: ${problem}`);
     found.set(key, label);
   }

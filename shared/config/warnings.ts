@@ -31,7 +31,7 @@ const SECOND_PAIR = /(^|\s)[\w./-]+=/;
 /**
  * Returns one line for each warning. Settings whose entry in `origins` is "default" were not given, and are skipped.
  */
-export function configWarnings(
+export function collectConfigWarnings(
   kind: ProcessKind,
   config: ConfigByProcessKind[ProcessKind],
   origins: Readonly<Record<string, string>>,

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SlowCallLogger } from "../scheduling/slow-calls.js";
 import { createFallbackLogger } from "./fallback-logger.js";
-import { LOG_LINES_PER_PERIOD, LogRateLimiter, oncePerMinute } from "./line-budget.js";
+import { createOncePerMinuteLogLimiter, LOG_LINES_PER_PERIOD, LogRateLimiter } from "./line-budget.js";
 
 test("it prints errors and the warnings about objects, and no control characters", () => {
   const lines: string[] = [];
@@ -45,7 +45,7 @@ test("lines are also limited if each has a different kind", () => {
 
 test("a repeated event is logged once per minute and kind", () => {
   let nowMs = 0;
-  const mayLog = oncePerMinute(() => nowMs);
+  const mayLog = createOncePerMinuteLogLimiter(() => nowMs);
   assert.deepEqual(["a", "a", "b"].map(mayLog), [true, false, true]);
   nowMs = 59_999;
   assert.equal(mayLog("a"), false);

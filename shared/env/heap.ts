@@ -48,7 +48,7 @@ function oldSpacesBytes(field: "space_used_size" | "space_size"): number {
 const usedBytes = (): number => oldSpacesBytes("space_used_size");
 
 /** The memory of this container, or else of the machine. */
-export function memoryLimitBytes(): number {
+export function containerOrMachineMemoryBytes(): number {
   // If there is no container limit, `constrainedMemory` returns 0, undefined or a huge number, depending on the Node
   // version.
   return Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY);
@@ -68,16 +68,16 @@ function anonymousBytes(): number | undefined {
  * The environment variable in which a supervisor process tells its child processes (instances) how many of them run on
  * the machine. It is not a user setting, so its name does not begin with `DRUMLINE_`.
  */
-export const INSTANCE_COUNT_VARIABLE = "_DRUMLINE_INSTANCE_COUNT";
+export const INSTANCE_COUNT_ENV_VAR = "_DRUMLINE_INSTANCE_COUNT";
 
 /**
  * Returns the memory that is available for this host's page cache. The machine's free memory and the container's limit
  * are divided equally among the instances that a supervisor runs.
  */
 export function availableMemoryBytes(): number {
-  const count = Number(process.env[INSTANCE_COUNT_VARIABLE]) || 1;
+  const count = Number(process.env[INSTANCE_COUNT_ENV_VAR]) || 1;
   // On Linux, `freemem` includes the page cache that can be reclaimed.
-  return Math.min(freemem() / count, memoryLimitBytes() / count - (anonymousBytes() ?? 0));
+  return Math.min(freemem() / count, containerOrMachineMemoryBytes() / count - (anonymousBytes() ?? 0));
 }
 
 /**
@@ -86,7 +86,7 @@ export function availableMemoryBytes(): number {
  */
 function processMemory(): NonNullable<Heap["process"]> {
   let known: number | undefined;
-  const limitBytes = (): number => (known ??= memoryLimitBytes());
+  const limitBytes = (): number => (known ??= containerOrMachineMemoryBytes());
   return {
     limitBytes,
     residentBytes() {

@@ -49,7 +49,7 @@ export class LogRateLimiter {
  * Limits log lines about repeated events, such as a rejected peer that retries every second. The returned function
  * returns true for the first line of each kind, and then at most once per minute.
  */
-export function oncePerMinute(now: () => number): (kind: string) => boolean {
+export function createOncePerMinuteLogLimiter(now: () => number): (kind: string) => boolean {
   const budget = new LogRateLimiter(60_000, 1);
   return (kind) => budget.take(kind, now()) !== undefined;
 }

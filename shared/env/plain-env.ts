@@ -6,7 +6,7 @@ import { randomBytes, randomUUID } from "node:crypto";
 import { performance } from "node:perf_hooks";
 import { type Env, pause, type Random, silentLogger, type TimerHandle, type Timers } from "./env.js";
 
-export function createPlainEnv(): Pick<Env, "now" | "wallClockMs" | "timers" | "random" | "logger"> {
+export function createPureJsEnv(): Pick<Env, "now" | "wallClockMs" | "timers" | "random" | "logger"> {
   return {
     now: () => performance.now(),
     wallClockMs: () => Date.now(),
@@ -58,7 +58,7 @@ export type ClientEnv = Pick<Env, "now" | "wallClockMs" | "timers" | "random">;
 
 /** The `ClientEnv` with the real clocks, timers and randomness. */
 export const REAL_CLIENT_ENV: ClientEnv = {
-  ...createPlainEnv(),
+  ...createPureJsEnv(),
   timers: { ...realTimers, after: (delayMs, call) => startTimer(delayMs, call, true) },
 };
 

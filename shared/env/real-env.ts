@@ -4,7 +4,7 @@ import type { crc32 } from "@node-rs/crc32";
 import { TABLE_CRC_BYTES_MAX, crc32 as tableCrc32 } from "../codec/crc32.js";
 import { type Env, type Logger, type Metrics, noMetrics, silentLogger } from "./env.js";
 import { realHeap } from "./heap.js";
-import { createPlainEnv } from "./plain-env.js";
+import { createPureJsEnv } from "./plain-env.js";
 
 export { sleep } from "./plain-env.js";
 
@@ -13,7 +13,7 @@ export { sleep } from "./plain-env.js";
  */
 export function createRealEnv(options: { readonly logger?: Logger; readonly metrics?: Metrics } = {}): Env {
   return {
-    ...createPlainEnv(),
+    ...createPureJsEnv(),
     logger: options.logger ?? silentLogger,
     metrics: options.metrics ?? noMetrics,
     crc32: nativeCrc32(),

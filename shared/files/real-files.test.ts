@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { openLmdb } from "../../nodehost/lmdb/index.js";
-import { createRealFiles, diskSpace } from "./real-files.js";
+import { createRealFiles, readDiskSpace } from "./real-files.js";
 
 test("directories and files are not readable by other users of the machine", async (t) => {
   const root = await mkdtemp(join(tmpdir(), "drumline-modes-"));
@@ -35,7 +35,7 @@ test("the space of a disk is counted in fragments, where Node reports their size
     syncBuiltinESMExports();
   });
   const expected = { freeBytes: 10 * 4096, sizeBytes: 95 * 4096 };
-  assert.deepEqual(await diskSpace("."), expected);
+  assert.deepEqual(await readDiskSpace("."), expected);
   sizes = { bsize: 4096 };
-  assert.deepEqual(await diskSpace("."), expected);
+  assert.deepEqual(await readDiskSpace("."), expected);
 });

@@ -30,7 +30,7 @@ export function createRealFiles(): Files {
  * size. Blocks are counted in units of `frsize`. Older versions of Node report only `bsize`. It usually equals
  * `frsize`, but is 256 times as large on virtiofs.
  */
-export async function diskSpace(path: string): Promise<DiskSpace> {
+export async function readDiskSpace(path: string): Promise<DiskSpace> {
   const stats = await call<fs.StatsFs & { readonly frsize?: number }>((done) => fs.statfs(path, done));
   const { bavail, bfree, blocks } = stats;
   const blockBytes = stats.frsize || stats.bsize;
@@ -108,7 +108,7 @@ class RealFiles implements Files {
   }
 
   space(path: string): Promise<DiskSpace> {
-    return diskSpace(path);
+    return readDiskSpace(path);
   }
 }
 

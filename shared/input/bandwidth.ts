@@ -7,7 +7,7 @@
 export const BANDWIDTH_MIN_BYTES_PER_SECOND = 1e6;
 export const BANDWIDTH_MAX_BYTES_PER_SECOND = 1e12;
 /** Describes the accepted values, for error messages. */
-export const BANDWIDTH_FORM = "bytes per second from 1MB to 1000GB, such as 20MB or 1.5GiB";
+export const BANDWIDTH_FORMAT_HINT = "bytes per second from 1MB to 1000GB, such as 20MB or 1.5GiB";
 
 /**
  * Returns bytes per second: "20MB" and "20 MB/s" both give 20,000,000. Returns undefined if the text is invalid or out

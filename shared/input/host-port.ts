@@ -50,7 +50,7 @@ export function isApiAddress(text: string): boolean {
 }
 
 /** Joins a host and a port. IPv6 gets its brackets. */
-export function hostPortText(host: string, port: number | string): string {
+export function formatHostPort(host: string, port: number | string): string {
   return `${host.includes(":") ? `[${host}]` : host}:${port}`;
 }
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
 import { OpError } from "../errors.js";
-import { inputBytes, inputBytesList } from "./input-bytes.js";
+import { inputListToBytes, inputToBytes } from "./input-bytes.js";
 
 const refused = (expected: RegExp) => (error: unknown) => {
   assert.ok(error instanceof OpError);
@@ -14,18 +14,18 @@ const refused = (expected: RegExp) => (error: unknown) => {
 
 test("bytes stay unchanged; a string becomes its UTF-8 bytes", () => {
   const bytes = Buffer.from([0, 255]);
-  assert.equal(inputBytes(bytes, "command"), bytes);
-  assert.deepEqual(inputBytes("zwölf 😀", "command"), new Uint8Array(Buffer.from("zwölf 😀")));
+  assert.equal(inputToBytes(bytes, "command"), bytes);
+  assert.deepEqual(inputToBytes("zwölf 😀", "command"), new Uint8Array(Buffer.from("zwölf 😀")));
   for (const text of ["", "a\x00\x7f", "a\x80", "x".repeat(64), "x".repeat(65), `${"x".repeat(63)}é`]) {
-    assert.deepEqual(inputBytes(text, "command"), new Uint8Array(Buffer.from(text)));
+    assert.deepEqual(inputToBytes(text, "command"), new Uint8Array(Buffer.from(text)));
   }
 });
 
 test("arrays of bytes are accepted, also as typed arrays of another kind or realm", () => {
   const foreign: unknown = runInNewContext("Uint8Array.of(0, 127)");
   for (const value of [[0, 127], Uint8ClampedArray.of(0, 127), Int8Array.of(0, 127), foreign]) {
-    assert.deepEqual(inputBytes(value as Uint8Array, "command"), Uint8Array.of(0, 127));
-    assert.deepEqual(inputBytesList([value as Uint8Array], "commands"), [Uint8Array.of(0, 127)]);
+    assert.deepEqual(inputToBytes(value as Uint8Array, "command"), Uint8Array.of(0, 127));
+    assert.deepEqual(inputListToBytes([value as Uint8Array], "commands"), [Uint8Array.of(0, 127)]);
   }
 });
 
@@ -45,14 +45,21 @@ test("other values are refused, with their name and type", () => {
     [Object.create(null), /command is an object/],
     ["😀".slice(0, 1), /command is a string with half of a UTF-16 surrogate pair/],
   ];
-  for (const [value, expected] of cases) assert.throws(() => inputBytes(value as string, "command"), refused(expected));
+  for (const [value, expected] of cases)
+    assert.throws(() => inputToBytes(value as string, "command"), refused(expected));
 });
 
 test("a list must be an array, and an invalid item is named", () => {
-  assert.deepEqual(inputBytesList(["a", new Uint8Array([1])], "commands"), [new Uint8Array([97]), new Uint8Array([1])]);
+  assert.deepEqual(inputListToBytes(["a", new Uint8Array([1])], "commands"), [
+    new Uint8Array([97]),
+    new Uint8Array([1]),
+  ]);
   assert.throws(
-    () => inputBytesList("ab" as unknown as string[], "commands"),
+    () => inputListToBytes("ab" as unknown as string[], "commands"),
     refused(/commands is a string, expected an array/),
   );
-  assert.throws(() => inputBytesList(["a", 1 as unknown as string], "commands"), refused(/commands\[1\] is a number/));
+  assert.throws(
+    () => inputListToBytes(["a", 1 as unknown as string], "commands"),
+    refused(/commands\[1\] is a number/),
+  );
 });

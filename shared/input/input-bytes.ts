@@ -20,7 +20,7 @@ const SHORT_TEXT = 64;
  * Converts a caller's argument to bytes. Throws DL_ERR_INVALID_ARGUMENT. `name` is the name of the argument in the
  * error message.
  */
-export function inputBytes(value: BytesInput, name: string): Uint8Array {
+export function inputToBytes(value: BytesInput, name: string): Uint8Array {
   if (value instanceof Uint8Array) return value;
   const given: unknown = value;
   if (typeof given !== "string") {
@@ -40,11 +40,11 @@ export function inputBytes(value: BytesInput, name: string): Uint8Array {
 }
 
 /**
- * Like `inputBytes`, but always returns a copy. Use it for bytes that are needed after the call has returned, when the
- * caller may reuse its buffer.
+ * Like `inputToBytes`, but always returns a copy. Use it for bytes that are needed after the call has returned, when
+ * the caller may reuse its buffer.
  */
 export function copyInputBytes(value: BytesInput, name: string): Uint8Array {
-  return value instanceof Uint8Array ? copyBytes(value) : inputBytes(value, name);
+  return value instanceof Uint8Array ? copyBytes(value) : inputToBytes(value, name);
 }
 
 function shortAscii(text: string): Uint8Array | undefined {
@@ -80,13 +80,13 @@ function firstNonByte(values: ArrayLike<unknown>): number {
 }
 
 /** Converts each element of a list to bytes. A string in place of the list is refused, although it is iterable. */
-export function inputBytesList(values: readonly BytesInput[], name: string): Uint8Array[] {
+export function inputListToBytes(values: readonly BytesInput[], name: string): Uint8Array[] {
   const given: unknown = values;
   if (!Array.isArray(given)) {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `${name} is ${kindOf(given)}, expected an array`);
   }
-  // Skip `inputBytes` for a Uint8Array: building the name for its error message for every element is expensive.
-  return values.map((value, i) => (value instanceof Uint8Array ? value : inputBytes(value, `${name}[${i}]`)));
+  // Skip `inputToBytes` for a Uint8Array: building the name for its error message for every element is expensive.
+  return values.map((value, i) => (value instanceof Uint8Array ? value : inputToBytes(value, `${name}[${i}]`)));
 }
 
 function kindOf(value: unknown): string {

@@ -51,7 +51,7 @@ const INVISIBLE = /[\p{Cc}\p{Cf}]/u;
 const QUOTES = /^(["'“”„‘’]).*["'“”‘’]$/su;
 
 /** Describes a likely mistake in the text of a setting; undefined if there is none. */
-export function settingTextProblem(value: string): string | undefined {
+export function findSettingTextMistake(value: string): string | undefined {
   const invisible = INVISIBLE.exec(value)?.[0].codePointAt(0);
   if (invisible !== undefined) {
     return `it holds the invisible character U+${invisible.toString(16).toUpperCase().padStart(4, "0")}: remove it`;

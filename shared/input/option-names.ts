@@ -5,7 +5,7 @@ import { closestSpelling } from "./nearest.js";
 export type OptionNames<Options> = Readonly<Record<keyof Options, true>>;
 
 /** An unknown field in an options object, such as a misspelled option. */
-export interface UnknownField {
+export interface UnknownOption {
   readonly name: string;
   /** The most similar option, if there is one. */
   readonly meant: string | undefined;
@@ -15,7 +15,11 @@ export interface UnknownField {
  * Returns the fields of `options` that are not in `names`. A field with the value undefined counts as absent. `prefix`
  * is prepended to all names in the result.
  */
-export function unknownFields(prefix: string, options: unknown, names: Readonly<Record<string, true>>): UnknownField[] {
+export function findUnknownOptions(
+  prefix: string,
+  options: unknown,
+  names: Readonly<Record<string, true>>,
+): UnknownOption[] {
   if (typeof options !== "object" || options === null) return [];
   return Object.keys(options)
     .filter((name) => !Object.hasOwn(names, name) && Reflect.get(options, name) !== undefined)
@@ -26,7 +30,7 @@ export function unknownFields(prefix: string, options: unknown, names: Readonly<
 }
 
 /** The warning for an unknown option. It omits the value, which may be a secret. */
-export function ignoredOptionWarning(caller: string, { name, meant }: UnknownField): string {
+export function ignoredOptionWarning(caller: string, { name, meant }: UnknownOption): string {
   const hint = meant === undefined ? "" : `; did you mean ${meant}?`;
   return `${caller} ignores ${JSON.stringify(name)}, which is not an option${hint}`;
 }

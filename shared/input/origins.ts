@@ -1,9 +1,9 @@
 /** Origins of web pages and names of hosts, as browsers send them. Functions return undefined for invalid text. */
 
 /** Describes what `parseOrigin` accepts, for error messages. */
-export const ORIGIN_FORM = "an origin without path or wildcard, such as https://shop.example";
+export const ORIGIN_FORMAT_HINT = "an origin without path or wildcard, such as https://shop.example";
 /** Describes what `parseHostName` accepts, for error messages. */
-export const HOST_NAME_FORM = "a host name without scheme or wildcard, such as objects.shop.example";
+export const HOST_NAME_FORMAT_HINT = "a host name without scheme or wildcard, such as objects.shop.example";
 
 /**
  * Returns the origin in lower case and without its default port. Any scheme is accepted, because native apps use custom

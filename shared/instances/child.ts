@@ -1,7 +1,7 @@
 /** The parent's view of the child process that runs one instance (one of several copies of a program on a machine). */
 import { fork } from "node:child_process";
 import { fileURLToPath } from "node:url";
-import { INSTANCE_COUNT_VARIABLE } from "../env/heap.js";
+import { INSTANCE_COUNT_ENV_VAR } from "../env/heap.js";
 import { type MessageToInstance, parseMessageFromInstance } from "./messages.js";
 
 /** How a child process exited: with an exit code, or by a signal. */
@@ -74,5 +74,5 @@ export function startChild(program: URL, instance: number, listener: ChildListen
  * Node starts; see deploy/launcher/command.cjs.
  */
 function environment(count: number): NodeJS.ProcessEnv {
-  return { UV_THREADPOOL_SIZE: "16", ...process.env, [INSTANCE_COUNT_VARIABLE]: String(count) };
+  return { UV_THREADPOOL_SIZE: "16", ...process.env, [INSTANCE_COUNT_ENV_VAR]: String(count) };
 }

@@ -1,8 +1,8 @@
 /** Exports of this folder: several instances of a program on one machine, each in a process of its own. */
 export { type ChildHandle, type ChildListener, type StartChild, startChild } from "./child.js";
-export { awaitParent } from "./parent.js";
+export { waitForParentConnection } from "./parent.js";
 export {
-  checkNoInstanceDropped,
+  checkNoDataBeyondInstanceCount,
   highestInstanceWithData,
   instanceAddress,
   instanceCountForCores,
@@ -11,4 +11,4 @@ export {
   instanceLabels,
   instancePort,
 } from "./place.js";
-export { Supervisor } from "./supervisor.js";
+export { InstanceSupervisor } from "./supervisor.js";

@@ -8,14 +8,14 @@ import { silentLogger, type Timers } from "../env/env.js";
 import { isOpError, OpError } from "../errors.js";
 import type { ChildListener } from "./child.js";
 import {
-  checkNoInstanceDropped,
+  checkNoDataBeyondInstanceCount,
   highestInstanceWithData,
   instanceCountForCores,
   instanceCountForMachine,
   instanceDirectory,
   instancePort,
 } from "./place.js";
-import { Supervisor } from "./supervisor.js";
+import { InstanceSupervisor } from "./supervisor.js";
 
 /** Virtual time, and processes that do what the test says. */
 class World {
@@ -25,7 +25,7 @@ class World {
   /** Everything that happened, in order. */
   readonly seen: string[] = [];
   readonly #timers: { readonly dueMs: number; readonly call: () => void }[] = [];
-  readonly supervisor: Supervisor;
+  readonly supervisor: InstanceSupervisor;
 
   constructor(count: number) {
     const after: Timers["after"] = (delayMs, call) => {
@@ -35,7 +35,7 @@ class World {
     };
     const timers = { after, every: after, soon: (call: () => void) => after(0, call) };
     const env = { now: () => this.nowMs, timers, logger: silentLogger };
-    this.supervisor = new Supervisor({
+    this.supervisor = new InstanceSupervisor({
       count,
       data: "input",
       env,
@@ -68,7 +68,10 @@ class World {
     this.exit(instance, 1);
   }
 
-  #child(name: number, listener: ChildListener): ReturnType<ConstructorParameters<typeof Supervisor>[0]["startChild"]> {
+  #child(
+    name: number,
+    listener: ChildListener,
+  ): ReturnType<ConstructorParameters<typeof InstanceSupervisor>[0]["startChild"]> {
     return {
       send: (message) => {
         if ("notReady" in message) {
@@ -194,8 +197,8 @@ test("fewer instances than hosts with data are refused, with the host to drain",
   }
   assert.equal(await highestInstanceWithData(directory, 1, readHostId), 4);
   assert.equal(await highestInstanceWithData(directory, 8, readHostId), 8);
-  await checkNoInstanceDropped(directory, 4, readHostId);
-  await assert.rejects(checkNoInstanceDropped(directory, 3, readHostId), (error: OpError) => {
+  await checkNoDataBeyondInstanceCount(directory, 4, readHostId);
+  await assert.rejects(checkNoDataBeyondInstanceCount(directory, 3, readHostId), (error: OpError) => {
     assert.equal(error.code, "DL_ERR_INVALID_CONFIG");
     assert.match(error.message, /instances is 3, but .*instances.4 holds host host-of-4: .*host drain host-of-4/);
     return true;

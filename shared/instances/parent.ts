@@ -29,7 +29,7 @@ export interface ParentConnection extends InstanceStartMessage {
 }
 
 /** Waits for the first message of the parent. Rejects if there is no parent, or if the parent exits. */
-export async function awaitParent(): Promise<ParentConnection> {
+export async function waitForParentConnection(): Promise<ParentConnection> {
   const orphaned = (): OpError =>
     new OpError("DL_ERR_INVALID_OPERATION", "this program runs one of several instances: their parent starts it");
   if (process.connected !== true) throw orphaned();

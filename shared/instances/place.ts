@@ -5,9 +5,9 @@
 import { readdir } from "node:fs/promises";
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
-import { memoryLimitBytes } from "../env/heap.js";
+import { containerOrMachineMemoryBytes } from "../env/heap.js";
 import { OpError } from "../errors.js";
-import { hostPortText, parseHostPort } from "../input/host-port.js";
+import { formatHostPort, parseHostPort } from "../input/host-port.js";
 
 /** Distance between the base ports of two instances. */
 const PORT_STEP = 10;
@@ -37,7 +37,7 @@ export function instancePort(port: number, instance: number): number {
  */
 export function instanceAddress(address: string, instance: number): string {
   const parsed = parseHostPort(address);
-  return parsed === undefined ? address : hostPortText(parsed.host, instancePort(parsed.port, instance));
+  return parsed === undefined ? address : formatHostPort(parsed.host, instancePort(parsed.port, instance));
 }
 
 /**
@@ -83,7 +83,11 @@ export async function highestInstanceWithData(
  * Throws DL_ERR_INVALID_CONFIG if an instance with a number above `count` has data. That instance would not be started,
  * so its replicas would silently go offline.
  */
-export async function checkNoInstanceDropped(directory: string, count: number, readHostId: ReadHostId): Promise<void> {
+export async function checkNoDataBeyondInstanceCount(
+  directory: string,
+  count: number,
+  readHostId: ReadHostId,
+): Promise<void> {
   const last = await highestInstanceWithData(directory, count, readHostId);
   if (last === count) return;
   const place = instanceDirectory(directory, last);
@@ -98,7 +102,10 @@ export async function checkNoInstanceDropped(directory: string, count: number, r
  * Like `instanceCountForCores`, but limited to about one instance for each 512 MiB of memory. A container without a CPU
  * limit sees all the cores of its node, however little memory it has.
  */
-export function instanceCountForMachine(cores = availableParallelism(), memoryBytes = memoryLimitBytes()): number {
+export function instanceCountForMachine(
+  cores = availableParallelism(),
+  memoryBytes = containerOrMachineMemoryBytes(),
+): number {
   return Math.max(1, Math.min(instanceCountForCores(cores), Math.round(memoryBytes / INSTANCE_BYTES)));
 }
 

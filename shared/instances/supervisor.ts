@@ -15,7 +15,7 @@ const RESTART_MAX_MS = 30_000;
 /** The restart backoff of an instance is reset if it stayed ready for this time. */
 const STEADY_MS = 60_000;
 
-export interface SupervisorOptions {
+export interface InstanceSupervisorOptions {
   readonly count: number;
   /** Input of the program. It must be expressible in JSON. */
   readonly data: unknown;
@@ -43,13 +43,13 @@ interface Instance {
 }
 
 /** Runs several instances of a program as child processes, and restarts any instance that exits. */
-export class Supervisor {
+export class InstanceSupervisor {
   /**
    * Resolves when all instances are ready for the first time. Rejects if every instance failed before any was ready. In
    * that case the failures probably have a common cause, so no instance is restarted.
    */
   readonly ready: Promise<void>;
-  readonly #options: SupervisorOptions;
+  readonly #options: InstanceSupervisorOptions;
   readonly #instances: readonly Instance[];
   /** Settles `ready`. */
   #settle: { readonly resolve: () => void; readonly reject: (error: Error) => void } | undefined;
@@ -59,7 +59,7 @@ export class Supervisor {
   #wasReady = false;
   #inOrder = true;
 
-  constructor(options: SupervisorOptions) {
+  constructor(options: InstanceSupervisorOptions) {
     this.#options = options;
     this.ready = new Promise((resolve, reject) => {
       this.#settle = { resolve, reject };

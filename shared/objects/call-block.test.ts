@@ -7,10 +7,10 @@ import { fc } from "../../test/kit/fast-check.js";
 import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
 import {
-  answerWriter,
   CallPacker,
+  createAnswerWriter,
   isPackableCall,
-  PACKED_BYTES_MAX,
+  PACKABLE_PAYLOAD_BYTES_MAX,
   packAnswer,
   unpackAnswers,
   unpackCalls,
@@ -54,7 +54,7 @@ test("the bytes of calls and answers stay as they are, because other versions re
   const block = packed([call, { ...call, id }, { ...call, name: "m" }]);
   const expected = ["00 0174 016e 016b 020c00 00", "00 016b 020c00 ac02 818080808001", "01 0174 016d 016b 020c00 00"];
   assert.equal(Buffer.from(block).toString("hex"), expected.join("").replaceAll(" ", ""));
-  const w = answerWriter(1);
+  const w = createAnswerWriter(1);
   packAnswer(w, 2, { index: 7, refusal: "no", value: Uint8Array.of(1) });
   assert.equal(Buffer.from(w.finish()).toString("hex"), "0207026e6f0101");
 });
@@ -89,7 +89,7 @@ test("a block has from one call to its limit, and no more or fewer than it says"
 test("answers arrive as they were packed, and damaged ones throw nothing but MalformedError", () => {
   const answers = fc.array(fc.tuple(fc.nat(255), uint, text, bytes));
   const property = fc.property(answers, damage, (list, damaged) => {
-    const w = answerWriter(1);
+    const w = createAnswerWriter(1);
     for (const [position, index, refusal, value] of list) packAnswer(w, position, { index, refusal, value });
     const got: unknown[] = [];
     unpackAnswers(w.finish(), (...answer) => got.push(answer));
@@ -111,10 +111,17 @@ test("answers arrive as they were packed, and damaged ones throw nothing but Mal
 
 test("a call stays out of blocks if it needs a role, is large, or has an id that a block cannot carry", () => {
   const usual = { client: "c", number: 1, latestMs: 5, confirmed: 0 };
-  const call = { shardId: 3, type: "t", key: "k", name: "n", args: new Uint8Array(PACKED_BYTES_MAX), id: usual };
+  const call = {
+    shardId: 3,
+    type: "t",
+    key: "k",
+    name: "n",
+    args: new Uint8Array(PACKABLE_PAYLOAD_BYTES_MAX),
+    id: usual,
+  };
   assert.deepEqual([isPackableCall(call), isPackableCall({ ...call, id: undefined })], [true, true]);
   const ids = [{ alias: "d" }, { number: 0 }, { number: 1.5 }, { latestMs: -1 }, { confirmed: Number.NaN }];
-  const others = [{ type: "" }, { type: "@t" }, { args: new Uint8Array(PACKED_BYTES_MAX + 1) }];
+  const others = [{ type: "" }, { type: "@t" }, { args: new Uint8Array(PACKABLE_PAYLOAD_BYTES_MAX + 1) }];
   for (const change of [...others, ...ids.map((one) => ({ id: { ...usual, ...one } }))]) {
     assert.equal(isPackableCall({ ...call, ...change }), false, JSON.stringify(change).slice(0, 80));
   }

@@ -13,14 +13,14 @@
 import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
 import { isSafeUint, type ShardId } from "../types/ids.js";
-import { isShardOperationCall, type ObjectAnswer, type ObjectCall, stripBrowserPrefix } from "./port.js";
+import { isShardOperationCall, type ObjectAnswer, type ObjectCall, stripOnBehalfTypePrefix } from "./port.js";
 import { ValueReader, ValueWriter } from "./value.js";
 
 /**
  * A call is sent separately if its arguments have more bytes than this. So is an answer with more bytes than this.
  * Packing such a call or answer into a block would only add a copy.
  */
-export const PACKED_BYTES_MAX = 1024;
+export const PACKABLE_PAYLOAD_BYTES_MAX = 1024;
 /** Usual size of a call or an answer, to size the buffer. */
 const USUAL_BYTES = 32;
 
@@ -37,12 +37,16 @@ type MethodName = Pick<ObjectCall, "type" | "name">;
 
 /**
  * True if the call can be sent in a block. False if its arguments are large, or if packing would alter its id. Also
- * false for shard operations and for calls made on behalf of a user (see `BROWSER_TYPE_PREFIX`), because they need a
+ * false for shard operations and for calls made on behalf of a user (see `ON_BEHALF_TYPE_PREFIX`), because they need a
  * role or a field that a block does not carry.
  */
 export function isPackableCall(call: ObjectCall): boolean {
   const { id, type, args } = call;
-  if (args.length > PACKED_BYTES_MAX || isShardOperationCall(call) || stripBrowserPrefix(type) !== undefined)
+  if (
+    args.length > PACKABLE_PAYLOAD_BYTES_MAX ||
+    isShardOperationCall(call) ||
+    stripOnBehalfTypePrefix(type) !== undefined
+  )
     return false;
   if (id === undefined) return true;
   return !id.alias && id.number > 0 && isSafeUint(id.number) && isSafeUint(id.latestMs) && isSafeUint(id.confirmed);
@@ -118,7 +122,7 @@ export function unpackCalls(header: CallBlockHeader, count: number, bytes: Uint8
 }
 
 /** Returns a writer that is sized for `count` typical answers. */
-export function answerWriter(count: number): ValueWriter {
+export function createAnswerWriter(count: number): ValueWriter {
   return new ValueWriter(Number.POSITIVE_INFINITY, count * USUAL_BYTES);
 }
 

@@ -20,7 +20,7 @@ export interface CallSite {
  * Captures the application's call site. `callee` is the Drumline function that the application has called, and it must
  * still be running.
  */
-export function callSiteOf(callee: (...args: never) => unknown): CallSite {
+export function captureCallSite(callee: (...args: never) => unknown): CallSite {
   const site = {};
   Error.captureStackTrace(site, callee);
   return site;
@@ -37,7 +37,7 @@ export function emitProcessWarning(text: string): void {
 }
 
 /** Remembers the warnings that were already emitted, so that each is emitted only once. */
-export class CallWarnings {
+export class CallWarningDeduplicator {
   readonly #given = new Set<string>();
 
   isNew(warning: string): boolean {
@@ -48,7 +48,7 @@ export class CallWarnings {
 
   /** Returns the function that warns about the current call of `callee`, once for each call site. */
   at(callee: (...args: never) => unknown): OnWarning {
-    const site = callSiteOf(callee);
+    const site = captureCallSite(callee);
     return (text) => {
       const warning = appendCallSite(text, site);
       if (this.isNew(warning)) emitProcessWarning(warning);
@@ -60,7 +60,11 @@ export class CallWarnings {
  * Warns about unknown options of the method `keys`, which accepts no conditions and always yields all keys of a type.
  * `known` lists the valid options of `keys`.
  */
-export function warnOfUnknownKeysOptions(options: unknown, known: readonly string[], onWarning: OnWarning): void {
+export function warnOfUnknownOptionsOfKeysMethod(
+  options: unknown,
+  known: readonly string[],
+  onWarning: OnWarning,
+): void {
   if (options === undefined || options === null) return;
   const remedy = "it yields all keys of the type; to select objects, use find with an index";
   if (typeof options !== "object") {

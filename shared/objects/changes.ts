@@ -3,7 +3,7 @@
  */
 import type { CollectionDefinition } from "./collection.js";
 import type { ObjectDefinition } from "./define.js";
-import type { BacklogAnswer, BacklogRequest } from "./feed-backlog.js";
+import type { FeedBacklogAnswerFields, FeedBacklogRequestFields } from "./feed-backlog.js";
 import type { RowKey } from "./order.js";
 
 /** Where `changes` begins, what it delivers, and when it ends. */
@@ -87,7 +87,7 @@ export interface ChangeLogStatus {
 }
 
 /** A client's request for the next changes of one shard. */
-export interface ChangesRequest extends BacklogRequest {
+export interface ChangesRequest extends FeedBacklogRequestFields {
   /**
    * The position that the last page returned. That page came from this shard, or from a shard from which this shard
    * descends through one or more splits. If the field is undefined, the answer is an empty page, and the position of
@@ -106,7 +106,7 @@ export interface ChangesRequest extends BacklogRequest {
 }
 
 /** A shard's answer to a `ChangesRequest`: the next changes, and the position from which to continue. */
-export interface ChangesPage<Change> extends BacklogAnswer {
+export interface ChangesPage<Change> extends FeedBacklogAnswerFields {
   readonly changes: readonly Change[];
   readonly position: Uint8Array;
   /** True if, after this page, the reader has the shard's exact state at the time of the read. */

@@ -27,7 +27,7 @@ export interface FollowPosition {
 }
 
 /** The names of the options of `follow`. */
-export const FOLLOW_OPTIONS: readonly string[] = ["after", "last", "untilRemoved", "signal"];
+export const FOLLOW_OPTION_NAMES: readonly string[] = ["after", "last", "untilRemoved", "signal"];
 
 /** Formats the cursor of the row with this key. `born` identifies the collection; see `FollowPosition`. */
 export function formatFollowCursor(born: number, key: number): string {
@@ -54,7 +54,7 @@ export function rowWithCursor(
 }
 
 /** Validates the options of `follow`, and returns the position at which to start. Throws DL_ERR_INVALID_ARGUMENT. */
-export function parseFollowStart({
+export function parseFollowStartPosition({
   after,
   last,
   untilRemoved,

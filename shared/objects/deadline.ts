@@ -28,6 +28,9 @@ export function checkDeadlineNotTooFar({ latestMs }: CallId, now: number): void 
  * If a shard refused the call because of the call's deadline, returns the shard's time at that refusal. Returns
  * undefined for all other errors.
  */
-export function shardTimeOfRefusal(error: unknown, { latestMs }: Pick<CallId, "latestMs">): number | undefined {
+export function shardTimeMsFromDeadlineError(
+  error: unknown,
+  { latestMs }: Pick<CallId, "latestMs">,
+): number | undefined {
   return isOpError(error) && error.lateMs !== undefined ? latestMs + error.lateMs : undefined;
 }

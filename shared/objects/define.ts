@@ -24,7 +24,7 @@ import { checkMigrationSteps, parseMigration } from "./migration.js";
 import { describeWithoutContent } from "./order.js";
 import type { InferredFrom, NotAsync, NotInferred, OwnParts, Runnable, SchemaTuples } from "./own-types.js";
 import { type ArgumentsOf, isArgumentSchema } from "./schemas.js";
-import { decodeValue, encodeValue, encodeWith, isPlain, type StateContainer, type ValueEncoding } from "./value.js";
+import { decodeValue, encodeValue, encodeWith, isPlain, type PlainObjectOrArray, type ValueEncoding } from "./value.js";
 
 export { isRefusal, Refusal } from "./refusal.js";
 export type { CommandContext, ObjectDefinition, ObjectHandle, ObjectWatch, QueryContext };
@@ -334,7 +334,7 @@ function checkSchemas(name: string, args: unknown, methods: object): void {
 }
 
 /** Throws DL_ERR_INVALID_ARGUMENT unless the state is an object or array of permitted values. */
-export function checkState(state: unknown, what: string): StateContainer {
+export function checkObjectState(state: unknown, what: string): PlainObjectOrArray {
   if (!isPlain(state) && !Array.isArray(state)) throw invalidArgument(`${what} must be a plain object or an array`);
   encodeValue(state, what);
   return state;
@@ -348,9 +348,9 @@ export function copyStateAsStored(
   state: unknown,
   what: string,
   { exact, strict }: Omit<ValueEncoding, "draft">,
-): StateContainer {
+): PlainObjectOrArray {
   if (!isPlain(state) && !Array.isArray(state)) throw invalidArgument(`${what} must be a plain object or an array`);
-  return decodeValue(encodeWith(state, what, { exact, strict, draft: undefined })) as StateContainer;
+  return decodeValue(encodeWith(state, what, { exact, strict, draft: undefined })) as PlainObjectOrArray;
 }
 
 /**
@@ -359,7 +359,7 @@ export function copyStateAsStored(
  * exception at that time would stop the hosts that run the module.
  */
 function checkInitial(state: unknown, what: string): void {
-  checkState(state, what);
+  checkObjectState(state, what);
   try {
     copyStateAsStored(state, what, { exact: true, strict: true });
   } catch (error) {

@@ -41,7 +41,7 @@ export interface BacklogPart {
 }
 
 /** The backlog fields of a request for changes. A reader uses them to scan and fetch its backlog. */
-export interface BacklogRequest {
+export interface FeedBacklogRequestFields {
   /** Asks for the change log's items from this offset on, without their values. */
   readonly scanFrom?: number | undefined;
   /** Asks for the values of these items, instead of the changes at the request's `position`. */
@@ -57,7 +57,7 @@ export interface LogRange {
 }
 
 /** The fields of a page of changes that concern the reader's backlog. */
-export interface BacklogAnswer {
+export interface FeedBacklogAnswerFields {
   /** The part of the log that did not fit into the page. Absent while a backlog has items left. */
   readonly unread?: LogRange;
   /** The answer to `scanFrom`: the items from that offset up to the offset `end`. */
@@ -111,11 +111,11 @@ function prefixOf({ kind, type, key, name }: BacklogItem): string {
 }
 
 /** Validates the backlog fields of a request for changes. Throws DL_ERR_INVALID_ARGUMENT. */
-export function parseBacklogRequest({
+export function parseFeedBacklogRequestFields({
   scanFrom,
   backlog,
   scale = 1,
-}: Readonly<Record<string, unknown>>): BacklogRequest {
+}: Readonly<Record<string, unknown>>): FeedBacklogRequestFields {
   if ((scanFrom === undefined || isCount(scanFrom)) && (backlog === undefined || isPart(backlog)) && isCount(scale)) {
     return { scanFrom, backlog, scale: Math.max(1, Math.min(scale, FEED_PAGE_SCALE_MAX)) };
   }

@@ -25,7 +25,7 @@ export function* findConditionWarnings(conditions: PlainObject): Iterable<string
  * encoded index entries. One matching value is enough to prevent the warning, because an index may contain values of
  * different types.
  */
-export function* typeMismatchWarnings(conditions: PlainObject, places: readonly string[]): Iterable<string> {
+export function* findConditionTypeWarnings(conditions: PlainObject, places: readonly string[]): Iterable<string> {
   const values = places.map((place) => decodeIndexValue(place).value);
   const [example] = values;
   if (example === undefined) return;

@@ -7,7 +7,7 @@
 import { OpError } from "../errors.js";
 import type { WatchedValue } from "../types/watched-value.js";
 import { type CollectionDefinition, checkOptionsObject, type Row } from "./collection.js";
-import { FOLLOW_OPTIONS, type FollowPosition, parseFollowStart, rowWithCursor } from "./cursor.js";
+import { FOLLOW_OPTION_NAMES, type FollowPosition, parseFollowStartPosition, rowWithCursor } from "./cursor.js";
 import { checkObjectKey, type ObjectDefinition, type ObjectWatch } from "./define.js";
 import { toAbortableWatch, unwrapAnswer } from "./handle.js";
 import type { Message } from "./message.js";
@@ -83,10 +83,10 @@ export interface CollectionTail {
  * The users who share one `follow` stream of a web server, grouped by stamp. A stamp identifies the object state on
  * which a user was last authorized (see `CollectionTail`). The key "" means no stamp.
  */
-export type UsersByAuthStamp = ReadonlyMap<string, readonly string[]>;
+export type UsersByLastAuthorizedState = ReadonlyMap<string, readonly string[]>;
 
 /** Maximum number of users in the `readers` of one request. A host calls `authorize` for all of them in one step. */
-export const FOLLOW_PAGE_READERS_MAX = 1_000;
+export const FOLLOW_USERS_PER_REQUEST_MAX = 1_000;
 
 /** Asks for the rows after the key `after`. If `last` is set, asks instead for that number of rows from the end. */
 export interface FollowPageRequest extends FollowedCollection {
@@ -97,7 +97,7 @@ export interface FollowPageRequest extends FollowedCollection {
    * caller. It is skipped for users whose stamp is still current. The request fails only if none of the users is
    * allowed. Hosts before version 0.4 ignore the field.
    */
-  readonly readers?: UsersByAuthStamp;
+  readonly readers?: UsersByLastAuthorizedState;
   /**
    * Set when a web server watches the end of a collection. By setting this field, the server promises to send `readers`
    * in its page requests whenever it has seen a `stamp`. A stamp identifies the object state on which `authorize` ran
@@ -124,15 +124,15 @@ export interface FollowTransport {
 }
 
 /** The position at which a `follow` reader starts, with the signal that stops the reader. */
-export type FollowStart = FollowPosition & { readonly signal?: AbortSignal | undefined };
+export type FollowPositionWithSignal = FollowPosition & { readonly signal?: AbortSignal | undefined };
 
 /**
  * Validates the options of `follow`, and returns the start position. `others` lists further options that the caller
  * handles. Throws DL_ERR_INVALID_ARGUMENT.
  */
-export function parseFollowOptions(options: unknown = {}, others: readonly string[] = []): FollowStart {
-  const given = checkOptionsObject(options, "follow", [...FOLLOW_OPTIONS, ...others]);
-  return { ...parseFollowStart(given), signal: (given as FollowOptions).signal };
+export function parseFollowOptions(options: unknown = {}, others: readonly string[] = []): FollowPositionWithSignal {
+  const given = checkOptionsObject(options, "follow", [...FOLLOW_OPTION_NAMES, ...others]);
+  return { ...parseFollowStartPosition(given), signal: (given as FollowOptions).signal };
 }
 
 /** Optional callbacks of `followCollection`. */
@@ -154,7 +154,7 @@ export function tailQueryOf(followed: FollowedCollection & Pick<FollowPageReques
 export function followCollection(
   transport: FollowTransport,
   followed: FollowedCollection,
-  position: FollowStart,
+  position: FollowPositionWithSignal,
   { onTail, onRemoved, hasEnded }: FollowHooks = {},
 ): ObjectWatch<CursorRow> {
   checkObjectKey(followed.key);

@@ -12,8 +12,8 @@ export const ImportRecordResult = {
 } as const;
 
 /**
- * The result of importing a page: one `ImportRecordResult` per record if the page had an `ImportMode`, and otherwise
- * the number of objects that were written.
+ * The result of importing a page: one `ImportRecordResult` per record if the page had an `ImportPageOptions`, and
+ * otherwise the number of objects that were written.
  */
 export type ImportPageResult = Uint8Array | number;
 
@@ -21,7 +21,7 @@ export type ImportPageResult = Uint8Array | number;
  * Options for an import page. If a page has these options, the shard may suspend the timers of the imported objects. So
  * a client that sends them must later resume the suspended objects with the operation `releaseObjects`.
  */
-export interface ImportMode {
+export interface ImportPageOptions {
   /**
    * If true, all timers, alarms and expiries are suspended. If false, they are suspended only for an object that has an
    * overdue timer or alarm, or whose timers arrive in several pages.
@@ -41,7 +41,7 @@ export interface ImportId {
 }
 
 /** A shard's answer at the start of an import. */
-export interface ImportState {
+export interface ShardStateAtImportStart {
   readonly isEmpty: boolean;
   readonly heldObjects: number;
   /**

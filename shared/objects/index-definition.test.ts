@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { collection } from "./collection.js";
 import { defineObject, type ObjectDefinition } from "./define.js";
 import type { Hit } from "./find.js";
-import { indexVersionAndFunction } from "./index-definition.js";
+import { unwrapIndexDefinition } from "./index-definition.js";
 
 const BASE = { initial: () => ({ cents: 0, name: "" }), commands: {} };
 
@@ -19,7 +19,7 @@ test("an index with a version is typed and called like a plain one, and keeps it
   assert.deepEqual([hit.value, wrong.key], [5, "a"]);
   const { cents, name } = Order.indexes ?? assert.fail();
   const copy: ObjectDefinition = defineObject("order", { ...BASE, indexes: { cents, name } });
-  const versions = Object.values(copy.indexes ?? {}).map((index) => indexVersionAndFunction(index).version);
+  const versions = Object.values(copy.indexes ?? {}).map((index) => unwrapIndexDefinition(index).version);
   assert.deepEqual(versions, [3, 0]);
 });
 

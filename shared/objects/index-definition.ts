@@ -37,7 +37,7 @@ export function parseIndexDefinition(
 }
 
 /** Returns the index's own version (0 if it has none), and the function that the application wrote. */
-export function indexVersionAndFunction(index: IndexFunction): {
+export function unwrapIndexDefinition(index: IndexFunction): {
   readonly version: number;
   readonly value: IndexFunction;
 } {

@@ -15,7 +15,7 @@ import { errorText } from "../errors.js";
 import { invalidArgument } from "../input/arguments.js";
 import { isBytes } from "../kinds.js";
 import { isPlain, type PlainObject, VALUE_DEPTH_MAX } from "./value.js";
-import { hasNullPrototype, isDate, isMap, isSet, millisecondsOf } from "./value-kinds.js";
+import { epochMsOfDate, hasNullPrototype, isDate, isMap, isSet } from "./value-kinds.js";
 
 /** Each tag, with a description of its valid content for error messages. */
 const TAGS: ReadonlyMap<string, string> = new Map([
@@ -73,7 +73,7 @@ function jsonOf(value: unknown): string {
   if (Array.isArray(value)) {
     return `[${Array.from(value, (item, at) => (at in value ? jsonOf(item) : `{"$undefined":"${HOLE}"}`)).join(",")}]`;
   }
-  if (isDate(value)) return Number.isNaN(millisecondsOf(value)) ? "null" : `{"$object":"${isoOf(value)}"}`;
+  if (isDate(value)) return Number.isNaN(epochMsOfDate(value)) ? "null" : `{"$object":"${isoOf(value)}"}`;
   if (!isPlain(value)) return Object.is(value, -0) ? "-0" : JSON.stringify(value);
   if (hasNullPrototype(value)) return `{"$object":${list(Object.entries(value))}}`;
   const properties = Object.entries(value).map(([key, item]) => `${JSON.stringify(key)}:${jsonOf(item)}`);
@@ -165,7 +165,7 @@ function dateOf(text: string): Date | undefined {
   // ECMAScript guarantees parsing only for this exact format.
   const local = `${day}T${time}.${fraction.padEnd(3, "0").slice(0, 3)}`;
   const [date, withoutZone] = [new Date(`${local}${hours}:${minutes}`), new Date(`${local}Z`)];
-  if (Number.isNaN(millisecondsOf(date) + millisecondsOf(withoutZone))) return undefined;
+  if (Number.isNaN(epochMsOfDate(date) + epochMsOfDate(withoutZone))) return undefined;
   return isoOf(withoutZone).startsWith(local) ? date : undefined;
 }
 

@@ -4,7 +4,7 @@
  */
 import { invalidArgument } from "../input/arguments.js";
 import { describeWithoutContent } from "./order.js";
-import { detectThenable } from "./schemas.js";
+import { detectThenableAndIgnoreRejection } from "./schemas.js";
 import { isPlain } from "./value.js";
 
 /**
@@ -37,7 +37,7 @@ export function parseMigration(what: string, given: unknown): Migrate {
     for (const { version, run } of steps) {
       if (version <= from) continue;
       value = run(value, owner);
-      if (value === undefined || detectThenable(value))
+      if (value === undefined || detectThenableAndIgnoreRejection(value))
         throw invalidArgument(`step ${version} of ${what} must be synchronous, and return the converted value`);
     }
     return value;

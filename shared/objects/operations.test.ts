@@ -4,9 +4,9 @@ import { MalformedError } from "../codec/bytes.js";
 import { isOpError } from "../errors.js";
 import {
   encodeShardOperationCall,
+  findShardOperationSpec,
   SHARD_OPERATIONS,
   type ShardOperationSpec,
-  shardOperationSpec,
 } from "./operations.js";
 import { encodeValue } from "./value.js";
 
@@ -27,7 +27,7 @@ test("only operations that check authorize or reveal nothing are open to role da
     namesWith(({ isOpenToBrowsers }) => isOpenToBrowsers === true),
     ["follow", "exists"],
   );
-  for (const name of ["", "constructor", "__proto__"]) assert.equal(shardOperationSpec(name), undefined);
+  for (const name of ["", "constructor", "__proto__"]) assert.equal(findShardOperationSpec(name), undefined);
 });
 
 test("the call of an effect arrives as it was sent", () => {

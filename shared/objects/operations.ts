@@ -15,21 +15,21 @@ import type { Row } from "./collection.js";
 import { checkWholeNumber } from "./collection.js";
 import { FOLLOW_LAST_ROWS_MAX } from "./cursor.js";
 import { checkObjectKey } from "./define.js";
-import { parseBacklogRequest } from "./feed-backlog.js";
+import { parseFeedBacklogRequestFields } from "./feed-backlog.js";
 import type { FindRequest, FoundPage } from "./find.js";
 import { FIND_PAGE_HITS_MAX } from "./find.js";
 import type { FollowedCollection, FollowedPage, FollowPageRequest } from "./follow.js";
-import type { ImportId, ImportMode, ImportPageResult, ImportState } from "./imports.js";
+import type { ImportId, ImportPageOptions, ImportPageResult, ShardStateAtImportStart } from "./imports.js";
 import { type EffectCallMessage, readEffectCallMessage, writeEffectCallMessage } from "./message.js";
 import type { IndexValue, RowKey } from "./order.js";
 import type { ObjectCall } from "./port.js";
 import { type ObjectAnswer, SHARD_OPERATION_TYPE } from "./port.js";
 import {
-  type ForwardedAttemptsResult,
-  type FreezeResult,
-  parseRetireStepRequest,
+  type ForwardedEffectAttemptsResult,
+  parseSplitRetireRequest,
   parseSplitStepRequest,
-  type RetireStepRequest,
+  type SplitFreezeResult,
+  type SplitRetireRequest,
   type SplitStepRequest,
 } from "./split.js";
 import { decodeValue, encodeValue, isPlain, type PlainObject, ValueReader, ValueWriter } from "./value.js";
@@ -108,7 +108,7 @@ export interface TimerPage {
 }
 
 /** Upper bound of the bytes that a timer takes in a page. */
-export function sizeOfTimer({ name, command, args, seed }: EncodedTimer): number {
+export function maxEncodedTimerBytes({ name, command, args, seed }: EncodedTimer): number {
   return args.length + 64 + 3 * (name.length + command.length) + (seed === undefined ? 0 : 32 + 3 * seed.length);
 }
 
@@ -116,7 +116,7 @@ export function sizeOfTimer({ name, command, args, seed }: EncodedTimer): number
 export type EncodedRow = readonly [key: RowKey, value: Uint8Array, version?: number];
 
 /** Upper bound of the bytes that a row takes in a page. */
-export function sizeOfRow([key, value, version]: EncodedRow): number {
+export function maxEncodedRowBytes([key, value, version]: EncodedRow): number {
   return value.length + (version === undefined ? 32 : 42) + (typeof key === "string" ? 3 * key.length : 0);
 }
 
@@ -146,12 +146,14 @@ export interface EncodedCollection {
 }
 
 /** The number of rows in each collection of an object. */
-export type CollectionSizes = readonly (readonly [name: string, size: number])[];
+export type CollectionRowCounts = readonly (readonly [name: string, size: number])[];
 
-/** The name under which `CollectionSizes` lists the number of unfinished effects. No collection can have this name. */
+/**
+ * The name under which `CollectionRowCounts` lists the number of unfinished effects. No collection can have this name.
+ */
 export const EFFECT_COUNT_KEY = "";
 /**
- * The name under which `CollectionSizes` lists the number of replies that the object awaits. No collection can have
+ * The name under which `CollectionRowCounts` lists the number of replies that the object awaits. No collection can have
  * this name.
  */
 export const REPLY_COUNT_KEY = "\0";
@@ -176,10 +178,10 @@ export type EncodedRecord = Omit<
 };
 
 /** Upper bound of the bytes that the collections and timers of a record take in a page. */
-export function sizeOfRowsAndTimers({ collections = [], timers = [] }: EncodedRecord): number {
-  const timerBytes = timers.reduce((sum, timer) => sum + sizeOfTimer(timer), 0);
+export function maxEncodedRowsAndTimersBytes({ collections = [], timers = [] }: EncodedRecord): number {
+  const timerBytes = timers.reduce((sum, timer) => sum + maxEncodedTimerBytes(timer), 0);
   return collections.reduce(
-    (sum, { rows }) => rows.reduce((bytes, row) => bytes + sizeOfRow(row), sum + 320),
+    (sum, { rows }) => rows.reduce((bytes, row) => bytes + maxEncodedRowBytes(row), sum + 320),
     timerBytes,
   );
 }
@@ -467,7 +469,7 @@ export interface FailureReport {
 }
 
 /** Number of failed calls that a host remembers. */
-export const FAILED_CALLS_KEPT = 100;
+export const FAILED_CALLS_PER_HOST_MAX = 100;
 
 /** An effect that has not finished. */
 export interface OpenEffect {
@@ -567,7 +569,7 @@ export interface TaskSelection {
 }
 
 /** The argument of the operation `amend`: an operator's request to retry or drop tasks, or to remove objects. */
-export interface TaskRepairRequest extends TaskSelection {
+export interface RetryDropOrRemoveRequest extends TaskSelection {
   /**
    * `drop` removes failing tasks. `dropAll` also removes unfinished messages and effects. `dropGivenUp` removes only
    * effects that were given up. `remove` removes objects together with their tasks.
@@ -597,7 +599,7 @@ export interface AmendedCounts {
 }
 
 /** The result of one call of the operation `amend`. `next` is the position at which the next call continues. */
-export type TaskRepairPage = AmendedCounts & { readonly next: Cursor | undefined };
+export type RetryDropOrRemoveResult = AmendedCounts & { readonly next: Cursor | undefined };
 
 /** A shard's answer to a delivery of messages, which may come from another shard or from the shard itself. */
 export interface DeliveryReceipt {
@@ -612,8 +614,8 @@ export interface DeliveryReceipt {
 
 /**
  * An object that refuses new messages because of backpressure. If `key` is absent, the target is a whole object type.
- * The kinds of senders are numbered (`SenderKind` in nodehost/objects/run/backpressure.ts), and the target refuses a
- * sender if the number of its kind is at most `stops`.
+ * The kinds of senders are numbered (`MessageSenderKind` in nodehost/objects/run/backpressure.ts), and the target
+ * refuses a sender if the number of its kind is at most `stops`.
  */
 export interface BackpressureTarget {
   readonly type: string;
@@ -629,7 +631,7 @@ export interface ImportPage {
   readonly records: readonly EncodedRecord[];
   readonly replace: boolean;
   /** Options of the import, for example which objects have their timers suspended. Requires feature level 8. */
-  readonly mode?: ImportMode | undefined;
+  readonly mode?: ImportPageOptions | undefined;
 }
 
 /** The description of one shard operation, which clients, the gRPC service and hosts share. */
@@ -724,7 +726,7 @@ export const SHARD_OPERATIONS = {
    * from which this shard was split, directly or through several splits. A claim records that a host is running the
    * attempt. The argument is an encoded log entry that contains the claims and results.
    */
-  attempts: operation<Uint8Array, ForwardedAttemptsResult>({ role: "admin", level: 4, parse: parseDelivery }),
+  attempts: operation<Uint8Array, ForwardedEffectAttemptsResult>({ role: "admin", level: 4, parse: parseDelivery }),
 
   status: operation<undefined, ObjectShardStatus>({ role: "operate", parse: () => undefined }),
   /**
@@ -750,7 +752,11 @@ export const SHARD_OPERATIONS = {
     parse: fields((given) => ({ ...objectNameOf(given), withGivenUp: given["withGivenUp"] === true })),
   }),
   failing: operation<TaskSelection, FailingTasksPage>({ role: "admin", parse: fields((given) => given) }),
-  amend: operation<TaskRepairRequest, TaskRepairPage>({ role: "admin", level: 3, parse: fields(repairOf) }),
+  amend: operation<RetryDropOrRemoveRequest, RetryDropOrRemoveResult>({
+    role: "admin",
+    level: 3,
+    parse: fields(repairOf),
+  }),
 
   /** Exports the next page of the objects of one type. An empty page ends the export. */
   export: operation<ExportPageRequest, readonly EncodedRecord[]>({
@@ -805,9 +811,9 @@ export const SHARD_OPERATIONS = {
    * Returns the shard's state at the start of an import, or undefined below feature level 8. Hosts before version 0.8
    * lack this operation, and also `noteImport`, `heldObjects` and `releaseObjects`.
    */
-  importState: operation<ImportId, ImportState | undefined>({ role: "admin", parse: fields(importIdOf) }),
+  importState: operation<ImportId, ShardStateAtImportStart | undefined>({ role: "admin", parse: fields(importIdOf) }),
   /** Records the progress of an import. An empty `progress` deletes the record. */
-  noteImport: operation<ImportId & Pick<ImportState, "progress">, undefined>({
+  noteImport: operation<ImportId & Pick<ShardStateAtImportStart, "progress">, undefined>({
     role: "admin",
     level: 8,
     parse: fields((given) => ({ ...importIdOf(given), progress: progressOf(given["progress"]) })),
@@ -838,7 +844,7 @@ export const SHARD_OPERATIONS = {
    */
   sizes: operation<
     { readonly objects: readonly ObjectName[]; readonly withEffects?: boolean; readonly withReplies?: boolean },
-    readonly CollectionSizes[]
+    readonly CollectionRowCounts[]
   >({
     role: "admin",
     parse: fields(({ objects, withEffects, withReplies }) => ({
@@ -912,7 +918,7 @@ export const SHARD_OPERATIONS = {
   changes: operation<ChangesRequest, ChangesPage<EncodedChange>>({
     role: "admin",
     parse: fields(({ position, firstSlot, lastSlot, types, asRecords, ...others }) => ({
-      ...parseBacklogRequest(others),
+      ...parseFeedBacklogRequestFields(others),
       position: position instanceof Uint8Array ? position : undefined,
       firstSlot: checkWholeNumber(firstSlot, "firstSlot"),
       lastSlot: checkWholeNumber(lastSlot, "lastSlot"),
@@ -937,7 +943,7 @@ export const SHARD_OPERATIONS = {
    * objects wait. Repeat `freeze` until it returns a nonzero `sealedIndex`. The shard's data does not change after that
    * log index.
    */
-  freeze: operation<SplitStepRequest, FreezeResult>({
+  freeze: operation<SplitStepRequest, SplitFreezeResult>({
     role: "admin",
     level: 4,
     checksApp: true,
@@ -952,7 +958,7 @@ export const SHARD_OPERATIONS = {
    * Deletes the objects of a shard that `freeze` has sealed (made unchangeable) for a split. The shard then forwards
    * their calls to the new shards.
    */
-  retire: operation<RetireStepRequest, undefined>({ role: "admin", level: 4, parse: fields(parseRetireStepRequest) }),
+  retire: operation<SplitRetireRequest, undefined>({ role: "admin", level: 4, parse: fields(parseSplitRetireRequest) }),
 } as const;
 
 /** The name of an operation on a whole shard of objects, such as "export". */
@@ -976,7 +982,7 @@ export type CallShardOperation = <Name extends ShardOperationName>(
 ) => Promise<ShardOperationSignatures[Name][1]>;
 
 /** Returns the description of an operation, or undefined if this version does not know the name. */
-export function shardOperationSpec(name: string): ShardOperationSpec | undefined {
+export function findShardOperationSpec(name: string): ShardOperationSpec | undefined {
   return Object.hasOwn(SHARD_OPERATIONS, name) ? SHARD_OPERATIONS[name as ShardOperationName] : undefined;
 }
 
@@ -1063,12 +1069,12 @@ function progressOf(given: unknown): string {
   throw invalidArgument("the progress of an import must be a string of at most 64 ASCII characters");
 }
 
-function repairOf(given: PlainObject): TaskRepairRequest {
+function repairOf(given: PlainObject): RetryDropOrRemoveRequest {
   const { action, type, key, name } = given;
   const isAction = ["retry", "drop", "dropAll", "dropGivenUp", "remove"].some((known) => known === action);
   const isNamed = [type, key, name].every((part) => part === undefined || typeof part === "string");
   if (isAction && isNamed && (action === "retry" || type !== undefined))
-    return given as PlainObject & TaskRepairRequest;
+    return given as PlainObject & RetryDropOrRemoveRequest;
   throw invalidArgument("drop and remove need a type of objects, and type, key and name must be strings");
 }
 

@@ -10,14 +10,14 @@ import type { WatchedValue } from "../types/watched-value.js";
  * A function that runs a query by calling the callback `find`, and counts the answer against the memory limit. Rejects
  * with DL_ERR_SYSTEM_BUSY if there is no memory for the answer.
  */
-export type MemoryLimitedQuery = <T>(find: () => T | Promise<T>) => Promise<T>;
+export type MemoryLimitedQueryExecutor = <T>(find: () => T | Promise<T>) => Promise<T>;
 
 /** Time limit and cancellation of a call. */
 export interface ObjectCallOptions {
   readonly timeoutMs?: number;
   readonly signal?: AbortSignal;
   /** Wraps each query, to limit memory. Set by callers whose answers are buffered on this host. @internal */
-  readonly lookUp?: MemoryLimitedQuery;
+  readonly lookUp?: MemoryLimitedQueryExecutor;
 }
 
 /** Identifies a command over all of its attempts, so that the command is applied once. */
@@ -62,8 +62,8 @@ export interface ObjectCall {
   /** If true, the call is refused unless the object type has an `authorize` function. */
   readonly needsAuthorize?: boolean | undefined;
   /**
-   * Applies only if `type` has the prefix `BROWSER_TYPE_PREFIX`. True if the call comes from the web server's own code
-   * instead of from a browser. Such a call needs no schemas and no `authorize`. @internal
+   * Applies only if `type` has the prefix `ON_BEHALF_TYPE_PREFIX`. True if the call comes from the web server's own
+   * code instead of from a browser. Such a call needs no schemas and no `authorize`. @internal
    */
   readonly isFromServer?: boolean | undefined;
 }
@@ -125,13 +125,13 @@ export interface ObjectListing {
  * A property key that marks the state machine of an object shard. With this key, code can recognize such a state
  * machine without importing the objects implementation.
  */
-export const HOLDS_OBJECTS = Symbol.for("drumline.holdsObjects");
+export const HOLDS_OBJECTS_MARKER = Symbol.for("drumline.holdsObjects");
 
 /**
  * The key of a method of an object shard's state machine. The method returns the shard's `SplitCostFactors`: the
  * figures that, together with the shard's size, determine what a split would cost.
  */
-export const SPLIT_LOAD_METHOD = Symbol.for("drumline.splitLoad");
+export const SPLIT_COST_FACTORS_METHOD = Symbol.for("drumline.splitLoad");
 
 /** Options of `ObjectCalls.watch`: where to resume and who the caller is, besides the time limit and cancellation. */
 export interface ObjectWatchOptions extends ObjectCallOptions {
@@ -172,7 +172,7 @@ export const SHARD_OPERATION_TYPE = "";
  * role `web`, and states the caller's name. Hosts of version 0.2 do not know the prefix. They refuse such a call,
  * because no type name contains this character.
  */
-export const BROWSER_TYPE_PREFIX = "@";
+export const ON_BEHALF_TYPE_PREFIX = "@";
 
 /** Maximum length of the name of a user. */
 export const CALLER_CHARS_MAX = 256;
@@ -182,7 +182,7 @@ export function isShardOperationCall({ type }: Pick<ObjectCall, "type">): boolea
   return type === SHARD_OPERATION_TYPE;
 }
 
-/** Returns the type name without the prefix `BROWSER_TYPE_PREFIX`, or undefined if it does not have that prefix. */
-export function stripBrowserPrefix(type: string): string | undefined {
-  return type.startsWith(BROWSER_TYPE_PREFIX) ? type.slice(BROWSER_TYPE_PREFIX.length) : undefined;
+/** Returns the type name without the prefix `ON_BEHALF_TYPE_PREFIX`, or undefined if it does not have that prefix. */
+export function stripOnBehalfTypePrefix(type: string): string | undefined {
+  return type.startsWith(ON_BEHALF_TYPE_PREFIX) ? type.slice(ON_BEHALF_TYPE_PREFIX.length) : undefined;
 }

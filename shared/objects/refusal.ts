@@ -81,7 +81,7 @@ export function isRefusal(error: unknown, code?: string): error is Refusal {
  * accepts the TypeError that `new Refusal` throws for an invalid code. Effects often take the code from a provider's
  * response, so the code may be a long string, a number, or missing.
  */
-export function intendedRefusal(error: unknown): Pick<Refusal, "code" | "data"> | undefined {
+export function extractRefusalCodeAndData(error: unknown): Pick<Refusal, "code" | "data"> | undefined {
   if (!isError(error)) return undefined;
   const given = isRefusal(error) || REFUSAL in error ? error : Reflect.get(error, INTENDED);
   if (given === undefined) return undefined;

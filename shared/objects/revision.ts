@@ -8,7 +8,7 @@ import { describeWithoutContent } from "./order.js";
 import { isPlain } from "./value.js";
 
 /** Formats the revision of an exported object, for example "17-5d41402a". */
-export function revisionText(index: number, checksum: number): string {
+export function formatRevision(index: number, checksum: number): string {
   return `${index}-${hex32(checksum)}`;
 }
 
@@ -19,7 +19,7 @@ export function hasIfRevision(record: unknown): boolean {
   return isPlain(record) && record["ifRevision"] !== undefined;
 }
 
-/** Throws DL_ERR_INVALID_ARGUMENT unless `revision` has the form that `revisionText` returns. */
+/** Throws DL_ERR_INVALID_ARGUMENT unless `revision` has the form that `formatRevision` returns. */
 export function checkRevision(revision: unknown, what: string): void {
   if (typeof revision === "string" && /^\d+-[0-9a-f]{8}$/.test(revision)) return;
   throw invalidArgument(

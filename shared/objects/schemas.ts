@@ -65,7 +65,7 @@ export function isArgumentSchema(value: unknown): value is ArgumentSchema {
  * True for a promise of any realm or library (any thenable). As a side effect, it suppresses the rejection of a native
  * promise, because an unhandled rejection would crash the process.
  */
-export function detectThenable(value: unknown): value is PromiseLike<unknown> {
+export function detectThenableAndIgnoreRejection(value: unknown): value is PromiseLike<unknown> {
   if (typeof value !== "object" || value === null || typeof Reflect.get(value, "then") !== "function") return false;
   // Do not touch other thenables: a query builder, for example, would start its query.
   if (types.isPromise(value)) value.catch(() => {});
@@ -104,7 +104,7 @@ function validate(value: unknown, schema: ArgumentSchema): Validated<unknown> | 
     return { issues: [{ message: `expected ${expected}, received ${value === null ? "null" : typeof value}` }] };
   }
   const result = schema["~standard"].validate(value);
-  if (!detectThenable(result)) return result;
+  if (!detectThenableAndIgnoreRejection(result)) return result;
   // The result is a promise. That does not prove that the schema is asynchronous: after any exception, zod retries
   // asynchronously and so returns a promise too. Its synchronous `safeParse` shows whether the schema threw or is
   // really asynchronous.

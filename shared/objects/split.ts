@@ -22,13 +22,13 @@ export interface ChildShard {
 }
 
 /** The request for the last step of a split, `retire`, after which the original shard forwards calls to `children`. */
-export interface RetireStepRequest extends SplitStepRequest {
+export interface SplitRetireRequest extends SplitStepRequest {
   /** Two shards, in the order of their slots. */
   readonly children: readonly ChildShard[];
 }
 
 /** The result of the shard operation `freeze`. */
-export interface FreezeResult {
+export interface SplitFreezeResult {
   /**
    * The shard's data does not change after this log index, and the two new shards begin at it. The index is nonzero
    * only if the split with the requested id has brought the shard to the phase "sealed" or "retired".
@@ -40,7 +40,7 @@ export interface FreezeResult {
  * The answer to the shard operation `attempts`, which forwards the claims and results of effect attempts that began
  * before a split. A claim records that a host is running the attempt.
  */
-export interface ForwardedAttemptsResult {
+export interface ForwardedEffectAttemptsResult {
   /** False if the claims and results must be sent again, because a shard that should get them is frozen by a split. */
   readonly isApplied: boolean;
   /** The task ids of the effects whose claims are still valid. */
@@ -52,7 +52,7 @@ export function parseSplitStepRequest({ splitId }: PlainObject): SplitStepReques
   throw invalidArgument("the id of a split must be a whole number from 1");
 }
 
-export function parseRetireStepRequest(given: PlainObject): RetireStepRequest {
+export function parseSplitRetireRequest(given: PlainObject): SplitRetireRequest {
   const list: readonly unknown[] = Array.isArray(given["children"]) ? given["children"] : [];
   const children = list.map((child) => ({ shardId: Object(child).shardId, firstSlot: Object(child).firstSlot }));
   if (areValidChildShards(children)) return { ...parseSplitStepRequest(given), children };

@@ -10,7 +10,7 @@ import { isBytes } from "../kinds.js";
 /** A plain object, whose properties have not been validated. */
 export type PlainObject = Record<string, unknown>;
 /** A plain object or an array: the parts of a state that are changed in place. */
-export type StateContainer = PlainObject | unknown[];
+export type PlainObjectOrArray = PlainObject | unknown[];
 
 /** What the encoding of a value would lose. */
 export interface EncodingLoss {
@@ -55,7 +55,7 @@ export function isDate(value: unknown): value is Date {
 }
 
 /** Returns the milliseconds of a Date, even if a subclass overrides `getTime`. NaN for an invalid Date. */
-export function millisecondsOf(date: Date): number {
+export function epochMsOfDate(date: Date): number {
   return Date.prototype.getTime.call(date);
 }
 

@@ -19,9 +19,10 @@ import type { OpError } from "../errors.js";
 import { invalidArgument } from "../input/arguments.js";
 import { isBytes } from "../kinds.js";
 import { EMPTY_LIST } from "../lazy-list.js";
-import { FEATURE_LEVEL_MAX, levelNeededMessage, shardSupports } from "../types/features.js";
+import { FEATURE_LEVEL_MAX, featureLevelNeededMessage, shardSupports } from "../types/features.js";
 import {
   datesIn,
+  epochMsOfDate,
   findEncodingLoss,
   formatPropertyPath,
   hasNullPrototype,
@@ -29,12 +30,11 @@ import {
   isMap,
   isPlain,
   isSet,
-  millisecondsOf,
   type PlainObject,
-  type StateContainer,
+  type PlainObjectOrArray,
 } from "./value-kinds.js";
 
-export { isPlain, type PlainObject, type StateContainer };
+export { isPlain, type PlainObject, type PlainObjectOrArray };
 
 /** The first byte of an encoded value, which tells its kind. */
 export const ValueTag = {
@@ -141,11 +141,11 @@ export function encodeWith(
 }
 
 /**
- * Takes a value in the `EXACT_ENCODING` encoding, and returns true if its `PORTABLE_ENCODING` encoding is certainly the
+ * Takes a value in the `EXACT_ENCODING`, and returns true if its `PORTABLE_ENCODING` is certainly the
  * same. The two differ only in the tags Dictionary and Hole. This function searches for those tag bytes without
  * decoding, so it may return false for a portable value.
  */
-export function isSurelyPortable(exact: Uint8Array): boolean {
+export function isSurelyPortableEncoding(exact: Uint8Array): boolean {
   const { includes } = Uint8Array.prototype;
   return !includes.call(exact, ValueTag.Dictionary) && !includes.call(exact, ValueTag.Hole);
 }
@@ -193,13 +193,13 @@ export function decodeValue(bytes: Uint8Array): unknown {
  * Throws DL_ERR_INVALID_ARGUMENT unless the value can be the root of a state: a plain object or an array. Its nested
  * parts are checked later, when it is encoded.
  */
-export function checkStateRoot(state: unknown, what: string): StateContainer {
+export function checkStateRoot(state: unknown, what: string): PlainObjectOrArray {
   if (isPlain(state) || Array.isArray(state)) return state;
   throw invalidArgument(`${what} must be a plain object or an array`);
 }
 
 /** Reads a state. Throws MalformedError. */
-export function readStateRoot(reader: ValueReader): StateContainer {
+export function readStateRoot(reader: ValueReader): PlainObjectOrArray {
   const value = reader.value();
   if (isPlain(value) || Array.isArray(value)) return value;
   throw new MalformedError("a state is not a plain object or an array");
@@ -407,8 +407,8 @@ export class ValueWriter {
     return true;
   }
 
-  /** Writes a stored state in the `EXACT_ENCODING` encoding, whichever encoding the writer uses for other values. */
-  exact(state: StateContainer): this {
+  /** Writes a stored state in the `EXACT_ENCODING`, whichever encoding the writer uses for other values. */
+  exact(state: PlainObjectOrArray): this {
     const encoding = this.#encoding;
     this.#encoding = EXACT_ENCODING;
     this.value(state);
@@ -464,14 +464,15 @@ export class ValueWriter {
     else if (isBytes(value)) this.u8(ValueTag.Bytes).blob(value);
     else if (isMap(value)) this.#map(value);
     else if (isSet(value)) this.#set(value);
-    else if (isDate(value)) this.#date(millisecondsOf(value));
+    else if (isDate(value)) this.#date(epochMsOfDate(value));
     else throw this.#refusal(`is a ${value.constructor?.name ?? "special object"}: ${ALLOWED}`);
     return this;
   }
 
   #date(timeMs: number): void {
     if (Number.isNaN(timeMs)) throw this.#refusal("is an invalid Date: use a valid one, or null");
-    if (!shardSupports(this.#level, "dates")) throw this.#refusal(levelNeededMessage("is a Date, which", "dates"));
+    if (!shardSupports(this.#level, "dates"))
+      throw this.#refusal(featureLevelNeededMessage("is a Date, which", "dates"));
     this.u8(ValueTag.Date).#number(timeMs);
   }
 
@@ -774,7 +775,7 @@ export class ValueReader {
     const tag = this.u8();
     const sign = tag === ValueTag.Integer ? 1 : tag === ValueTag.NegativeInteger ? -1 : Number.NaN;
     const date = new Date(sign * this.varint());
-    if (Number.isNaN(millisecondsOf(date))) throw new MalformedError("a Date in a value is invalid");
+    if (Number.isNaN(epochMsOfDate(date))) throw new MalformedError("a Date in a value is invalid");
     return date;
   }
 

@@ -43,7 +43,7 @@ export function inEmptyContext<T>(run: () => T): T {
  * Checks that `inEmptyContext` works. Warns if it does not, which happens if this version of Node keeps the stores of
  * AsyncLocalStorage under other symbol names.
  */
-export function checkEmptyAsyncContext(): void {
+export function warnIfAsyncContextLeaks(): void {
   const probe = new AsyncLocalStorage<true>();
   // Up to Node 22, using a storage slows down all promises of the process, so avoid running the probe. In those
   // versions, the storage exposes its symbol as a field, so checking that symbol's name is enough.

@@ -16,7 +16,7 @@ import { warnPatchIneffective } from "./no-effect.js";
 const PATHS = Symbol.for("drumline.attachedPaths");
 
 /** The handlers for intercepted requests: WebSocket upgrades, and requests for the script `client.js`. */
-export interface InterceptHandlers {
+export interface InterceptedRequestHandlers {
   onUpgrade(request: IncomingMessage, socket: Duplex, head: Buffer): void;
   onClientRequest(request: IncomingMessage, response: ServerResponse): void;
 }
@@ -34,7 +34,7 @@ type Claim = (request: IncomingMessage) => boolean;
 export function interceptServerPath(
   server: Server,
   path: string,
-  { onUpgrade, onClientRequest }: InterceptHandlers,
+  { onUpgrade, onClientRequest }: InterceptedRequestHandlers,
 ): () => void {
   if (!(PATHS in server)) Object.defineProperty(server, PATHS, { value: new Set() });
   const paths: Set<string> = Reflect.get(server, PATHS);

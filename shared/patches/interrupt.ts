@@ -11,14 +11,14 @@ import { EFFECT_STORAGE_SYMBOL_NAME } from "./process-guard.js";
  * Called by the watchdog's thread while the main thread is blocked. If the main thread is running an effect, this
  * function makes the main thread call `blame`, which records that effect as the cause of the blocking.
  */
-export function blameRunningEffect(): void {
+export function recordBlockingEffect(): void {
   evaluate(
     `{ const store = process[Symbol.for("${EFFECT_STORAGE_SYMBOL_NAME}")]?.getStore(); store?.scopes.blame(store.scope) }`,
   );
 }
 
 /** Exits the process without calling any listener. */
-export function exitMainThread(code: number): void {
+export function forceExitProcess(code: number): void {
   evaluate(`process.reallyExit(${code})`);
 }
 
@@ -32,7 +32,7 @@ function evaluate(expression: string): void {
 /**
  * Checks that the watchdog can interrupt this thread, and must be called on the watched thread. Warns and returns false
  * if the inspector cannot be used. On a worker thread, this function may return true, but it always warns, because
- * `blameRunningEffect` reaches only the main thread.
+ * `recordBlockingEffect` reaches only the main thread.
  */
 export function checkWatchdogCanInterrupt(): boolean {
   let works = false;

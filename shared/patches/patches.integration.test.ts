@@ -87,9 +87,9 @@ test("no check warns in an ordinary process, and none makes Node track its promi
     import { AsyncLocalStorage } from "node:async_hooks";
     const { run } = AsyncLocalStorage.prototype;
     if (${MAJOR < 24}) AsyncLocalStorage.prototype.run = () => assert.fail("a storage is used");
-    (await import(${urlOf("shared/patches/empty-context")})).checkEmptyContext();
+    (await import(${urlOf("shared/patches/empty-context")})).warnIfAsyncContextLeaks();
     AsyncLocalStorage.prototype.run = run;
-    assert.ok((await import(${urlOf("shared/patches/interrupt")})).checkInterrupts());
+    assert.ok((await import(${urlOf("shared/patches/interrupt")})).checkWatchdogCanInterrupt());
     ${TWO_EFFECTS}`;
   assert.deepEqual(await warnings(program), []);
 });

@@ -5,7 +5,7 @@
 import { getU64, MalformedError } from "../codec/bytes.js";
 
 export const BLOCK_HEADER_BYTES = 64;
-export const BLOCK_VERSION = 1;
+export const BLOCK_VERSION_UNCOMPRESSED = 1;
 /** Version of a block with compressed entries. */
 export const BLOCK_VERSION_COMPRESSED = 2;
 export const BLOCK_VERSION_OFFSET = 8;
@@ -15,12 +15,12 @@ export const UNCOMPRESSED_LENGTH_OFFSET = 52;
 export const BLOCK_BYTES_MAX = 8 * 1024 * 1024;
 export const ENTRY_HEADER_BYTES = 6;
 /** A bit of a block's flags: the block contains a membership change. */
-export const FLAG_BLOCK_CONFIG = 1;
+export const FLAG_BLOCK_CONFIG_CHANGE = 1;
 /** A bit of a block's flags: its entries are of type `Metadata`, the placeholders that a witness stores. */
-export const FLAG_BLOCK_METADATA = 2;
+export const FLAG_BLOCK_METADATA_ONLY = 2;
 export const BLOCK_FLAGS_OFFSET = 9;
 /** A bit of an entry's flags: the entry has an explicit request key. */
-export const FLAG_ENTRY_KEY = 1;
+export const FLAG_ENTRY_REQUEST_KEY = 1;
 /** A bit of an entry's flags: the entry has the fields of a client session. */
 export const FLAG_ENTRY_SESSION = 2;
 
@@ -52,8 +52,9 @@ export function checkBlockFormat(bytes: Uint8Array): BlockSummary {
   if (count === 0) throw new MalformedError("block without entries");
   const blockFlags = view.getUint8(BLOCK_FLAGS_OFFSET);
   if (version === BLOCK_VERSION_COMPRESSED) return checkCompressed(view, count, blockFlags);
-  if (version !== BLOCK_VERSION) throw new MalformedError(`block version ${version}, expected ${BLOCK_VERSION}`);
-  const isMetadata = (blockFlags & FLAG_BLOCK_METADATA) !== 0;
+  if (version !== BLOCK_VERSION_UNCOMPRESSED)
+    throw new MalformedError(`block version ${version}, expected ${BLOCK_VERSION_UNCOMPRESSED}`);
+  const isMetadata = (blockFlags & FLAG_BLOCK_METADATA_ONLY) !== 0;
   let at = BLOCK_HEADER_BYTES;
   let configChanges = 0;
   for (let i = 0; i < count; i++) {
@@ -70,7 +71,7 @@ export function checkBlockFormat(bytes: Uint8Array): BlockSummary {
     at = next;
   }
   if (at !== bytes.length) throw new MalformedError("bytes after the last entry");
-  const hasConfigChange = (blockFlags & FLAG_BLOCK_CONFIG) !== 0;
+  const hasConfigChange = (blockFlags & FLAG_BLOCK_CONFIG_CHANGE) !== 0;
   if (hasConfigChange !== configChanges > 0) throw new MalformedError("config change flag does not match");
   return { count, hasConfigChange, isMetadata };
 }
@@ -98,10 +99,10 @@ function checkEmpty(view: DataView, at: number, ordinal: number): void {
  */
 function checkExplicit(view: DataView, at: number, ordinal: number): void {
   const flags = view.getUint8(at + 5);
-  if (flags > (FLAG_ENTRY_KEY | FLAG_ENTRY_SESSION))
+  if (flags > (FLAG_ENTRY_REQUEST_KEY | FLAG_ENTRY_SESSION))
     throw new MalformedError(`entry ${ordinal} has invalid flags ${flags}`);
   let from = at + ENTRY_HEADER_BYTES;
-  if (flags & FLAG_ENTRY_KEY) {
+  if (flags & FLAG_ENTRY_REQUEST_KEY) {
     getU64(view, from);
     getU64(view, from + 12);
     from += 20;
@@ -115,6 +116,6 @@ function checkExplicit(view: DataView, at: number, ordinal: number): void {
 /** Offset of the end of the entry at `at`. */
 export function entryEndOffset(view: DataView, at: number): number {
   const flags = view.getUint8(at + 5);
-  const head = ENTRY_HEADER_BYTES + (flags & FLAG_ENTRY_KEY ? 20 : 0) + (flags & FLAG_ENTRY_SESSION ? 24 : 0);
+  const head = ENTRY_HEADER_BYTES + (flags & FLAG_ENTRY_REQUEST_KEY ? 20 : 0) + (flags & FLAG_ENTRY_SESSION ? 24 : 0);
   return at + head + view.getUint32(at, true);
 }

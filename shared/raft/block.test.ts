@@ -8,13 +8,13 @@ import { MalformedError } from "../codec/bytes.js";
 import { crc32 } from "../codec/crc32.js";
 import {
   BlockBuilder,
+  buildSingleEntryBlockBody,
+  buildWitnessBlockBody,
   EntryType,
   entriesOf,
   parseBlock,
   parseForwardedBlockBody,
   sealBlock,
-  singleEntryBlockBody,
-  witnessBlockBody,
 } from "./block.js";
 
 const key = (sequence: number) => ({ replicaId: 3, incarnation: 7, sequence });
@@ -80,7 +80,7 @@ test("a changed byte and another shard are refused", () => {
 });
 
 test("explicit keys and sessions above 2^53 and unknown flags are refused when the block is opened (P59)", () => {
-  const body = singleEntryBlockBody(EntryType.Application, key(1), Buffer.from("x"), {
+  const body = buildSingleEntryBlockBody(EntryType.Application, key(1), Buffer.from("x"), {
     clientId: "0011223344556677",
     seriesId: 1,
     respondedTo: 0,
@@ -137,7 +137,7 @@ function mixed() {
 test("golden bytes of a metadata block: only config changes keep key and command", () => {
   const data = mixed();
   const at = { shardId: 5, firstIndex: 10, term: 2 };
-  const sealed = sealBlock(witnessBlockBody(data.clip(11, 11)), at);
+  const sealed = sealBlock(buildWitnessBlockBody(data.clip(11, 11)), at);
   assert.equal(
     Buffer.from(sealed.bytes).toString("hex"),
     [
@@ -160,14 +160,18 @@ test("golden bytes of a metadata block: only config changes keep key and command
       [12, EntryType.ConfigChange, 3, 102, undefined, 6],
     ],
   );
-  assert.deepEqual(sealBlock(witnessBlockBody(sealed), at).bytes, sealed.bytes, "of metadata it is the same again");
+  assert.deepEqual(
+    sealBlock(buildWitnessBlockBody(sealed), at).bytes,
+    sealed.bytes,
+    "of metadata it is the same again",
+  );
 });
 
 test("metadata next to data, with a command or a session, or proposed, is refused", () => {
   const at = { shardId: 5, firstIndex: 10, term: 2 };
   const flagged = (type: EntryType, cmd: string, flags: number, session = false) => {
     const end = { clientId: "0011223344556677", seriesId: 1, respondedTo: 0 };
-    const body = singleEntryBlockBody(type, key(1), Buffer.from(cmd), session ? end : undefined);
+    const body = buildSingleEntryBlockBody(type, key(1), Buffer.from(cmd), session ? end : undefined);
     body.bytes[9] = flags;
     return sealBlock(body, at).bytes;
   };
@@ -181,7 +185,7 @@ test("metadata next to data, with a command or a session, or proposed, is refuse
   ]) {
     assert.throws(() => parseBlock(bytes, 5), MalformedError);
   }
-  assert.throws(() => parseForwardedBlockBody(witnessBlockBody(mixed()).bytes), /cannot be proposed/);
+  assert.throws(() => parseForwardedBlockBody(buildWitnessBlockBody(mixed()).bytes), /cannot be proposed/);
 });
 
 test("random bytes cause at most a MalformedError", () => {

@@ -14,8 +14,8 @@
  *
  * An entry without flag 1 has the key (origin replicaId, origin incarnation, base sequence + its ordinal). All entries
  * of a block have the same term. Block flag 1 means that the block has a config change. Block flag 2 means that all
- * entries except config changes are Metadata entries, as witnesses store them (see `witnessBlockBody`). A block without
- * flag 2 has no Metadata entries. Version 2 has compressed entries: see compressed-block.ts.
+ * entries except config changes are Metadata entries, as witnesses store them (see `buildWitnessBlockBody`). A block
+ * without flag 2 has no Metadata entries. Version 2 has compressed entries: see compressed-block.ts.
  *
  * A block may be *clipped* to [first, last]: its bytes and their crc stay the same, but only the entries in that range
  * count. A BlockBody is a block that has no index and term yet.
@@ -28,20 +28,20 @@ import type { Index, RequestKey, ShardId, Term } from "../types/ids.js";
 import {
   BLOCK_FLAGS_OFFSET,
   BLOCK_HEADER_BYTES,
-  BLOCK_VERSION,
   BLOCK_VERSION_COMPRESSED,
   BLOCK_VERSION_OFFSET,
+  BLOCK_VERSION_UNCOMPRESSED,
   checkBlockFormat,
   ENTRY_HEADER_BYTES,
   EntryType,
   entryEndOffset,
-  FLAG_BLOCK_CONFIG,
-  FLAG_BLOCK_METADATA,
-  FLAG_ENTRY_KEY,
+  FLAG_BLOCK_CONFIG_CHANGE,
+  FLAG_BLOCK_METADATA_ONLY,
+  FLAG_ENTRY_REQUEST_KEY,
   FLAG_ENTRY_SESSION,
 } from "./block-check.js";
 
-export { BLOCK_BYTES_MAX, BLOCK_HEADER_BYTES, BLOCK_VERSION, EntryType } from "./block-check.js";
+export { BLOCK_BYTES_MAX, BLOCK_HEADER_BYTES, BLOCK_VERSION_UNCOMPRESSED, EntryType } from "./block-check.js";
 
 const NO_COMMAND = new Uint8Array(0);
 /** Up to this length a loop copies faster than `set`. */
@@ -121,10 +121,10 @@ export class EntryBlock {
 
   /**
    * True if the block has the form that witnesses store, in which only config changes keep their content. See
-   * `witnessBlockBody`.
+   * `buildWitnessBlockBody`.
    */
   get isMetadata(): boolean {
-    return ((this.bytes[BLOCK_FLAGS_OFFSET] ?? 0) & FLAG_BLOCK_METADATA) !== 0;
+    return ((this.bytes[BLOCK_FLAGS_OFFSET] ?? 0) & FLAG_BLOCK_METADATA_ONLY) !== 0;
   }
 
   /** True if the entries must be expanded before they can be read: see compressed-block.ts. */
@@ -187,7 +187,7 @@ export class BlockBuilder {
     let at = this.#length;
     view.setUint32(at, cmd.length, true);
     bytes[at + 4] = type;
-    bytes[at + 5] = (key === undefined ? 0 : FLAG_ENTRY_KEY) | (session === undefined ? 0 : FLAG_ENTRY_SESSION);
+    bytes[at + 5] = (key === undefined ? 0 : FLAG_ENTRY_REQUEST_KEY) | (session === undefined ? 0 : FLAG_ENTRY_SESSION);
     at += ENTRY_HEADER_BYTES;
     if (key !== undefined) {
       setU64(view, at, key.replicaId);
@@ -213,8 +213,8 @@ export class BlockBuilder {
     assert(this.#count > 0, "a block has at least one entry");
     const view = this.#view;
     view.setUint32(4, this.#length, true);
-    view.setUint8(8, BLOCK_VERSION);
-    view.setUint8(BLOCK_FLAGS_OFFSET, this.#hasConfigChange ? FLAG_BLOCK_CONFIG : 0);
+    view.setUint8(8, BLOCK_VERSION_UNCOMPRESSED);
+    view.setUint8(BLOCK_FLAGS_OFFSET, this.#hasConfigChange ? FLAG_BLOCK_CONFIG_CHANGE : 0);
     view.setUint32(12, this.#count, true);
     setU64(view, 40, this.#firstKey.replicaId);
     view.setUint32(48, this.#firstKey.incarnation, true);
@@ -242,7 +242,7 @@ export class BlockBuilder {
 }
 
 /** Returns a `BlockBody` (a block without index and term) that has one entry. */
-export function singleEntryBlockBody(
+export function buildSingleEntryBlockBody(
   type: EntryType,
   key: RequestKey,
   cmd: Uint8Array,
@@ -259,7 +259,7 @@ export function singleEntryBlockBody(
  * its command, request key and session. The caller must pass the result to `sealBlock`, with `block.baseIndex` and the
  * block's term.
  */
-export function witnessBlockBody(block: EntryBlock): BlockBody {
+export function buildWitnessBlockBody(block: EntryBlock): BlockBody {
   const builder = new BlockBuilder();
   const { bytes, term, hasConfigChange, baseIndex: index, baseCount: count } = block;
   const whole = new EntryBlock(
@@ -282,7 +282,7 @@ export function witnessBlockBody(block: EntryBlock): BlockBody {
   }
   const body = builder.finish();
   const view = new DataView(body.bytes.buffer, body.bytes.byteOffset, body.bytes.byteLength);
-  view.setUint8(BLOCK_FLAGS_OFFSET, view.getUint8(BLOCK_FLAGS_OFFSET) | FLAG_BLOCK_METADATA);
+  view.setUint8(BLOCK_FLAGS_OFFSET, view.getUint8(BLOCK_FLAGS_OFFSET) | FLAG_BLOCK_METADATA_ONLY);
   return body;
 }
 
@@ -384,7 +384,7 @@ export class EntryCursor {
     const flags = view.getUint8(start + 5);
     let at = start + ENTRY_HEADER_BYTES;
     const key = new BlankKey();
-    if (flags & FLAG_ENTRY_KEY) {
+    if (flags & FLAG_ENTRY_REQUEST_KEY) {
       key.replicaId = getU64(view, at);
       key.incarnation = view.getUint32(at + 8, true);
       key.sequence = getU64(view, at + 12);

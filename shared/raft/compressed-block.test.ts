@@ -7,12 +7,12 @@ import { crc32 } from "../codec/crc32.js";
 import {
   BLOCK_BYTES_MAX,
   BlockBuilder,
+  buildWitnessBlockBody,
   EntryType,
   entriesOf,
   parseBlock,
   parseForwardedBlockBody,
   sealBlock,
-  witnessBlockBody,
 } from "./block.js";
 import { compressBlockBody, isCompressedBlock, uncompressBlock, uncompressBlockBytes } from "./compressed-block.js";
 
@@ -57,7 +57,7 @@ test("entries are restored unchanged, from complete and from clipped blocks", ()
   assert.deepEqual([...entriesOf(uncompressBlock(clipped, uncompress))], [...entriesOf(plain.clip(11, 11))]);
   assert.equal(uncompressBlock(plain, uncompress), plain);
   // The metadata for a witness can be created without expanding the entries.
-  const metadata = [...entriesOf(sealBlock(witnessBlockBody(opened), AT))];
+  const metadata = [...entriesOf(sealBlock(buildWitnessBlockBody(opened), AT))];
   assert.deepEqual(
     metadata.map(({ type, cmd }) => [type, cmd.length]),
     [

@@ -11,9 +11,9 @@ import { MalformedError } from "../codec/bytes.js";
 import { type BlockBody, EntryBlock } from "./block.js";
 import {
   BLOCK_HEADER_BYTES,
-  BLOCK_VERSION,
   BLOCK_VERSION_COMPRESSED,
   BLOCK_VERSION_OFFSET,
+  BLOCK_VERSION_UNCOMPRESSED,
   checkBlockFormat,
   UNCOMPRESSED_LENGTH_OFFSET,
 } from "./block-check.js";
@@ -31,7 +31,7 @@ export type Uncompress = (bytes: Uint8Array, bytesMax: number) => Uint8Array;
  * than `savedBytesMin`.
  */
 export function compressBlockBody(body: BlockBody, compress: Compress, savedBytesMin = 1): BlockBody {
-  if (body.hasConfigChange || body.bytes[BLOCK_VERSION_OFFSET] !== BLOCK_VERSION) return body;
+  if (body.hasConfigChange || body.bytes[BLOCK_VERSION_OFFSET] !== BLOCK_VERSION_UNCOMPRESSED) return body;
   const packed = compress(body.bytes.subarray(BLOCK_HEADER_BYTES));
   if (BLOCK_HEADER_BYTES + packed.length > body.bytes.length - savedBytesMin) return body;
   const bytes = new Uint8Array(BLOCK_HEADER_BYTES + packed.length);
@@ -75,7 +75,7 @@ export function uncompressBlockBytes(compressed: Uint8Array, uncompress: Uncompr
   const view = new DataView(bytes.buffer);
   view.setUint32(0, 0, true);
   view.setUint32(4, length, true);
-  view.setUint8(BLOCK_VERSION_OFFSET, BLOCK_VERSION);
+  view.setUint8(BLOCK_VERSION_OFFSET, BLOCK_VERSION_UNCOMPRESSED);
   view.setUint32(UNCOMPRESSED_LENGTH_OFFSET, 0, true);
   const plain = checkBlockFormat(bytes);
   if (plain.count !== count || plain.hasConfigChange) throw new MalformedError("compressed block with other entries");

@@ -332,7 +332,7 @@ export function isWitnessSnapshot(meta: SnapshotMeta): boolean {
 }
 
 /** Returns the form of a snapshot that is sent to a witness: position and membership, but no file. */
-export function witnessSnapshot(meta: SnapshotMeta): SnapshotMeta {
+export function toWitnessSnapshotMeta(meta: SnapshotMeta): SnapshotMeta {
   return { ...meta, sizeBytes: 0, directory: "" };
 }
 

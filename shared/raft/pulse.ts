@@ -10,7 +10,7 @@ import type { ReplicaId, ShardId, Term } from "../types/ids.js";
  * Two hosts compare their quiescent shards by a digest, which divides the shards into this many groups. After a
  * mismatch, only the shards of the groups that differ need to be listed.
  */
-export const QUIESCENT_DIGEST_GROUPS = 16;
+export const QUIESCENT_DIGEST_GROUP_COUNT = 16;
 
 /**
  * A quiescent shard (one that is idle and sends no heartbeats), as known to the leader's host and to the host of one

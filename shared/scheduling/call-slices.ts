@@ -47,7 +47,7 @@ const ACCEPT_BUDGETS = 4;
 const RANK_STEP_MAX_MS = 200;
 
 /** A job queue that gets its time slices from `CallScheduler`. Only `CallScheduler` changes `spentMs` and `rank`. */
-export interface ScheduledQueue {
+export interface TimeSlicedJobQueue {
   readonly shardId: ShardId;
   /** Time that the queue has used in the current event loop iteration. */
   spentMs: number;
@@ -62,8 +62,8 @@ export class CallScheduler {
   readonly meter: OverloadMeter;
   readonly #timers: Env["timers"];
   readonly #silenceMaxMs: () => number;
-  readonly #waiting = new Set<ScheduledQueue>();
-  #charged: ScheduledQueue[] = [];
+  readonly #waiting = new Set<TimeSlicedJobQueue>();
+  #charged: TimeSlicedJobQueue[] = [];
   /**
    * Time that all queues have used since the budgets were last reset. The budgets are reset only after a budget has run
    * out or a queue has had to wait. All other event loop iterations therefore need no timer.
@@ -93,7 +93,7 @@ export class CallScheduler {
     this.#silenceMaxMs = silenceMaxMs;
   }
 
-  hasTime(queue: ScheduledQueue): boolean {
+  hasTime(queue: TimeSlicedJobQueue): boolean {
     return !this.#isInSlice && queue.spentMs < this.#queueMs && this.#spentMs < this.#hostMs;
   }
 
@@ -104,10 +104,10 @@ export class CallScheduler {
   }
 
   /**
-   * Call this when a server has accepted a connection. The event loop accepts only one connection per iteration, so
-   * iterations of 20 ms would admit 50 callers per second. The other callers would wait in the kernel, where nobody can
-   * reject them. So queued calls pause until an iteration accepts no connection, but for no longer than
-   * `ACCEPT_BUDGETS` allows.
+   * Call this when a server has accepted a connection. The event loop accepts only one connection per iteration. For
+   * example, if queued calls make each iteration take 20 ms, only 50 callers per second get in. The other callers wait
+   * in the kernel, where nobody can reject them. To keep iterations short, queued calls therefore pause until an
+   * iteration accepts no connection, but for no longer than `ACCEPT_BUDGETS` allows.
    */
   onAccepted(): void {
     this.#hasAccepted = this.#scheduledMs !== undefined;
@@ -122,7 +122,7 @@ export class CallScheduler {
     return startMs + this.#queueMs;
   }
 
-  end(queue: ScheduledQueue, startMs: TimeMs): void {
+  end(queue: TimeSlicedJobQueue, startMs: TimeMs): void {
     this.#isInSlice = false;
     this.charge(queue, this.now() - startMs);
   }
@@ -131,7 +131,7 @@ export class CallScheduler {
    * Deducts the time that application code has run from the budgets of the queue and the host. Does nothing during a
    * time slice, because `end` charges the whole slice.
    */
-  charge(queue: ScheduledQueue, tookMs: number): void {
+  charge(queue: TimeSlicedJobQueue, tookMs: number): void {
     if (this.#isInSlice || tookMs <= 0) return;
     if (queue.spentMs === 0) this.#charged.push(queue);
     queue.spentMs += tookMs;
@@ -151,7 +151,7 @@ export class CallScheduler {
   }
 
   /** Schedules one call of `queue.resume()` for a later event loop iteration. */
-  wait(queue: ScheduledQueue): void {
+  wait(queue: TimeSlicedJobQueue): void {
     this.#waiting.add(queue);
     this.#schedule();
   }

@@ -12,13 +12,13 @@ import { AsyncResource } from "node:async_hooks";
 import { OpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
 import type { ShardId, TimeMs } from "../types/ids.js";
-import type { CallScheduler, ScheduledQueue } from "./call-slices.js";
+import type { CallScheduler, TimeSlicedJobQueue } from "./call-slices.js";
 import { QueueLoadShedder } from "./queue-wait.js";
 
 /** How often the queue checks the deadlines and abort signals of the jobs that wait behind the first job. */
 const SWEEP_MS = 50;
 
-/** The deadline and the abort signal of a job in a `ShardQueue`. */
+/** The deadline and the abort signal of a job in a `ShardJobQueue`. */
 export interface JobDeadline {
   readonly deadlineMs: TimeMs;
   /**
@@ -32,7 +32,7 @@ export interface JobDeadline {
   readonly isAdmissionOnly?: boolean;
 }
 
-/** One call, or a batch of calls, that runs application code in a `ShardQueue`. */
+/** One call, or a batch of calls, that runs application code in a `ShardJobQueue`. */
 export interface ShardQueueJob {
   /** The job's deadline and abort signal. Undefined if the job must never be rejected. */
   readonly limit: JobDeadline | undefined;
@@ -63,7 +63,7 @@ interface Entry {
 }
 
 /** Runs one shard's jobs of one kind in order, within the host's time budgets, and rejects those that are too late. */
-export class ShardQueue implements ScheduledQueue {
+export class ShardJobQueue implements TimeSlicedJobQueue {
   readonly shardId: ShardId;
   spentMs = 0;
   rank = 0;

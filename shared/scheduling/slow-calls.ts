@@ -6,7 +6,7 @@ import type { Logger } from "../env/env.js";
 import { LogRateLimiter } from "../env/line-budget.js";
 
 /** A call is slow if it runs this long. */
-export const SLOW_RUN_MS = 200;
+export const SLOW_CALL_RUN_TIME_MS = 200;
 /** A call is also slow if waiting, running and committing take this long together. */
 const SLOW_TOTAL_MS = 1_000;
 const PERIOD_MS = 60_000;
@@ -25,7 +25,7 @@ export interface SlowCall {
 
 /** True if a call ran for so long, or took so long in total, that it should be logged. */
 export function isSlowCall(runMs: number, totalMs: number): boolean {
-  return runMs >= SLOW_RUN_MS || totalMs >= SLOW_TOTAL_MS;
+  return runMs >= SLOW_CALL_RUN_TIME_MS || totalMs >= SLOW_TOTAL_MS;
 }
 
 /** Logs slow calls, with a rate limit. */
@@ -38,7 +38,7 @@ export class SlowCallLogger {
   }
 
   log(call: SlowCall, nowMs: number): void {
-    const hasBlocked = call.runMs >= SLOW_RUN_MS;
+    const hasBlocked = call.runMs >= SLOW_CALL_RUN_TIME_MS;
     // Log lines are rate-limited by key. The many calls that only waited share one key, so that their log lines never
     // suppress the line about the slow call that delayed them.
     const leftOut = this.#budget.take(hasBlocked ? `${call.type}.${call.method}` : "waited", nowMs);

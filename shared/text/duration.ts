@@ -43,7 +43,7 @@ export function roundedDurationText(ms: number, round: (value: number) => number
 }
 
 /** Formats an age for a table, where small differences matter. For example, 1500 becomes "1.5 s". */
-export function ageText(ms: number): string {
+export function decimalDurationText(ms: number): string {
   if (ms < 1_000) return `${Math.round(ms)} ms`;
   if (ms < 60_000) return `${(ms / 1_000).toFixed(1)} s`;
   return ms < 3_600_000 ? `${Math.round(ms / 60_000)} min` : `${(ms / 3_600_000).toFixed(1)} h`;

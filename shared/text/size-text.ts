@@ -5,7 +5,7 @@ import { roundedDurationText } from "./duration.js";
 const UNITS = ["B", "kB", "MB", "GB", "TB", "PB"] as const;
 
 /** 1234567 → "1.2 MB". */
-export function bytesText(bytes: number): string {
+export function byteSizeText(bytes: number): string {
   let power = 0;
   let scaled = bytes;
   while (scaled >= 999.5 && power < UNITS.length - 1) {
@@ -26,6 +26,6 @@ export function transferTimeLeftMs({ sentBytes, totalBytes, bytesPerSecond }: Sn
  * or remaining time that is unknown.
  */
 export function transferProgressText(sentBytes: number, totalBytes: number, leftMs: number): string {
-  const total = totalBytes === 0 ? "" : ` of ${bytesText(totalBytes)}`;
-  return `${bytesText(sentBytes)}${total}${leftMs === 0 ? "" : `, about ${roundedDurationText(leftMs, Math.ceil)} left`}`;
+  const total = totalBytes === 0 ? "" : ` of ${byteSizeText(totalBytes)}`;
+  return `${byteSizeText(sentBytes)}${total}${leftMs === 0 ? "" : `, about ${roundedDurationText(leftMs, Math.ceil)} left`}`;
 }

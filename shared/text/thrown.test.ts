@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { fc } from "../../test/kit/fast-check.js";
-import { DESCRIBED_ERRORS_MAX, describeThrown, errorLogFields } from "./thrown.js";
+import { describeThrown, ERRORS_PER_DESCRIPTION_MAX, errorLogFields } from "./thrown.js";
 
 const errorWith = (message: string, more: object): Error => Object.assign(new Error(message), more);
 const fail = (): never => {
@@ -38,11 +38,11 @@ test("neither a long message nor a long chain hides the root cause", () => {
   const long = describeThrown(errorWith("x".repeat(1e6), { status: 500, cause: root }), 300);
   assert.match(long, /^Error: x+… \(status 500\); caused by Error: root \(code EROOT\)$/);
   assert.equal(long.length, 300);
-  for (const length of [DESCRIBED_ERRORS_MAX, DESCRIBED_ERRORS_MAX + 1, 50]) {
+  for (const length of [ERRORS_PER_DESCRIPTION_MAX, ERRORS_PER_DESCRIPTION_MAX + 1, 50]) {
     let chain = root;
     for (let links = 1; links < length; links++) chain = new Error("wrapped", { cause: chain });
     const text = describeThrown(chain, 1_000);
-    const more = length === DESCRIBED_ERRORS_MAX ? "wrapped" : `; ${length - DESCRIBED_ERRORS_MAX} more`;
+    const more = length === ERRORS_PER_DESCRIPTION_MAX ? "wrapped" : `; ${length - ERRORS_PER_DESCRIPTION_MAX} more`;
     assert.ok(text.endsWith(`${more}; caused by Error: root (code EROOT)`), text);
   }
 });

@@ -8,7 +8,7 @@
 import { isError } from "../kinds.js";
 
 /** Maximum number of errors in one description, counting the thrown error, its causes and AggregateError members. */
-export const DESCRIBED_ERRORS_MAX = 8;
+export const ERRORS_PER_DESCRIPTION_MAX = 8;
 /**
  * A description shows at most this many members of one AggregateError, so that the AggregateError's cause also fits.
  */
@@ -93,7 +93,9 @@ function loggableError(thrown: unknown, seen = new Set<unknown>()): Error {
     else if (typeof value === "number" || typeof value === "boolean") Reflect.set(copy, key, value);
   }
   const copyOf = (inner: unknown): Error[] =>
-    inner === undefined || seen.has(inner) || seen.size >= DESCRIBED_ERRORS_MAX ? [] : [loggableError(inner, seen)];
+    inner === undefined || seen.has(inner) || seen.size >= ERRORS_PER_DESCRIPTION_MAX
+      ? []
+      : [loggableError(inner, seen)];
   const [cause] = copyOf(causeOf(thrown));
   if (cause !== undefined) hide("cause", cause);
   const errors = membersOf(thrown).first.flatMap(copyOf);
@@ -108,14 +110,14 @@ function addLinks(links: Link[], thrown: unknown, before: string, seen: Set<unkn
   if (count > first.length) facts.push(`${count} errors`);
   links.push({ before, message: messageOf(thrown), after: facts.length === 0 ? "" : ` (${facts.join(", ")})` });
   for (const [at, member] of first.entries()) {
-    if (links.length < DESCRIBED_ERRORS_MAX - 1 && !seen.has(member))
+    if (links.length < ERRORS_PER_DESCRIPTION_MAX - 1 && !seen.has(member))
       addLinks(links, member, `; error ${at + 1}: `, seen);
   }
   let cause = causeOf(thrown);
-  if (cause === undefined || seen.has(cause) || links.length >= DESCRIBED_ERRORS_MAX) return;
+  if (cause === undefined || seen.has(cause) || links.length >= ERRORS_PER_DESCRIPTION_MAX) return;
   let skipped = 0;
   // If the description has space for only one more error, skip ahead to the root cause.
-  while (links.length === DESCRIBED_ERRORS_MAX - 1 && skipped < DEPTH_MAX) {
+  while (links.length === ERRORS_PER_DESCRIPTION_MAX - 1 && skipped < DEPTH_MAX) {
     const next = causeOf(cause);
     if (next === undefined || seen.add(cause).has(next)) break;
     cause = next;

@@ -20,7 +20,7 @@ export const CALLER_ROLES = ["read", "data", "operate", "admin", "web"] as const
 export type Role = (typeof CALLER_ROLES)[number];
 
 /** The identity of a caller, from its certificate or token. */
-export interface Caller {
+export interface CallerIdentity {
   readonly name: string;
   readonly role: Role;
   /** True for a host or master of the deployment, which may forward calls on behalf of other callers. */
@@ -31,7 +31,7 @@ export interface Caller {
  * The extended key usages that mark the certificate of a host or master: the object identifiers of serverAuth and
  * clientAuth.
  */
-export const HOST_KEY_USAGES = ["1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2"] as const;
+export const HOST_EXTENDED_KEY_USAGE_OIDS = ["1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2"] as const;
 
 /** Prefix of organizational units that name a role, as in drumline-read. */
 const UNIT_PREFIX = "drumline-";
@@ -53,14 +53,14 @@ type Shown = Pick<PeerCertificate, "subject" | "ext_key_usage">;
 
 /** True for the certificate of a host or master. The certificate chain must already be verified. */
 export function isHostCertificate({ ext_key_usage: purposes }: Pick<Shown, "ext_key_usage">): boolean {
-  return HOST_KEY_USAGES.every((purpose) => purposes?.includes(purpose) === true);
+  return HOST_EXTENDED_KEY_USAGE_OIDS.every((purpose) => purposes?.includes(purpose) === true);
 }
 
 /**
  * Returns the identity of a certificate, whose chain must already be verified. Returns undefined if the certificate
  * names several roles, or if an organizational unit starts with `UNIT_PREFIX` but names no valid role.
  */
-export function callerOf(certificate: Shown): Caller | undefined {
+export function callerForCertificate(certificate: Shown): CallerIdentity | undefined {
   const { CN, OU } = certificate.subject;
   const name = [CN].flat()[0] ?? "";
   if (isHostCertificate(certificate)) return { name, role: "admin", isHost: true };

@@ -4,8 +4,8 @@ export { hasCertificateExpired } from "./connection-expiry.js";
 export { CertificateExpiryWatch } from "./expiry.js";
 export {
   CALLER_ROLES,
-  type Caller,
-  callerOf,
+  type CallerIdentity,
+  callerForCertificate,
   isCallerRole,
   isHostCertificate,
   type Role,
@@ -22,4 +22,4 @@ export {
 } from "./material.js";
 export { MessageSigner, type Signature } from "./message-keys.js";
 export { TlsPeers } from "./peers.js";
-export { callerForToken, openTokens, type WatchedTokens } from "./tokens.js";
+export { callerForToken, openTokenFile, type WatchedTokenFile } from "./tokens.js";

@@ -6,8 +6,8 @@
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import { checkServerIdentity, createSecureContext, type DetailedPeerCertificate, type SecureContext } from "node:tls";
 import { errorText, OpError } from "../errors.js";
-import { HOST_KEY_USAGES } from "./identity.js";
-import { throwInvalidFile, type WatchedFileContents } from "./watched.js";
+import { HOST_EXTENDED_KEY_USAGE_OIDS } from "./identity.js";
+import { throwInvalidConfigFile, type WatchedFileContents } from "./watched.js";
 
 /** PEM files of a host or master. */
 export interface CertificateFiles {
@@ -71,7 +71,7 @@ const CHAIN_MAX = 10;
 export function loadTlsMaterial(contents: Pem, options: TlsMaterialOptions): TlsMaterial {
   const [ca, cert, key] = [contents.caFile?.bytes, contents.certFile?.bytes, contents.keyFile?.bytes];
   const { caFile, certFile = "" } = options.files;
-  if (ca === undefined) return throwInvalidFile("caFile", caFile, "is not there", "PEM certificates");
+  if (ca === undefined) return throwInvalidConfigFile("caFile", caFile, "is not there", "PEM certificates");
   const authorities = parsePemCertificates("caFile", caFile, ca);
   if ((cert === undefined) !== (key === undefined)) {
     throw new OpError("DL_ERR_INVALID_CONFIG", "certFile and keyFile must be used together: give both or none");
@@ -90,7 +90,7 @@ export function loadTlsMaterial(contents: Pem, options: TlsMaterialOptions): Tls
     const caExpiresAtMs = own === undefined ? Number.POSITIVE_INFINITY : issuersExpiry(own.chain, authorities);
     return { pem, context: createSecureContext(pem), expiresAtMs, caExpiresAtMs };
   } catch (error) {
-    return throwInvalidFile(
+    return throwInvalidConfigFile(
       "certFile",
       certFile,
       `cannot be used (${errorText(error)})`,
@@ -207,29 +207,30 @@ function checkOwn(
 ): X509Certificate {
   const { caFile, certFile = "", keyFile = "" } = files;
   const [own, ...between] = chain;
-  if (own === undefined) return throwInvalidFile("certFile", certFile, "holds no certificate", "a PEM certificate");
+  if (own === undefined)
+    return throwInvalidConfigFile("certFile", certFile, "holds no certificate", "a PEM certificate");
   const privateKey = keyOf(keyFile, key);
   if (!own.checkPrivateKey(privateKey)) {
     if (between.some((one) => one.checkPrivateKey(privateKey))) {
-      throwInvalidFile(
+      throwInvalidConfigFile(
         "certFile",
         certFile,
         `begins with another certificate than that of ${keyFile}`,
         "that one first, then its CA",
       );
     }
-    throwInvalidFile("keyFile", keyFile, `does not belong to ${certFile}`, "the private key of that certificate");
+    throwInvalidConfigFile("keyFile", keyFile, `does not belong to ${certFile}`, "the private key of that certificate");
   }
   checkDates(certFile, own, wallClockMs);
   if (!isSignedBy(own, between, authorities)) {
     // Node has no `issuer` for a self-signed certificate with an empty subject.
     const issuer = (own.issuer ?? "").replaceAll("\n", ", ");
-    throwInvalidFile("certFile", certFile, `is not signed by a CA of ${caFile}`, `the CA "${issuer}" there`);
+    throwInvalidConfigFile("certFile", certFile, `is not signed by a CA of ${caFile}`, `the CA "${issuer}" there`);
   }
   const purposes: readonly string[] = own.keyUsage ?? [];
-  if (use === "host" && !HOST_KEY_USAGES.every((purpose) => purposes.includes(purpose))) {
+  if (use === "host" && !HOST_EXTENDED_KEY_USAGE_OIDS.every((purpose) => purposes.includes(purpose))) {
     const expected = "extendedKeyUsage serverAuth and clientAuth: they distinguish hosts and masters from clients";
-    throwInvalidFile("certFile", certFile, "is not a host's certificate", expected);
+    throwInvalidConfigFile("certFile", certFile, "is not a host's certificate", expected);
   }
   return own;
 }
@@ -242,11 +243,11 @@ const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE---
  */
 export function parsePemCertificates(name: string, path: string, pem: Buffer): X509Certificate[] {
   const texts = pem.toString("latin1").match(PEM_CERTIFICATE) ?? [];
-  if (texts.length === 0) throwInvalidFile(name, path, "holds no certificate", "PEM certificates");
+  if (texts.length === 0) throwInvalidConfigFile(name, path, "holds no certificate", "PEM certificates");
   try {
     return texts.map((text) => new X509Certificate(text));
   } catch (error) {
-    return throwInvalidFile(name, path, `is damaged (${errorText(error)})`, "PEM certificates");
+    return throwInvalidConfigFile(name, path, `is damaged (${errorText(error)})`, "PEM certificates");
   }
 }
 
@@ -259,15 +260,20 @@ function keyOf(path: string, pem: Buffer): KeyObject {
     return createPrivateKey(pem);
   } catch {
     // The parser's message might contain parts of the key, which must not appear in logs.
-    return throwInvalidFile("keyFile", path, "holds no private key that can be read", "a PEM key without a passphrase");
+    return throwInvalidConfigFile(
+      "keyFile",
+      path,
+      "holds no private key that can be read",
+      "a PEM key without a passphrase",
+    );
   }
 }
 
 function checkDates(path: string, { validFrom, validTo }: X509Certificate, wallClockMs: number): void {
   if (wallClockMs > Date.parse(validTo))
-    throwInvalidFile("certFile", path, `expired on ${validTo}`, "a renewed certificate");
+    throwInvalidConfigFile("certFile", path, `expired on ${validTo}`, "a renewed certificate");
   if (wallClockMs < Date.parse(validFrom)) {
-    throwInvalidFile(
+    throwInvalidConfigFile(
       "certFile",
       path,
       `is not valid before ${validFrom}`,

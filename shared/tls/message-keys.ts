@@ -6,7 +6,7 @@
 import { createPrivateKey, type KeyObject, sign, verify, X509Certificate } from "node:crypto";
 import { errorText } from "../errors.js";
 import type { Certificates } from "./certificates.js";
-import { HOST_KEY_USAGES } from "./identity.js";
+import { HOST_EXTENDED_KEY_USAGE_OIDS } from "./identity.js";
 import { findCertificateChain, parsePemCertificates, type TlsMaterial } from "./material.js";
 import type { FileWatchEnv } from "./watched.js";
 
@@ -127,7 +127,9 @@ function checkChain(
   // Every issuer must be a CA. Otherwise a client could issue a host certificate with its own key.
   const mayIssue = (issuer: X509Certificate): boolean =>
     issuer.ca || (authorities.includes(issuer) && isVersion1(issuer));
-  if (!chain?.slice(1).every((issuer) => mayIssue(issuer) && isForHosts(issuer.keyUsage ?? HOST_KEY_USAGES))) {
+  if (
+    !chain?.slice(1).every((issuer) => mayIssue(issuer) && isForHosts(issuer.keyUsage ?? HOST_EXTENDED_KEY_USAGE_OIDS))
+  ) {
     return `the certificate of ${name} is not issued by a CA of tlsCa`;
   }
   if (!isForHosts(own.keyUsage ?? [])) return `the certificate of ${name} is a client's, not a host's`;
@@ -163,7 +165,7 @@ function validFirst(certificates: readonly X509Certificate[], nowMs: number): X5
  * `X509Certificate.keyUsage`, which despite its name contains the extended key usage.
  */
 function isForHosts(purposes: readonly string[]): boolean {
-  return HOST_KEY_USAGES.every((purpose) => purposes.includes(purpose));
+  return HOST_EXTENDED_KEY_USAGE_OIDS.every((purpose) => purposes.includes(purpose));
 }
 
 /**

@@ -9,7 +9,7 @@ import { connect, createServer } from "node:tls";
 import { TestCa } from "../../test/kit/certificates.js";
 import { type Logger, noMetrics, silentLogger } from "../env/env.js";
 import { createRealEnv } from "../env/real-env.js";
-import { callerForToken, callerOf, openCertificates, openTokens } from "./index.js";
+import { callerForCertificate, callerForToken, openCertificates, openTokenFile } from "./index.js";
 
 const ca = new TestCa();
 after(() => ca.remove());
@@ -115,7 +115,7 @@ test("files that could not be used are retried: after a corrected mode, or when 
   const [revoked, fresh] = ["r".repeat(32), "f".repeat(32)];
   const tokenFile = ca.path("rotated");
   writeFileSync(tokenFile, `admin ann ${revoked}\n`, { mode: 0o600 });
-  const tokens = openTokens(tokenFile, env);
+  const tokens = openTokenFile(tokenFile, env);
   writeFileSync(tokenFile, `admin ann ${fresh}\n`);
   chmodSync(tokenFile, 0o644);
   await tokens.look();
@@ -224,7 +224,10 @@ test("a host is identified by its extended key usage, and other callers by an or
     ...(OU === undefined ? {} : { OU }),
   });
   const roleOf = (OU?: string | string[], ext_key_usage: string[] = both.slice(1)): string | undefined => {
-    const caller = callerOf({ subject: subject(OU) as Parameters<typeof callerOf>[0]["subject"], ext_key_usage });
+    const caller = callerForCertificate({
+      subject: subject(OU) as Parameters<typeof callerForCertificate>[0]["subject"],
+      ext_key_usage,
+    });
     return caller === undefined ? undefined : `${caller.role}${caller.isHost ? " host" : ""}`;
   };
   assert.equal(roleOf("drumline-read", both), "admin host");
@@ -241,7 +244,7 @@ test("tokens: only in a private file, never in an error; a removed one becomes i
   const file = ca.path("tokens");
   const [first, second] = ["a".repeat(32), "b".repeat(40)];
   writeFileSync(file, `# people\n\nread grafana ${first}\noperate  ann\t${second}\n`, { mode: 0o644 });
-  const open = () => openTokens(file, createRealEnv());
+  const open = () => openTokenFile(file, createRealEnv());
   assert.throws(open, /tokenFile .*tokens has mode 644, expected 600/);
   chmodSync(file, 0o600);
   const tokens = open();
@@ -274,7 +277,7 @@ test("a rejected file is reported, also by a metric, until it is valid again", a
   writeFileSync(path, `admin ann ${"a".repeat(32)}\n`, { mode: 0o600 });
   const values: number[] = [];
   const gauge = () => ({ ...noMetrics.gauge("", ""), set: (value: number) => void values.push(value) });
-  const tokens = openTokens(path, { ...createRealEnv({ logger: silentLogger }), metrics: { ...noMetrics, gauge } });
+  const tokens = openTokenFile(path, { ...createRealEnv({ logger: silentLogger }), metrics: { ...noMetrics, gauge } });
   chmodSync(path, 0o644);
   await tokens.look();
   assert.match(tokens.refusal ?? "", /^the previous tokens stay in force.* has mode 644/);

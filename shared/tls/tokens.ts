@@ -10,8 +10,8 @@
 import { createHash } from "node:crypto";
 import { OpError } from "../errors.js";
 import { decodeTextFile } from "../input/input-text.js";
-import { CALLER_ROLES, type Caller, isCallerRole } from "./identity.js";
-import { type FileWatchEnv, throwInvalidFile, type WatchedFileContents, WatchedFiles } from "./watched.js";
+import { CALLER_ROLES, type CallerIdentity, isCallerRole } from "./identity.js";
+import { type FileWatchEnv, throwInvalidConfigFile, type WatchedFileContents, WatchedFiles } from "./watched.js";
 
 /** Minimum length of a token, because shorter tokens could be guessed. */
 const TOKEN_CHARS_MIN = 32;
@@ -19,22 +19,22 @@ const TOKEN_CHARS_MIN = 32;
 const FORBIDDEN_MODE = 0o027;
 
 /** Maps the hash of each token to the caller that owns the token. */
-export type TokenTable = ReadonlyMap<string, Caller>;
+export type CallersByTokenHash = ReadonlyMap<string, CallerIdentity>;
 /** The tokens from the token file, which is reloaded when it changes. */
-export type WatchedTokens = WatchedFiles<"tokenFile", TokenTable>;
+export type WatchedTokenFile = WatchedFiles<"tokenFile", CallersByTokenHash>;
 
 /**
  * Reads the token file immediately, and returns an object that can reload it when it changes. Throws
  * DL_ERR_INVALID_CONFIG, which names the line and what is expected.
  */
-export function openTokens(tokenFile: string, env: FileWatchEnv): WatchedTokens {
-  const make = ({ tokenFile: file }: WatchedFileContents<"tokenFile">): TokenTable => {
+export function openTokenFile(tokenFile: string, env: FileWatchEnv): WatchedTokenFile {
+  const make = ({ tokenFile: file }: WatchedFileContents<"tokenFile">): CallersByTokenHash => {
     if (file === undefined) {
       env.logger.warn({ tokenFile }, "the token file is missing, so all tokens are refused until it is back");
       return new Map();
     }
     if ((file.mode & FORBIDDEN_MODE) !== 0) {
-      throwInvalidFile("tokenFile", tokenFile, `has mode ${file.mode.toString(8)}`, "600: it holds secrets");
+      throwInvalidConfigFile("tokenFile", tokenFile, `has mode ${file.mode.toString(8)}`, "600: it holds secrets");
     }
     return tableOf(tokenFile, decodeTextFile(file.bytes, `tokenFile ${tokenFile}`));
   };
@@ -45,12 +45,12 @@ export function openTokens(tokenFile: string, env: FileWatchEnv): WatchedTokens 
  * Returns the owner of the token; undefined if it is unknown. Looks the token up by hash, so the lookup time reveals
  * nothing about the token.
  */
-export function callerForToken(token: string, table: TokenTable): Caller | undefined {
+export function callerForToken(token: string, table: CallersByTokenHash): CallerIdentity | undefined {
   return table.get(hashOf(token));
 }
 
-function tableOf(path: string, text: string): TokenTable {
-  const table = new Map<string, Caller>();
+function tableOf(path: string, text: string): CallersByTokenHash {
+  const table = new Map<string, CallerIdentity>();
   for (const [at, line] of text.split("\n").entries()) {
     if (/^\s*(#|$)/.test(line)) continue;
     const [role = "", name = "", token = "", ...more] = line.trim().split(/\s+/);

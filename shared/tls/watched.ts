@@ -8,7 +8,7 @@
 import { readFileSync, statSync } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
 import type { Env, TimerHandle } from "../env/env.js";
-import { oncePerMinute } from "../env/line-budget.js";
+import { createOncePerMinuteLogLimiter } from "../env/line-budget.js";
 import { errorText, OpError } from "../errors.js";
 import { isError } from "../kinds.js";
 
@@ -23,10 +23,10 @@ export type FileWatchEnv = Pick<Env, "now" | "timers" | "logger" | "wallClockMs"
 /** Maps the name of each option to its file path. The path is undefined if the option is not given. */
 export type WatchedFilePaths<Name extends string> = { readonly [K in Name]: string | undefined };
 /** The contents of the watched files, by the name of their option; undefined for a file that is absent. */
-export type WatchedFileContents<Name extends string> = { readonly [K in Name]: FileState | undefined };
+export type WatchedFileContents<Name extends string> = { readonly [K in Name]: FileBytesAndMode | undefined };
 
 /** The content and permissions of a file at the time when it was read. */
-export interface FileState {
+export interface FileBytesAndMode {
   readonly bytes: Buffer;
   /** Permission bits. */
   readonly mode: number;
@@ -64,7 +64,7 @@ export class WatchedFiles<Name extends string, T> {
   /** Reads the files immediately. Throws DL_ERR_INVALID_CONFIG, which names the file and what is expected. */
   constructor(options: WatchOptions<Name, T>) {
     this.#options = options;
-    this.#mayLog = oncePerMinute(options.env.now);
+    this.#mayLog = createOncePerMinuteLogLimiter(options.env.now);
     this.#names = Object.keys(options.paths) as Name[];
     const entries = this.#names.map((name) => [name, readNow(name, options.paths[name])]);
     this.#contents = Object.fromEntries(entries) as WatchedFileContents<Name>;
@@ -128,22 +128,30 @@ export class WatchedFiles<Name extends string, T> {
   }
 }
 
-function isSame(a: FileState | undefined, b: FileState | undefined): boolean {
+function isSame(a: FileBytesAndMode | undefined, b: FileBytesAndMode | undefined): boolean {
   return a === b || (a !== undefined && b !== undefined && a.mode === b.mode && a.bytes.equals(b.bytes));
 }
 
 const PERMISSIONS = 0o777;
 
-function readNow(name: string, path: string | undefined): FileState | undefined {
+function readNow(name: string, path: string | undefined): FileBytesAndMode | undefined {
   if (path === undefined) return undefined;
   try {
     return { bytes: readFileSync(path), mode: statSync(path).mode & PERMISSIONS };
   } catch (error) {
-    return throwInvalidFile(name, path, `cannot be read (${errorText(error)})`, "a file that this process may read");
+    return throwInvalidConfigFile(
+      name,
+      path,
+      `cannot be read (${errorText(error)})`,
+      "a file that this process may read",
+    );
   }
 }
 
-async function readAgain(path: string | undefined, deleted: "refused" | "absent"): Promise<FileState | undefined> {
+async function readAgain(
+  path: string | undefined,
+  deleted: "refused" | "absent",
+): Promise<FileBytesAndMode | undefined> {
   if (path === undefined) return undefined;
   try {
     return { bytes: await readFile(path), mode: (await stat(path)).mode & PERMISSIONS };
@@ -154,6 +162,6 @@ async function readAgain(path: string | undefined, deleted: "refused" | "absent"
 }
 
 /** Throws DL_ERR_INVALID_CONFIG with the option, the file, the problem and what is expected. */
-export function throwInvalidFile(name: string, path: string, problem: string, expected: string): never {
+export function throwInvalidConfigFile(name: string, path: string, problem: string, expected: string): never {
   throw new OpError("DL_ERR_INVALID_CONFIG", `${name} ${path} ${problem}, expected ${expected}`);
 }

@@ -5,7 +5,7 @@
 import { OpError } from "../errors.js";
 import type { HostId, TimeMs } from "./ids.js";
 
-export type AcceptedWrites = "all" | WriteRefusal["accepts"];
+export type AcceptedWriteKinds = "all" | WriteRefusal["accepts"];
 /** The resource that is full when a replica refuses writes. */
 export type WriteRefusalCause = WriteRefusal["cause"];
 
@@ -39,8 +39,8 @@ export interface CallDeadline {
  * Tells which writes a shard accepts. The code that runs objects consults this interface before calling application
  * code.
  */
-export interface ShardCapacity {
-  accepts(): AcceptedWrites;
+export interface ShardWriteAdmission {
+  accepts(): AcceptedWriteKinds;
   /**
    * Returns the error for a write that is not accepted. If the disk is short of space, a leader may also start to look
    * for a voter with free space, to transfer its leadership there.
@@ -60,7 +60,7 @@ export interface ShardCapacity {
 }
 
 /** Writes up to this size may overtake larger writes that are waiting. */
-export const SMALL_WRITE_BYTES = 64 * 1024;
+export const SMALL_WRITE_BYTES_MAX = 64 * 1024;
 
 /**
  * Returns the error for a write that exceeds the budget of bytes in flight. The write gets this error if it does not
@@ -72,7 +72,7 @@ export function inFlightLimitError(): OpError {
 }
 
 /** A capacity that accepts every write, for objects that run without a host. */
-export const UNLIMITED_CAPACITY: ShardCapacity = {
+export const UNLIMITED_WRITE_ADMISSION: ShardWriteAdmission = {
   accepts: () => "all",
   refuse: () => new OpError("DL_ERR_INTERNAL"),
   hasRoom: () => true,

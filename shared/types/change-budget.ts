@@ -17,13 +17,13 @@ const SHARE_BYTES_MIN = 64 * 1024;
  * The heap size of uncommitted changes at which a store should commit, even if the budget is not used up. Larger
  * transactions would block the event loop for too long.
  */
-export const TRANSACTION_BYTES_MAX = 2 * MIB;
+export const STORE_COMMIT_THRESHOLD_BYTES = 2 * MIB;
 const PAGE_BYTES = 4_096;
 /** The overhead of a record in its page, besides key and value. */
 const RECORD_BYTES = 32;
 
 /** The handle through which one on-disk store reports its memory use to the host's `UncommittedChangeBudget`. */
-export interface StoreBudgetAccount {
+export interface UncommittedChangeAccount {
   /**
    * Records the size of the store's uncommitted changes, and returns it as a fraction of the store's share. At 1 or
    * more, the store should commit. At 2 or more, it should also wait for the commit in flight.
@@ -34,21 +34,21 @@ export interface StoreBudgetAccount {
 
 /** The memory budget for the uncommitted changes of all on-disk stores of a host. */
 export class UncommittedChangeBudget {
-  readonly #accounts = new Set<StoreBudgetAccount>();
+  readonly #accounts = new Set<UncommittedChangeAccount>();
   #heapBytes = 0;
 
-  open(): StoreBudgetAccount {
+  open(): UncommittedChangeAccount {
     let heldBytes = 0;
     const hold = (bytes: number): void => {
       if (!this.#accounts.has(account)) return;
       this.#heapBytes += bytes - heldBytes;
       heldBytes = bytes;
     };
-    const account: StoreBudgetAccount = {
+    const account: UncommittedChangeAccount = {
       weigh: (heapBytes, pageBytes) => {
         hold(heapBytes);
         const ofHeap = this.#heapBytes > HOST.heapBytes ? heapBytes / this.#shareOf(HOST.heapBytes) : 0;
-        return Math.max(heapBytes / TRANSACTION_BYTES_MAX, ofHeap, pageBytes / this.#shareOf(HOST.pageBytes));
+        return Math.max(heapBytes / STORE_COMMIT_THRESHOLD_BYTES, ofHeap, pageBytes / this.#shareOf(HOST.pageBytes));
       },
       close: () => {
         hold(0);
@@ -67,7 +67,7 @@ export class UncommittedChangeBudget {
 /**
  * Estimates the bytes that LMDB copies for changes to random keys: one page per change, but at most the whole store.
  */
-export function changedPageBytes(changes: number, storeBytes: number): number {
+export function estimateDirtyPageBytes(changes: number, storeBytes: number): number {
   return Math.min(changes * PAGE_BYTES, storeBytes);
 }
 
@@ -75,6 +75,6 @@ export function changedPageBytes(changes: number, storeBytes: number): number {
  * Estimates the bytes that LMDB copies when it loads one record of a snapshot. A snapshot's keys are in ascending
  * order. A value that spans several pages does not count, because LMDB does not keep its copy.
  */
-export function loadedPageBytes(keyBytes: number, valueBytes: number): number {
+export function estimateSnapshotRecordPageBytes(keyBytes: number, valueBytes: number): number {
   return RECORD_BYTES + keyBytes + (valueBytes > PAGE_BYTES ? 0 : valueBytes);
 }

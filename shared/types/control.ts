@@ -278,7 +278,7 @@ export interface NodeHostInfo {
   readonly recoveredSequence: number;
   /** The highest sequence number of the write-ahead log that is durable. */
   readonly durableSequence: number;
-  /** The kinds of requests that the host supports: see HOST_REQUEST_LEVEL. */
+  /** The kinds of requests that the host supports: see HOST_REQUEST_PROTOCOL_LEVEL. */
   readonly controlLevel: number;
   /** Package version of the host; "0.1" if the host does not report it. */
   readonly version: string;
@@ -427,7 +427,7 @@ export interface RequestFence {
  * versions that may run alongside this version report the same value. A host cannot decode an unknown kind, so each new
  * kind needs a new level, and masters must send it only to hosts that report that level.
  */
-export const HOST_REQUEST_LEVEL = 5;
+export const HOST_REQUEST_PROTOCOL_LEVEL = 5;
 
 /** What a master asks a host to do with a replica. */
 export type HostAction =

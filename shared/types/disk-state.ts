@@ -27,7 +27,7 @@ export function reservedFreeBytes(sizeBytes: number): number {
 export type DiskReserveState = "whole" | "inUse" | "low";
 
 /** The free space on a host's disks, and the state of its disk reserve. */
-export interface DiskState {
+export interface DiskSpaceState {
   readonly reserve: DiskReserveState;
   /** Free bytes on the disk of the data directory, not counting the reserve. */
   readonly roomBytes: number;

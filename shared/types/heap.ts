@@ -63,7 +63,7 @@ export interface StateMachineMemory extends MemoryUse {
 }
 
 /** The space wasted per string or array of this size, if a V8 page is filled with such objects. */
-export function wastedPageBytes(bytes: number): number {
+export function heapPageGapBytesPerValue(bytes: number): number {
   if (bytes <= GAPLESS_BYTES || bytes > PAGE.objectBytes) return 0;
   return Math.floor(PAGE.bytes / Math.floor(PAGE.bytes / bytes)) - bytes;
 }
@@ -77,15 +77,15 @@ export const MEMORY_USE = Symbol.for("drumline.memoryUse");
 /** The optional members through which a host learns a state machine's memory use. Custom state machines lack them. */
 export interface MemoryReportingStateMachine {
   [MEMORY_USE]?(): StateMachineMemory;
-  readonly [DISK_CACHE]?: DecodedObjectCache;
+  readonly [DISK_SHARD_OBJECT_CACHE]?: DecodedObjectCache;
 }
 
 /** The property in which an on-disk object state machine keeps its cache. */
-export const DISK_CACHE = Symbol.for("drumline.diskCache");
+export const DISK_SHARD_OBJECT_CACHE = Symbol.for("drumline.diskCache");
 
 /** Returns the cache of an object shard's state machine, whether it keeps its objects in memory or on disk. */
 export function objectCacheOf(machine: MemoryReportingStateMachine | undefined): DecodedObjectCache | undefined {
-  return machine?.[DISK_CACHE] ?? machine?.[MEMORY_USE]?.().cache;
+  return machine?.[DISK_SHARD_OBJECT_CACHE] ?? machine?.[MEMORY_USE]?.().cache;
 }
 
 /** Formats heap use and limit, for example "109 of 128 MiB", in the unit of `--max-old-space-size`. */

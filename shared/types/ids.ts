@@ -6,7 +6,7 @@
 /** A Raft group. Applications use ids from 1 on. */
 export type ShardId = number;
 /** The masters' own shard. */
-export const MASTER_SHARD: ShardId = 0;
+export const MASTER_SHARD_ID: ShardId = 0;
 /** A member of a shard. Unique within its shard, at least 1, never reused. */
 export type ReplicaId = number;
 /** Raft term. 0 means that there was no election yet. */

@@ -10,13 +10,15 @@ import type { ShardId } from "./ids.js";
  * Upper bounds of the histogram buckets for durations, in milliseconds. One more bucket counts all longer durations.
  * The bounds are part of the protocol.
  */
-export const DURATION_BOUNDS_MS: readonly number[] = [0.1, 0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 1_000, 5_000];
+export const RUN_DURATION_BUCKET_BOUNDS_MS: readonly number[] = [
+  0.1, 0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 1_000, 5_000,
+];
 
 /**
  * The ways in which a method's run can end. In the order of this list: the method returns, it throws a `Refusal`, it
  * throws anything else, or the call is rejected because of its caller or its arguments.
  */
-export const RUN_OUTCOMES = ["returned", "refused", "failed", "rejected"] as const;
+export const METHOD_RUN_OUTCOMES = ["returned", "refused", "failed", "rejected"] as const;
 
 /**
  * A host's reports and metrics have at most this many rows for each kind of statistics, such as the per-method
@@ -34,10 +36,10 @@ export const REPORTED_KEYSPACES_MAX = 256;
  * While a shard's clock is ahead of the hosts' clocks, the shard's clock advances at this fraction of real time, so
  * that the hosts' clocks catch up.
  */
-export const SHARD_CLOCK_RATE_WHILE_AHEAD = 0.9;
+export const SHARD_CLOCK_RATE_AHEAD_OF_HOSTS = 0.9;
 
 /** The size budgets of a shard, each with a description of what counts against it. */
-export const SHARD_BUDGETS = {
+export const SHARD_BUDGET_DESCRIPTIONS = {
   answers: "stored answers",
   inbox: "messages that wait to run",
   outbox: "messages for another shard",
@@ -45,7 +47,7 @@ export const SHARD_BUDGETS = {
   effects: "unfinished effects",
 } as const;
 /** The name of one of a shard's size budgets, such as "inbox". */
-export type ShardBudget = keyof typeof SHARD_BUDGETS;
+export type ShardBudgetName = keyof typeof SHARD_BUDGET_DESCRIPTIONS;
 
 /** Identifies a method by its object type and name. `method` is a command, a query, or "alarm". */
 export interface MethodName {
@@ -55,9 +57,9 @@ export interface MethodName {
 
 /** Statistics of the runs of one method. */
 export interface RunCounts {
-  /** The number of runs with each outcome, in the order of `RUN_OUTCOMES`. */
+  /** The number of runs with each outcome, in the order of `METHOD_RUN_OUTCOMES`. */
   readonly outcomes: number[];
-  /** The number of runs in each bucket of `DURATION_BOUNDS_MS`. The counts are not cumulative. */
+  /** The number of runs in each bucket of `RUN_DURATION_BUCKET_BOUNDS_MS`. The counts are not cumulative. */
   readonly durations: number[];
 }
 
@@ -105,8 +107,8 @@ export interface KeyspaceReport {
   /** Number of objects that refuse calls because a newer version has changed them. Absent if there are none. */
   readonly newer?: number;
   /**
-   * Each shard has several size budgets. This is the name of the fullest budget of any shard: a key of `SHARD_BUDGETS`,
-   * or a name that a later version has added.
+   * Each shard has several size budgets. This is the name of the fullest budget of any shard: a key of
+   * `SHARD_BUDGET_DESCRIPTIONS`, or a name that a later version has added.
    */
   readonly budget: string;
   readonly budgetPercent: number;
@@ -135,7 +137,10 @@ export interface KeyspaceSummary {
 
 /** Returns counts that are all zero. */
 export function emptyRunCounts(): RunCounts {
-  return { outcomes: RUN_OUTCOMES.map(() => 0), durations: new Array<number>(DURATION_BOUNDS_MS.length + 1).fill(0) };
+  return {
+    outcomes: METHOD_RUN_OUTCOMES.map(() => 0),
+    durations: new Array<number>(RUN_DURATION_BUCKET_BOUNDS_MS.length + 1).fill(0),
+  };
 }
 
 /** Adds `more`, multiplied by `weight`, to `sum`. */

@@ -31,7 +31,7 @@ export function isEquivalentReplicaStatus(was: ClusterInfo, row: ClusterInfo, he
     was.incomplete === row.incomplete &&
     was.fault === row.fault &&
     was.waiting === row.waiting &&
-    isSameOutsideChecksums(was, row) &&
+    hasSameUnchecksummedFields(was, row) &&
     was.app === row.app &&
     // Equal lineage and config change index mean equal members, so compare only whether the membership is present.
     (was.membership === undefined) === (row.membership === undefined) &&
@@ -44,7 +44,7 @@ export function isEquivalentReplicaStatus(was: ClusterInfo, row: ClusterInfo, he
  * True if two statuses of a replica agree in the fields that the report checksums (report-sums.ts) omit. The checksums
  * omit these fields because masters of earlier versions do not know them.
  */
-export function isSameOutsideChecksums(was: ClusterInfo, row: ClusterInfo): boolean {
+export function hasSameUnchecksummedFields(was: ClusterInfo, row: ClusterInfo): boolean {
   return (
     was.trouble?.kind === row.trouble?.kind &&
     was.trouble?.servesOn === row.trouble?.servesOn &&
@@ -113,6 +113,6 @@ const CONNECT_MS = 1_000;
  * True if the host has only just begun to connect to this peer, so that the missing connection is not yet evidence that
  * either host has failed.
  */
-export function isConnecting({ connected, failingMs, why }: PeerContact): boolean {
+export function hasJustBegunConnecting({ connected, failingMs, why }: PeerContact): boolean {
   return !connected && why === "" && failingMs < CONNECT_MS;
 }

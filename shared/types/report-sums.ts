@@ -7,7 +7,7 @@ import type { ClusterInfo, LogInfo } from "./control.js";
 import type { ShardId } from "./ids.js";
 
 /** The number of buckets into which a report's rows are divided by shard id. Each bucket has its own checksum. */
-export const REPORT_BUCKETS = 64;
+export const REPORT_BUCKET_COUNT = 64;
 
 /** Returns the bucket of a shard: which of the 64 groups it belongs to for the checksums of hosts' reports. */
 export function reportBucketOf(shardId: ShardId): number {
@@ -46,7 +46,7 @@ function rowHash(row: ClusterInfo): number {
 
 /** The checksums of one host's report: one for each bucket, which is a group of shards. */
 export class ReportChecksums {
-  readonly #sums = new Uint32Array(REPORT_BUCKETS);
+  readonly #sums = new Uint32Array(REPORT_BUCKET_COUNT);
 
   add(row: ClusterInfo): void {
     const bucket = reportBucketOf(row.shardId);
@@ -65,7 +65,7 @@ export class ReportChecksums {
   /** Returns the numbers of the buckets whose checksums differ from `sums`. */
   differing(sums: readonly number[]): number[] {
     const found: number[] = [];
-    for (let bucket = 0; bucket < REPORT_BUCKETS; bucket++) {
+    for (let bucket = 0; bucket < REPORT_BUCKET_COUNT; bucket++) {
       if (this.#sums[bucket] !== sums[bucket]) found.push(bucket);
     }
     return found;

@@ -8,13 +8,13 @@ import type { ShardId } from "./ids.js";
  * The series id of a proposal without a session. Such a proposal may be applied twice if it is retried after an unknown
  * outcome.
  */
-export const SERIES_NONE = 0;
+export const SERIES_ID_NO_SESSION = 0;
 /** The highest series id of an ordinary proposal. */
-export const SERIES_MAX: number = Number.MAX_SAFE_INTEGER - 2;
+export const SERIES_ID_MAX: number = Number.MAX_SAFE_INTEGER - 2;
 /** The series id (2^53 − 2) of the entry that opens a session. Its command is empty. */
-export const SERIES_REGISTER: number = Number.MAX_SAFE_INTEGER - 1;
+export const SERIES_ID_OPEN_SESSION: number = Number.MAX_SAFE_INTEGER - 1;
 /** The series id (2^53 − 1) of the entry that closes a session. Its command is empty. */
-export const SERIES_UNREGISTER: number = Number.MAX_SAFE_INTEGER;
+export const SERIES_ID_CLOSE_SESSION: number = Number.MAX_SAFE_INTEGER;
 
 /** Client id of entries without a session. */
 export const NO_CLIENT_ID = "0000000000000000";
@@ -36,7 +36,7 @@ export interface SessionState {
 }
 
 /** Why an entry of a session was not applied and has no result. The codes are from shared/errors.ts. */
-export type SessionRefusal =
+export type SessionErrorCode =
   | "DL_ERR_SESSION_NOT_FOUND"
   | "DL_ERR_SESSION_STALE"
   | "DL_ERR_INVALID_SESSION"

@@ -12,10 +12,10 @@ export type ObjectStorage = "memory" | "disk";
 const DISK_SUFFIX = ":disk";
 
 /** The property in which an app keeps the factory of its on-disk state machines. */
-export const CREATE_ON_DISK = Symbol.for("drumline.createOnDisk");
+export const CREATE_DISK_STATE_MACHINE = Symbol.for("drumline.createOnDisk");
 
 /** The key of a method that estimates the size of a state machine's data. Object shards and `kv-disk` have it. */
-export const ESTIMATE_BYTES = Symbol.for("drumline.estimateBytes");
+export const ESTIMATE_STATE_BYTES = Symbol.for("drumline.estimateBytes");
 
 /**
  * The key of a method of the built-in state machines that returns the cost of replaying all commands applied so far.
@@ -28,7 +28,7 @@ export const VERIFY_CHECKSUMS = Symbol.for("drumline.checkData");
 
 /** The optional methods with which a state machine estimates the size of its data and the cost of replaying its log. */
 export interface SizedStateMachine {
-  [ESTIMATE_BYTES]?(): number;
+  [ESTIMATE_STATE_BYTES]?(): number;
   [REPLAY_COST_BYTES]?(): number;
 }
 
@@ -38,7 +38,7 @@ export function storageOfApp(app: string): ObjectStorage {
 }
 
 /** Validates the option `storage`, which may be undefined. Throws DL_ERR_INVALID_ARGUMENT. */
-export function checkStorage(storage: unknown): ObjectStorage | undefined {
+export function checkStorageOption(storage: unknown): ObjectStorage | undefined {
   if (storage === undefined || storage === "memory" || storage === "disk") return storage;
   throw new OpError("DL_ERR_INVALID_ARGUMENT", `storage is ${JSON.stringify(storage)}, expected disk or memory`);
 }
@@ -48,7 +48,7 @@ export function checkStorage(storage: unknown): ObjectStorage | undefined {
  * name is unchanged. Throws DL_ERR_INVALID_ARGUMENT.
  */
 export function appNameForStorage(app: string, storage: unknown): string {
-  if (checkStorage(storage) === undefined) return app;
+  if (checkStorageOption(storage) === undefined) return app;
   if (storage === storageOfApp(app)) return app;
   return storage === "disk" ? app + DISK_SUFFIX : app.slice(0, -DISK_SUFFIX.length);
 }

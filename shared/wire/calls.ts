@@ -5,7 +5,7 @@
 import type { Writer } from "protobufjs";
 import { drumline } from "#gen/drumline.js";
 import { LIMITS } from "../limits.js";
-import { type Decodable, decodeMessage } from "./safe-reader.js";
+import { decodeProtobuf, type ProtobufDecoder } from "./safe-reader.js";
 
 const v1 = drumline.v1;
 
@@ -43,12 +43,12 @@ export function callPayloadBytes({
 }
 
 /** Returns how much a call counts against the limit of open calls: 1, or 1 per command of a batch or block. */
-export function callWindowSlots({ proposeBatch, objectBlock }: Omit<OutgoingCall, "id">): number {
+export function openCallSlotsOf({ proposeBatch, objectBlock }: Omit<OutgoingCall, "id">): number {
   if (objectBlock) return Math.min(Math.max(1, objectBlock.count ?? 0), LIMITS.blockCallsMax);
   return Math.max(1, proposeBatch?.commands?.length ?? 1);
 }
 
-interface MessageType<T> extends Decodable<T> {
+interface MessageType<T> extends ProtobufDecoder<T> {
   encode(message: T, writer?: Writer): Writer;
 }
 
@@ -58,7 +58,7 @@ function codec<T>(type: MessageType<T>) {
       const bytes = type.encode(value).finish();
       return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes);
     },
-    deserialize: (bytes: Buffer): T => decodeMessage(type, bytes),
+    deserialize: (bytes: Buffer): T => decodeProtobuf(type, bytes),
   };
 }
 

@@ -5,7 +5,7 @@ import { type AddressInfo, createServer, type Server as TcpServer } from "node:n
 import { after, test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
 import { Client, connectivityState, credentials, Server, ServerCredentials } from "@grpc/grpc-js";
-import { CHANNEL_OPTIONS, connectOrGetError } from "./grpc.js";
+import { connectOrGetError, GRPC_CHANNEL_OPTIONS } from "./grpc.js";
 
 /** Accepts connections, sends them `greeting`, and never answers, like a stopped process. */
 async function silentServer(greeting = ""): Promise<{ server: TcpServer; port: number; connections: () => number }> {
@@ -36,7 +36,7 @@ test("calls between hosts do not use a web proxy", async () => {
   const before = process.env["http_proxy"];
   process.env["http_proxy"] = `http://127.0.0.1:${proxy.port}`;
   try {
-    const client = new Client(`127.0.0.1:${port}`, credentials.createInsecure(), CHANNEL_OPTIONS);
+    const client = new Client(`127.0.0.1:${port}`, credentials.createInsecure(), GRPC_CHANNEL_OPTIONS);
     after(() => client.close());
     assert.equal(await connectOrGetError(client, 10_000), undefined);
     assert.equal(proxy.connections(), 0);
@@ -48,7 +48,7 @@ test("calls between hosts do not use a web proxy", async () => {
 
 test("a process that accepts connections without a reply is abandoned in time", async () => {
   const silent = await silentServer();
-  const client = new Client(`127.0.0.1:${silent.port}`, credentials.createInsecure(), CHANNEL_OPTIONS);
+  const client = new Client(`127.0.0.1:${silent.port}`, credentials.createInsecure(), GRPC_CHANNEL_OPTIONS);
   after(() => client.close());
   assert.equal((await connectOrGetError(client, 100))?.code, "DL_ERR_TIMEOUT");
   assert.ok(silent.connections() > 0);
@@ -60,7 +60,7 @@ const SETTINGS = "\0\0\0\x04\0\0\0\0\0";
 test("a connection without calls is closed 20 seconds after the other side has disappeared", async (t) => {
   const gone = await silentServer(SETTINGS);
   t.mock.timers.enable({ apis: ["setTimeout"] });
-  const client = new Client(`127.0.0.1:${gone.port}`, credentials.createInsecure(), CHANNEL_OPTIONS);
+  const client = new Client(`127.0.0.1:${gone.port}`, credentials.createInsecure(), GRPC_CHANNEL_OPTIONS);
   t.after(() => client.close());
   const channel = client.getChannel();
   while (channel.getConnectivityState(true) !== connectivityState.READY) await turn();
@@ -76,7 +76,7 @@ test("the name of an unreachable host is resolved again after a second, because 
   t.mock.method(dns, "resolveTxt", async () => []);
   t.mock.timers.enable({ apis: ["setTimeout"] });
   const { port } = broken.address() as AddressInfo;
-  const client = new Client(`host7.example:${port}`, credentials.createInsecure(), CHANNEL_OPTIONS);
+  const client = new Client(`host7.example:${port}`, credentials.createInsecure(), GRPC_CHANNEL_OPTIONS);
   t.after(() => client.close());
   const channel = client.getChannel();
   while (channel.getConnectivityState(true) !== connectivityState.TRANSIENT_FAILURE) await turn();

@@ -3,14 +3,14 @@ import { type Client, connectivityState } from "@grpc/grpc-js";
 import { LIMITS } from "../limits.js";
 
 /** Options for both gRPC servers and client channels. The size limits must exceed the size of the largest command. */
-export const GRPC_OPTIONS = {
+export const GRPC_MESSAGE_SIZE_OPTIONS = {
   "grpc.max_receive_message_length": LIMITS.frameBytesMax,
   "grpc.max_send_message_length": LIMITS.frameBytesMax,
 } as const;
 
 /** Options of every channel between processes of a deployment, and of its clients. */
-export const CHANNEL_OPTIONS = {
-  ...GRPC_OPTIONS,
+export const GRPC_CHANNEL_OPTIONS = {
+  ...GRPC_MESSAGE_SIZE_OPTIONS,
   // grpc-js reads this only in clients. GrpcServerLimiter sets the window of servers.
   "grpc-node.flow_control_window": LIMITS.flowWindowBytes,
   // Without this option, grpc-js sends all calls, even those to this machine, through the web proxy in `http_proxy`.

@@ -26,7 +26,7 @@ import {
   encodeReportReply,
   nodeHostInfoToWire,
 } from "./index.js";
-import { decodeMessage } from "./safe-reader.js";
+import { decodeProtobuf } from "./safe-reader.js";
 
 const v1 = drumline.v1;
 const uint = fc.oneof(fc.maxSafeNat(), fc.constantFrom(0, 1, 127, 128, 2 ** 32 - 1, 2 ** 32, Number.MAX_SAFE_INTEGER));
@@ -391,9 +391,9 @@ test("integers above 2^53 - 1 are refused, not rounded", () => {
   const above = Buffer.from([0x08, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01]);
   const justAbove = Buffer.from([0x08, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x10]);
   const largest = Buffer.from([0x08, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x0f]);
-  assert.throws(() => decodeMessage(v1.LogInfo, above), MalformedError);
-  assert.throws(() => decodeMessage(v1.LogInfo, justAbove), MalformedError);
-  assert.equal(decodeMessage(v1.LogInfo, largest).shardId, Number.MAX_SAFE_INTEGER);
+  assert.throws(() => decodeProtobuf(v1.LogInfo, above), MalformedError);
+  assert.throws(() => decodeProtobuf(v1.LogInfo, justAbove), MalformedError);
+  assert.equal(decodeProtobuf(v1.LogInfo, largest).shardId, Number.MAX_SAFE_INTEGER);
 });
 
 test("a request without an action, or with an unknown one, is refused", () => {

@@ -6,7 +6,7 @@ import { drumline } from "#gen/drumline.js";
 import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
 import { checkListField, checkNameField, checkPositiveField } from "./check.js";
-import { decodeMessage } from "./safe-reader.js";
+import { decodeProtobuf } from "./safe-reader.js";
 
 const v1 = drumline.v1;
 const REPLY_SUBJECT = /^drumline\.discover\.[0-9a-f]{16}$/;
@@ -28,7 +28,7 @@ export function encodeDiscoverRequest(hostId: string, replyTo: string, anyMaster
  * publish to other subjects.
  */
 export function decodeDiscoverRequest(bytes: Uint8Array): DiscoverRequest {
-  const { hostId, replyTo, anyMaster } = decodeMessage(v1.DiscoverRequest, bytes);
+  const { hostId, replyTo, anyMaster } = decodeProtobuf(v1.DiscoverRequest, bytes);
   if (!REPLY_SUBJECT.test(replyTo)) throw new MalformedError("discovery without a reply subject");
   return { hostId, replyTo, anyMaster };
 }
@@ -51,7 +51,7 @@ export interface DiscoverReply {
 }
 
 export function decodeDiscoverReply(bytes: Uint8Array): DiscoverReply {
-  const { deploymentId, masters, takesDeltas } = decodeMessage(v1.DiscoverReply, bytes);
+  const { deploymentId, masters, takesDeltas } = decodeProtobuf(v1.DiscoverReply, bytes);
   const addresses = checkListField(masters, LIMITS.wireListMax, "masters").map((address) =>
     checkNameField(address, "master"),
   );

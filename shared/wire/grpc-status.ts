@@ -19,12 +19,12 @@ import {
   OpError,
   type Outcome,
 } from "../errors.js";
-import { decodeMessage } from "./safe-reader.js";
+import { decodeProtobuf } from "./safe-reader.js";
 
 const v1 = drumline.v1;
 
 /** Name of the trailer with the complete error. */
-export const ERROR_TRAILER = "drumline-error-bin";
+export const ERROR_TRAILER_KEY = "drumline-error-bin";
 const ERROR_TRAILER_BYTES_MAX = 16_384;
 
 const STATUS: Partial<Record<ErrorCode, status>> = {
@@ -74,7 +74,7 @@ export function errorToGrpcStatus(error: unknown): { code: status; details: stri
   const opError = toOpError(error);
   const detail = v1.ErrorDetail.encode(errorToWire(error)).finish();
   const metadata = new Metadata();
-  metadata.set(ERROR_TRAILER, Buffer.from(detail));
+  metadata.set(ERROR_TRAILER_KEY, Buffer.from(detail));
   const code = STATUS[opError.code] ?? (opError.outcome === "rejected" ? status.FAILED_PRECONDITION : status.UNKNOWN);
   return { code, details: cutBytes(opError.message, STATUS_TEXT_BYTES_MAX), metadata };
 }
@@ -109,10 +109,10 @@ function toOpError(error: unknown): OpError {
  * Converts the error of a failed call to an OpError. Do not use it for a call that this side canceled. Never throws.
  */
 export function errorFromGrpcStatus(error: ServiceError): OpError {
-  const [trailer] = error.metadata?.get(ERROR_TRAILER) ?? [];
+  const [trailer] = error.metadata?.get(ERROR_TRAILER_KEY) ?? [];
   if (!Buffer.isBuffer(trailer)) return withoutTrailer(error);
   try {
-    return errorFromWire(decodeMessage(v1.ErrorDetail, trailer, ERROR_TRAILER_BYTES_MAX), error);
+    return errorFromWire(decodeProtobuf(v1.ErrorDetail, trailer, ERROR_TRAILER_BYTES_MAX), error);
   } catch (cause) {
     return new OpError("DL_ERR_MALFORMED", `error trailer: ${errorText(cause)}`, { outcome: "unknown", cause: error });
   }

@@ -9,7 +9,7 @@ import { MalformedError } from "../codec/bytes.js";
 import { ERROR_CODES, type ErrorCode, OpError } from "../errors.js";
 import { CALLS_STREAM_METHOD } from "./calls.js";
 import {
-  callStream,
+  callServerStreaming,
   callUnary,
   createGrpcHandlers,
   errorFromGrpcStatus,
@@ -202,11 +202,11 @@ test("a stream delivers all messages, ends, and fails with an OpError", async ()
   }
   await withServer({ propose: async () => ({}), leaderUpdates: updates }, async (client) => {
     const terms: number[] = [];
-    for await (const update of callStream(client, leaderUpdates, { shardId: 1 })) terms.push(update.term);
+    for await (const update of callServerStreaming(client, leaderUpdates, { shardId: 1 })) terms.push(update.term);
     assert.equal(terms.length, 500);
     assert.equal(terms.at(-1), 500);
     const failing = async () => {
-      for await (const update of callStream(client, leaderUpdates, { shardId: 2 })) assert.ok(update.term > 0);
+      for await (const update of callServerStreaming(client, leaderUpdates, { shardId: 2 })) assert.ok(update.term > 0);
     };
     await assert.rejects(failing, { code: "DL_ERR_SHARD_NOT_FOUND", outcome: "rejected" });
   });
@@ -225,7 +225,7 @@ test("leaving a stream aborts the handler", async () => {
     }
   }
   await withServer({ propose: async () => ({}), leaderUpdates: updates }, async (client) => {
-    for await (const update of callStream(client, leaderUpdates, {})) if (update.term >= 3) break;
+    for await (const update of callServerStreaming(client, leaderUpdates, {})) if (update.term >= 3) break;
     await ended;
   });
 });

@@ -13,11 +13,11 @@ import { OpError } from "../errors.js";
 import { type CallMemoryAccount, CallMemoryBudget } from "./call-memory.js";
 import { connect } from "./channel.js";
 import { errorFromGrpcStatus, errorToGrpcStatus } from "./grpc-status.js";
-import { type Decodable, decodeMessage } from "./safe-reader.js";
+import { decodeProtobuf, type ProtobufDecoder } from "./safe-reader.js";
 
-export { CHANNEL_OPTIONS, GRPC_OPTIONS } from "./channel.js";
+export { GRPC_CHANNEL_OPTIONS, GRPC_MESSAGE_SIZE_OPTIONS } from "./channel.js";
 export {
-  ERROR_TRAILER,
+  ERROR_TRAILER_KEY,
   errorFromGrpcStatus,
   errorFromWire,
   errorToGrpcStatus,
@@ -41,7 +41,7 @@ export interface Method<RequestSent, RequestGot, ReplySent, ReplyGot, Stream ext
   readonly responseDeserialize: (bytes: Buffer) => ReplyGot;
 }
 
-interface MessageType<Sent, Got> extends Decodable<Got> {
+interface MessageType<Sent, Got> extends ProtobufDecoder<Got> {
   encode(message: Sent, writer?: Writer): Writer;
 }
 
@@ -64,10 +64,10 @@ function streaming<A, B, C, D>(path: string, kind: Kind<A, B, C, D>): Method<A, 
 function codecs<A, B, C, D>({ request, reply }: Kind<A, B, C, D>) {
   return {
     requestSerialize: (value: A) => bufferOf(request.encode(value).finish()),
-    requestDeserialize: (bytes: Buffer) => decodeMessage(request, bytes),
+    requestDeserialize: (bytes: Buffer) => decodeProtobuf(request, bytes),
     // `createGrpcHandlers` encodes answers itself in order to measure them, so a Buffer is passed through.
     responseSerialize: (value: C) => (Buffer.isBuffer(value) ? value : bufferOf(reply.encode(value).finish())),
-    responseDeserialize: (bytes: Buffer) => decodeMessage(reply, bytes),
+    responseDeserialize: (bytes: Buffer) => decodeProtobuf(reply, bytes),
   };
 }
 
@@ -197,7 +197,7 @@ export const MASTER_SERVICE = {
 };
 
 /** What the handler of a gRPC call gets besides the request. */
-export interface CallContext {
+export interface GrpcHandlerContext {
   /** Aborts when the caller cancels, or when its deadline has passed. */
   readonly signal: AbortSignal;
   readonly metadata: Metadata;
@@ -213,11 +213,11 @@ type AnyMethod = Method<never, unknown, never, unknown>;
 /** Handlers by method name. They return promises for unary calls, and async iterables for streams. */
 export type GrpcHandlers<Service extends Record<string, AnyMethod>> = {
   readonly [K in keyof Service]: Service[K] extends Method<infer _A, infer Got, infer Sent, infer _D, infer Stream>
-    ? (request: Got, context: CallContext) => true extends Stream ? AsyncIterable<Sent> : Promise<Sent>
+    ? (request: Got, context: GrpcHandlerContext) => true extends Stream ? AsyncIterable<Sent> : Promise<Sent>
     : never;
 };
 
-type AnyHandler = (request: unknown, context: CallContext) => Promise<unknown> | AsyncIterable<unknown>;
+type AnyHandler = (request: unknown, context: GrpcHandlerContext) => Promise<unknown> | AsyncIterable<unknown>;
 
 /**
  * Creates handlers for grpc-js. `onBug` gets every error that is neither an OpError nor a MalformedError. The remote
@@ -339,7 +339,7 @@ const CANCELED = new OpError("DL_ERR_CANCELED", "the caller gave up, or its dead
 function contextOf(
   call: Pick<ServerUnaryCall<unknown, unknown>, "metadata" | "on" | "cancelled">,
   limits: Limits,
-): CallContext {
+): GrpcHandlerContext {
   const abort = new AbortController();
   if (call.cancelled) abort.abort(CANCELED);
   call.on("cancelled", () => abort.abort(CANCELED));
@@ -412,7 +412,7 @@ export async function connectOrGetError(client: Client, timeoutMs: number): Prom
 }
 
 /** Calls a streaming method. Throws an OpError on failure. Leaving the loop cancels the call. */
-export async function* callStream<Request, Reply>(
+export async function* callServerStreaming<Request, Reply>(
   client: Client,
   method: Method<Request, unknown, never, Reply, true>,
   request: Request,

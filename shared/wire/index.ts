@@ -22,7 +22,7 @@ export {
   decodeNodeHostInfoInSteps,
   encodeHostDelta,
   encodeNodeHostInfo,
-  hostIdOfDelta,
+  hostIdOfDeltaReport,
   hostIdOfReport,
   nodeHostInfoFromWire,
   nodeHostInfoToWire,

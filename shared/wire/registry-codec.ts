@@ -8,7 +8,7 @@ import type { RegistryChange, RegistryHost, RegistryShard, RegistryView, ShardSl
 import type { ShardId } from "../types/ids.js";
 import { checkListField, checkNameField, checkOptionalNameField, checkPositiveField, checkUintField } from "./check.js";
 import { roleFromWire, roleToWire } from "./membership-codec.js";
-import { decodeMessage } from "./safe-reader.js";
+import { decodeProtobuf } from "./safe-reader.js";
 
 const v1 = drumline.v1;
 
@@ -18,7 +18,7 @@ export function encodeRegistryRequest(afterShardId: ShardId): Uint8Array {
 }
 
 export function decodeRegistryRequest(bytes: Uint8Array): { readonly afterShardId: ShardId } {
-  return { afterShardId: checkUintField(decodeMessage(v1.RegistryRequest, bytes).afterShardId, "afterShardId") };
+  return { afterShardId: checkUintField(decodeProtobuf(v1.RegistryRequest, bytes).afterShardId, "afterShardId") };
 }
 
 /** Encodes one page of the registry, which lists the addresses of hosts and the placement of shards. */
@@ -30,7 +30,7 @@ export function encodeRegistryView(view: RegistryView): Uint8Array {
 
 /** Decodes one page of the registry, which lists the addresses of hosts and the placement of shards. */
 export function decodeRegistryView(bytes: Uint8Array): RegistryView {
-  const m = decodeMessage(v1.RegistryView, bytes);
+  const m = decodeProtobuf(v1.RegistryView, bytes);
   return {
     ...rowsFromWire(m),
     nextShardId: checkUintField(m.nextShardId, "nextShardId"),

@@ -21,9 +21,9 @@ import type {
   SnapshotTransferProgress,
 } from "../types/control.js";
 import { SPLIT_PHASES, type SplitReport } from "../types/control.js";
-import { FEATURE_LEVEL_MIN, UNREPORTED_VERSION } from "../types/features.js";
+import { FEATURE_LEVEL_MIN, VERSION_IF_UNREPORTED } from "../types/features.js";
 import type { Incarnation } from "../types/ids.js";
-import { REPORT_BUCKETS } from "../types/report-sums.js";
+import { REPORT_BUCKET_COUNT } from "../types/report-sums.js";
 import {
   checkHex8BytesField,
   checkListField,
@@ -37,7 +37,7 @@ import {
 } from "./check.js";
 import { membershipFromWire, membershipToWire, roleFromWire, roleToWire } from "./membership-codec.js";
 import { keyspaceReportFromWire, keyspaceReportToWire } from "./object-report-codec.js";
-import { decodeMessage, splitOffRepeatedField } from "./safe-reader.js";
+import { decodeProtobuf, splitOffRepeatedField } from "./safe-reader.js";
 
 const v1 = drumline.v1;
 
@@ -56,11 +56,14 @@ const INFO_FIELD = 1;
 
 /** Returns the host id of a report without decoding the report's per-replica rows. */
 export function hostIdOfReport(bytes: Uint8Array): string {
-  return checkNameField(decodeMessage(v1.NodeHostInfo, splitOffRepeatedField(bytes, ROWS_FIELD).rest).hostId, "hostId");
+  return checkNameField(
+    decodeProtobuf(v1.NodeHostInfo, splitOffRepeatedField(bytes, ROWS_FIELD).rest).hostId,
+    "hostId",
+  );
 }
 
 /** Like `hostIdOfReport`, for an encoded delta: a report that lists only what has changed. */
-export function hostIdOfDelta(bytes: Uint8Array): string {
+export function hostIdOfDeltaReport(bytes: Uint8Array): string {
   const [info] = splitOffRepeatedField(bytes, INFO_FIELD).parts;
   return hostIdOfReport(info ?? new Uint8Array());
 }
@@ -71,11 +74,11 @@ export function hostIdOfDelta(bytes: Uint8Array): string {
  */
 export function* decodeNodeHostInfoInSteps(bytes: Uint8Array): SteppedComputation<NodeHostInfo> {
   const { rest, parts } = splitOffRepeatedField(bytes, ROWS_FIELD);
-  const info = nodeHostInfoFromWire(decodeMessage(v1.NodeHostInfo, rest));
+  const info = nodeHostInfoFromWire(decodeProtobuf(v1.NodeHostInfo, rest));
   checkPositiveField(info.sequence, "sequence");
   const clusterInfo: ClusterInfo[] = [];
   for (const row of checkListField(parts, LIMITS.reportShardsMax, "replicas")) {
-    clusterInfo.push(clusterInfoFromWire(decodeMessage(v1.ClusterInfo, row)));
+    clusterInfo.push(clusterInfoFromWire(decodeProtobuf(v1.ClusterInfo, row)));
     yield;
   }
   return { ...info, clusterInfo };
@@ -161,7 +164,7 @@ export function nodeHostInfoFromWire(m: drumline.v1.NodeHostInfo): NodeHostInfo 
     recoveredSequence: checkUintField(m.recoveredSequence, "recoveredSequence"),
     durableSequence: checkUintField(m.durableSequence, "durableSequence"),
     controlLevel: checkUintField(m.controlLevel, "controlLevel"),
-    version: checkOptionalNameField(m.version, "version") || UNREPORTED_VERSION,
+    version: checkOptionalNameField(m.version, "version") || VERSION_IF_UNREPORTED,
     featureLevel: checkUintField(m.featureLevel, "featureLevel") || FEATURE_LEVEL_MIN,
     clockMs: checkUintField(m.clockMs, "clockMs"),
     timeMs: checkUintField(m.timeMs, "timeMs"),
@@ -191,9 +194,10 @@ export function encodeHostDelta(delta: HostDelta): Uint8Array {
 }
 
 export function decodeHostDelta(bytes: Uint8Array): HostDelta {
-  const m = decodeMessage(v1.HostDelta, bytes);
+  const m = decodeProtobuf(v1.HostDelta, bytes);
   const { sums } = m;
-  if (sums.length !== REPORT_BUCKETS) throw new MalformedError(`${sums.length} sums, expected ${REPORT_BUCKETS}`);
+  if (sums.length !== REPORT_BUCKET_COUNT)
+    throw new MalformedError(`${sums.length} sums, expected ${REPORT_BUCKET_COUNT}`);
   const info = nodeHostInfoFromWire(v1.NodeHostInfo.create(checkRequiredField(m.info, "info")));
   checkPositiveField(info.sequence, "sequence");
   const gone = checkListField(m.gone, LIMITS.reportShardsMax, "replicas gone").map(logInfoFromWire);
@@ -209,10 +213,10 @@ export function decodeHostDelta(bytes: Uint8Array): HostDelta {
 /** Validates a list of report bucket indexes, which must be in range and distinct. A bucket is a group of shards. */
 export function reportBucketsFromWire(buckets: readonly number[]): number[] {
   const seen = new Set(buckets);
-  const wrong = buckets.find((bucket) => !(bucket < REPORT_BUCKETS));
+  const wrong = buckets.find((bucket) => !(bucket < REPORT_BUCKET_COUNT));
   if (wrong !== undefined || seen.size !== buckets.length) {
     throw new MalformedError(
-      `buckets ${buckets.slice(0, 8).join(",")}, expected different ones below ${REPORT_BUCKETS}`,
+      `buckets ${buckets.slice(0, 8).join(",")}, expected different ones below ${REPORT_BUCKET_COUNT}`,
     );
   }
   return [...seen];

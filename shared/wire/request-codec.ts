@@ -28,7 +28,7 @@ import {
 } from "./check.js";
 import { membersFromWire, membershipFromWire, membershipToWire, membersToWire } from "./membership-codec.js";
 import { reportBucketsFromWire, splitChildrenFromWire } from "./report-codec.js";
-import { decodeMessage } from "./safe-reader.js";
+import { decodeProtobuf } from "./safe-reader.js";
 
 const v1 = drumline.v1;
 
@@ -53,7 +53,7 @@ export function encodeReportReply(reply: ReportReply): Uint8Array {
 }
 
 export function decodeReportReply(bytes: Uint8Array): ReportReply {
-  const m = decodeMessage(v1.ReportReply, bytes);
+  const m = decodeProtobuf(v1.ReportReply, bytes);
   const code = checkOptionalNameField(m.refusalCode, "refusalCode");
   return {
     masterTerm: checkUintField(m.masterTerm, "masterTerm"),
@@ -74,7 +74,7 @@ export function encodeHostRequest(request: HostRequest): Uint8Array {
 }
 
 export function decodeHostRequest(bytes: Uint8Array): HostRequest {
-  return requestFromWire(decodeMessage(v1.HostRequest, bytes));
+  return requestFromWire(decodeProtobuf(v1.HostRequest, bytes));
 }
 
 export function encodeHostResult(result: HostResult): Uint8Array {
@@ -82,7 +82,7 @@ export function encodeHostResult(result: HostResult): Uint8Array {
 }
 
 export function decodeHostResult(bytes: Uint8Array): HostResult {
-  const m = decodeMessage(v1.HostResult, bytes);
+  const m = decodeProtobuf(v1.HostResult, bytes);
   return {
     requestId: checkNameField(m.requestId, "requestId"),
     hostId: checkNameField(m.hostId, "hostId"),

@@ -106,12 +106,16 @@ function readFlatText(this: Reader): string {
 }
 
 /** The part of a generated message class that is needed for decoding. */
-export interface Decodable<T> {
+export interface ProtobufDecoder<T> {
   decode(reader: Reader, length?: number): T;
 }
 
 /** Decodes one message. Absent numbers are 0, absent strings are "". Throws MalformedError. */
-export function decodeMessage<T>(type: Decodable<T>, bytes: Uint8Array, maxBytes: number = LIMITS.frameBytesMax): T {
+export function decodeProtobuf<T>(
+  type: ProtobufDecoder<T>,
+  bytes: Uint8Array,
+  maxBytes: number = LIMITS.frameBytesMax,
+): T {
   if (bytes.length > maxBytes) throw new MalformedError(`message of ${bytes.length} bytes, at most ${maxBytes}`);
   try {
     return type.decode(new SafeReader(bytes));

@@ -6,7 +6,7 @@
 import { drumline } from "#gen/drumline.js";
 import { MalformedError } from "../codec/bytes.js";
 import { checkUintField } from "./check.js";
-import { decodeMessage } from "./safe-reader.js";
+import { decodeProtobuf } from "./safe-reader.js";
 
 const v1 = drumline.v1;
 
@@ -31,7 +31,7 @@ const CERTIFICATES_MAX = 10;
 const PART_BYTES_MAX = 64 * 1024;
 
 /** Returns the message with its signature. */
-export function withSignature(message: Uint8Array, signature: ControlSignature): Uint8Array {
+export function appendSignature(message: Uint8Array, signature: ControlSignature): Uint8Array {
   // `length` is a placeholder, overwritten below. It must not be 0, because the encoder omits fields that are 0.
   const part = v1.SignedPart.encode({
     signature: { ...signature, certificates: [...signature.certificates], length: 1 },
@@ -51,10 +51,10 @@ export interface MessageAndSignature {
 }
 
 /** Separates the message from its signature. Throws MalformedError if the signature cannot be decoded. */
-export function splitSignature(bytes: Uint8Array): MessageAndSignature {
+export function splitOffSignature(bytes: Uint8Array): MessageAndSignature {
   const start = startOfPart(bytes);
   if (start === undefined) return { message: bytes, signature: undefined };
-  const { signature } = decodeMessage(v1.SignedPart, bytes.subarray(start));
+  const { signature } = decodeProtobuf(v1.SignedPart, bytes.subarray(start));
   const certificates = signature?.certificates ?? [];
   if (!signature?.signature || certificates.length < 1 || certificates.length > CERTIFICATES_MAX) {
     throw new MalformedError("a signature without its parts");

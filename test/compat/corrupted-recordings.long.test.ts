@@ -9,9 +9,9 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
-import { KvDisk } from "../../nodehost/apps/kv-disk/kv-disk.js";
+import { KvDiskStateMachine } from "../../nodehost/apps/kv-disk/kv-disk.js";
 import { type Inspection, inspectData } from "../../nodehost/index.js";
-import { lmdbCheckpointFactory } from "../../nodehost/logdb/index.js";
+import { createLmdbCheckpointFactory } from "../../nodehost/logdb/index.js";
 import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 import { crc32 } from "../../shared/codec/crc32.js";
 import { errorText } from "../../shared/errors.js";
@@ -56,7 +56,7 @@ function placesIn(directory: string, { replicas }: Inspection, int: (bound: numb
 
 /** Reads the whole directory and writes nothing. */
 function inspect(dataDir: string): Promise<Inspection> {
-  return inspectData({ dataDir, checkpointStore: lmdbCheckpointFactory(crc32, { readOnly: true, walk: false }) });
+  return inspectData({ dataDir, checkpointStore: createLmdbCheckpointFactory(crc32, { readOnly: true, walk: false }) });
 }
 
 for (const release of recordings()) {
@@ -110,7 +110,7 @@ for (const release of recordings()) {
       const value = long[int(long.length)] ?? Buffer.alloc(0);
       const offset = bytes.indexOf(value) + int(value.length);
       flip(file, offset, 1);
-      const machine = new KvDisk(directory);
+      const machine = new KvDiskStateMachine(directory);
       await assert.rejects(machine.open(), /fails its checksum/);
       flip(file, offset, 1);
     }

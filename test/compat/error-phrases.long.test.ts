@@ -14,7 +14,7 @@ import { importRecords } from "../../shared/client/objects/transfer.js";
 import { STABLE_ERROR_PHRASES } from "../../shared/codec/older-peers.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { isOpError, type OpError } from "../../shared/errors.js";
-import { shardTimeOfRefusal } from "../../shared/objects/deadline.js";
+import { shardTimeMsFromDeadlineError } from "../../shared/objects/deadline.js";
 import { createShardOperationCaller, encodeShardOperationCall } from "../../shared/objects/operations.js";
 import type { ObjectCall } from "../../shared/objects/port.js";
 import { encodeValue } from "../../shared/objects/value.js";
@@ -116,7 +116,7 @@ for (const release of [...PEERS.map((peer) => peer.release), undefined]) {
     for (const one of cases()) {
       const error = await errorOf(shards, one);
       assert.equal(error.reason, one.reason, error.message);
-      const timeMs = one.call.id && shardTimeOfRefusal(error, one.call.id);
+      const timeMs = one.call.id && shardTimeMsFromDeadlineError(error, one.call.id);
       assert.equal(Math.abs((timeMs ?? 0) - Date.now()) < 10 * MINUTE, one.reason === "deadline", error.message);
     }
     const refused = await dryRun(shards, importRecords);

@@ -6,13 +6,13 @@ import { readdirSync, readFileSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { open } from "lmdb";
 import { decodeMasterCommand } from "../../master/db/index.js";
-import { lmdbOptions } from "../../nodehost/lmdb/index.js";
-import { lmdbCheckpointFactory, openWalLogDb } from "../../nodehost/logdb/index.js";
+import { buildLmdbOpenOptions } from "../../nodehost/lmdb/index.js";
+import { createLmdbCheckpointFactory, openWalLogDb } from "../../nodehost/logdb/index.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { decodeValue } from "../../shared/objects/value.js";
 import { type EntryBlock, EntryType, entriesOf } from "../../shared/raft/block.js";
-import { BLOCK_FLAGS_OFFSET, BLOCK_VERSION_OFFSET, FLAG_BLOCK_METADATA } from "../../shared/raft/block-check.js";
+import { BLOCK_FLAGS_OFFSET, BLOCK_VERSION_OFFSET, FLAG_BLOCK_METADATA_ONLY } from "../../shared/raft/block-check.js";
 
 const env = createRealEnv();
 const files = createRealFiles();
@@ -61,7 +61,7 @@ function* snapshotForms(bytes: Buffer): Generator<string> {
 }
 
 async function tableForm(directory: string): Promise<string> {
-  const db = open<Buffer, Buffer>({ ...lmdbOptions(directory), keyEncoding: "binary", readOnly: true });
+  const db = open<Buffer, Buffer>({ ...buildLmdbOpenOptions(directory), keyEncoding: "binary", readOnly: true });
   try {
     const row = db.get(Buffer.from([0]));
     if (row !== undefined) return `row of kv-disk ${row.readUInt8(0)}`;
@@ -78,7 +78,7 @@ async function tableForm(directory: string): Promise<string> {
 async function* logForms(dataDir: string, objectShards: readonly number[]): AsyncGenerator<string> {
   const directory = join(dataDir, "logdb", "checkpoint");
   if (readFileSync(join(directory, "data.mdb")).includes("!sum")) yield "row !sum";
-  const store = await lmdbCheckpointFactory(env.crc32, { readOnly: true, walk: false })(directory);
+  const store = await createLmdbCheckpointFactory(env.crc32, { readOnly: true, walk: false })(directory);
   const format = (await store.load()).get("format");
   await store.close();
   yield `log ${format?.[0]}`;
@@ -99,7 +99,7 @@ export async function* blocksOf(
     dataDir: join(dataDir, "logdb"),
     dataSetId: JSON.parse(readFileSync(join(dataDir, "host.json"), "utf8")).dataSetId,
     env,
-    checkpointStore: lmdbCheckpointFactory(env.crc32, { walk: false }),
+    checkpointStore: createLmdbCheckpointFactory(env.crc32, { walk: false }),
     onFatal: () => {},
   });
   try {
@@ -120,7 +120,7 @@ export async function* blocksOf(
 function* blockForms(bytes: Uint8Array): Generator<string> {
   const version = `block ${bytes[BLOCK_VERSION_OFFSET]}`;
   yield version;
-  if (((bytes[BLOCK_FLAGS_OFFSET] ?? 0) & FLAG_BLOCK_METADATA) !== 0) yield `${version} of metadata`;
+  if (((bytes[BLOCK_FLAGS_OFFSET] ?? 0) & FLAG_BLOCK_METADATA_ONLY) !== 0) yield `${version} of metadata`;
 }
 
 function* objectForms(block: EntryBlock): Generator<string> {

@@ -17,7 +17,7 @@ const ROOT = dirname(createRequire(import.meta.url).resolve("drumline/package.js
 /** The release before. */
 export const PREVIOUS = "74d273cd";
 
-/** The releases whose servers work together with those of the present build (`PEER_LEVEL_MIN`). */
+/** The releases whose servers work together with those of the present build (`PEER_FEATURE_LEVEL_MIN`). */
 export const PEERS = [
   { release: "fceb3eff", version: "0.4.0", featureLevel: 4 },
   { release: "5b8cd093", version: "0.5.0", featureLevel: 5 },

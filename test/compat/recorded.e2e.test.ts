@@ -11,7 +11,7 @@ import {
   encodeMasterSnapshot,
   MasterSnapshotDecoder,
   MasterState,
-  type MasterView,
+  type MasterStateView,
 } from "../../master/db/index.js";
 import type { Master } from "../../master/loop/index.js";
 import {
@@ -188,7 +188,7 @@ for (const release of volume([newestRecording()], recordings())) {
 }
 
 /** The state of shard 0 in the backup. */
-function backedUp(top: string, { exports }: Recording): { readonly index: number; readonly state: MasterView } {
+function backedUp(top: string, { exports }: Recording): { readonly index: number; readonly state: MasterStateView } {
   const from = join(top, exports.find(({ shardId }) => shardId === 0)?.directory ?? "");
   const { index } = JSON.parse(readFileSync(join(from, "export.json"), "utf8"));
   const parser = new SnapshotParser({ crc32, file: from, code: "DL_ERR_LOGDB_CORRUPT" });
@@ -197,7 +197,7 @@ function backedUp(top: string, { exports }: Recording): { readonly index: number
   return { index, state: decoder.finish().view() };
 }
 
-function stateBytes(view: MasterView): Uint8Array {
+function stateBytes(view: MasterStateView): Uint8Array {
   return Buffer.concat([...encodeMasterSnapshot(view)]);
 }
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readdirSync, symlinkSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import type { RehearsalReport } from "../../nodehost/backups.js";
+import type { ReleaseDataCheckReport } from "../../nodehost/backups.js";
 import { defineObject, type ObjectRecord, objectApp } from "../../nodehost/objects.js";
 import { exportUrl } from "../compat/build.js";
 import { OFFICE, writeOfficeModule } from "../compat/office-app.js";
@@ -45,7 +45,7 @@ function* orders(count: number): Iterable<ObjectRecord> {
   }
 }
 
-function reportsIn(stdout: string): (RehearsalReport & { keyspace: string })[] {
+function reportsIn(stdout: string): (ReleaseDataCheckReport & { keyspace: string })[] {
   return stdout
     .trimEnd()
     .split("\n")

@@ -9,7 +9,7 @@ import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { type IMasterClient, NodeHost, type NodeHostOptions } from "../../nodehost/index.js";
-import { ShardMachine } from "../../nodehost/objects/state/machine.js";
+import { BaseObjectMachine } from "../../nodehost/objects/state/machine.js";
 import { type ObjectDefinition, objectApp, objectCalls } from "../../nodehost/objects.js";
 import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
 import { Access, type ClientAccess } from "../../shared/access/index.js";
@@ -147,7 +147,7 @@ async function startShards(hosts: Hosts, definition: ObjectDefinition): Promise<
   await eventually("collections can be used", () =>
     hosts.hosts.every((host) => {
       const machine = host?.machineOf(OBJECT_SHARD);
-      return machine instanceof ShardMachine && machine.level >= 3;
+      return machine instanceof BaseObjectMachine && machine.level >= 3;
     }),
   );
 }

@@ -1,8 +1,8 @@
-import type { AttachedObjects } from "../../nodehost/api/host-calls.js";
+import type { HostObjectRuntime } from "../../nodehost/api/host-calls.js";
 import type { ObjectCalls } from "../../shared/objects/port.js";
 
 /** Adapts objects that only take single calls for `attachObjects`: they get the calls of a batch one by one. */
-export function oneByOne(objects: ObjectCalls): AttachedObjects {
+export function oneByOne(objects: ObjectCalls): HostObjectRuntime {
   return {
     call: (call, options) => objects.call(call, options),
     list: (listing, options) => objects.list(listing, options),

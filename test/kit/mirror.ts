@@ -1,9 +1,9 @@
 /** A plain model of a reader of the change feed, which is compared with an export. */
 import assert from "node:assert/strict";
 import type { ChangeBatch, ObjectChange, ObjectRecord, ObjectTimer } from "../../nodehost/objects.js";
-import type { RecordChange } from "../../shared/client/objects/feed.js";
+import type { FullRecordChange } from "../../shared/client/objects/feed.js";
 
-type Change = ObjectChange & Partial<Omit<Extract<RecordChange, { removed: false }>, "removed" | "collections">>;
+type Change = ObjectChange & Partial<Omit<Extract<FullRecordChange, { removed: false }>, "removed" | "collections">>;
 
 interface Mirrored {
   /** Version and state, and in a record also alarm and expiry. */

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
-import { ShardMachine } from "../../nodehost/objects/state/machine.js";
+import { BaseObjectMachine } from "../../nodehost/objects/state/machine.js";
 import {
   encodeValue,
   type ObjectDefinition,
@@ -101,9 +101,9 @@ export class ObjectHosts implements Subject {
     return join(directory, found ?? assert.fail(files.join(", ")));
   }
 
-  machines(shardIds = SHARDS): ShardMachine[] {
+  machines(shardIds = SHARDS): BaseObjectMachine[] {
     const machines = this.hosts.hosts.flatMap((host) => shardIds.map((shardId) => host?.machineOf(shardId)));
-    return machines.filter((machine) => machine instanceof ShardMachine);
+    return machines.filter((machine) => machine instanceof BaseObjectMachine);
   }
 
   async call(key: string, name: string, ...args: unknown[]): Promise<unknown> {

@@ -7,9 +7,9 @@ import type { CallOptions } from "../../nodehost/api/call-options.js";
 import { ObjectReplica } from "../../nodehost/objects/object-replica.js";
 import { Application } from "../../nodehost/objects/run/application.js";
 import type { CrashMarker } from "../../nodehost/objects/run/crash-marker.js";
-import { FIXED_BUDGETS, type HeapBudgets } from "../../nodehost/objects/run/heap-budgets.js";
+import { FIXED_SHARD_MEMORY_BUDGETS, type HeapBudgets } from "../../nodehost/objects/run/heap-budgets.js";
 import type { ReplicaPort } from "../../nodehost/objects/run/replica-port.js";
-import { ObjectMachine, type ShardMachine } from "../../nodehost/objects/state/machine.js";
+import { type BaseObjectMachine, ObjectMachine } from "../../nodehost/objects/state/machine.js";
 import { pause, silentLogger } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
@@ -31,7 +31,7 @@ interface Shard {
   readonly application: Application;
 }
 
-export async function snapshotOf(machine: ShardMachine): Promise<Uint8Array[]> {
+export async function snapshotOf(machine: BaseObjectMachine): Promise<Uint8Array[]> {
   const chunks: Uint8Array[] = [];
   const sink = { write: async (bytes: Uint8Array) => void chunks.push(bytes.slice()) };
   await machine.saveSnapshot(machine.prepareSnapshot(), sink, new AbortController().signal);
@@ -180,7 +180,7 @@ export class ObjectShards {
     };
     return {
       env: this.env,
-      budgets: this.heapBudgets?.add(machine) ?? FIXED_BUDGETS,
+      budgets: this.heapBudgets?.add(machine) ?? FIXED_SHARD_MEMORY_BUDGETS,
       shardId,
       machine,
       peers: {

@@ -88,7 +88,7 @@ const BUGS: readonly Mutant[] = [
   {
     id: "expiry-not-cleared",
     file: "nodehost/objects/run/context.ts",
-    find: '    cancel(running, "expireAt", EXPIRY_LABEL);\n',
+    find: '    cancel(running, "expireAt", EXPIRY_TIMER_LABEL);\n',
     replace: "",
     invariant: "an object expires after its expiry was cleared",
   },

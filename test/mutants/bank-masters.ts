@@ -53,8 +53,8 @@ export const MASTERS: readonly Mutant[] = [
   {
     id: "relief-gives-up-spread",
     file: "master/plan/balance/moves.ts",
-    find: "spreadCost(ctx, about, oldMember.hostId)) <= 0;",
-    replace: "spreadCost(ctx, about, to.hostId)) <= 0;",
+    find: "computeColocationCosts(ctx, about, oldMember.hostId)) <= 0;",
+    replace: "computeColocationCosts(ctx, about, to.hostId)) <= 0;",
     invariant: "a replica leaves a full host for the zone of another voter",
     tests: ["master/plan/placement/capacity.integration.test.ts"],
   },

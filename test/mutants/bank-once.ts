@@ -283,7 +283,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
   {
     id: "object-delivery-during-hold",
     file: "nodehost/objects/state/machine.ts",
-    find: "if (activeBackupHold(this.#holds) !== undefined) return BACKUP_HOLD_RESULT;",
+    find: "if (activeBackupHold(this.#holds) !== undefined) return REFUSED_BY_BACKUP_HOLD_RESULT;",
     replace: "",
     invariant: "a message crosses the cut of a backup",
     quick: true,

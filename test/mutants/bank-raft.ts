@@ -176,7 +176,7 @@ export const RAFT: readonly Mutant[] = [
   {
     id: "read-unconfirmed",
     file: "nodehost/raft/readindex.ts",
-    find: "const confirmed = quorumValue(scratch);",
+    find: "const confirmed = highestValueReachedByQuorum(scratch);",
     replace: "const confirmed = Number.MAX_SAFE_INTEGER;",
     invariant: "reads are answered without confirming leadership (R16)",
   },
@@ -289,7 +289,7 @@ export const RAFT: readonly Mutant[] = [
   {
     id: "lease-promise-broken-by-vote",
     file: "nodehost/raft/dispatch.ts",
-    find: "(isBoundByLease(s) || isLeaderSticky(s, m.from))",
+    find: "(isVotingBarredByLease(s) || isLeaderSticky(s, m.from))",
     replace: "isLeaderSticky(s, m.from)",
     invariant: "a voter that no longer knows its leader breaks its promise and votes for another (R24)",
     tests: ["nodehost/raft/lease.test.ts"],
@@ -297,7 +297,7 @@ export const RAFT: readonly Mutant[] = [
   {
     id: "lease-promise-broken-by-campaign",
     file: "nodehost/raft/election.ts",
-    find: "  if (isBoundByLease(s)) {\n",
+    find: "  if (isVotingBarredByLease(s)) {\n",
     replace: "  if (s.nowMs < 0) {\n",
     invariant: "a voter breaks its promise by voting for itself (R24)",
     tests: ["nodehost/raft/lease.test.ts"],
@@ -305,7 +305,7 @@ export const RAFT: readonly Mutant[] = [
   {
     id: "lease-without-quorum",
     file: "nodehost/raft/lease.ts",
-    find: "  return quorumValue(scratch);\n",
+    find: "  return highestValueReachedByQuorum(scratch);\n",
     replace: "  return Math.max(...scratch.filter(Number.isFinite));\n",
     invariant: "one voter's promise is a lease (R24)",
     tests: ["nodehost/raft/lease.test.ts"],
@@ -370,7 +370,7 @@ export const RAFT: readonly Mutant[] = [
   {
     id: "read-at-rest-unconfirmed",
     file: "nodehost/raft/raft.ts",
-    find: "    wakeForRequest(this.#state());\n    requestReadIndex(this.#state(), key);\n",
+    find: "    wakeWithoutHeartbeats(this.#state());\n    requestReadIndex(this.#state(), key);\n",
     replace:
       '    const s = this.#state();\n    const rests = s.quiesced && s.role === "leader";\n    this.#advanceAndWake(nowMs);\n    if (rests) s.out.readStates = [{ key, index: s.log.commit }];\n    else requestReadIndex(s, key);\n',
     invariant: "a quiescent leader answers reads without a round (R16)",
@@ -443,8 +443,8 @@ export const RAFT: readonly Mutant[] = [
   {
     id: "removed-leader-takes-data-along",
     file: "nodehost/raft/replication.ts",
-    find: "const index = Math.min(quorumValue(scratch), maxCommitIndex(s));",
-    replace: "const index = quorumValue(scratch);",
+    find: "const index = Math.min(highestValueReachedByQuorum(scratch), commitLimitDuringSelfRemoval(s));",
+    replace: "const index = highestValueReachedByQuorum(scratch);",
     invariant: "a leader is removed while only it and a witness have the committed entries (L1)",
   },
   {

@@ -19,8 +19,8 @@ const BUGS: readonly Mutant[] = [
   {
     id: "newer-work-waits-for-ever",
     file: "nodehost/objects/run/gate.ts",
-    find: "if (!awaitsVersion(task) ||",
-    replace: "if (awaitsVersion(task) || task.id > 0 ||",
+    find: "if (!isAwaitingTypeVersion(task) ||",
+    replace: "if (isAwaitingTypeVersion(task) || task.id > 0 ||",
     invariant: "work does not run when its version is back",
   },
   {

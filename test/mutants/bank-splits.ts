@@ -44,15 +44,15 @@ const BUGS: readonly Mutant[] = [
   {
     id: "refused-delivery-counts",
     file: "nodehost/objects/tasks/inbox.ts",
-    find: "throw splitRefusalError(this.#replica);",
+    find: "throw frozenOrRetiredShardError(this.#replica);",
     replace: "return { closed: [], last: 0 };",
     invariant: "a message that a frozen shard refuses is lost",
   },
   {
     id: "refused-entry-counts",
     file: "nodehost/objects/run/replica-port.ts",
-    find: "if (result?.value === FROZEN_SHARD_RESULT.value) return shardFrozenError();",
-    replace: "if (result?.value === FROZEN_SHARD_RESULT.value) return { value: 0 };",
+    find: "if (result?.value === REFUSED_BY_FROZEN_SHARD_RESULT.value) return shardFrozenError();",
+    replace: "if (result?.value === REFUSED_BY_FROZEN_SHARD_RESULT.value) return { value: 0 };",
     invariant: "a delivery or a command that the freeze overtakes is taken for applied",
   },
   {

@@ -14,20 +14,20 @@ import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { createNatsBus, type NatsBusOptions } from "../../shared/bus/nats-bus.js";
 import type { Bus } from "../../shared/bus/port.js";
 import {
-  DISCOVER_SUBJECT,
-  deltaSubject,
-  discoverReplySubject,
-  hostSubject,
+  DISCOVER_DEPLOYMENT_SUBJECT,
+  deltaReportSubject,
+  discoverDeploymentReplySubject,
+  fullReportSubject,
+  hostRequestResultSubject,
+  hostRequestSubject,
   registryGetSubject,
   registrySubject,
-  reportSubject,
-  resultSubject,
 } from "../../shared/bus/subjects.js";
 import { loadConfig } from "../../shared/config/index.js";
 import { silentLogger } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { isOpError } from "../../shared/errors.js";
-import { callerOf, openCertificates } from "../../shared/tls/index.js";
+import { callerForCertificate, openCertificates } from "../../shared/tls/index.js";
 import { skipWithoutNatsServer, startNatsServer } from "../kit/bus/nats-server.js";
 import { tempDir } from "../kit/temp.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
@@ -55,7 +55,7 @@ before(async () => {
 
 test("each certificate has its intended names and role", () => {
   const own = (name: string) => new X509Certificate(readFileSync(filesOf(name).certFile));
-  const roles = ["a", "shop", "ann"].map((name) => callerOf(own(name).toLegacyObject()));
+  const roles = ["a", "shop", "ann"].map((name) => callerForCertificate(own(name).toLegacyObject()));
   assert.deepEqual(roles, [
     { name: "a", role: "admin", isHost: true },
     { name: "shop", role: "data", isHost: false },
@@ -203,9 +203,9 @@ test("NATS servers of a cluster authenticate each other", { skip: skipWithoutNat
     await Promise.all([master?.close(), host?.close()]);
     await Promise.all(servers.map((server) => server.stop()));
   });
-  master?.subscribe(reportSubject(DEPLOYMENT), ({ respond }) => respond?.(Buffer.of(1)));
+  master?.subscribe(fullReportSubject(DEPLOYMENT), ({ respond }) => respond?.(Buffer.of(1)));
   const answer = await eventually("an answer", () =>
-    host?.request(reportSubject(DEPLOYMENT), Buffer.of(), LONG_TIMEOUT),
+    host?.request(fullReportSubject(DEPLOYMENT), Buffer.of(), LONG_TIMEOUT),
   );
   assert.deepEqual([...answer], [1]);
 });
@@ -231,20 +231,22 @@ test("NATS: masters and hosts have the permissions they need", { skip: skipWitho
   const master = await connect({ user: "master", pass: "pm" });
   const host = await connect({ user: "nodehost", pass: "ph" });
 
-  const toMasters = [reportSubject, deltaSubject, resultSubject, registryGetSubject].map((of) => of(DEPLOYMENT));
-  const closed = [DISCOVER_SUBJECT, ...toMasters].map((subject) =>
+  const toMasters = [fullReportSubject, deltaReportSubject, hostRequestResultSubject, registryGetSubject].map((of) =>
+    of(DEPLOYMENT),
+  );
+  const closed = [DISCOVER_DEPLOYMENT_SUBJECT, ...toMasters].map((subject) =>
     master.subscribe(subject, (message) => message.respond?.(Buffer.from(subject))),
   );
   await settled(master, "drumline.nobody");
-  for (const subject of [DISCOVER_SUBJECT, ...toMasters]) {
+  for (const subject of [DISCOVER_DEPLOYMENT_SUBJECT, ...toMasters]) {
     assert.equal(String(Buffer.from(await host.request(subject, Buffer.of(), LONG_TIMEOUT))), subject);
   }
   for (const one of closed) one.close();
   await settled(master, "drumline.nobody");
 
   const got: string[] = [];
-  const toHost = hostSubject(DEPLOYMENT, "h");
-  const toHosts = [toHost, registrySubject(DEPLOYMENT), discoverReplySubject("n")];
+  const toHost = hostRequestSubject(DEPLOYMENT, "h");
+  const toHosts = [toHost, registrySubject(DEPLOYMENT), discoverDeploymentReplySubject("n")];
   const heard = new Promise<void>((resolve) => {
     for (const subject of toHosts) {
       host.subscribe(subject, () => {
@@ -252,10 +254,10 @@ test("NATS: masters and hosts have the permissions they need", { skip: skipWitho
       });
     }
   });
-  await settled(host, reportSubject(DEPLOYMENT));
+  await settled(host, fullReportSubject(DEPLOYMENT));
   // Only masters may publish requests to hosts: a host's message on that subject is not delivered.
   host.publish(toHost, Buffer.of());
-  await settled(host, reportSubject(DEPLOYMENT));
+  await settled(host, fullReportSubject(DEPLOYMENT));
   for (const subject of toHosts) master.publish(subject, Buffer.of());
   await heard;
   assert.deepEqual(got, toHosts);

@@ -190,7 +190,7 @@ test("no source silences the compiler or uses EventEmitter", () => {
 
 test("only the gate, the state machine and the code of splits ask whether a shard is frozen or retired", () => {
   const mayAsk = /\/(state\/|run\/gate\.ts|(admin|calls)\/split[\w-]*\.ts)/;
-  const question = /\.isFrozen\b|(?<!\.)\b(isRetired|shardStateOf)\(|\bSplitPhase\b/;
+  const question = /\.isFrozen\b|(?<!\.)\b(isRetiredBySplit|shardLifecycleStateOf)\(|\bSplitPhase\b/;
   none(
     product
       .filter((path) => path.startsWith("nodehost/objects/") && !mayAsk.test(path))

@@ -6,8 +6,8 @@
 import type { DrainProgress, HostOrderOptions, MasterClient, ShardHold } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
 import { pluralize } from "../../../shared/text/count.js";
-import { ageText } from "../../../shared/text/duration.js";
-import { bytesText } from "../../../shared/text/size-text.js";
+import { decimalDurationText } from "../../../shared/text/duration.js";
+import { byteSizeText } from "../../../shared/text/size-text.js";
 import type { Call } from "../common/call.js";
 import { EXIT } from "../common/failure.js";
 import { type Output, UNTIL_DONE } from "../common/output.js";
@@ -144,7 +144,7 @@ export async function drainHosts(call: Call, words: readonly string[], flags: Ho
   const onProgress = ({ left, from, remainingMs }: DrainProgress): void => {
     if (left === shown) return;
     shown = left;
-    const time = remainingMs === 0 ? "" : `, about ${ageText(remainingMs)} more`;
+    const time = remainingMs === 0 ? "" : `, about ${decimalDurationText(remainingMs)} more`;
     if (output.json) output.object({ event: "progress", left, from, remainingMs });
     else output.line(`${from - left} of ${pluralize(from, "member has", "members have")} left${time}`);
   };
@@ -369,7 +369,7 @@ export async function changeLimits({ output, admin }: Call, flags: LimitFlags): 
       ["copies of replicas", copies, copiesPerHost],
       ["restarts", "", restartsPerHost],
       ["requests", "", requestsPerHost],
-      ["snapshot bandwidth", "", rate === 0 ? "its own setting" : `${bytesText(rate)}/s`],
+      ["snapshot bandwidth", "", rate === 0 ? "its own setting" : `${byteSizeText(rate)}/s`],
     ],
   );
 }

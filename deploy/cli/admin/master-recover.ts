@@ -8,10 +8,10 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { exportedIds, importSnapshot, shrinkToSurvivors } from "../../../nodehost/index.js";
-import { addressesOf } from "../../../shared/config/index.js";
+import { advertisedAddressesOf } from "../../../shared/config/index.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { pluralize } from "../../../shared/text/count.js";
-import { MASTER_SHARD } from "../../../shared/types/ids.js";
+import { MASTER_SHARD_ID } from "../../../shared/types/ids.js";
 import { ask } from "../common/ask.js";
 import type { Call } from "../common/call.js";
 import { type Flags, loadSettings } from "../common/settings.js";
@@ -42,7 +42,7 @@ export async function recoverMasters(call: Call, flags: RecoverFlags, settings: 
 
 async function rebuild({ output, configPath }: Call, flags: RecoverFlags, given: Flags): Promise<number> {
   const { values } = loadSettings("master", given, configPath);
-  const { raftAddress } = addressesOf(values);
+  const { raftAddress } = advertisedAddressesOf(values);
   const named = flags.from ?? "";
   const from = existsSync(join(named, "shard-0")) ? join(named, "shard-0") : named;
   const dryRun = isDryRun(flags);
@@ -75,7 +75,7 @@ const NEXT = "start it with drumline master, review its status, then run: drumli
 async function shrink({ output, configPath }: Call, flags: RecoverFlags, given: Flags): Promise<number> {
   const { values } = loadSettings("master", given, configPath);
   const dryRun = isDryRun(flags);
-  const report = await shrinkToSurvivors({ dataDir: values.data, shardId: MASTER_SHARD, dryRun });
+  const report = await shrinkToSurvivors({ dataDir: values.data, shardId: MASTER_SHARD_ID, dryRun });
   const { replicaId, commit, lastIndex, lastTerm, uncommittedEntries, after, done } = report;
   const plan = [
     `master ${replicaId} becomes the only one, with lineage ${after.lineage}; all others are removed permanently`,

@@ -2,7 +2,7 @@
 
 import { HostClient, type ManagedReplica, type ManagedShard, type MasterClient } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
-import { bytesText, transferProgressText } from "../../../shared/text/size-text.js";
+import { byteSizeText, transferProgressText } from "../../../shared/text/size-text.js";
 import type { Call } from "../common/call.js";
 import { fetchHostIdReplacer, type HostIdReplacer } from "../common/host-names.js";
 import { type Cell, type Output, stateCell } from "../common/output.js";
@@ -107,12 +107,12 @@ const LOAD_HEADERS = ["SHARD", "NAME", "APP", "STATE", "LEADER", "WRITES/S", "RE
 
 function loadRow(s: ManagedShard, named: HostIdReplacer): Cell[] {
   const leader = s.replicas.find((r) => r.isLeader)?.hostId ?? "-";
-  const rates = [s.writesPerSecond, s.readsPerSecond, bytesText(s.bytesPerSecond)];
+  const rates = [s.writesPerSecond, s.readsPerSecond, byteSizeText(s.bytesPerSecond)];
   return [s.shardId, s.name === "" ? "-" : s.name, s.app, stateCell(s.state), named(leader), ...rates, sizeText(s)];
 }
 
 function sizeText({ sizeBytes }: ManagedShard): string {
-  return sizeBytes === 0 ? "-" : bytesText(sizeBytes);
+  return sizeBytes === 0 ? "-" : byteSizeText(sizeBytes);
 }
 
 export async function showShard(output: Output, admin: MasterClient, word: string): Promise<void> {
@@ -125,7 +125,7 @@ export async function showShard(output: Output, admin: MasterClient, word: strin
   for (const line of shard.reason.split("\n")) output.line(output.named(line));
   output.line(`specification revision ${shard.revision}`);
   const { writesPerSecond, readsPerSecond, bytesPerSecond } = shard;
-  const rates = `${writesPerSecond} writes/s, ${readsPerSecond} reads/s, ${bytesText(bytesPerSecond)}/s`;
+  const rates = `${writesPerSecond} writes/s, ${readsPerSecond} reads/s, ${byteSizeText(bytesPerSecond)}/s`;
   output.line(`load: ${rates}; size: ${sizeText(shard)}`);
   output.line("");
   const isCopied = (r: ManagedReplica): boolean => r.copiedBytes + r.copyBytes > 0;

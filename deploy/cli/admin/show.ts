@@ -4,7 +4,7 @@ import type { DetailedStatus, MasterClient, MasterOperation } from "../../../sha
 import { OpError } from "../../../shared/errors.js";
 import { pick } from "../../../shared/pick.js";
 import { pluralize } from "../../../shared/text/count.js";
-import { ageText } from "../../../shared/text/duration.js";
+import { decimalDurationText } from "../../../shared/text/duration.js";
 import type { Call } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
@@ -61,7 +61,9 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
   for (const note of heapNotes) output.line(`memory     ${output.paint("yellow", output.named(note))}`);
   for (const note of networkNotes) output.line(`network    ${output.paint("yellow", output.named(note))}`);
   for (const keyspace of status.keyspaces) showObjects(output, keyspace);
-  output.line(`operations ${operationsOpen} open; a host is replaced after ${ageText(downAfterMs)} of silence`);
+  output.line(
+    `operations ${operationsOpen} open; a host is replaced after ${decimalDurationText(downAfterMs)} of silence`,
+  );
   await printBackupAndAccessStatus(output, status);
   output.line("");
   output.table(
@@ -129,7 +131,7 @@ export async function showHosts({ output, admin }: Call, flags: HostListFlags = 
   output.table(
     ["HOST", "STATE", "RAFT", "API", "REPLICAS", "LEADERS", "HEARD", "VERSION", "WHY"],
     [...byMachine(explained).values()].flat().map((h) => {
-      const heard = `${ageText(h.silentMs)} ago`;
+      const heard = `${decimalDurationText(h.silentMs)} ago`;
       const who = [named(h.hostId), stateCell(h.state), h.raftAddress, apiText(h)];
       return [...who, h.replicas, h.leaders, heard, versionAndLevelText(h), h.why];
     }),
@@ -167,7 +169,7 @@ function wantedText(h: HostWanted): string {
   if (h.wanted === "maintenance") return `maintenance until ${new Date(h.maintenanceUntilMs).toISOString()}`;
   if (h.wanted !== "draining") return h.wanted === "none" ? "" : h.wanted;
   if (h.members === 0) return "drained, may be removed";
-  const time = h.drainRemainingMs === 0 ? "" : `, about ${ageText(h.drainRemainingMs)} more`;
+  const time = h.drainRemainingMs === 0 ? "" : `, about ${decimalDurationText(h.drainRemainingMs)} more`;
   return `draining, ${h.members} of ${pluralize(h.drainedFrom, "member")} left${time}`;
 }
 
@@ -194,7 +196,7 @@ export async function showOperations(output: Output, admin: MasterClient, flags:
         o.kind,
         stateCell(o.state),
         step,
-        ageText(o.ageMs),
+        decimalDurationText(o.ageMs),
         ...[o.reason, o.detail].map(named),
       ];
     }),
@@ -235,7 +237,7 @@ export async function showOperation(output: Output, admin: MasterClient, word: s
   }
   await output.learnNames(found);
   const { operationId, kind, shardId, state, reason, detail, ageMs } = found;
-  const time = state === "open" ? `${ageText(ageMs)} old` : `took ${ageText(ageMs)}`;
+  const time = state === "open" ? `${decimalDurationText(ageMs)} old` : `took ${decimalDurationText(ageMs)}`;
   output.line(`operation ${operationId}, ${kind} of shard ${shardId}: ${state}, ${time}`);
   output.line(`because:  ${output.named(reason)}`);
   if (detail !== "") output.line(`${state === "open" ? "waits for" : "ended"}: ${output.named(detail)}`);

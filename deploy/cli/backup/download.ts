@@ -8,8 +8,8 @@ import { mkdir, readdir, rm } from "node:fs/promises";
 import * as path from "node:path";
 import {
   BACKUP_STARTED_FILE_NAME,
-  exportName,
   parseManifest,
+  shardExportDirectoryName,
   writeBackupStartedFile,
   writeManifestText,
 } from "../../../master/backup/index.js";
@@ -71,7 +71,7 @@ async function prepare(directory: string): Promise<void> {
  */
 async function receive(directory: string, first: BackupPart, next: () => Promise<BackupPart>): Promise<BackupPart> {
   const files = createRealFiles();
-  const exportPath = path.join(directory, exportName(first.shardId));
+  const exportPath = path.join(directory, shardExportDirectoryName(first.shardId));
   let last = first;
   async function* chunks(): AsyncGenerator<Uint8Array> {
     for (last = await next(); last.data.length > 0; last = await next()) yield last.data;
@@ -94,7 +94,7 @@ async function complete(directory: string, text: string) {
     // Verify each export that the master has checked, and remove any other export. An earlier attempt to export the
     // shard's keyspace may have left an export that is inconsistent with the others.
     if (checked) await stored.verify(shardId);
-    else await files.remove(path.join(directory, exportName(shardId)));
+    else await files.remove(path.join(directory, shardExportDirectoryName(shardId)));
   }
   await writeManifestText(files, directory, text);
   await files.syncDirectory(path.dirname(directory));

@@ -9,10 +9,10 @@
  */
 
 import { createHash } from "node:crypto";
-import { findRetiringSplit, type MasterView, type ShardSpec } from "../../../master/db/index.js";
+import { findSplitThatRetiredShard, type MasterStateView, type ShardSpec } from "../../../master/db/index.js";
 import { readSnapshotLogIndex, rewriteSnapshotForRestore } from "../../../nodehost/backups.js";
 import type { KeyspaceRestoreRequest, RestoringShard } from "../../../shared/client/masters/master-backups.js";
-import { firstSlotOfRange } from "../../../shared/codec/slots.js";
+import { firstSlotOfNthEqualRange } from "../../../shared/codec/slots.js";
 import { OpError } from "../../../shared/errors.js";
 import { REPEATED_EFFECT_IDS_WARNING } from "../../../shared/objects/message.js";
 import { pluralize } from "../../../shared/text/count.js";
@@ -96,10 +96,15 @@ export async function restoreAs(call: Call, name: string, flags: RestoreCopyFlag
   return 0;
 }
 
-function originalOf(backup: StoredBackup, masters: MasterView, { keyspace, shard }: RestoreCopyFlags): RestoreSource {
+function originalOf(
+  backup: StoredBackup,
+  masters: MasterStateView,
+  { keyspace, shard }: RestoreCopyFlags,
+): RestoreSource {
   if (shard !== undefined) {
     const record = masters.shards.get(/^\d+$/.test(shard) ? Number(shard) : (masters.names.get(shard) ?? 0));
-    const children = record && findRetiringSplit(masters, record.shardId)?.children.map(({ shardId }) => shardId);
+    const children =
+      record && findSplitThatRetiredShard(masters, record.shardId)?.children.map(({ shardId }) => shardId);
     if (children !== undefined) {
       const what = `shard ${shard} was split before the backup, and has no objects: name ${children.join(" or ")}`;
       throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
@@ -112,10 +117,10 @@ function originalOf(backup: StoredBackup, masters: MasterView, { keyspace, shard
 }
 
 /** Describes a keyspace in the backup as the source of a restore. */
-export function restoreSourceOfKeyspace(backup: StoredBackup, masters: MasterView, name: string): RestoreSource {
+export function restoreSourceOfKeyspace(backup: StoredBackup, masters: MasterStateView, name: string): RestoreSource {
   const { spec, shardIds, ranges } = keyspaceIn(backup, masters, name);
   const firstSlots = ranges.map(({ firstSlot }) => firstSlot);
-  const areEqual = firstSlots.every((slot, at) => slot === firstSlotOfRange(at, ranges.length));
+  const areEqual = firstSlots.every((slot, at) => slot === firstSlotOfNthEqualRange(at, ranges.length));
   return { what: `keyspace ${name}`, spec, shardIds, ...(!areEqual && { firstSlots }), isKeyspace: true };
 }
 
@@ -193,7 +198,7 @@ export function describeRestore({ original, request, exportedAtMs }: PreparedRes
   return `${copy} has the state of ${original.what} at ${new Date(exportedAtMs).toISOString()}: ${size}`;
 }
 
-function cautions(copy: PreparedRestore, masters: MasterView): string[] {
+function cautions(copy: PreparedRestore, masters: MasterStateView): string[] {
   const { original, request, holdsObjects } = copy;
   if (!holdsObjects) return [];
   const paused = `its alarms and messages are paused; drumline keyspace resume ${request.name} lets them run`;

@@ -4,14 +4,19 @@
  * deleted, it restores each keyspace and shard as a new one (a "copy"), with new shard ids but the original name.
  */
 
-import { checkNotSplitSince } from "../../../master/backup/index.js";
-import { findRetiringSplit, isRestoring, type MasterView, slotsByShard } from "../../../master/db/index.js";
+import { checkNotSplitSinceBackup } from "../../../master/backup/index.js";
+import {
+  findSplitThatRetiredShard,
+  isShardOfUnfinishedRestore,
+  type MasterStateView,
+  slotsByShard,
+} from "../../../master/db/index.js";
 import type { DetailedStatus } from "../../../shared/client/index.js";
-import { isRestoreReason } from "../../../shared/codec/older-peers.js";
+import { isRestoreOperationReason } from "../../../shared/codec/older-peers.js";
 import { errorDetailOf, isOpError, OpError } from "../../../shared/errors.js";
 import { REPEATED_EFFECT_IDS_WARNING } from "../../../shared/objects/message.js";
 import { pluralize } from "../../../shared/text/count.js";
-import { ageText } from "../../../shared/text/duration.js";
+import { decimalDurationText } from "../../../shared/text/duration.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { audit, isDryRun, printPlan, reportConfirmation } from "../admin/changes.js";
 import type { Call } from "../common/call.js";
@@ -56,7 +61,7 @@ export async function restoreEverything(call: Call, flags: RestoreCopyFlags): Pr
   });
   const restoring = { call, backup, masters, flags, waiting };
   if (status.deploymentId !== masters.deploymentId) return await asCopies(restoring);
-  const begun = (await admin.operations({ finished: true })).filter(({ reason }) => isRestoreReason(reason));
+  const begun = (await admin.operations({ finished: true })).filter(({ reason }) => isRestoreOperationReason(reason));
   const live = unhealthy.filter(({ state }) => state !== "tombstoned");
   const isRepeat = live.some(({ shardId }) => begun.some((operation) => operation.shardId === shardId));
   if (isRepeat || unhealthy.some(({ state }) => state === "unavailable")) {
@@ -72,13 +77,15 @@ export async function restoreEverything(call: Call, flags: RestoreCopyFlags): Pr
 async function hasAllShards({ call, masters }: Restoring): Promise<boolean> {
   const live = (await call.admin.shards()).filter(({ state }) => state !== "tombstoned");
   const shardIds = new Set(live.map(({ shardId }) => shardId));
-  return [...masters.shards.values()].every((one) => one.tombstone || isRestoring(one) || shardIds.has(one.shardId));
+  return [...masters.shards.values()].every(
+    (one) => one.tombstone || isShardOfUnfinishedRestore(one) || shardIds.has(one.shardId),
+  );
 }
 
 interface Restoring {
   readonly call: Call;
   readonly backup: StoredBackup;
-  readonly masters: MasterView;
+  readonly masters: MasterStateView;
   readonly flags: RestoreCopyFlags;
   readonly waiting: WaitReporter;
 }
@@ -111,7 +118,7 @@ async function inPlace(restoring: Restoring, status: DetailedStatus, isRepeat: b
   }
   const children = await splitChildrenByParent(call);
   for (const { shardId, state } of await admin.shards({ unhealthy: true })) {
-    if (state === "unavailable" && flags.force !== true) checkNotSplitSince(shardId, children, backup.manifest);
+    if (state === "unavailable" && flags.force !== true) checkNotSplitSinceBackup(shardId, children, backup.manifest);
   }
   if (flags.force !== true) for (const shardId of backup.manifest?.shardIds ?? []) await backup.verify(shardId);
   const silent = (await admin.hosts()).filter(({ state }) => state !== "up" && state !== "removed");
@@ -146,7 +153,7 @@ async function settleHosts({ call: { admin }, flags }: Restoring, status: Detail
   const lost = silent.filter(({ state }) => state === "down" || state === "disconnected").map(({ hostId }) => hostId);
   if (lost.length > 0) await admin.acknowledgeLoss(lost, audit(flags));
   if (lost.length < silent.length) {
-    return `${pluralize(silent.length - lost.length, "old host")} to count as lost, after ${ageText(status.downAfterMs)} of silence`;
+    return `${pluralize(silent.length - lost.length, "old host")} to count as lost, after ${decimalDurationText(status.downAfterMs)} of silence`;
   }
   if (!hosts.some(({ state }) => state === "up")) return "new hosts: start them with empty directories";
   const { deploymentId, lineage } = status;
@@ -247,12 +254,12 @@ async function allCopies({ backup, masters, flags }: Restoring): Promise<Prepare
   const inKeyspaces = slotsByShard(masters.keyspaces);
   const copies: PreparedRestore[] = [];
   for (const { name, ranges } of masters.keyspaces.values()) {
-    if (isRestoring(masters.shards.get(ranges[0]?.shardId ?? 0))) continue;
+    if (isShardOfUnfinishedRestore(masters.shards.get(ranges[0]?.shardId ?? 0))) continue;
     copies.push(await prepareRestore(backup, restoreSourceOfKeyspace(backup, masters, name), name, flags));
   }
   for (const shard of masters.shards.values()) {
-    if (shard.tombstone || isRestoring(shard) || inKeyspaces.has(shard.shardId)) continue;
-    if (findRetiringSplit(masters, shard.shardId) !== undefined) continue;
+    if (shard.tombstone || isShardOfUnfinishedRestore(shard) || inKeyspaces.has(shard.shardId)) continue;
+    if (findSplitThatRetiredShard(masters, shard.shardId) !== undefined) continue;
     copies.push(
       await prepareRestore(backup, restoreSourceOfShard(shard), shard.spec.name || `shard-${shard.shardId}`, flags),
     );

@@ -2,7 +2,7 @@
  * Restores shards whose data is lost on all hosts, under their original ids. This file requests the restores, and the
  * masters complete them.
  */
-import { checkNotSplitSince } from "../../../master/backup/index.js";
+import { checkNotSplitSinceBackup } from "../../../master/backup/index.js";
 import { pluralize } from "../../../shared/text/count.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { Call } from "../common/call.js";
@@ -32,7 +32,7 @@ export async function verifyLostShardExport(
   children: Children,
   shardId: ShardId,
 ): Promise<VerifiedExport> {
-  checkNotSplitSince(shardId, children, backup.manifest);
+  checkNotSplitSinceBackup(shardId, children, backup.manifest);
   return await backup.verify(shardId);
 }
 

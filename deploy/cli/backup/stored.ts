@@ -7,13 +7,13 @@
 import { existsSync, statSync } from "node:fs";
 import * as path from "node:path";
 import {
-  exportName,
   listStoredBackups,
   MANIFEST_FILE_NAME,
   type ParsedBackupManifest,
   parseManifest,
+  shardExportDirectoryName,
 } from "../../../master/backup/index.js";
-import { MasterSnapshotDecoder, type MasterView } from "../../../master/db/index.js";
+import { MasterSnapshotDecoder, type MasterStateView } from "../../../master/db/index.js";
 import {
   EXPORT_DESCRIPTION_FILE,
   EXPORT_SNAPSHOT_FILE,
@@ -30,7 +30,7 @@ import { errorDetailOf, errorText, isOpError, OpError } from "../../../shared/er
 import { createRealFiles } from "../../../shared/files/real-files.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { MASTER_SHARD, type ShardId } from "../../../shared/types/ids.js";
+import { MASTER_SHARD_ID, type ShardId } from "../../../shared/types/ids.js";
 import type { Call } from "../common/call.js";
 
 /** Streams a file of the backup. Throws DL_ERR_BACKUP_DAMAGED if there is no such file. */
@@ -123,7 +123,7 @@ export class StoredBackup {
   }
 
   async description(shardId: ShardId): Promise<ExportDescription> {
-    const file = path.join(this.directory, exportName(shardId), EXPORT_DESCRIPTION_FILE);
+    const file = path.join(this.directory, shardExportDirectoryName(shardId), EXPORT_DESCRIPTION_FILE);
     const found = await this.checked(shardId, async () => parseExportDescription(await textOf(this.#read, file), file));
     const { deploymentId, entries } = this.manifest ?? {};
     const index = entries?.find((entry) => entry.shardId === shardId)?.index;
@@ -171,11 +171,11 @@ export class StoredBackup {
   }
 
   /** Decodes the backup's export of shard 0, which has the shards and keyspaces that the masters knew. */
-  async masters(): Promise<MasterView> {
-    await this.verify(MASTER_SHARD);
-    return await this.checked(MASTER_SHARD, async () => {
+  async masters(): Promise<MasterStateView> {
+    await this.verify(MASTER_SHARD_ID);
+    return await this.checked(MASTER_SHARD_ID, async () => {
       const decoder = new MasterSnapshotDecoder();
-      for await (const chunk of this.snapshot(MASTER_SHARD).payload()) decoder.push(chunk);
+      for await (const chunk of this.snapshot(MASTER_SHARD_ID).payload()) decoder.push(chunk);
       return decoder.finish().view();
     });
   }
@@ -193,7 +193,7 @@ export class StoredBackup {
   }
 
   #snapshotOf(shardId: ShardId): string {
-    return path.join(this.directory, exportName(shardId), EXPORT_SNAPSHOT_FILE);
+    return path.join(this.directory, shardExportDirectoryName(shardId), EXPORT_SNAPSHOT_FILE);
   }
 }
 
@@ -201,7 +201,7 @@ export class StoredBackup {
  * Returns a keyspace of the backup, with its shard ids in the order of the hash slots that the shards serve. Throws
  * DL_ERR_KEYSPACE_NOT_FOUND.
  */
-export function keyspaceIn(backup: StoredBackup, { keyspaces }: MasterView, name: string) {
+export function keyspaceIn(backup: StoredBackup, { keyspaces }: MasterStateView, name: string) {
   const record = keyspaces.get(name);
   if (record === undefined) {
     const names = [...keyspaces.values()].map((one) => one.name).sort();

@@ -1,9 +1,9 @@
 /** `drumline backup verify`: reads every byte of a stored backup, and names all that is wrong with it. */
-import { isRestoring } from "../../../master/db/index.js";
+import { isShardOfUnfinishedRestore } from "../../../master/db/index.js";
 import { readSnapshotInventory } from "../../../nodehost/backups.js";
 import { errorDetailOf, isOpError } from "../../../shared/errors.js";
 import { pluralize } from "../../../shared/text/count.js";
-import { MASTER_SHARD, type ShardId } from "../../../shared/types/ids.js";
+import { MASTER_SHARD_ID, type ShardId } from "../../../shared/types/ids.js";
 import type { Call } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { WaitReporter } from "../common/waiting.js";
@@ -26,8 +26,10 @@ export async function verifyBackup(call: Call, word: string): Promise<void> {
   };
   const masters = await backup.masters().catch(note);
   const known = manifest?.mastersOnly === true ? [] : [...(masters?.shards.values() ?? [])];
-  const live = known.filter((shard) => !shard.tombstone && !isRestoring(shard)).map(({ shardId }) => shardId);
-  const shardIds = manifest?.shardIds ?? [MASTER_SHARD, ...live];
+  const live = known
+    .filter((shard) => !shard.tombstone && !isShardOfUnfinishedRestore(shard))
+    .map(({ shardId }) => shardId);
+  const shardIds = manifest?.shardIds ?? [MASTER_SHARD_ID, ...live];
   const waiting = new WaitReporter(output);
   let bytes = 0;
   for (const [at, shardId] of shardIds.entries()) {
@@ -35,7 +37,7 @@ export async function verifyBackup(call: Call, word: string): Promise<void> {
     bytes += (await verifyShard(backup, shardId).catch(note)) ?? 0;
   }
   const keyspaces = [...(masters?.keyspaces.values() ?? [])].flatMap(({ name, spec, ranges }) => {
-    const isSaved = ranges.every(({ shardId }) => shardId !== MASTER_SHARD && shardIds.includes(shardId));
+    const isSaved = ranges.every(({ shardId }) => shardId !== MASTER_SHARD_ID && shardIds.includes(shardId));
     const isConsistent = ranges.length === 1 || manifest?.consistent.includes(name) === true;
     return isSaved ? [{ name, app: spec.app, shardIds: ranges.map(({ shardId }) => shardId), isConsistent }] : [];
   });

@@ -15,9 +15,9 @@ import { type LoadedConfig, loadConfig, newDeploymentId } from "../../../shared/
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
-import { hostPortText, parseHostPort, parseMasterList, splitCommaList } from "../../../shared/input/host-port.js";
+import { formatHostPort, parseHostPort, parseMasterList, splitCommaList } from "../../../shared/input/host-port.js";
 import { pluralize } from "../../../shared/text/count.js";
-import { MASTER_SHARD } from "../../../shared/types/ids.js";
+import { MASTER_SHARD_ID } from "../../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../../shared/types/membership.js";
 import { lockServeDirectory, readServeFile, servePaths, writeServeFile } from "../../server/directory.js";
 import { configFileKeys, DEFAULT_CONFIG_FILE, readConfigFile } from "../common/config-file.js";
@@ -124,7 +124,7 @@ function settingsOf(flags: ClusterFlags, configPath: string | undefined): Loaded
  */
 function withPort(word: string): string {
   if (/^\d+$/.test(word) || parseHostPort(word) !== undefined) return word;
-  return /^[^:]*:[^:]*$/.test(word) ? word : hostPortText(word.replace(/^\[(.*)\]$/, "$1"), MASTER_PORT);
+  return /^[^:]*:[^:]*$/.test(word) ? word : formatHostPort(word.replace(/^\[(.*)\]$/, "$1"), MASTER_PORT);
 }
 
 async function idToFound({ data, named }: Setup): Promise<number> {
@@ -194,7 +194,7 @@ async function grow({ data, first, beforeMove }: Setup, deploymentId: number): P
     throw error;
   });
   try {
-    const place = { dataDir: servePaths(data).master, shardId: MASTER_SHARD };
+    const place = { dataDir: servePaths(data).master, shardId: MASTER_SHARD_ID };
     // This call changes nothing. It is a dry run of moving the master to an address that no master has, and serves only
     // to read the membership at the end of the log.
     const { before, replicaId } = await shrinkToSurvivors({ ...place, target: "nowhere:0", dryRun: true });

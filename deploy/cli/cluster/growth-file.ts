@@ -6,7 +6,7 @@
  */
 import { join } from "node:path";
 import { z } from "zod";
-import { writeDurably } from "../../../nodehost/datadir/host-dir.js";
+import { replaceFileDurably } from "../../../nodehost/datadir/host-dir.js";
 import { OpError } from "../../../shared/errors.js";
 import { readWholeFile } from "../../../shared/files/port.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
@@ -51,7 +51,7 @@ export async function readGrowth(data: string): Promise<PendingGrowth | undefine
 
 /** Writes growth.json atomically. After a crash the file has either the old or the new content. */
 export function writeGrowth(data: string, growth: PendingGrowth): Promise<void> {
-  return writeDurably(createRealFiles(), data, FILE, Buffer.from(`${JSON.stringify(growth, null, 2)}\n`));
+  return replaceFileDurably(createRealFiles(), data, FILE, Buffer.from(`${JSON.stringify(growth, null, 2)}\n`));
 }
 
 /** Removes growth.json. Resolves when the removal is durable. */

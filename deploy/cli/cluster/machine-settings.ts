@@ -2,7 +2,7 @@
 
 import type { LoadedConfig, MasterConfig, NodeHostConfig, ServeConfig } from "../../../shared/config/index.js";
 import { invalidConfig } from "../../../shared/input/arguments.js";
-import { hostPortText, isLoopback, parseHostPort } from "../../../shared/input/host-port.js";
+import { formatHostPort, isLoopback, parseHostPort } from "../../../shared/input/host-port.js";
 import { servePaths } from "../../server/directory.js";
 import { checkMachines, machineOf } from "./machines.js";
 import { natsServersOf } from "./nats-server.js";
@@ -88,6 +88,6 @@ function ownNats({ values, origins }: LoadedConfig<"serve">, masters: readonly s
 function portsOf({ httpAddress }: ServeConfig, raftAddress: string): Partial<MasterConfig> {
   const ports = parseHostPort(raftAddress)?.port ?? 0;
   const httpHost = httpAddress === undefined ? undefined : parseHostPort(httpAddress)?.host;
-  const http = httpHost === undefined ? undefined : hostPortText(httpHost, ports + HTTP_OFFSET);
+  const http = httpHost === undefined ? undefined : formatHostPort(httpHost, ports + HTTP_OFFSET);
   return { ports, raftAddress, apiAddress: undefined, httpAddress: http };
 }

@@ -12,7 +12,7 @@ import { Access } from "../../../shared/access/index.js";
 import type { MasterConfig } from "../../../shared/config/index.js";
 import { sleep } from "../../../shared/env/real-env.js";
 import { withPortOffset } from "../../../shared/input/host-port.js";
-import { awaitParent } from "../../../shared/instances/index.js";
+import { waitForParentConnection } from "../../../shared/instances/index.js";
 import { securityOf } from "../../server/settings.js";
 import { EXIT } from "../common/failure.js";
 import { Output } from "../common/output.js";
@@ -36,7 +36,7 @@ export interface MasterInput {
 }
 
 startUp("server");
-const parent = await awaitParent();
+const parent = await waitForParentConnection();
 const { json, data, raftAddress, values } = parent.data as MasterInput;
 const output = new Output(json);
 const lifecycle = new ProcessLifecycle(json);

@@ -9,7 +9,7 @@ import { delimiter, join, resolve } from "node:path";
 import { createInterface } from "node:readline";
 import type { Logger } from "../../../shared/env/env.js";
 import { OpError, systemErrorCode } from "../../../shared/errors.js";
-import { hostPortText, parseHostPort, withPortOffset } from "../../../shared/input/host-port.js";
+import { formatHostPort, parseHostPort, withPortOffset } from "../../../shared/input/host-port.js";
 import type { ChildHandle, ChildListener, StartChild } from "../../../shared/instances/index.js";
 import type { MutualTls } from "../../../shared/tls/index.js";
 import { NATS_OFFSETS } from "./machines.js";
@@ -74,7 +74,7 @@ export async function prepareNatsServer(options: NatsServerOptions): Promise<Sta
 }
 
 function configOf({ masters, own, listenHost, tls }: NatsServerOptions): object {
-  const listen = (offset: number): string => hostPortText(listenHost, (parseHostPort(own)?.port ?? 0) + offset);
+  const listen = (offset: number): string => formatHostPort(listenHost, (parseHostPort(own)?.port ?? 0) + offset);
   const files = tls && {
     ca_file: resolve(tls.caFile),
     cert_file: resolve(tls.certFile),

@@ -1,7 +1,7 @@
 /** Finds out whether a port of this machine can be bound, before another program tries it. */
 import { createServer } from "node:net";
 import { OpError, systemErrorCode } from "../../../shared/errors.js";
-import { hostPortText } from "../../../shared/input/host-port.js";
+import { formatHostPort } from "../../../shared/input/host-port.js";
 
 /**
  * Checks that the port can be bound. `user` names the port's purpose in the error. Rejects with DL_ERR_ADDRESS_IN_USE
@@ -12,7 +12,7 @@ export function checkPort(host: string, port: number, user: string): Promise<voi
     const server = createServer((socket) => socket.destroy());
     server.once("error", (cause) => {
       const code = systemErrorCode(cause) === "EADDRINUSE" ? "DL_ERR_ADDRESS_IN_USE" : "DL_ERR_INVALID_ADDRESS";
-      reject(new OpError(code, `${hostPortText(host, port)} (${user}): ${cause.message}`, { cause }));
+      reject(new OpError(code, `${formatHostPort(host, port)} (${user}): ${cause.message}`, { cause }));
     });
     server.listen({ host, port }, () => server.close(() => resolve()));
   });

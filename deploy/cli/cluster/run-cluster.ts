@@ -10,7 +10,7 @@ import type { Logger } from "../../../shared/env/env.js";
 import { warnIfHeapsExceedMemory } from "../../../shared/env/heap.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { withPortOffset } from "../../../shared/input/host-port.js";
-import { type StartChild, Supervisor, startChild } from "../../../shared/instances/index.js";
+import { InstanceSupervisor, type StartChild, startChild } from "../../../shared/instances/index.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
 import type { ChangeLogBound } from "../../server/change-log.js";
 import { lockServeDirectory, servePaths } from "../../server/directory.js";
@@ -97,7 +97,7 @@ function supervise({ output, lifecycle, logger, stopMs }: Machine, { name, ...ch
   const onReady = (line: unknown): void => {
     if (typeof line === "string") output.line(line);
   };
-  const supervisor = new Supervisor({ ...children, env, onReady });
+  const supervisor = new InstanceSupervisor({ ...children, env, onReady });
   let stopping: Promise<boolean> | undefined;
   const stop = (): Promise<boolean> => (stopping ??= supervisor.stop(stopMs));
   lifecycle.defer(stop);

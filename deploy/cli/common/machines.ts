@@ -3,7 +3,7 @@
 import type { MasterClient } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
 import { type HostLocation, machineOf } from "../../../shared/input/host-port.js";
-import { ageText } from "../../../shared/text/duration.js";
+import { decimalDurationText } from "../../../shared/text/duration.js";
 import { type Cell, stateCell } from "./output.js";
 
 /**
@@ -46,7 +46,7 @@ export const MACHINE_COLUMNS = ["MACHINE", "HOSTS", "STATE", "REPLICAS", "LEADER
 export function machineRows(hosts: readonly MachineHost[]): Cell[][] {
   return [...byMachine(hosts)].map(([machine, own]) => {
     const sum = (of: (host: MachineHost) => number): number => own.reduce((total, host) => total + of(host), 0);
-    const heard = `${ageText(Math.max(...own.map((host) => host.silentMs)))} ago`;
+    const heard = `${decimalDurationText(Math.max(...own.map((host) => host.silentMs)))} ago`;
     const why = [...new Set(own.flatMap((host) => (host.why === "" ? [] : host.why)))].join("; ");
     const [replicas, leaders] = [sum((host) => host.replicas), sum((host) => host.leaders)];
     return [machine, own.length, stateOf(own), replicas, leaders, heard, why];

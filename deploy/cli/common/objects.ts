@@ -4,7 +4,7 @@
  */
 import { connect, type FailingTask, type FeedClient, type ObjectShardStatus } from "../../../nodehost/objects.js";
 import { pluralize } from "../../../shared/text/count.js";
-import { bytesText } from "../../../shared/text/size-text.js";
+import { byteSizeText } from "../../../shared/text/size-text.js";
 import { credentialsOf } from "./access.js";
 import type { Call } from "./call.js";
 import { escapeControlChars } from "./escape.js";
@@ -79,7 +79,7 @@ function changeLogLines(shards: readonly ObjectShardStatus[]): string[] {
   const fullest = logs.reduce((a, b) => (b.bytes > a.bytes ? b : a));
   const since = new Date(Math.max(...logs.map(({ sinceMs }) => sinceMs))).toISOString();
   return [
-    `change log: back to ${since}; the fullest shard has ${bytesText(fullest.bytes)} of ${bytesText(fullest.bytesMax)}`,
+    `change log: back to ${since}; the fullest shard has ${byteSizeText(fullest.bytes)} of ${byteSizeText(fullest.bytesMax)}`,
   ];
 }
 

@@ -5,7 +5,7 @@
 
 import type { MasterClient, ShardDefaults } from "../../../shared/client/index.js";
 import { describeMismatch, invalidArgument } from "../../../shared/input/arguments.js";
-import { BANDWIDTH_FORM, parseBandwidth } from "../../../shared/input/bandwidth.js";
+import { BANDWIDTH_FORMAT_HINT, parseBandwidth } from "../../../shared/input/bandwidth.js";
 import { parseDuration } from "../../../shared/text/duration.js";
 import { hostsOnMachine } from "./machines.js";
 
@@ -45,7 +45,7 @@ export function durationOf(name: string, word: string): number {
 export function bandwidthOf(name: string, word: string): number {
   const bytesPerSecond = parseBandwidth(word);
   if (bytesPerSecond !== undefined) return bytesPerSecond;
-  throw invalidArgument(describeMismatch(name, word, BANDWIDTH_FORM));
+  throw invalidArgument(describeMismatch(name, word, BANDWIDTH_FORMAT_HINT));
 }
 
 /**

@@ -10,7 +10,7 @@ import {
   type DirectoryLock,
   IDENTITY_FILE_NAME,
   lockDirectory,
-  writeDurably,
+  replaceFileDurably,
 } from "../../../nodehost/datadir/host-dir.js";
 import { shrinkToSurvivors } from "../../../nodehost/index.js";
 import type { MasterClient } from "../../../shared/client/index.js";
@@ -18,7 +18,7 @@ import { newDeploymentId } from "../../../shared/config/index.js";
 import { createRealEnv, sleep } from "../../../shared/env/real-env.js";
 import { isOpError, OpError, toDiskOpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
-import { isSafeUint, MASTER_SHARD } from "../../../shared/types/ids.js";
+import { isSafeUint, MASTER_SHARD_ID } from "../../../shared/types/ids.js";
 
 const DEV_FILE = "dev.json";
 /**
@@ -61,7 +61,7 @@ async function deploymentOf(directory: string, app: string): Promise<number> {
   if (!existsSync(path)) {
     const deploymentId = newDeploymentId(createRealEnv().random);
     const text = `${JSON.stringify({ deploymentId, app })}\n`;
-    await writeDurably(createRealFiles(), directory, DEV_FILE, Buffer.from(text));
+    await replaceFileDurably(createRealFiles(), directory, DEV_FILE, Buffer.from(text));
     return deploymentId;
   }
   const { deploymentId, app: stored } = parsed(readFileSync(path, "utf8"));
@@ -99,7 +99,7 @@ export async function moveMaster(directory: string, port: number): Promise<void>
   const dataDir = join(directory, "master-1");
   if (!existsSync(join(dataDir, IDENTITY_FILE_NAME))) return;
   try {
-    await shrinkToSurvivors({ dataDir, shardId: MASTER_SHARD, target: `127.0.0.1:${port}` });
+    await shrinkToSurvivors({ dataDir, shardId: MASTER_SHARD_ID, target: `127.0.0.1:${port}` });
   } catch (error) {
     // These two errors mean that there is nothing to move: the address is unchanged, or the master has never run.
     if (!isOpError(error) || (error.code !== "DL_ERR_REJECTED" && error.code !== "DL_ERR_SHARD_NOT_FOUND")) throw error;

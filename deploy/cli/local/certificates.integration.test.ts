@@ -6,7 +6,7 @@ import { cpSync, existsSync, readdirSync, readFileSync, rmSync, statSync, writeF
 import { join } from "node:path";
 import { test } from "node:test";
 import { loadConfig } from "../../../shared/config/index.js";
-import { callerOf } from "../../../shared/tls/index.js";
+import { callerForCertificate } from "../../../shared/tls/index.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { credentialsOf } from "../common/access.js";
 import { Output } from "../common/output.js";
@@ -20,7 +20,7 @@ await runCertificates(output, certs, ["a,b", "c=c.example,10.0.0.3"], {});
 const certificateOf = (name: string): X509Certificate =>
   new X509Certificate(readFileSync(join(certs, name, "tls.crt")));
 const roleOf = (name: string): unknown => {
-  const caller = callerOf(certificateOf(name).toLegacyObject());
+  const caller = callerForCertificate(certificateOf(name).toLegacyObject());
   return caller?.isHost === true ? "host" : caller?.role;
 };
 

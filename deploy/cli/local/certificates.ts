@@ -13,7 +13,7 @@ import { ADMIN_CERTIFICATE_NAME } from "../../../shared/config/tls-directory.js"
 import { errorText, OpError, systemErrorCode } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { splitCommaList } from "../../../shared/input/host-port.js";
-import { CALLER_ROLES, callerOf, isCallerRole } from "../../../shared/tls/identity.js";
+import { CALLER_ROLES, callerForCertificate, isCallerRole } from "../../../shared/tls/identity.js";
 import { shellWord } from "../common/escape.js";
 import type { Output } from "../common/output.js";
 
@@ -155,7 +155,7 @@ function existingOf(directory: string, name: string): Existing | undefined {
     // the new certificate gets instead, because the command prints its names or its role.
     return undefined;
   }
-  const caller = callerOf(certificate.toLegacyObject());
+  const caller = callerForCertificate(certificate.toLegacyObject());
   if (caller === undefined) return undefined;
   if (!caller.isHost) return { kind: "client", more: [caller.role] };
   const plain = (one: string): string =>

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { lockDirectory } from "../../../nodehost/datadir/host-dir.js";
-import type { RecordBatch } from "../../../shared/client/objects/feed.js";
+import type { FullRecordChangeBatch } from "../../../shared/client/objects/feed.js";
 import { errorText, isDiskFull, isOpError, OpError } from "../../../shared/errors.js";
 import { pluralize } from "../../../shared/text/count.js";
 import type { Call } from "../common/call.js";
@@ -41,7 +41,7 @@ interface Sink {
   /** Returns the cursor at which the change feed starts. Called at every start, including the first. */
   cursor(): string | undefined;
   /** Receives a batch. Returning false makes the feed start again at `cursor`. */
-  add(batch: RecordBatch): boolean | Promise<boolean>;
+  add(batch: FullRecordChangeBatch): boolean | Promise<boolean>;
   /**
    * Called if the feed cannot continue from its cursor (DL_ERR_CURSOR_EXPIRED), for example because the cursor is too
    * old or a shard was restored. If the sink lacks this method, that error ends the command.

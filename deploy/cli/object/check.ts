@@ -1,8 +1,8 @@
 /** `object check`: tests a module of objects against all data in a backup, without masters or hosts. */
 import { Console } from "node:console";
 import { tmpdir } from "node:os";
-import type { MasterView } from "../../../master/db/index.js";
-import { type Finding, Rehearsal, type RehearsalReport } from "../../../nodehost/backups.js";
+import type { MasterStateView } from "../../../master/db/index.js";
+import { ReleaseDataCheck, type ReleaseDataCheckReport, type StoredDataFinding } from "../../../nodehost/backups.js";
 import { isObjectApp, type ObjectDefinition } from "../../../nodehost/objects.js";
 import { OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
@@ -54,7 +54,7 @@ async function rehearse(call: Call, module: string, flags: CheckFlags): Promise<
   for (const { name: keyspace, shardIds } of keyspaces) {
     const waiting = new WaitReporter(output);
     let place = "";
-    const rehearsal = new Rehearsal(definitions, {
+    const rehearsal = new ReleaseDataCheck(definitions, {
       now: () => performance.now(),
       onProgress: (checked) => waiting.progress(`${place}: ${countsText(checked)} checked`),
     });
@@ -93,7 +93,7 @@ async function loadDefinitions(module: string) {
  * reason is that an app is usually named after the module's file, and the file of a new release often has a different
  * name.
  */
-function keyspacesFor(app: string, { keyspaces }: MasterView): string[] {
+function keyspacesFor(app: string, { keyspaces }: MasterStateView): string[] {
   const ordinary = [...keyspaces.values()].filter(({ isCopy }) => isCopy !== true);
   const chosen =
     ordinary.length === 1 ? ordinary : ordinary.filter(({ spec }) => appNameForStorage(spec.app, "memory") === app);
@@ -103,7 +103,7 @@ function keyspacesFor(app: string, { keyspaces }: MasterView): string[] {
   throw invalidArgument(`the backup has no keyspace of app ${app}: give --keyspace with one of ${names.join(", ")}`);
 }
 
-const CAUSES: Readonly<Record<Finding["cause"], string>> = {
+const CAUSES: Readonly<Record<StoredDataFinding["cause"], string>> = {
   missing: "the module lacks the name",
   newer: "stored by a newer version",
   migrate: "migrate fails",
@@ -117,7 +117,7 @@ const CAUSES: Readonly<Record<Finding["cause"], string>> = {
   unconverted: "the states have a migrate, and these rows have none",
 };
 
-function printReport(output: Output, keyspace: string, report: RehearsalReport): void {
+function printReport(output: Output, keyspace: string, report: ReleaseDataCheckReport): void {
   const { checked, migrated, failures, warnings, unlisted } = report;
   for (const { severity, kind, type, name, cause, count, examples } of report.findings) {
     const word = output.paint(severity === "failure" ? "red" : "yellow", `${severity}:`);
@@ -139,6 +139,6 @@ function printReport(output: Output, keyspace: string, report: RehearsalReport):
   output.line(`${verdict}${warnings === 0 ? "" : `, ${pluralize(warnings, "warning")}`}${rest}`);
 }
 
-function countsText({ objects, rows, work }: RehearsalReport["checked"]): string {
+function countsText({ objects, rows, work }: ReleaseDataCheckReport["checked"]): string {
   return `${pluralize(objects, "object")}, ${pluralize(rows, "row")} and ${pluralize(work, "waiting task")}`;
 }

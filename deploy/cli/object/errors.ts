@@ -3,7 +3,7 @@
 import { type FailureReport, type ObjectFailure, valueToJson } from "../../../nodehost/objects.js";
 import { sleep } from "../../../shared/env/real-env.js";
 import { errorText, isOpError } from "../../../shared/errors.js";
-import { FAILED_CALLS_KEPT } from "../../../shared/objects/operations.js";
+import { FAILED_CALLS_PER_HOST_MAX } from "../../../shared/objects/operations.js";
 import type { Call } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
@@ -116,7 +116,7 @@ function mayHaveMissed(report: FailureReport, fresh: readonly ObjectFailure[]): 
   if (givenUpCount > givenUp.length && givenUp.some(isNew)) return true;
   const calls = fresh.filter(({ kind }) => kind === "call");
   const isFull = ({ hostId }: ObjectFailure): boolean =>
-    calls.filter((other) => other.hostId === hostId).length === FAILED_CALLS_KEPT;
+    calls.filter((other) => other.hostId === hostId).length === FAILED_CALLS_PER_HOST_MAX;
   return calls.some(isFull) || (fresh.length > calls.length && failingCount > failing.length);
 }
 

@@ -1,6 +1,6 @@
 /** `object export --from`: reads the objects of a keyspace from a backup, without masters or hosts. */
 
-import { readSnapshotInventory, readStoredObjects, type SnapshotInventory } from "../../../nodehost/backups.js";
+import { readSnapshotInventory, readSnapshotObjects, type SnapshotInventory } from "../../../nodehost/backups.js";
 import type { ObjectRecord } from "../../../nodehost/objects.js";
 import { OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
@@ -51,7 +51,7 @@ export async function readBackupObjects(call: Call, selection: Selection): Promi
   }
   return (async function* records() {
     for (const [shardId, work] of works) {
-      for await (const batch of readStoredObjects(() => backup.snapshot(shardId).payload(), work, directory)) {
+      for await (const batch of readSnapshotObjects(() => backup.snapshot(shardId).payload(), work, directory)) {
         yield* batch.filter((record) => (type ?? record.type) === record.type);
       }
     }

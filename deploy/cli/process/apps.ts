@@ -7,8 +7,8 @@ import { appFromModule, builtinApps } from "../../../nodehost/apps/index.js";
 import type { App, OnDiskStateMachineFactory } from "../../../nodehost/index.js";
 import { isObjectApp, isObjectDefinition, objectApp } from "../../../nodehost/objects.js";
 import { errorText, OpError } from "../../../shared/errors.js";
-import { HOLDS_OBJECTS } from "../../../shared/objects/port.js";
-import { CREATE_ON_DISK } from "../../../shared/types/storage.js";
+import { HOLDS_OBJECTS_MARKER } from "../../../shared/objects/port.js";
+import { CREATE_DISK_STATE_MACHINE } from "../../../shared/types/storage.js";
 import { MAIN, MAIN_APP_PREFIX } from "../../server/names.js";
 import { withOnError } from "./module-errors.js";
 import { isTypeScript, nearestFile } from "./project-files.js";
@@ -134,12 +134,12 @@ function objectAppOf(namespace: object, path: string, named?: string): App | und
  * function creates a state machine with the same definitions. `exported` is the app as the module exports it.
  */
 function withOwnObjects(app: App, exported: unknown): App {
-  const marks = HOLDS_OBJECTS in Object(exported) && { [HOLDS_OBJECTS]: true };
+  const marks = HOLDS_OBJECTS_MARKER in Object(exported) && { [HOLDS_OBJECTS_MARKER]: true };
   if (app.kind !== "concurrent") return { ...app, ...marks };
   let own: App | undefined;
   const ownFor = (machine: object): App | undefined => {
-    if (!(HOLDS_OBJECTS in machine && "definitions" in machine)) return undefined;
-    const { cacheBytes } = Object(Object(exported)[CREATE_ON_DISK]);
+    if (!(HOLDS_OBJECTS_MARKER in machine && "definitions" in machine)) return undefined;
+    const { cacheBytes } = Object(Object(exported)[CREATE_DISK_STATE_MACHINE]);
     own ??= objectApp(app.name, [...Object(machine.definitions).values()], { cacheBytes });
     return own;
   };
@@ -149,6 +149,6 @@ function withOwnObjects(app: App, exported: unknown): App {
     return objects?.kind === "concurrent" ? await objects.create(shardId, replicaId) : machine;
   };
   const onDisk: OnDiskStateMachineFactory = async (shardId, replicaId, place) =>
-    await Object(ownFor(await app.create(shardId, replicaId)))[CREATE_ON_DISK](shardId, replicaId, place);
-  return { ...app, create, ...marks, ...(marks && { [CREATE_ON_DISK]: onDisk }) };
+    await Object(ownFor(await app.create(shardId, replicaId)))[CREATE_DISK_STATE_MACHINE](shardId, replicaId, place);
+  return { ...app, create, ...marks, ...(marks && { [CREATE_DISK_STATE_MACHINE]: onDisk }) };
 }

@@ -1,6 +1,6 @@
 /** A process that runs one of this machine's several NodeHosts. run-instances.ts starts the process. */
 import "./quiet-grpc.js";
-import { awaitParent } from "../../../shared/instances/index.js";
+import { waitForParentConnection } from "../../../shared/instances/index.js";
 import { EXIT } from "../common/failure.js";
 import { Output } from "../common/output.js";
 import { openNodeHost, readyLine } from "./open-nodehost.js";
@@ -9,7 +9,7 @@ import { type InstanceInput, settingsOfInstance } from "./run-instances.js";
 import { startUp } from "./start-up.js";
 
 startUp("host");
-const parent = await awaitParent();
+const parent = await waitForParentConnection();
 const { json, values, hasNats } = inputOf(parent.data);
 const settings = settingsOfInstance(values, parent.instance);
 const fields = { instance: parent.instance };

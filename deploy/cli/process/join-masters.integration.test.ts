@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { Server, ServerCredentials } from "@grpc/grpc-js";
 import { startEmbeddedBroker } from "../../../shared/broker/embedded-broker.js";
-import { serverWithoutCredentials } from "../../../shared/bus/index.js";
+import { natsUrlWithoutCredentials } from "../../../shared/bus/index.js";
 import { loadConfig } from "../../../shared/config/index.js";
 import { silentLogger } from "../../../shared/env/env.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
@@ -60,7 +60,7 @@ test("masters of version 0.2 name only the deployment; those of two deployments 
 });
 
 test("a server is named without credentials, and a master's loopback address stands for its machine", () => {
-  assert.equal(serverWithoutCredentials("tls://ann:p%40w@nats.test", "m1"), "tls://nats.test:4222");
-  assert.equal(serverWithoutCredentials("nats://token@localhost:5000", "fd00::1"), "nats://[fd00::1]:5000");
-  assert.equal(serverWithoutCredentials(""), undefined);
+  assert.equal(natsUrlWithoutCredentials("tls://ann:p%40w@nats.test", "m1"), "tls://nats.test:4222");
+  assert.equal(natsUrlWithoutCredentials("nats://token@localhost:5000", "fd00::1"), "nats://[fd00::1]:5000");
+  assert.equal(natsUrlWithoutCredentials(""), undefined);
 });

@@ -11,7 +11,7 @@ import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { discoverDeployment, readIdentity } from "../../../nodehost/index.js";
 import { Access } from "../../../shared/access/index.js";
-import { type Bus, serverWithoutCredentials, signedBus } from "../../../shared/bus/index.js";
+import { type Bus, natsUrlWithoutCredentials, withMessageSigning } from "../../../shared/bus/index.js";
 import type { NodeHostConfig } from "../../../shared/config/index.js";
 import type { Env } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
@@ -107,7 +107,7 @@ async function untilNamed({ values, env, signal, note }: JoinOptions, masters: M
       if (answer !== undefined) return answer;
       bus ??= connectBus(values, env, "nodehost");
       try {
-        const signed = signedBus(bus, { mutualTls, signatures: values.controlSignatures, env });
+        const signed = withMessageSigning(bus, { mutualTls, signatures: values.controlSignatures, env });
         const deploymentId = await discoverDeployment(signed, env, { timeoutMs: ASK_BUS_MS, signal });
         // Ask the masters' API once more, because they may have started just now.
         const late = await masters.ask();
@@ -178,8 +178,8 @@ class Masters {
         if (status === undefined) return [];
         const master = parseHostPort(address)?.host;
         const servers = status.natsServers.flatMap((server) => [
-          serverWithoutCredentials(server, master),
-          serverWithoutCredentials(server),
+          natsUrlWithoutCredentials(server, master),
+          natsUrlWithoutCredentials(server),
         ]);
         return [{ deploymentId: status.deploymentId, servers: servers.filter((server) => server !== undefined) }];
       }),
@@ -196,7 +196,7 @@ function readServers(path: string): string[] {
   try {
     return readFileSync(path, "utf8")
       .split("\n")
-      .flatMap((line) => serverWithoutCredentials(line) ?? []);
+      .flatMap((line) => natsUrlWithoutCredentials(line) ?? []);
   } catch {
     return [];
   }

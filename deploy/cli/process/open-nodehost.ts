@@ -1,11 +1,11 @@
 /** Opens a NodeHost with its apps, its ports and its connection to the masters. */
 import type { NodeHost, NodeHostOptions } from "../../../nodehost/index.js";
 import { isObjectApp } from "../../../nodehost/objects.js";
-import { addressesOf, listenAddressesOf, type NodeHostConfig } from "../../../shared/config/index.js";
+import { advertisedAddressesOf, listenAddressesOf, type NodeHostConfig } from "../../../shared/config/index.js";
 import { type Env, pause } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { withPortOf } from "../../../shared/input/host-port.js";
-import { MASTER_SHARD } from "../../../shared/types/ids.js";
+import { MASTER_SHARD_ID } from "../../../shared/types/ids.js";
 import { openHost, openObjectsPort } from "../../server/host.js";
 import { startHttp } from "../../server/http-server.js";
 import type { Output } from "../common/output.js";
@@ -64,7 +64,7 @@ export async function openNodeHost({
 }: OpenNodeHostOptions): Promise<ReadyHost> {
   const { env, registry } = createProcessEnv(output, values, logFields);
   const apps = await loadApps(values.apps);
-  const addresses = addressesOf(values);
+  const addresses = advertisedAddressesOf(values);
   const late: { host?: NodeHost; readiness?: { readonly why: string } } = {};
   // The HTTP server is started first and closed last, so that the process reports "alive" while it recovers and "not
   // ready" while it stops.
@@ -119,7 +119,7 @@ export function readyLine(json: boolean, host: ReadyHost, fields: object = {}): 
 }
 
 function networkOptions(values: NodeHostConfig): Omit<NodeHostOptions, "dataDir"> {
-  const { raftAddress, apiAddress } = addressesOf(values);
+  const { raftAddress, apiAddress } = advertisedAddressesOf(values);
   const apiListenAddress = listenAddressesOf(values).apiAddress;
   return {
     raftAddress,
@@ -147,6 +147,6 @@ export async function closeHost(host: NodeHost, env: Env, limits: { rttMs: numbe
 
 function refuseMasterData(host: NodeHost, directory: string): void {
   const { logInfo } = host.getNodeHostInfo({ skipStateHash: true });
-  if (!logInfo.some(({ shardId }) => shardId === MASTER_SHARD)) return;
+  if (!logInfo.some(({ shardId }) => shardId === MASTER_SHARD_ID)) return;
   throw new OpError("DL_ERR_HOST_MISMATCH", `${directory} is the directory of a master`);
 }

@@ -7,8 +7,8 @@
  * Invariant: a port is opened to other machines automatically only if it requires a certificate.
  */
 import { lookup } from "node:dns/promises";
-import { serverWithoutCredentials } from "../../../shared/bus/server-address.js";
-import { addressesOf, type MasterConfig, type NodeHostConfig } from "../../../shared/config/index.js";
+import { natsUrlWithoutCredentials } from "../../../shared/bus/server-address.js";
+import { advertisedAddressesOf, type MasterConfig, type NodeHostConfig } from "../../../shared/config/index.js";
 import type { Logger } from "../../../shared/env/env.js";
 import { isLoopback, parseHostPort } from "../../../shared/input/host-port.js";
 import { withIpv4Fallback } from "./ipv6.js";
@@ -71,11 +71,11 @@ export async function withReachablePorts<Values extends MasterConfig | NodeHostC
   const cause = `${host} is the loopback address ${address} on this machine (see /etc/hosts)`;
   const effect = "the ports that demand a certificate are bound to all interfaces";
   logger.warn({ listenHost }, `${cause}, so ${effect}; for health and metrics too, give --listen-host`);
-  return await withIpv4Fallback({ ...values, listenHost, httpAddress: addressesOf(values).httpAddress });
+  return await withIpv4Fallback({ ...values, listenHost, httpAddress: advertisedAddressesOf(values).httpAddress });
 }
 
 /** The machines of the masters and of the NATS servers. */
 function peersOf(values: MasterConfig | NodeHostConfig): string[] {
-  const servers = values.nats.flatMap((server) => serverWithoutCredentials(server)?.split("://")[1] ?? []);
+  const servers = values.nats.flatMap((server) => natsUrlWithoutCredentials(server)?.split("://")[1] ?? []);
   return [...new Set([...(values.masters ?? []), ...servers].flatMap((address) => parseHostPort(address)?.host ?? []))];
 }

@@ -5,7 +5,7 @@
  */
 import { type ChildProcess, fork } from "node:child_process";
 import { resolve } from "node:path";
-import type { PlannerRunner } from "../../../master/api/index.js";
+import type { PlannerModuleRunner } from "../../../master/api/index.js";
 import type { PlannerInput } from "../../../shared/client/masters/index.js";
 
 const HEAP_MIB = 1_024;
@@ -16,7 +16,7 @@ const HEAP_MIB = 1_024;
 const SHARDS_PER_MESSAGE = 256;
 
 /** Runs the planner module, the operator's own code that chooses the hosts for shards, in a child process. */
-export class PlannerProcess implements PlannerRunner {
+export class PlannerProcess implements PlannerModuleRunner {
   readonly #path: string;
   #child: ChildProcess | undefined;
   #call: { readonly answer: (value: unknown) => void; readonly fail: (error: unknown) => void } | undefined;

@@ -1,9 +1,9 @@
 /** Common setup of master and NodeHost processes: environment, metrics, bus. */
 import { type Bus, connectNats, type NatsBusOptions } from "../../../shared/bus/index.js";
-import { addressesOf, type MasterConfig, type NodeHostConfig } from "../../../shared/config/index.js";
+import { advertisedAddressesOf, type MasterConfig, type NodeHostConfig } from "../../../shared/config/index.js";
 import type { Env } from "../../../shared/env/env.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
-import { hostPortText, isLoopback, parseHostPort } from "../../../shared/input/host-port.js";
+import { formatHostPort, isLoopback, parseHostPort } from "../../../shared/input/host-port.js";
 import { ProcessMetrics } from "../../server/process-metrics.js";
 import type { Output } from "../common/output.js";
 import { loggerOf } from "./logger.js";
@@ -33,7 +33,7 @@ export interface ProcessEnv {
 /** Returns the Raft and gRPC addresses that other machines can reach although no certificates are configured. */
 export function unprotectedAddresses(settings: MasterConfig | NodeHostConfig): readonly string[] {
   if (settings.tlsCert !== undefined) return [];
-  const { raftAddress, apiAddress } = addressesOf(settings);
+  const { raftAddress, apiAddress } = advertisedAddressesOf(settings);
   const raft = listenOption(settings, raftAddress).listenAddress ?? raftAddress;
   return [raft, apiAddress].filter((address) => address !== undefined).filter((address) => !isLocal(address));
 }
@@ -59,5 +59,5 @@ export function connectBus(
 export function listenOption(settings: MasterConfig | NodeHostConfig, address: string): { listenAddress?: string } {
   const { listenHost } = settings;
   if (listenHost === undefined) return {};
-  return { listenAddress: hostPortText(listenHost, address.slice(address.lastIndexOf(":") + 1)) };
+  return { listenAddress: formatHostPort(listenHost, address.slice(address.lastIndexOf(":") + 1)) };
 }

@@ -6,11 +6,11 @@ import type { NodeHostConfig } from "../../../shared/config/index.js";
 import { warnIfHeapsExceedMemory } from "../../../shared/env/heap.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import {
+  InstanceSupervisor,
   instanceAddress,
   instanceDirectory,
   instanceLabels,
   instancePort,
-  Supervisor,
   startChild,
 } from "../../../shared/instances/index.js";
 import type { Output } from "../common/output.js";
@@ -43,7 +43,7 @@ export async function runInstances(
   return await lifecycle.run(limitMs + EXIT_GRACE_MS, async () => {
     const input: InstanceInput = { json: output.json, values, hasNats };
     warnIfHeapsExceedMemory(count, logger);
-    const supervisor = new Supervisor({
+    const supervisor = new InstanceSupervisor({
       count,
       data: input,
       env: createRealEnv({ logger }),

@@ -24,7 +24,7 @@ import {
 import { readIdentity } from "../../../nodehost/index.js";
 import { Access } from "../../../shared/access/index.js";
 import type { BusStatus } from "../../../shared/bus/port.js";
-import { addressesOf, listenAddressesOf, type MasterConfig } from "../../../shared/config/index.js";
+import { advertisedAddressesOf, listenAddressesOf, type MasterConfig } from "../../../shared/config/index.js";
 import { sleep } from "../../../shared/env/real-env.js";
 import { OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
@@ -122,7 +122,7 @@ export async function openMaster(context: MasterContext): Promise<Master> {
   const { output, values, lifecycle, members, raftAddress, known, assumeNew, joining } = context;
   const { deploymentId, data, rttMs, downAfter } = values;
   const { env, registry } = createProcessEnv(output, values);
-  const addresses = addressesOf(values);
+  const addresses = advertisedAddressesOf(values);
   const listen = { ...listenAddressesOf(values), ...listenOption(values, raftAddress) };
   const late: { master?: Master; api?: AdminService; readiness?: { readonly why: string } } = {};
   const scrapes: MetricsScrapeState = {};
@@ -267,7 +267,7 @@ export function masterMembers(values: MasterConfig): MasterMember[] {
  * names for this machine. In that case the entry with this master's port is chosen, if there is exactly one.
  */
 function ownAddress(values: MasterConfig, members: readonly MasterMember[]): string {
-  const { raftAddress } = addressesOf(values);
+  const { raftAddress } = advertisedAddressesOf(values);
   if (values.spareMasters?.includes(raftAddress)) return raftAddress;
   if (members.some((member) => member.raftAddress === raftAddress)) return raftAddress;
   const port = (address: string): string => address.slice(address.lastIndexOf(":"));

@@ -7,7 +7,7 @@ import type { NodeHostConfig } from "../../../shared/config/index.js";
 import { OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
 import {
-  checkNoInstanceDropped,
+  checkNoDataBeyondInstanceCount,
   highestInstanceWithData,
   instanceCountForMachine,
   instancePort,
@@ -57,7 +57,7 @@ export async function countInstances(values: NodeHostConfig): Promise<number> {
  */
 async function countOf({ instances, data }: NodeHostConfig): Promise<number> {
   if (instances === "auto") return await highestInstanceWithData(data, instanceCountForMachine(), readHostId);
-  await checkNoInstanceDropped(data, instances, readHostId);
+  await checkNoDataBeyondInstanceCount(data, instances, readHostId);
   return instances;
 }
 

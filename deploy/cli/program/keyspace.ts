@@ -4,8 +4,8 @@ import type { MasterClient } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { pluralize } from "../../../shared/text/count.js";
-import { bytesText } from "../../../shared/text/size-text.js";
-import { levelNeededMessage, shardSupports } from "../../../shared/types/features.js";
+import { byteSizeText } from "../../../shared/text/size-text.js";
+import { featureLevelNeededMessage, shardSupports } from "../../../shared/types/features.js";
 import { appNameForStorage } from "../../../shared/types/storage.js";
 import { type ChangeLogBound, parseChangeLogFlag } from "../../server/change-log.js";
 import {
@@ -138,7 +138,7 @@ async function createKeyspace(call: Call, name: string, flags: CreateFlags): Pro
  */
 async function checkChangeLogLevel(admin: MasterClient, bound: ChangeLogBound | undefined): Promise<void> {
   if (bound === undefined || bound === 0 || shardSupports((await admin.status()).featureLevel, "changeLog")) return;
-  const needed = levelNeededMessage("the change log", "changeLog");
+  const needed = featureLevelNeededMessage("the change log", "changeLog");
   throw new OpError("DL_ERR_VERSION", `${needed}; in a new deployment, wait until its hosts have joined`);
 }
 
@@ -151,7 +151,7 @@ async function setChangeLog(call: Call, name: string, bound: ChangeLogBound | un
   const { withKeyspace } = await import("../common/objects.js");
   const bytes = dryRun ? bound : await withKeyspace(call, name, (client) => client.setChangeLog(bound));
   if (bytes === 0) return [`keyspace ${name} keeps no change log, and its readers' cursors become invalid`];
-  return [`keyspace ${name} keeps a change log${bytes === true ? "" : ` of ${bytesText(bytes)} for each shard`}`];
+  return [`keyspace ${name} keeps a change log${bytes === true ? "" : ` of ${byteSizeText(bytes)} for each shard`}`];
 }
 
 async function listKeyspaces(output: Output, admin: MasterClient): Promise<void> {

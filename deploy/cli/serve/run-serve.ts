@@ -1,5 +1,5 @@
 /** `drumline serve`: runs a module of objects with everything that it needs. On one machine that is one process. */
-import { checkStorage } from "../../../shared/types/storage.js";
+import { checkStorageOption } from "../../../shared/types/storage.js";
 import { parseChangeLogFlag } from "../../server/change-log.js";
 import type { Output } from "../common/output.js";
 import { type Flags, loadSettings } from "../common/settings.js";
@@ -16,7 +16,7 @@ export async function runServe(
   const config = loadSettings("serve", settings, configPath);
   const keyspace = {
     shards: parseShardsFlag(shards),
-    storage: checkStorage(storage),
+    storage: checkStorageOption(storage),
     changeLog: parseChangeLogFlag(changeLog),
   };
   const serving = { output, module, ...keyspace, config };

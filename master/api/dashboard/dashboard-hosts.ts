@@ -25,7 +25,7 @@ const STATES = [
 ];
 
 /** The summary of one host, as the dashboard shows it in the host map and the host table. */
-export interface HostCell {
+export interface DashboardHostSummary {
   readonly hostId: string;
   readonly zone: string;
   readonly machine: string;
@@ -48,8 +48,8 @@ export interface HostCell {
 }
 
 /** The hosts that the dashboard's overview shows, each as one cell of its host map. */
-export interface HostCells {
-  readonly hosts: readonly HostCell[];
+export interface DashboardHostOverview {
+  readonly hosts: readonly DashboardHostSummary[];
   /** Number of hosts that are omitted from `hosts`. No omitted host is in a worse state than a listed host. */
   readonly more: number;
   /** The sum of the write rates of all hosts, including omitted hosts. */
@@ -57,7 +57,7 @@ export interface HostCells {
 }
 
 /** Returns a cell for each host that is not removed. If there are more than `max`, keeps those in the worst states. */
-export function* buildHostCells(view: PlanView, max: number): SteppedComputation<HostCells> {
+export function* buildDashboardHostOverview(view: PlanView, max: number): SteppedComputation<DashboardHostOverview> {
   const cells = yield* cellsOf(view, () => true);
   const writesPerSecond = cells.reduce((sum, cell) => sum + cell.writesPerSecond, 0);
   if (cells.length <= max) return { hosts: cells, more: 0, writesPerSecond };
@@ -92,9 +92,9 @@ export function getHostPanel(view: PlanView, hostId: string) {
   };
 }
 
-function* cellsOf(view: PlanView, wanted: (host: HostRecord) => boolean): SteppedComputation<HostCell[]> {
+function* cellsOf(view: PlanView, wanted: (host: HostRecord) => boolean): SteppedComputation<DashboardHostSummary[]> {
   const records = [...view.db.hosts.values()].filter((host) => !host.removed && wanted(host));
-  const cells: HostCell[] = [];
+  const cells: DashboardHostSummary[] = [];
   for (let at = 0; at < records.length; at += HOSTS_AT_ONCE) {
     cells.push(...toHostMessages(view, records.slice(at, at + HOSTS_AT_ONCE)).map(cellOf));
     yield;
@@ -119,7 +119,7 @@ function sortKey(name: string): string {
   return name.toLowerCase().replace(/\d+/g, (digits) => digits.padStart(12, "0"));
 }
 
-function cellOf(host: ReturnType<typeof toHostMessages>[number]): HostCell {
+function cellOf(host: ReturnType<typeof toHostMessages>[number]): DashboardHostSummary {
   const { hostId, labels, state, wanted: wantedState, reason, members, load, version, startedAtMs, silentMs } = host;
   return {
     hostId,
@@ -145,7 +145,7 @@ function isFound({ hostId, raftAddress, labels, region }: HostRecord, search: st
   return texts.some((text) => text.toLowerCase().includes(search));
 }
 
-function rankOf({ state, wanted }: HostCell): number {
+function rankOf({ state, wanted }: DashboardHostSummary): number {
   const rank = STATES.indexOf(state);
   return rank >= 0 ? rank : STATES.length + (wanted === "none" ? 1 : 0);
 }

@@ -8,17 +8,21 @@
 
 import { OpError } from "../../../shared/errors.js";
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
-import { DURATION_BOUNDS_MS, type KeyspaceReport, RUN_OUTCOMES } from "../../../shared/types/object-reports.js";
-import { growthSettingsOf } from "../../db/index.js";
-import { explainGrowth } from "../../plan/index.js";
+import {
+  type KeyspaceReport,
+  METHOD_RUN_OUTCOMES,
+  RUN_DURATION_BUCKET_BOUNDS_MS,
+} from "../../../shared/types/object-reports.js";
+import { keyspaceGrowthOf } from "../../db/index.js";
+import { explainKeyspaceGrowth } from "../../plan/index.js";
 import {
   collectKeyspaceStats,
-  describeTightestBudget,
+  describeTightestCapacityLimit,
   type KeyspaceObjectStats,
   keyspaceSummaryOf,
   type MethodRunStats,
-  runsPerSecondOf,
   sumOf,
+  toMethodRunsPerSecond,
 } from "../../views/keyspace-views.js";
 import type { LeadingMasterState } from "../../views/leader-state.js";
 import { keyspaceShardStateWithReason } from "../../views/shard-views.js";
@@ -53,8 +57,8 @@ function detailsOf(leading: LeadingMasterState, figures: KeyspaceObjectStats): o
   return {
     ...keyspaceSummaryOf(figures),
     app: record?.spec.app ?? "",
-    isAuto: record !== undefined && growthSettingsOf(record).wanted === "auto",
-    growth: record === undefined ? "" : explainGrowth(leading.view, record),
+    isAuto: record !== undefined && keyspaceGrowthOf(record).wanted === "auto",
+    growth: record === undefined ? "" : explainKeyspaceGrowth(leading.view, record),
     alarms: sumOf(reports, ({ alarms }) => alarms),
     messages: sumOf(reports, ({ messages }) => messages),
     timers: sumOf(reports, ({ timers }) => timers),
@@ -62,7 +66,7 @@ function detailsOf(leading: LeadingMasterState, figures: KeyspaceObjectStats): o
     perSecond: sumOf(methods, ({ perSecond }) => perSecond),
     waitingMs: slowest?.waitingMs ?? 0,
     budget: fullest && {
-      text: describeTightestBudget(fullest),
+      text: describeTightestCapacityLimit(fullest),
       percent: fullest.budgetPercent,
       shardId: fullest.budgetShardId,
     },
@@ -86,7 +90,7 @@ function detailsOf(leading: LeadingMasterState, figures: KeyspaceObjectStats): o
 }
 
 function methodRow({ type, method, perSecond, outcomes, durations }: MethodRunStats): object {
-  const counts = Object.fromEntries(RUN_OUTCOMES.map((outcome, at) => [outcome, outcomes[at]]));
+  const counts = Object.fromEntries(METHOD_RUN_OUTCOMES.map((outcome, at) => [outcome, outcomes[at]]));
   return {
     type,
     method,
@@ -105,8 +109,8 @@ export function estimateHistogramQuantile(durations: readonly number[], share: n
   let rank = share * sumOf(durations, Number);
   for (const [at, count] of durations.entries()) {
     if (count > 0 && rank <= count) {
-      const fromMs = DURATION_BOUNDS_MS[at - 1] ?? 0;
-      return fromMs + (((DURATION_BOUNDS_MS[at] ?? fromMs) - fromMs) * rank) / count;
+      const fromMs = RUN_DURATION_BUCKET_BOUNDS_MS[at - 1] ?? 0;
+      return fromMs + (((RUN_DURATION_BUCKET_BOUNDS_MS[at] ?? fromMs) - fromMs) * rank) / count;
     }
     rank -= count;
   }
@@ -118,7 +122,7 @@ function hotKeysOf(reports: readonly KeyspaceReport[]): object[] {
   for (const report of reports) {
     for (const { type, key, runs } of report.hotKeys) {
       const before = sums.get(`${type} ${key}`)?.perSecond ?? 0;
-      sums.set(`${type} ${key}`, { type, key, perSecond: before + runsPerSecondOf(runs, report) });
+      sums.set(`${type} ${key}`, { type, key, perSecond: before + toMethodRunsPerSecond(runs, report) });
     }
   }
   return [...sums.values()].sort((a, b) => b.perSecond - a.perSecond).slice(0, HOT_KEYS_MAX);

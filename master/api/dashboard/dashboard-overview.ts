@@ -6,19 +6,19 @@ import type { TimeSlicer } from "../../../shared/scheduling/slicer.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { MasterMember } from "../../members/index.js";
 import type { PlanView, ShardStatus } from "../../plan/index.js";
-import { capacityNotes, describeWaitReasons } from "../../plan/index.js";
+import { buildCapacityStatus, describeWaitReasons } from "../../plan/index.js";
 import { summarizeHostFaults } from "../../views/host-notes.js";
 import { collectKeyspaceStats, keyspaceSummaryOf } from "../../views/keyspace-views.js";
 import type { LeadingMasterState } from "../../views/leader-state.js";
-import { overloadNotes } from "../../views/overload-notes.js";
+import { describeOverloadedHosts } from "../../views/overload-notes.js";
 import {
   collectShardWarnings,
+  countShardsByState,
   describeTroubledReplicas,
-  shardCounts,
   shardStateWithReason,
 } from "../../views/shard-views.js";
-import { eventList, hostCounts, masterModeWithReason } from "../../views/views.js";
-import { buildHostCells } from "./dashboard-hosts.js";
+import { buildEventListReply, countHostsByState, masterModeWithReason } from "../../views/views.js";
+import { buildDashboardHostOverview } from "./dashboard-hosts.js";
 import { getOpenOperationRows } from "./dashboard-operations.js";
 
 const HOSTS_MAX = 2_000;
@@ -50,7 +50,7 @@ export interface DashboardContext extends LeadingMasterState {
 }
 
 /** Returns basic facts about the deployment. The answer to every dashboard query includes them. */
-export function dashboardHeader({ view, plan, about }: DashboardContext) {
+export function buildCommonDashboardFields({ view, plan, about }: DashboardContext) {
   return {
     ...about,
     featureLevel: view.db.featureLevel,
@@ -64,17 +64,17 @@ export function dashboardHeader({ view, plan, about }: DashboardContext) {
 /** Computes the data of the dashboard's overview page, in steps. */
 export function* getDashboardOverview(dashboard: DashboardContext): SteppedComputation<object> {
   const { view, plan } = dashboard;
-  const counts = yield* shardCounts(view, plan);
+  const counts = yield* countShardsByState(view, plan);
   const known = counts.healthy + counts.creating + counts.degraded + counts.unavailable;
   // Collect the deployment-wide reasons why the planner does not act. Uneven numbers of leaders or replicas are left
   // out, because placement rules can make them permanent. Only the `plan` command shows these imbalances.
   const notes = plan.notDone
     .filter(({ shardId, waits }) => shardId === 0 && !waits.some(({ kind }) => IMBALANCES.has(kind)))
     .map(({ waits }) => describeWaitReasons(waits));
-  const hosts = yield* buildHostCells(view, HOSTS_MAX);
+  const hosts = yield* buildDashboardHostOverview(view, HOSTS_MAX);
   const shards = known <= SHARDS_MAX ? allShards(dashboard) : worstShards(dashboard);
   const troubled = (yield* collectKeyspaceStats(view)).filter(({ problems }) => problems.length > 0);
-  const capacity = yield* capacityNotes(view, plan);
+  const capacity = yield* buildCapacityStatus(view, plan);
   const { backup, certificates } = dashboard.protection?.() ?? {};
   return {
     backup: backup && pick(backup, "text", "needsAttention"),
@@ -83,16 +83,16 @@ export function* getDashboardOverview(dashboard: DashboardContext): SteppedCompu
     stalledReplicas: describeTroubledReplicas(plan),
     ...collectShardWarnings(dashboard),
     hostNotes: summarizeHostFaults(view).lines,
-    overloadNotes: overloadNotes(view),
+    overloadNotes: describeOverloadedHosts(view),
     heapNotes: capacity.heap.lines,
     diskNotes: capacity.disk.lines,
     shardCounts: counts,
-    hostCounts: hostCounts(view),
+    hostCounts: countHostsByState(view),
     notes: [...new Set(notes)].slice(0, NOTES_MAX),
     ...hosts,
     shards,
     operations: getOpenOperationRows(view, plan, OPERATIONS_MAX),
-    events: eventList(view, { after: 0, limit: EVENTS_MAX }).events,
+    events: buildEventListReply(view, { after: 0, limit: EVENTS_MAX }).events,
   };
 }
 

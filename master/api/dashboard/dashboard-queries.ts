@@ -19,12 +19,12 @@
 import { OpError } from "../../../shared/errors.js";
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { PlanView } from "../../plan/index.js";
-import { eventList } from "../../views/views.js";
+import { buildEventListReply } from "../../views/views.js";
 import { getHostPanel, getHostTablePage, hostDisplayName } from "./dashboard-hosts.js";
 import { getKeyspacePanel } from "./dashboard-keyspaces.js";
 import { getLoadPanel } from "./dashboard-load.js";
 import { getOperationPanel } from "./dashboard-operations.js";
-import { type DashboardContext, dashboardHeader, getDashboardOverview } from "./dashboard-overview.js";
+import { buildCommonDashboardFields, type DashboardContext, getDashboardOverview } from "./dashboard-overview.js";
 import { getShardPanel, getShardTablePage } from "./dashboard-shards.js";
 import { parseWholeNumberParam } from "./query-params.js";
 
@@ -49,7 +49,7 @@ export async function answerDashboardQuery(dashboard: DashboardContext, question
 function* answerText(dashboard: DashboardContext, path: string, params: URLSearchParams): SteppedComputation<string> {
   const body = yield* answer(dashboard, path, params);
   yield;
-  const json = JSON.stringify({ head: dashboardHeader(dashboard), ...body });
+  const json = JSON.stringify({ head: buildCommonDashboardFields(dashboard), ...body });
   yield;
   const names = yield* namesIn(dashboard, json);
   return `${json.slice(0, -1)},"names":${JSON.stringify(names)}}`;
@@ -77,7 +77,7 @@ function* answer(dashboard: DashboardContext, path: string, params: URLSearchPar
     case "operations":
       return getOperationPanel(dashboard);
     case "events":
-      return eventList(dashboard.view, { after: 0, limit: EVENTS_MAX });
+      return buildEventListReply(dashboard.view, { after: 0, limit: EVENTS_MAX });
     default:
       throw new OpError("DL_ERR_INVALID_ARGUMENT", `${JSON.stringify(path)} is asked, expected ${QUERIES}`);
   }

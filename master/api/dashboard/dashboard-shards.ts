@@ -11,7 +11,12 @@ import { membersOfShard, type ShardRecord } from "../../db/index.js";
 import type { Plan, ShardStatus } from "../../plan/index.js";
 import type { LeadingMasterState } from "../../views/leader-state.js";
 import { buildPlanReply } from "../../views/plan-view.js";
-import { reportedShardLoad, shardDetails, shardOf, shardStateWithReason } from "../../views/shard-views.js";
+import {
+  reportedShardLoad,
+  shardStateWithReason,
+  toDetailedShardMessage,
+  toShardMessage,
+} from "../../views/shard-views.js";
 import { getShardOperationRows } from "./dashboard-operations.js";
 import { parseWholeNumberParam } from "./query-params.js";
 
@@ -89,7 +94,7 @@ export function* selectShards(leading: LeadingMasterState, wanted: Wanted) {
     const shard = view.db.shards.get(shardId);
     if (shard === undefined) return [];
     const text = shardStateWithReason(view, shard, statuses.get(shardId));
-    return [shardOf(view, shard, { ...text, reason: text.reason.slice(0, REASON_LENGTH_MAX) })];
+    return [toShardMessage(view, shard, { ...text, reason: text.reason.slice(0, REASON_LENGTH_MAX) })];
   });
   return { shards, found, before, limit: wanted.limit };
 }
@@ -166,7 +171,7 @@ export function getShardPanel(leading: LeadingMasterState, shardId: ShardId) {
   const events = view.db.events.filter((event) => event.subject === subject).slice(-EVENTS_MAX);
   const { actions, notDone } = buildPlanReply(leading, { dryRun: false, shardId });
   return {
-    shard: shardDetails(view, plan, shardId),
+    shard: toDetailedShardMessage(view, plan, shardId),
     planned: actions,
     notDone: notDone.map((reason) => reason.text),
     operations: getShardOperationRows(leading, shardId),

@@ -20,12 +20,12 @@ import type { ShardRecord } from "../../db/index.js";
 import type { Master } from "../../loop/index.js";
 import { type PlannerModuleResult, type PlanView, usesPlannerModule } from "../../plan/index.js";
 import type { LeadingMasterState } from "../../views/leader-state.js";
-import { keyspaceShardStateWithReason, shardOf } from "../../views/shard-views.js";
-import { hostList } from "../../views/views.js";
+import { keyspaceShardStateWithReason, toShardMessage } from "../../views/shard-views.js";
+import { buildHostListReply } from "../../views/views.js";
 import { checkPlannerAnswer } from "./check-answer.js";
 
 /** Runs the planner module, the operator's own code that chooses the hosts for shards. */
-export interface PlannerRunner {
+export interface PlannerModuleRunner {
   /**
    * Calls the planner module. Only one call may be in flight. The result is not validated, and the promise may never
    * settle.
@@ -42,7 +42,7 @@ const NOTHING: PlannerModuleResult = { placements: [], problem: "" };
 /** On the leading master, regularly asks the operator's planner module where shards should be placed. */
 export class PlannerModulePoller {
   readonly #master: Master;
-  readonly #runner: PlannerRunner | undefined;
+  readonly #runner: PlannerModuleRunner | undefined;
   /** Timer for the next call of the planner module, or for the deadline of the current call. */
   #timer: TimerHandle | undefined;
   #closed = false;
@@ -56,7 +56,7 @@ export class PlannerModulePoller {
    * If `runner` is undefined, no planner module is configured. All that this class then does is to report a problem if
    * some shards need the module.
    */
-  constructor(master: Master, runner: PlannerRunner | undefined) {
+  constructor(master: Master, runner: PlannerModuleRunner | undefined) {
     this.#master = master;
     this.#runner = runner;
     this.#schedule(1);
@@ -113,7 +113,9 @@ export class PlannerModulePoller {
     }
     const shards: ManagedShard[] = [];
     for (const shard of this.#chosen.shards) {
-      shards.push(shardFromWire(shardOf(leading.view, shard, keyspaceShardStateWithReason(leading, shard.shardId))));
+      shards.push(
+        shardFromWire(toShardMessage(leading.view, shard, keyspaceShardStateWithReason(leading, shard.shardId))),
+      );
       yield;
     }
     return shards;
@@ -122,7 +124,7 @@ export class PlannerModulePoller {
   async #ask(view: PlanView, shards: readonly ManagedShard[]): Promise<PlannerModuleResult> {
     const { timers } = this.#master.options.env;
     if (this.#runner === undefined) return this.#failed("is missing: start every master with --planner");
-    const input = { hosts: hostList(view).hosts.map(hostFromWire), shards };
+    const input = { hosts: buildHostListReply(view).hosts.map(hostFromWire), shards };
     const late = new Promise<never>((_, reject) => {
       this.#timer = timers.after(ANSWER_MS, () =>
         reject(new Error(`no answer within ${exactDurationText(ANSWER_MS)}`)),

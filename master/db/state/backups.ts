@@ -23,7 +23,7 @@ export interface BackupRecord {
 }
 
 /** How far the masters have worked through the schedule of automatic backups. */
-export interface BackupScheduleRecord {
+export interface BackupScheduleProgress {
   /**
    * The schedule has been handled up to this time, so no backup is due for this or an earlier time. 0 if no master has
    * had a schedule.
@@ -40,7 +40,7 @@ export interface BackupHistory {
   readonly lastComplete: BackupRecord | undefined;
   /** The time at which the last failed backup ended; 0 if no backup has failed. */
   readonly failedAtMs: number;
-  readonly schedule: BackupScheduleRecord;
+  readonly schedule: BackupScheduleProgress;
 }
 
 /** The backup history of a deployment that has never made or scheduled a backup. */
@@ -54,7 +54,7 @@ export const NO_BACKUPS: BackupHistory = {
 
 export type BackupCommand =
   | { readonly kind: "recordBackup"; readonly backup: BackupRecord }
-  | { readonly kind: "setBackupSchedule"; readonly schedule: BackupScheduleRecord };
+  | { readonly kind: "setBackupSchedule"; readonly schedule: BackupScheduleProgress };
 
 export function isBackupCommand(c: { readonly kind: string }): c is BackupCommand {
   return Object.hasOwn(BACKUP_COMMAND_READERS, c.kind);
@@ -156,10 +156,10 @@ function readBackup(r: ByteReader): BackupRecord {
   };
 }
 
-function writeSchedule(w: ByteWriter, { doneUntilMs, isBegun }: BackupScheduleRecord): void {
+function writeSchedule(w: ByteWriter, { doneUntilMs, isBegun }: BackupScheduleProgress): void {
   w.u64(doneUntilMs).u8(isBegun ? 1 : 0);
 }
 
-function readSchedule(r: ByteReader): BackupScheduleRecord {
+function readSchedule(r: ByteReader): BackupScheduleProgress {
   return { doneUntilMs: r.u64(), isBegun: r.bool() };
 }

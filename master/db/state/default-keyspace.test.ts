@@ -5,8 +5,8 @@ import { confirm, fresh, membership, place, spec } from "../../../test/kit/db/db
 import {
   applyEncodedMasterCommand,
   defaultKeyspaceOf,
-  describeDefaultAfterCreation,
-  describeDefaultAfterDeletion,
+  describeDefaultKeyspaceOnCreate,
+  describeDefaultKeyspaceOnDelete,
   encodeMasterCommand,
   encodeMasterSnapshot,
   type MasterCommand,
@@ -55,14 +55,14 @@ test("the keyspace that was last the only one stays the default, until another i
   m.create("main");
   m.restore("copy");
   assert.equal(m.chosen(), undefined, "a copy is no second keyspace");
-  assert.match(describeDefaultAfterCreation(m.state.view(), "larger").join(), /keep main/);
+  assert.match(describeDefaultKeyspaceOnCreate(m.state.view(), "larger").join(), /keep main/);
   m.create("larger", "audit", "main");
   assert.equal(m.chosen(), "main");
-  assert.deepEqual(describeDefaultAfterDeletion(m.state.view(), "audit"), []);
-  assert.match(describeDefaultAfterDeletion(m.state.view(), "main").join(), /must name their keyspace/);
+  assert.deepEqual(describeDefaultKeyspaceOnDelete(m.state.view(), "audit"), []);
+  assert.match(describeDefaultKeyspaceOnDelete(m.state.view(), "main").join(), /must name their keyspace/);
   m.remove("main");
   assert.equal(m.chosen(), undefined, "neither of the others was ever the only one");
-  assert.match(describeDefaultAfterDeletion(m.state.view(), "audit").join(), /use larger/);
+  assert.match(describeDefaultKeyspaceOnDelete(m.state.view(), "audit").join(), /use larger/);
   m.remove("audit");
   m.create("main");
   assert.equal(m.chosen(), "larger", "an empty keyspace with the old name takes no clients away");
@@ -83,7 +83,7 @@ test("a restored keyspace that is promoted is the default only if it takes the n
 test("below feature level 4 nothing is remembered; the only keyspace of an upgraded deployment is", () => {
   const m = mastersAt(3);
   m.create("main");
-  assert.match(describeDefaultAfterCreation(m.state.view(), "second").join(), /must name their keyspace/);
+  assert.match(describeDefaultKeyspaceOnCreate(m.state.view(), "second").join(), /must name their keyspace/);
   m.create("second");
   assert.equal(m.state.lastOnlyKeyspace, "");
   m.remove("second");

@@ -7,10 +7,10 @@
  * Invariant: `lastOnlyKeyspace` stays "" below feature level 4, because older masters do not set it. If newer masters
  * set it, the masters' states would differ.
  */
-import type { MasterState, MasterView } from "./state.js";
+import type { MasterState, MasterStateView } from "./state.js";
 import { isFeatureEnabled } from "./supports.js";
 
-type Keyspaces = Pick<MasterView, "keyspaces" | "lastOnlyKeyspace">;
+type Keyspaces = Pick<MasterStateView, "keyspaces" | "lastOnlyKeyspace">;
 
 function ordinaryNames({ keyspaces }: Keyspaces): string[] {
   return [...keyspaces.values()].filter(({ isCopy }) => isCopy !== true).map(({ name }) => name);
@@ -20,7 +20,7 @@ function ordinaryNames({ keyspaces }: Keyspaces): string[] {
  * If there is exactly one ordinary keyspace, records it so that it remains the default. This function must be called
  * just before another ordinary keyspace is added.
  */
-export function keepOnlyKeyspaceAsDefault(state: MasterState): void {
+export function recordSoleKeyspaceAsDefault(state: MasterState): void {
   const [only, ...others] = ordinaryNames(state);
   if (only !== undefined && others.length === 0 && isFeatureEnabled(state, "commandsOf04"))
     state.lastOnlyKeyspace = only;
@@ -37,7 +37,7 @@ export function defaultKeyspaceOf(db: Keyspaces): string | undefined {
 }
 
 /** Returns lines that tell an operator how creating this keyspace affects clients that name no keyspace. */
-export function describeDefaultAfterCreation(db: MasterView, name: string): string[] {
+export function describeDefaultKeyspaceOnCreate(db: MasterStateView, name: string): string[] {
   const names = ordinaryNames(db);
   if (names.length === 0 || names.includes(name)) return [];
   if (!isFeatureEnabled(db, "commandsOf04")) return ["new clients must name their keyspace from now on"];
@@ -47,7 +47,7 @@ export function describeDefaultAfterCreation(db: MasterView, name: string): stri
 }
 
 /** Returns lines that tell an operator how deleting this keyspace affects clients that name no keyspace. */
-export function describeDefaultAfterDeletion(db: MasterView, name: string): string[] {
+export function describeDefaultKeyspaceOnDelete(db: MasterStateView, name: string): string[] {
   const names = ordinaryNames(db);
   if (!names.includes(name)) return [];
   const others = names.filter((other) => other !== name);

@@ -9,11 +9,11 @@ import {
   checkCommandFeatureLevel,
   encodeMasterCommand,
   encodeMasterSnapshot,
+  hashMasterState,
   type MasterCommand,
   type MasterCommandResult,
   MasterSnapshotDecoder,
   type MasterState,
-  stateHash,
 } from "../index.js";
 
 const accounts = { ...spec, name: "accounts" };
@@ -60,7 +60,7 @@ test("a keyspace has equal ranges, and each gets one shard, however often that i
   for (const chunk of encodeMasterSnapshot(state.view())) decoder.push(chunk);
   const back = decoder.finish();
   assert.deepEqual(back.keyspaces.get("accounts"), state.keyspaces.get("accounts"));
-  assert.equal(stateHash(back.view()), stateHash(state.view()));
+  assert.equal(hashMasterState(back.view()), hashMasterState(state.view()));
 });
 
 test("a repeated request changes nothing; a different one under the same name is refused", () => {

@@ -7,19 +7,19 @@
  * (splits.ts).
  */
 import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
-import { firstSlotOfRange, KEYSPACE_SLOT_COUNT } from "../../../shared/codec/slots.js";
+import { firstSlotOfNthEqualRange, KEYSPACE_SLOT_COUNT } from "../../../shared/codec/slots.js";
 import type { ShardSlots } from "../../../shared/types/control.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import {
   readList,
   readReplicaLocation,
   readShardDefaults,
-  readSpec,
-  type SpecEncodingVersion,
+  readShardSpec,
+  type ShardSpecEncodingVersion,
   writeList,
   writeReplicaLocation,
   writeShardDefaults,
-  writeSpec,
+  writeShardSpec,
 } from "./records.js";
 import type { KeyspaceGrowth } from "./splits.js";
 import type { ReadonlyTable } from "./table.js";
@@ -45,7 +45,7 @@ export interface KeyspaceRecord {
   readonly isCopy?: true;
   /**
    * The settings and state for splitting shards. Absent until they are needed, because masters below feature level 4
-   * cannot store them. Read them through `growthSettingsOf`, which supplies the defaults.
+   * cannot store them. Read them through `keyspaceGrowthOf`, which supplies the defaults.
    */
   readonly growth?: KeyspaceGrowth;
 }
@@ -113,11 +113,11 @@ export function isKeyspaceCommand(c: { readonly kind: string }): c is KeyspaceCo
 
 /** Splits the slots into ranges of equal size, one per shard. */
 export function divideSlotsEvenly(shardIds: readonly ShardId[]): SlotRange[] {
-  return shardIds.map((shardId, i) => ({ firstSlot: firstSlotOfRange(i, shardIds.length), shardId }));
+  return shardIds.map((shardId, i) => ({ firstSlot: firstSlotOfNthEqualRange(i, shardIds.length), shardId }));
 }
 
 /** Returns the keyspace's settings and state for splitting shards, or the defaults if it has none. */
-export function growthSettingsOf({ growth, ranges }: KeyspaceRecord): KeyspaceGrowth {
+export function keyspaceGrowthOf({ growth, ranges }: KeyspaceRecord): KeyspaceGrowth {
   return (
     growth ?? {
       createdShards: ranges.length,
@@ -151,13 +151,13 @@ export function slotsByShard(keyspaces: ReadonlyTable<string, KeyspaceRecord>): 
 }
 
 export function writeKeyspaceRecord(w: ByteWriter, k: KeyspaceRecord): void {
-  writeSpec(w, k.spec, 2);
+  writeShardSpec(w, k.spec, 2);
   writeList(w, k.ranges, (to, { firstSlot, shardId }) => to.u32(firstSlot).u64(shardId));
   w.u64(k.createdAtMs);
 }
 
 export function readKeyspaceRecord(r: ByteReader): KeyspaceRecord {
-  const spec = readSpec(r, 2);
+  const spec = readShardSpec(r, 2);
   const ranges = readList(r, (from) => ({ firstSlot: from.u32(), shardId: from.u64() }));
   return { name: spec.name, spec, ranges, createdAtMs: r.u64() };
 }
@@ -165,7 +165,7 @@ export function readKeyspaceRecord(r: ByteReader): KeyspaceRecord {
 export function writeKeyspaceCommand(w: ByteWriter, c: KeyspaceCommand): void {
   switch (c.kind) {
     case "createKeyspace":
-      writeSpec(w, c.spec, 2);
+      writeShardSpec(w, c.spec, 2);
       writeList(w, c.shardIds, (to, shardId) => to.u64(shardId));
       break;
     case "createKeyspaceShard":
@@ -201,7 +201,7 @@ function readSomeMembers(r: ByteReader): Partial<ShardDefaults> {
 type Readers = {
   readonly [K in KeyspaceCommand["kind"]]: (
     r: ByteReader,
-    version: SpecEncodingVersion,
+    version: ShardSpecEncodingVersion,
   ) => Extract<KeyspaceCommand, { readonly kind: K }>;
 };
 
@@ -212,7 +212,7 @@ type Readers = {
 export const KEYSPACE_COMMAND_READERS: Readers = {
   createKeyspace: (r, version) => ({
     kind: "createKeyspace",
-    spec: readSpec(r, 2),
+    spec: readShardSpec(r, 2),
     shardIds: readList(r, (from) => from.u64()),
     ...(version === 2 && { isAuto: true }),
     atMs: r.u64(),

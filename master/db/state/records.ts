@@ -15,6 +15,7 @@ import type {
   OperationKind,
   OperationState,
   OperationStep,
+  OperationStepKind,
   Quarantine,
   ReplicaLocation,
   SchedulerPauseState,
@@ -22,14 +23,13 @@ import type {
   ShardDefaults,
   ShardRecord,
   ShardSpec,
-  StepKind,
 } from "./types.js";
 
 /** Maximum length of every list in a record. */
 export const LIST_ITEMS_MAX = 4096;
 
 /** Version of a shard spec in a command. Version 2 appends witnesses and placement rules. Snapshots use version 2. */
-export type SpecEncodingVersion = 1 | 2;
+export type ShardSpecEncodingVersion = 1 | 2;
 
 // In the following lists, a value's index is its number on disk, so new values must be appended.
 const OPERATION_KINDS: readonly OperationKind[] = [
@@ -44,7 +44,7 @@ const OPERATION_KINDS: readonly OperationKind[] = [
   "recover",
   "split",
 ];
-const STEP_KINDS: readonly StepKind[] = [
+const STEP_KINDS: readonly OperationStepKind[] = [
   "create",
   "addNonVoting",
   "join",
@@ -140,11 +140,11 @@ function readSettings(r: ByteReader): ReplicaSettings {
 }
 
 /** Returns the lowest encoding version that can represent the spec. */
-export function minSpecEncodingVersion(s: ShardSpec): SpecEncodingVersion {
+export function minShardSpecEncodingVersion(s: ShardSpec): ShardSpecEncodingVersion {
   return s.witnesses === 0 && s.placement.length === 0 ? 1 : 2;
 }
 
-export function writeSpec(w: ByteWriter, s: ShardSpec, version: SpecEncodingVersion): void {
+export function writeShardSpec(w: ByteWriter, s: ShardSpec, version: ShardSpecEncodingVersion): void {
   w.text(s.name).text(s.app).u64(s.voters).u64(s.nonVotings).text(s.region);
   writeSettings(w, s.settings);
   if (version === 1) return;
@@ -156,7 +156,7 @@ export function writeSpec(w: ByteWriter, s: ShardSpec, version: SpecEncodingVers
  * Reads a shard spec. The result is built as a single object literal. Spreading one object into a larger object would
  * give each result its own V8 hidden class, and each such class takes 300 bytes.
  */
-export function readSpec(r: ByteReader, version: SpecEncodingVersion): ShardSpec {
+export function readShardSpec(r: ByteReader, version: ShardSpecEncodingVersion): ShardSpec {
   return {
     name: r.text(),
     app: r.text(),
@@ -189,7 +189,7 @@ export function readReplicaLocation(r: ByteReader): ReplicaLocation {
 
 export function writeShardRecord(w: ByteWriter, s: ShardRecord): void {
   w.u64(s.shardId).text(s.clientKey);
-  writeSpec(w, s.spec, 2);
+  writeShardSpec(w, s.spec, 2);
   writeList(w, s.bootstrap, writeReplicaLocation);
   w.u8(s.confirmed === undefined ? 0 : 1);
   if (s.confirmed !== undefined) writeMembership(w, s.confirmed);
@@ -207,7 +207,7 @@ export function readShardRecord(r: ByteReader): ShardRecord {
   return {
     shardId: r.u64(),
     clientKey: r.text(),
-    spec: readSpec(r, 2),
+    spec: readShardSpec(r, 2),
     bootstrap: readList(r, readReplicaLocation),
     confirmed: r.bool() ? readMembership(r) : undefined,
     dataSets: new Map(readList(r, (from) => [from.u64(), from.text()] as const)),

@@ -14,11 +14,11 @@ import type { KeyspaceRecord } from "./keyspaces.js";
 import {
   readList,
   readReplicaLocation,
-  readSpec,
-  type SpecEncodingVersion,
+  readShardSpec,
+  type ShardSpecEncodingVersion,
   writeList,
   writeReplicaLocation,
-  writeSpec,
+  writeShardSpec,
 } from "./records.js";
 import type { ReadonlyTable } from "./table.js";
 import type { ReplicaLocation, ShardRecord, ShardSpec } from "./types.js";
@@ -57,7 +57,7 @@ export type RestoredKeyspaceCommand =
 const RESTORING = "\0restore ";
 
 /** Returns the `clientKey` that marks a shard as being restored from the backup `source`. */
-export function clientKeyForRestore(source: string, shardId: ShardId): string {
+export function buildRestoreMarkerKey(source: string, shardId: ShardId): string {
   return `${RESTORING}${shardId} ${source}`;
 }
 
@@ -65,7 +65,7 @@ export function clientKeyForRestore(source: string, shardId: ShardId): string {
  * True if the shard belongs to a copy (a new keyspace or shard that is made from a backup), and the restore of that
  * copy is in progress or was interrupted.
  */
-export function isRestoring(shard: Pick<ShardRecord, "clientKey"> | undefined): boolean {
+export function isShardOfUnfinishedRestore(shard: Pick<ShardRecord, "clientKey"> | undefined): boolean {
   return shard?.clientKey.startsWith(RESTORING) === true;
 }
 
@@ -78,7 +78,7 @@ export function keyspaceRestoreStateOf(
   shards: ReadonlyTable<ShardId, ShardRecord>,
 ): "" | "restoring" | "restored" {
   if (isCopy !== true) return "";
-  return isRestoring(shards.get(ranges[0]?.shardId ?? 0)) ? "restoring" : "restored";
+  return isShardOfUnfinishedRestore(shards.get(ranges[0]?.shardId ?? 0)) ? "restoring" : "restored";
 }
 
 export function isRestoredKeyspaceCommand(c: { readonly kind: string }): c is RestoredKeyspaceCommand {
@@ -87,7 +87,7 @@ export function isRestoredKeyspaceCommand(c: { readonly kind: string }): c is Re
 
 export function writeRestoredKeyspaceCommand(w: ByteWriter, c: RestoredKeyspaceCommand): void {
   if (c.kind === "createCopy") {
-    writeSpec(w, c.spec, 2);
+    writeShardSpec(w, c.spec, 2);
     writeList(w, c.places, writeReplicaLocation);
     w.u8(c.isKeyspace ? 1 : 0).text(c.source);
     if (c.firstSlots !== undefined) writeList(w, c.firstSlots, (to, slot) => to.u32(slot));
@@ -99,7 +99,7 @@ export function writeRestoredKeyspaceCommand(w: ByteWriter, c: RestoredKeyspaceC
 type Readers = {
   readonly [K in RestoredKeyspaceCommand["kind"]]: (
     r: ByteReader,
-    version: SpecEncodingVersion,
+    version: ShardSpecEncodingVersion,
   ) => Extract<RestoredKeyspaceCommand, { readonly kind: K }>;
 };
 
@@ -110,7 +110,7 @@ type Readers = {
 export const RESTORED_KEYSPACE_COMMAND_READERS: Readers = {
   createCopy: (r, version) => ({
     kind: "createCopy",
-    spec: readSpec(r, 2),
+    spec: readShardSpec(r, 2),
     places: readList(r, readReplicaLocation),
     isKeyspace: r.bool(),
     source: r.text(),

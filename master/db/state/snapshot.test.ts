@@ -10,28 +10,28 @@ import {
   decodeMasterCommandResult,
   encodeMasterCommand,
   encodeMasterSnapshot,
+  hashMasterState,
   type MasterCommand,
   MasterDb,
   MasterSnapshotDecoder,
-  stateHash,
 } from "../index.js";
 import { CopyOnWriteTable } from "./table.js";
 
 test("a view does not change while commands are applied; its snapshot has the state of that moment", () => {
   const state = withShard();
   const view = state.view();
-  const hash = stateHash(view);
+  const hash = hashMasterState(view);
   const chunks = encodeMasterSnapshot(view);
   const first = chunks.next();
   for (let i = 0; i < 200; i++) applyMasterCommand(state, create());
   applyMasterCommand(state, open());
-  assert.equal(stateHash(view), hash);
+  assert.equal(hashMasterState(view), hash);
   assert.equal(view.shards.size, 1);
   const decoder = new MasterSnapshotDecoder();
   if (first.done !== true) decoder.push(first.value);
   for (const chunk of chunks) decoder.push(chunk);
-  assert.equal(stateHash(decoder.finish().view()), hash);
-  assert.notEqual(stateHash(state.view()), hash);
+  assert.equal(hashMasterState(decoder.finish().view()), hash);
+  assert.notEqual(hashMasterState(state.view()), hash);
 });
 
 test("a truncated, altered or extended snapshot is refused as malformed", () => {

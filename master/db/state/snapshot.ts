@@ -14,7 +14,7 @@ import { hex32 } from "../../../shared/codec/mix.js";
 import { OpError } from "../../../shared/errors.js";
 import { FEATURE_LEVEL_MAX, newerVersionNeededMessage } from "../../../shared/types/features.js";
 import { NO_BACKUPS, readBackupHistory, writeBackupHistory } from "./backups.js";
-import { growthSettingsOf, type KeyspaceRecord, readKeyspaceRecord, writeKeyspaceRecord } from "./keyspaces.js";
+import { type KeyspaceRecord, keyspaceGrowthOf, readKeyspaceRecord, writeKeyspaceRecord } from "./keyspaces.js";
 import { readMasterReplacement, writeMasterReplacement } from "./master-replacement.js";
 import {
   readEvent,
@@ -35,7 +35,7 @@ import {
   writeShardRecord,
 } from "./records.js";
 import { readKeyspaceGrowth, readSplitRecord, writeKeyspaceGrowth, writeSplitRecord } from "./splits.js";
-import { MasterState, type MasterView } from "./state.js";
+import { MasterState, type MasterStateView } from "./state.js";
 import type { Operation } from "./types.js";
 
 export const MASTER_SNAPSHOT_VERSION = 2;
@@ -67,7 +67,7 @@ const SECTION = {
 } as const;
 
 /** Encodes the state as snapshot chunks. The chunks' memory is not reused, so the caller may keep the chunks. */
-export function* encodeMasterSnapshot(view: MasterView): Generator<Uint8Array, void, undefined> {
+export function* encodeMasterSnapshot(view: MasterStateView): Generator<Uint8Array, void, undefined> {
   const out = new ByteWriter(MASTER_SNAPSHOT_CHUNK_BYTES_MAX + 4096);
   const record = new ByteWriter(4096);
   let records = 0;
@@ -93,7 +93,7 @@ export function* encodeMasterSnapshot(view: MasterView): Generator<Uint8Array, v
 
 type WriteOne = (w: ByteWriter) => void;
 
-function* sectionsOf(view: MasterView): Generator<readonly [number, Iterable<WriteOne>]> {
+function* sectionsOf(view: MasterStateView): Generator<readonly [number, Iterable<WriteOne>]> {
   function* each<T>(items: Iterable<T>, write: (w: ByteWriter, item: T) => void): Generator<WriteOne> {
     for (const item of items) yield (w) => write(w, item);
   }
@@ -119,7 +119,7 @@ function* sectionsOf(view: MasterView): Generator<readonly [number, Iterable<Wri
   const growing = [...view.keyspaces.values()].filter(({ growth }) => growth !== undefined);
   yield [
     SECTION.growth,
-    each(growing, (w, keyspace) => writeKeyspaceGrowth(w.text(keyspace.name), growthSettingsOf(keyspace))),
+    each(growing, (w, keyspace) => writeKeyspaceGrowth(w.text(keyspace.name), keyspaceGrowthOf(keyspace))),
   ];
   yield [SECTION.split, each(view.splits.values(), writeSplitRecord)];
   const former = view.formerSlots.entries();
@@ -142,7 +142,7 @@ function* cut(out: ByteWriter, all: boolean): Generator<Uint8Array> {
   else if (at < bytes.length) yield bytes.subarray(at);
 }
 
-function writeHead(w: ByteWriter, v: MasterView): void {
+function writeHead(w: ByteWriter, v: MasterStateView): void {
   w.u64(v.revision).u64(v.deploymentId).u64(v.featureLevel);
   w.u64(v.nextShardId).u64(v.nextReplicaId).u64(v.nextOperationId).u64(v.nextEventSequence);
   writeMasterLimits(w, v.limits);
@@ -332,7 +332,7 @@ function whyUnreadable(version: number, head: ByteReader): Error {
 }
 
 /** Hashes the state to 16 hexadecimal digits. The hash is equal on all masters at the same applied index. */
-export function stateHash(view: MasterView): string {
+export function hashMasterState(view: MasterStateView): string {
   let a = 0x811c9dc5;
   let b = 0x9e3779b9;
   for (const chunk of encodeMasterSnapshot(view)) {

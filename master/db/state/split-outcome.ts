@@ -4,8 +4,8 @@
  * records of deleted shards.
  */
 import type { ShardId } from "../../../shared/types/ids.js";
-import { growthSettingsOf } from "./keyspaces.js";
-import { findRetiringSplit, type SplitChild, type SplitRecord } from "./splits.js";
+import { keyspaceGrowthOf } from "./keyspaces.js";
+import { findSplitThatRetiredShard, type SplitChild, type SplitRecord } from "./splits.js";
 import type { MasterState } from "./state.js";
 import type { ShardRecord, ShardSpec } from "./types.js";
 
@@ -21,7 +21,7 @@ export function abortSplit(state: MasterState, split: SplitRecord, atMs: number)
   state.splits.set(split.shardId, { ...split, stage: "aborted", changedAtMs: atMs });
   const keyspace = state.keyspaces.get(split.keyspace);
   if (keyspace === undefined) return;
-  const growth = growthSettingsOf(keyspace);
+  const growth = keyspaceGrowthOf(keyspace);
   const failed = { ...growth, failures: growth.failures + 1, failedAtMs: atMs };
   state.keyspaces.set(keyspace.name, { ...keyspace, growth: failed });
 }
@@ -34,7 +34,7 @@ export function publishSplit(state: MasterState, split: SplitRecord, atMs: numbe
   const parent = state.shards.get(split.shardId);
   const keyspace = state.keyspaces.get(split.keyspace);
   if (parent === undefined || keyspace === undefined) return;
-  const growth = growthSettingsOf(keyspace);
+  const growth = keyspaceGrowthOf(keyspace);
   // Shards are named `<keyspace>-1`, `<keyspace>-2` and so on. Count the numbers that are already used. Each earlier
   // split has added one range but used two numbers, one for each child. For example, a keyspace that was created with 4
   // shards has 5 ranges after one split, and has used the numbers 1 to 6.
@@ -58,7 +58,7 @@ export function publishSplit(state: MasterState, split: SplitRecord, atMs: numbe
  * retired, the record is removed.
  */
 export function updateSplitOfDeletedShard(state: MasterState, shardId: ShardId): void {
-  const split = findRetiringSplit(state, shardId);
+  const split = findSplitThatRetiredShard(state, shardId);
   if (split === undefined) state.splits.delete(shardId);
   else state.splits.set(shardId, { ...split, stage: "done" });
 }

@@ -10,14 +10,14 @@ import {
   checkCommandFeatureLevel,
   encodeMasterCommand,
   encodeMasterSnapshot,
-  findRetiringSplit,
-  growthSettingsOf,
+  findSplitThatRetiredShard,
+  hashMasterState,
+  keyspaceGrowthOf,
   listOpenSplits,
   type MasterCommand,
   MasterSnapshotDecoder,
   type MasterState,
   retiredShardsOf,
-  stateHash,
 } from "../index.js";
 
 const main = { ...spec, name: "main" };
@@ -133,7 +133,7 @@ test("a repeated creation is compared with the first one, or with the wanted num
   create(2, true);
   want(24);
   assert.equal(create(7, true), "ok");
-  assert.equal(growthSettingsOf(state.keyspaces.get("main") ?? assert.fail()).wanted, 24);
+  assert.equal(keyspaceGrowthOf(state.keyspaces.get("main") ?? assert.fail()).wanted, 24);
 });
 
 test("shards with unequal ranges keep them for their next keyspace", () => {
@@ -163,7 +163,7 @@ test("a deleted parent ends its split, whose record stays until the last descend
   apply(state, { kind: "tombstoneShard", shardId: 1, ...AT });
   apply(state, { kind: "forgetShards", shardIds: [1] });
   assert.deepEqual(
-    [listOpenSplits(state), findRetiringSplit(state, 1)?.stage, state.shards.has(1)],
+    [listOpenSplits(state), findSplitThatRetiredShard(state, 1)?.stage, state.shards.has(1)],
     [[], "done", false],
   );
   split(state, 2, 50);
@@ -208,12 +208,12 @@ test("in any order of commands every slot has one living shard, and a snapshot h
       assert.ok(areValidRangeStarts(ranges.map(({ firstSlot }) => firstSlot)));
       assert.equal(new Set(ranges.map((range) => range.shardId)).size, ranges.length);
       for (const { shardId: own } of ranges)
-        assert.ok(state.shards.get(own)?.tombstone === false && !findRetiringSplit(state, own));
+        assert.ok(state.shards.get(own)?.tombstone === false && !findSplitThatRetiredShard(state, own));
       assert.ok(listOpenSplits(state).length <= 1);
       const decoder = new MasterSnapshotDecoder();
       for (const chunk of encodeMasterSnapshot(state.view())) decoder.push(chunk);
       const restored = decoder.finish();
-      assert.equal(stateHash(restored.view()), stateHash(state.view()));
+      assert.equal(hashMasterState(restored.view()), hashMasterState(state.view()));
       assert.deepEqual([...restored.keyspaces.values()], [...state.keyspaces.values()]);
       state = restored;
     }

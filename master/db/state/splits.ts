@@ -145,7 +145,7 @@ export function listOpenSplits({ splits }: Splits): SplitRecord[] {
  * Returns the split that "retired" the shard, that is, the split that gave the shard's slots to its children. Undefined
  * if the shard is not retired.
  */
-export function findRetiringSplit({ splits }: Splits, shardId: ShardId): SplitRecord | undefined {
+export function findSplitThatRetiredShard({ splits }: Splits, shardId: ShardId): SplitRecord | undefined {
   const split = splits.get(shardId);
   return split?.stage === "published" || split?.stage === "done" ? split : undefined;
 }
@@ -159,7 +159,7 @@ export function retiredShardsOf(
   keyspace: string,
 ): ShardId[] {
   const own = [...db.splits.values()].filter(
-    (split) => split.keyspace === keyspace && findRetiringSplit(db, split.shardId),
+    (split) => split.keyspace === keyspace && findSplitThatRetiredShard(db, split.shardId),
   );
   const kept = own.filter(({ shardId }) => db.shards.get(shardId)?.tombstone === false);
   return kept.map(({ shardId }) => shardId).sort((a, b) => a - b);

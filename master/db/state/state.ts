@@ -28,7 +28,7 @@ import {
 } from "./types.js";
 
 /** An immutable view of the state of shard 0. Read requests, the planner and snapshots use it. */
-export interface MasterView {
+export interface MasterStateView {
   /** Number of applied commands. */
   readonly revision: number;
   /** 0 if the deployment is not initialised. */
@@ -90,7 +90,10 @@ export interface MasterView {
   readonly placedCounts: ReadonlyTable<HostId, number>;
 }
 
-/** The mutable state of shard 0, to which commands are applied. Readers get an immutable `MasterView` from `view()`. */
+/**
+ * The mutable state of shard 0, to which commands are applied. Readers get an immutable `MasterStateView` from
+ * `view()`.
+ */
 export class MasterState {
   revision = 0;
   deploymentId = 0;
@@ -198,7 +201,7 @@ export class MasterState {
   }
 
   /** Returns an immutable view. This is cheap, see table.ts. */
-  view(): MasterView {
+  view(): MasterStateView {
     return {
       revision: this.revision,
       deploymentId: this.deploymentId,

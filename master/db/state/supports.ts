@@ -13,9 +13,9 @@ import {
   REQUIRED_FEATURE_LEVELS,
   versionOfLevel,
 } from "../../../shared/types/features.js";
-import type { MasterView } from "./state.js";
+import type { MasterStateView } from "./state.js";
 
-type Levelled = Pick<MasterView, "featureLevel">;
+type Levelled = Pick<MasterStateView, "featureLevel">;
 
 /**
  * True if the feature level allows the feature. Then every master supports the feature, and a master that does not

@@ -89,7 +89,7 @@ export interface ShardRecord {
   /** The idempotency key of the create request: a request with the same key returns this shard. Empty = none. */
   readonly clientKey: string;
   readonly spec: ShardSpec;
-  /** The revision of shard 0 (`MasterView.revision`) when `spec` last changed. */
+  /** The revision of shard 0 (`MasterStateView.revision`) when `spec` last changed. */
   readonly specRevision: number;
   /** The initial members. They are committed before any host is asked to create the shard, and never change. */
   readonly bootstrap: readonly ReplicaLocation[];
@@ -168,7 +168,7 @@ export type OperationKind =
  * The kinds of steps that operations consist of. `goOnAlone` makes the survivor of a lost quorum continue alone.
  * `freeze`, `createChildren` and `handOver` are the steps of a split.
  */
-export type StepKind =
+export type OperationStepKind =
   | "create"
   | "addNonVoting"
   | "join"
@@ -184,7 +184,7 @@ export type OperationState = "open" | "done" | "canceled" | "failed";
 
 /** One step of an operation, such as adding a non-voting member or promoting it. */
 export interface OperationStep {
-  readonly kind: StepKind;
+  readonly kind: OperationStepKind;
   /** All initial members for `create`; none for the steps of a split; otherwise exactly one replica. */
   readonly targets: readonly ReplicaLocation[];
   /**

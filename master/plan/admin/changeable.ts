@@ -5,7 +5,7 @@
 import { OpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
-import { type ShardFacts, shardFacts } from "../shard-facts.js";
+import { deriveShardFacts, type ShardFacts } from "../shard-facts.js";
 import { describeWaitReason, describeWaitReasons } from "../wait-text.js";
 
 /** The facts about a shard whose leader reports the confirmed membership. */
@@ -42,7 +42,7 @@ export function requireChangeableShard(ctx: PlanContext, shardId: ShardId): Shar
       `${what}; drumline op wait ${operation.operationId} waits for it to finish`,
     );
   }
-  const facts = shard.confirmed === undefined ? undefined : shardFacts(ctx, shard, shard.confirmed);
+  const facts = shard.confirmed === undefined ? undefined : deriveShardFacts(ctx, shard, shard.confirmed);
   if (facts !== undefined && facts.inconsistent !== "") throw new OpError("DL_ERR_REJECTED", facts.inconsistent);
   if (facts?.leader === undefined) {
     throw new OpError("DL_ERR_SHARD_NOT_READY", `shard ${shardId} has no leader at its confirmed membership`);

@@ -9,11 +9,11 @@ import { OpError } from "../../../shared/errors.js";
 import { applyTroubleText } from "../../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { PlanContext } from "../context.js";
-import { findMemberLeaderConcern, isPreferredLeaderHost, type LeaderConcern } from "../eligibility.js";
-import { buildRetriedRequest } from "../housekeeping.js";
+import { findConcernBarringMemberAsLeader, isPreferredLeaderHost, type LeaderConcern } from "../eligibility.js";
+import { buildHousekeepingRequestAction } from "../housekeeping.js";
 import type { MemberFacts } from "../member-facts.js";
 import { formatHostFilters } from "../placement/placement-rules.js";
-import { type ShardFacts, shardFacts } from "../shard-facts.js";
+import { deriveShardFacts, type ShardFacts } from "../shard-facts.js";
 import type { PlannedAction, PlanView, ShardWaitReasons } from "../types.js";
 import { leaderTransferObstacleText } from "../wait-text.js";
 import type { LeaderTransferObstacle } from "../waits.js";
@@ -66,7 +66,7 @@ export function whyMemberCannotLead(
   facts: ShardFactsWithLeader,
   target: MemberFacts,
 ): LeaderTransferObstacle | undefined {
-  const concern = findMemberLeaderConcern(ctx, facts, target, "admin");
+  const concern = findConcernBarringMemberAsLeader(ctx, facts, target, "admin");
   if (concern !== undefined) return describeConcern(ctx, target, concern);
   const { shard, voters } = facts;
   const rule = ctx.rules(shard.spec).leader;
@@ -104,7 +104,7 @@ export function planRequestedLeaderTransfers(ctx: PlanContext): RequestedTransfe
   const actions: PlannedAction[] = [];
   const notDone: ShardWaitReasons[] = [];
   for (const [shardId, replicaId] of ctx.mayPlan ? (ctx.view.requestedLeaders ?? []) : []) {
-    const facts = factsIfShardHasLeader(ctx, shardId);
+    const facts = shardFactsIfLedAndNotOnHold(ctx, shardId);
     const target = facts?.voters.find((m) => m.replicaId === replicaId);
     if (facts === undefined || target === undefined) continue;
     ctx.noteLeaderChosen(shardId, replicaId);
@@ -116,16 +116,16 @@ export function planRequestedLeaderTransfers(ctx: PlanContext): RequestedTransfe
       notDone.push({ shardId, waits: [{ kind: "leaderRequest", replicaId, hostId: target.hostId, obstacle: why }] });
     if (why !== undefined || !ctx.takeTransfer(hostId, target.hostId)) continue;
     const request = { ctx, shard: facts.shard, hostId, replicaId, text, key: "order" };
-    const action = buildRetriedRequest(request, { kind: "transferLeader", replicaId });
+    const action = buildHousekeepingRequestAction(request, { kind: "transferLeader", replicaId });
     if (action !== undefined) actions.push(action);
   }
   return { actions, notDone };
 }
 
 /** Returns the shard's facts, or undefined if the shard is deleted, is on hold, or has no leader. */
-export function factsIfShardHasLeader(ctx: PlanContext, shardId: ShardId): ShardFactsWithLeader | undefined {
+export function shardFactsIfLedAndNotOnHold(ctx: PlanContext, shardId: ShardId): ShardFactsWithLeader | undefined {
   const shard = ctx.view.db.shards.get(shardId);
   if (shard?.confirmed === undefined || shard.tombstone || ctx.holdOf(shard) !== undefined) return undefined;
-  const facts: ShardFacts = shardFacts(ctx, shard, shard.confirmed);
+  const facts: ShardFacts = deriveShardFacts(ctx, shard, shard.confirmed);
   return facts.leader === undefined ? undefined : { ...facts, leader: facts.leader };
 }

@@ -14,7 +14,7 @@ import type { ShardPlacement } from "../../../shared/types/placement.js";
 import type { HostRecord } from "../../db/index.js";
 import { planReplicaMove } from "../balance/moves.js";
 import type { PlanContext } from "../context.js";
-import { buildRetriedRequest } from "../housekeeping.js";
+import { buildHousekeepingRequestAction } from "../housekeeping.js";
 import type { MemberFacts } from "../member-facts.js";
 import { usesPlannerModule } from "../placement/placement-rules.js";
 import type { PlannedAction, ShardStatus } from "../types.js";
@@ -26,7 +26,7 @@ import {
   type WaitReason,
 } from "../waits.js";
 import type { ShardFactsWithLeader } from "./changeable.js";
-import { factsIfShardHasLeader, whyMemberCannotLead } from "./leader-move.js";
+import { shardFactsIfLedAndNotOnHold, whyMemberCannotLead } from "./leader-move.js";
 import { whyMoveForbidden } from "./replica-move.js";
 
 /** An action, or the reason why the action is not taken. Undefined means that there is nothing to do. */
@@ -47,7 +47,7 @@ export function* planMovesFromPlannerModule(
     const { shardId } = wanted;
     const status = statuses.get(shardId);
     if (status !== undefined && status.health !== "healthy") continue;
-    const facts = factsIfShardHasLeader(ctx, shardId);
+    const facts = shardFactsIfLedAndNotOnHold(ctx, shardId);
     if (facts === undefined || facts.shard.operationId !== 0 || !usesPlannerModule(facts.shard.spec)) continue;
     const waits: WaitReason[] = [];
     for (const step of stepsOf(ctx, facts, wanted)) {
@@ -151,7 +151,7 @@ function lead(ctx: PlanContext, facts: ShardFactsWithLeader, hostId: HostId, why
   const { replicaId } = target;
   const text = `moving the leader to replica ${replicaId} on ${hostId}: ${why}`;
   const key = "planner";
-  return buildRetriedRequest(
+  return buildHousekeepingRequestAction(
     { ctx, shard, hostId: leader.hostId, replicaId, text, key },
     { kind: "transferLeader", replicaId },
   );

@@ -2,7 +2,7 @@
  * Validates and builds the move of one replica to a host that an operator names. The move uses the same operation as
  * balancing: each step is checked against the quorum, and a new leading master continues the operation. Afterwards,
  * balancing skips the shard for a while, and does not move the replica back to the old host to even out the numbers of
- * replicas (see `recentMoves` for how long).
+ * replicas (see `collectRecentMovesByShard` for how long).
  *
  * Invariant: a move that breaks a placement rule is refused, because the planner would revert it.
  */
@@ -13,10 +13,10 @@ import { type HostRecord, type MasterCommand, stepTargetOf } from "../../db/inde
 import { PlanContext } from "../context.js";
 import type { MemberFacts } from "../member-facts.js";
 import { matchNonVoterSlots } from "../placement/non-voter-slots.js";
-import { compareRanks, spreadCost, whyHostCannotTakeReplica } from "../placement/placement.js";
+import { compareLexicographically, computeColocationCosts, whyHostCannotTakeReplica } from "../placement/placement.js";
 import { checkQuorumForStep } from "../repair/quorum-guard.js";
-import { buildAdditionSteps } from "../repair/repair.js";
-import { hostsWithReplicaOf, remainingVoterHosts, type ShardFacts } from "../shard-facts.js";
+import { buildReplicaAdditionSteps } from "../repair/repair.js";
+import { hostsWithReplicaOf, remainingVotingMemberHosts, type ShardFacts } from "../shard-facts.js";
 import type { PlanView } from "../types.js";
 import { moveObstacleText } from "../wait-text.js";
 import type { MoveObstacle } from "../waits.js";
@@ -132,7 +132,7 @@ export function whyMoveForbidden(
   if (voters.length !== spec.voters) return { kind: "voterCount", voters: voters.length, wanted: spec.voters };
   const taken = hostsWithReplicaOf(ctx, facts);
   if (taken.has(host.hostId)) return { kind: "taken", hostId: host.hostId };
-  const staying = remainingVoterHosts(facts, oldMember);
+  const staying = remainingVotingMemberHosts(facts, oldMember);
   const request = { role, shardId, spec, taken, staying, avoid: "", limited: false, mark: "admin" as const };
   const unfit = whyHostCannotTakeReplica(ctx, host, request);
   if (unfit !== undefined) return { kind: "unfit", hostId: host.hostId, obstacle: unfit };
@@ -165,8 +165,14 @@ function whyWorse(ctx: PlanContext, facts: ShardFacts, oldMember: MemberFacts, {
   const { balance } = ctx.rules(spec);
   if (balance === "off") return "";
   if (balance === "planner") return "the shard has the rule balance=planner, so the planner module may move it back";
-  const about = { spec, role: oldMember.role, staying: remainingVoterHosts(facts, oldMember) };
-  if (compareRanks(spreadCost(ctx, about, hostId), spreadCost(ctx, about, oldMember.hostId)) <= 0) return "";
+  const about = { spec, role: oldMember.role, staying: remainingVotingMemberHosts(facts, oldMember) };
+  if (
+    compareLexicographically(
+      computeColocationCosts(ctx, about, hostId),
+      computeColocationCosts(ctx, about, oldMember.hostId),
+    ) <= 0
+  )
+    return "";
   return `on ${hostId} it shares a label, machine, zone or region with more members than on ${oldMember.hostId}`;
 }
 
@@ -188,7 +194,7 @@ export function buildMoveCommand(
   const [member] = nonVotings.filter((one) => one.hostId === host.hostId);
   const place = { replicaId: member?.replicaId ?? 0, hostId: host.hostId, dataSetId: host.dataSetId };
   const kind = role === "voter" ? "move" : role === "nonVoting" ? "addNonVoting" : "addWitness";
-  const steps = buildAdditionSteps(kind, place, { replicaId, hostId, dataSetId: dataSets.get(replicaId) ?? "" });
+  const steps = buildReplicaAdditionSteps(kind, place, { replicaId, hostId, dataSetId: dataSets.get(replicaId) ?? "" });
   const operation = role === "witness" ? "addWitness" : "move";
   const reason = `replica ${replicaId} on ${hostId}: ${why}`;
   const { lineage, configChangeIndex: cci } = membership;

@@ -1,6 +1,6 @@
 /** The replica counts that balancing compares, and the differences between hosts that it tolerates. */
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
-import type { HostRecord, MasterView, ShardRecord } from "../../db/index.js";
+import type { HostRecord, MasterStateView, ShardRecord } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import type { HostCountImbalance } from "../waits.js";
 
@@ -19,7 +19,7 @@ export function balanceToleranceOf({ view }: PlanContext, mean: number): number 
 }
 
 /** The number of replicas that each host will have after the open moves. */
-export function projectReplicaCounts(
+export function forecastReplicaCounts(
   ctx: PlanContext,
   hosts: readonly HostRecord[],
 ): { readonly counts: Map<HostId, number>; readonly tolerance: number } {
@@ -44,7 +44,7 @@ export function findCountImbalance(
  * belong to no keyspace form one group per app. Balancing spreads each group separately, because the shards of one
  * group tend to have a similar load.
  */
-export function createBalanceGroupNamer({ keyspaces }: MasterView): (shard: ShardRecord) => string {
+export function createBalanceGroupNamer({ keyspaces }: MasterStateView): (shard: ShardRecord) => string {
   const names = new Map<ShardId, string>();
   for (const { name, ranges } of keyspaces.values()) {
     const group = `keyspace ${name}`;

@@ -15,14 +15,14 @@
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
-import { findHostLeaderConcern, isPreferredLeaderHost } from "../eligibility.js";
+import { findConcernBarringHostAsLeader, isPreferredLeaderHost } from "../eligibility.js";
 import type { PlannedAction } from "../types.js";
 import type { LeaderlessHostCause, WaitReason } from "../waits.js";
 import { findCountImbalance } from "./balance-counts.js";
 import { isCpuUneven } from "./cpu-loads.js";
 import { evenOutLeaderCounts } from "./even-leaders.js";
-import { type BlockedHotShard, relieveHotHosts } from "./hot-shards.js";
-import { isLeaderTransferInFlight, updateLeaderBackoffs } from "./leader-backoff.js";
+import { type BlockedHotShard, planHotShardLeaderTransfers } from "./hot-shards.js";
+import { isLeaderTransferInFlight, updateLeaderTransferBackoffs } from "./leader-backoff.js";
 import { LeaderBalancingRun } from "./leader-round.js";
 
 /**
@@ -59,7 +59,7 @@ export function* balanceLeaders(ctx: PlanContext): SteppedComputation<LeaderBala
   }
   const eligible = ctx.hosts
     .map(({ hostId }) => hostId)
-    .filter((hostId) => !findHostLeaderConcern(ctx, hostId, "balance"));
+    .filter((hostId) => !findConcernBarringHostAsLeader(ctx, hostId, "balance"));
   const isHot = isCpuUneven(ctx, eligible) && memory.cluster.hasLasted("loadUneven", view.config.calmMs);
   const stop = whyStopped(ctx);
   // Counting the leaders of all shards is most of the work, so an idle master skips it until one of its inputs changes.
@@ -68,7 +68,7 @@ export function* balanceLeaders(ctx: PlanContext): SteppedComputation<LeaderBala
     memory.startCooldown(["leaderRound"], PAUSE.idle.ms);
     return { actions: [] };
   }
-  const { watched, backoffs } = updateLeaderBackoffs(ctx, new Set(eligible));
+  const { watched, backoffs } = updateLeaderTransferBackoffs(ctx, new Set(eligible));
   const receivers = eligible.filter((hostId) => ctx.nowMs >= (backoffs.get(hostId)?.untilMs ?? 0));
   const round = new LeaderBalancingRun(ctx, new Set(receivers));
   yield* round.countLeaders();
@@ -107,7 +107,7 @@ function* improve(round: LeaderBalancingRun, isHot: boolean): SteppedComputation
   }
   // Move hot (CPU-intensive) shards only in a round without other transfers, because the reported load does not reflect
   // those transfers yet.
-  return isHot && round.actions.length === 0 ? yield* relieveHotHosts(round) : undefined;
+  return isHot && round.actions.length === 0 ? yield* planHotShardLeaderTransfers(round) : undefined;
 }
 
 function* followRules(round: LeaderBalancingRun): SteppedComputation<void> {
@@ -142,7 +142,7 @@ function explainTallies(round: LeaderBalancingRun, stop: ReturnType<typeof whySt
  */
 function explainHosts({ ctx, total, receivers }: LeaderBalancingRun): WaitReason[] {
   const causeOf = (hostId: HostId): LeaderlessHostCause | undefined => {
-    const concern = findHostLeaderConcern(ctx, hostId, "balance");
+    const concern = findConcernBarringHostAsLeader(ctx, hostId, "balance");
     if (concern === undefined) return receivers.has(hostId) ? undefined : "transfersFailed";
     if (concern === "hostCrashed" || concern === "hostNew" || concern === "diskFull") return concern;
     // No explanation is needed if the operator has taken the host out of use, or if the cause is reported elsewhere.

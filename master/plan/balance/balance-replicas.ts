@@ -13,20 +13,25 @@ import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { compareByTableOrder, type HostRecord, type ShardRecord } from "../../db/index.js";
 import { HOST_STATE_TRAITS } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
-import { compareRanks, placeReplica, sharedDomainScoreBetween, spreadCost } from "../placement/placement.js";
+import {
+  compareLexicographically,
+  computeColocationCosts,
+  placeReplica,
+  scoreSharedFailureDomainsBetween,
+} from "../placement/placement.js";
 import { chooseNonVoterToPromote } from "../repair/repair.js";
 import { shardRepairWeight } from "../repair/transfer-weight.js";
-import { hostsWithReplicaOf, remainingVoterHosts, type ShardFacts } from "../shard-facts.js";
+import { hostsWithReplicaOf, remainingVotingMemberHosts, type ShardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 import type { ReplicaBalancePauseReason } from "../waits.js";
-import { findCountImbalance, projectReplicaCounts } from "./balance-counts.js";
+import { findCountImbalance, forecastReplicaCounts } from "./balance-counts.js";
 import { ReplicaBalancingRun } from "./even-replicas.js";
 import type { BlockedHotShard } from "./hot-shards.js";
 import {
+  collectRecentMovesByShard,
   hostsInService,
   mayMoveForBalance,
   planReplicaMove,
-  recentMoves,
   type ShardMoveHistory,
   shardFactsIfMovable,
 } from "./moves.js";
@@ -53,7 +58,7 @@ export function* balanceReplicas(
   if (hosts.length < 2 || !ctx.mayPlan) return [];
   const obstacle = whyNotCalm(ctx, isBusy);
   if (obstacle !== undefined) {
-    const { counts, tolerance } = projectReplicaCounts(ctx, hosts);
+    const { counts, tolerance } = forecastReplicaCounts(ctx, hosts);
     if (findCountImbalance(counts, tolerance) !== undefined || (view.crowded?.size ?? 0) > 0)
       memory.replicaWaits = [{ kind: "balancing", obstacle }];
     return [];
@@ -67,7 +72,7 @@ export function* balanceReplicas(
     return actions;
   }
   memory.startCooldown(["balanceRound"]);
-  const recent = recentMoves(ctx);
+  const recent = collectRecentMovesByShard(ctx);
   yield* improveSpread(ctx, recent, actions);
   const round = new ReplicaBalancingRun(ctx, hosts, recent);
   actions.push(...(yield* round.evenOut()));
@@ -142,12 +147,12 @@ function isCrowded(ctx: PlanContext, shard: ShardRecord | undefined, byId: Reado
   if (spec.placement.length === 0) {
     const hosts = hostIds.map((hostId) => byId.get(hostId));
     return hosts.some(
-      (host, at) => !host || hosts.some((other, i) => i > at && sharedDomainScoreBetween(host, other) > 0),
+      (host, at) => !host || hosts.some((other, i) => i > at && scoreSharedFailureDomainsBetween(host, other) > 0),
     );
   }
   return hostIds.some((hostId) => {
     const staying = hostIds.filter((other) => other !== hostId);
-    return spreadCost(ctx, { spec, role: "voter", staying }, hostId).some((cost) => cost > 0);
+    return computeColocationCosts(ctx, { spec, role: "voter", staying }, hostId).some((cost) => cost > 0);
   });
 }
 
@@ -155,8 +160,8 @@ function betterPlace(ctx: PlanContext, facts: ShardFacts): PlannedAction | undef
   const { spec, shardId } = facts.shard;
   const taken = hostsWithReplicaOf(ctx, facts);
   for (const oldMember of facts.voters) {
-    const about = { spec, role: "voter" as const, staying: remainingVoterHosts(facts, oldMember) };
-    const cost = spreadCost(ctx, about, oldMember.hostId);
+    const about = { spec, role: "voter" as const, staying: remainingVotingMemberHosts(facts, oldMember) };
+    const cost = computeColocationCosts(ctx, about, oldMember.hostId);
     if (cost.every((c) => c === 0)) continue;
     const placement = placeReplica(ctx, { ...about, shardId, taken, avoid: "", limited: true, mark: "relief" });
     // Try a new host first, and then the host of a non-voting member, which may be the only better host. In that case
@@ -170,7 +175,7 @@ function betterPlace(ctx: PlanContext, facts: ShardFacts): PlannedAction | undef
       const to = host.hostId;
       if (
         ctx.isAvoided(to) ||
-        compareRanks(spreadCost(ctx, about, to), cost) >= 0 ||
+        compareLexicographically(computeColocationCosts(ctx, about, to), cost) >= 0 ||
         !ctx.mayMove(oldMember.hostId, to)
       )
         continue;
@@ -193,12 +198,12 @@ function moveFollowerOfHotShard(
   hosts: readonly HostRecord[],
   stuck: BlockedHotShard,
 ): PlannedAction[] {
-  const moved = recentMoves(ctx).get(stuck.shard.shardId);
+  const moved = collectRecentMovesByShard(ctx).get(stuck.shard.shardId);
   // The load changes only after a move has finished and the new host leads the shard, so the next move waits.
   if (moved?.isCooling === true || ctx.memory.isCooling(["hotFollowerMoved"])) return [];
   const facts = shardFactsIfMovable(ctx, stuck.shard);
   if (facts === undefined) return [];
-  const { tolerance } = projectReplicaCounts(ctx, hosts);
+  const { tolerance } = forecastReplicaCounts(ctx, hosts);
   const followers = facts.voters.filter((m) => m.replicaId !== facts.leader?.info.replicaId);
   followers.sort((a, b) => ctx.weightOf(b.hostId) - ctx.weightOf(a.hostId));
   for (const hostId of stuck.coolerHosts) {

@@ -3,7 +3,7 @@
  * shows that balancing does not converge.
  */
 import type { ShardId } from "../../../shared/types/ids.js";
-import type { MasterView } from "../../db/index.js";
+import type { MasterStateView } from "../../db/index.js";
 
 const RECENT_MS = 3_600_000;
 
@@ -15,7 +15,7 @@ export interface RepeatedMoveCounts {
   readonly again: number;
 }
 
-export function countRepeatedMoves({ history }: Pick<MasterView, "history">): RepeatedMoveCounts {
+export function countRepeatedMoves({ history }: Pick<MasterStateView, "history">): RepeatedMoveCounts {
   const last = new Map<ShardId, number>();
   let moves = 0;
   let again = 0;

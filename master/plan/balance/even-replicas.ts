@@ -8,15 +8,15 @@
  */
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
-import { findRetiringSplit, type HostRecord, type ShardRecord, stepTargetOf } from "../../db/index.js";
+import { findSplitThatRetiredShard, type HostRecord, type ShardRecord, stepTargetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import type { MemberFacts } from "../member-facts.js";
-import { compareRanks, spreadCost } from "../placement/placement.js";
+import { compareLexicographically, computeColocationCosts } from "../placement/placement.js";
 import { DISK_RESOURCE } from "../placement/resources.js";
 import type { ShardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 import type { ReplicaBalanceObstacle, WaitReason } from "../waits.js";
-import { createBalanceGroupNamer, findCountImbalance, projectReplicaCounts } from "./balance-counts.js";
+import { createBalanceGroupNamer, findCountImbalance, forecastReplicaCounts } from "./balance-counts.js";
 import { mayMoveForBalance, planReplicaMove, type ShardMoveHistory, shardFactsIfMovable } from "./moves.js";
 
 /**
@@ -60,7 +60,7 @@ export class ReplicaBalancingRun {
     this.#ctx = ctx;
     this.#hosts = hosts;
     this.#recent = recent;
-    ({ counts: this.#counts, tolerance: this.#tolerance } = projectReplicaCounts(ctx, hosts));
+    ({ counts: this.#counts, tolerance: this.#tolerance } = forecastReplicaCounts(ctx, hosts));
   }
 
   *evenOut(): SteppedComputation<PlannedAction[]> {
@@ -188,7 +188,7 @@ export class ReplicaBalancingRun {
   #check(shardId: ShardId, from: HostRecord, to: HostRecord): Candidate | ReplicaBalanceObstacle {
     const ctx = this.#ctx;
     const shard = ctx.view.db.shards.get(shardId);
-    if (shard === undefined || findRetiringSplit(ctx.view.db, shardId) !== undefined) return "placement";
+    if (shard === undefined || findSplitThatRetiredShard(ctx.view.db, shardId) !== undefined) return "placement";
     if (!keepsSpread(ctx, shard, from.hostId, to.hostId)) return "placement";
     if (ctx.heldBack(shard) !== undefined) return "heldBack";
     const moved = this.#recent.get(shardId);
@@ -241,7 +241,9 @@ function keepsSpread(ctx: PlanContext, { spec, confirmed }: ShardRecord, from: H
   if (voters.includes(to)) return false;
   const staying = [...voters.filter((hostId) => hostId !== from), ...(confirmed?.witnesses.values() ?? [])];
   const member = { spec, role: voters.includes(from) ? "voter" : "nonVoting", staying } as const;
-  return compareRanks(spreadCost(ctx, member, to), spreadCost(ctx, member, from)) <= 0;
+  return (
+    compareLexicographically(computeColocationCosts(ctx, member, to), computeColocationCosts(ctx, member, from)) <= 0
+  );
 }
 
 function zoneOf({ labels }: HostRecord): string | undefined {

@@ -41,7 +41,9 @@ export interface BlockedHotShard {
  * Transfers the leaderships of hot (CPU-intensive) shards to less busy hosts. If none can be transferred, returns the
  * hottest shard that is stuck (see `BlockedHotShard`).
  */
-export function* relieveHotHosts(round: LeaderBalancingRun): SteppedComputation<BlockedHotShard | undefined> {
+export function* planHotShardLeaderTransfers(
+  round: LeaderBalancingRun,
+): SteppedComputation<BlockedHotShard | undefined> {
   const { ctx, cpu, total } = round;
   if (ctx.memory.isCooling(["hotLeaderMoved"], ctx.view.config.calmMs)) return undefined;
   const hot: ShardLeadership[] = [];

@@ -8,12 +8,15 @@
  */
 import type { HostId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
-import type { LeaderBackoff, LeaderBalanceMemory, LeaderTransfer } from "../memory.js";
+import type { BalancingLeaderTransfer, LeaderBalanceMemory, LeaderTransferBackoff } from "../memory.js";
 
 const BACKOFF_FACTOR = 4;
 
 /** True if the transfer was requested less than `retryMs` ago, and its target is not reported as the leader yet. */
-export function isLeaderTransferInFlight(ctx: PlanContext, { shardId, replicaId, atMs }: LeaderTransfer): boolean {
+export function isLeaderTransferInFlight(
+  ctx: PlanContext,
+  { shardId, replicaId, atMs }: BalancingLeaderTransfer,
+): boolean {
   return ctx.nowMs - atMs < ctx.view.config.retryMs && ctx.current.leaderOf(shardId)?.info.replicaId !== replicaId;
 }
 
@@ -21,8 +24,8 @@ export function isLeaderTransferInFlight(ctx: PlanContext, { shardId, replicaId,
  * Returns the backoffs that are running or have ended less than `coolMs` ago. Ended backoffs are remembered so that a
  * host that fails again within that time waits longer.
  */
-function currentBackoffs(ctx: PlanContext): Map<HostId, LeaderBackoff> {
-  const isRemembered = ([hostId, { sinceMs, untilMs }]: readonly [HostId, LeaderBackoff]): boolean =>
+function currentBackoffs(ctx: PlanContext): Map<HostId, LeaderTransferBackoff> {
+  const isRemembered = ([hostId, { sinceMs, untilMs }]: readonly [HostId, LeaderTransferBackoff]): boolean =>
     ctx.nowMs < untilMs + ctx.view.config.coolMs && !hasReturnedSince(ctx, hostId, sinceMs);
   return new Map([...ctx.memory.leaderBalance.backoffs].filter(isRemembered));
 }
@@ -31,13 +34,13 @@ function currentBackoffs(ctx: PlanContext): Map<HostId, LeaderBackoff> {
  * Starts a backoff for each `eligible` host that was the target of a failed transfer. Call this function only while no
  * transfer is in flight.
  */
-export function updateLeaderBackoffs(
+export function updateLeaderTransferBackoffs(
   ctx: PlanContext,
   eligible: ReadonlySet<HostId>,
 ): Pick<LeaderBalanceMemory, "watched" | "backoffs"> {
   const { db, config } = ctx.view;
   const backoffs = currentBackoffs(ctx);
-  const watched: LeaderTransfer[] = [];
+  const watched: BalancingLeaderTransfer[] = [];
   for (const transfer of ctx.memory.leaderBalance.watched) {
     const { shardId, hostId, replicaId, atMs } = transfer;
     const [shard, leader] = [db.shards.get(shardId), ctx.current.leaderOf(shardId)];
@@ -51,7 +54,11 @@ export function updateLeaderBackoffs(
   return { watched, backoffs };
 }
 
-function recordFailure(ctx: PlanContext, backoffs: Map<HostId, LeaderBackoff>, transfer: LeaderTransfer): void {
+function recordFailure(
+  ctx: PlanContext,
+  backoffs: Map<HostId, LeaderTransferBackoff>,
+  transfer: BalancingLeaderTransfer,
+): void {
   const { retryMs, timing } = ctx.view.config;
   const { shardId, hostId, atMs } = transfer;
   const last = backoffs.get(hostId);

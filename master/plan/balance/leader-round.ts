@@ -5,14 +5,14 @@
  */
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
-import { findRetiringSplit, type ShardRecord } from "../../db/index.js";
+import { findSplitThatRetiredShard, type ShardRecord } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
-import { findMemberLeaderConcern, isPreferredLeaderHost } from "../eligibility.js";
-import { buildRetriedRequest } from "../housekeeping.js";
-import type { LeaderTransfer } from "../memory.js";
+import { findConcernBarringMemberAsLeader, isPreferredLeaderHost } from "../eligibility.js";
+import { buildHousekeepingRequestAction } from "../housekeeping.js";
+import type { BalancingLeaderTransfer } from "../memory.js";
 import { isLeaderStalled } from "../repair/stalled.js";
-import { type ShardFacts, shardFacts } from "../shard-facts.js";
+import { deriveShardFacts, type ShardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 import type { LeaderBalanceObstacle } from "../waits.js";
 import { createBalanceGroupNamer } from "./balance-counts.js";
@@ -34,7 +34,7 @@ export class LeaderBalancingRun {
   readonly misplaced: ShardLeadership[] = [];
   readonly cpu: CpuLoadEstimates;
   readonly actions: PlannedAction[] = [];
-  readonly transfers: LeaderTransfer[] = [];
+  readonly transfers: BalancingLeaderTransfer[] = [];
   /** True once a limit on transfers or on search steps has been reached, so that the next round must continue. */
   isCutShort = false;
   /** The number of pairs of hosts that searches have examined. */
@@ -62,7 +62,11 @@ export class LeaderBalancingRun {
     for (const shard of db.shards.values()) {
       yield;
       const leader = shard.tombstone ? undefined : ctx.current.leaderOf(shard.shardId);
-      if (leader !== undefined && staying.has(leader.hostId) && findRetiringSplit(db, shard.shardId) === undefined)
+      if (
+        leader !== undefined &&
+        staying.has(leader.hostId) &&
+        findSplitThatRetiredShard(db, shard.shardId) === undefined
+      )
         this.#add(shard, leader, groupOf(shard));
     }
   }
@@ -108,12 +112,12 @@ export class LeaderBalancingRun {
     // A member that was away may be receiving a snapshot without any operation. A new leader would restart that
     // snapshot transfer, so keep the current one.
     if (leader.info.progress.some(({ copy }) => copy !== undefined)) return "changing";
-    const facts = this.#facts.get(led) ?? shardFacts(ctx, shard, shard.confirmed);
+    const facts = this.#facts.get(led) ?? deriveShardFacts(ctx, shard, shard.confirmed);
     this.#facts.set(led, facts);
     if (facts.leader === undefined || isLeaderStalled(facts)) return "changing";
     if (hasOverloadedLogs(ctx, facts)) return "logOverloaded";
     const member = facts.voters.find(({ hostId }) => hostId === to);
-    return member === undefined || findMemberLeaderConcern(ctx, facts, member, "balance") !== undefined
+    return member === undefined || findConcernBarringMemberAsLeader(ctx, facts, member, "balance") !== undefined
       ? "notReady"
       : undefined;
   }
@@ -148,7 +152,9 @@ export class LeaderBalancingRun {
     const text = `moving the leader to replica ${replicaId} on ${to}: ${why}`;
     const request = { ctx, shard, hostId: leader.hostId, replicaId, text, key: "balance" };
     const isAllowed = ctx.takeTransfer(leader.hostId, to);
-    const action = isAllowed ? buildRetriedRequest(request, { kind: "transferLeader", replicaId }) : undefined;
+    const action = isAllowed
+      ? buildHousekeepingRequestAction(request, { kind: "transferLeader", replicaId })
+      : undefined;
     this.isCutShort ||= action === undefined;
     if (action === undefined) return false;
     this.actions.push(action);

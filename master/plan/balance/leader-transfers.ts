@@ -8,16 +8,16 @@ import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
 import {
-  findMemberLeaderConcern,
+  findConcernBarringMemberAsLeader,
   isPreferredLeaderHost,
-  LAST_CHOICE_PENALTY,
+  LAST_CHOICE_LEADER_PENALTY,
   leaderCandidatePenalty,
 } from "../eligibility.js";
-import { buildRetriedRequest, type HousekeepingResult, NO_HOUSEKEEPING } from "../housekeeping.js";
+import { buildHousekeepingRequestAction, type HousekeepingResult, NO_HOUSEKEEPING } from "../housekeeping.js";
 import type { MemberFacts } from "../member-facts.js";
-import type { StepLeaderTransferReason } from "../memory.js";
-import { compareRanks } from "../placement/placement.js";
-import { type ShardFacts, shardFacts } from "../shard-facts.js";
+import type { PreStepLeaderTransferReason } from "../memory.js";
+import { compareLexicographically } from "../placement/placement.js";
+import { deriveShardFacts, type ShardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 import type { WaitReason } from "../waits.js";
 import { isHostFaster } from "./slow-hosts.js";
@@ -33,20 +33,20 @@ export function planLeaderEvacuation(ctx: PlanContext, facts: ShardFacts): House
   const { leader } = facts;
   const why = leader === undefined ? undefined : ctx.evacuationReason(leader.hostId);
   if (why === undefined) return NO_HOUSEKEEPING;
-  return transferLeader(ctx, facts, `host ${leader?.hostId} is ${why}`);
+  return planLeaderTransfer(ctx, facts, `host ${leader?.hostId} is ${why}`);
 }
 
 /** Transfers leaderships away from slow hosts, within the limits for transfers. */
-export function* moveLeadersOffSlowHosts(ctx: PlanContext): SteppedComputation<readonly PlannedAction[]> {
+export function* planLeaderTransfersOffSlowHosts(ctx: PlanContext): SteppedComputation<readonly PlannedAction[]> {
   const actions: PlannedAction[] = [];
   for (const [hostId, why] of ctx.slow.hosts) {
     for (const { isLeader, shardId } of ctx.view.reports.replicasOn(hostId)) {
       const shard = isLeader ? ctx.view.db.shards.get(shardId) : undefined;
       if (shard?.confirmed === undefined || shard.operationId !== 0 || ctx.heldBack(shard) !== undefined) continue;
-      const facts = shardFacts(ctx, shard, shard.confirmed);
+      const facts = deriveShardFacts(ctx, shard, shard.confirmed);
       if (facts.leader?.hostId !== hostId) continue;
       const faster = (other: HostId): boolean => !ctx.slow.hosts.has(other) && isHostFaster(ctx.view, other, hostId);
-      const handing = transferLeader(ctx, facts, `host ${hostId} is slow (${why})`, faster);
+      const handing = planLeaderTransfer(ctx, facts, `host ${hostId} is slow (${why})`, faster);
       actions.push(...handing.actions);
       yield;
     }
@@ -55,7 +55,7 @@ export function* moveLeadersOffSlowHosts(ctx: PlanContext): SteppedComputation<r
 }
 
 /** Asks the leader to transfer its leadership to the best voter. Only hosts that `fits` accepts are considered. */
-export function transferLeader(
+export function planLeaderTransfer(
   ctx: PlanContext,
   facts: ShardFacts,
   why: string,
@@ -72,7 +72,7 @@ export function transferLeader(
   const text = `${why}: moving the leader to replica ${replicaId} on ${target.hostId}`;
   ctx.memory.member(shard.shardId, replicaId).run("nextLeader");
   const request = { ctx, shard, hostId, replicaId, text, key: "lead" };
-  const action = buildRetriedRequest(request, { kind: "transferLeader", replicaId });
+  const action = buildHousekeepingRequestAction(request, { kind: "transferLeader", replicaId });
   return { actions: action === undefined ? [] : [action], doing: [text], waiting: [] };
 }
 
@@ -88,7 +88,7 @@ export function hasLeaderCandidate(ctx: PlanContext, facts: ShardFacts, fits: (h
 export function shouldAwaitLeaderTransfer(
   ctx: PlanContext,
   { shard, leader }: ShardFacts,
-  purpose: StepLeaderTransferReason,
+  purpose: PreStepLeaderTransferReason,
 ): boolean {
   const epoch = purpose === "diverged" ? leader?.info.replicaId : shard.operationId;
   return !ctx.memory.shard(shard.shardId).hasLasted(purpose, TRANSFER_RETRIES * ctx.view.config.retryMs, epoch);
@@ -105,15 +105,15 @@ function chooseNextLeader(
 ): MemberFacts | undefined {
   const { shardId, spec } = facts.shard;
   const able = facts.voters.filter(
-    (m) => fits(m.hostId) && findMemberLeaderConcern(ctx, facts, m, "evacuate") === undefined,
+    (m) => fits(m.hostId) && findConcernBarringMemberAsLeader(ctx, facts, m, "evacuate") === undefined,
   );
   const rankOf = (m: MemberFacts): number[] => {
     const handicap = leaderCandidatePenalty(ctx, facts, m, "evacuate");
     // A voter that is only a last choice (eligibility.ts) would refuse the leadership or lose it again. So it is not
     // preferred even if it matches the shard's `leader` placement rule.
-    const followsRule = isPreferredLeaderHost(ctx, spec, m.hostId) && handicap < LAST_CHOICE_PENALTY;
+    const followsRule = isPreferredLeaderHost(ctx, spec, m.hostId) && handicap < LAST_CHOICE_LEADER_PENALTY;
     return [Number(!followsRule), handicap, ctx.leaderCount(m.hostId)];
   };
   const chosen = able.find((m) => ctx.memory.member(shardId, m.replicaId).wasRunning("nextLeader"));
-  return chosen ?? able.sort((a, b) => compareRanks(rankOf(a), rankOf(b)))[0];
+  return chosen ?? able.sort((a, b) => compareLexicographically(rankOf(a), rankOf(b)))[0];
 }

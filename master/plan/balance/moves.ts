@@ -8,11 +8,16 @@ import { buildMoveCommand } from "../admin/replica-move.js";
 import type { PlanContext } from "../context.js";
 import { isHostInService } from "../eligibility.js";
 import type { MemberFacts } from "../member-facts.js";
-import { compareRanks, countHostsOnSameMachine, spreadCost, whyHostCannotTakeReplica } from "../placement/placement.js";
+import {
+  compareLexicographically,
+  computeColocationCosts,
+  countHostsOnSameMachine,
+  whyHostCannotTakeReplica,
+} from "../placement/placement.js";
 import { matchesHostFilters } from "../placement/placement-rules.js";
-import { buildCommitAction } from "../repair/host-requests.js";
+import { buildMasterCommandAction } from "../repair/host-requests.js";
 import { checkQuorumForStep } from "../repair/quorum-guard.js";
-import { hostsWithReplicaOf, remainingVoterHosts, type ShardFacts, shardFacts } from "../shard-facts.js";
+import { deriveShardFacts, hostsWithReplicaOf, remainingVotingMemberHosts, type ShardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 
 /** Returns the hosts that are healthy and in service, so that optional moves may give them replicas. */
@@ -35,7 +40,7 @@ export interface ShardMoveHistory {
  * Returns the recent moves of each shard. They are read from the history of operations, so that a new leading master
  * knows them too.
  */
-export function recentMoves(ctx: PlanContext): ReadonlyMap<ShardId, ShardMoveHistory> {
+export function collectRecentMovesByShard(ctx: PlanContext): ReadonlyMap<ShardId, ShardMoveHistory> {
   const { db, wallClockMs, config } = ctx.view;
   const moved = new Map<ShardId, { from: Set<HostId>; isCooling: boolean }>();
   /**
@@ -65,7 +70,7 @@ export function recentMoves(ctx: PlanContext): ReadonlyMap<ShardId, ShardMoveHis
 export function shardFactsIfMovable(ctx: PlanContext, shard: ShardRecord): ShardFacts | undefined {
   if (shard.confirmed === undefined || shard.tombstone || ctx.isChanging(shard.shardId)) return undefined;
   if (ctx.heldBack(shard) !== undefined) return undefined;
-  const facts = shardFacts(ctx, shard, shard.confirmed);
+  const facts = deriveShardFacts(ctx, shard, shard.confirmed);
   const { leader, members, voters, inconsistent, toConfirm } = facts;
   const quiet = leader !== undefined && inconsistent === "" && toConfirm === undefined;
   const whole =
@@ -85,7 +90,7 @@ export function planReplicaMove(ctx: PlanContext, facts: ShardFacts, { oldMember
   const command = buildMoveCommand(facts, { oldMember, host, why, atMs: ctx.view.wallClockMs });
   ctx.noteNewMove(oldMember.hostId, host.hostId, command.shardId);
   ctx.noteSteps({ shardId: command.shardId, kind: command.operation, steps: command.steps });
-  return buildCommitAction(command.shardId, command, command.reason);
+  return buildMasterCommandAction(command.shardId, command, command.reason);
 }
 
 /**
@@ -94,7 +99,7 @@ export function planReplicaMove(ctx: PlanContext, facts: ShardFacts, { oldMember
  */
 export function mayMoveMemberTo(ctx: PlanContext, facts: ShardFacts, oldMember: MemberFacts, to: HostRecord): boolean {
   const { spec, shardId } = facts.shard;
-  const about = { spec, role: oldMember.role, staying: remainingVoterHosts(facts, oldMember) };
+  const about = { spec, role: oldMember.role, staying: remainingVotingMemberHosts(facts, oldMember) };
   const taken = hostsWithReplicaOf(ctx, facts);
   if (oldMember.role === "nonVoting" && !fillsSameSlots(ctx, spec, oldMember.hostId, to)) return false;
   if (
@@ -102,7 +107,8 @@ export function mayMoveMemberTo(ctx: PlanContext, facts: ShardFacts, oldMember: 
     undefined
   )
     return false;
-  return compareRanks(spreadCost(ctx, about, to.hostId), spreadCost(ctx, about, oldMember.hostId)) <= 0;
+  const newCosts = computeColocationCosts(ctx, about, to.hostId);
+  return compareLexicographically(newCosts, computeColocationCosts(ctx, about, oldMember.hostId)) <= 0;
 }
 
 /**

@@ -15,10 +15,10 @@ import { HOST_RESOURCES, type HostResource } from "../placement/resources.js";
 import type { PlannedAction } from "../types.js";
 import type { FullHostReliefObstacle } from "../waits.js";
 import {
+  collectRecentMovesByShard,
   hostsInService,
   mayMoveMemberTo,
   planReplicaMove,
-  recentMoves,
   type ShardMoveHistory,
   shardFactsIfMovable,
 } from "./moves.js";
@@ -39,7 +39,7 @@ export interface FullHostReliefPlan {
  * Plans the moves away from nearly full hosts. `areRepairsQueued` is true if repairs are waiting only for a limit on
  * concurrent transfers. Those repairs have priority.
  */
-export function* moveReplicasOffFullHosts(
+export function* planMovesOffFullHosts(
   ctx: PlanContext,
   areRepairsQueued: boolean,
 ): SteppedComputation<FullHostReliefPlan> {
@@ -87,7 +87,13 @@ function* unload(
   const targets = hostsInService(ctx).filter(({ hostId }) => !capacity.isAbove(hostId, resource, "balance"));
   if (targets.length === 0) return [{ kind: "noPlace" }];
   targets.sort((a, b) => capacity.freeBytes(b.hostId, resource) - capacity.freeBytes(a.hostId, resource) || 0);
-  const unloading = { ctx, from, resource, targets: targets.slice(0, TARGETS_MAX), recent: recentMoves(ctx) };
+  const unloading = {
+    ctx,
+    from,
+    resource,
+    targets: targets.slice(0, TARGETS_MAX),
+    recent: collectRecentMovesByShard(ctx),
+  };
   const held = [...ctx.view.reports.shardsOn(from)]
     .map((shardId) => ({
       shardId,

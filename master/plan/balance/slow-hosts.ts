@@ -10,7 +10,7 @@
 
 import type { HostLoad } from "../../../shared/types/control.js";
 import type { HostId } from "../../../shared/types/ids.js";
-import type { CurrentReports, HostView } from "../../detect/index.js";
+import type { CurrentReports, DetectorHostView } from "../../detect/index.js";
 import type { PlanMemoryBuilder } from "../memory.js";
 import type { PlanView } from "../types.js";
 
@@ -48,7 +48,7 @@ export interface SlowHosts {
 interface Pass {
   readonly view: PlanView;
   readonly current: CurrentReports;
-  host(hostId: HostId): HostView | undefined;
+  host(hostId: HostId): DetectorHostView | undefined;
   readonly memory: PlanMemoryBuilder;
 }
 

@@ -7,8 +7,8 @@ import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
 import { STEP_MS, specOf, TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import type { ShardSpec } from "../../db/index.js";
 import { collectShardWarnings } from "../../views/shard-views.js";
-import { capacityNotes, forecastDrain, prepareReplicaMove } from "../index.js";
-import { HostCapacity } from "./capacity.js";
+import { buildCapacityStatus, forecastDrain, prepareReplicaMove } from "../index.js";
+import { HostCapacityTracker } from "./capacity.js";
 import { DISK_RESOURCE, type HostResourceName } from "./resources.js";
 
 const MB = 1_000_000;
@@ -60,7 +60,7 @@ class Sized {
   }
 
   get notes(): string {
-    return runAllSteps(capacityNotes(this.leading.view, this.leading.plan))[this.#name].lines.join("\n");
+    return runAllSteps(buildCapacityStatus(this.leading.view, this.leading.plan))[this.#name].lines.join("\n");
   }
 }
 
@@ -137,7 +137,7 @@ test("a transfer in progress still counts while its shard elects a leader", () =
   s.run(STEP_MS);
   const shard = s.world.shards.get(1) ?? assert.fail();
   const comingBytes = (): number => {
-    const capacity = new HostCapacity(s.leading.view.reports);
+    const capacity = new HostCapacityTracker(s.leading.view.reports);
     capacity.countSnapshotTransfer("h4", 1);
     return capacity.comingBytes("h4", DISK_RESOURCE);
   };

@@ -9,7 +9,7 @@
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { LeaderClaim, ReportView } from "../../detect/index.js";
 import {
-  type CapacityThreshold,
+  type CapacityThresholdName,
   DISK_RESOURCE,
   HOST_RESOURCES,
   type HostResource,
@@ -42,7 +42,7 @@ interface Account {
 }
 
 /** The disk and heap use of all hosts, including what the current planning pass has reserved. */
-export class HostCapacity {
+export class HostCapacityTracker {
   readonly #reports: ReportView;
   readonly #accounts = new Map<HostId, readonly Account[]>();
   /** Caches the last lookup, because a placement asks about one shard for many hosts. */
@@ -56,7 +56,7 @@ export class HostCapacity {
    * Returns the resource whose use would exceed the threshold `mark` if this host took a replica of the shard. Returns
    * undefined if the replica fits.
    */
-  lackOf(hostId: HostId, shardId: ShardId, mark: CapacityThreshold): ResourceShortage | undefined {
+  lackOf(hostId: HostId, shardId: ShardId, mark: CapacityThresholdName): ResourceShortage | undefined {
     let lack: ResourceShortage | undefined;
     for (const account of this.#accountsOf(hostId)) {
       const { resource } = account;
@@ -123,7 +123,7 @@ export class HostCapacity {
    * True if the host's use of the resource would still exceed the threshold `mark` after freeing `freedBytes`. A host
    * that refuses writes counts as above every threshold until it frees something.
    */
-  isAbove(hostId: HostId, resource: HostResource, mark: CapacityThreshold, freedBytes = 0): boolean {
+  isAbove(hostId: HostId, resource: HostResource, mark: CapacityThresholdName, freedBytes = 0): boolean {
     const gauge = this.#accountOf(hostId, resource)?.gauge;
     if (gauge === undefined) return false;
     return (
@@ -170,11 +170,11 @@ export function capacityShortageText(name: HostResourceName, hostId: HostId, sha
 
 function fits(
   { resource, gauge, assumedBytes }: Account,
-  mark: CapacityThreshold,
+  mark: CapacityThresholdName,
   need: ReplicaResourceNeed,
   others: ReplicaResourceNeed,
 ): boolean {
-  const isWithin = (at: CapacityThreshold, bytes: number): boolean =>
+  const isWithin = (at: CapacityThresholdName, bytes: number): boolean =>
     gauge.usedBytes + assumedBytes + bytes <= resource.bytesAt(at, gauge, assumedBytes + bytes);
   if (!isWithin(mark, others.restBytes + need.restBytes)) return false;
   return mark === "admin" || (!gauge.isFull && isWithin("repair", others.peakBytes + need.peakBytes));

@@ -22,7 +22,7 @@ export interface NonVoterSlot {
 }
 
 /** The result of comparing a shard's non-voting members with those that it should have. */
-export interface NonVoterSlots {
+export interface NonVoterSlotMatchResult {
   readonly wanted: number;
   readonly missing: readonly NonVoterSlot[];
   /** Members that fill no slot, which means that they are not wanted. */
@@ -30,7 +30,7 @@ export interface NonVoterSlots {
 }
 
 /** Compares the shard's non-voting members with those that it should have. Each wanted member is called a slot. */
-export function matchNonVoterSlots(ctx: PlanContext, shard: ShardRecord, m: Membership): NonVoterSlots {
+export function matchNonVoterSlots(ctx: PlanContext, shard: ShardRecord, m: Membership): NonVoterSlotMatchResult {
   const slots = slotsOf(ctx, shard, m);
   const members = [...m.nonVotings].sort((a, b) => a[0] - b[0]);
   const filledBy = match(slots, members, (slot, hostId) => suits(ctx, slot, hostId));

@@ -17,10 +17,10 @@ import {
 import { HOST_STATE_TRAITS, type HostState } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
 import { isHostTooOld } from "../host-levels.js";
-import type { HostObstacle, HostShortage, WaitReason } from "../waits.js";
+import type { HostPlacementObstacle, HostShortage, WaitReason } from "../waits.js";
 import type { NonVoterSlot } from "./non-voter-slots.js";
 import { formatHostFilters, hostLabelValue, matchesHostFilters } from "./placement-rules.js";
-import type { CapacityThreshold, HostResourceName } from "./resources.js";
+import type { CapacityThresholdName, HostResourceName } from "./resources.js";
 
 export interface PlacementRequest {
   readonly shardId: ShardId;
@@ -51,7 +51,7 @@ export interface PlacementRequest {
   /** True if the shard lacks a healthy member. A host that has only just stopped failing is then accepted too. */
   readonly isUrgent?: boolean;
   /** The capacity threshold up to which the replica may fill its host. Default: "repair". */
-  readonly mark?: CapacityThreshold | "none";
+  readonly mark?: CapacityThresholdName | "none";
 }
 
 /** Why no host was chosen for a new replica. */
@@ -78,7 +78,7 @@ const LARGE_PART = 1 / 2;
 export function placeReplica(ctx: PlanContext, request: PlacementRequest): PlacementResult {
   const near = ctx.hosts.length > MANY_HOSTS ? bestOfSome(ctx, request) : undefined;
   if (near !== undefined) return placeOn(near);
-  const rejected: { readonly obstacle: HostObstacle; hosts: number }[] = [];
+  const rejected: { readonly obstacle: HostPlacementObstacle; hosts: number }[] = [];
   const candidates: HostRecord[] = [];
   /** Hosts that will accept the replica soon. */
   const soon: HostRecord[] = [];
@@ -120,9 +120,9 @@ export function placeReplica(ctx: PlanContext, request: PlacementRequest): Place
 function isWorthWaiting(ctx: PlanContext, request: PlacementRequest, busy: HostRecord, free: HostRecord): boolean {
   const costOf = (host: HostRecord) => [
     countHostsOnSameMachine(ctx, host, request.staying),
-    ...spreadCost(ctx, request, host.hostId),
+    ...computeColocationCosts(ctx, request, host.hostId),
   ];
-  if (aversionTo(ctx, request, busy) > 0 || compareRanks(costOf(busy), costOf(free)) >= 0) return false;
+  if (aversionTo(ctx, request, busy) > 0 || compareLexicographically(costOf(busy), costOf(free)) >= 0) return false;
   return request.waitsForBetterSpread === true || !ctx.areSnapshotTransfersStalled(busy.hostId);
 }
 
@@ -153,17 +153,17 @@ function placeOn({ hostId, dataSetId }: HostRecord): PlacementResult {
   return { place: { replicaId: NEW_REPLICA_PLACEHOLDER_ID, hostId, dataSetId } };
 }
 
-export function isLackOfCapacity(obstacle: HostObstacle | undefined, resource: HostResourceName): boolean {
+export function isLackOfCapacity(obstacle: HostPlacementObstacle | undefined, resource: HostResourceName): boolean {
   return obstacle?.kind === "noRoom" && obstacle.name === resource;
 }
 
 /** True if the host is suitable, and only has to finish transfers or remove old data before it can take the replica. */
-function endsSoon({ kind }: HostObstacle): boolean {
+function endsSoon({ kind }: HostPlacementObstacle): boolean {
   return kind === "busy" || kind === "filling" || kind === "clearing";
 }
 
 /** True for obstacles that soon disappear by themselves. */
-function isPassing(obstacle: HostObstacle): boolean {
+function isPassing(obstacle: HostPlacementObstacle): boolean {
   return obstacle.kind === "state" ? HOST_STATE_TRAITS[obstacle.name].isTransient : endsSoon(obstacle);
 }
 
@@ -172,7 +172,7 @@ export function whyHostCannotTakeReplica(
   ctx: PlanContext,
   host: HostRecord,
   request: PlacementRequest,
-): HostObstacle | undefined {
+): HostPlacementObstacle | undefined {
   if (host.removed) return { kind: "state", name: "Removed" };
   const isTaken = request.taken.has(host.hostId);
   if (isTaken && !isClearing(ctx, host.hostId, request)) return { kind: "taken" };
@@ -248,7 +248,7 @@ export function findBrokenPlacementRule(
   ctx: PlanContext,
   host: HostRecord,
   { spec, role, slot, staying }: Pick<PlacementRequest, "spec" | "role" | "slot" | "staying">,
-): HostObstacle | undefined {
+): HostPlacementObstacle | undefined {
   if (slot?.hostId !== undefined && slot.hostId !== host.hostId) return { kind: "notCovered" };
   if (slot !== undefined && !matchesHostFilters(host, slot.filters))
     return { kind: "filters", name: formatHostFilters(slot.filters) };
@@ -288,7 +288,7 @@ function choose(ctx: PlanContext, request: PlacementRequest, candidates: readonl
       Number(!ctx.current.has(host.hostId)),
       aversionTo(ctx, request, host),
       countHostsOnSameMachine(ctx, host, request.staying),
-      ...spreadCost(ctx, request, host.hostId),
+      ...computeColocationCosts(ctx, request, host.hostId),
       // Avoids a host that has just joined, until it is known that its peers reach it.
       Number(ctx.host(host.hostId)?.reached === false),
       countHostsOnSameMachine(ctx, host, request.taken),
@@ -296,7 +296,7 @@ function choose(ctx: PlanContext, request: PlacementRequest, candidates: readonl
       Number(ctx.capacity.lackOf(host.hostId, request.shardId, "balance") !== undefined),
       ctx.replicaCount(host.hostId),
     ];
-    const order = best.length === 0 ? -1 : compareRanks(rank, bestRank);
+    const order = best.length === 0 ? -1 : compareLexicographically(rank, bestRank);
     if (order < 0) {
       best = [host];
       bestRank = rank;
@@ -307,7 +307,7 @@ function choose(ctx: PlanContext, request: PlacementRequest, candidates: readonl
 }
 
 /** Compares two lists of numbers lexicographically, for sorting in ascending order. */
-export function compareRanks(a: readonly number[], b: readonly number[]): number {
+export function compareLexicographically(a: readonly number[], b: readonly number[]): number {
   for (let i = 0; i < a.length; i++) {
     const difference = (a[i] ?? 0) - (b[i] ?? 0);
     if (difference !== 0) return difference;
@@ -319,7 +319,7 @@ export function compareRanks(a: readonly number[], b: readonly number[]): number
  * Ranks a host by what it shares with the members that stay: first the placement rules in their order, then machine,
  * zone and region. Lower is better.
  */
-export function spreadCost(
+export function computeColocationCosts(
   ctx: PlanContext,
   request: Pick<PlacementRequest, "spec" | "role" | "staying">,
   hostId: HostId,
@@ -332,7 +332,7 @@ export function spreadCost(
     costs.push(matchesHostFilters(host, ruled.voters) ? 0 : 1);
     for (const { key } of ruled.vary) costs.push(alike(ctx, key, hostLabelValue(host, key), staying));
   }
-  costs.push(sharedDomainScore(ctx, hostId, staying));
+  costs.push(scoreSharedFailureDomains(ctx, hostId, staying));
   return costs;
 }
 
@@ -352,16 +352,16 @@ const ZONE_WEIGHT = 100;
  * Scores how many failure domains the host shares with the other hosts. A shared machine weighs the most, then a zone,
  * then a region.
  */
-export function sharedDomainScore(ctx: PlanContext, hostId: HostId, others: readonly HostId[]): number {
+export function scoreSharedFailureDomains(ctx: PlanContext, hostId: HostId, others: readonly HostId[]): number {
   const host = ctx.view.db.hosts.get(hostId);
   if (host === undefined) return Number.MAX_SAFE_INTEGER;
   let score = 0;
-  for (const id of others) score += sharedDomainScoreBetween(host, ctx.view.db.hosts.get(id));
+  for (const id of others) score += scoreSharedFailureDomainsBetween(host, ctx.view.db.hosts.get(id));
   return score;
 }
 
 /** Scores the failure domains (machine, zone, region) that two hosts share. It is 0 if they share none. */
-export function sharedDomainScoreBetween(host: HostRecord, other: HostRecord | undefined): number {
+export function scoreSharedFailureDomainsBetween(host: HostRecord, other: HostRecord | undefined): number {
   if (other === undefined) return 0;
   let score = 0;
   if (shares(host.labels["machine"], other.labels["machine"])) score += MACHINE_WEIGHT;

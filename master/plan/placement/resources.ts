@@ -1,7 +1,7 @@
 /**
  * Defines the resources of a host: its disks and its heap. The definition of a resource says how much a host uses,
- * where the thresholds (`CapacityThreshold`) are, and how much a replica needs. capacity.ts does the arithmetic for all
- * resources.
+ * where the thresholds (`CapacityThresholdName`) are, and how much a replica needs. capacity.ts does the arithmetic for
+ * all resources.
  *
  * Invariant: `balance` < `relief` < `repair`. So an optional move never fills a host so far that replicas must be moved
  * off it, and a replica that was moved off a nearly full host does not move back.
@@ -19,7 +19,7 @@ import { storageOfApp } from "../../../shared/types/storage.js";
  * - repair: the limit for repairs and drains, and for the peak usage during every automatic transfer.
  * - admin: above it, an admin request is refused. Between `repair` and this threshold, the request gets a warning.
  */
-export type CapacityThreshold = "balance" | "relief" | "repair" | "admin";
+export type CapacityThresholdName = "balance" | "relief" | "repair" | "admin";
 export type HostResourceName = "disk" | "heap";
 
 /** How much of one resource a host uses, according to its report. */
@@ -55,7 +55,7 @@ export interface HostResource {
    * Returns the usage, in bytes, at which the host reaches the threshold `mark`. For the heap, that depends on how much
    * the host's shards use, so `addedBytes` says by how much they would grow.
    */
-  bytesAt(mark: CapacityThreshold, gauge: HostResourceUsage, addedBytes: number): number;
+  bytesAt(mark: CapacityThresholdName, gauge: HostResourceUsage, addedBytes: number): number;
   /**
    * Estimates how much a new replica of the shard needs, from the leader's report and the versions of the sending and
    * the receiving host. Undefined if the shard does not use the resource.

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hostFromWire } from "../../../shared/client/masters/index.js";
 import { specOf, TIMING, World } from "../../../test/sim/planner/planner-world.js";
-import { hostList } from "../../views/views.js";
+import { buildHostListReply } from "../../views/views.js";
 import { placeNewShard } from "../index.js";
 
 function placed(world: World, voters: number): string {
@@ -52,6 +52,7 @@ test("a host that the master has not heard keeps its non-voting members, and is 
   const { detector, db } = world.view();
   assert.deepEqual([detector.hosts.get("h1")?.state, detector.mayPlan], ["Unknown", true]);
   assert.deepEqual([readers(), db.operations.size], [["h1"], 0]);
-  const { load: _, ...unheard } = hostList(world.view()).hosts.find(({ hostId }) => hostId === "h1") ?? assert.fail();
+  const { load: _, ...unheard } =
+    buildHostListReply(world.view()).hosts.find(({ hostId }) => hostId === "h1") ?? assert.fail();
   assert.equal(hostFromWire(unheard).replicas, 1);
 });

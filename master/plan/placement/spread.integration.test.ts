@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { runAllSteps } from "../../../shared/scheduling/sliced.js";
 import { join, LONG_MS, many } from "../../../test/sim/planner/balance-kit.js";
 import { TIMING, World } from "../../../test/sim/planner/planner-world.js";
-import { collectShardWarnings, shardList } from "../../views/shard-views.js";
+import { buildShardListReply, collectShardWarnings } from "../../views/shard-views.js";
 import { forecastDrain, VoterSpreadTracker } from "../index.js";
 
 const ZONES = ["", "a", "a", "b", "b", "c"];
@@ -94,7 +94,7 @@ test("a shard counts as not spread only while the hosts allow better, and stays 
     collectShardWarnings(leading).shardNotes.join(),
     /^shard 1 is not spread: too many voters have the same zone/,
   );
-  const [first] = shardList(leading, { unhealthyOnly: false, hostId: "", name: "", afterShardId: 0 }).shards;
+  const [first] = buildShardListReply(leading, { unhealthyOnly: false, hostId: "", name: "", afterShardId: 0 }).shards;
   assert.deepEqual([first?.state, first?.crowdedLabel], ["healthy", "zone"]);
   assert.ok(
     world.runUntil(() => crowded(world, watch).size === 0, 30_000),

@@ -9,7 +9,13 @@
  */
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { changedKeys, type HostRecord, type MasterView, type ShardRecord, type ShardSpec } from "../../db/index.js";
+import {
+  changedKeys,
+  type HostRecord,
+  type MasterStateView,
+  type ShardRecord,
+  type ShardSpec,
+} from "../../db/index.js";
 import { hostLabelValue, matchesHostFilters, parsePlacementRules } from "./placement-rules.js";
 
 /**
@@ -27,9 +33,9 @@ export class VoterSpreadTracker {
   /** Maps each badly spread shard to a label. Too many of the shard's voters have the same value for that label. */
   readonly crowded = new Map<ShardId, string>();
   readonly #demands = new Map<string, readonly Demand[]>();
-  #db: MasterView | undefined;
+  #db: MasterStateView | undefined;
 
-  *update(db: MasterView): SteppedComputation<void> {
+  *update(db: MasterStateView): SteppedComputation<void> {
     const before = this.#db;
     this.#db = db;
     const differs = (hostId: string): boolean =>
@@ -44,7 +50,7 @@ export class VoterSpreadTracker {
     }
   }
 
-  #crowdedLabel(db: MasterView, shard: ShardRecord | undefined): string | undefined {
+  #crowdedLabel(db: MasterStateView, shard: ShardRecord | undefined): string | undefined {
     if (shard?.confirmed === undefined || shard.tombstone) return undefined;
     const { spec, confirmed } = shard;
     const hosts: HostRecord[] = [];
@@ -70,7 +76,7 @@ function sharesDomain(hosts: readonly HostRecord[]): boolean {
   );
 }
 
-function* idsOf({ shards }: MasterView): Generator<ShardId> {
+function* idsOf({ shards }: MasterStateView): Generator<ShardId> {
   for (const { shardId } of shards.values()) yield shardId;
 }
 
@@ -83,7 +89,7 @@ function placeText(host: HostRecord | undefined): string {
  * Returns the labels over which the shard's voters should be spread. If the shard has `vary` rules, their labels are
  * used instead of `zone`, because a `vary` rule has priority and may make a spread over zones impossible.
  */
-function demandsOf({ hosts }: MasterView, spec: ShardSpec, voters: number): Demand[] {
+function demandsOf({ hosts }: MasterStateView, spec: ShardSpec, voters: number): Demand[] {
   const { vary, voters: filters } = parsePlacementRules(spec.placement).rules;
   const able = [...hosts.values()].filter((host) => {
     const isInUse = host.admitted && !host.draining && !host.removed && host.apps.includes(spec.app);

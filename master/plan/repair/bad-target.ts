@@ -5,13 +5,13 @@
  * Invariant: if no other host could take the replica, the transfer is never abandoned for being slow.
  */
 import { roundedDurationText } from "../../../shared/text/duration.js";
-import { bytesText } from "../../../shared/text/size-text.js";
+import { byteSizeText } from "../../../shared/text/size-text.js";
 import { type Operation, stepTargetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import { hasLostData, type MemberFacts } from "../member-facts.js";
 import { matchNonVoterSlots, type NonVoterSlot } from "../placement/non-voter-slots.js";
 import { placeReplica } from "../placement/placement.js";
-import { hostsWithReplicaOf, remainingVoterHosts, type ShardFacts } from "../shard-facts.js";
+import { hostsWithReplicaOf, remainingVotingMemberHosts, type ShardFacts } from "../shard-facts.js";
 import { hostsCrashedByShard } from "./crash-spread.js";
 
 /**
@@ -35,7 +35,9 @@ export function whyAbandonTargetHost(ctx: PlanContext, facts: ShardFacts, operat
   const isSlow = problem.kind === "slow";
   if (operation.kind === "move" ? isSlow : !hasOtherHost(ctx, facts, operation, isSlow)) return undefined;
   if (problem.kind === "stalled") return `the new replica has got no further for ${roundedDurationText(problem.forMs)}`;
-  const speeds = [problem.bytesPerSecond, problem.othersPerSecond].map((speed) => `${bytesText(Math.round(speed))}/s`);
+  const speeds = [problem.bytesPerSecond, problem.othersPerSecond].map(
+    (speed) => `${byteSizeText(Math.round(speed))}/s`,
+  );
   return `the copy runs at ${speeds[0]}, and another host is expected to reach ${speeds[1]}`;
 }
 
@@ -63,7 +65,7 @@ function hasOtherHost(
   const slot = role === "nonVoting" ? slotOf(ctx, facts, operation) : undefined;
   const old = facts.members.find(({ replicaId }) => replicaId === stepTargetOf(operation, "remove")?.replicaId);
   if (!excludeFailedTargets && canReuseOldMemberHost(ctx, old)) return true;
-  const [taken, staying] = [hostsWithReplicaOf(ctx, facts), remainingVoterHosts(facts, old)];
+  const [taken, staying] = [hostsWithReplicaOf(ctx, facts), remainingVotingMemberHosts(facts, old)];
   const placement = placeReplica(ctx, {
     shardId,
     spec,

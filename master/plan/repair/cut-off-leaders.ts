@@ -5,10 +5,10 @@
  * to move a leadership.
  */
 import type { PlanContext } from "../context.js";
-import { findMemberLeaderConcern, leaderCandidatePenalty } from "../eligibility.js";
+import { findConcernBarringMemberAsLeader, leaderCandidatePenalty } from "../eligibility.js";
 import type { MemberFacts } from "../member-facts.js";
 import type { ShardFacts } from "../shard-facts.js";
-import type { ApiLeaderTransfer } from "../types.js";
+import type { LeaderTransferViaApiPort } from "../types.js";
 import { stepRequestId } from "./host-requests.js";
 
 /**
@@ -23,11 +23,14 @@ const UNANSWERED_ATTEMPT = 3;
 const LAST_CHOICE_EVERY = 4;
 
 /** Returns the leadership transfer to request on the API port, if the shard needs one and a voter can take over. */
-export function transferFromCutOffLeader(ctx: PlanContext, facts: ShardFacts): ApiLeaderTransfer | undefined {
+export function planTransferFromCutOffLeader(
+  ctx: PlanContext,
+  facts: ShardFacts,
+): LeaderTransferViaApiPort | undefined {
   const hostId = facts.leader === undefined ? silentLeader(ctx, facts) : ignoringLeader(ctx, facts);
   if (hostId === undefined || !ctx.mayPlan || ctx.holdOf(facts.shard) !== undefined) return undefined;
   const able = facts.voters.filter(
-    (m) => m.hostId !== hostId && findMemberLeaderConcern(ctx, facts, m, "cutOff") === undefined,
+    (m) => m.hostId !== hostId && findConcernBarringMemberAsLeader(ctx, facts, m, "cutOff") === undefined,
   );
   // While the leader does not report, the masters cannot know which voters are lagging. So the choice is random, and
   // repeated attempts can try different voters.

@@ -9,7 +9,7 @@ import { LONG_MS, settled } from "../../../test/sim/planner/balance-kit.js";
 import { STEP_MS, specOf, TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import { type Operation, type ShardSpec, stepTargetOf } from "../../db/index.js";
 import { assessQuorumLossById, explainShard, planRestore } from "../index.js";
-import { buildAdditionSteps } from "./repair.js";
+import { buildReplicaAdditionSteps } from "./repair.js";
 
 const numberOf = (hostId = ""): number => Number(hostId.slice(1));
 const membershipOf = (world: World) => world.shards.get(1)?.membership ?? assert.fail("no shard");
@@ -37,7 +37,7 @@ function move(role: "voters" | "nonVotings") {
     const [replicaId, from] = [...members].at(-1) ?? assert.fail();
     const { hostId, dataSetId } = [...world.hosts.values()].find((h) => h.replicas.size === 0) ?? assert.fail();
     const kind = role === "voters" ? "move" : "addNonVoting";
-    const steps = buildAdditionSteps(
+    const steps = buildReplicaAdditionSteps(
       kind,
       { replicaId: 0, hostId, dataSetId },
       { replicaId, hostId: from, dataSetId: "" },

@@ -62,7 +62,7 @@ export function stepRetryDelayMs(ctx: PlanContext, attempt: number): number {
 }
 
 /** True if the current attempt of a step has had no effect for so long that the next attempt is due. */
-export function hasAttemptExpired(ctx: PlanContext, { shardId, operationId, step, attempt }: Operation): boolean {
+export function hasStepAttemptExpired(ctx: PlanContext, { shardId, operationId, step, attempt }: Operation): boolean {
   return ctx.memory
     .shard(shardId)
     .hasLasted("attempt", stepRetryDelayMs(ctx, attempt), `${operationId}.${step}.${attempt}`);
@@ -80,12 +80,12 @@ export function whyTargetHostLost(ctx: PlanContext, { hostId, dataSetId }: Repli
 }
 
 /** Builds the action that proposes `command` to shard 0. `shardId` is the shard that the command concerns. */
-export function buildCommitAction(shardId: ShardId, command: MasterCommand, reason: string): PlannedAction {
+export function buildMasterCommandAction(shardId: ShardId, command: MasterCommand, reason: string): PlannedAction {
   return { kind: "commit", shardId, command, reason };
 }
 
 /** Builds the action that records in shard 0 that the operation continues at the step `to.step`. */
-export function buildAdvanceAction(
+export function buildAdvanceOperationAction(
   ctx: PlanContext,
   operation: Operation,
   to: { readonly step: number; readonly lineage: number; readonly cci: number; readonly note: string },
@@ -101,11 +101,11 @@ export function buildAdvanceAction(
     note: to.note,
     atMs: ctx.view.wallClockMs,
   };
-  return buildCommitAction(operation.shardId, command, to.note);
+  return buildMasterCommandAction(operation.shardId, command, to.note);
 }
 
 /** Builds the action that records in shard 0 that the operation has ended. */
-export function buildFinishAction(
+export function buildFinishOperationAction(
   ctx: PlanContext,
   operation: Operation,
   state: "done" | "canceled" | "failed",
@@ -120,5 +120,5 @@ export function buildFinishAction(
     note,
     atMs: ctx.view.wallClockMs,
   };
-  return buildCommitAction(operation.shardId, command, note);
+  return buildMasterCommandAction(operation.shardId, command, note);
 }

@@ -10,7 +10,7 @@ import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import { roleOf } from "../../../shared/types/membership.js";
 import { type Operation, type OperationStep, type ReplicaLocation, stepTargetOf } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
-import { hasLeaderCandidate, shouldAwaitLeaderTransfer, transferLeader } from "../balance/leader-transfers.js";
+import { hasLeaderCandidate, planLeaderTransfer, shouldAwaitLeaderTransfer } from "../balance/leader-transfers.js";
 import type { PlanContext } from "../context.js";
 import {
   isMemberUnhealthy,
@@ -23,10 +23,10 @@ import { describeWaitReason } from "../wait-text.js";
 import { NO_WAITS, type WaitReason } from "../waits.js";
 import { whyAbandonTargetHost } from "./bad-target.js";
 import {
-  buildAdvanceAction,
-  buildFinishAction,
+  buildAdvanceOperationAction,
+  buildFinishOperationAction,
   buildHostRequestAction,
-  hasAttemptExpired,
+  hasStepAttemptExpired,
   stepRequestId,
   whyTargetHostLost,
 } from "./host-requests.js";
@@ -68,11 +68,14 @@ export function continueOperation(ctx: PlanContext, facts: ShardFacts, operation
   const running: RunningOperation = { ctx, facts, operation, doing: describe(operation) };
   const current = operation.steps[operation.step];
   if (current === undefined)
-    return operationResultWithAction(buildFinishAction(ctx, operation, "failed", "no such step"), running.doing);
+    return operationResultWithAction(
+      buildFinishOperationAction(ctx, operation, "failed", "no such step"),
+      running.doing,
+    );
   const m = facts.membership;
   if (current.expectedLineage !== m.lineage) {
     return operationResultWithAction(
-      buildFinishAction(ctx, operation, "canceled", "the membership was forced meanwhile"),
+      buildFinishOperationAction(ctx, operation, "canceled", "the membership was forced meanwhile"),
       running.doing,
     );
   }
@@ -83,31 +86,37 @@ export function continueOperation(ctx: PlanContext, facts: ShardFacts, operation
   // but the new replica is at fault. To blame the new replica, advance to the next step before failing.
   if (end?.state === "failed" && current.kind === "remove" && operation.steps[operation.step + 1] !== undefined) {
     const step = operation.step + 1;
-    const failure = buildFinishAction(ctx, { ...operation, step }, end.state, end.note);
+    const failure = buildFinishOperationAction(ctx, { ...operation, step }, end.state, end.note);
     return {
-      actions: [buildAdvanceAction(ctx, operation, { step, ...at, note: "" }), failure],
+      actions: [buildAdvanceOperationAction(ctx, operation, { step, ...at, note: "" }), failure],
       doing: running.doing,
       waiting: NO_WAITS,
     };
   }
   if (end !== undefined)
-    return operationResultWithAction(buildFinishAction(ctx, operation, end.state, end.note), running.doing);
+    return operationResultWithAction(buildFinishOperationAction(ctx, operation, end.state, end.note), running.doing);
 
   let next = operation.step;
   while (next < operation.steps.length && isDone(facts, operation.steps[next])) next += 1;
   if (next >= operation.steps.length)
     return operationResultWithAction(
-      buildFinishAction(ctx, operation, "done", "all steps are complete"),
+      buildFinishOperationAction(ctx, operation, "done", "all steps are complete"),
       running.doing,
     );
   if (next > operation.step) {
     const note = OPERATION_STEP_NOTES[(operation.steps[next] ?? current).kind];
-    return operationResultWithAction(buildAdvanceAction(ctx, operation, { step: next, ...at, note }), running.doing);
+    return operationResultWithAction(
+      buildAdvanceOperationAction(ctx, operation, { step: next, ...at, note }),
+      running.doing,
+    );
   }
   const changes = current.kind !== "join" && current.kind !== "catchUp" && current.kind !== "create";
   if (changes && current.expectedCci !== m.configChangeIndex) {
     const note = "the members have changed meanwhile, so the step is tried again";
-    return operationResultWithAction(buildAdvanceAction(ctx, operation, { step: next, ...at, note }), running.doing);
+    return operationResultWithAction(
+      buildAdvanceOperationAction(ctx, operation, { step: next, ...at, note }),
+      running.doing,
+    );
   }
   const step = chooseReplacementStep(ctx, facts, operation, current);
   if ("wait" in step) return operationResultWithWaits(running.doing, step.wait);
@@ -330,7 +339,12 @@ function perform(running: RunningOperation, step: OperationStep): OperationPassR
         return operationResultWithWaits(doing, { kind: "targetSilent", hostId: target.hostId });
       const refusal = checkQuorumForStep(facts, { kind });
       if (refusal !== undefined) return operationResultWithWaits(doing, refusal);
-      return requestCurrentStep(running, leader.hostId, replicaId, { kind, replicaId, target: target.hostId, ...cci });
+      return planCurrentStepRequest(running, leader.hostId, replicaId, {
+        kind,
+        replicaId,
+        target: target.hostId,
+        ...cci,
+      });
     }
     case "join":
       return join(running, target);
@@ -339,7 +353,7 @@ function perform(running: RunningOperation, step: OperationStep): OperationPassR
     case "promote": {
       const refusal = checkQuorumForStep(facts, { kind: "promote", replicaId });
       if (refusal !== undefined) return operationResultWithWaits(doing, refusal);
-      return requestCurrentStep(running, leader.hostId, replicaId, {
+      return planCurrentStepRequest(running, leader.hostId, replicaId, {
         kind: "promote",
         replicaId,
         target: target.hostId,
@@ -351,11 +365,11 @@ function perform(running: RunningOperation, step: OperationStep): OperationPassR
       if (refusal !== undefined) return operationResultWithWaits(doing, refusal);
       const first = moveLeaderBeforeRemoval(running, leader, replicaId);
       if (first !== undefined) return first;
-      return requestCurrentStep(running, leader.hostId, replicaId, { kind: "remove", replicaId, ...cci });
+      return planCurrentStepRequest(running, leader.hostId, replicaId, { kind: "remove", replicaId, ...cci });
     }
     default:
       return operationResultWithAction(
-        buildFinishAction(ctx, operation, "failed", `a ${step.kind} step in a membership operation`),
+        buildFinishOperationAction(ctx, operation, "failed", `a ${step.kind} step in a membership operation`),
         doing,
       );
   }
@@ -373,7 +387,7 @@ function moveLeaderBeforeRemoval(
   const { ctx, facts, doing } = running;
   if (leader.info.replicaId !== replicaId) return undefined;
   if (!shouldAwaitLeaderTransfer(ctx, facts, "beforeRemoval")) return undefined;
-  const { actions } = transferLeader(ctx, facts, `replica ${replicaId} is being removed`);
+  const { actions } = planLeaderTransfer(ctx, facts, `replica ${replicaId} is being removed`);
   return actions.length === 0 ? undefined : { actions, doing, waiting: [{ kind: "leaderFirst", before: "removal" }] };
 }
 
@@ -391,7 +405,7 @@ function moveLeaderBeforeSnapshot({ ctx, facts, doing }: RunningOperation): Oper
   if (!shouldAwaitLeaderTransfer(ctx, facts, "beforeCopy")) return undefined;
   // If the host is taken out of use, only wait: `planLeaderEvacuation` already transfers all of that host's
   // leaderships.
-  const actions = why === "slow" ? transferLeader(ctx, facts, `host ${from} is slow`, fits).actions : [];
+  const actions = why === "slow" ? planLeaderTransfer(ctx, facts, `host ${from} is slow`, fits).actions : [];
   return { actions, doing, waiting: [{ kind: "leaderFirst", before: "copy" }] };
 }
 
@@ -411,7 +425,7 @@ function changeSender({ ctx, facts, operation, doing }: RunningOperation): Opera
   timers.run("firstSender", term);
   const fits = (): boolean => true;
   if (!hasLeaderCandidate(ctx, facts, fits) || !shouldAwaitLeaderTransfer(ctx, facts, "otherSender")) return undefined;
-  const { actions } = transferLeader(ctx, facts, "members do not get their data from this leader", fits);
+  const { actions } = planLeaderTransfer(ctx, facts, "members do not get their data from this leader", fits);
   return { actions, doing, waiting: [{ kind: "leaderFirst", before: "copy" }] };
 }
 
@@ -433,7 +447,7 @@ function join(running: RunningOperation, target: ReplicaLocation): OperationPass
   const action: HostAction = witness
     ? { kind: "joinWitness", replicaId, settings }
     : { kind: "join", replicaId, app, settings };
-  return requestCurrentStep(running, target.hostId, replicaId, action);
+  return planCurrentStepRequest(running, target.hostId, replicaId, action);
 }
 
 function catchUp({ ctx, facts, doing }: RunningOperation, target: ReplicaLocation): OperationPassResult {
@@ -457,7 +471,7 @@ function catchUp({ ctx, facts, doing }: RunningOperation, target: ReplicaLocatio
 /**
  * Sends the request for the current step. A request that has no effect for a while is retried with a new request id.
  */
-export function requestCurrentStep(
+export function planCurrentStepRequest(
   running: RunningOperation,
   hostId: string,
   replicaId: number,
@@ -467,18 +481,18 @@ export function requestCurrentStep(
   const requestId = stepRequestId(operation, replicaId);
   const result = ctx.view.refusals.get(requestId);
   const refused: WaitReason | undefined = result && { kind: "refused", result };
-  if (hasAttemptExpired(ctx, operation)) {
+  if (hasStepAttemptExpired(ctx, operation)) {
     const saidNo = refused === undefined ? "" : describeWaitReason(refused);
     if (operation.attempt >= ctx.view.config.attemptsMax && action.kind !== "remove") {
       return operationResultWithAction(
-        buildFinishAction(ctx, operation, "failed", `no effect after ${operation.attempt} tries. ${saidNo}`),
+        buildFinishOperationAction(ctx, operation, "failed", `no effect after ${operation.attempt} tries. ${saidNo}`),
         doing,
       );
     }
     const { lineage, configChangeIndex: cci } = facts.membership;
     const note = saidNo === "" ? "no effect so far, trying again" : saidNo;
     return operationResultWithAction(
-      buildAdvanceAction(ctx, operation, { step: operation.step, lineage, cci, note }),
+      buildAdvanceOperationAction(ctx, operation, { step: operation.step, lineage, cci, note }),
       doing,
     );
   }

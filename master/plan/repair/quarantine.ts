@@ -5,9 +5,9 @@
  * quarantined replica leads, no new replica is added, because the new replica would copy the wrong state.
  */
 
-import { shouldAwaitLeaderTransfer, transferLeader } from "../balance/leader-transfers.js";
+import { planLeaderTransfer, shouldAwaitLeaderTransfer } from "../balance/leader-transfers.js";
 import type { PlanContext } from "../context.js";
-import { buildRetriedRequest, type HousekeepingResult, NO_HOUSEKEEPING } from "../housekeeping.js";
+import { buildHousekeepingRequestAction, type HousekeepingResult, NO_HOUSEKEEPING } from "../housekeeping.js";
 import type { ShardFacts } from "../shard-facts.js";
 import type { WaitReason } from "../waits.js";
 
@@ -16,7 +16,7 @@ export function hasDivergedLeader(ctx: PlanContext, { shard, leader }: ShardFact
   return leader !== undefined && ctx.isQuarantined(shard.shardId, leader.info.replicaId);
 }
 
-export function stopQuarantinedReplicas(ctx: PlanContext, facts: ShardFacts): HousekeepingResult {
+export function planQuarantinedReplicaStops(ctx: PlanContext, facts: ShardFacts): HousekeepingResult {
   const { shard, leader } = facts;
   if (ctx.view.db.quarantines.get(shard.shardId) === undefined) return NO_HOUSEKEEPING;
   const actions: HousekeepingResult["actions"][number][] = [];
@@ -32,13 +32,13 @@ export function stopQuarantinedReplicas(ctx: PlanContext, facts: ShardFacts): Ho
     }
     const leads = leader?.info.replicaId === replicaId;
     if (leads && shouldAwaitLeaderTransfer(ctx, facts, "diverged")) {
-      const handing = transferLeader(ctx, facts, name);
+      const handing = planLeaderTransfer(ctx, facts, name);
       actions.push(...handing.actions);
       doing.push(...handing.doing);
       if (handing.actions.length > 0) continue;
     }
     const text = `stopping ${name}`;
-    const action = buildRetriedRequest(
+    const action = buildHousekeepingRequestAction(
       { ctx, shard, hostId, replicaId, text, key: "diverged" },
       { kind: "stop", replicaId },
     );

@@ -7,15 +7,15 @@ import { isAtIncomingRepairLimit } from "../placement/placement.js";
 import type { ShardChecker } from "../shard-checks.js";
 import type { ShardCheckResult } from "../shard-rules.js";
 import type { PlannedAction, PlanView, RepairQueueEntry, ShardStatus } from "../types.js";
-import { createFindingNote, NO_WAITS } from "../waits.js";
+import { createNonBlockingNote, NO_WAITS } from "../waits.js";
 import type { RepairBacklog } from "./backlog.js";
-import { buildCommitAction } from "./host-requests.js";
+import { buildMasterCommandAction } from "./host-requests.js";
 
 /**
  * A shard that needs an operation. If this planning pass has checked the shard, the field `pass` holds the result of
  * that check. If not, the field `place` holds the shard's queue entry from an earlier planning pass.
  */
-export interface QueuedShard {
+export interface ShardQueuedForRepair {
   readonly shardId: ShardId;
   readonly margin: number;
   readonly sinceMs: number;
@@ -27,8 +27,8 @@ export interface QueuedShard {
  * Returns the shards that need an operation. Those closest to losing their quorum (with the smallest margin) come
  * first, and then those that have waited the longest.
  */
-export function buildRepairQueue(ctx: PlanContext, checks: ShardChecker): QueuedShard[] {
-  const queue: QueuedShard[] = [];
+export function buildRepairQueue(ctx: PlanContext, checks: ShardChecker): ShardQueuedForRepair[] {
+  const queue: ShardQueuedForRepair[] = [];
   for (const pass of checks.passes) {
     if (pass.wantedOperation === undefined) continue;
     const { shardId, margin } = pass.status;
@@ -42,7 +42,7 @@ export function buildRepairQueue(ctx: PlanContext, checks: ShardChecker): Queued
 }
 
 /** Returns the current limit on concurrent repairs in the deployment. The failure detector may have lowered it. */
-export function repairsMaxOf({ db, detector }: PlanView): number {
+export function currentRepairConcurrencyLimit({ db, detector }: PlanView): number {
   return Math.max(1, Math.floor(db.limits.repairsMax * detector.repairFraction));
 }
 
@@ -50,7 +50,7 @@ export function repairsMaxOf({ db, detector }: PlanView): number {
 export function* openQueuedOperations(
   ctx: PlanContext,
   checks: ShardChecker,
-  queue: readonly QueuedShard[],
+  queue: readonly ShardQueuedForRepair[],
   backlog: RepairBacklog,
 ): SteppedComputation<PlannedAction[]> {
   const actions: PlannedAction[] = [];
@@ -73,7 +73,7 @@ function staysQueued(
   { busyHosts }: RepairQueueEntry,
   backlog: RepairBacklog,
 ): boolean {
-  if (ctx.repairsWeight >= repairsMaxOf(ctx.view)) {
+  if (ctx.repairsWeight >= currentRepairConcurrencyLimit(ctx.view)) {
     backlog.inAll += 1;
     return true;
   }
@@ -96,7 +96,7 @@ function openWanted(
   if (wantedOperation === undefined || facts === undefined) return undefined;
   const { shardId } = status;
   const { reason } = wantedOperation;
-  const max = repairsMaxOf(ctx.view);
+  const max = currentRepairConcurrencyLimit(ctx.view);
   const sinceMs = ctx.memory.shard(shardId).run("queued");
   const setStatus = (change: Partial<ShardStatus>): void => {
     checks.statuses.set(shardId, { ...status, ...change, waits: [...(change.waits ?? NO_WAITS), ...status.waits] });
@@ -104,7 +104,7 @@ function openWanted(
   if (ctx.repairsWeight >= max) {
     backlog.inAll += 1;
     setStatus({
-      waits: [createFindingNote("wanted", reason), { kind: "repairLimit", max: Math.max(max, ctx.repairsOpen) }],
+      waits: [createNonBlockingNote("wanted", reason), { kind: "repairLimit", max: Math.max(max, ctx.repairsOpen) }],
     });
     checks.noteWaiting(pass, { sinceMs, busyHosts: undefined });
     return undefined;
@@ -115,7 +115,7 @@ function openWanted(
     if (busyHosts.length > 0) backlog.perHost += 1;
     setStatus({
       health: built.temporary ? status.health : "unplaceable",
-      waits: [createFindingNote("wanted", reason), ...built.waits],
+      waits: [createNonBlockingNote("wanted", reason), ...built.waits],
       ...(!built.temporary && { lacks: built.lacks ?? [] }),
     });
     if (built.instead === undefined) checks.noteWaiting(pass, { sinceMs, busyHosts });
@@ -132,5 +132,5 @@ function openWanted(
   const { lineage, configChangeIndex: cci } = facts.membership;
   const base = { operation: built.kind, shardId, reason, steps: built.steps };
   const command: MasterCommand = { kind: "openOperation", ...base, lineage, cci, atMs: ctx.view.wallClockMs };
-  return buildCommitAction(shardId, command, reason);
+  return buildMasterCommandAction(shardId, command, reason);
 }

@@ -11,7 +11,7 @@
 import { pluralize } from "../../../shared/text/count.js";
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import type { Role } from "../../../shared/types/membership.js";
-import type { OperationKind, OperationStep, ReplicaLocation, StepKind } from "../../db/index.js";
+import type { OperationKind, OperationStep, OperationStepKind, ReplicaLocation } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import {
   type EvictionReason,
@@ -21,17 +21,17 @@ import {
   mayRemoveBeforeReplacement,
 } from "../member-facts.js";
 import {
-  compareRanks,
+  compareLexicographically,
+  computeColocationCosts,
   findBrokenPlacementRule,
   type PlacementFailure,
   type PlacementRequest,
   type PlacementResult,
   placeReplica,
-  sharedDomainScore,
-  spreadCost,
+  scoreSharedFailureDomains,
 } from "../placement/placement.js";
-import { hostsWithReplicaOf, remainingVoterHosts, type ShardFacts } from "../shard-facts.js";
-import { createFindingNote, NO_WAITS, type WaitReason } from "../waits.js";
+import { hostsWithReplicaOf, remainingVotingMemberHosts, type ShardFacts } from "../shard-facts.js";
+import { createNonBlockingNote, NO_WAITS, type WaitReason } from "../waits.js";
 import { canReuseOldMemberHost } from "./bad-target.js";
 import { hostsCrashedByShard } from "./crash-spread.js";
 import { stepRetryDelayMs } from "./host-requests.js";
@@ -165,7 +165,7 @@ function fixNonVoters(ctx: PlanContext, facts: ShardFacts): RepairDecision | und
 }
 
 /** Removes a non-voting member that a canceled operation left behind. This is done even while the shard is on hold. */
-export function removeLeftoverNonVoter(facts: ShardFacts): RepairDecision {
+export function decideLeftoverNonVoterRemoval(facts: ShardFacts): RepairDecision {
   const ours = surplusOf(facts)
     .filter((m) => facts.shard.dataSets.has(m.replicaId))
     .at(-1);
@@ -201,12 +201,12 @@ function extraVoter(ctx: PlanContext, facts: ShardFacts): MemberFacts | undefine
       m.live ? 1 : 0,
       isMemberUnhealthy(m) ? 0 : 1,
       leads,
-      -sharedDomainScore(ctx, m.hostId, others),
+      -scoreSharedFailureDomains(ctx, m.hostId, others),
       -ctx.replicaCount(m.hostId),
       m.replicaId,
     ];
   };
-  return facts.voters.toSorted((a, b) => compareRanks(rank(a), rank(b)))[0];
+  return facts.voters.toSorted((a, b) => compareLexicographically(rank(a), rank(b)))[0];
 }
 
 function removing(facts: ShardFacts, oldMember: MemberFacts, reason: string): RepairDecision {
@@ -224,7 +224,7 @@ interface Need {
 function adding(ctx: PlanContext, facts: ShardFacts, need: Need): RepairDecision {
   const { kind, reason } = need;
   const wait = checkCanAdd(ctx, facts, kind);
-  if (wait !== undefined) return { waiting: [createFindingNote("wanted", reason), wait] };
+  if (wait !== undefined) return { waiting: [createNonBlockingNote("wanted", reason), wait] };
   const build = (): BuiltOperation | UnplacedOperation =>
     reuseNonVoter(ctx, facts, need) ?? addOnNewHost(ctx, facts, need);
   return { wantedOperation: { kind, reason, build } };
@@ -282,7 +282,7 @@ function chooseHost(ctx: PlanContext, facts: ShardFacts, need: Need): PlacementR
     shardId,
     spec,
     taken: hostsWithReplicaOf(ctx, facts),
-    staying: remainingVoterHosts(facts, oldMember),
+    staying: remainingVotingMemberHosts(facts, oldMember),
     limited: true,
     waitsForBetterSpread,
     isUrgent: !waitsForBetterSpread,
@@ -316,7 +316,7 @@ function roleOf({ kind }: Need): Role {
 
 function buildAddition(facts: ShardFacts, { kind, oldMember }: Need, place: ReplicaLocation): BuiltOperation {
   const removesFirst = oldMember?.lost === true && promotionRaisesQuorum(facts);
-  return { kind, steps: buildAdditionSteps(kind, place, oldMember && placeOf(facts, oldMember), removesFirst) };
+  return { kind, steps: buildReplicaAdditionSteps(kind, place, oldMember && placeOf(facts, oldMember), removesFirst) };
 }
 
 function buildRemoval(facts: ShardFacts, member: MemberFacts): BuiltOperation {
@@ -367,20 +367,20 @@ function findReusableNonVoter(facts: ShardFacts): MemberFacts | undefined {
  * Builds the steps of an operation that adds the replica at `place`, and removes `oldMember` if it is given. A replica
  * id of 0 in `place` stands for a replica that is yet to be created.
  */
-export function buildAdditionSteps(
+export function buildReplicaAdditionSteps(
   kind: OperationKind,
   place: ReplicaLocation,
   oldMember?: ReplicaLocation,
   removesFirst = false,
 ): OperationStep[] {
-  const kinds: StepKind[] = [kind === "addWitness" ? "addWitness" : "addNonVoting", "join", "catchUp"];
+  const kinds: OperationStepKind[] = [kind === "addWitness" ? "addWitness" : "addNonVoting", "join", "catchUp"];
   if (kind !== "addNonVoting" && kind !== "addWitness") kinds.push("promote");
   const steps = kinds.map((k) => step(k, place));
   if (oldMember !== undefined) steps.splice(removesFirst ? -1 : steps.length, 0, step("remove", oldMember));
   return steps;
 }
 
-function step(kind: StepKind, place: ReplicaLocation): OperationStep {
+function step(kind: OperationStepKind, place: ReplicaLocation): OperationStep {
   return { kind, targets: [place], expectedLineage: 0, expectedCci: 0 };
 }
 
@@ -411,11 +411,13 @@ export function chooseNonVoterToPromote(
 ): MemberFacts | undefined {
   const { spec } = facts.shard;
   if (ctx.rules(spec).groups.length > 0) return undefined;
-  const request = { spec, role: "voter", staying: remainingVoterHosts(facts, lost) } as const;
-  const costOf = ({ hostId }: Placed): readonly number[] => spreadCost(ctx, request, hostId);
+  const request = { spec, role: "voter", staying: remainingVotingMemberHosts(facts, lost) } as const;
+  const costOf = ({ hostId }: Placed): readonly number[] => computeColocationCosts(ctx, request, hostId);
   const best = facts.nonVotings
     .filter((m) => isUsable(ctx, facts, m) && fitsRules(ctx, m, request))
-    .sort((a, b) => compareRanks(costOf(a), costOf(b)) || b.match - a.match || a.replicaId - b.replicaId)[0];
+    .sort(
+      (a, b) => compareLexicographically(costOf(a), costOf(b)) || b.match - a.match || a.replicaId - b.replicaId,
+    )[0];
   if (best === undefined) return undefined;
   const isFree = ({ hostId }: Placed): boolean =>
     ctx.host(hostId)?.state === "Up" &&
@@ -423,7 +425,7 @@ export function chooseNonVoterToPromote(
     !facts.members.some((m) => m.hostId === hostId);
   const cost = costOf(best);
   const hasBetter = ctx.hosts.some(
-    (host) => isFree(host) && compareRanks(costOf(host), cost) < 0 && fitsRules(ctx, host, request),
+    (host) => isFree(host) && compareLexicographically(costOf(host), cost) < 0 && fitsRules(ctx, host, request),
   );
   return hasBetter ? undefined : best;
 }

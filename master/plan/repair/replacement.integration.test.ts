@@ -7,9 +7,15 @@ import { test } from "node:test";
 import { LONG_MS, settled } from "../../../test/sim/planner/balance-kit.js";
 import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
 import { specOf, TIMING, World } from "../../../test/sim/planner/planner-world.js";
-import { type Operation, type OperationKind, type ShardSpec, type StepKind, stepTargetOf } from "../../db/index.js";
+import {
+  type Operation,
+  type OperationKind,
+  type OperationStepKind,
+  type ShardSpec,
+  stepTargetOf,
+} from "../../db/index.js";
 import { describeWaitReasons } from "../wait-text.js";
-import { buildAdditionSteps } from "./repair.js";
+import { buildReplicaAdditionSteps } from "./repair.js";
 import { checkOperationCancelable } from "./replacement.js";
 
 function ready(spec: Partial<ShardSpec> = {}): World {
@@ -41,7 +47,7 @@ function swaps(world: World): string {
   return [...once].map((text) => text.split(" ")[0]).join(" ");
 }
 
-function reach(world: World, kind: StepKind): Operation {
+function reach(world: World, kind: OperationStepKind): Operation {
   const found = () => [...world.state.operations.values()].find((o) => o.steps[o.step]?.kind === kind);
   assert.ok(world.runUntil(() => found() !== undefined, LONG_MS));
   return found() ?? assert.fail();
@@ -52,7 +58,7 @@ function open(world: World, kind: OperationKind, from = ""): void {
   const { voters, lineage, configChangeIndex: cci } = shardOf(world).membership;
   const [replicaId = 0] = [...voters].find(([, hostId]) => hostId === from) ?? [];
   const { hostId, dataSetId } = [...world.hosts.values()].find((h) => h.up && h.replicas.size === 0) ?? assert.fail();
-  const steps = buildAdditionSteps(
+  const steps = buildReplicaAdditionSteps(
     kind,
     { replicaId: 0, hostId, dataSetId },
     { replicaId, hostId: from, dataSetId: "" },

@@ -12,7 +12,13 @@
  * during the transfer, and masters of versions 0.1 and 0.2 always record the promotion first.
  */
 import { OpError } from "../../../shared/errors.js";
-import { type MasterView, type Operation, type OperationStep, type StepKind, stepTargetOf } from "../../db/index.js";
+import {
+  type MasterStateView,
+  type Operation,
+  type OperationStep,
+  type OperationStepKind,
+  stepTargetOf,
+} from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import type { MemberFacts } from "../member-facts.js";
 import type { ShardFacts } from "../shard-facts.js";
@@ -35,14 +41,14 @@ export function chooseReplacementStep(
   current: OperationStep,
 ): OperationStep | { readonly wait: WaitReason } {
   if (current.kind !== "promote" && current.kind !== "remove") return current;
-  const memberOf = (kind: StepKind) =>
+  const memberOf = (kind: OperationStepKind) =>
     facts.members.find((m) => m.replicaId === stepTargetOf(operation, kind)?.replicaId);
-  const stepOf = (kind: StepKind) => operation.steps.find((step) => step.kind === kind);
+  const stepOf = (kind: OperationStepKind) => operation.steps.find((step) => step.kind === kind);
   const [newMember, old] = [memberOf("join"), memberOf("remove")];
   if (newMember === undefined || old === undefined) return current;
   const promotion = newMember.role === "nonVoting" ? stepOf("promote") : undefined;
-  // Keep the old voter, even a lost one, while the new member is neither live nor promoted. If the new member fails,
-  // the old voter may still return with its data.
+  // While the new member is not live, keep a live old voter. If the new member is not promoted yet, keep even a lost
+  // old voter: should the new member fail, the old voter may still return with its data.
   if (!newMember.live && (promotion !== undefined || old.live)) {
     return { wait: { kind: "newcomerBehind", replicaId: newMember.replicaId } };
   }
@@ -86,7 +92,7 @@ export function lostVotingMembers({ voters, witnesses, shard }: ShardFacts): rea
  * Throws DL_ERR_REJECTED if it is too late to cancel the operation: the old voter is removed, and without the promotion
  * the shard would be one voter short.
  */
-export function checkOperationCancelable(db: MasterView, operationId: number): void {
+export function checkOperationCancelable(db: MasterStateView, operationId: number): void {
   const operation = db.operations.get(operationId);
   if (operation === undefined) return;
   const [old, newMember] = [stepTargetOf(operation, "remove"), stepTargetOf(operation, "promote")];

@@ -16,12 +16,12 @@ import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { type MasterCommand, NEW_REPLICA_PLACEHOLDER_ID, type Operation } from "../../db/index.js";
 import { PlanContext } from "../context.js";
 import { placeReplica } from "../placement/placement.js";
-import { hostsWithReplicaOf, type ShardFacts, shardFacts } from "../shard-facts.js";
+import { deriveShardFacts, hostsWithReplicaOf, type ShardFacts } from "../shard-facts.js";
 import type { PlanView } from "../types.js";
 import { describeWaitReasons } from "../wait-text.js";
-import { buildFinishAction, whyTargetHostLost } from "./host-requests.js";
+import { buildFinishOperationAction, whyTargetHostLost } from "./host-requests.js";
 import { type OperationPassResult, operationResultWithAction, operationResultWithWaits } from "./operation-outcome.js";
-import { requestCurrentStep } from "./operation-steps.js";
+import { planCurrentStepRequest } from "./operation-steps.js";
 import { assessQuorumLoss } from "./survivors.js";
 
 /** Matches an export directory that can be stored in the reason of an operation: an absolute path without spaces. */
@@ -72,7 +72,7 @@ export function planRestore(view: PlanView, { shardId, from, why, hostId }: Rest
     throw new OpError("DL_ERR_REJECTED", `${what}: drumline recover continues with it`);
   }
   if (loss.allLost === undefined) throw new OpError(loss.code, loss.text);
-  const facts = shardFacts(ctx, shard, shard.confirmed);
+  const facts = deriveShardFacts(ctx, shard, shard.confirmed);
   const taken = hostsWithReplicaOf(ctx, facts);
   const request = { role: "voter", shardId, spec: shard.spec, taken, staying: [], avoid: "", limited: false } as const;
   const withinLimits = placeReplica(ctx, request);
@@ -120,7 +120,7 @@ export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: 
   const target = step?.targets[0];
   const from = restoreSourceOf(operation.reason);
   if (step === undefined || target === undefined || from === "") {
-    return operationResultWithAction(buildFinishAction(ctx, operation, "failed", "no export is named"), "");
+    return operationResultWithAction(buildFinishOperationAction(ctx, operation, "failed", "no export is named"), "");
   }
   const { replicaId, hostId } = target;
   const doing = `operation ${operation.operationId}: replica ${replicaId} on ${hostId} is restored from ${from}`;
@@ -128,7 +128,10 @@ export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: 
   if (lineage > step.expectedLineage) {
     const isOurs = voters.has(replicaId);
     const note = isOurs ? `replica ${replicaId} leads, lineage ${lineage}` : "the shard was recovered in another way";
-    return operationResultWithAction(buildFinishAction(ctx, operation, isOurs ? "done" : "canceled", note), doing);
+    return operationResultWithAction(
+      buildFinishOperationAction(ctx, operation, isOurs ? "done" : "canceled", note),
+      doing,
+    );
   }
   if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "")
     return operationResultWithWaits(doing, ...ctx.restraints);
@@ -136,7 +139,7 @@ export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: 
   const lost = whyTargetHostLost(ctx, target) ?? (info?.fault ? `the new replica failed: ${info.fault}` : undefined);
   if (lost !== undefined)
     return operationResultWithAction(
-      buildFinishAction(ctx, operation, "failed", `${STABLE_ERROR_PHRASES.copyGivenUp}${lost}; restore again`),
+      buildFinishOperationAction(ctx, operation, "failed", `${STABLE_ERROR_PHRASES.copyGivenUp}${lost}; restore again`),
       doing,
     );
   if (!ctx.current.has(hostId)) return operationResultWithWaits(doing, { kind: "targetSilent", hostId });
@@ -144,7 +147,7 @@ export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: 
   const loss = assessQuorumLoss(ctx, facts.shard);
   if (!("code" in loss) || (loss.over && loss.allLost === undefined)) {
     return operationResultWithAction(
-      buildFinishAction(ctx, operation, "canceled", "a member with data is back"),
+      buildFinishOperationAction(ctx, operation, "canceled", "a member with data is back"),
       doing,
     );
   }
@@ -153,7 +156,7 @@ export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: 
   // lineage number per failure, so that the old and the new replica never share a lineage.
   const { failure } = facts.shard;
   const skipped = failure !== undefined && isAbandonedRestoreFailure(failure.reason) ? failure.count : 0;
-  return requestCurrentStep({ ctx, facts, operation, doing }, hostId, replicaId, {
+  return planCurrentStepRequest({ ctx, facts, operation, doing }, hostId, replicaId, {
     ...{ kind: "restore", replicaId, from, lineage: step.expectedLineage + 1 + skipped },
   });
 }

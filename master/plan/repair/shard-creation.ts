@@ -16,10 +16,10 @@ import type { PlannedAction } from "../types.js";
 import { describeWaitReasons } from "../wait-text.js";
 import type { InitialMemberState, PendingInitialMember, WaitReason } from "../waits.js";
 import {
-  buildAdvanceAction,
-  buildFinishAction,
+  buildAdvanceOperationAction,
+  buildFinishOperationAction,
   buildHostRequestAction,
-  hasAttemptExpired,
+  hasStepAttemptExpired,
   stepRequestId,
 } from "./host-requests.js";
 import { type OperationPassResult, operationResultWithAction, operationResultWithWaits } from "./operation-outcome.js";
@@ -44,7 +44,7 @@ export function continueShardCreation(ctx: PlanContext, shard: ShardRecord, oper
   if (shard.confirmed !== undefined && leader !== undefined && missing.every((m) => m.ready === "unable")) {
     const note =
       missing.length === 0 ? "all initial members run" : `started; to be replaced: ${describeWaitReasons(waits)}`;
-    return operationResultWithAction(buildFinishAction(ctx, operation, "done", note), doing);
+    return operationResultWithAction(buildFinishOperationAction(ctx, operation, "done", note), doing);
   }
   const askable = missing.filter((m) => m.ready === "askable");
   if (askable.length === 0) {
@@ -52,10 +52,10 @@ export function continueShardCreation(ctx: PlanContext, shard: ShardRecord, oper
       return operationResultWithWaits(doing, { kind: "initialMembers", members, isHopeless: true });
     return operationResultWithWaits(doing, ...waits);
   }
-  if (hasAttemptExpired(ctx, operation)) {
+  if (hasStepAttemptExpired(ctx, operation)) {
     const note = `not all are running yet (${describeWaitReasons(waits)}), trying again`;
     return operationResultWithAction(
-      buildAdvanceAction(ctx, operation, { step: operation.step, lineage: 0, cci: 0, note }),
+      buildAdvanceOperationAction(ctx, operation, { step: operation.step, lineage: 0, cci: 0, note }),
       doing,
     );
   }

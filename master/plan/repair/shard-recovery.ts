@@ -11,9 +11,9 @@
 import type { Operation, ReplicaLocation } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import type { ShardFacts } from "../shard-facts.js";
-import { buildFinishAction } from "./host-requests.js";
+import { buildFinishOperationAction } from "./host-requests.js";
 import { type OperationPassResult, operationResultWithAction, operationResultWithWaits } from "./operation-outcome.js";
-import { requestCurrentStep } from "./operation-steps.js";
+import { planCurrentStepRequest } from "./operation-steps.js";
 import { assessQuorumLoss, hasMoreCompleteLog, type QuorumLossAssessment } from "./survivors.js";
 
 /**
@@ -23,14 +23,17 @@ export function continueShardRecovery(ctx: PlanContext, facts: ShardFacts, opera
   const step = operation.steps[0];
   const survivor = step?.targets[0];
   if (step === undefined || survivor === undefined)
-    return operationResultWithAction(buildFinishAction(ctx, operation, "failed", "no survivor"), "");
+    return operationResultWithAction(buildFinishOperationAction(ctx, operation, "failed", "no survivor"), "");
   const { replicaId, hostId } = survivor;
   const doing = `operation ${operation.operationId} recover: replica ${replicaId} on ${hostId} continues alone`;
   const { lineage, voters } = facts.membership;
   if (lineage > step.expectedLineage) {
     const isOurs = voters.has(replicaId);
     const note = isOurs ? `replica ${replicaId} leads, lineage ${lineage}` : "another survivor was chosen by hand";
-    return operationResultWithAction(buildFinishAction(ctx, operation, isOurs ? "done" : "canceled", note), doing);
+    return operationResultWithAction(
+      buildFinishOperationAction(ctx, operation, isOurs ? "done" : "canceled", note),
+      doing,
+    );
   }
   if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "")
     return operationResultWithWaits(doing, ...ctx.restraints);
@@ -40,14 +43,14 @@ export function continueShardRecovery(ctx: PlanContext, facts: ShardFacts, opera
   const loss = assessQuorumLoss(ctx, facts.shard, ctx.view.givenUp?.get(facts.shard.shardId));
   if ("code" in loss) {
     return loss.over
-      ? operationResultWithAction(buildFinishAction(ctx, operation, "canceled", loss.text), doing)
+      ? operationResultWithAction(buildFinishOperationAction(ctx, operation, "canceled", loss.text), doing)
       : operationResultWithWaits(doing, { kind: "lossUnproven", evidence: loss.text });
   }
   return requestRecovery({ ctx, facts, operation, doing }, survivor, loss);
 }
 
 function requestRecovery(
-  running: Parameters<typeof requestCurrentStep>[0],
+  running: Parameters<typeof planCurrentStepRequest>[0],
   survivor: ReplicaLocation,
   loss: QuorumLossAssessment,
 ): OperationPassResult {
@@ -57,16 +60,16 @@ function requestRecovery(
   const [best] = loss.survivors;
   if (chosen === undefined || best === undefined) {
     return operationResultWithAction(
-      buildFinishAction(ctx, operation, "failed", `replica ${replicaId} is lost too: choose again`),
+      buildFinishOperationAction(ctx, operation, "failed", `replica ${replicaId} is lost too: choose again`),
       doing,
     );
   }
   if (hasMoreCompleteLog(best, chosen)) {
     const note = `replica ${best.replicaId} on ${best.hostId} holds more now: choose again`;
-    return operationResultWithAction(buildFinishAction(ctx, operation, "failed", note), doing);
+    return operationResultWithAction(buildFinishOperationAction(ctx, operation, "failed", note), doing);
   }
   const { lineage } = loss.membership;
-  return requestCurrentStep(running, hostId, replicaId, {
+  return planCurrentStepRequest(running, hostId, replicaId, {
     kind: "goOnAlone",
     replicaId,
     lineage,

@@ -13,7 +13,7 @@
  */
 import { applyTroubleText } from "../../../shared/types/control.js";
 import type { PlanContext } from "../context.js";
-import { buildRetriedRequest } from "../housekeeping.js";
+import { buildHousekeepingRequestAction } from "../housekeeping.js";
 import { isNotApplyingOrServing } from "../member-condition.js";
 import type { MemberFacts } from "../member-facts.js";
 import type { ShardFacts } from "../shard-facts.js";
@@ -39,7 +39,7 @@ export function describeApplyTroubles(facts: ShardFacts | undefined): string[] {
  * the operator after how long such a member has to leave the shard. The result is empty if there is no such member. A
  * member is ignored if it is "stuck", if it keeps serving despite damaged data, or if it already has to leave.
  */
-export function replacementGraceWaits(ctx: PlanContext, facts: ShardFacts | undefined): readonly WaitReason[] {
+export function explainReplacementGracePeriod(ctx: PlanContext, facts: ShardFacts | undefined): readonly WaitReason[] {
   const isWaitedFor = facts?.members.some(
     ({ trouble, eviction }) => trouble && trouble.kind !== "stuck" && !trouble.servesOn && eviction === undefined,
   );
@@ -90,7 +90,7 @@ export function planStalledMemberRestart(ctx: PlanContext, facts: ShardFacts, me
   const text = `restarting replica ${replicaId} on ${hostId} instead`;
   const request = { ctx, shard: facts.shard, hostId, replicaId, text, key: "stalled" };
   return {
-    action: buildRetriedRequest(request, { kind: "restart", replicaId }),
+    action: buildHousekeepingRequestAction(request, { kind: "restart", replicaId }),
     wait: { ...wait, state: "requested" },
   };
 }

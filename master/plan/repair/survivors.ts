@@ -15,13 +15,13 @@ import type { ErrorCode } from "../../../shared/errors.js";
 import type { LogEnd } from "../../../shared/types/control.js";
 import type { DataSetId, HostId, Index, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { type Membership, membersOf, type Role } from "../../../shared/types/membership.js";
-import { compareMembership, type ShardRecord } from "../../db/index.js";
+import { compareMembershipVersions, type ShardRecord } from "../../db/index.js";
 import { CurrentReports } from "../../detect/index.js";
 import { PlanContext } from "../context.js";
 import type { MemberFacts } from "../member-facts.js";
-import { type ShardFacts, shardFacts } from "../shard-facts.js";
+import { deriveShardFacts, type ShardFacts } from "../shard-facts.js";
 import type { PlanView } from "../types.js";
-import { isFollowedByReportingVoter, replicaFromApiProbe } from "../verdict.js";
+import { isSilentLeaderStillFollowed, replicaFromApiProbe } from "../verdict.js";
 
 /** A member whose data is available. */
 export interface SurvivingMember {
@@ -78,7 +78,7 @@ export interface RecoveryRefusal {
 const NOBODY: ReadonlySet<HostId> = new Set();
 
 /** Returns the silent hosts of the shard's members. They must be probed before the shard is declared lost. */
-export function silentMemberHosts({ db, detector, reports }: PlanView, shardId: ShardId): HostId[] {
+export function findSilentHostsOfLeaderlessShard({ db, detector, reports }: PlanView, shardId: ShardId): HostId[] {
   if (new CurrentReports({ detector, reports }).leaderOf(shardId) !== undefined) return [];
   const memberships = [
     db.shards.get(shardId)?.confirmed,
@@ -115,7 +115,7 @@ export function assessQuorumLoss(
     return { code: over ? "DL_ERR_REJECTED" : "DL_ERR_SHARD_NOT_READY", text: `shard ${shardId}: ${text}`, over };
   };
   if (membership === undefined) return no("it never had a leader: delete it and create it again", true);
-  const facts = shardFacts(ctx, shard, membership);
+  const facts = deriveShardFacts(ctx, shard, membership);
   if (facts.leader !== undefined || facts.toConfirm !== undefined) return no("it has a leader", true);
   const statuses = facts.members.map((member) => withProbeResult(ctx, shard, statusOf(ctx, facts, member)));
   const voting = statuses.filter((s) => s.member.role !== "nonVoting");
@@ -175,7 +175,7 @@ function newestMembership(ctx: PlanContext, shard: ShardRecord): Membership | un
   let newest = shard.confirmed;
   for (const { info } of ctx.current.replicasOf(shard.shardId)) {
     if (info?.membership === undefined || info.fault !== "") continue;
-    if (newest !== undefined && compareMembership(info.membership, newest) > 0) newest = info.membership;
+    if (newest !== undefined && compareMembershipVersions(info.membership, newest) > 0) newest = info.membership;
   }
   return newest;
 }
@@ -241,7 +241,8 @@ function withProbeResult(ctx: PlanContext, shard: ShardRecord, status: MemberSta
     return { ...status, lost: { ...lost, why: `${lost.why}, ${text}`, runs } };
   };
   if (replicaFromApiProbe(ctx, shard, member) !== undefined) return found("but it answers, and runs the replica", true);
-  if (isFollowedByReportingVoter(ctx, shard, member)) return found("but the replica leads a member that reports", true);
+  if (isSilentLeaderStillFollowed(ctx, shard, member))
+    return found("but the replica leads a member that reports", true);
   if (apiProbe.kind === "answered") return found("and answers that it does not run the replica with its data", false);
   if (apiProbe.kind === "unanswered")
     return found(`and does not answer (${apiProbe.why})${contactText(ctx, member)}`, false);

@@ -3,16 +3,16 @@
  * Repairing a small shard is mostly waiting for reports and commits, so counting it like a large shard would leave the
  * hosts idle.
  *
- * Invariant: small shards whose weights add up to 1 have about `LARGE_TRANSFER_BYTES` in total, so the limits also
- * bound the bytes in flight. If the shards' snapshots and logs are equally large, the total is at most twice
- * `LARGE_TRANSFER_BYTES`.
+ * Invariant: small shards whose weights add up to 1 have about `LARGE_SNAPSHOT_TRANSFER_BYTES` in total, so the limits
+ * also bound the bytes in flight. If the shards' snapshots and logs are equally large, the total is at most twice
+ * `LARGE_SNAPSHOT_TRANSFER_BYTES`.
  */
 import type { ShardId } from "../../../shared/types/ids.js";
 import { DEFAULT_MASTER_LIMITS, type MasterLimits } from "../../db/index.js";
 import type { PlanView } from "../types.js";
 
 /** From this size on, a shard counts as large: copying it takes longer than the membership changes of its repair. */
-export const LARGE_TRANSFER_BYTES = 4 * 1024 * 1024;
+export const LARGE_SNAPSHOT_TRANSFER_BYTES = 4 * 1024 * 1024;
 /**
  * This many of the smallest shards together count as one operation. The number is a power of two, so sums of weights
  * are exact.
@@ -42,6 +42,6 @@ export function shardRepairWeight({ db, reports }: PlanView, shardId: ShardId): 
   // Take the largest measure, because `sizeBytes` alone can be too low. `sizeBytes` may be the size of an old snapshot,
   // whereas the heap shows what has been written since. A tiny state can also have megabytes of log, for example a
   // counter that is incremented often.
-  const share = Math.max(1, sizeBytes + workBytes, heapBytes, logBytes) / LARGE_TRANSFER_BYTES;
+  const share = Math.max(1, sizeBytes + workBytes, heapBytes, logBytes) / LARGE_SNAPSHOT_TRANSFER_BYTES;
   return Math.min(1, Math.ceil(share * SMALL_SHARDS_PER_OPERATION) / SMALL_SHARDS_PER_OPERATION);
 }

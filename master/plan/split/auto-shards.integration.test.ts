@@ -6,7 +6,7 @@ import { specOf, World } from "../../../test/sim/planner/planner-world.js";
 import type { KeyspaceRecord, ShardSpec } from "../../db/index.js";
 import { PlanContext } from "../context.js";
 import { describeWaitReasons } from "../wait-text.js";
-import { type AutoSplit, chooseAutoSplit, initialShardCount } from "./auto-shards.js";
+import { type AutoSplitDecision, chooseAutoSplit, initialShardCount } from "./auto-shards.js";
 
 const MB = 1_000_000;
 
@@ -23,7 +23,7 @@ function worldWith(hosts: number, sizes: readonly number[], spec: Partial<ShardS
   return world;
 }
 
-function ask(world: World, change: Partial<KeyspaceRecord> = {}): AutoSplit | undefined {
+function ask(world: World, change: Partial<KeyspaceRecord> = {}): AutoSplitDecision | undefined {
   const view = world.view();
   const keyspace = view.db.keyspaces.get("main");
   assert.ok(keyspace !== undefined);

@@ -18,9 +18,9 @@ import type { ShardLoad } from "../../../shared/types/control.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { storageOfApp } from "../../../shared/types/storage.js";
 import {
-  growthSettingsOf,
   type HostRecord,
   type KeyspaceRecord,
+  keyspaceGrowthOf,
   type ShardSpec,
   slotRangesOfKeyspace,
 } from "../../db/index.js";
@@ -29,13 +29,13 @@ import { PlanContext } from "../context.js";
 import { findBrokenPlacementRule } from "../placement/placement.js";
 import { matchesHostFilters } from "../placement/placement-rules.js";
 import type { PlanView } from "../types.js";
-import type { GrowthWait, SplitObstacle } from "../waits.js";
+import type { KeyspaceGrowthWait, SplitObstacle } from "../waits.js";
 import {
   describeSplitPause,
   describeSplitSize,
   effectiveSplitBytes,
-  expectedPauseMs,
-  SPLIT_PAUSE_MS_MAX,
+  estimateSplitPauseMs,
+  SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX,
 } from "./pause.js";
 
 /**
@@ -53,11 +53,11 @@ const LARGE_BYTES = 64 * 1024 * 1024;
 const SHARDS_MAX = 1_024;
 
 /** The next split that `--shards auto` wants for a keyspace, or why that split has to wait. */
-export type AutoSplit =
+export type AutoSplitDecision =
   /** `toward` is the number of shards that the keyspace is growing to. If `toward` is absent, the shard is halved. */
   | { readonly shardId: ShardId; readonly toward?: number; readonly reason: string }
   /** A split is due, but has to wait. */
-  | GrowthWait;
+  | KeyspaceGrowthWait;
 
 interface Part {
   readonly shardId: ShardId;
@@ -85,7 +85,7 @@ export function initialShardCount(view: PlanView, spec: ShardSpec): number {
  * Returns the shard that should be split next, or why a due split has to wait. Undefined if the keyspace has all the
  * shards that it needs. Must only be called while none of the keyspace's shards is being split.
  */
-export function chooseAutoSplit(ctx: PlanContext, keyspace: KeyspaceRecord): AutoSplit | undefined {
+export function chooseAutoSplit(ctx: PlanContext, keyspace: KeyspaceRecord): AutoSplitDecision | undefined {
   if (keyspace.isCopy === true || keyspace.ranges.some(({ shardId }) => shardId === 0)) return undefined;
   const parts = partsOf(ctx, keyspace);
   const wishes = [...forSize(ctx, keyspace, parts), ...forHosts(ctx, keyspace, parts)];
@@ -107,7 +107,7 @@ export function chooseAutoSplit(ctx: PlanContext, keyspace: KeyspaceRecord): Aut
 export function countOversizedShards(view: PlanView): number {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
   return [...view.db.keyspaces.values()]
-    .filter((one) => growthSettingsOf(one).wanted === "auto" && one.isCopy !== true && one.ranges.length < SHARDS_MAX)
+    .filter((one) => keyspaceGrowthOf(one).wanted === "auto" && one.isCopy !== true && one.ranges.length < SHARDS_MAX)
     .flatMap((keyspace) =>
       forSize(ctx, keyspace, partsOf(ctx, keyspace)).filter(({ obstacle }) => obstacle?.kind === "oversized"),
     ).length;
@@ -133,9 +133,9 @@ export function largeShardWarnings(view: PlanView): { readonly count: number; re
     const [largest] = large;
     if (largest === undefined) return [];
     const { shardId, load } = largest.part;
-    const pauseMs = expectedPauseMs(load, storageOfApp(spec.app));
+    const pauseMs = estimateSplitPauseMs(load, storageOfApp(spec.app));
     const others = large.length === 1 ? "" : ` (${large.length} shards are large)`;
-    const command = `drumline shard split ${shardId}${pauseMs > SPLIT_PAUSE_MS_MAX ? " --allow-pause" : ""}`;
+    const command = `drumline shard split ${shardId}${pauseMs > SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX ? " --allow-pause" : ""}`;
     const pause = `a split pauses it for ${describeSplitPause(pauseMs)}`;
     return { count: large.length, line: `keyspace ${name}: ${largest.reason}${others}; ${pause}: ${command}` };
   });
@@ -230,8 +230,8 @@ function whyNotThis(ctx: PlanContext, keyspace: KeyspaceRecord, part: Part): Spl
 }
 
 function whyTooLong({ spec }: KeyspaceRecord, { shardId, load }: Part): SplitObstacle | undefined {
-  const pauseMs = expectedPauseMs(load, storageOfApp(spec.app));
-  return pauseMs <= SPLIT_PAUSE_MS_MAX ? undefined : { kind: "oversized", shardId, pauseMs };
+  const pauseMs = estimateSplitPauseMs(load, storageOfApp(spec.app));
+  return pauseMs <= SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX ? undefined : { kind: "oversized", shardId, pauseMs };
 }
 
 function whyNotNow(ctx: PlanContext): SplitObstacle | undefined {

@@ -4,7 +4,7 @@
  * refused. Automatic splits must also pass the stricter check in placement/capacity.ts.
  */
 
-import { bytesText } from "../../../shared/text/size-text.js";
+import { byteSizeText } from "../../../shared/text/size-text.js";
 import type { ShardLoad } from "../../../shared/types/control.js";
 import { HEAP_USE_THRESHOLDS } from "../../../shared/types/heap.js";
 import type { HostId } from "../../../shared/types/ids.js";
@@ -50,7 +50,7 @@ export function whyNoCapacityForSplit(
   const load = ctx.view.reports.of(hostId)?.load;
   if (load === undefined) return undefined;
   const lack = (what: string, free: number, needed: number): string =>
-    `${bytesText(Math.max(0, free))} of free ${what}, and the new shards may need ${bytesText(needed)}`;
+    `${byteSizeText(Math.max(0, free))} of free ${what}, and the new shards may need ${byteSizeText(needed)}`;
   if (load.diskFull) return "a full disk";
   const reported =
     DISK_RESOURCE.gaugeOf(load) === undefined ? Number.POSITIVE_INFINITY : (load.dataFreeBytes ?? load.diskFreeBytes);
@@ -75,7 +75,7 @@ export function whyNoCapacityForSplit(
   if (freeHeap < needed) return `${lack("heap", freeHeap, needed)}: raise its --max-old-space-size`;
   if (copiedBytes === 0 || held.copiedBytes + copiedBytes <= COPIED_SHARE * (freeHeap + held.copiedBytes))
     return undefined;
-  const what = `no room in its heap for another copy of ${bytesText(copiedBytes)} of stored answers`;
+  const what = `no room in its heap for another copy of ${byteSizeText(copiedBytes)} of stored answers`;
   return `${what}: wait some minutes until they expire, or raise its --max-old-space-size`;
 }
 

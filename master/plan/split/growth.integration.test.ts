@@ -6,7 +6,7 @@ import { specOf, World } from "../../../test/sim/planner/planner-world.js";
 import type { MasterCommand } from "../../db/index.js";
 import type { ReportView } from "../../detect/index.js";
 import { PlanContext } from "../context.js";
-import { forecastGrowth, type PlanView, planRequestedSplit, runPlanningPass } from "../index.js";
+import { forecastKeyspaceGrowth, type PlanView, planRequestedSplit, runPlanningPass } from "../index.js";
 import { describeWaitReasons } from "../wait-text.js";
 import { whyNoCapacityForSplit } from "./capacity.js";
 
@@ -162,7 +162,7 @@ test("many small objects and waiting work make the expected pause longer", () =>
 test("auto splits a shard of small objects while its pause is below 3 s, and none for the bytes of a backlog", () => {
   const g = new Growing();
   const keyspace = g.world.state.keyspaces.get("main") ?? assert.fail();
-  const forecast = (wanted: 2 | "auto"): string => forecastGrowth(g.seen(), keyspace, wanted).lines.join();
+  const forecast = (wanted: 2 | "auto"): string => forecastKeyspaceGrowth(g.seen(), keyspace, wanted).lines.join();
   g.shardLoad = { items: 249_000, workBytes: 60 * MB };
   assert.doesNotMatch(forecast("auto"), /has grown/);
   g.shardLoad = { items: 250_000 };
@@ -174,7 +174,7 @@ test("a long pause is announced, and is accepted on request", () => {
   const g = new Growing();
   Object.assign(g, { sizeBytes: 2_000 * MB, load: { diskSizeBytes: 1e12, diskFreeBytes: 1e12 } });
   const keyspace = g.world.state.keyspaces.get("main") ?? assert.fail();
-  assert.match(forecastGrowth(g.seen(), keyspace, 3).against, /pause shard 1 for about \d+/);
+  assert.match(forecastKeyspaceGrowth(g.seen(), keyspace, 3).against, /pause shard 1 for about \d+/);
   g.want(true);
   assert.equal(g.step(), "beginSplit");
   assert.equal(g.world.state.splits.get(1)?.children[1]?.firstSlot, 5_461, "after a third, for three equal shards");

@@ -3,22 +3,22 @@ import { backoffMs } from "../../../shared/backoff.js";
 import { pluralize } from "../../../shared/text/count.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { storageOfApp } from "../../../shared/types/storage.js";
-import { growthSettingsOf, type KeyspaceRecord, listOpenSplits, slotRangesOfKeyspace } from "../../db/index.js";
+import { type KeyspaceRecord, keyspaceGrowthOf, listOpenSplits, slotRangesOfKeyspace } from "../../db/index.js";
 import { PlanContext } from "../context.js";
-import { buildCommitAction } from "../repair/host-requests.js";
+import { buildMasterCommandAction } from "../repair/host-requests.js";
 import type { PlannedAction, PlanView } from "../types.js";
 import { describeWaitReason } from "../wait-text.js";
-import type { GrowthWait, SplitObstacle } from "../waits.js";
+import type { KeyspaceGrowthWait, SplitObstacle } from "../waits.js";
 import { chooseAutoSplit } from "./auto-shards.js";
-import { expectedPauseMs, secondsText } from "./pause.js";
+import { estimateSplitPauseMs, secondsText } from "./pause.js";
 import {
+  type AcceptedSplit,
   describeLongSplitPause,
   findKeyspaceSplitObstacle,
-  longPauseObstacle,
+  findLongSplitPauseObstacle,
   type PlannedSplit,
   planSplit,
   planSplitOrThrow,
-  type RequestedSplit,
   type SplitCandidate,
   type SplitRefusal,
   toSplitRefusal,
@@ -36,15 +36,15 @@ interface Share {
 }
 
 /** The commands that begin splits in this pass, and the reasons why other wanted splits wait. */
-export interface GrowthPlan {
+export interface KeyspaceGrowthPlan {
   readonly actions: readonly PlannedAction[];
-  readonly waits: readonly GrowthWait[];
+  readonly waits: readonly KeyspaceGrowthWait[];
 }
 
 /** Plans the next split of each keyspace that needs more shards. At most one split begins per planning pass. */
-export function planKeyspaceGrowth(ctx: PlanContext): GrowthPlan {
+export function planKeyspaceGrowth(ctx: PlanContext): KeyspaceGrowthPlan {
   const actions: PlannedAction[] = [];
-  const waits: GrowthWait[] = [];
+  const waits: KeyspaceGrowthWait[] = [];
   const splitting = new Set(listOpenSplits(ctx.view.db).map(({ keyspace }) => keyspace));
   for (const keyspace of ctx.view.db.keyspaces.values()) {
     const next = splitting.has(keyspace.name) ? undefined : nextSplit(ctx, keyspace);
@@ -52,13 +52,13 @@ export function planKeyspaceGrowth(ctx: PlanContext): GrowthPlan {
     if ("kind" in next) waits.push(next);
     // Only one split begins per pass, so that the next pass knows which hosts are busy with it.
     else if (actions.length === 0)
-      actions.push(buildCommitAction(next.command.shardId, next.command, next.command.reason));
+      actions.push(buildMasterCommandAction(next.command.shardId, next.command, next.command.reason));
   }
   return { actions, waits };
 }
 
 /** Describes the keyspace's split in progress, or why its next split waits. Returns "" if no split is wanted. */
-export function explainGrowth(view: PlanView, keyspace: KeyspaceRecord): string {
+export function explainKeyspaceGrowth(view: PlanView, keyspace: KeyspaceRecord): string {
   const open = listOpenSplits(view.db).find((split) => split.keyspace === keyspace.name);
   if (open?.stage === "aborted") return `operation ${open.splitId} was aborted, and shard ${open.shardId} is thawed`;
   if (open !== undefined) return `operation ${open.splitId} is splitting shard ${open.shardId}`;
@@ -71,12 +71,12 @@ export function explainGrowth(view: PlanView, keyspace: KeyspaceRecord): string 
 }
 
 /** Plans an operator's request to split one shard in half. Throws an OpError if the split cannot begin. */
-export function planRequestedSplit(view: PlanView, wish: SplitCandidate): RequestedSplit {
+export function planRequestedSplit(view: PlanView, wish: SplitCandidate): AcceptedSplit {
   return planSplitOrThrow(contextOf(view), wish);
 }
 
 /** The predicted effect of growing a keyspace to more shards. */
-export interface GrowthForecast {
+export interface KeyspaceGrowthForecast {
   readonly obstacle: SplitRefusal | undefined;
   readonly lines: readonly string[];
   /**
@@ -87,7 +87,11 @@ export interface GrowthForecast {
 }
 
 /** Describes the splits that growing the keyspace to `wanted` shards would cause, and the longest pause among them. */
-export function forecastGrowth(view: PlanView, keyspace: KeyspaceRecord, wanted: number | "auto"): GrowthForecast {
+export function forecastKeyspaceGrowth(
+  view: PlanView,
+  keyspace: KeyspaceRecord,
+  wanted: number | "auto",
+): KeyspaceGrowthForecast {
   const ctx = contextOf(view);
   const { name, ranges, spec } = keyspace;
   const found = findKeyspaceSplitObstacle(ctx, keyspace);
@@ -103,7 +107,7 @@ export function forecastGrowth(view: PlanView, keyspace: KeyspaceRecord, wanted:
   const [longest] = sharesOf(keyspace, wanted)
     .map(({ shardId }) => {
       const load = ctx.current.leaderOf(shardId)?.info.load;
-      return { shardId, pauseMs: expectedPauseMs(load, storageOfApp(spec.app)) };
+      return { shardId, pauseMs: estimateSplitPauseMs(load, storageOfApp(spec.app)) };
     })
     .sort((a, b) => b.pauseMs - a.pauseMs);
   if (longest === undefined)
@@ -119,13 +123,13 @@ function contextOf(view: PlanView): PlanContext {
   return new PlanContext(view, view.detector.effectiveMs, 0);
 }
 
-function nextSplit(ctx: PlanContext, keyspace: KeyspaceRecord): PlannedSplit | GrowthWait | undefined {
-  const { wanted, allowsPause, failures, failedAtMs } = growthSettingsOf(keyspace);
+function nextSplit(ctx: PlanContext, keyspace: KeyspaceRecord): PlannedSplit | KeyspaceGrowthWait | undefined {
+  const { wanted, allowsPause, failures, failedAtMs } = keyspaceGrowthOf(keyspace);
   const wishes = wanted === "auto" ? autoWishes(ctx, keyspace) : countWishes(keyspace, wanted);
   if ("kind" in wishes) return wishes;
   const [first] = wishes;
   if (first === undefined) return undefined;
-  const waits = (obstacle: SplitObstacle): GrowthWait => ({
+  const waits = (obstacle: SplitObstacle): KeyspaceGrowthWait => ({
     kind: "growth",
     keyspace: keyspace.name,
     reason: first.reason,
@@ -143,14 +147,15 @@ function nextSplit(ctx: PlanContext, keyspace: KeyspaceRecord): PlannedSplit | G
       continue;
     }
     const obstacle =
-      planned.cautions[0] ?? (allowsPause ? undefined : longPauseObstacle(wish.shardId, planned.expectedPauseMs));
+      planned.cautions[0] ??
+      (allowsPause ? undefined : findLongSplitPauseObstacle(wish.shardId, planned.expectedPauseMs));
     if (obstacle === undefined) return planned;
     why ??= obstacle;
   }
   return why && waits(why);
 }
 
-function autoWishes(ctx: PlanContext, keyspace: KeyspaceRecord): SplitCandidate[] | GrowthWait {
+function autoWishes(ctx: PlanContext, keyspace: KeyspaceRecord): SplitCandidate[] | KeyspaceGrowthWait {
   const next = chooseAutoSplit(ctx, keyspace);
   if (next === undefined || "kind" in next) return next ?? [];
   return [{ keyspace, ...next }];

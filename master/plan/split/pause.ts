@@ -1,10 +1,10 @@
 /** Estimates how long a split pauses its shard. `npm run bench -- split` measures the real pause. */
-import { bytesText } from "../../../shared/text/size-text.js";
+import { byteSizeText } from "../../../shared/text/size-text.js";
 import type { ShardLoad } from "../../../shared/types/control.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
 
 /** A split that is expected to pause its shard for longer than this needs the consent of an operator. */
-export const SPLIT_PAUSE_MS_MAX = 5_000;
+export const SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX = 5_000;
 
 /**
  * The part of the pause that does not depend on the size: the masters' steps, and the elections in the two new shards.
@@ -30,19 +30,19 @@ export function effectiveSplitBytes(load: ShardLoad | undefined, storage: Object
 }
 
 /** Estimates for how long a split pauses the shard on hosts that are not busy. */
-export function expectedPauseMs(load: ShardLoad | undefined, storage: ObjectStorage): number {
+export function estimateSplitPauseMs(load: ShardLoad | undefined, storage: ObjectStorage): number {
   const { workBytes = 0, copiedBytes = 0 } = load ?? {};
   return FIXED_MS + Math.ceil((effectiveSplitBytes(load, storage) + workBytes + copiedBytes) / BYTES_PER_MS[storage]);
 }
 
 /**
  * Describes the expected pause, for example "about 3 s, or 6 s on busy hosts". The figure for busy hosts appears only
- * if it exceeds `SPLIT_PAUSE_MS_MAX`, and is only for information. Whether an operator must consent to the split
- * depends on `expectedMs` alone.
+ * if it exceeds `SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX`, and is only for information. Whether an operator must consent to
+ * the split depends on `expectedMs` alone.
  */
 export function describeSplitPause(expectedMs: number): string {
   const busyMs = FIXED_MS + BUSY_FACTOR * (expectedMs - FIXED_MS);
-  return `about ${secondsText(expectedMs)}${busyMs > SPLIT_PAUSE_MS_MAX ? `, or ${secondsText(busyMs)} on busy hosts` : ""}`;
+  return `about ${secondsText(expectedMs)}${busyMs > SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX ? `, or ${secondsText(busyMs)} on busy hosts` : ""}`;
 }
 
 /**
@@ -51,7 +51,7 @@ export function describeSplitPause(expectedMs: number): string {
  */
 export function describeSplitSize(load: ShardLoad | undefined, storage: ObjectStorage): string {
   const { sizeBytes = 0, items = 0 } = load ?? {};
-  return effectiveSplitBytes(load, storage) > sizeBytes ? `${items} objects, rows and tasks` : bytesText(sizeBytes);
+  return effectiveSplitBytes(load, storage) > sizeBytes ? `${items} objects, rows and tasks` : byteSizeText(sizeBytes);
 }
 
 /** Formats a duration in seconds, rounded up to one decimal. For example, 1,420 ms becomes "1.5 s". */

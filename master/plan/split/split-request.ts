@@ -7,21 +7,26 @@ import { type ErrorCode, OpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { storageOfApp } from "../../../shared/types/storage.js";
 import {
-  growthSettingsOf,
   isFeatureEnabled,
   KEYSPACE_SHARDS_MAX,
   type KeyspaceRecord,
+  keyspaceGrowthOf,
   listOpenSplits,
   type MasterCommand,
   type SlotBounds,
   slotRangesOfKeyspace,
 } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
-import { applyShardRules } from "../shard-rules.js";
+import { checkShardAndPlanActions } from "../shard-rules.js";
 import { splitObstacleText } from "../wait-text.js";
 import type { SplitObstacle } from "../waits.js";
 import { findSplitPreparingOnHost, whyNoCapacityForSplit } from "./capacity.js";
-import { describeSplitPause, describeSplitSize, expectedPauseMs, SPLIT_PAUSE_MS_MAX } from "./pause.js";
+import {
+  describeSplitPause,
+  describeSplitSize,
+  estimateSplitPauseMs,
+  SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX,
+} from "./pause.js";
 
 /**
  * A split is aborted if it takes longer than `PAUSE_SLACK_MS` plus `PAUSES_MAX` times its expected pause. After an
@@ -56,7 +61,7 @@ export interface PlannedSplit {
 }
 
 /** A split that an operator has requested, and that has passed the checks. */
-export interface RequestedSplit extends Omit<PlannedSplit, "cautions"> {
+export interface AcceptedSplit extends Omit<PlannedSplit, "cautions"> {
   /** The texts of `PlannedSplit.cautions`. They are part of `lines`, too. */
   readonly warnings: readonly string[];
   /**
@@ -94,7 +99,7 @@ export function planSplit(ctx: PlanContext, wish: SplitCandidate): PlannedSplit 
   const hold = ctx.holdOf(shard);
   if (hold !== undefined) return { kind: "held", shardId, hold };
   if (shard.operationId !== 0) return { kind: "changing", shardId, operationId: shard.operationId };
-  const { status, facts } = applyShardRules(ctx, shard);
+  const { status, facts } = checkShardAndPlanActions(ctx, shard);
   const leader = facts?.leader?.info;
   if (status.health !== "healthy" || leader?.split?.phase !== "open") {
     return { kind: "unhealthy", shardId, health: status.health, doing: status.doing, waits: status.waits };
@@ -109,8 +114,8 @@ export function planSplit(ctx: PlanContext, wish: SplitCandidate): PlannedSplit 
     const resource = ctx.capacity.lackOf(hostId, shardId, "repair")?.resource.name;
     if (resource !== undefined) cautions.push({ kind: "lowRoom", shardId, hostId, resource });
   }
-  const pauseMs = expectedPauseMs(leader.load, storage);
-  const pauseMaxMs = (PAUSE_SLACK_MS + PAUSES_MAX * pauseMs) * (growthSettingsOf(keyspace).failures > 0 ? 2 : 1);
+  const pauseMs = estimateSplitPauseMs(leader.load, storage);
+  const pauseMaxMs = (PAUSE_SLACK_MS + PAUSES_MAX * pauseMs) * (keyspaceGrowthOf(keyspace).failures > 0 ? 2 : 1);
   const atSlot = cutSlot(slots, wish.toward);
   const { lineage, configChangeIndex: cci } = shard.confirmed;
   const afterSplitId = leader.split.splitId;
@@ -127,7 +132,7 @@ export function planSplit(ctx: PlanContext, wish: SplitCandidate): PlannedSplit 
 }
 
 /** Like `planSplit`, but throws the obstacle. */
-export function planSplitOrThrow(ctx: PlanContext, wish: SplitCandidate): RequestedSplit {
+export function planSplitOrThrow(ctx: PlanContext, wish: SplitCandidate): AcceptedSplit {
   const planned = planSplit(ctx, wish);
   if ("kind" in planned) {
     const { code, text } = toSplitRefusal(planned);
@@ -152,13 +157,13 @@ function codeOf(obstacle: SplitObstacle): ErrorCode {
 }
 
 /** Returns the obstacle for a pause that is so long that an operator must consent; undefined for a shorter pause. */
-export function longPauseObstacle(shardId: ShardId, pauseMs: number): SplitObstacle | undefined {
-  return pauseMs <= SPLIT_PAUSE_MS_MAX ? undefined : { kind: "longPause", shardId, pauseMs };
+export function findLongSplitPauseObstacle(shardId: ShardId, pauseMs: number): SplitObstacle | undefined {
+  return pauseMs <= SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX ? undefined : { kind: "longPause", shardId, pauseMs };
 }
 
 /** Explains that the pause of a split is so long that an operator must consent. Returns "" for a shorter pause. */
 export function describeLongSplitPause(shardId: ShardId, pauseMs: number): string {
-  const obstacle = longPauseObstacle(shardId, pauseMs);
+  const obstacle = findLongSplitPauseObstacle(shardId, pauseMs);
   return obstacle === undefined ? "" : splitObstacleText(obstacle);
 }
 

@@ -13,9 +13,9 @@
 import type { HostAction, NewChild, SplitPhase } from "../../../shared/types/control.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import {
-  findRetiringSplit,
+  findSplitThatRetiredShard,
   isSplitOpen,
-  type MasterView,
+  type MasterStateView,
   type Operation,
   type ShardRecord,
   type SplitChild,
@@ -24,10 +24,14 @@ import {
 } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
-import { buildRetriedRequest } from "../housekeeping.js";
+import { buildHousekeepingRequestAction } from "../housekeeping.js";
 import type { MemberFacts } from "../member-facts.js";
 import { matchesHostFilters } from "../placement/placement-rules.js";
-import { buildAdvanceAction, buildCommitAction, buildFinishAction } from "../repair/host-requests.js";
+import {
+  buildAdvanceOperationAction,
+  buildFinishOperationAction,
+  buildMasterCommandAction,
+} from "../repair/host-requests.js";
 import {
   type OperationPassResult,
   operationResultWithAction,
@@ -38,7 +42,7 @@ import type { ShardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 import { describeWaitReasons } from "../wait-text.js";
 import type { AwaitedSplitStep, WaitReason } from "../waits.js";
-import { planUnknownSplitAdoption, wasSplitNeverPublished } from "./unknown-split.js";
+import { planRecordingOfUnknownSplit, wereSplitChildrenNeverThawed } from "./unknown-split.js";
 
 /**
  * How long a split waits for the parent to deliver its outgoing messages, as a fraction of the time limit of the whole
@@ -99,7 +103,7 @@ export function continueSplit(
   }
   // The split is taking too long to finish. End its operation, because an open operation keeps the parent from being
   // repaired. The remaining requests are still repeated without an operation.
-  const ended = buildFinishAction(
+  const ended = buildFinishOperationAction(
     ctx,
     operation,
     "done",
@@ -129,7 +133,7 @@ function prepare(running: Running, facts: ShardFacts | undefined): OperationPass
       : undefined);
   if (why === undefined) return outcome;
   return operationResultWithAction(
-    buildFinishAction(ctx, operation, "failed", `${why}; shard ${shard.shardId} keeps its objects`),
+    buildFinishOperationAction(ctx, operation, "failed", `${why}; shard ${shard.shardId} keeps its objects`),
     doing,
   );
 }
@@ -184,7 +188,9 @@ function createChildren(running: Running): OperationPassResult {
       : { kind: "replica", shardId: first.shardId, replicaId: first.place.replicaId, hostId: first.place.hostId };
   const note = OPERATION_STEP_NOTES.createChildren;
   const next =
-    operation.step === 0 ? buildAdvanceAction(ctx, operation, { step: 1, lineage: 0, cci: 0, note }) : undefined;
+    operation.step === 0
+      ? buildAdvanceOperationAction(ctx, operation, { step: 1, lineage: 0, cci: 0, note })
+      : undefined;
   return asking(ctx, [...requests, next], doing, { kind: "splitPrepare", awaits });
 }
 
@@ -217,7 +223,10 @@ function createRequests(running: Running, hostId: HostId): (PlannedAction | unde
     return place === undefined ? [] : [{ ...child, replicaId: place.replicaId, leadsFirst: leaders[at] === hostId }];
   });
   const ask = (child: NewChild, action: HostAction) =>
-    buildRetriedRequest({ ctx, shard: child, hostId, replicaId: child.replicaId, text, key: "child" }, action);
+    buildHousekeepingRequestAction(
+      { ctx, shard: child, hostId, replicaId: child.replicaId, text, key: "child" },
+      action,
+    );
   const [first] = children;
   if (first === undefined) return [];
   if (first.membership.witnesses.has(first.replicaId)) {
@@ -250,7 +259,7 @@ function firstLeaders({ ctx, shard }: Running): (HostId | undefined)[] {
 function publish({ ctx, split: { shardId, splitId }, doing }: Running): OperationPassResult {
   const command = { kind: "publishSplit", shardId, splitId, atMs: ctx.view.wallClockMs } as const;
   return operationResultWithAction(
-    buildCommitAction(shardId, command, "both new shards have their members and a leader"),
+    buildMasterCommandAction(shardId, command, "both new shards have their members and a leader"),
     doing,
   );
 }
@@ -287,7 +296,10 @@ function undo(ctx: PlanContext, shard: ShardRecord, split: SplitRecord): Operati
 
 function end(ctx: PlanContext, { shardId, splitId }: SplitRecord, doing: string): OperationPassResult {
   const command = { kind: "endSplit", shardId, splitId, atMs: ctx.view.wallClockMs } as const;
-  return operationResultWithAction(buildCommitAction(shardId, command, "no shard of the split is frozen"), doing);
+  return operationResultWithAction(
+    buildMasterCommandAction(shardId, command, "no shard of the split is frozen"),
+    doing,
+  );
 }
 
 /**
@@ -301,13 +313,13 @@ function reconcileSplit(ctx: PlanContext, shard: ShardRecord, leader: LeaderClai
   const { shardId } = shard;
   const report = leader?.info.split ?? { splitId: 0, phase: "open" };
   const { splitId, phase } = report;
-  const retirement = findRetiringSplit(db, shardId);
+  const retirement = findSplitThatRetiredShard(db, shardId);
   if (retirement !== undefined) return asking(ctx, [retireRequest(ctx, shard, retirement)], "retiring the shard");
-  if (phase === "retired") return planUnknownSplitAdoption(ctx, shard, report);
+  if (phase === "retired") return planRecordingOfUnknownSplit(ctx, shard, report);
   const mayThaw =
     phase === "born"
       ? isPublishedChild(db, shardId)
-      : (db.splits.get(shardId)?.splitId ?? 0) >= splitId || wasSplitNeverPublished(ctx, shard, splitId);
+      : (db.splits.get(shardId)?.splitId ?? 0) >= splitId || wereSplitChildrenNeverThawed(ctx, shard, splitId);
   if (mayThaw) return asking(ctx, [splitRequest(ctx, shard, { kind: "thaw", splitId })], "thawing the shard");
   return operationResultWithWaits("", {
     kind: "unknownSplit",
@@ -315,9 +327,10 @@ function reconcileSplit(ctx: PlanContext, shard: ShardRecord, leader: LeaderClai
   });
 }
 
-function isPublishedChild(db: MasterView, shardId: ShardId): boolean {
+function isPublishedChild(db: MasterStateView, shardId: ShardId): boolean {
   const isParent = (split: SplitRecord): boolean =>
-    split.children.some((child) => child.shardId === shardId) && findRetiringSplit(db, split.shardId) !== undefined;
+    split.children.some((child) => child.shardId === shardId) &&
+    findSplitThatRetiredShard(db, split.shardId) !== undefined;
   return slotsByShard(db.keyspaces).has(shardId) || [...db.splits.values()].some(isParent);
 }
 
@@ -337,7 +350,7 @@ function splitRequest(ctx: PlanContext, shard: ShardRecord, given: SplitAction):
   const { hostId, info } = leader;
   const text = `${given.kind} for split ${given.splitId}`;
   const key = `${given.kind}.${given.splitId}.${info.term}`;
-  return buildRetriedRequest(
+  return buildHousekeepingRequestAction(
     { ctx, shard, hostId, replicaId: info.replicaId, text, key },
     { ...given, replicaId: info.replicaId },
   );

@@ -8,9 +8,9 @@
  */
 import type { SplitReport } from "../../../shared/types/control.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { findRetiringSplit, membersOfShard, type ShardRecord, slotsByShard } from "../../db/index.js";
+import { findSplitThatRetiredShard, membersOfShard, type ShardRecord, slotsByShard } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
-import { buildCommitAction } from "../repair/host-requests.js";
+import { buildMasterCommandAction } from "../repair/host-requests.js";
 import {
   type OperationPassResult,
   operationResultWithAction,
@@ -24,7 +24,7 @@ import type { UnknownSplitState } from "../waits.js";
  * Records a completed split that shard 0 does not know. The shard that was split (the parent) names its children in
  * `report`. The split is recorded only when shard 0 knows all of these children as shards.
  */
-export function planUnknownSplitAdoption(
+export function planRecordingOfUnknownSplit(
   ctx: PlanContext,
   { shardId }: ShardRecord,
   report: SplitReport,
@@ -39,7 +39,11 @@ export function planUnknownSplitAdoption(
   if (missing !== undefined) return unknown({ kind: "childMissing", children: ids, shardId: missing.shardId });
   if (!ctx.mayPlan) return unknown({ kind: "notRecorded", children: ids });
   return operationResultWithAction(
-    buildCommitAction(shardId, { kind: "adoptSplit", shardId, splitId, children, atMs }, describeSplitChildren(ids)),
+    buildMasterCommandAction(
+      shardId,
+      { kind: "adoptSplit", shardId, splitId, children, atMs },
+      describeSplitChildren(ids),
+    ),
     "recording its split",
   );
 }
@@ -49,7 +53,7 @@ export function planUnknownSplitAdoption(
  * created on the parent's hosts, so all of these hosts must be reporting. A child with unapplied entries counts as
  * thawed, because one of those entries may be the thaw.
  */
-export function wasSplitNeverPublished(ctx: PlanContext, parent: ShardRecord, splitId: number): boolean {
+export function wereSplitChildrenNeverThawed(ctx: PlanContext, parent: ShardRecord, splitId: number): boolean {
   const { reports } = ctx.view;
   const hostIds = [...membersOfShard(parent)].map(([, hostId]) => hostId);
   const mayHaveThawed = (shardId: ShardId): boolean =>
@@ -69,7 +73,7 @@ export function wasSplitNeverPublished(ctx: PlanContext, parent: ShardRecord, sp
  */
 export function findUnrecordedSplitParent({ db, reports }: PlanView, shardIds: readonly ShardId[]) {
   for (const { shardId, tombstone } of db.shards.values()) {
-    if (tombstone || findRetiringSplit(db, shardId) !== undefined) continue;
+    if (tombstone || findSplitThatRetiredShard(db, shardId) !== undefined) continue;
     const children = reports.replicasOf(shardId).flatMap(({ info }) => info?.split?.children ?? []);
     const child = children.find((one) => shardIds.includes(one.shardId));
     if (child !== undefined) return { parent: shardId, child: child.shardId };

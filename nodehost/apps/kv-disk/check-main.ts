@@ -1,15 +1,15 @@
 /**
  * The child process that checks the pairs of a kv-disk table while the table is in use (nodehost/lmdb/live-check.ts).
  */
-import { type RecordChecker, runCheckChildProcess } from "../../lmdb/index.js";
+import { type RecordChecker, serveLmdbCheckRequests } from "../../lmdb/index.js";
 import { StateHash } from "../kv/kv-hash.js";
 import {
-  decodePair,
-  decodeTableMetadata,
+  decodeHashedValue,
+  decodeKvTableMetadata,
   fromLmdbKey,
-  METADATA_KEY,
-  PAIR_RANGE_START,
-  type TableMetadata,
+  KV_PAIR_RANGE_START_KEY,
+  KV_TABLE_METADATA_KEY,
+  type KvTableMetadata,
 } from "./pair-codec.js";
 
 /** The file name that error messages show. The parent process adds the full path. */
@@ -17,17 +17,17 @@ const FILE = "kv-disk";
 
 class PairChecker implements RecordChecker {
   readonly #hash = new StateHash();
-  #metadata: TableMetadata | undefined;
+  #metadata: KvTableMetadata | undefined;
   #pairs = 0;
 
   add(key: Buffer, value: Buffer): void {
-    if (key.equals(METADATA_KEY)) {
-      this.#metadata = decodeTableMetadata(value, FILE);
+    if (key.equals(KV_TABLE_METADATA_KEY)) {
+      this.#metadata = decodeKvTableMetadata(value, FILE);
       return;
     }
     // Check the key's prefix byte separately, because the checksum of a pair does not cover it.
-    if (key[0] !== PAIR_RANGE_START[0]) throw new Error("a key belongs to no pair");
-    const pair = decodePair(value, fromLmdbKey(key), FILE);
+    if (key[0] !== KV_PAIR_RANGE_START_KEY[0]) throw new Error("a key belongs to no pair");
+    const pair = decodeHashedValue(value, fromLmdbKey(key), FILE);
     this.#hash.add(pair.hash, pair.value.length);
     this.#pairs += 1;
   }
@@ -41,4 +41,4 @@ class PairChecker implements RecordChecker {
   }
 }
 
-await runCheckChildProcess(() => new PairChecker());
+await serveLmdbCheckRequests(() => new PairChecker());

@@ -23,20 +23,20 @@ import {
   type KvCommand,
   KvStatus,
 } from "../kv/kv-codec.js";
-import { KvDisk, kvDiskApp } from "./kv-disk.js";
+import { KvDiskStateMachine, kvDiskApp } from "./kv-disk.js";
 import { KV_DISK_KEY_BYTES_MAX } from "./pair-codec.js";
 
 const NEVER = new AbortController().signal;
 
 interface Opened {
-  readonly machine: KvDisk;
+  readonly machine: KvDiskStateMachine;
   readonly index: number;
   readonly directory: string;
 }
 
 async function opened(t: TestContext, at?: string): Promise<Opened> {
   const directory = at ?? (await tempDir());
-  const machine = new KvDisk(directory);
+  const machine = new KvDiskStateMachine(directory);
   const index = await machine.open();
   t.after(() => machine.close());
   return { machine, index, directory };
@@ -47,7 +47,7 @@ function put(key: string, value: string): Uint8Array {
 }
 
 async function apply(
-  machine: KvDisk | KvMachine,
+  machine: KvDiskStateMachine | KvMachine,
   from: number,
   cmds: readonly Uint8Array[],
 ): Promise<readonly Result[]> {
@@ -55,25 +55,25 @@ async function apply(
 }
 
 /** Writes enough keys that several layers are flushed. */
-async function fill(machine: KvDisk, from: number, count: number, value: string): Promise<void> {
+async function fill(machine: KvDiskStateMachine, from: number, count: number, value: string): Promise<void> {
   for (let at = 0; at < count; at += 100) {
     const cmds = Array.from({ length: Math.min(100, count - at) }, (_, i) => put(`key${at + i}`, `${value}${at + i}`));
     await apply(machine, from + at, cmds);
   }
 }
 
-function get(machine: KvDisk, key: string): string | undefined {
+function get(machine: KvDiskStateMachine, key: string): string | undefined {
   const { found, bytes } = decodeKvAnswer(machine.lookup(encodeKvQuery({ op: "get", key: encodeKvText(key) })));
   return found ? Buffer.from(bytes).toString() : undefined;
 }
 
-function count(machine: KvDisk, prefix: string): number {
+function count(machine: KvDiskStateMachine, prefix: string): number {
   return decodeKvNumber(
     decodeKvAnswer(machine.lookup(encodeKvQuery({ op: "count", prefix: encodeKvText(prefix) }))).bytes,
   );
 }
 
-async function saved(machine: KvDisk, prepared = machine.prepareSnapshot()): Promise<Buffer> {
+async function saved(machine: KvDiskStateMachine, prepared = machine.prepareSnapshot()): Promise<Buffer> {
   const chunks: Uint8Array[] = [];
   await machine.saveSnapshot(prepared, { write: async (bytes) => void chunks.push(new Uint8Array(bytes)) }, NEVER);
   return Buffer.concat(chunks);
@@ -334,7 +334,7 @@ test("P48: damage in a table is reported with file and key, and never returned a
   for (const [change, message] of damages) {
     const directory = await closedWith(t, 20);
     await changed(directory, change);
-    await assert.rejects(new KvDisk(directory).open(), { code: "DL_ERR_LOGDB_CORRUPT", message });
+    await assert.rejects(new KvDiskStateMachine(directory).open(), { code: "DL_ERR_LOGDB_CORRUPT", message });
   }
 });
 
@@ -361,7 +361,7 @@ test("P48: damaged pages are found before they are used, also if they may have c
   // Fields of the first meta page, such as the page size. LMDB crashes the process on such a file.
   await writeFile(file, Buffer.from(isValid).fill(0x5a, 24, 48));
   const message = /LMDB damaged: .*data\.mdb: reading it ended with/;
-  await assert.rejects(new KvDisk(image).open(), { code: "DL_ERR_LOGDB_CORRUPT", message });
+  await assert.rejects(new KvDiskStateMachine(image).open(), { code: "DL_ERR_LOGDB_CORRUPT", message });
   await writeFile(file, isValid);
   const again = await opened(t, image);
   assert.equal(get(again.machine, "key19"), "a19");
@@ -380,12 +380,12 @@ test("a directory of a later version, or with damaged metadata, is refused", asy
     const db = open<Buffer, Buffer>({ path: directory, noSubdir: false, encoding: "binary", keyEncoding: "binary" });
     await db.put(Buffer.from([0]), metadata);
     await db.close();
-    await assert.rejects(new KvDisk(directory).open(), error);
+    await assert.rejects(new KvDiskStateMachine(directory).open(), error);
   }
 });
 
 test("update applies a batch that exceeds the memory budget; only the host's partial update stops early", async (t) => {
-  const machine = new KvDisk(await tempDir());
+  const machine = new KvDiskStateMachine(await tempDir());
   machine.useHostEnv({ logger: silentLogger, now: () => 0 });
   await machine.open();
   t.after(() => machine.close());

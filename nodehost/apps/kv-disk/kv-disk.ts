@@ -9,8 +9,8 @@
  */
 import { ByteReader, ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
 import { asBytes } from "../../../shared/input/input-bytes.js";
-import { loadedPageBytes } from "../../../shared/types/change-budget.js";
-import { ESTIMATE_BYTES, REPLAY_COST_BYTES, VERIFY_CHECKSUMS } from "../../../shared/types/storage.js";
+import { estimateSnapshotRecordPageBytes } from "../../../shared/types/change-budget.js";
+import { ESTIMATE_STATE_BYTES, REPLAY_COST_BYTES, VERIFY_CHECKSUMS } from "../../../shared/types/storage.js";
 import type { App, OnDiskStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/index.js";
 import type { OnDiskStateMachineEnv, PartialBatchUpdater } from "../../rsm/state-machine.js";
 import type { KvOptions } from "../kv/kv.js";
@@ -28,11 +28,15 @@ const REPLACE_BYTES = 512 * 1024;
 
 /** The app `kv-disk`, which keeps its pairs in LMDB. */
 export function kvDiskApp(options: KvOptions = {}): App {
-  return { name: "kv-disk", kind: "onDisk", create: (_shard, _replica, place) => new KvDisk(place.dataDir, options) };
+  return {
+    name: "kv-disk",
+    kind: "onDisk",
+    create: (_shard, _replica, place) => new KvDiskStateMachine(place.dataDir, options),
+  };
 }
 
 /** The state machine of the app `kv-disk`: a key-value map in LMDB. */
-export class KvDisk implements OnDiskStateMachine {
+export class KvDiskStateMachine implements OnDiskStateMachine {
   /** @internal */
   readonly pieceBytes = FEED_BYTES;
   /** @internal */
@@ -116,7 +120,7 @@ export class KvDisk implements OnDiskStateMachine {
   }
 
   /** @internal */
-  [ESTIMATE_BYTES](): number {
+  [ESTIMATE_STATE_BYTES](): number {
     return this.#table?.usedBytes ?? 0;
   }
 
@@ -198,7 +202,7 @@ export class KvDisk implements OnDiskStateMachine {
  * still this method, and not after an application has replaced it. The method is captured when the module loads,
  * because an application may also patch the prototype.
  */
-const ORIGINAL_UPDATE = KvDisk.prototype.update;
+const ORIGINAL_UPDATE = KvDiskStateMachine.prototype.update;
 
 /** Decoded pairs that are not written yet, with copies of their values. */
 class WaitingPairs {
@@ -209,7 +213,7 @@ class WaitingPairs {
   add(key: string, value: Buffer): void {
     this.#pairs.push({ key, value: Buffer.from(value) });
     this.bytes += key.length + value.length;
-    this.pageBytes += loadedPageBytes(key.length, value.length);
+    this.pageBytes += estimateSnapshotRecordPageBytes(key.length, value.length);
   }
 
   takeAll(): readonly { readonly key: string; readonly value: Buffer }[] {

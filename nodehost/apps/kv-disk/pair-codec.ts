@@ -7,16 +7,16 @@
  */
 import { crc32 } from "../../../shared/codec/crc32.js";
 import { OpError } from "../../../shared/errors.js";
-import { extendPairHash, type PairHash, startPairHash } from "../kv/kv-hash.js";
+import { extendKeyValueHash, type KeyValueHash, startKeyValueHash } from "../kv/kv-hash.js";
 
 /** Maximum size of a key in `kv-disk`. LMDB limits the key size; see the LMDB option maxKeySize. */
 export const KV_DISK_KEY_BYTES_MAX = 1024;
 
 /** The LMDB key of the record that holds the table's log index, count and hash. */
-export const METADATA_KEY = Buffer.from([0]);
-/** The LMDB keys of all key-value pairs lie between this key and `PAIR_RANGE_END`. */
-export const PAIR_RANGE_START = Buffer.from([1]);
-export const PAIR_RANGE_END = Buffer.from([2]);
+export const KV_TABLE_METADATA_KEY = Buffer.from([0]);
+/** The LMDB keys of all key-value pairs lie between this key and `KV_PAIR_RANGE_END_KEY`. */
+export const KV_PAIR_RANGE_START_KEY = Buffer.from([1]);
+export const KV_PAIR_RANGE_END_KEY = Buffer.from([2]);
 const METADATA_VERSION = 2;
 const METADATA_BYTES = 26;
 const CRC_BYTES = 4;
@@ -26,18 +26,18 @@ const SHOWN_KEY_LENGTH = 64;
 /** The value stored under one key, with the hash of the key and the value. */
 export interface HashedValue {
   readonly value: string;
-  readonly hash: PairHash;
+  readonly hash: KeyValueHash;
 }
 
 /** The number of pairs and the sum of their hashes, at one log index. */
-export interface TableTotals {
+export interface KvTableTotals {
   readonly index: number;
   readonly count: number;
-  readonly hash: PairHash;
+  readonly hash: KeyValueHash;
 }
 
 /** The content of a table's metadata record. */
-export interface TableMetadata extends TableTotals {
+export interface KvTableMetadata extends KvTableTotals {
   /** True while a snapshot is being restored, which means that the table is incomplete. */
   readonly incomplete: boolean;
 }
@@ -53,7 +53,7 @@ export function fromLmdbKey(key: Buffer): string {
 }
 
 /** Encodes the LMDB value of a key-value pair: its hash, followed by its value. */
-export function encodePair({ a, b }: PairHash, value: Buffer): Buffer {
+export function encodeHashedValue({ a, b }: KeyValueHash, value: Buffer): Buffer {
   const bytes = Buffer.allocUnsafe(HASH_BYTES + value.length);
   bytes.writeInt32LE(a, 0);
   bytes.writeInt32LE(b, 4);
@@ -62,9 +62,9 @@ export function encodePair({ a, b }: PairHash, value: Buffer): Buffer {
 }
 
 /** Decodes the LMDB value of the key `name`, and verifies its hash. Throws DL_ERR_LOGDB_CORRUPT. */
-export function decodePair(bytes: Buffer, name: string, file: string): HashedValue {
+export function decodeHashedValue(bytes: Buffer, name: string, file: string): HashedValue {
   const value = bytes.subarray(HASH_BYTES);
-  const hash = extendPairHash(startPairHash(name), value);
+  const hash = extendKeyValueHash(startKeyValueHash(name), value);
   const isValid = bytes.length >= HASH_BYTES && bytes.readInt32LE(0) === hash.a && bytes.readInt32LE(4) === hash.b;
   if (!isValid) {
     const key = JSON.stringify(name.slice(0, SHOWN_KEY_LENGTH));
@@ -74,7 +74,7 @@ export function decodePair(bytes: Buffer, name: string, file: string): HashedVal
 }
 
 /** Encodes a table's metadata record, with its CRC. */
-export function encodeTableMetadata({ index, count, hash }: TableTotals, incomplete: boolean): Buffer {
+export function encodeKvTableMetadata({ index, count, hash }: KvTableTotals, incomplete: boolean): Buffer {
   const bytes = Buffer.alloc(METADATA_BYTES + CRC_BYTES);
   bytes.writeUInt8(METADATA_VERSION, 0);
   bytes.writeUInt8(incomplete ? 1 : 0, 1);
@@ -87,7 +87,7 @@ export function encodeTableMetadata({ index, count, hash }: TableTotals, incompl
 }
 
 /** Decodes and verifies the metadata record. Throws DL_ERR_VERSION or DL_ERR_LOGDB_CORRUPT. */
-export function decodeTableMetadata(bytes: Buffer, file: string): TableMetadata {
+export function decodeKvTableMetadata(bytes: Buffer, file: string): KvTableMetadata {
   const version = bytes[0] ?? 0;
   if (version > METADATA_VERSION)
     throw new OpError("DL_ERR_VERSION", `${file}: unsupported kv-disk format version ${version}`);

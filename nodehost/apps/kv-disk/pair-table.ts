@@ -18,24 +18,24 @@
 import type { Transaction } from "lmdb";
 import { isDiskFull } from "../../../shared/errors.js";
 import {
-  changedPageBytes,
-  type StoreBudgetAccount,
+  estimateDirtyPageBytes,
+  type UncommittedChangeAccount,
   UncommittedChangeBudget,
 } from "../../../shared/types/change-budget.js";
-import { LmdbWriter, lmdbUsedBytesOf, type OpenOptions, Prefetcher, withReadAhead } from "../../lmdb/index.js";
+import { LmdbKeyPrefetcher, LmdbWriter, lmdbUsedBytesOf, type OpenOptions, withReadAhead } from "../../lmdb/index.js";
 import type { KvReadWriter } from "../kv/kv-commands.js";
-import { extendPairHash, StateHash, startPairHash } from "../kv/kv-hash.js";
+import { extendKeyValueHash, StateHash, startKeyValueHash } from "../kv/kv-hash.js";
 import {
-  decodePair,
-  encodePair,
-  encodeTableMetadata,
+  decodeHashedValue,
+  encodeHashedValue,
+  encodeKvTableMetadata,
   fromLmdbKey,
   type HashedValue,
   KV_DISK_KEY_BYTES_MAX,
-  METADATA_KEY,
-  PAIR_RANGE_END,
-  PAIR_RANGE_START,
-  type TableTotals,
+  KV_PAIR_RANGE_END_KEY,
+  KV_PAIR_RANGE_START_KEY,
+  KV_TABLE_METADATA_KEY,
+  type KvTableTotals,
   toLmdbKey,
 } from "./pair-codec.js";
 import {
@@ -62,7 +62,7 @@ interface Layer {
   readonly pairs: Map<string, HashedValue | null>;
   bytes: number;
   /** Set when the layer is frozen. */
-  sums: TableTotals | undefined;
+  sums: KvTableTotals | undefined;
 }
 
 /** The key-value pairs of one `kv-disk` replica: those in LMDB, and the newer changes that are still in memory. */
@@ -70,8 +70,8 @@ export class KvDiskTable implements KvReadWriter {
   readonly #opened: OpenedKvTable;
   readonly #writer: LmdbWriter;
   readonly #db: KvDiskDb;
-  readonly #prefetcher: Prefetcher;
-  readonly #account: StoreBudgetAccount;
+  readonly #prefetcher: LmdbKeyPrefetcher;
+  readonly #account: UncommittedChangeAccount;
   /** `usedBytes` after the last commit. */
   #committedBytes: number;
   #layers: Layer[] = [newLayer()];
@@ -82,11 +82,11 @@ export class KvDiskTable implements KvReadWriter {
   #flushedIndex: number;
   #flushing: Promise<void> | undefined;
 
-  private constructor(opened: OpenedKvTable, account: StoreBudgetAccount) {
+  private constructor(opened: OpenedKvTable, account: UncommittedChangeAccount) {
     const { db, sums } = opened;
     this.#opened = opened;
     this.#writer = new LmdbWriter(opened.directory, opened.mark);
-    this.#prefetcher = new Prefetcher(db);
+    this.#prefetcher = new LmdbKeyPrefetcher(db);
     this.#account = account;
     this.#committedBytes = lmdbUsedBytesOf(db);
     this.#db = db;
@@ -124,7 +124,7 @@ export class KvDiskTable implements KvReadWriter {
   /** True if the changes since the last flush should be written before more are made. */
   get isFull(): boolean {
     const { pairs, bytes } = this.#activeLayer();
-    const pageBytes = changedPageBytes(pairs.size, this.#committedBytes + bytes);
+    const pageBytes = estimateDirtyPageBytes(pairs.size, this.#committedBytes + bytes);
     return (
       this.exceedsBudget(bytes + PAIR_BYTES * pairs.size, pageBytes) ||
       pairs.size >= LAYER_PAIRS_MAX ||
@@ -148,14 +148,14 @@ export class KvDiskTable implements KvReadWriter {
   }
 
   set(key: string, value: string, bytes: Uint8Array): void {
-    this.#put(key, this.get(key), { value, hash: extendPairHash(startPairHash(key), bytes) });
+    this.#put(key, this.get(key), { value, hash: extendKeyValueHash(startKeyValueHash(key), bytes) });
   }
 
   append(key: string, suffix: string, bytes: Uint8Array): void {
     const old = this.get(key);
     this.#put(key, old, {
       value: (old?.value ?? "") + suffix,
-      hash: extendPairHash(old?.hash ?? startPairHash(key), bytes),
+      hash: extendKeyValueHash(old?.hash ?? startKeyValueHash(key), bytes),
     });
   }
 
@@ -179,7 +179,7 @@ export class KvDiskTable implements KvReadWriter {
     // Truncate the start key, because LMDB rejects keys that are too long. The result stays the same, because no pair's
     // key exceeds `KV_DISK_KEY_BYTES_MAX` bytes, and the truncated key keeps one byte more than that limit.
     const start = toLmdbKey(first.slice(0, KV_DISK_KEY_BYTES_MAX + 1));
-    for (const bytes of this.#db.getKeys({ start, end: PAIR_RANGE_END })) {
+    for (const bytes of this.#db.getKeys({ start, end: KV_PAIR_RANGE_END_KEY })) {
       const key = fromLmdbKey(bytes);
       for (; (added[next] ?? key) < key; next++) yield added[next] ?? "";
       if (!newer.has(key)) yield key;
@@ -231,10 +231,10 @@ export class KvDiskTable implements KvReadWriter {
   /** Begins to replace all pairs. After a crash before `endReplace`, the next start finds an empty table. */
   async beginReplace(): Promise<void> {
     await this.#flushing?.catch(() => {});
-    const metadata = encodeTableMetadata({ index: 0, count: 0, hash: { a: 0, b: 0 } }, true);
+    const metadata = encodeKvTableMetadata({ index: 0, count: 0, hash: { a: 0, b: 0 } }, true);
     await this.#commit(() => {
       void this.#db.clearAsync();
-      void this.#db.put(METADATA_KEY, metadata);
+      void this.#db.put(KV_TABLE_METADATA_KEY, metadata);
     });
     this.#layers = [newLayer()];
     this.#index = 0;
@@ -244,9 +244,13 @@ export class KvDiskTable implements KvReadWriter {
 
   /** Adds pairs of the new state. Each key must be added only once. Resolves when the pairs are durable. */
   async replace(pairs: readonly { readonly key: string; readonly value: Buffer }[]): Promise<void> {
-    const hashed = pairs.map(({ key, value }) => ({ key, value, hash: extendPairHash(startPairHash(key), value) }));
+    const hashed = pairs.map(({ key, value }) => ({
+      key,
+      value,
+      hash: extendKeyValueHash(startKeyValueHash(key), value),
+    }));
     await this.#commit(() => {
-      for (const { key, value, hash } of hashed) void this.#db.put(toLmdbKey(key), encodePair(hash, value));
+      for (const { key, value, hash } of hashed) void this.#db.put(toLmdbKey(key), encodeHashedValue(hash, value));
     });
     for (const { hash, value } of hashed) this.#hash.add(hash, value.length);
     this.#count += hashed.length;
@@ -255,7 +259,7 @@ export class KvDiskTable implements KvReadWriter {
   async endReplace(index: number): Promise<void> {
     const sums = { index, count: this.#count, hash: this.#hash.sum };
     await this.#commit(() => {
-      void this.#db.put(METADATA_KEY, encodeTableMetadata(sums, false));
+      void this.#db.put(KV_TABLE_METADATA_KEY, encodeKvTableMetadata(sums, false));
     });
     this.#index = index;
     this.#flushedIndex = index;
@@ -295,7 +299,7 @@ export class KvDiskTable implements KvReadWriter {
   #stored(key: string): HashedValue | undefined {
     try {
       const bytes = this.#opened.get === undefined ? this.#db.get(toLmdbKey(key)) : this.#opened.get(toLmdbKey(key));
-      return bytes === undefined ? undefined : decodePair(bytes, key, this.#opened.file);
+      return bytes === undefined ? undefined : decodeHashedValue(bytes, key, this.#opened.file);
     } catch (error) {
       throw translateLmdbReadError(this.#opened.file, error);
     }
@@ -322,10 +326,10 @@ export class KvDiskTable implements KvReadWriter {
     const sums = frozen.at(-1)?.sums;
     if (sums === undefined) return;
     await this.#commit(() => {
-      void this.#db.put(METADATA_KEY, encodeTableMetadata(sums, false));
+      void this.#db.put(KV_TABLE_METADATA_KEY, encodeKvTableMetadata(sums, false));
       for (const [key, pair] of merged(frozen)) {
         if (pair === null) void this.#db.remove(toLmdbKey(key));
-        else void this.#db.put(toLmdbKey(key), encodePair(pair.hash, Buffer.from(pair.value, "latin1")));
+        else void this.#db.put(toLmdbKey(key), encodeHashedValue(pair.hash, Buffer.from(pair.value, "latin1")));
       }
     });
     // The written layers can be dropped from memory. From here on, reads find these pairs in LMDB: the `lmdb` package
@@ -378,7 +382,7 @@ export class KvDiskTableView {
   }
 
   *pairs(): Generator<{ readonly key: string; readonly value: string } | undefined> {
-    const range = { start: PAIR_RANGE_START, end: PAIR_RANGE_END, transaction: this.#transaction };
+    const range = { start: KV_PAIR_RANGE_START_KEY, end: KV_PAIR_RANGE_END_KEY, transaction: this.#transaction };
     const { db, file } = this.#table;
     let count = 0;
     try {
@@ -386,7 +390,7 @@ export class KvDiskTableView {
         const name = fromLmdbKey(key);
         this.#scanned += 1;
         if (!this.#newer.has(name)) count += 1;
-        yield this.#newer.has(name) ? undefined : { key: name, value: decodePair(value, name, file).value };
+        yield this.#newer.has(name) ? undefined : { key: name, value: decodeHashedValue(value, name, file).value };
       }
     } catch (error) {
       throw translateLmdbReadError(file, error);

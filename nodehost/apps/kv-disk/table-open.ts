@@ -11,13 +11,13 @@ import { isError } from "../../../shared/kinds.js";
 import { type CheckedLmdb, commitLmdb, type OpenOptions, openCheckedLmdb, withReadAhead } from "../../lmdb/index.js";
 import { StateHash } from "../kv/kv-hash.js";
 import {
-  decodePair,
-  decodeTableMetadata,
+  decodeHashedValue,
+  decodeKvTableMetadata,
   fromLmdbKey,
-  METADATA_KEY,
-  PAIR_RANGE_END,
-  PAIR_RANGE_START,
-  type TableTotals,
+  KV_PAIR_RANGE_END_KEY,
+  KV_PAIR_RANGE_START_KEY,
+  KV_TABLE_METADATA_KEY,
+  type KvTableTotals,
 } from "./pair-codec.js";
 
 /** Number of bytes that are hashed before yielding to the event loop. */
@@ -38,7 +38,7 @@ export interface OpenedKvTable extends Pick<CheckedLmdb, "check" | "get" | "mark
   readonly directory: string;
   /** File name for error messages. */
   readonly file: string;
-  readonly sums: TableTotals;
+  readonly sums: KvTableTotals;
   close(): Promise<void>;
 }
 
@@ -58,14 +58,14 @@ export function openKvTable(directory: string, options?: OpenOptions): Promise<O
 async function readTable(
   { db, directory, file }: Pick<OpenedKvTable, "db" | "directory" | "file">,
   sumUp: boolean,
-): Promise<TableTotals> {
-  const found = db.get(METADATA_KEY);
+): Promise<KvTableTotals> {
+  const found = db.get(KV_TABLE_METADATA_KEY);
   const nothing = { index: 0, count: 0, hash: { a: 0, b: 0 } };
   if (found === undefined) {
     for (const _ of db.getKeys({ limit: 1 })) throw corruptFileError(file, "the kv-disk metadata record is missing");
     return nothing;
   }
-  const metadata = decodeTableMetadata(found, file);
+  const metadata = decodeKvTableMetadata(found, file);
   if (metadata.incomplete) {
     await commitLmdb(directory, () => db.clearAsync());
     return nothing;
@@ -76,15 +76,15 @@ async function readTable(
 
 async function checkSums(
   db: KvDiskDb,
-  { count, hash }: TableTotals,
+  { count, hash }: KvTableTotals,
   file: string,
   pass: (pairs: number) => unknown,
 ): Promise<void> {
   const sum = new StateHash();
   let pairs = 0;
   let bytes = 0;
-  for (const { key, value } of db.getRange({ start: PAIR_RANGE_START, end: PAIR_RANGE_END })) {
-    const pair = decodePair(value, fromLmdbKey(key), file);
+  for (const { key, value } of db.getRange({ start: KV_PAIR_RANGE_START_KEY, end: KV_PAIR_RANGE_END_KEY })) {
+    const pair = decodeHashedValue(value, fromLmdbKey(key), file);
     sum.add(pair.hash, pair.value.length);
     pairs += 1;
     bytes += value.length;

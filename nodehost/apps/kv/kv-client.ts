@@ -1,7 +1,7 @@
 /** A client for the keys of one shard of the apps `kv` or `kv-disk`. Strings are encoded as UTF-8. */
 
 import { OpError } from "../../../shared/errors.js";
-import { type BytesInput, inputBytes } from "../../../shared/input/input-bytes.js";
+import { type BytesInput, inputToBytes } from "../../../shared/input/input-bytes.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import {
   decodeKvAnswer,
@@ -107,7 +107,7 @@ export class KvClient {
 
   /** Sets the value, whether or not the key exists. */
   async put(key: BytesInput, value: BytesInput, options?: CallOptions): Promise<void> {
-    await this.#write({ op: "put", key: keyBytes(key), value: inputBytes(value, "value") }, options);
+    await this.#write({ op: "put", key: keyBytes(key), value: inputToBytes(value, "value") }, options);
   }
 
   /** Returns false if the key did not exist. */
@@ -117,7 +117,7 @@ export class KvClient {
 
   /** Resolves to the new length of the value. A missing key counts as empty. */
   async append(key: BytesInput, value: BytesInput, options?: CallOptions): Promise<number> {
-    const command = { op: "append", key: keyBytes(key), value: inputBytes(value, "value") } as const;
+    const command = { op: "append", key: keyBytes(key), value: inputToBytes(value, "value") } as const;
     return decodeKvNumber((await this.#write(command, options)).data);
   }
 
@@ -131,14 +131,14 @@ export class KvClient {
     value: BytesInput,
     options?: CallOptions,
   ): Promise<boolean> {
-    const wanted = expected === undefined ? undefined : inputBytes(expected, "expected");
-    const command = { op: "compareAndSet", key: keyBytes(key), expected: wanted, value: inputBytes(value, "value") };
+    const wanted = expected === undefined ? undefined : inputToBytes(expected, "expected");
+    const command = { op: "compareAndSet", key: keyBytes(key), expected: wanted, value: inputToBytes(value, "value") };
     return (await this.#write(command as KvCommand, options)).value === KvStatus.Ok;
   }
 
   /** Returns the number of keys. With a prefix, counting takes time proportional to the number of matching keys. */
   async count(prefix: BytesInput = "", options?: CallOptions): Promise<number> {
-    const answer = await this.#read({ op: "count", prefix: inputBytes(prefix, "prefix") }, options);
+    const answer = await this.#read({ op: "count", prefix: inputToBytes(prefix, "prefix") }, options);
     return decodeKvNumber(decodeKvAnswer(answer).bytes);
   }
 
@@ -154,7 +154,7 @@ export class KvClient {
       const what = `limit is ${limit}, expected a number from 1 to ${KV_PAGE_KEYS_MAX}`;
       throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
     }
-    const range = { prefix: keyBytes(prefix), first: inputBytes(first, "first") };
+    const range = { prefix: keyBytes(prefix), first: inputToBytes(first, "first") };
     const answer = decodeKvAnswer(await this.#read({ op: "list", ...range, limit, values: true }, call));
     const page = decodeKvPage(answer.bytes);
     const entries = page.pairs.map(({ key, value }) => ({ key, value: value ?? new Uint8Array(0) }));
@@ -197,7 +197,7 @@ function notKv(shardId: ShardId): never {
 
 /** Converts a key to bytes, and checks its length. Throws DL_ERR_INVALID_ARGUMENT or DL_ERR_PAYLOAD_TOO_BIG. */
 function keyBytes(key: BytesInput): Uint8Array {
-  const bytes = inputBytes(key, "key");
+  const bytes = inputToBytes(key, "key");
   if (bytes.length <= KV_KEY_BYTES_MAX) return bytes;
   const what = `the key is too long: ${bytes.length} bytes, at most ${KV_KEY_BYTES_MAX}`;
   throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", what, { outcome: "rejected" });

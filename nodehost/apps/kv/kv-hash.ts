@@ -9,15 +9,15 @@
 import { hex32, mix32 } from "../../../shared/codec/mix.js";
 
 /** The two running hashes of one pair. They are int32, which the JavaScript engine stores as small integers. */
-export interface PairHash {
+export interface KeyValueHash {
   readonly a: number;
   readonly b: number;
 }
 
-const START: PairHash = { a: 0x811c9dc5 | 0, b: 0x9747b28c | 0 };
+const START: KeyValueHash = { a: 0x811c9dc5 | 0, b: 0x9747b28c | 0 };
 
 /** Returns the hash of a pair with this key and an empty value. `key` has one byte per character. */
-export function startPairHash(key: string): PairHash {
+export function startKeyValueHash(key: string): KeyValueHash {
   let { a, b } = START;
   for (let i = 0; i < key.length; i++) {
     const byte = key.charCodeAt(i);
@@ -30,7 +30,7 @@ export function startPairHash(key: string): PairHash {
 }
 
 /** Returns the hash of a pair after the bytes `value` have been appended to its value. */
-export function extendPairHash(hash: PairHash, value: Uint8Array): PairHash {
+export function extendKeyValueHash(hash: KeyValueHash, value: Uint8Array): KeyValueHash {
   let { a, b } = hash;
   for (let i = 0; i < value.length; i++) {
     const byte = value[i] ?? 0;
@@ -47,21 +47,21 @@ export class StateHash {
   #b: number;
 
   /** `sum` is the sum of the hashes of the pairs that exist already. */
-  constructor(sum: PairHash = { a: 0, b: 0 }) {
+  constructor(sum: KeyValueHash = { a: 0, b: 0 }) {
     this.#a = sum.a;
     this.#b = sum.b;
   }
 
-  get sum(): PairHash {
+  get sum(): KeyValueHash {
     return { a: this.#a, b: this.#b };
   }
 
-  add(pair: PairHash, valueLength: number): void {
+  add(pair: KeyValueHash, valueLength: number): void {
     this.#a = (this.#a + mix32(pair.a ^ valueLength)) | 0;
     this.#b = (this.#b + mix32(pair.b + Math.imul(pair.a, 0x27d4eb2d))) | 0;
   }
 
-  remove(pair: PairHash, valueLength: number): void {
+  remove(pair: KeyValueHash, valueLength: number): void {
     this.#a = (this.#a - mix32(pair.a ^ valueLength)) | 0;
     this.#b = (this.#b - mix32(pair.b + Math.imul(pair.a, 0x27d4eb2d))) | 0;
   }

@@ -10,17 +10,17 @@
  */
 import { assert } from "../../../shared/assert.js";
 import { SortedKeys } from "../../../shared/sorted-keys.js";
-import { type MemoryUse, wastedPageBytes } from "../../../shared/types/heap.js";
-import { extendPairHash, type PairHash, StateHash, startPairHash } from "./kv-hash.js";
+import { heapPageGapBytesPerValue, type MemoryUse } from "../../../shared/types/heap.js";
+import { extendKeyValueHash, type KeyValueHash, StateHash, startKeyValueHash } from "./kv-hash.js";
 
 /** One key and its value in a `KvStore`. */
 export interface KvPair {
   readonly key: string;
   readonly value: string;
-  readonly hash: PairHash;
+  readonly hash: KeyValueHash;
   /**
-   * Snapshots read the store through numbered views (`KvView`). This is the number of the last view that has returned
-   * this pair, with its current or an earlier value. A key that is deleted and added again is a new pair.
+   * Snapshots read the store through numbered views (`KvStoreView`). This is the number of the last view that has
+   * returned this pair, with its current or an earlier value. A key that is deleted and added again is a new pair.
    */
   seenBy: number;
 }
@@ -39,7 +39,7 @@ export class KvStore {
   #characters = 0;
   #gapBytes = 0;
   #views = 0;
-  #view: KvView | undefined;
+  #view: KvStoreView | undefined;
 
   get size(): number {
     return this.#pairs.size;
@@ -66,13 +66,13 @@ export class KvStore {
   }
 
   set(key: string, value: string, bytes: Uint8Array): void {
-    this.#put({ key, value, hash: extendPairHash(startPairHash(key), bytes), seenBy: 0 });
+    this.#put({ key, value, hash: extendKeyValueHash(startKeyValueHash(key), bytes), seenBy: 0 });
   }
 
   append(key: string, suffix: string, bytes: Uint8Array): number {
     const old = this.#pairs.get(key);
     const value = old === undefined ? suffix : old.value + suffix;
-    this.#put({ key, value, hash: extendPairHash(old?.hash ?? startPairHash(key), bytes), seenBy: 0 });
+    this.#put({ key, value, hash: extendKeyValueHash(old?.hash ?? startKeyValueHash(key), bytes), seenBy: 0 });
     return value.length;
   }
 
@@ -82,24 +82,24 @@ export class KvStore {
     this.#view?.keep(key, old);
     this.#pairs.delete(key);
     this.#characters -= key.length + old.value.length;
-    this.#gapBytes -= wastedPageBytes(old.value.length);
+    this.#gapBytes -= heapPageGapBytesPerValue(old.value.length);
     this.#order.delete(key);
     this.#hash.remove(old.hash, old.value.length);
     return true;
   }
 
   /** Opens a view of the current state. Only one can be open: an older one becomes invalid. */
-  openView(): KvView {
+  openView(): KvStoreView {
     this.#views += 1;
-    this.#view = new KvView(this.#views, this.#pairs, this.hash());
+    this.#view = new KvStoreView(this.#views, this.#pairs, this.hash());
     return this.#view;
   }
 
-  closeView(view: KvView): void {
+  closeView(view: KvStoreView): void {
     if (this.#view === view) this.#view = undefined;
   }
 
-  isOpen(view: KvView): boolean {
+  isOpen(view: KvStoreView): boolean {
     return this.#view === view;
   }
 
@@ -112,13 +112,13 @@ export class KvStore {
     this.#view?.keep(pair.key, old);
     this.#pairs.set(pair.key, pair);
     this.#characters += pair.value.length - (old === undefined ? -pair.key.length : old.value.length);
-    this.#gapBytes += wastedPageBytes(pair.value.length) - wastedPageBytes(old?.value.length ?? 0);
+    this.#gapBytes += heapPageGapBytesPerValue(pair.value.length) - heapPageGapBytesPerValue(old?.value.length ?? 0);
     this.#hash.add(pair.hash, pair.value.length);
   }
 }
 
 /** A point-in-time view of a `KvStore`, from which a snapshot is written. */
-export class KvView {
+export class KvStoreView {
   readonly count: number;
   readonly hash: string;
   readonly #number: number;

@@ -12,7 +12,7 @@ import type { App, ConcurrentStateMachine, Result, SmEntry, SnapshotSink, Snapsh
 import { decodeKvCommand } from "./kv-codec.js";
 import { answerKvQuery, applyKvCommand, bytesToLatin1 } from "./kv-commands.js";
 import { KV_SNAPSHOT_BATCH_BYTES, readKvSnapshot, writeKvSnapshot } from "./kv-snapshot.js";
-import { KvStore, KvView } from "./kv-store.js";
+import { KvStore, KvStoreView } from "./kv-store.js";
 
 /** Options of the state machines of `kv` and `kv-disk`. */
 export interface KvOptions {
@@ -49,12 +49,12 @@ export class KvMachine implements ConcurrentStateMachine {
     return answerKvQuery(this.#store, query);
   }
 
-  prepareSnapshot(): KvView {
+  prepareSnapshot(): KvStoreView {
     return this.#store.openView();
   }
 
   async saveSnapshot(prepared: unknown, sink: SnapshotSink, signal: AbortSignal): Promise<void> {
-    if (!(prepared instanceof KvView)) throw new TypeError("kv: this was not prepared by prepareSnapshot");
+    if (!(prepared instanceof KvStoreView)) throw new TypeError("kv: this was not prepared by prepareSnapshot");
     const store = this.#store;
     try {
       const { giveWay } = this.#options;

@@ -9,10 +9,10 @@
  */
 import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
 import type { StateMachineCorruption } from "../../rsm/index.js";
-import { PROGRESS_ANSWER_TTL_MS, type VoterProgress } from "./diagnosis.js";
+import { VOTER_APPLY_PROGRESS_TTL_MS, type VoterApplyProgress } from "./diagnosis.js";
 
 /** Tracks the healthy voters on behalf of one damaged replica. All times exclude stalls of this process. */
-export class DamagedReplicaTracker {
+export class HealthyVoterTracker {
   readonly #openedMs: TimeMs;
   readonly #healthy = new Map<ReplicaId, { readonly mayLead: boolean; readonly atMs: TimeMs }>();
   /** This replica's applied index at the last poll. */
@@ -29,16 +29,17 @@ export class DamagedReplicaTracker {
     this.#appliedBefore = applied;
   }
 
-  onAnswer(from: ReplicaId, { applied, mayLead }: VoterProgress, nowMs: TimeMs): void {
+  onAnswer(from: ReplicaId, { applied, mayLead }: VoterApplyProgress, nowMs: TimeMs): void {
     if (applied >= this.#appliedBefore) this.#healthy.set(from, { mayLead, atMs: nowMs });
   }
 
   poll(damage: StateMachineCorruption, applied: Index, nowMs: TimeMs): void {
     this.#appliedBefore = this.#applied;
     this.#applied = applied;
-    for (const [id, { atMs }] of this.#healthy) if (nowMs - atMs > PROGRESS_ANSWER_TTL_MS) this.#healthy.delete(id);
+    for (const [id, { atMs }] of this.#healthy)
+      if (nowMs - atMs > VOTER_APPLY_PROGRESS_TTL_MS) this.#healthy.delete(id);
     if (this.#healthy.size > 0) damage.verdict = "yields";
-    else if (nowMs - this.#openedMs > PROGRESS_ANSWER_TTL_MS) damage.verdict = "servesOn";
+    else if (nowMs - this.#openedMs > VOTER_APPLY_PROGRESS_TTL_MS) damage.verdict = "servesOn";
   }
 
   /** Returns the healthy voters that are willing to lead, or all healthy voters if none is willing. */

@@ -34,10 +34,10 @@ const SLOW_FACTOR = 4;
  */
 const SLOW_FORGET_MS = 10_000;
 /** Another voter's answer to a progress query counts as evidence for this long. */
-export const PROGRESS_ANSWER_TTL_MS = 3_000;
+export const VOTER_APPLY_PROGRESS_TTL_MS = 3_000;
 
 /** Another voter's answer to a query about its progress in applying entries. */
-export interface VoterProgress {
+export interface VoterApplyProgress {
   readonly applied: Index;
   readonly delayMs: number;
   readonly mayLead: boolean;
@@ -78,9 +78,9 @@ export class ApplyDiagnosis {
   #isSlow = false;
   /** This replica's delay at the previous `update`, which is when the other voters were last asked for their delays. */
   #askedDelayMs = 0;
-  #voters: Map<ReplicaId, VoterProgress & { readonly atMs: TimeMs }> | undefined;
+  #voters: Map<ReplicaId, VoterApplyProgress & { readonly atMs: TimeMs }> | undefined;
 
-  onAnswer(from: ReplicaId, progress: VoterProgress, nowMs: TimeMs): void {
+  onAnswer(from: ReplicaId, progress: VoterApplyProgress, nowMs: TimeMs): void {
     this.#voters ??= new Map();
     this.#voters.set(from, { ...progress, atMs: nowMs });
     if (progress.applied >= this.#lastIndex) this.#overtakenMs ??= nowMs;
@@ -94,7 +94,7 @@ export class ApplyDiagnosis {
     this.#applied = applied;
     this.#lastIndex = symptoms.lastIndex;
     for (const [id, { atMs }] of this.#voters ?? [])
-      if (nowMs - atMs > PROGRESS_ANSWER_TTL_MS) this.#voters?.delete(id);
+      if (nowMs - atMs > VOTER_APPLY_PROGRESS_TTL_MS) this.#voters?.delete(id);
     this.#isSlow = this.#isSlow ? this.#staysSlow(symptoms) : this.#becomesSlow(symptoms);
     this.#askedDelayMs = symptoms.delayMs;
     const isStalled = this.#overtakenMs !== undefined && nowMs - this.#overtakenMs >= APPLY_STALLED_AFTER_MS;
@@ -109,7 +109,7 @@ export class ApplyDiagnosis {
    * stalled and none of the better voters is willing, returns all the better voters.
    */
   successors({ lastIndex, delayMs }: ApplyMeasurements): ReplicaId[] {
-    const isBetter = (voter: VoterProgress): boolean =>
+    const isBetter = (voter: VoterApplyProgress): boolean =>
       this.kind === "slow" ? SLOW_FACTOR * voter.delayMs <= delayMs : voter.applied >= lastIndex;
     const better = [...(this.#voters ?? [])].filter(([, voter]) => isBetter(voter));
     const willing = better.filter(([, { mayLead }]) => mayLead);
@@ -139,7 +139,7 @@ export class ApplyDiagnosis {
     return this.#someVoter((voter) => (SLOW_FACTOR / 2) * voter.delayMs <= delayMs);
   }
 
-  #someVoter(test: (voter: VoterProgress) => boolean): boolean {
+  #someVoter(test: (voter: VoterApplyProgress) => boolean): boolean {
     return [...(this.#voters?.values() ?? [])].some(test);
   }
 }

@@ -7,10 +7,10 @@
  * all hosts there is no such voter, so the election is not delayed.
  */
 import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
-import { PROGRESS_ANSWER_TTL_MS, type VoterProgress } from "./diagnosis.js";
+import { VOTER_APPLY_PROGRESS_TTL_MS, type VoterApplyProgress } from "./diagnosis.js";
 
 /** Tracks the voters that could lead instead of one replica that is not ready to lead. */
-export class UnreadyReplicaTracker {
+export class WillingSuccessorTracker {
   /** The voters that are willing to lead, with the time of their last answer. */
   readonly #willing = new Map<ReplicaId, TimeMs>();
   /** This replica's applied index at the last poll. */
@@ -27,7 +27,7 @@ export class UnreadyReplicaTracker {
   }
 
   /** Records a voter's answer to a progress query. A voter that is not ready itself answers with `mayLead` false. */
-  onAnswer(from: ReplicaId, { applied, mayLead }: VoterProgress, nowMs: TimeMs): void {
+  onAnswer(from: ReplicaId, { applied, mayLead }: VoterApplyProgress, nowMs: TimeMs): void {
     if (mayLead && applied >= this.#appliedBefore) this.#willing.set(from, nowMs);
     else this.#willing.delete(from);
   }
@@ -36,7 +36,7 @@ export class UnreadyReplicaTracker {
   poll(applied: Index, nowMs: TimeMs): ReplicaId[] {
     this.#appliedBefore = this.#applied;
     this.#applied = applied;
-    for (const [id, atMs] of this.#willing) if (nowMs - atMs > PROGRESS_ANSWER_TTL_MS) this.#willing.delete(id);
+    for (const [id, atMs] of this.#willing) if (nowMs - atMs > VOTER_APPLY_PROGRESS_TTL_MS) this.#willing.delete(id);
     return [...this.#willing.keys()];
   }
 }

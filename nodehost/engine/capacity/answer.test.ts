@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { SHORTAGE_POLICIES } from "./answer.js";
+import { CAPACITY_SHORTAGE_POLICIES } from "./answer.js";
 
 test("the shortages have the documented rows, in the documented order", () => {
   const page = readFileSync("docs/internals/architecture.md", "utf8");
@@ -14,5 +14,5 @@ test("the shortages have the documented rows, in the documented order", () => {
       const [name = "", cause, objects, others, handover, takes] = line.split(/ ?\| ?/).slice(1);
       return [name.split("`")[1], { cause, objects, others, handover, takesEntries: takes === "yes" }];
     });
-  assert.deepEqual(Object.entries(SHORTAGE_POLICIES), rows);
+  assert.deepEqual(Object.entries(CAPACITY_SHORTAGE_POLICIES), rows);
 });

@@ -7,7 +7,7 @@
  * one exception. If another shortage limits objects to deletions, objects may delete regardless of the log's length,
  * because deleting is what ends that shortage.
  */
-import type { AcceptedWrites, WriteRefusalCause } from "../../../shared/types/capacity.js";
+import type { AcceptedWriteKinds, WriteRefusalCause } from "../../../shared/types/capacity.js";
 
 /**
  * Who makes a write. "objects" are replicated objects, which can tell deletions from other writes even on a full disk.
@@ -24,14 +24,14 @@ export type WriterKind = "objects" | "others";
  */
 export type HandoverPolicy = "never" | "atOnce" | "paced";
 
-interface Row extends Record<WriterKind, AcceptedWrites> {
+interface Row extends Record<WriterKind, AcceptedWriteKinds> {
   readonly cause: WriteRefusalCause;
   readonly handover: HandoverPolicy;
   /** True if the replica accepts entries from a leader on another host, and false if it drops them. */
   readonly takesEntries: boolean;
 }
 
-type Cells = [WriteRefusalCause, AcceptedWrites, AcceptedWrites, HandoverPolicy, boolean];
+type Cells = [WriteRefusalCause, AcceptedWriteKinds, AcceptedWriteKinds, HandoverPolicy, boolean];
 
 function row([cause, objects, others, handover, takesEntries]: Cells): Row {
   return { cause, objects, others, handover, takesEntries };
@@ -39,7 +39,7 @@ function row([cause, objects, others, handover, takesEntries]: Cells): Row {
 
 /** For each shortage of disk, log or memory: which writes a replica still accepts, and whether its leadership moves. */
 // biome-ignore format: the columns are aligned
-export const SHORTAGE_POLICIES = {
+export const CAPACITY_SHORTAGE_POLICIES = {
   //                     cause     objects      others       handover  takes entries
   // The host's log is long, and the replica keeps more than its share of it (`overfillsLog`: far more).
   fillsLog:         row(["log",    "nothing",   "nothing",   "never",  true]),
@@ -62,11 +62,13 @@ export const SHORTAGE_POLICIES = {
   stateStuck:       row(["disk",   "nothing",   "nothing",   "atOnce", true]),
 } as const;
 
-/** A kind of shortage of disk, log or memory: the name of a row of `SHORTAGE_POLICIES`. */
-export type Shortage = keyof typeof SHORTAGE_POLICIES;
+/** A kind of shortage of disk, log or memory: the name of a row of `CAPACITY_SHORTAGE_POLICIES`. */
+export type CapacityShortage = keyof typeof CAPACITY_SHORTAGE_POLICIES;
 
-/** Which writes are accepted. `shortage` names the row of `SHORTAGE_POLICIES` that restricts them. */
-type Verdict = { readonly accepts: "all" } | { readonly accepts: "deletions" | "nothing"; readonly shortage: Shortage };
+/** Which writes are accepted. `shortage` names the row of `CAPACITY_SHORTAGE_POLICIES` that restricts them. */
+type Verdict =
+  | { readonly accepts: "all" }
+  | { readonly accepts: "deletions" | "nothing"; readonly shortage: CapacityShortage };
 
 /**
  * The decision for one replica: which writes it accepts, whether it transfers its leadership, and whether it takes
@@ -75,20 +77,24 @@ type Verdict = { readonly accepts: "all" } | { readonly accepts: "deletions" | "
 export type Answer = Verdict & Pick<Row, "handover" | "takesEntries">;
 
 const ACCEPTS_ALL: Answer = { accepts: "all", handover: "never", takesEntries: true };
-const ORDER = Object.keys(SHORTAGE_POLICIES) as Shortage[];
+const ORDER = Object.keys(CAPACITY_SHORTAGE_POLICIES) as CapacityShortage[];
 
 /**
- * Combines the rows of `SHORTAGE_POLICIES` that apply to a replica into one decision. `hasRefused` is true if the
- * replica has refused an object write since its disk became full.
+ * Combines the rows of `CAPACITY_SHORTAGE_POLICIES` that apply to a replica into one decision. `hasRefused` is true if
+ * the replica has refused an object write since its disk became full.
  */
-export function decideShortagePolicy(shortages: readonly Shortage[], writer: WriterKind, hasRefused: boolean): Answer {
+export function decideShortagePolicy(
+  shortages: readonly CapacityShortage[],
+  writer: WriterKind,
+  hasRefused: boolean,
+): Answer {
   if (shortages.length === 0) return ACCEPTS_ALL;
   const present = ORDER.filter((shortage) => shortages.includes(shortage));
-  const rows = present.map((shortage) => SHORTAGE_POLICIES[shortage]);
-  const serious = present.filter((shortage) => SHORTAGE_POLICIES[shortage].cause !== "log");
+  const rows = present.map((shortage) => CAPACITY_SHORTAGE_POLICIES[shortage]);
+  const serious = present.filter((shortage) => CAPACITY_SHORTAGE_POLICIES[shortage].cause !== "log");
   const deciding = writer === "objects" && serious.length > 0 ? serious : present;
   const verdictOf = (accepts: "deletions" | "nothing"): Verdict | undefined => {
-    const shortage = deciding.find((one) => SHORTAGE_POLICIES[one][writer] === accepts);
+    const shortage = deciding.find((one) => CAPACITY_SHORTAGE_POLICIES[one][writer] === accepts);
     return shortage && { accepts, shortage };
   };
   const has = (handover: HandoverPolicy): boolean => rows.some((one) => one.handover === handover);

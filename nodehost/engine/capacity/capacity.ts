@@ -15,19 +15,25 @@ import {
   type DeletionAwareStateMachine,
   HAS_FREE_PAGES,
   IS_DELETE_ONLY_COMMAND,
-  type ShardCapacity,
+  type ShardWriteAdmission,
   type WriteRefusal,
 } from "../../../shared/types/capacity.js";
-import type { DiskReserveState, DiskState } from "../../../shared/types/disk-state.js";
+import type { DiskReserveState, DiskSpaceState } from "../../../shared/types/disk-state.js";
 import type { ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { RequestState } from "../requests/requests.js";
-import { type Answer, decideShortagePolicy, SHORTAGE_POLICIES, type Shortage, type WriterKind } from "./answer.js";
+import {
+  type Answer,
+  CAPACITY_SHORTAGE_POLICIES,
+  type CapacityShortage,
+  decideShortagePolicy,
+  type WriterKind,
+} from "./answer.js";
 import { HeapMonitor } from "./heap-monitor.js";
-import { LogMonitor } from "./log-monitor.js";
+import { LogSizeMonitor } from "./log-monitor.js";
 import { LogShrinker } from "./log-shrinker.js";
-import type { CapacityParts, CapacityReplica } from "./ports.js";
+import type { CapacityGuardParts, CapacityGuardReplica } from "./ports.js";
 import { SnapshotSpaceGuard } from "./snapshot-space.js";
-import { WriteBudget } from "./write-budget.js";
+import { InFlightWriteBudget } from "./write-budget.js";
 
 /**
  * The pause, in election timeouts, between two attempts to transfer the leadership of a shard that accepts only
@@ -47,9 +53,9 @@ export class CapacityGuard {
   readonly heap: HeapMonitor;
   readonly copies: SnapshotSpaceGuard;
   readonly shrinker: LogShrinker;
-  readonly writes: WriteBudget;
-  readonly #parts: CapacityParts;
-  readonly #log: LogMonitor;
+  readonly writes: InFlightWriteBudget;
+  readonly #parts: CapacityGuardParts;
+  readonly #log: LogSizeMonitor;
   readonly #diskGauge: Gauge;
   readonly #held: Counter;
   #wasDiskFull = false;
@@ -58,17 +64,17 @@ export class CapacityGuard {
    * The replicas that have refused an object write since the disk became full, each with the earliest time for its next
    * attempt to transfer its leadership.
    */
-  readonly #refusing = new Map<CapacityReplica, TimeMs>();
+  readonly #refusing = new Map<CapacityGuardReplica, TimeMs>();
   /** The last "only deletions" error. It is reused, because every waiting task asks for it repeatedly. */
   #onlyDeletions: { readonly shardId: ShardId; readonly error: OpError } | undefined;
 
-  constructor(parts: CapacityParts) {
+  constructor(parts: CapacityGuardParts) {
     const { env, logDb, replicas } = parts;
     this.#parts = parts;
     this.heap = new HeapMonitor(parts);
-    this.writes = new WriteBudget(this.heap);
+    this.writes = new InFlightWriteBudget(this.heap);
     this.copies = new SnapshotSpaceGuard(parts.giveUp);
-    this.#log = new LogMonitor({
+    this.#log = new LogSizeMonitor({
       logDb,
       logger: env.logger,
       now: env.now,
@@ -90,7 +96,7 @@ export class CapacityGuard {
   }
 
   /** Called after each poll of the disk. */
-  setDisk(state: DiskState): void {
+  setDisk(state: DiskSpaceState): void {
     if (state.reserve === "whole" && this.#reserve !== "whole") this.#refusing.clear();
     this.#reserve = state.reserve;
     for (const replica of this.#refusing.keys()) {
@@ -108,13 +114,13 @@ export class CapacityGuard {
     this.writes.wake();
   }
 
-  answerOf(replica: CapacityReplica, writer = writerKindOf(replica)): Answer {
+  answerOf(replica: CapacityGuardReplica, writer = writerKindOf(replica)): Answer {
     const shortages = this.#shortagesOf(replica);
     return decideShortagePolicy(shortages, writer, shortages.length > 0 && this.#refusing.has(replica));
   }
 
   /** Returns the interface through which the objects of a running replica ask whether they may write. */
-  of(shardId: ShardId): ShardCapacity {
+  of(shardId: ShardId): ShardWriteAdmission {
     const replica = defined(this.#parts.replicas.get(shardId), `the replica of shard ${shardId}`);
     return {
       accepts: () => this.answerOf(replica).accepts,
@@ -127,22 +133,22 @@ export class CapacityGuard {
   }
 
   /** Describes which writes the replica refuses and why, for reports. Undefined if it accepts all writes. */
-  refusalOf(replica: CapacityReplica): WriteRefusal | undefined {
+  refusalOf(replica: CapacityGuardReplica): WriteRefusal | undefined {
     const answer = this.answerOf(replica);
     if (answer.accepts === "all") return undefined;
     const { accepts, shortage, takesEntries } = answer;
-    const { cause } = SHORTAGE_POLICIES[shortage];
+    const { cause } = CAPACITY_SHORTAGE_POLICIES[shortage];
     return { accepts, cause, peerId: cause === "heap" ? (this.heap.fullOf(replica)?.peerId ?? "") : "", takesEntries };
   }
 
   /** Why the replica keeps the log from shrinking; empty if it does not. */
-  whyLogGrows(replica: CapacityReplica): string {
+  whyLogGrows(replica: CapacityGuardReplica): string {
     return this.#log.why(replica);
   }
 
   /** The error for a request, or undefined if it may be proposed. */
   check(
-    replica: CapacityReplica,
+    replica: CapacityGuardReplica,
     request: RequestState,
     type: EntryType,
     commands: readonly Uint8Array[],
@@ -160,7 +166,7 @@ export class CapacityGuard {
    * of replicated objects never wait here, because they have already checked the budget with `hasRoom`. Writes of
    * custom state machines are not counted.
    */
-  reserve(replica: CapacityReplica, request: RequestState, bytes: number): boolean {
+  reserve(replica: CapacityGuardReplica, request: RequestState, bytes: number): boolean {
     if (machineOf(replica)[IS_DELETE_ONLY_COMMAND] === undefined) {
       this.writes.requeue(replica);
       return true;
@@ -173,11 +179,11 @@ export class CapacityGuard {
   /**
    * True if `check` and `reserve` would accept every command of this replica, and would not have to count the command.
    */
-  isUnlimited(replica: CapacityReplica): boolean {
+  isUnlimited(replica: CapacityGuardReplica): boolean {
     return machineOf(replica)[IS_DELETE_ONLY_COMMAND] === undefined && this.#shortagesOf(replica).length === 0;
   }
 
-  #hasRoom(replica: CapacityReplica, bytes: number): boolean {
+  #hasRoom(replica: CapacityGuardReplica, bytes: number): boolean {
     const hasRoom = this.writes.hasRoom(replica, bytes);
     if (!hasRoom) this.#held.add(1);
     return hasRoom;
@@ -188,10 +194,10 @@ export class CapacityGuard {
    * transfer its leadership to a voter with free space. While deletions are accepted, `HANDOVER_PAUSE` limits how often
    * it tries.
    */
-  #refuse(replica: CapacityReplica, answer: Answer): OpError {
+  #refuse(replica: CapacityGuardReplica, answer: Answer): OpError {
     const { env, handovers } = this.#parts;
     assert(answer.accepts !== "all", "a refused write has a shortage");
-    if (answer.accepts === "nothing" || SHORTAGE_POLICIES[answer.shortage].cause !== "disk") {
+    if (answer.accepts === "nothing" || CAPACITY_SHORTAGE_POLICIES[answer.shortage].cause !== "disk") {
       if (answer.accepts === "nothing" && answer.handover !== "never") handovers.begin(replica);
       return this.#errorOf(replica, answer.shortage);
     }
@@ -218,7 +224,7 @@ export class CapacityGuard {
   /**
    * Lists the replica's current shortages. Runs for every proposal, so it allocates nothing while there is no shortage.
    */
-  #shortagesOf(replica: CapacityReplica): readonly Shortage[] {
+  #shortagesOf(replica: CapacityGuardReplica): readonly CapacityShortage[] {
     let shortages = this.#log.shortagesOf(replica);
     const { room } = this.#parts.wal;
     if (room !== "ample") shortages = pushOrCreate(shortages, room === "none" ? "logFull" : "logShort");
@@ -228,12 +234,12 @@ export class CapacityGuard {
     return full === undefined ? shortages : pushOrCreate(shortages, full.limit === "heap" ? "heapFull" : "memoryFull");
   }
 
-  #needsReserve(replica: CapacityReplica): boolean {
+  #needsReserve(replica: CapacityGuardReplica): boolean {
     const hasFreePages = machineOf(replica)[HAS_FREE_PAGES]?.();
     return hasFreePages !== undefined && (this.#reserve === "low" || !hasFreePages);
   }
 
-  #errorOf(replica: CapacityReplica, shortage: Shortage): OpError {
+  #errorOf(replica: CapacityGuardReplica, shortage: CapacityShortage): OpError {
     switch (shortage) {
       case "fillsLog":
       case "overfillsLog":
@@ -249,7 +255,7 @@ export class CapacityGuard {
     }
   }
 
-  #onlyDeletionsError({ shardId }: CapacityReplica): OpError {
+  #onlyDeletionsError({ shardId }: CapacityGuardReplica): OpError {
     if (this.#onlyDeletions?.shardId !== shardId) {
       const what = `shard ${shardId} takes only commands that delete rows or remove objects, and add nothing`;
       this.#onlyDeletions = { shardId, error: new OpError("DL_ERR_DISK_FULL", what) };
@@ -270,16 +276,16 @@ export class CapacityGuard {
 
 const NO_MACHINE: DeletionAwareStateMachine = {};
 
-function machineOf({ rsm }: CapacityReplica): DeletionAwareStateMachine {
+function machineOf({ rsm }: CapacityGuardReplica): DeletionAwareStateMachine {
   return rsm.machine ?? NO_MACHINE;
 }
 
 /** Returns "objects" if the replica runs replicated objects, and "others" for any other state machine. */
-export function writerKindOf(replica: CapacityReplica): WriterKind {
+export function writerKindOf(replica: CapacityGuardReplica): WriterKind {
   return machineOf(replica)[HAS_FREE_PAGES] === undefined ? "others" : "objects";
 }
 
-function addsData(replica: CapacityReplica, commands: readonly Uint8Array[]): boolean {
+function addsData(replica: CapacityGuardReplica, commands: readonly Uint8Array[]): boolean {
   const machine = machineOf(replica);
   return commands.some((command) => machine[IS_DELETE_ONLY_COMMAND]?.(command) === false);
 }

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { noMetrics, silentLogger } from "../../../shared/env/env.js";
-import { DISK_CACHE, MEMORY_USE } from "../../../shared/types/heap.js";
+import { DISK_SHARD_OBJECT_CACHE, MEMORY_USE } from "../../../shared/types/heap.js";
 import { HeapMonitor } from "./heap-monitor.js";
-import type { CapacityParts, CapacityReplica } from "./ports.js";
-import { WriteBudget } from "./write-budget.js";
+import type { CapacityGuardParts, CapacityGuardReplica } from "./ports.js";
+import { InFlightWriteBudget } from "./write-budget.js";
 
 const MIB = 2 ** 20;
 
@@ -17,12 +17,15 @@ test("large writes wait while the entries of another leader, once applied, would
   const [led, followed] = [replicaOf(() => 0), replicaOf(() => usedBytes)];
   const heap = { limitBytes: () => 256 * MIB, usedBytes: () => usedBytes };
   const env = { heap, metrics: noMetrics, logger: silentLogger, now: () => nowMs };
-  const monitor = new HeapMonitor({ env, replicas: new Map([led, followed].entries()) } as unknown as CapacityParts);
-  const budget = new WriteBudget(monitor);
+  const monitor = new HeapMonitor({
+    env,
+    replicas: new Map([led, followed].entries()),
+  } as unknown as CapacityGuardParts);
+  const budget = new InFlightWriteBudget(monitor);
   const passing = (): number[] => {
     nowMs += 1_000;
     monitor.tick(nowMs);
-    return [100, MIB].filter((bytes) => budget.hasRoom(led as unknown as CapacityReplica, bytes));
+    return [100, MIB].filter((bytes) => budget.hasRoom(led as unknown as CapacityGuardReplica, bytes));
   };
 
   usedBytes = 100 * MIB;
@@ -46,9 +49,11 @@ test("the cache of shards on disk keeps its bound, yields to a full heap, and is
     logger: silentLogger,
     now: () => 0,
   };
-  const monitor = new HeapMonitor({ env, replicas: new Map() } as unknown as CapacityParts);
+  const monitor = new HeapMonitor({ env, replicas: new Map() } as unknown as CapacityGuardParts);
   monitor.start();
-  monitor.started({ rsm: { onDisk: true, machine: { [DISK_CACHE]: cache } } } as unknown as CapacityReplica);
+  monitor.started({
+    rsm: { onDisk: true, machine: { [DISK_SHARD_OBJECT_CACHE]: cache } },
+  } as unknown as CapacityGuardReplica);
   const budgetAt = (liveMiB: number): number => {
     onCollected.mock.calls[0]?.arguments[0](liveMiB * MIB);
     return cache.bytesMax / MIB;

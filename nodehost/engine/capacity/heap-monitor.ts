@@ -25,9 +25,9 @@ import {
 } from "../../../shared/types/heap.js";
 import type { HostId, ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/ids.js";
 import { membersOf, roleOf } from "../../../shared/types/membership.js";
-import { type Hello, WIRE_VERSION_HEAP_PULSE } from "../../transport/port.js";
-import type { CapacityParts, CapacityReplica } from "./ports.js";
-import { ProcessMemory } from "./process-memory.js";
+import { type Hello, WIRE_VERSION_WITH_HEAP_USAGE } from "../../transport/port.js";
+import type { CapacityGuardParts, CapacityGuardReplica } from "./ports.js";
+import { ProcessMemoryMonitor } from "./process-memory.js";
 
 /** The heap figures in a host's report. */
 export type HeapUse = Pick<HostLoad, "heapLiveBytes" | "heapLimitBytes" | "heapDataBytes" | "heapFull">;
@@ -114,7 +114,7 @@ export interface MemoryFullHost {
   readonly error: OpError;
 }
 
-type HeapMonitorParts = Pick<CapacityParts, "env" | "transport" | "replicas" | "giveUp">;
+type HeapMonitorParts = Pick<CapacityGuardParts, "env" | "transport" | "replicas" | "giveUp">;
 
 /** Measures the heap and memory of this process, and tracks whether this host or a peer has run out of either. */
 export class HeapMonitor {
@@ -125,7 +125,7 @@ export class HeapMonitor {
   readonly #gauges: Readonly<Record<"ratio" | "full", Gauge>> | undefined;
   /** Heap use before any replica ran. */
   readonly #baseBytes: number;
-  readonly #memory: ProcessMemory;
+  readonly #memory: ProcessMemoryMonitor;
   readonly #caches = new Set<DecodedObjectCache>();
   readonly #newReplicas = new Map<ShardId, NewReplica>();
   /** The peers that have reported a full heap, keyed by both host id and address. */
@@ -135,7 +135,7 @@ export class HeapMonitor {
   #liveBytes: number;
   #dataBytes = 0;
   /** The heap bytes attributed to each custom state machine at the last garbage collection. */
-  readonly #opaqueBytes = new WeakMap<CapacityReplica, number>();
+  readonly #opaqueBytes = new WeakMap<CapacityGuardReplica, number>();
   /** The heap use of the custom state machines, per byte of their snapshots. */
   #density = DENSITY.assumed;
   #collectedMs: TimeMs = Number.NEGATIVE_INFINITY;
@@ -159,7 +159,7 @@ export class HeapMonitor {
     this.#baseBytes = heap?.usedBytes?.() ?? 0;
     this.#liveBytes = this.#baseBytes;
     this.#writeBytesMax = heap === undefined ? Number.POSITIVE_INFINITY : this.#budgetAt(this.#baseBytes);
-    this.#memory = new ProcessMemory(heap);
+    this.#memory = new ProcessMemoryMonitor(heap);
     this.#gauges = heap && {
       ratio: metrics.gauge("drumline_heap_live_ratio", "Fraction of the heap in use after the last garbage collection"),
       full: metrics.gauge("drumline_heap_full", "1 while the heap is full, so in-memory shards accept only deletions"),
@@ -175,7 +175,7 @@ export class HeapMonitor {
     this.#collections?.cancel();
   }
 
-  started(replica: CapacityReplica): void {
+  started(replica: CapacityGuardReplica): void {
     const cache = this.#heap && objectCacheOf(replica.rsm.machine);
     if (cache === undefined || this.#caches.has(cache)) return;
     this.#caches.add(cache);
@@ -189,7 +189,7 @@ export class HeapMonitor {
    * if there is no such host. The result is always undefined if the state machine does not report its memory use,
    * because Drumline cannot tell whether that state machine's commands add data.
    */
-  fullOf(replica: CapacityReplica): MemoryFullHost | undefined {
+  fullOf(replica: CapacityGuardReplica): MemoryFullHost | undefined {
     if (this.#full === undefined && this.#fullPeers.size === 0) return undefined;
     if (userOf(replica)?.[MEMORY_USE] === undefined) return undefined;
     if (this.#full !== undefined) return this.#full;
@@ -284,7 +284,7 @@ export class HeapMonitor {
 
   #giveUpNewest(
     limit: Limit,
-    isToBlame: (replica: CapacityReplica | undefined, expected: NewReplica) => boolean,
+    isToBlame: (replica: CapacityGuardReplica | undefined, expected: NewReplica) => boolean,
   ): boolean {
     for (const [shardId, expected] of [...this.#newReplicas].reverse()) {
       const { replicaId, start } = expected;
@@ -406,7 +406,7 @@ export class HeapMonitor {
     memory.measure(() => this.#sum().outsideBytes);
     this.#warn("memory");
     const isFull = memory.share >= HEAP_USE_THRESHOLDS.full;
-    const isLarge = (replica: CapacityReplica | undefined): boolean =>
+    const isLarge = (replica: CapacityGuardReplica | undefined): boolean =>
       ((replica && userOf(replica)?.[MEMORY_USE]?.().outsideBytes) ?? 0) >= GROWTH_SHARE * memory.limitBytes;
     if (isFull) this.#forgetMembers();
     if (!isFull || !this.#giveUpNewest("memory", isLarge)) this.#setFull("memory", isFull);
@@ -508,7 +508,7 @@ export class HeapMonitor {
     }
   }
 
-  #opaqueBytesOf(replica: CapacityReplica): number {
+  #opaqueBytesOf(replica: CapacityGuardReplica): number {
     return Math.round(this.#opaqueBytes.get(replica) ?? this.#density * snapshotSizeOf(replica));
   }
 
@@ -548,7 +548,7 @@ export class HeapMonitor {
       // Followers may have no connection with each other yet. Skip such a peer this time: `beat` opens a connection,
       // which the next notification can use.
       if (peer === undefined) transport.beat(target);
-      else if (peer.wireVersionMax >= WIRE_VERSION_HEAP_PULSE) transport.pulse(target, pulse);
+      else if (peer.wireVersionMax >= WIRE_VERSION_WITH_HEAP_USAGE) transport.pulse(target, pulse);
     }
     transport.flush();
     this.#toldMs = env.now();
@@ -559,7 +559,7 @@ export class HeapMonitor {
  * Returns the replica's state machine if its data is in this heap. A state machine with a `lost` property runs in a
  * worker thread, which has its own heap.
  */
-function userOf({ rsm: { machine, onDisk } }: CapacityReplica): MemoryReportingStateMachine | undefined {
+function userOf({ rsm: { machine, onDisk } }: CapacityGuardReplica): MemoryReportingStateMachine | undefined {
   return machine === undefined || onDisk || "lost" in machine ? undefined : machine;
 }
 
@@ -567,7 +567,7 @@ function userOf({ rsm: { machine, onDisk } }: CapacityReplica): MemoryReportingS
  * The heap use that the replica's state machine reports; 0 if its data is not in this heap. Undefined for a custom
  * state machine in this heap, because it reports nothing.
  */
-function ownBytesOf(replica: CapacityReplica): number | undefined {
+function ownBytesOf(replica: CapacityGuardReplica): number | undefined {
   const user = userOf(replica);
   if (user === undefined) return 0;
   const use = user[MEMORY_USE]?.();
@@ -575,7 +575,7 @@ function ownBytesOf(replica: CapacityReplica): number | undefined {
 }
 
 /** The size of the replica's newest snapshot or, before its first snapshot, the size of its log. */
-function snapshotSizeOf({ snapshotter, rsm }: CapacityReplica): number {
+function snapshotSizeOf({ snapshotter, rsm }: CapacityGuardReplica): number {
   return snapshotter.newest?.sizeBytes ?? rsm.enqueuedBytes;
 }
 

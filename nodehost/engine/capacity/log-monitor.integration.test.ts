@@ -14,10 +14,10 @@ import { tempDir } from "../../../test/kit/temp.js";
 import { eventually } from "../../../test/kit/wait.js";
 import type { LogDbFactory } from "../../api/options.js";
 import { noOpSession, type Result, type StateMachine } from "../../index.js";
-import { lmdbCheckpointFactory } from "../../logdb/lmdb-checkpoint.js";
+import { createLmdbCheckpointFactory } from "../../logdb/lmdb-checkpoint.js";
 import { openWalLogDb } from "../../logdb/wal-open.js";
 import { createMemoryLogDb, MemoryLogStore } from "../../testkit/logdb/memory-logdb.js";
-import { LogMonitor } from "./log-monitor.js";
+import { LogSizeMonitor } from "./log-monitor.js";
 
 const SEGMENT_BYTES = 1024 * 1024;
 
@@ -25,7 +25,7 @@ const SEGMENT_BYTES = 1024 * 1024;
 function shortSegments(dir: string, bytes: number): LogDbFactory {
   return ({ env, dataSetId, onFatal }) => {
     const directories = { walDir: path.join(dir, dataSetId, "wal"), dataDir: path.join(dir, dataSetId, "logdb") };
-    const checkpointStore = lmdbCheckpointFactory(env.crc32, { walk: false });
+    const checkpointStore = createLmdbCheckpointFactory(env.crc32, { walk: false });
     const segmentSizes = { firstBytes: bytes, maxBytes: bytes };
     return openWalLogDb({
       ...directories,
@@ -169,7 +169,7 @@ test("a log with far too many segments accepts no proposals until there is space
     writeMs: 0,
   });
   const logDb = Object.assign(createMemoryLogDb({ store: new MemoryLogStore() }), { metrics, pinning: () => [] });
-  const monitor = new LogMonitor({ logDb, logger: silentLogger, now: () => 0, replica: () => undefined });
+  const monitor = new LogSizeMonitor({ logDb, logger: silentLogger, now: () => 0, replica: () => undefined });
   const isShortAt = (segments: number): boolean => {
     state.segments = segments;
     monitor.check();

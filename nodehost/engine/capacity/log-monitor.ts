@@ -9,9 +9,9 @@ import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { LogDb, ReplicaKey } from "../../logdb/port.js";
-import type { LogDiskUsage, ReportsDiskUsage } from "../../logdb/types.js";
-import type { Shortage } from "./answer.js";
-import type { CapacityReplica } from "./ports.js";
+import type { LogDiskUsage, LogDiskUsageReporter } from "../../logdb/types.js";
+import type { CapacityShortage } from "./answer.js";
+import type { CapacityGuardReplica } from "./ports.js";
 
 /** How many replicas compact their logs at a time: enough to have another snapshot job ready when one ends. */
 const CONCURRENT_COMPACTIONS = 2 * LIMITS.snapshotSavesBudget;
@@ -29,12 +29,12 @@ interface Failure {
   readonly retryAtMs: TimeMs;
 }
 
-/** The dependencies of a `LogMonitor`. `replica` looks up this host's replica of a shard. */
-export interface LogMonitorPorts {
-  readonly logDb: LogDb & ReportsDiskUsage;
+/** The dependencies of a `LogSizeMonitor`. `replica` looks up this host's replica of a shard. */
+export interface LogSizeMonitorPorts {
+  readonly logDb: LogDb & LogDiskUsageReporter;
   readonly logger: Logger;
   readonly now: () => TimeMs;
-  readonly replica: (shardId: ShardId) => CapacityReplica | undefined;
+  readonly replica: (shardId: ShardId) => CapacityGuardReplica | undefined;
 }
 
 /**
@@ -48,19 +48,19 @@ export interface LogMonitorPorts {
  * Only one situation makes this monitor refuse the proposals of all replicas of the host: the log is long, although
  * little of it is still needed. That means that compaction is not keeping up.
  */
-export class LogMonitor {
-  readonly #ports: LogMonitorPorts;
-  readonly #relieving = new Set<CapacityReplica>();
-  readonly #failures = new Map<CapacityReplica, Failure>();
+export class LogSizeMonitor {
+  readonly #ports: LogSizeMonitorPorts;
+  readonly #relieving = new Set<CapacityGuardReplica>();
+  readonly #failures = new Map<CapacityGuardReplica, Failure>();
   /** The replicas that use more than their fair share of the log. */
-  #heavy: ReadonlySet<CapacityReplica> = new Set();
+  #heavy: ReadonlySet<CapacityGuardReplica> = new Set();
   /** The replicas that use far more than their fair share of the log. */
-  #overfull: ReadonlySet<CapacityReplica> = new Set();
+  #overfull: ReadonlySet<CapacityGuardReplica> = new Set();
   #isCrowded = false;
   /** The replicas that had entries in the oldest segment at the last check, and have not been asked to compact yet. */
   #waiting: ReplicaKey[] = [];
 
-  constructor(ports: LogMonitorPorts) {
+  constructor(ports: LogSizeMonitorPorts) {
     this.#ports = ports;
   }
 
@@ -89,16 +89,16 @@ export class LogMonitor {
   }
 
   /** Returns the shortages of log space that affect this replica (see answer.ts). The caller may extend the list. */
-  shortagesOf(replica: CapacityReplica): readonly Shortage[] {
+  shortagesOf(replica: CapacityGuardReplica): readonly CapacityShortage[] {
     if (!this.isShort) return EMPTY_LIST;
-    const ofHost: readonly Shortage[] = this.#isCrowded ? ["logCrowded"] : EMPTY_LIST;
+    const ofHost: readonly CapacityShortage[] = this.#isCrowded ? ["logCrowded"] : EMPTY_LIST;
     if (!this.#heavy.has(replica)) return ofHost;
     const shortages = pushOrCreate(ofHost, this.#overfull.has(replica) ? "overfillsLog" : "fillsLog");
     return this.#failures.get(replica)?.isFull === true ? pushOrCreate(shortages, "snapshotRefused") : shortages;
   }
 
   /** The error for the writes of a replica that lacks log space. */
-  errorOf(replica: CapacityReplica): OpError {
+  errorOf(replica: CapacityGuardReplica): OpError {
     const what = `shard ${replica.shardId} fills the log of this host; ${this.#causeOf(replica)}`;
     return new OpError(
       "DL_ERR_SYSTEM_BUSY",
@@ -107,13 +107,13 @@ export class LogMonitor {
   }
 
   /** Why the replica keeps the log from shrinking; empty if it does not. */
-  why(replica: CapacityReplica): string {
+  why(replica: CapacityGuardReplica): string {
     if (this.#heavy.has(replica))
       return `writes are refused, as it fills the log of this host; ${this.#causeOf(replica)}`;
     return this.#failures.has(replica) ? `the log of this host grows; ${this.#causeOf(replica)}` : "";
   }
 
-  #causeOf(replica: CapacityReplica): string {
+  #causeOf(replica: CapacityGuardReplica): string {
     const failure = this.#failures.get(replica);
     return failure === undefined ? "no snapshot is saved yet" : `its snapshots fail: ${failure.error}`;
   }
@@ -136,15 +136,15 @@ export class LogMonitor {
    * Returns the running replicas that use more than their fair share of `segments` log segments. The result is empty if
    * that many segments can hold all the entries that the replicas still need.
    */
-  #above(use: LogDiskUsage | undefined, segments: number): ReadonlySet<CapacityReplica> {
-    const above = new Set<CapacityReplica>();
+  #above(use: LogDiskUsage | undefined, segments: number): ReadonlySet<CapacityGuardReplica> {
+    const above = new Set<CapacityGuardReplica>();
     if (use === undefined) return above;
     const excess = (use.neededBytes / use.bytes) * (use.segments / segments);
     if (excess <= 1) return above;
     const holders = [...use.holders()].filter(({ liveBytes }) => liveBytes > 0);
     const sizes = holders.map(({ liveBytes }) => liveBytes);
     const total = sizes.reduce((sum, size) => sum + size, 0);
-    const share = fairShare(sizes, total / excess);
+    const share = computeMaxMinFairCap(sizes, total / excess);
     for (const holder of holders) {
       const replica = holder.liveBytes > share ? this.running(holder) : undefined;
       if (replica !== undefined) above.add(replica);
@@ -152,7 +152,7 @@ export class LogMonitor {
     return above;
   }
 
-  running({ shardId, replicaId }: ReplicaKey): CapacityReplica | undefined {
+  running({ shardId, replicaId }: ReplicaKey): CapacityGuardReplica | undefined {
     const replica = this.#ports.replica(shardId);
     return replica?.working === true && replica.replicaId === replicaId ? replica : undefined;
   }
@@ -166,7 +166,7 @@ export class LogMonitor {
     }
   }
 
-  #relieve(replica: CapacityReplica): void {
+  #relieve(replica: CapacityGuardReplica): void {
     const failure = this.#failures.get(replica);
     if (this.#relieving.has(replica) || (failure !== undefined && this.#ports.now() < failure.retryAtMs)) return;
     this.#relieving.add(replica);
@@ -187,7 +187,7 @@ export class LogMonitor {
       });
   }
 
-  #failed(replica: CapacityReplica, cause: Pick<Failure, "error" | "isFull"> | undefined): void {
+  #failed(replica: CapacityGuardReplica, cause: Pick<Failure, "error" | "isFull"> | undefined): void {
     const before = this.#failures.get(replica);
     const error = cause?.error;
     if (cause === undefined || !replica.working) {
@@ -209,7 +209,7 @@ export class LogMonitor {
  *
  * For example, the sizes 10, 50 and 90 with a budget of 100 give a limit of 45.
  */
-export function fairShare(sizes: readonly number[], budget: number): number {
+export function computeMaxMinFairCap(sizes: readonly number[], budget: number): number {
   const ascending = Float64Array.from(sizes).sort();
   let left = budget;
   for (const [i, size] of ascending.entries()) {

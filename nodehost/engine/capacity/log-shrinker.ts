@@ -5,10 +5,10 @@
  */
 import type { Env } from "../../../shared/env/env.js";
 import { errorText, isOpError } from "../../../shared/errors.js";
-import type { DiskState } from "../../../shared/types/disk-state.js";
+import type { DiskSpaceState } from "../../../shared/types/disk-state.js";
 import type { LogDb, ReplicaKey } from "../../logdb/port.js";
-import type { ReportsDiskUsage, ShrinkableLog } from "../../logdb/types.js";
-import type { CapacityReplica } from "./ports.js";
+import type { LogDiskUsageReporter, ShrinkableLog } from "../../logdb/types.js";
+import type { CapacityGuardReplica } from "./ports.js";
 
 const MIB = 1024 * 1024;
 /** A segment, one file of the log, takes at most this share of the disk space that is available to the log. */
@@ -30,8 +30,8 @@ const RETRY_MS = 3_000;
 
 export interface LogShrinkerPorts {
   readonly env: Pick<Env, "now" | "logger">;
-  readonly logDb: Pick<LogDb, "metrics" | "durableSequence"> & ReportsDiskUsage & ShrinkableLog;
-  running(key: ReplicaKey): CapacityReplica | undefined;
+  readonly logDb: Pick<LogDb, "metrics" | "durableSequence"> & LogDiskUsageReporter & ShrinkableLog;
+  running(key: ReplicaKey): CapacityGuardReplica | undefined;
 }
 
 /** Makes a host's log return disk space to the file system, when the disk fills up or on request. */
@@ -58,7 +58,7 @@ export class LogShrinker {
   }
 
   /** Called after each poll of the disk. */
-  check({ reserve, logRoomBytes }: DiskState): void {
+  check({ reserve, logRoomBytes }: DiskSpaceState): void {
     const { env, logDb } = this.#ports;
     this.#isOnReserve = reserve !== "whole";
     const { diskBytes } = logDb.metrics();

@@ -9,7 +9,7 @@ import type { ReplicaPorts } from "../common/ports.js";
 import type { Snapshotter } from "../snapshots/snapshotter.js";
 
 /** The part of a replica that the capacity checks need. See `Replica` in replica.ts for the meaning of each field. */
-export interface CapacityReplica {
+export interface CapacityGuardReplica {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
   readonly app: string;
@@ -30,9 +30,9 @@ export interface CapacityReplica {
 }
 
 /** The parts of the engine that `Capacity` and its monitors use. */
-export interface CapacityParts extends Pick<ReplicaPorts, "env" | "logDb" | "wal" | "transport"> {
-  readonly replicas: ReadonlyMap<ShardId, CapacityReplica>;
-  readonly handovers: { begin(replica: CapacityReplica): void };
+export interface CapacityGuardParts extends Pick<ReplicaPorts, "env" | "logDb" | "wal" | "transport"> {
+  readonly replicas: ReadonlyMap<ShardId, CapacityGuardReplica>;
+  readonly handovers: { begin(replica: CapacityGuardReplica): void };
   /** Stops a new replica that does not fit on this host, and reports `error` as the replica's fault. */
-  readonly giveUp: (replica: CapacityReplica, error: OpError) => void;
+  readonly giveUp: (replica: CapacityGuardReplica, error: OpError) => void;
 }

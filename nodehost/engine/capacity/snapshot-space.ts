@@ -7,8 +7,8 @@
  */
 
 import { OpError } from "../../../shared/errors.js";
-import { bytesText } from "../../../shared/text/size-text.js";
-import type { CapacityReplica } from "./ports.js";
+import { byteSizeText } from "../../../shared/text/size-text.js";
+import type { CapacityGuardReplica } from "./ports.js";
 
 /**
  * Free disk space that a snapshot transfer must leave for the log and for clients. For a snapshot smaller than this,
@@ -18,17 +18,17 @@ const MARGIN_BYTES = 4 * 1024 * 1024;
 
 /** Aborts an incoming snapshot for a new replica as soon as the rest of it will not fit on the disk. */
 export class SnapshotSpaceGuard {
-  readonly #giveUp: (replica: CapacityReplica, error: OpError) => void;
+  readonly #giveUp: (replica: CapacityGuardReplica, error: OpError) => void;
   /**
    * Bytes that each transfer has yet to write. An on-disk state machine writes its state once more when it restores the
    * snapshot.
    */
-  readonly #owedBytes = new Map<CapacityReplica, number>();
+  readonly #owedBytes = new Map<CapacityGuardReplica, number>();
   /** Free space above the disk reserve at the last poll of the disk, minus the bytes received since. */
   #roomBytes = Number.POSITIVE_INFINITY;
 
   /** `giveUp` stops a replica, and reports the given error as its fault. */
-  constructor(giveUp: (replica: CapacityReplica, error: OpError) => void) {
+  constructor(giveUp: (replica: CapacityGuardReplica, error: OpError) => void) {
     this.#giveUp = giveUp;
   }
 
@@ -45,7 +45,7 @@ export class SnapshotSpaceGuard {
    * snapshot, or 0 if unknown.
    */
   async *checked(
-    replica: CapacityReplica,
+    replica: CapacityGuardReplica,
     sizeBytes: number,
     chunks: AsyncIterable<Uint8Array>,
   ): AsyncGenerator<Uint8Array> {
@@ -59,13 +59,13 @@ export class SnapshotSpaceGuard {
     }
   }
 
-  #check(replica: CapacityReplica, sizeBytes: number, receivedBytes: number): void {
+  #check(replica: CapacityGuardReplica, sizeBytes: number, receivedBytes: number): void {
     this.#owedBytes.set(replica, sizeBytes - receivedBytes + (replica.rsm.onDisk ? sizeBytes : 0));
     let neededBytes = Math.min(MARGIN_BYTES, sizeBytes);
     for (const bytes of this.#owedBytes.values()) neededBytes += bytes;
     if (neededBytes <= this.#roomBytes) return;
     this.#owedBytes.delete(replica);
-    const what = `a copy of shard ${replica.shardId}, of ${bytesText(sizeBytes)} or more, does not fit`;
+    const what = `a copy of shard ${replica.shardId}, of ${byteSizeText(sizeBytes)} or more, does not fit`;
     const error = new OpError("DL_ERR_DISK_FULL", `${what}: enlarge the disk, or add a host`);
     this.#giveUp(replica, error);
     throw error;

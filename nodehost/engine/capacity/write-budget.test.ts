@@ -1,16 +1,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RequestState } from "../requests/requests.js";
-import type { CapacityReplica } from "./ports.js";
-import { WriteBudget } from "./write-budget.js";
+import type { CapacityGuardReplica } from "./ports.js";
+import { InFlightWriteBudget } from "./write-budget.js";
 
 const LARGE = 500_000;
 
 function budgetOf(writeBytesMax: number) {
   const source = { writeBytesMax, isSpokenFor: false, onWritten() {} };
-  const budget = new WriteBudget(source);
+  const budget = new InFlightWriteBudget(source);
   const open: RequestState[] = [];
-  const write = (replica: CapacityReplica, bytes = LARGE): boolean => {
+  const write = (replica: CapacityGuardReplica, bytes = LARGE): boolean => {
     if (!budget.hasRoom(replica, bytes)) return false;
     open.push(new RequestState("propose", 1, 0));
     budget.take(replica, open.at(-1) ?? assert.fail(), bytes);
@@ -20,11 +20,11 @@ function budgetOf(writeBytesMax: number) {
   return { source, budget, write, applyOne };
 }
 
-const replica = (memoryBytes = 0) => ({ raft: { memoryBytes } }) as CapacityReplica;
+const replica = (memoryBytes = 0) => ({ raft: { memoryBytes } }) as CapacityGuardReplica;
 
 test("one replica gets half of the budget, the next one half of the rest, and small writes pass them", () => {
   const { budget, write, applyOne } = budgetOf(16 * LARGE);
-  const countOf = (one: CapacityReplica): number => (write(one) ? 1 + countOf(one) : 0);
+  const countOf = (one: CapacityGuardReplica): number => (write(one) ? 1 + countOf(one) : 0);
   assert.deepEqual([replica(), replica(), replica(), replica(), replica(), replica()].map(countOf), [8, 4, 2, 1, 1, 0]);
   assert.ok(write(replica(), 10_000));
   while (applyOne());

@@ -6,9 +6,9 @@
  * budget fills up, the replicas with the most bytes in flight have to wait first. Small writes of a replica that has
  * little in flight are accepted until twice the budget is used.
  */
-import { SMALL_WRITE_BYTES } from "../../../shared/types/capacity.js";
+import { SMALL_WRITE_BYTES_MAX } from "../../../shared/types/capacity.js";
 import type { RequestState } from "../requests/requests.js";
-import type { CapacityReplica } from "./ports.js";
+import type { CapacityGuardReplica } from "./ports.js";
 
 /**
  * Requests below this size do not count against the budget, which saves an `onSettled` listener for each of them. Their
@@ -16,8 +16,8 @@ import type { CapacityReplica } from "./ports.js";
  */
 const COUNTED_BYTES_MIN = 4 * 1024;
 
-/** Supplies the limit of a `WriteBudget`, and is told when writes end. `HeapMonitor` implements it. */
-export interface WriteBudgetSource {
+/** Supplies the limit of an `InFlightWriteBudget`, and is told when writes end. `HeapMonitor` implements it. */
+export interface InFlightWriteBudgetSource {
   /** The host's current limit for the size of writes in flight. At 0, all writes must wait. */
   readonly writeBytesMax: number;
   /** True if unapplied entries will use up the remaining heap. All writes except small ones must then wait. */
@@ -27,17 +27,17 @@ export interface WriteBudgetSource {
 }
 
 /** Limits the total size of a host's writes that are proposed but not applied yet. */
-export class WriteBudget {
-  readonly #source: WriteBudgetSource;
-  readonly #own = new Map<CapacityReplica, number>();
+export class InFlightWriteBudget {
+  readonly #source: InFlightWriteBudgetSource;
+  readonly #own = new Map<CapacityGuardReplica, number>();
   /**
    * The replicas whose writes are waiting. The replica that has waited longest comes first. Each replica maps to a
    * function that retries its writes, and returns false once none of those writes is waiting.
    */
-  readonly #waiting = new Map<CapacityReplica, () => boolean>();
+  readonly #waiting = new Map<CapacityGuardReplica, () => boolean>();
   #bytes = 0;
 
-  constructor(source: WriteBudgetSource) {
+  constructor(source: InFlightWriteBudgetSource) {
     this.#source = source;
   }
 
@@ -53,17 +53,17 @@ export class WriteBudget {
    * True if the replica may start a write of this size. A write may exceed the budget by its own size, so that no write
    * is permanently too large.
    */
-  hasRoom(replica: CapacityReplica, bytes: number): boolean {
+  hasRoom(replica: CapacityGuardReplica, bytes: number): boolean {
     const { writeBytesMax, isSpokenFor } = this.#source;
     // Also consider the unapplied entries in memory: a request that has timed out is no longer counted in `#own`, but
     // its entry may still be applied.
     const own = Math.max(this.#own.get(replica) ?? 0, replica.raft.memoryBytes);
-    if (own + bytes <= SMALL_WRITE_BYTES) return this.#bytes < 2 * writeBytesMax;
+    if (own + bytes <= SMALL_WRITE_BYTES_MAX) return this.#bytes < 2 * writeBytesMax;
     return !isSpokenFor && own < writeBytesMax - this.#bytes;
   }
 
   /** Counts the bytes against the budget until the request ends. */
-  take(replica: CapacityReplica, request: RequestState, bytes: number): void {
+  take(replica: CapacityGuardReplica, request: RequestState, bytes: number): void {
     this.requeue(replica);
     if (bytes < COUNTED_BYTES_MIN) return;
     this.#add(replica, bytes);
@@ -75,12 +75,12 @@ export class WriteBudget {
   }
 
   /** Calls `resume` whenever there may be free capacity, in this budget or in the log, until `resume` returns false. */
-  wait(replica: CapacityReplica, resume: () => boolean): void {
+  wait(replica: CapacityGuardReplica, resume: () => boolean): void {
     this.#waiting.set(replica, resume);
   }
 
   /** Moves a replica that has just written to the end of the waiting replicas, so that they are served round-robin. */
-  requeue(replica: CapacityReplica): void {
+  requeue(replica: CapacityGuardReplica): void {
     const resume = this.#waiting.size > 1 ? this.#waiting.get(replica) : undefined;
     if (resume === undefined) return;
     this.#waiting.delete(replica);
@@ -91,11 +91,11 @@ export class WriteBudget {
     if (this.#waiting.size > 0) for (const replica of [...this.#waiting.keys()]) this.wakeOne(replica);
   }
 
-  wakeOne(replica: CapacityReplica): void {
+  wakeOne(replica: CapacityGuardReplica): void {
     if (this.#waiting.get(replica)?.() === false) this.#waiting.delete(replica);
   }
 
-  #add(replica: CapacityReplica, bytes: number): void {
+  #add(replica: CapacityGuardReplica, bytes: number): void {
     const own = (this.#own.get(replica) ?? 0) + bytes;
     this.#bytes += bytes;
     if (own === 0) this.#own.delete(replica);

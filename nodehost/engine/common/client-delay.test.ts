@@ -1,11 +1,11 @@
 /** The delay of clients during a copy, against the latency that they had without one. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SnapshotLatencyMonitor } from "./client-delay.js";
+import { SnapshotTransferImpactMonitor } from "./client-delay.js";
 
 class Host {
   nowMs = 0;
-  readonly delay = new SnapshotLatencyMonitor(() => this.nowMs);
+  readonly delay = new SnapshotTransferImpactMonitor(() => this.nowMs);
 
   /** One proposal every 10 ms. Returns the last delay if the host copies meanwhile. */
   run(forMs: number, tookMs: number, copying = false): number {

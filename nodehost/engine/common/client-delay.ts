@@ -30,7 +30,7 @@ const RECENT_MS = 1_000;
 const USUAL_MS_MIN = 0.5;
 
 /** Measures how much snapshot transfers increase the latency of this host's proposals. */
-export class SnapshotLatencyMonitor {
+export class SnapshotTransferImpactMonitor {
   readonly #now: () => TimeMs;
   #usualMs: number | undefined;
   #recentMs = 0;

@@ -35,8 +35,8 @@ const SNAPSHOT_SETTINGS: readonly SnapshotSetting[] = ["snapshotEntries", "compa
 export type FullReplicaConfig = Required<Omit<ReplicaConfig, "autoPromote">> & {
   readonly autoPromote: PromotionPolicy | undefined;
   /**
-   * The snapshot settings that the user has explicitly set to their default value. Without this list, `isUserSpecified`
-   * could not tell them from omitted settings. Absent if there are none.
+   * The snapshot settings that the user has explicitly set to their default value. Without this list,
+   * `isSnapshotSettingUserSpecified` could not tell them from omitted settings. Absent if there are none.
    */
   readonly givenDefaults?: readonly SnapshotSetting[];
 };
@@ -47,7 +47,7 @@ type MaybeFull = ReplicaConfig & Pick<FullReplicaConfig, "givenDefaults">;
  * True if the user specified the setting. For an unspecified setting, snapshots and compaction may depend on the size
  * of the log in bytes, rather than on the setting's number of entries.
  */
-export function isUserSpecified(
+export function isSnapshotSettingUserSpecified(
   config: Pick<MaybeFull, SnapshotSetting | "givenDefaults">,
   name: SnapshotSetting,
 ): boolean {
@@ -60,7 +60,7 @@ export function isUserSpecified(
  */
 export function toUserConfig(full: MaybeFull): ReplicaConfig {
   const { givenDefaults: _, ...config } = full;
-  for (const name of SNAPSHOT_SETTINGS) if (!isUserSpecified(full, name)) delete config[name];
+  for (const name of SNAPSHOT_SETTINGS) if (!isSnapshotSettingUserSpecified(full, name)) delete config[name];
   return config;
 }
 
@@ -118,7 +118,9 @@ export function completeReplicaConfig(config: ReplicaConfig): FullReplicaConfig 
   }
   checkLease(full);
   if (full.autoPromote !== undefined) {
-    const refusal = full.managed ? managedShardPromotionError(full.shardId) : checkPromotionLag(full.autoPromote, full);
+    const refusal = full.managed
+      ? managedShardPromotionError(full.shardId)
+      : checkAutoPromoteMaxLag(full.autoPromote, full);
     if (refusal !== undefined) throw refusal;
   }
   if (full.isWitness && full.isNonVoting) {
@@ -153,7 +155,7 @@ export function completePromotionPolicy(name: string, policy: AutoPromote): Prom
 }
 
 /** Returns an error if the automatic promotion policy allows a larger lag than a manually requested promotion does. */
-export function checkPromotionLag(policy: PromotionPolicy, config: FullReplicaConfig): OpError | undefined {
+export function checkAutoPromoteMaxLag(policy: PromotionPolicy, config: FullReplicaConfig): OpError | undefined {
   const { promotionMaxLagEntries: max } = config;
   if (policy.maxLagEntries <= max) return undefined;
   const what = `maxLagEntries is ${policy.maxLagEntries}, expected at most promotionMaxLagEntries, ${max}`;

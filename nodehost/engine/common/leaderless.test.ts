@@ -1,22 +1,22 @@
-/** LeaderlessShards limits its log lines when very many shards lose their leaders, and repeats them later. */
+/** LeaderlessShardMonitor limits its log lines when very many shards lose their leaders, and repeats them later. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Logger, silentLogger } from "../../../shared/env/env.js";
 import { PrometheusTextMetrics } from "../../../shared/env/text-metrics.js";
 import { emptyMembership } from "../../../shared/types/membership.js";
 import type { RaftStatus } from "../../raft/types.js";
-import { type ElectionStatus, LeaderlessShards } from "./leaderless.js";
+import { LeaderlessShardMonitor, type LeaderlessShardMonitorReplica } from "./leaderless.js";
 
 class Shards {
   nowMs = 0;
   readonly lines: string[] = [];
   readonly metrics = new PrometheusTextMetrics();
-  readonly #replicas: { readonly replica: ElectionStatus; leaderId: number }[] = [];
-  readonly #leaderless: LeaderlessShards;
+  readonly #replicas: { readonly replica: LeaderlessShardMonitorReplica; leaderId: number }[] = [];
+  readonly #leaderless: LeaderlessShardMonitor;
 
   constructor(count: number, firstShardId = 1) {
     const logger: Logger = { ...silentLogger, warn: (fields) => this.lines.push(JSON.stringify(fields)) };
-    this.#leaderless = new LeaderlessShards({
+    this.#leaderless = new LeaderlessShardMonitor({
       env: { now: () => this.nowMs, logger, metrics: this.metrics },
       hostId: "host-1",
       addressOf: (target) => target,

@@ -7,14 +7,14 @@
 import type { Gauge, Logger, Metrics } from "../../../shared/env/env.js";
 import {
   type HostId,
-  MASTER_SHARD,
+  MASTER_SHARD_ID,
   type ReplicaId,
   type ShardId,
   type Target,
   type TimeMs,
 } from "../../../shared/types/ids.js";
 import { memberAddressOf, quorumSize } from "../../../shared/types/membership.js";
-import { blockedReasonText } from "../../raft/index.js";
+import { explainWhyCannotLeadOrFollow } from "../../raft/index.js";
 import type { LeaderlessStatus, RaftStatus } from "../../raft/types.js";
 
 /** A missing leader or a silent member is reported only after this many election timeouts. */
@@ -40,8 +40,10 @@ const UNITS = [
   [1_000, "s"],
 ] as const;
 
-/** What `LeaderlessShards` needs from its host: addresses, connections, and when each other host was last heard. */
-export interface LeaderlessPorts {
+/**
+ * What `LeaderlessShardMonitor` needs from its host: addresses, connections, and when each other host was last heard.
+ */
+export interface LeaderlessShardMonitorPorts {
   readonly env: { readonly now: () => TimeMs; readonly logger: Logger; readonly metrics: Metrics };
   readonly hostId: HostId;
   readonly addressOf: (target: Target) => string | undefined;
@@ -55,7 +57,7 @@ interface Moment {
 }
 
 /** The part of a replica that the search for leaderless shards needs. */
-export interface ElectionStatus {
+export interface LeaderlessShardMonitorReplica {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
   readonly working: boolean;
@@ -67,14 +69,14 @@ export interface ElectionStatus {
 }
 
 /** Explains why a replica has no leader, and counts and logs the shards that stay without one. */
-export class LeaderlessShards {
-  readonly #ports: LeaderlessPorts;
+export class LeaderlessShardMonitor {
+  readonly #ports: LeaderlessShardMonitorPorts;
   /** Time at which each shard was last logged. */
   readonly #loggedMs = new Map<ShardId, TimeMs>();
   readonly #gauge: Gauge;
   #polledMs: TimeMs = Number.NEGATIVE_INFINITY;
 
-  constructor(ports: LeaderlessPorts) {
+  constructor(ports: LeaderlessShardMonitorPorts) {
     this.#ports = ports;
     const help = `Running replicas that have had no leader for ${LONG_MS / 1000} seconds, excluding shard 0`;
     this.#gauge = ports.env.metrics.gauge("drumline_replicas_leaderless", help);
@@ -82,10 +84,10 @@ export class LeaderlessShards {
   }
 
   /** Explains in one sentence why the replica has no leader. Empty if it has a leader, or lost it only a moment ago. */
-  why(replica: ElectionStatus): string {
+  why(replica: LeaderlessShardMonitorReplica): string {
     const status = replica.status();
     const { leaderless } = status;
-    const reason = blockedReasonText(status);
+    const reason = explainWhyCannotLeadOrFollow(status);
     if (reason !== "" || leaderless === undefined) return reason;
     const graceMs = GRACE_TIMEOUTS * replica.electionTimeoutMs;
     const nowMs = this.#ports.env.now();
@@ -97,7 +99,7 @@ export class LeaderlessShards {
    * Counts and logs shards that stay without a leader. The scan is skipped if all replicas are quiesced (idle, without
    * heartbeats), because a quiesced replica has a leader.
    */
-  tick(nowMs: TimeMs, replicas: Iterable<ElectionStatus>, allQuiesced = false): void {
+  tick(nowMs: TimeMs, replicas: Iterable<LeaderlessShardMonitorReplica>, allQuiesced = false): void {
     if (nowMs - this.#polledMs < POLL_MS) return;
     this.#polledMs = nowMs;
     if (allQuiesced) {
@@ -112,7 +114,7 @@ export class LeaderlessShards {
       const { shardId, replicaId, raft } = replica;
       const isLong = raft.leaderId === 0 && replica.working && leaderlessMs(replica, nowMs) >= LONG_MS;
       // The masters' own shard is not counted: application shards keep serving while it has no leader.
-      if (isLong && shardId !== MASTER_SHARD) count += 1;
+      if (isLong && shardId !== MASTER_SHARD_ID) count += 1;
       if (!isLong || replica.hold !== "") {
         if (this.#loggedMs.size > 0) this.#loggedMs.delete(shardId);
         continue;
@@ -174,6 +176,6 @@ function silenceText(ms: TimeMs): string {
   return count === undefined ? "less than 1 s" : `${count} ${unit}`;
 }
 
-function leaderlessMs(replica: ElectionStatus, nowMs: TimeMs): number {
+function leaderlessMs(replica: LeaderlessShardMonitorReplica, nowMs: TimeMs): number {
   return nowMs - (replica.status().leaderless?.sinceMs ?? nowMs);
 }

@@ -15,7 +15,7 @@
  */
 import type { CallDeadline } from "../../../shared/types/capacity.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
-import type { FlushCost } from "./flush-cost.js";
+import type { AppendFixedCostEstimator } from "./flush-cost.js";
 
 /**
  * Limiting can begin when entries take this long. Under a steep overload, beginning any later would waste much work.
@@ -109,7 +109,7 @@ interface Batch {
 
 export class LogAdmissionWindow {
   readonly #owner: WindowOwner;
-  readonly #flush: Pick<FlushCost, "ms">;
+  readonly #flush: Pick<AppendFixedCostEstimator, "ms">;
   /** Time of the last progress: when a batch last left the log, or entered the empty log. */
   #progressMs: TimeMs = 0;
   #batches: Batch[] = [];
@@ -148,7 +148,7 @@ export class LogAdmissionWindow {
   #limitsUntilMs: TimeMs = Number.NEGATIVE_INFINITY;
 
   /** `flush` is the fixed cost of a write to the host's log. */
-  constructor(owner: WindowOwner, flush: Pick<FlushCost, "ms">) {
+  constructor(owner: WindowOwner, flush: Pick<AppendFixedCostEstimator, "ms">) {
     this.#owner = owner;
     this.#flush = flush;
   }

@@ -11,9 +11,9 @@ import type { LogDb, LogUpdate, ReplicaKey } from "../../logdb/port.js";
 import type { MachinePlace } from "../../rsm/state-machine.js";
 import type { SnapshotStore } from "../../rsm/types.js";
 import type { Transport } from "../../transport/port.js";
-import type { HostWatch } from "../quiesce/host-watch.js";
+import type { QuiescenceHostWatch } from "../quiesce/host-watch.js";
 import type { EventSink } from "./events.js";
-import type { LeaderlessShards } from "./leaderless.js";
+import type { LeaderlessShardMonitor } from "./leaderless.js";
 import type { DirectoryRefusal, PeerRecordStore } from "./peer-memory.js";
 import type { SnapshotRateLimiter } from "./rate-limit.js";
 import type { LatencyMeters } from "./request-latency.js";
@@ -55,7 +55,7 @@ export interface StateMachineDirectoryStore {
 }
 
 /** A replica with data on this host that cannot or must not start. */
-export interface BrokenReplica extends ReplicaKey {
+export interface UnstartableReplica extends ReplicaKey {
   readonly app: string;
   readonly fault: string;
 }
@@ -98,8 +98,8 @@ export interface ReplicaPorts {
   readonly transport: Transport;
   readonly incarnation: number;
   readonly rttMs: number;
-  readonly hosts: HostWatch;
-  readonly leaderless: LeaderlessShards;
+  readonly hosts: QuiescenceHostWatch;
+  readonly leaderless: LeaderlessShardMonitor;
   readonly slicer: TimeSlicer;
   readonly diskChanges: UncommittedChangeBudget;
   readonly diskShared: SharedStoreResources;

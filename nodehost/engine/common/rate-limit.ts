@@ -5,7 +5,7 @@
  */
 import { type Env, pause } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
-import type { SnapshotLatencyMonitor } from "./client-delay.js";
+import type { SnapshotTransferImpactMonitor } from "./client-delay.js";
 
 /**
  * When a snapshot transfer delays clients, it pauses after each chunk. The pause is this many times the amount by which
@@ -26,7 +26,7 @@ const SLOWDOWN_MAX = 8;
  */
 export class SnapshotRateLimiter {
   readonly #env: Pick<Env, "now" | "timers">;
-  readonly #clients: Pick<SnapshotLatencyMonitor, "copied">;
+  readonly #clients: Pick<SnapshotTransferImpactMonitor, "copied">;
   readonly #configured: number;
   #bytesPerSecond: number;
   /** The earliest time at which the next chunk may pass without exceeding the rate. */
@@ -36,7 +36,7 @@ export class SnapshotRateLimiter {
   constructor(
     env: Pick<Env, "now" | "timers">,
     bytesPerSecond: number,
-    clients: Pick<SnapshotLatencyMonitor, "copied">,
+    clients: Pick<SnapshotTransferImpactMonitor, "copied">,
   ) {
     this.#env = env;
     this.#clients = clients;

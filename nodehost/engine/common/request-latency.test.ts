@@ -1,7 +1,7 @@
-/** LatencyProbe: one sample at a time, and a new one after a sample was lost. */
+/** RequestLatencySampler: one sample at a time, and a new one after a sample was lost. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { LatencyProbe, latencyMeters } from "./request-latency.js";
+import { createLatencyMeters, RequestLatencySampler } from "./request-latency.js";
 
 for (const [kind, ask, answer] of [
   ["proposal", "proposed", "answered"],
@@ -11,7 +11,7 @@ for (const [kind, ask, answer] of [
     const samples: number[] = [];
     let nowMs = 0;
     const metrics = { histogram: () => ({ observe: (tookMs: number) => samples.push(tookMs) }) };
-    const probe = new LatencyProbe(latencyMeters(metrics as never), () => nowMs);
+    const probe = new RequestLatencySampler(createLatencyMeters(metrics as never), () => nowMs);
     probe[ask](1, 0);
     probe[ask](2, 10);
     probe[ask](3, 10);

@@ -21,7 +21,7 @@ export interface LatencyMeters {
 }
 
 /** Creates the latency histograms of a host. Every sampled proposal latency is also reported to `clients`. */
-export function latencyMeters(metrics: Metrics, clients?: Histogram): LatencyMeters {
+export function createLatencyMeters(metrics: Metrics, clients?: Histogram): LatencyMeters {
   const propose = metrics.histogram(
     "drumline_propose_ms",
     "Write latency from proposal to result on this host; sampled",
@@ -41,7 +41,7 @@ export function latencyMeters(metrics: Metrics, clients?: Histogram): LatencyMet
 }
 
 /** Samples the latency of one replica's requests, by timing one proposal and one batch of reads at a time. */
-export class LatencyProbe {
+export class RequestLatencySampler {
   readonly #meters: LatencyMeters;
   readonly #now: Env["now"];
   /** Sequence number of the sampled proposal; 0 if no proposal is being sampled. */

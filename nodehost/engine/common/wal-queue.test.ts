@@ -10,7 +10,7 @@ import { createMemoryLogDb } from "../../testkit/logdb/memory-logdb.js";
 import {
   dumpLogDb,
   hardStateOf,
-  makeBlock,
+  makeEntryBlock,
   makeSnapshotMeta,
   runPendingCallbacks,
   SAMPLE_BOOTSTRAP_RECORD,
@@ -21,7 +21,7 @@ const KEY = { shardId: 7, replicaId: 3 };
 const START: LogUpdate = {
   ...KEY,
   bootstrap: SAMPLE_BOOTSTRAP_RECORD,
-  blocks: [makeBlock(7, 1, 1, { count: 4 })],
+  blocks: [makeEntryBlock(7, 1, 1, { count: 4 })],
   hardState: hardStateOf(1, 2),
 };
 
@@ -34,10 +34,10 @@ function changes(): LogUpdate[] {
   ];
   for (const first of [3, 4, 5, 6, 9]) {
     for (const count of [1, 3]) {
-      list.push({ ...KEY, blocks: [makeBlock(7, first, 2, { count })], hardState: hardStateOf(2, 3) });
+      list.push({ ...KEY, blocks: [makeEntryBlock(7, first, 2, { count })], hardState: hardStateOf(2, 3) });
     }
   }
-  const two = [makeBlock(7, 5, 2), makeBlock(7, 6, 3, { count: 2 })];
+  const two = [makeEntryBlock(7, 5, 2), makeEntryBlock(7, 6, 3, { count: 2 })];
   list.push({ ...KEY, blocks: two, hardState: hardStateOf(3, 4) });
   list.push({ ...KEY, snapshot: { meta: makeSnapshotMeta(7, 2, 1), reset: false }, compactTo: 2 });
   list.push({ ...KEY, snapshot: { meta: makeSnapshotMeta(7, 4, 1), reset: false }, compactTo: 1 });
@@ -45,7 +45,7 @@ function changes(): LogUpdate[] {
   list.push({ ...KEY, snapshot: { meta: makeSnapshotMeta(7, 8, 3), reset: true }, hardState: hardStateOf(3, 8) });
   list.push({ ...KEY, snapshot: { meta: makeSnapshotMeta(7, 8, 3), reset: false }, compactTo: 8 });
   list.push({ ...KEY, snapshot: { meta: makeSnapshotMeta(7, 20, 4), reset: true }, hardState: hardStateOf(4, 20) });
-  const after = [makeBlock(7, 9, 4, { count: 2 })];
+  const after = [makeEntryBlock(7, 9, 4, { count: 2 })];
   const meta = makeSnapshotMeta(7, 8, 3);
   list.push({ ...KEY, snapshot: { meta, reset: true }, blocks: after, hardState: hardStateOf(4, 8) });
   return list;
@@ -167,7 +167,7 @@ test("one append is in progress; later updates form the next one, reported in or
 
 test("many large updates go into several appends, in order, also when the disk fills up in between", async () => {
   const { log, errors, done, queue, add } = setup();
-  const blocks = [makeBlock(1, 1, 1, { bytes: WAL_APPEND_SOFT_LIMIT_BYTES / 16 })];
+  const blocks = [makeEntryBlock(1, 1, 1, { bytes: WAL_APPEND_SOFT_LIMIT_BYTES / 16 })];
   const shardIds = Array.from({ length: 40 }, (_, i) => i + 1);
   for (const shardId of shardIds) queue.add({ shardId, replicaId: 1, blocks }, () => done.push(`${shardId}`));
   let isIdle = false;
@@ -231,7 +231,7 @@ test("a full disk: all updates are kept in order, retried at each tick, and repo
 
 test("a full disk: updates without entries are written immediately, the others when there is space", async () => {
   const { log, errors, done, queue, add } = setup();
-  const blocks = [makeBlock(1, 1, 1)];
+  const blocks = [makeEntryBlock(1, 1, 1)];
   queue.add({ shardId: 1, replicaId: 1, blocks, hardState: hardStateOf(1, 0) }, () => done.push("entries"));
   add(2, 5, "vote");
   queue.start();

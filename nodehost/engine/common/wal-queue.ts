@@ -10,12 +10,12 @@
 import { isOpError, OpError } from "../../../shared/errors.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { LogDb, LogUpdate, ReplicaKey } from "../../logdb/port.js";
-import type { LogSpaceState, ReportsLogSpace } from "../../logdb/types.js";
-import { FlushCost } from "./flush-cost.js";
+import type { LogSpaceReporter, LogSpaceState } from "../../logdb/types.js";
+import { AppendFixedCostEstimator } from "./flush-cost.js";
 import { LogAdmissionWindow } from "./log-window.js";
 
 /** How `WalQueue.add` treats an update that cannot be written. */
-export interface AppendOptions {
+export interface WalQueueAddOptions {
   /** Called instead of `durable` if the append failed permanently, or if `refuseWhenFull` applies. */
   readonly failed?: (error: unknown) => void;
   /** If the disk is full, drop this update instead of keeping it for later. Nothing of it is written then. */
@@ -29,11 +29,11 @@ export interface AppendOptions {
  */
 export const WAL_APPEND_SOFT_LIMIT_BYTES = 32 * 1024 * 1024;
 
-const NO_OPTIONS: AppendOptions = {};
+const NO_OPTIONS: WalQueueAddOptions = {};
 
 interface Asked {
   readonly durable: () => void;
-  readonly options: AppendOptions;
+  readonly options: WalQueueAddOptions;
 }
 
 /**
@@ -209,14 +209,14 @@ export function mergeLogUpdates(earlier: LogUpdate, next: LogUpdate): LogUpdate 
 /** Queues the log updates of all replicas of a host, and writes them together, one append at a time. */
 export class WalQueue {
   /** Receives the size and duration of each append. */
-  readonly flushCost = new FlushCost();
+  readonly flushCost = new AppendFixedCostEstimator();
   /**
    * The admission control for the host's log (log-window.ts). It times entries from the call of `start` until they are
    * durable.
    */
   readonly window = new LogAdmissionWindow("host", this.flushCost);
   readonly #now: () => TimeMs;
-  readonly #logDb: Pick<LogDb, "append"> & ReportsLogSpace;
+  readonly #logDb: Pick<LogDb, "append"> & LogSpaceReporter;
   readonly #onError: (error: unknown) => void;
   readonly #onSettled: (hasWaiting: boolean) => void;
   #waiting = new Batch();
@@ -236,7 +236,7 @@ export class WalQueue {
    * waiting for capacity in `window`.
    */
   constructor(
-    logDb: Pick<LogDb, "append"> & ReportsLogSpace,
+    logDb: Pick<LogDb, "append"> & LogSpaceReporter,
     onError: (error: unknown) => void,
     onSettled: (hasWaiting: boolean) => void = () => {},
     now: () => TimeMs = () => 0,
@@ -262,7 +262,7 @@ export class WalQueue {
   }
 
   /** Queues an update. `durable` is called when it is durable. Nothing is written before `start`. */
-  add(update: LogUpdate, durable: () => void, options: AppendOptions = NO_OPTIONS): void {
+  add(update: LogUpdate, durable: () => void, options: WalQueueAddOptions = NO_OPTIONS): void {
     if (this.#failure !== undefined) {
       options.failed?.(this.#failure.error);
       return;

@@ -5,7 +5,12 @@ import { OpError } from "../../../shared/errors.js";
 import type { EntryBlock } from "../../../shared/raft/block.js";
 import type { LogDb } from "../../logdb/port.js";
 import { createMemoryLogDb } from "../../testkit/logdb/memory-logdb.js";
-import { hardStateOf, makeBlock, runPendingCallbacks, SAMPLE_BOOTSTRAP_RECORD } from "../../testkit/logdb/support.js";
+import {
+  hardStateOf,
+  makeEntryBlock,
+  runPendingCallbacks,
+  SAMPLE_BOOTSTRAP_RECORD,
+} from "../../testkit/logdb/support.js";
 import { AsyncLogReader } from "./entry-reader.js";
 
 const KEY = { shardId: 7, replicaId: 3 };
@@ -37,7 +42,10 @@ function ranges(found: readonly EntryBlock[] | "pending" | "compacted"): unknown
 }
 
 test("the first request starts one read, the next one after it gets the entries", async () => {
-  const { reader, reported } = await setup([makeBlock(7, 1, 1, { count: 3 }), makeBlock(7, 4, 2, { count: 2 })]);
+  const { reader, reported } = await setup([
+    makeEntryBlock(7, 1, 1, { count: 3 }),
+    makeEntryBlock(7, 4, 2, { count: 2 }),
+  ]);
   assert.equal(reader.slice(2, 5, 1_000_000), "pending");
   assert.equal(reader.slice(2, 5, 1_000_000), "pending");
   assert.equal(reported.reads, 1);
@@ -51,17 +59,17 @@ test("the first request starts one read, the next one after it gets the entries"
 });
 
 test("fetched entries are limited to the requested range", async () => {
-  const { reader } = await setup([makeBlock(7, 1, 1, { count: 5 })]);
+  const { reader } = await setup([makeEntryBlock(7, 1, 1, { count: 5 })]);
   reader.slice(2, 5, 1_000_000);
   await runPendingCallbacks();
   assert.deepEqual(ranges(reader.slice(2, 3, 1_000_000)), [[2, 3, 1]]);
 });
 
 test("entries that were rewritten after the read are not returned (P27)", async () => {
-  const { db, reader, reported } = await setup([makeBlock(7, 1, 1, { count: 5 })]);
+  const { db, reader, reported } = await setup([makeEntryBlock(7, 1, 1, { count: 5 })]);
   reader.slice(2, 5, 1_000_000);
   await runPendingCallbacks();
-  await db.append([{ ...KEY, blocks: [makeBlock(7, 4, 3, { count: 1 })], hardState: hardStateOf(3, 3) }]);
+  await db.append([{ ...KEY, blocks: [makeEntryBlock(7, 4, 3, { count: 1 })], hardState: hardStateOf(3, 3) }]);
   assert.equal(reader.slice(2, 4, 1_000_000), "pending");
   await runPendingCallbacks();
   assert.equal(reported.fetched, 2);
@@ -72,7 +80,7 @@ test("entries that were rewritten after the read are not returned (P27)", async 
 });
 
 test("compacted entries are reported as such, before and after a read (P29)", async () => {
-  const { db, reader } = await setup([makeBlock(7, 1, 1, { count: 5 })]);
+  const { db, reader } = await setup([makeEntryBlock(7, 1, 1, { count: 5 })]);
   reader.slice(2, 5, 1_000_000);
   await runPendingCallbacks();
   await db.append([{ ...KEY, compactTo: 3 }]);
@@ -83,7 +91,7 @@ test("compacted entries are reported as such, before and after a read (P29)", as
 });
 
 test("a range that disappears before it is read is requested again, without an error", async () => {
-  const { reader, reported } = await setup([makeBlock(7, 1, 1, { count: 3 })]);
+  const { reader, reported } = await setup([makeEntryBlock(7, 1, 1, { count: 3 })]);
   assert.equal(reader.slice(2, 9, 1_000_000), "pending");
   await runPendingCallbacks();
   assert.deepEqual([reported.fetched, reported.errors.length], [1, 0]);
@@ -94,7 +102,7 @@ test("a range that disappears before it is read is requested again, without an e
 
 test("a failed read is reported (P48)", async () => {
   const damaged = new OpError("DL_ERR_LOGDB_CORRUPT");
-  const { db } = await setup([makeBlock(7, 1, 1, { count: 3 })]);
+  const { db } = await setup([makeEntryBlock(7, 1, 1, { count: 3 })]);
   const broken: LogDb = Object.create(db, {
     read: { value: () => Promise.reject(damaged) },
     term: { value: (...args: Parameters<LogDb["term"]>) => db.term(...args) },

@@ -12,7 +12,7 @@ const RETRY_MS = 200;
 const NONCE_BOUND = 2 ** 48;
 
 /** A request to find out whether the host of a future member is running. */
-export interface HostProbe {
+export interface NewMemberHostProbe {
   readonly asker: Pick<IdentityCheckedReplica, "shardId" | "replicaId" | "raft">;
   readonly replicaId: ReplicaId;
   readonly target: Target;
@@ -21,13 +21,13 @@ export interface HostProbe {
   readonly done: (hasAnswered: boolean) => void;
 }
 
-interface OpenProbe extends HostProbe {
+interface OpenProbe extends NewMemberHostProbe {
   readonly query: IdentityQueryMessage;
   retryAtMs: TimeMs;
 }
 
 /** Sends queries to the hosts of future members, to find out whether these hosts are running. */
-export class HostProbes {
+export class NewMemberHostProber {
   readonly #ports: Pick<ReplicaPorts, "env" | "transport">;
   /** The probes that are waiting for an answer, by the nonce of their query. */
   readonly #open = new Map<number, OpenProbe>();
@@ -36,7 +36,7 @@ export class HostProbes {
     this.#ports = ports;
   }
 
-  begin(probe: HostProbe): void {
+  begin(probe: NewMemberHostProbe): void {
     const { env } = this.#ports;
     const { shardId, replicaId: from, raft } = probe.asker;
     const nonce = 1 + Math.floor(env.random.next() * (NONCE_BOUND - 1));

@@ -18,7 +18,7 @@ export const FENCE_CODES: Readonly<Record<FenceReason, ErrorCode>> = {
 };
 
 /** Fences a replica that leaves its shard, after a grace period if it has applied its own removal. */
-export class RemovalGrace {
+export class RemovedReplicaFencer {
   readonly #key: ReplicaKey;
   readonly #ports: Pick<ReplicaPorts, "wal" | "env">;
   #lingerEnd: TimerHandle | undefined;

@@ -4,7 +4,7 @@
  * fill the memory.
  */
 import { EMPTY_LIST } from "../../../shared/lazy-list.js";
-import { QUIESCENT_DIGEST_GROUPS } from "../../../shared/raft/pulse.js";
+import { QUIESCENT_DIGEST_GROUP_COUNT } from "../../../shared/raft/pulse.js";
 import type { HostId, ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
 import { emptyMembership, type Membership } from "../../../shared/types/membership.js";
 import type { ReplicaKey } from "../../logdb/port.js";
@@ -12,18 +12,19 @@ import type { RaftCore } from "../../raft/types.js";
 import type { Hello } from "../../transport/port.js";
 import { QuiescedShardSet } from "./quiesced-shards.js";
 
-/** An empty membership, which `HostWatch` uses for a replica that does not take part in its shard. */
+/** An empty membership, which `QuiescenceHostWatch` uses for a replica that does not take part in its shard. */
 export const EMPTY_MEMBERSHIP = emptyMembership();
 
 /**
- * The part of a replica that `HostWatch` needs to monitor hosts on the replica's behalf while the replica is quiesced.
+ * The part of a replica that `QuiescenceHostWatch` needs to monitor hosts on the replica's behalf while the replica is
+ * quiesced.
  */
 export interface WatchedReplica extends ReplicaKey {
   readonly config: { readonly quiesce: boolean };
   readonly raft: RaftCore;
   readonly serving: boolean;
   readonly electionTimeoutMs: TimeMs;
-  readonly watched: HostWatchState;
+  readonly watched: ReplicaQuiescenceState;
   /** Schedules the replica for the engine's next turn, its batched pass over replicas (engine/turn.ts). */
   ready(): void;
 }
@@ -41,14 +42,14 @@ export interface QuiescedPeriod {
   seenMs: TimeMs | undefined;
 }
 
-/** The state that `HostWatch` keeps for one replica. */
-export class HostWatchState {
+/** The state that `QuiescenceHostWatch` keeps for one replica. */
+export class ReplicaQuiescenceState {
   membership: Membership = EMPTY_MEMBERSHIP;
   /** True if the configuration of the replica allows quiescence. */
   wants = false;
   /** Members to which this leader sent Quiesce when it last quiesced. */
   notified: readonly ReplicaId[] = EMPTY_LIST;
-  /** Set while `HostWatch` has the replica registered as quiesced. */
+  /** Set while `QuiescenceHostWatch` has the replica registered as quiesced. */
   quiescence: QuiescedPeriod | undefined;
   /** True while the replica is queued to be woken. */
   waking = false;
@@ -94,7 +95,7 @@ export class WatchedHost {
    * For each group of shards, the last time at which the other host's hashes matched this host's own list, `followed`.
    * The other host periodically sends these hashes, in a digest of the quiesced shards that it leads.
    */
-  readonly rightMs = new Float64Array(QUIESCENT_DIGEST_GROUPS).fill(Number.NEGATIVE_INFINITY);
+  readonly rightMs = new Float64Array(QUIESCENT_DIGEST_GROUP_COUNT).fill(Number.NEGATIVE_INFINITY);
 
   /**
    * True if some replica on this host may quiesce and has a member on the other host. The other host then gets periodic

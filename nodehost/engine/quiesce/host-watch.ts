@@ -5,13 +5,13 @@
  *
  * Invariants:
  * - A leader quiesces only if one of two things holds for every member. Either the member's host is alive and sends
- *   pulses (periodic liveness messages, see `HostWatch`), or both the member and its host are silent.
+ *   pulses (periodic liveness messages, see `QuiescenceHostWatch`), or both the member and its host are silent.
  * - A quiesced follower is in the rows kept for its leader's host, or is being woken.
  * - Rows change only in `track`, which runs after every turn (turn.ts) and every heartbeat.
  */
 import { copyAndAppend, EMPTY_LIST } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { type HostPulse, QUIESCENT_DIGEST_GROUPS, type QuiescentShardRow } from "../../../shared/raft/pulse.js";
+import { type HostPulse, QUIESCENT_DIGEST_GROUP_COUNT, type QuiescentShardRow } from "../../../shared/raft/pulse.js";
 import type { HostId, ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
 import { type Membership, memberAddressOf, membersOf } from "../../../shared/types/membership.js";
 import type { MemberHostLiveness, PeerStatus, RaftStatus } from "../../raft/types.js";
@@ -24,10 +24,10 @@ import {
   WatchedHostTable,
   type WatchedReplica,
 } from "./host-table.js";
-import { digestGroupOf } from "./quiesced-shards.js";
+import { quiescentDigestGroupOf } from "./quiesced-shards.js";
 
 const PULSES_PER_TIMEOUT = 5;
-const NO_SUMS = new Uint32Array(2 * QUIESCENT_DIGEST_GROUPS);
+const NO_SUMS = new Uint32Array(2 * QUIESCENT_DIGEST_GROUP_COUNT);
 /**
  * Hosts monitor each other with pulses, which are periodic liveness messages. This message is the answer to a pulse
  * from a host to which this host sends no pulses. The message says that this host is alive, and knows of no quiesced
@@ -59,7 +59,7 @@ interface Wake {
  * A pulse costs the same for any number of shards, and an idle shard costs nothing. Wake-ups are queued, and each pass
  * of the engine handles a limited number of them.
  */
-export class HostWatch {
+export class QuiescenceHostWatch {
   readonly #transport: Pick<Transport, "pulse" | "hostAt">;
   readonly #table: WatchedHostTable;
   readonly #received: { readonly host: WatchedHost; readonly pulse: HostPulse }[] = [];
@@ -144,14 +144,14 @@ export class HostWatch {
    *
    * For a follower, the contact with its leader is the last time at which the leader's host confirmed that the shard is
    * still quiesced. The leader's host confirms this with a pulse whose digest matches this host's records (see
-   * `HostWatch`).
+   * `QuiescenceHostWatch`).
    */
   inform(replica: WatchedReplica): void {
     const { raft, watched, shardId } = replica;
     if (!raft.quiesced) return;
     if (raft.role !== "leader") {
       const [host] = watched.quiescence?.hosts ?? [];
-      if (host !== undefined) raft.heardAtRest(raft.leaderId, host.rightMs[digestGroupOf(shardId)] ?? 0);
+      if (host !== undefined) raft.heardAtRest(raft.leaderId, host.rightMs[quiescentDigestGroupOf(shardId)] ?? 0);
       return;
     }
     for (const id of watched.notified) {
@@ -364,7 +364,7 @@ export class HostWatch {
     host.pulsing = true;
     if (!host.wanted) this.#answer(host, UNWATCHED);
     const groups = host.followed.differs(sums);
-    for (let group = 0; group < QUIESCENT_DIGEST_GROUPS; group++)
+    for (let group = 0; group < QUIESCENT_DIGEST_GROUP_COUNT; group++)
       if ((groups & (1 << group)) === 0) host.rightMs[group] = nowMs;
     if (groups !== 0) this.#answer(host, { kind: "held", sequence, groups, rows: host.followed.rowsIn(groups) });
   }

@@ -1,11 +1,11 @@
 /** QuiescedShardSet: incremental sums equal recalculated ones, and differences between two hosts are found. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { QUIESCENT_DIGEST_GROUPS, type QuiescentShardRow } from "../../../shared/raft/pulse.js";
+import { QUIESCENT_DIGEST_GROUP_COUNT, type QuiescentShardRow } from "../../../shared/raft/pulse.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
-import { digestGroupOf, QuiescedShardSet } from "./quiesced-shards.js";
+import { QuiescedShardSet, quiescentDigestGroupOf } from "./quiesced-shards.js";
 
-const ALL_GROUPS = (1 << QUIESCENT_DIGEST_GROUPS) - 1;
+const ALL_GROUPS = (1 << QUIESCENT_DIGEST_GROUP_COUNT) - 1;
 
 function row(shardId: number, over: Partial<QuiescentShardRow> = {}): QuiescentShardRow {
   return { shardId, term: 3, leaderId: 1, memberId: 2, ...over };
@@ -35,7 +35,7 @@ test("sums depend only on the rows, not on their history", () => {
   }
   assert.equal(set.count, now.size);
   for (const shardId of [...now.keys()]) set.delete(shardId);
-  assert.deepEqual([...set.sums], new Array(2 * QUIESCENT_DIGEST_GROUPS).fill(0));
+  assert.deepEqual([...set.sums], new Array(2 * QUIESCENT_DIGEST_GROUP_COUNT).fill(0));
 });
 
 test("every field of a row counts, and a difference changes only the group of its shard", () => {
@@ -51,19 +51,19 @@ test("every field of a row counts, and a difference changes only the group of it
       const changed = base.map((r, k) => (k === i ? { ...r, ...over } : r));
       assert.equal(
         rowsOf(...changed).differs(rowsOf(...base).sums),
-        1 << digestGroupOf(old.shardId),
+        1 << quiescentDigestGroupOf(old.shardId),
         JSON.stringify(over),
       );
     }
     const without = base.filter((_, k) => k !== i);
-    assert.equal(rowsOf(...without).differs(rowsOf(...base).sums), 1 << digestGroupOf(old.shardId));
+    assert.equal(rowsOf(...without).differs(rowsOf(...base).sums), 1 << quiescentDigestGroupOf(old.shardId));
   }
 });
 
 test("shards spread over the groups", () => {
-  const counts = new Array<number>(QUIESCENT_DIGEST_GROUPS).fill(0);
+  const counts = new Array<number>(QUIESCENT_DIGEST_GROUP_COUNT).fill(0);
   for (let shardId = 1; shardId <= 1_600; shardId++)
-    counts[digestGroupOf(shardId)] = (counts[digestGroupOf(shardId)] ?? 0) + 1;
+    counts[quiescentDigestGroupOf(shardId)] = (counts[quiescentDigestGroupOf(shardId)] ?? 0) + 1;
   for (const count of counts) assert.ok(count > 50 && count < 150, counts.join(" "));
 });
 
@@ -76,13 +76,16 @@ test("missing rows of the other side are named, except those that it could not k
   const theirs = [row(1), row(3, { term: 2 }), row(9)];
   assert.deepEqual(led.missingFrom(theirs, ALL_GROUPS, 5), ["not held", "held in another term"]);
   assert.deepEqual(led.missingFrom(theirs, ALL_GROUPS, 6), ["not held", "held in another term", "told later"]);
-  assert.deepEqual(led.missingFrom(theirs, ALL_GROUPS & ~(1 << digestGroupOf(2)), 5).includes("not held"), false);
+  assert.deepEqual(
+    led.missingFrom(theirs, ALL_GROUPS & ~(1 << quiescentDigestGroupOf(2)), 5).includes("not held"),
+    false,
+  );
   assert.equal(led.ownerOf(row(1)), "held alike");
   assert.equal(led.ownerOf(row(3, { term: 2 })), undefined);
   assert.equal(led.ownerOf(row(9)), undefined);
   assert.deepEqual(
-    led.rowsIn(1 << digestGroupOf(2)).map((r) => r.shardId),
-    [1, 2, 3, 4].filter((shardId) => digestGroupOf(shardId) === digestGroupOf(2)),
+    led.rowsIn(1 << quiescentDigestGroupOf(2)).map((r) => r.shardId),
+    [1, 2, 3, 4].filter((shardId) => quiescentDigestGroupOf(shardId) === quiescentDigestGroupOf(2)),
   );
 });
 

@@ -5,7 +5,7 @@
  * except with a probability of 2^-64 per group. The hashes are part of the wire protocol (docs/internals/formats.md).
  */
 import { mix32 } from "../../../shared/codec/mix.js";
-import { QUIESCENT_DIGEST_GROUPS, type QuiescentShardRow } from "../../../shared/raft/pulse.js";
+import { QUIESCENT_DIGEST_GROUP_COUNT, type QuiescentShardRow } from "../../../shared/raft/pulse.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 
 const FIRST_SEED = 0x9e3779b1;
@@ -16,9 +16,9 @@ function fold(value: number): number {
   return (value ^ (value / 0x100000000)) | 0;
 }
 
-/** Returns the group of a shard in the digest of quiesced shards, from 0 to `QUIESCENT_DIGEST_GROUPS` − 1. */
-export function digestGroupOf(shardId: ShardId): number {
-  return mix32(fold(shardId)) & (QUIESCENT_DIGEST_GROUPS - 1);
+/** Returns the group of a shard in the digest of quiesced shards, from 0 to `QUIESCENT_DIGEST_GROUP_COUNT` − 1. */
+export function quiescentDigestGroupOf(shardId: ShardId): number {
+  return mix32(fold(shardId)) & (QUIESCENT_DIGEST_GROUP_COUNT - 1);
 }
 
 function hashOf(row: QuiescentShardRow, seed: number): number {
@@ -45,7 +45,7 @@ interface Held<T> {
 /** The quiesced (idle) shards that two hosts share, with a digest by which the hosts compare their sets. */
 export class QuiescedShardSet<T> {
   /** The digest of this set: two sums of hashes for each group of shards. */
-  readonly sums = new Uint32Array(2 * QUIESCENT_DIGEST_GROUPS);
+  readonly sums = new Uint32Array(2 * QUIESCENT_DIGEST_GROUP_COUNT);
   readonly #held = new Map<ShardId, Held<T>>();
 
   get count(): number {
@@ -71,9 +71,9 @@ export class QuiescedShardSet<T> {
 
   #sum(row: QuiescentShardRow, sign: 1 | -1): void {
     const { sums } = this;
-    const group = digestGroupOf(row.shardId);
+    const group = quiescentDigestGroupOf(row.shardId);
     sums[group] = ((sums[group] ?? 0) + sign * hashOf(row, FIRST_SEED)) | 0;
-    const second = group + QUIESCENT_DIGEST_GROUPS;
+    const second = group + QUIESCENT_DIGEST_GROUP_COUNT;
     sums[second] = ((sums[second] ?? 0) + sign * hashOf(row, SECOND_SEED)) | 0;
   }
 
@@ -84,8 +84,8 @@ export class QuiescedShardSet<T> {
   /** Compares this set with another host's digest. Bit n of the result is set if the shards of group n differ. */
   differs(sums: Uint32Array): number {
     let groups = 0;
-    for (let group = 0; group < QUIESCENT_DIGEST_GROUPS; group++) {
-      const second = group + QUIESCENT_DIGEST_GROUPS;
+    for (let group = 0; group < QUIESCENT_DIGEST_GROUP_COUNT; group++) {
+      const second = group + QUIESCENT_DIGEST_GROUP_COUNT;
       if (this.sums[group] !== sums[group] || this.sums[second] !== sums[second]) groups |= 1 << group;
     }
     return groups;
@@ -93,7 +93,8 @@ export class QuiescedShardSet<T> {
 
   rowsIn(groups: number): QuiescentShardRow[] {
     const rows: QuiescentShardRow[] = [];
-    for (const { row } of this.#held.values()) if ((groups & (1 << digestGroupOf(row.shardId))) !== 0) rows.push(row);
+    for (const { row } of this.#held.values())
+      if ((groups & (1 << quiescentDigestGroupOf(row.shardId))) !== 0) rows.push(row);
     return rows;
   }
 
@@ -113,7 +114,7 @@ export class QuiescedShardSet<T> {
     const theirs = new Map(rows.map((row) => [row.shardId, row]));
     const missing: T[] = [];
     for (const { row, owner, since } of this.#held.values()) {
-      if (since > sequence || (groups & (1 << digestGroupOf(row.shardId))) === 0) continue;
+      if (since > sequence || (groups & (1 << quiescentDigestGroupOf(row.shardId))) === 0) continue;
       const other = theirs.get(row.shardId);
       if (other === undefined || !sameRow(row, other)) missing.push(owner);
     }

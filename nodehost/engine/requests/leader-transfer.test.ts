@@ -8,8 +8,8 @@ import type { Logger } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { emptyMembership } from "../../../shared/types/membership.js";
 import type { LeaderTransferRefusal, PeerStatus, RaftStatus } from "../../raft/types.js";
-import { SlowDiskMonitor, type SlowDiskReplica } from "../slow-disk.js";
-import { bestTransferTarget, PendingLeadershipTransfer } from "./leader-transfer.js";
+import { SlowDiskMonitor, type SlowDiskMonitorReplica } from "../slow-disk.js";
+import { PendingLeadershipTransfer, pickLeadershipTransferTarget } from "./leader-transfer.js";
 import { RequestState } from "./requests.js";
 
 const T = 100;
@@ -33,17 +33,24 @@ function status(peers: readonly PeerStatus[]): RaftStatus {
 }
 
 test("the best target is an active, caught-up voter; the caller orders equal targets", () => {
-  assert.equal(bestTransferTarget(status([])), undefined);
-  assert.equal(bestTransferTarget(status([peer(9)])), undefined, "a learner");
-  assert.equal(bestTransferTarget(status([peer(2, { active: false }), peer(3, { state: "snapshot" })])), undefined);
-  assert.equal(bestTransferTarget(status([peer(2, { match: 100 }), peer(3, { match: 4_990 })])), 3);
-  assert.equal(bestTransferTarget(status([peer(2, { match: 100 }), peer(3, { match: 200 })])), 3, "the nearer one");
-  assert.equal(bestTransferTarget(status([peer(3), peer(2, { match: 4_500 })])), 2, "both are near enough");
-  assert.equal(bestTransferTarget(status([peer(2), peer(3)]), { tried: new Set([2]) }), 3);
-  const compare = (a: string, b: string): number => Number(a === "h2") - Number(b === "h2");
-  assert.equal(bestTransferTarget(status([peer(2), peer(3)]), { compare }), 3);
+  assert.equal(pickLeadershipTransferTarget(status([])), undefined);
+  assert.equal(pickLeadershipTransferTarget(status([peer(9)])), undefined, "a learner");
   assert.equal(
-    bestTransferTarget(status([peer(2), peer(3, { match: 100 })]), { compare }),
+    pickLeadershipTransferTarget(status([peer(2, { active: false }), peer(3, { state: "snapshot" })])),
+    undefined,
+  );
+  assert.equal(pickLeadershipTransferTarget(status([peer(2, { match: 100 }), peer(3, { match: 4_990 })])), 3);
+  assert.equal(
+    pickLeadershipTransferTarget(status([peer(2, { match: 100 }), peer(3, { match: 200 })])),
+    3,
+    "the nearer one",
+  );
+  assert.equal(pickLeadershipTransferTarget(status([peer(3), peer(2, { match: 4_500 })])), 2, "both are near enough");
+  assert.equal(pickLeadershipTransferTarget(status([peer(2), peer(3)]), { tried: new Set([2]) }), 3);
+  const compare = (a: string, b: string): number => Number(a === "h2") - Number(b === "h2");
+  assert.equal(pickLeadershipTransferTarget(status([peer(2), peer(3)]), { compare }), 3);
+  assert.equal(
+    pickLeadershipTransferTarget(status([peer(2), peer(3, { match: 100 })]), { compare }),
     2,
     "busy is better than far behind",
   );
@@ -62,7 +69,7 @@ interface FakeRaft {
 function fakeReplica(
   given: readonly PeerStatus[],
   answer?: LeaderTransferRefusal,
-): SlowDiskReplica & { raft: FakeRaft } {
+): SlowDiskMonitorReplica & { raft: FakeRaft } {
   const peers = [2, 3, 4].map((id) => given.find(({ replicaId }) => replicaId === id) ?? peer(id));
   const calls: string[] = [];
   const raft: FakeRaft = {
@@ -88,10 +95,10 @@ const AHEAD = 5_001;
 function ageTo(
   disk: SlowDiskMonitor,
   clock: { ageMs: number },
-  led: readonly SlowDiskReplica[],
+  led: readonly SlowDiskMonitorReplica[],
   ageMs: number,
-): SlowDiskReplica[] {
-  let concerned: SlowDiskReplica[] = [];
+): SlowDiskMonitorReplica[] {
+  let concerned: SlowDiskMonitorReplica[] = [];
   while (clock.ageMs < ageMs) {
     clock.ageMs += T / 10;
     concerned = disk.check(led, clock.ageMs);
@@ -99,7 +106,7 @@ function ageTo(
   return concerned;
 }
 
-function slowDisk(led: readonly SlowDiskReplica[]): { disk: SlowDiskMonitor; clock: { ageMs: number } } {
+function slowDisk(led: readonly SlowDiskMonitorReplica[]): { disk: SlowDiskMonitor; clock: { ageMs: number } } {
   const clock = { ageMs: 0 };
   const disk = new SlowDiskMonitor({ rttMs: T / 10, logger, appendAgeMs: () => clock.ageMs });
   for (const replica of led) disk.expect(replica);
@@ -122,7 +129,7 @@ test("a slow disk that recovers midway starts over; after a refused transfer a l
   const { disk, clock } = slowDisk([replica]);
   ageTo(disk, clock, [replica], T);
   clock.ageMs = 0;
-  const untouched = (function* (): Iterable<SlowDiskReplica> {
+  const untouched = (function* (): Iterable<SlowDiskMonitorReplica> {
     yield assert.fail("no replica is checked while the log is quick");
   })();
   disk.check(untouched, T / 2);

@@ -89,8 +89,8 @@ function abortError({ target, reason, asked }: LeaderTransferResult): OpError {
   return new OpError("DL_ERR_TIMEOUT", `replica ${target} ${what} within an election timeout`, { outcome });
 }
 
-/** Restricts and orders the voters among which `bestTransferTarget` chooses. */
-export interface TransferTargetOptions {
+/** Restricts and orders the voters among which `pickLeadershipTransferTarget` chooses. */
+export interface LeadershipTargetOptions {
   /** Members that were already tried. */
   readonly tried?: ReadonlySet<ReplicaId>;
   /** If set, only members on these hosts are considered. */
@@ -100,7 +100,10 @@ export interface TransferTargetOptions {
 }
 
 /** The best voter to take over from this leader: recently in contact, and caught up. Undefined if there is none. */
-export function bestTransferTarget(status: RaftStatus, choice: TransferTargetOptions = {}): ReplicaId | undefined {
+export function pickLeadershipTransferTarget(
+  status: RaftStatus,
+  choice: LeadershipTargetOptions = {},
+): ReplicaId | undefined {
   const { voters } = status.membership;
   const candidates = [];
   for (const { replicaId, match, active, state } of status.peers) {
@@ -119,7 +122,7 @@ export function bestTransferTarget(status: RaftStatus, choice: TransferTargetOpt
  * True if the other members can commit without this leader: a quorum of them is in contact and has the log up to
  * `index`.
  */
-export function hasQuorumOfPeers({ peers, membership }: RaftStatus, index: Index): boolean {
+export function hasQuorumWithoutLeader({ peers, membership }: RaftStatus, index: Index): boolean {
   const votes = (id: ReplicaId): boolean => membership.voters.has(id) || membership.witnesses.has(id);
   const able = peers.filter(({ replicaId, active, match }) => active && match >= index && votes(replicaId));
   return able.length >= quorumSize(membership);

@@ -90,7 +90,7 @@ async function queryLog(logDb: LogDb, replica: QueriedReplica, range: LogRange):
   let bytes = 0;
   let next = range.firstIndex;
   while (next < range.lastIndex) {
-    const held = readableLogRange(replica);
+    const held = readableLogRangeOf(replica);
     if (next < held.firstIndex || range.lastIndex > held.lastIndex) return { code: "outOfRange", entries: [], ...held };
     const blocks = await read(logDb, replica, { ...range, firstIndex: next });
     for (const entry of blocks.flatMap((block) => [...decompressedEntriesOf(block)])) {
@@ -100,11 +100,11 @@ async function queryLog(logDb: LogDb, replica: QueriedReplica, range: LogRange):
       next = entry.index + 1;
     }
   }
-  return { code: "completed", entries, ...readableLogRange(replica) };
+  return { code: "completed", entries, ...readableLogRangeOf(replica) };
 }
 
 /** Range of the log that can be read: from `firstIndex` to before `lastIndex`. */
-export function readableLogRange({ raft }: QueriedReplica): Pick<LogQueryResult, "firstIndex" | "lastIndex"> {
+export function readableLogRangeOf({ raft }: QueriedReplica): Pick<LogQueryResult, "firstIndex" | "lastIndex"> {
   const { first: firstIndex, commit, durable } = raft.status();
   return { firstIndex, lastIndex: Math.max(firstIndex, Math.min(commit, durable) + 1) };
 }

@@ -8,9 +8,9 @@ import { OpError } from "../../../shared/errors.js";
 import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LazyMap } from "../../../shared/lazy-map.js";
 import type { Index, TimeMs } from "../../../shared/types/ids.js";
-import type { SessionRefusal } from "../../../shared/types/session.js";
+import type { SessionErrorCode } from "../../../shared/types/session.js";
 import type { Result } from "../../rsm/state-machine.js";
-import { type RequestCode, type RequestResult, type RequestState, timeoutError } from "./requests.js";
+import { type RequestCode, type RequestResult, type RequestState, requestTimeoutError } from "./requests.js";
 
 /**
  * A callback for commands that were not appended to the log: `count` commands of `request`, from the number `sequence`
@@ -116,7 +116,7 @@ export class PendingProposals {
   }
 
   /** Called when the client session refuses the command. */
-  refuse(sequence: number, code: SessionRefusal): void {
+  refuse(sequence: number, code: SessionErrorCode): void {
     const request = this.#take(sequence);
     if (code === "DL_ERR_SESSION_RESULT_LOST") {
       request?.fail("rejected", new OpError(code));
@@ -145,7 +145,7 @@ export class PendingProposals {
         continue;
       }
       if (!request.settled) {
-        error ??= timeoutError(request.kind, request.shardId);
+        error ??= requestTimeoutError(request.kind, request.shardId);
         request.fail("timeout", error);
       }
       this.#slots[i] = undefined;
@@ -362,7 +362,7 @@ export class PendingReads {
       if (!request.settled && request.deadlineMs > nowMs) alive.push(request);
       else {
         this.#size -= 1;
-        request.fail("timeout", timeoutError(request.kind, request.shardId));
+        request.fail("timeout", requestTimeoutError(request.kind, request.shardId));
       }
     }
     return alive;

@@ -12,7 +12,7 @@ import { LIMITS } from "../../../shared/limits.js";
 import { type BlockBody, type BlockBuilder, EntryType } from "../../../shared/raft/block.js";
 import { compressBlockBody } from "../../../shared/raft/compressed-block.js";
 import type { RequestKey } from "../../../shared/types/ids.js";
-import { compress, witnessError } from "../../rsm/index.js";
+import { compress, witnessHasNoDataError } from "../../rsm/index.js";
 import type { FullReplicaConfig } from "../common/config.js";
 import type { QueuedProposal } from "./requests.js";
 
@@ -22,7 +22,7 @@ import type { QueuedProposal } from "./requests.js";
  */
 export function checkWitnessProposal(config: FullReplicaConfig, type: EntryType): OpError | undefined {
   const answers = !config.isWitness || type === EntryType.ConfigChange;
-  return answers ? undefined : witnessError(config.shardId, config.replicaId);
+  return answers ? undefined : witnessHasNoDataError(config.shardId, config.replicaId);
 }
 
 /** Compressing smaller blocks is not worth the time. */

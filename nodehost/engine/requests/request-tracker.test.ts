@@ -6,9 +6,9 @@ import { noMetrics, silentLogger } from "../../../shared/env/env.js";
 import { BlockBuilder } from "../../../shared/raft/block.js";
 import { OverloadMeter } from "../../../shared/scheduling/overload-meter.js";
 import { Net, SHARD, T } from "../../../test/kit/raft/raft-net.js";
-import { FlushCost } from "../common/flush-cost.js";
-import { latencyMeters } from "../common/request-latency.js";
-import { INITIAL_REQUEST_COUNTS, RequestTracker } from "./request-tracker.js";
+import { AppendFixedCostEstimator } from "../common/flush-cost.js";
+import { createLatencyMeters } from "../common/request-latency.js";
+import { INITIAL_RETAINED_REQUEST_STATE, RequestTracker } from "./request-tracker.js";
 import { RequestState } from "./requests.js";
 
 test("a lease that ends during a turn answers no read in the rest of that turn", () => {
@@ -21,8 +21,8 @@ test("a lease that ends during a turn answers no read in the rest of that turn",
   const host = { incarnation: 1, notifyCommit: false, builder: new BlockBuilder(), logger: silentLogger };
   const tracker = new RequestTracker(
     { ...replica, raft, waiting: "" },
-    { ...host, env, latency: latencyMeters(noMetrics), wal: { flushCost: new FlushCost() } },
-    INITIAL_REQUEST_COUNTS,
+    { ...host, env, latency: createLatencyMeters(noMetrics), wal: { flushCost: new AppendFixedCostEstimator() } },
+    INITIAL_RETAINED_REQUEST_STATE,
     new OverloadMeter(env.now),
   );
   const turnMs = net.nowMs;

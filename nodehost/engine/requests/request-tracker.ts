@@ -24,13 +24,13 @@ import { decompressedEntriesOf } from "../../rsm/index.js";
 import type { FullReplicaConfig } from "../common/config.js";
 import { LogAdmissionWindow } from "../common/log-window.js";
 import type { ReplicaPorts } from "../common/ports.js";
-import { LatencyProbe } from "../common/request-latency.js";
+import { RequestLatencySampler } from "../common/request-latency.js";
 import { PendingTransferAndPromotions } from "./leader-requests.js";
 import { PendingProposals, PendingReads } from "./pending.js";
 import { blockCompressorFor, ProposalQueue } from "./proposal-queue.js";
 import { LostProposalDetector } from "./proposal-terms.js";
 import { droppedRequestError, type QueuedProposal, type RequestState } from "./requests.js";
-import { ProposalsAwaitingTransfer } from "./waiting-proposals.js";
+import { ProposalsAwaitingLeaderTransfer } from "./waiting-proposals.js";
 
 /**
  * Requests that wait for a leadership transfer are checked this many times per election timeout. They are also checked
@@ -58,7 +58,7 @@ interface TrackerPorts extends Pick<ReplicaPorts, "incarnation" | "notifyCommit"
 }
 
 /** The counters that a replica keeps when it frees its idle `RequestTracker`, and passes to the next tracker. */
-export interface RequestCounts {
+export interface RetainedRequestState {
   /**
    * The next request sequence number. It is higher than every number used so far, so that a late result cannot complete
    * a different request.
@@ -73,7 +73,7 @@ export interface RequestCounts {
 }
 
 /** The counters of a replica that has not had any request yet. */
-export const INITIAL_REQUEST_COUNTS: RequestCounts = {
+export const INITIAL_RETAINED_REQUEST_STATE: RetainedRequestState = {
   nextSequence: 1,
   droppedProposals: 0,
   droppedReads: 0,
@@ -92,7 +92,7 @@ export function admissionBytesOf(count: number, bytes: number): number {
 }
 
 /** Tracks one replica's pending proposals, reads and other requests, from their arrival to their result. */
-export class RequestTracker implements RequestCounts {
+export class RequestTracker implements RetainedRequestState {
   readonly proposals: PendingProposals;
   readonly reads: PendingReads;
   readonly queue: ProposalQueue;
@@ -109,12 +109,12 @@ export class RequestTracker implements RequestCounts {
   readonly #owner: RequestTrackerReplica;
   readonly #ports: TrackerPorts;
   readonly #meter: OverloadMeter;
-  readonly #probe: LatencyProbe;
+  readonly #probe: RequestLatencySampler;
   readonly #handed: LostProposalDetector;
   /** The sequence number of the last applied entry that this replica proposed. */
   #lastApplied = 0;
   /** The proposals that wait for a leadership transfer to end. Created when the first proposal has to wait. */
-  #waiting: ProposalsAwaitingTransfer | undefined;
+  #waiting: ProposalsAwaitingLeaderTransfer | undefined;
   /** True while queued reads wait for the next leader. */
   #areReadsWaiting = false;
   /**
@@ -124,7 +124,7 @@ export class RequestTracker implements RequestCounts {
   #remoteTransfer: { readonly term: Term; readonly endMs: TimeMs } | undefined;
   #nextCheckMs: TimeMs = 0;
 
-  constructor(owner: RequestTrackerReplica, ports: TrackerPorts, counts: RequestCounts, meter: OverloadMeter) {
+  constructor(owner: RequestTrackerReplica, ports: TrackerPorts, counts: RetainedRequestState, meter: OverloadMeter) {
     const { nextSequence } = counts;
     this.#owner = owner;
     this.#ports = ports;
@@ -137,7 +137,7 @@ export class RequestTracker implements RequestCounts {
     this.leading = new PendingTransferAndPromotions(owner.shardId, ports.logger);
     this.droppedProposals = counts.droppedProposals;
     this.droppedReads = counts.droppedReads;
-    this.#probe = new LatencyProbe(ports.latency, ports.env.now);
+    this.#probe = new RequestLatencySampler(ports.latency, ports.env.now);
     this.#handed = new LostProposalDetector(nextSequence);
   }
 
@@ -295,7 +295,7 @@ export class RequestTracker implements RequestCounts {
   }
 
   #wait(proposal: QueuedProposal, sequence: number, count: number): void {
-    this.#waiting ??= new ProposalsAwaitingTransfer();
+    this.#waiting ??= new ProposalsAwaitingLeaderTransfer();
     this.#waiting.add(proposal, sequence, count);
   }
 

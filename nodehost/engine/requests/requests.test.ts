@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
 import { OpError } from "../../../shared/errors.js";
-import { droppedRequestError, RequestState, requestErrorOf, timeoutError } from "./requests.js";
+import { droppedRequestError, RequestState, requestErrorOf, requestTimeoutError } from "./requests.js";
 
 const BUSY = new OpError("DL_ERR_SYSTEM_BUSY");
 
@@ -69,9 +69,9 @@ test("an exception of a callback is thrown outside, and the other callbacks run"
 });
 
 test("errors state the outcome: a late read had no effect, a late proposal may have had one", () => {
-  assert.equal(timeoutError("readIndex", 1).outcome, "rejected");
+  assert.equal(requestTimeoutError("readIndex", 1).outcome, "rejected");
   for (const kind of ["propose", "proposeBatch", "configChange", "snapshot"] as const) {
-    assert.equal(timeoutError(kind, 1).outcome, "unknown");
+    assert.equal(requestTimeoutError(kind, 1).outcome, "unknown");
   }
   for (const reason of ["noLeader", "configChangePending", "leaderChanged", "transferring", "busy"] as const) {
     assert.equal(droppedRequestError(reason).outcome, "rejected");

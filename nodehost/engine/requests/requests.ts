@@ -6,7 +6,7 @@
 import { OpError, type Outcome } from "../../../shared/errors.js";
 import type { EntrySession, EntryType } from "../../../shared/raft/block.js";
 import type { Index, ReplicaId, Term, TimeMs } from "../../../shared/types/ids.js";
-import type { DropReason } from "../../raft/types.js";
+import type { RequestDropReason } from "../../raft/types.js";
 import type { Result } from "../../rsm/state-machine.js";
 
 /**
@@ -248,7 +248,7 @@ export function requestErrorOf(result: RequestResult): OpError {
 }
 
 /** Returns the error for a request that timed out. Its outcome is `rejected` for a read, and otherwise `unknown`. */
-export function timeoutError(kind: RequestKind, shardId: number): OpError {
+export function requestTimeoutError(kind: RequestKind, shardId: number): OpError {
   const outcome: Outcome = kind === "readIndex" || kind === "logQuery" ? "rejected" : "unknown";
   return new OpError("DL_ERR_TIMEOUT", `${kind} on shard ${shardId}`, { outcome });
 }
@@ -257,7 +257,7 @@ export function timeoutError(kind: RequestKind, shardId: number): OpError {
  * Returns the error for a request that the core dropped. Such a request was certainly not appended. `waiting` says what
  * the replica waits for.
  */
-export function droppedRequestError(reason: DropReason, waiting = ""): OpError {
+export function droppedRequestError(reason: RequestDropReason, waiting = ""): OpError {
   switch (reason) {
     case "configChangePending":
       return new OpError("DL_ERR_CONFIG_CHANGE_PENDING");
@@ -286,6 +286,6 @@ export function droppedRequestError(reason: DropReason, waiting = ""): OpError {
 /** Times out the requests whose deadline has passed. */
 export function timeOutOverdueRequests(requests: Iterable<RequestState>, nowMs: TimeMs): void {
   for (const request of requests) {
-    if (request.deadlineMs <= nowMs) request.fail("timeout", timeoutError(request.kind, request.shardId));
+    if (request.deadlineMs <= nowMs) request.fail("timeout", requestTimeoutError(request.kind, request.shardId));
   }
 }

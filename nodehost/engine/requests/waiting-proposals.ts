@@ -12,7 +12,7 @@ import type { TimeMs } from "../../../shared/types/ids.js";
 import { droppedRequestError, type QueuedProposal, type RequestState } from "./requests.js";
 
 /** A proposal, or the rest of a batch, that waits for the end of a leadership transfer. */
-export interface ProposalAwaitingTransfer {
+export interface ProposalAwaitingLeaderTransfer {
   readonly proposal: QueuedProposal;
   /** The former sequence number of the first waiting command. */
   sequence: number;
@@ -24,8 +24,8 @@ export interface ProposalAwaitingTransfer {
 }
 
 /** The proposals of one replica that wait for the end of a leadership transfer. */
-export class ProposalsAwaitingTransfer {
-  readonly #waiting = new Map<RequestState, ProposalAwaitingTransfer>();
+export class ProposalsAwaitingLeaderTransfer {
+  readonly #waiting = new Map<RequestState, ProposalAwaitingLeaderTransfer>();
   #count = 0;
   #bytes = 0;
   #deadlineMs: TimeMs = Number.POSITIVE_INFINITY;
@@ -63,7 +63,7 @@ export class ProposalsAwaitingTransfer {
   }
 
   /** Removes all proposals, and returns those that are still open, oldest first. */
-  takeAll(): ProposalAwaitingTransfer[] {
+  takeAll(): ProposalAwaitingLeaderTransfer[] {
     const open = [...this.#waiting.values()].filter(({ proposal }) => !proposal.request.settled);
     this.#waiting.clear();
     this.#count = 0;

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { LogPins } from "./log-pins.js";
+import { SnapshotLogRetention } from "./log-pins.js";
 
 const ELECTION_MS = 50;
 const TIMEOUT_MS = 20 * ELECTION_MS;
@@ -9,7 +9,7 @@ const TIMEOUT_MS = 20 * ELECTION_MS;
 function sending() {
   const state = { nowMs: 0, last: 100, match: 0, isLeader: true, behind: [] as string[] };
   const peer = { replicaId: 2, next: 0, state: "replicate", active: true, lastContactMs: 0 } as const;
-  const pins = new LogPins({
+  const pins = new SnapshotLogRetention({
     now: () => state.nowMs,
     status: () => ({ last: state.last, peers: state.isLeader ? [{ ...peer, match: state.match }] : [] }),
     electionTimeoutMs: () => ELECTION_MS,

@@ -26,8 +26,8 @@ interface Pin {
   round?: { readonly last: Index; readonly beganMs: TimeMs };
 }
 
-/** What `LogPins` needs from the replica that sends the snapshots. */
-export interface LogPinsPorts {
+/** What `SnapshotLogRetention` needs from the replica that sends the snapshots. */
+export interface SnapshotLogRetentionPorts {
   now(): TimeMs;
   status(): Pick<RaftStatus, "last" | "peers">;
   electionTimeoutMs(): number;
@@ -36,11 +36,11 @@ export interface LogPinsPorts {
 }
 
 /** Tracks, for each receiver of a snapshot, the index after which compaction must keep the log's entries. */
-export class LogPins {
-  readonly #owner: LogPinsPorts;
+export class SnapshotLogRetention {
+  readonly #owner: SnapshotLogRetentionPorts;
   readonly #pins = new Map<ReplicaId, Pin>();
 
-  constructor(owner: LogPinsPorts) {
+  constructor(owner: SnapshotLogRetentionPorts) {
     this.#owner = owner;
   }
 

@@ -5,7 +5,7 @@
 
 import type { Env } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
-import { type SnapshotMeta, witnessSnapshot } from "../../../shared/raft/message.js";
+import { type SnapshotMeta, toWitnessSnapshotMeta } from "../../../shared/raft/message.js";
 import type { SnapshotTransferProgress } from "../../../shared/types/control.js";
 import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
 import { memberAddressOf } from "../../../shared/types/membership.js";
@@ -17,7 +17,7 @@ import type { SnapshotRange } from "../../transport/port.js";
 import type { FullReplicaConfig } from "../common/config.js";
 import type { ReplicaPorts } from "../common/ports.js";
 import { isSystemBusyError } from "../common/send-slots.js";
-import { LogPins } from "./log-pins.js";
+import { SnapshotLogRetention } from "./log-pins.js";
 
 /**
  * The longest pause, in election timeouts, before sending again to a receiver that had no disk space. The pause is
@@ -55,7 +55,7 @@ interface Source extends Omit<SnapshotStream, "chunks"> {
 
 /** The snapshot for a witness: only the index, the term and the membership. */
 function nothingOf(newest: SnapshotMeta): Source {
-  return { meta: witnessSnapshot(newest), chunks: noChunks(), close: async () => {} };
+  return { meta: toWitnessSnapshotMeta(newest), chunks: noChunks(), close: async () => {} };
 }
 
 async function* noChunks(): AsyncGenerator<Uint8Array> {}
@@ -69,7 +69,7 @@ export interface SnapshotOutboxHooks {
 
 /** Sends the snapshots of one replica to the members that need them, with at most one transfer per receiver. */
 export class SnapshotOutbox {
-  readonly pins: LogPins;
+  readonly pins: SnapshotLogRetention;
   readonly #replica: SnapshottingReplica;
   readonly #ports: ReplicaPorts;
   readonly #signal: AbortSignal;
@@ -84,7 +84,7 @@ export class SnapshotOutbox {
     this.#signal = hooks.signal;
     this.#damaged = hooks.damaged;
     const { shardId, replicaId } = replica;
-    this.pins = new LogPins({
+    this.pins = new SnapshotLogRetention({
       now: ports.env.now,
       status: () => replica.raft.status(),
       electionTimeoutMs: () => this.#electionTimeoutMs,

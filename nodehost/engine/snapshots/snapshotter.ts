@@ -9,11 +9,11 @@ import { LIMITS } from "../../../shared/limits.js";
 import type { SnapshotMeta } from "../../../shared/raft/message.js";
 import type { SnapshotTransferProgress } from "../../../shared/types/control.js";
 import type { Index, ReplicaId } from "../../../shared/types/ids.js";
-import { ESTIMATE_BYTES, REPLAY_COST_BYTES, type SizedStateMachine } from "../../../shared/types/storage.js";
+import { ESTIMATE_STATE_BYTES, REPLAY_COST_BYTES, type SizedStateMachine } from "../../../shared/types/storage.js";
 import type { LogUpdate } from "../../logdb/port.js";
 import type { SnapshotSendRequest } from "../../raft/types.js";
 import type { SnapshotStream } from "../../rsm/types.js";
-import { isUserSpecified } from "../common/config.js";
+import { isSnapshotSettingUserSpecified } from "../common/config.js";
 import type { ReplicaPorts } from "../common/ports.js";
 import { releaseUnusedLogSpace } from "../disk/return-disk.js";
 import { SnapshotOutbox, type SnapshottingReplica } from "./snapshot-outbox.js";
@@ -123,7 +123,7 @@ export class Snapshotter {
   #isLogLong(): boolean {
     const bytes = this.#replayBytes();
     if (bytes < this.#compareAtBytes) return false;
-    if (this.hasLogReader || isUserSpecified(this.#replica.config, "snapshotEntries")) return false;
+    if (this.hasLogReader || isSnapshotSettingUserSpecified(this.#replica.config, "snapshotEntries")) return false;
     // With jitter, so that shards which grow alike do not take their snapshots together.
     const limit = this.#logBytesMax() * (1 + this.#ports.env.random.next() / 4);
     const isLong = bytes - this.#markBytes >= this.#logBytesMax();
@@ -145,7 +145,10 @@ export class Snapshotter {
   }
 
   #logBytesMax(): number {
-    return Math.max(LIMITS.snapshotLogBytesMin, this.#machine()[ESTIMATE_BYTES]?.() ?? this.#newest?.sizeBytes ?? 0);
+    return Math.max(
+      LIMITS.snapshotLogBytesMin,
+      this.#machine()[ESTIMATE_STATE_BYTES]?.() ?? this.#newest?.sizeBytes ?? 0,
+    );
   }
 
   /**
@@ -361,7 +364,7 @@ export class Snapshotter {
     if (config.isWitness) return 0;
     if (options.compactionOverhead !== undefined) return options.compactionOverhead;
     if (config.disableAutoCompaction) return Number.POSITIVE_INFINITY;
-    if (entryBytes === 0 || this.hasLogReader || isUserSpecified(config, "compactionOverhead"))
+    if (entryBytes === 0 || this.hasLogReader || isSnapshotSettingUserSpecified(config, "compactionOverhead"))
       return config.compactionOverhead;
     return Math.min(config.compactionOverhead, Math.ceil(this.#logBytesMax() / 2 / entryBytes));
   }

@@ -9,8 +9,8 @@ import type { Row } from "../../../shared/objects/collection.js";
 import {
   type EncodedTimer,
   EXPORT_PAGE_LIMITS,
+  maxEncodedTimerBytes,
   type ObjectRecord,
-  sizeOfTimer,
 } from "../../../shared/objects/operations.js";
 import { decodeRowKey, encodeSortableNumber, SORTABLE_NUMBER_CHARS } from "../../../shared/objects/order.js";
 import { decodeValue, EXACT_ENCODING, encodeWith, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
@@ -18,14 +18,20 @@ import { producerToIterable } from "../../../shared/pulled.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { StoredAnswers } from "../state/answers.js";
 import { GivenUpEffects } from "../state/given-up.js";
-import { readSentFrame } from "../state/outbox.js";
-import type { Provenance } from "../state/provenance.js";
-import { PAUSE_ROW } from "../state/shard-state.js";
-import { readRow, readSnapshot, readSnapshotHead, type SnapshotReaders, writeSnapshotHead } from "../state/snapshot.js";
+import { readSentMessageFrame } from "../state/outbox.js";
+import type { TaskProvenance } from "../state/provenance.js";
+import { RESTORE_PAUSE_MARKER } from "../state/shard-state.js";
+import {
+  readRow,
+  readSnapshot,
+  readSnapshotHead,
+  type SnapshotFrameReaders,
+  writeSnapshotHead,
+} from "../state/snapshot.js";
 import { NEVER_SPLIT } from "../state/split.js";
 import {
-  baseVersionOf,
   bytesOfRow,
+  fallbackTypeVersionOf,
   readObject,
   type StoredObject,
   valueOfRow,
@@ -34,7 +40,13 @@ import {
 import { objectIdOf, TaskStore } from "../state/task-store.js";
 import { readTimer, TIMER_ROW_PREFIX, type Timer } from "../state/timer-rows.js";
 import { RowSpool, type SpooledRow } from "./row-spool.js";
-import { type AlarmFields, alarmFields, encodedTimer, exportedDueTimeOf, timerOfTask } from "./timer-transfer.js";
+import {
+  type ExportedAlarmFields,
+  exportedDueTimeOf,
+  timerOfTask,
+  toEncodedTimer,
+  toExportedAlarmFields,
+} from "./timer-transfer.js";
 
 type Chunks = AsyncIterable<Uint8Array>;
 
@@ -95,7 +107,7 @@ export async function* rewriteSnapshotForRestore(payload: Chunks, shardIds: Read
 function copiedHead(r: ValueReader, shardIds: ReadonlyMap<ShardId, ShardId>): Uint8Array {
   const head = readSnapshotHead(r);
   r.end();
-  const received = new Map<number, number>([PAUSE_ROW]);
+  const received = new Map<number, number>([RESTORE_PAUSE_MARKER]);
   for (const [from, last] of head.received) {
     const copy = shardIds.get(from);
     if (copy !== undefined) received.set(copy, last);
@@ -123,7 +135,7 @@ export interface SnapshotInventory {
    * The provenance of each alarm, by type and key: the type version that set the alarm, and the seed for the ids of the
    * tasks that the alarm creates.
    */
-  readonly alarmProvenance?: ReadonlyMap<string, Provenance | undefined>;
+  readonly alarmProvenance?: ReadonlyMap<string, TaskProvenance | undefined>;
   /** The collections that have rows, by the prefix of their row keys. */
   readonly collections: ReadonlyMap<string, Pick<ObjectRecord, "type" | "key" | "collection">>;
 }
@@ -148,7 +160,7 @@ export async function readSnapshotInventory(payload: Chunks): Promise<SnapshotIn
     },
     task: (r) => tasks.restore(r),
     sent: (r) => {
-      readSentFrame(r);
+      readSentMessageFrame(r);
       sent += 1;
     },
   });
@@ -173,16 +185,16 @@ export async function readSnapshotInventory(payload: Chunks): Promise<SnapshotIn
  * pass. Rows beyond 64 MiB are spooled to a temporary file, which is in `spareDirectory` if the temporary directory
  * cannot be written.
  */
-export function readStoredObjects(
+export function readSnapshotObjects(
   payload: () => Chunks,
   work: SnapshotInventory,
   spareDirectory?: string,
 ): AsyncIterable<readonly ObjectRecord[]> {
-  return readObjectsWithSpool(payload, work, new RowSpool(undefined, spareDirectory));
+  return readSnapshotObjectsWithSpool(payload, work, new RowSpool(undefined, spareDirectory));
 }
 
-/** Like `readStoredObjects`, but keeps the rows in the given spool until their objects are yielded. */
-export async function* readObjectsWithSpool(
+/** Like `readSnapshotObjects`, but keeps the rows in the given spool until their objects are yielded. */
+export async function* readSnapshotObjectsWithSpool(
   payload: () => Chunks,
   work: SnapshotInventory,
   spool: RowSpool,
@@ -197,8 +209,11 @@ export async function* readObjectsWithSpool(
     if (work.collections.size > 0) await readSnapshotSections(payload(), { row });
     for await (const stored of objectsOf(payload())) {
       for (const object of stored) {
-        const alarm = alarmFields(work.alarms.get(objectIdOf(object)), work.alarmProvenance?.get(objectIdOf(object)));
-        const own = (timers.get(object.refs?.incarnation ?? 0) ?? []).map((timer) => encodedTimer(timer, object));
+        const alarm = toExportedAlarmFields(
+          work.alarms.get(objectIdOf(object)),
+          work.alarmProvenance?.get(objectIdOf(object)),
+        );
+        const own = (timers.get(object.refs?.incarnation ?? 0) ?? []).map((timer) => toEncodedTimer(timer, object));
         for (const record of recordsOf(object, alarm, own, spool)) {
           yield [record];
         }
@@ -215,7 +230,7 @@ export async function* readObjectsWithSpool(
  */
 function* recordsOf(
   stored: StoredObject,
-  alarm: AlarmFields,
+  alarm: ExportedAlarmFields,
   timers: EncodedTimer[],
   spool: RowSpool,
 ): Iterable<ObjectRecord> {
@@ -250,7 +265,7 @@ function* recordsOf(
 
 function rowOf([key, text]: SpooledRow, owner: StoredObject): Row {
   const row = { key: decodeRowKey(key), value: decodeValue(bytesOfRow(valueOfRow(text))) };
-  const version = versionOfRow(text, baseVersionOf(owner));
+  const version = versionOfRow(text, fallbackTypeVersionOf(owner));
   return version === owner.version ? row : { ...row, version };
 }
 
@@ -279,7 +294,7 @@ function* pagesOf(timers: EncodedTimer[]): Iterable<EncodedTimer[]> {
   let bytes = 0;
   for (const timer of timers.sort((a, b) => (a.name < b.name ? -1 : 1))) {
     page.push(timer);
-    bytes += sizeOfTimer(timer);
+    bytes += maxEncodedTimerBytes(timer);
     if (bytes < EXPORT_PAGE_LIMITS.bytes) continue;
     yield page;
     page = [];
@@ -306,13 +321,13 @@ function objectsOf(payload: Chunks): AsyncIterable<readonly StoredObject[]> {
  * Reads a snapshot, which has sections such as objects and rows, each made of frames. `parts` has a reader for each
  * section that the caller wants, and that reader gets the section's frames. The other sections are skipped.
  */
-export function readSnapshotSections(payload: Chunks, parts: Partial<SnapshotReaders>): Promise<unknown> {
+export function readSnapshotSections(payload: Chunks, parts: Partial<SnapshotFrameReaders>): Promise<unknown> {
   return readSnapshot(payload, new AbortController().signal, {
     object: (r) => readObject(r, String),
     row: readRow,
     client: (r, version) => new StoredAnswers().restore(r, version),
     task: (r) => new TaskStore().restore(r),
-    sent: readSentFrame,
+    sent: readSentMessageFrame,
     givenUp: (r) => new GivenUpEffects().restore(r),
     ...parts,
   });

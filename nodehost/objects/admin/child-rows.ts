@@ -9,14 +9,14 @@ import { decodeValue, encodeValue, isPlain, ValueReader, type ValueWriter } from
 import { CHANGE_LOG_PREFIX } from "../state/change-log.js";
 import { INDEX_FAILURE_MARKER } from "../state/data-changes.js";
 import {
-  HELD_OBJECTS_PREFIX,
-  IMPORT_PROGRESS_PREFIX,
-  OPEN_ASKS_PREFIX,
+  IMPORT_HELD_OBJECT_ROW_PREFIX,
+  IMPORT_PROGRESS_ROW_PREFIX,
+  OPEN_ASK_COUNT_ROW_PREFIX,
   objectKeyOfRowKey,
 } from "../state/import-rows.js";
 import type { IndexSet } from "../state/index-sets.js";
 import { readObjectRowRefs } from "../state/stored-object.js";
-import { HELD_TIMER_ROW_PREFIX, TIMER_ROW_PREFIX } from "../state/timer-rows.js";
+import { IMPORT_HELD_TIMER_ROW_PREFIX, TIMER_ROW_PREFIX } from "../state/timer-rows.js";
 
 /** Length of an index's key prefix (`StoredIndex.start`). */
 const START_CHARS = SORTABLE_NUMBER_CHARS + 1;
@@ -36,7 +36,7 @@ interface Tally {
 /**
  * Decides which objects and rows of a split's parent shard go to one child shard, and recomputes the child's totals.
  */
-export class ChildRowFilter {
+export class SplitChildDataFilter {
   readonly #has: (slot: number) => boolean;
   /**
    * A bit set of the ids that belong to the other child of the split: its collection ids, and its objects' incarnations
@@ -89,8 +89,8 @@ export class ChildRowFilter {
       prefix === "rows" ||
       prefix === TIMER_ROW_PREFIX ||
       prefix === "due" ||
-      prefix === HELD_TIMER_ROW_PREFIX ||
-      prefix === OPEN_ASKS_PREFIX
+      prefix === IMPORT_HELD_TIMER_ROW_PREFIX ||
+      prefix === OPEN_ASK_COUNT_ROW_PREFIX
     ) {
       r.varint();
       if (prefix === "due") readSortableNumber(r);
@@ -100,8 +100,8 @@ export class ChildRowFilter {
     switch (prefix) {
       case "entries":
         return this.#keepsEntry(key);
-      case HELD_OBJECTS_PREFIX:
-      case IMPORT_PROGRESS_PREFIX:
+      case IMPORT_HELD_OBJECT_ROW_PREFIX:
+      case IMPORT_PROGRESS_ROW_PREFIX:
         return this.#has(hashKeyToSlot(objectKeyOfRowKey(key)));
       // An import uploads some rows in advance. These rows do not name their object, so both children get them. The
       // child that does not get the object later discards them as abandoned.

@@ -17,23 +17,28 @@ import {
   encodeWith,
   isPlain,
   type PlainObject,
-  type StateContainer,
+  type PlainObjectOrArray,
 } from "../../../shared/objects/value.js";
 import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
-import { indexValueOf, stateForDefinition } from "../run/application.js";
-import { isDiscardableResult, stateTooLargeReason } from "../run/command-batch.js";
+import { indexValueOf, initialOrMigratedStateOf } from "../run/application.js";
+import { isDiscardableEffectResult, stateTooLargeReason } from "../run/command-batch.js";
 import { indexDeclarationOf } from "../run/declarations.js";
-import { ownErrorMessageOf, thrownTextAndStack } from "../run/failures.js";
+import { drumlineErrorMessageOf, thrownTextAndStack } from "../run/failures.js";
 import { objectTooNewReason, taskTooNewReason } from "../run/gate.js";
-import { argumentsOf, type Methods, methodsOf } from "../run/method.js";
-import { hasMigrate, migratedRow } from "../run/row-migration.js";
+import { decodeAndCheckArguments, type Methods, methodsOf } from "../run/method.js";
+import { hasCollectionMigration, migrateAndEncodeRow } from "../run/row-migration.js";
 import { INDEX_FAILURE_MARKER } from "../state/data-changes.js";
 import { Mistake } from "../state/draft-part.js";
 import { type IndexSet, isSameIndex, type StoredIndex } from "../state/index-sets.js";
 import { bytesOfRow, type StoredObject, valueOfRow, versionOfRow } from "../state/stored-object.js";
 import { type Ask, effectNameOfTask, isEffectOrResult, TaskKind } from "../state/task.js";
 import { type EffectTask, qualifiedMethodName, type Task } from "../state/task-store.js";
-import { type FindingCause, Findings, type StoredItemProblem, type StoredItemRef } from "./findings.js";
+import {
+  StoredDataFindings,
+  type StoredItemProblem,
+  type StoredItemProblemCause,
+  type StoredItemRef,
+} from "./findings.js";
 
 /** Identifies a stored row's collection, and the object that owns the collection. */
 export interface StoredCollectionRef extends Pick<StoredItemRef, "type" | "key" | "name"> {
@@ -67,7 +72,7 @@ type Convert<Value> = (value: Value, from: number, to: number) => Value;
 
 /** Checks stored objects, rows and tasks against the object definitions of a new release, and collects the findings. */
 export class StoredDataChecker {
-  readonly findings = new Findings();
+  readonly findings = new StoredDataFindings();
   readonly checked = { objects: 0, rows: 0, work: 0 };
   /** The number of checked objects and rows for which a `migrate` was called. */
   readonly migrated = { objects: 0, rows: 0 };
@@ -121,13 +126,13 @@ export class StoredDataChecker {
     }
   }
 
-  #state(place: StoredItemRef, stored: StoredObject, definition: ObjectDefinition): StateContainer | undefined {
+  #state(place: StoredItemRef, stored: StoredObject, definition: ObjectDefinition): PlainObjectOrArray | undefined {
     const newer = objectTooNewReason("command", stored, definition);
     if (newer !== undefined) return void this.findings.add(place, { cause: "newer", error: newer });
     if (stored.version === definition.version || definition.migrate === undefined) return stored.state;
     this.migrated.objects += 1;
     return this.#migrate(place, stored.state, [stored.version, definition.version], (old, from, to) => {
-      const state = stateForDefinition(
+      const state = initialOrMigratedStateOf(
         { ...stored, state: old, version: from },
         { ...definition, version: to },
         FEATURE_LEVEL_MAX,
@@ -193,14 +198,16 @@ export class StoredDataChecker {
     const from = versionOfRow(row, baseVersion);
     const isOlder = from < definition.version;
     if (from === definition.version) return;
-    if (isOlder && !hasMigrate(definition, name)) {
+    if (isOlder && !hasCollectionMigration(definition, name)) {
       const isMixed = (this.#firstVersion(place, from) ?? from) !== from;
       if (isMixed && definition.migrate !== undefined) this.#warn(place, "unconverted");
       return;
     }
     if (isOlder) this.migrated.rows += 1;
     this.#migrate(place, decodeValue(bytesOfRow(valueOfRow(row))), [from, definition.version], (old, of, version) =>
-      decodeValue(migratedRow({ ...definition, version }, name, { key: item, value: copyValue(old), from: of })),
+      decodeValue(
+        migrateAndEncodeRow({ ...definition, version }, name, { key: item, value: copyValue(old), from: of }),
+      ),
     );
   }
 
@@ -216,8 +223,8 @@ export class StoredDataChecker {
     else {
       const methods = this.#methods.get(task.type);
       const method = (task.kind === TaskKind.Result ? methods?.results : methods?.named)?.get(task.name);
-      if (method !== undefined) this.#try(place, "arguments", () => argumentsOf(task, method));
-      else if (!isDiscardableResult(task, definition)) this.#missing(place, qualifiedMethodName(task));
+      if (method !== undefined) this.#try(place, "arguments", () => decodeAndCheckArguments(task, method));
+      else if (!isDiscardableEffectResult(task, definition)) this.#missing(place, qualifiedMethodName(task));
     }
     if (task.kind === TaskKind.Ask) this.#reply(task);
   }
@@ -258,7 +265,7 @@ export class StoredDataChecker {
     this.findings.add(place, { cause: "missing", error: `the module has no ${what}` });
   }
 
-  #try<T>(place: StoredItemRef, cause: FindingCause, run: () => T): T | undefined {
+  #try<T>(place: StoredItemRef, cause: StoredItemProblemCause, run: () => T): T | undefined {
     this.current = place;
     try {
       return run();
@@ -296,7 +303,7 @@ function placeOf(task: Task): StoredItemRef {
   return { kind: KINDS[kind], type, key, name: task.name, ...(task.kind === TaskKind.Timer && { item: task.label }) };
 }
 
-function problemOf(cause: FindingCause, error: unknown): StoredItemProblem {
+function problemOf(cause: StoredItemProblemCause, error: unknown): StoredItemProblem {
   if (error instanceof WrongArguments && "cause" in error) {
     const inner = problemOf(cause, error.cause);
     return { ...inner, error: `${error.message}: ${inner.error}` };
@@ -307,7 +314,7 @@ function problemOf(cause: FindingCause, error: unknown): StoredItemProblem {
     error instanceof MalformedError ||
     isOpError(error)
   ) {
-    return { cause, error: ownErrorMessageOf(error) };
+    return { cause, error: drumlineErrorMessageOf(error) };
   }
   const { text, stack } = thrownTextAndStack(error);
   const at = stack.split("\n").find((frame) => /:\d+\)?$/.test(frame) && !frame.includes("node:"));

@@ -9,30 +9,40 @@
  */
 import { hashKeyToSlot } from "../../../shared/codec/slots.js";
 import type { ChangesRequest } from "../../../shared/objects/changes.js";
-import { type BacklogAnswer, type BacklogPart, FEED_PAGE_BYTES } from "../../../shared/objects/feed-backlog.js";
+import {
+  type BacklogPart,
+  FEED_PAGE_BYTES,
+  type FeedBacklogAnswerFields,
+} from "../../../shared/objects/feed-backlog.js";
 import {
   type EncodedChange,
   type EncodedRow,
   type EncodedTimer,
-  sizeOfRow,
-  sizeOfTimer,
+  maxEncodedRowBytes,
+  maxEncodedTimerBytes,
 } from "../../../shared/objects/operations.js";
 import { decodeRowKey, successorKey } from "../../../shared/objects/order.js";
 import { EXACT_ENCODING, encodeWith } from "../../../shared/objects/value.js";
-import { type ChangeItem, ChangeItemKind, type ChangeLog } from "../state/change-log.js";
-import type { ShardMachine } from "../state/machine.js";
+import { type ChangeLog, type ChangeLogItem, ChangeLogItemKind } from "../state/change-log.js";
+import type { BaseObjectMachine } from "../state/machine.js";
 import {
-  baseVersionOf,
   bytesOfRow,
-  collectionOf,
+  collectionMetadataOf,
+  fallbackTypeVersionOf,
   type StoredObject,
   valueOfRow,
   versionOfRow,
 } from "../state/stored-object.js";
-import { EXPIRY_LABEL } from "../state/task.js";
+import { EXPIRY_TIMER_LABEL } from "../state/task.js";
 import { objectIdOf } from "../state/task-store.js";
-import type { FeedProgress, ListingPosition } from "./feed-position.js";
-import { alarmFields, encodedTimer, exportedDueTimeOf, timerOfTask, timerPage } from "./timer-transfer.js";
+import type { FeedProgress, InitialListingPosition } from "./feed-position.js";
+import {
+  exportedDueTimeOf,
+  readTimerPage,
+  timerOfTask,
+  toEncodedTimer,
+  toExportedAlarmFields,
+} from "./timer-transfer.js";
 
 /** A page ends when it reaches any of these limits, so that it blocks the event loop for only a few milliseconds. */
 export const FEED_PAGE_LIMITS = { objects: 500, keys: 2_000, bytes: FEED_PAGE_BYTES, logBytes: 256 * 1024 } as const;
@@ -44,7 +54,7 @@ const TIMERS = "";
 const SCANNED_KEYS = 256;
 
 type ObjectName = Pick<StoredObject, "type" | "key">;
-type Item = Omit<ChangeItem, "end">;
+type Item = Omit<ChangeLogItem, "end">;
 
 /**
  * The changes that the page has collected for one existing object. An undefined value stands for a deleted row or
@@ -60,7 +70,7 @@ interface Draft {
 
 /** Collects one page of a shard's change feed: changed objects, and then objects of the initial listing. */
 export class FeedPageBuilder {
-  readonly #machine: ShardMachine;
+  readonly #machine: BaseObjectMachine;
   readonly #request: ChangesRequest;
   readonly #drafts = new Map<string, Draft>();
   readonly #removed = new Map<string, ObjectName>();
@@ -70,7 +80,7 @@ export class FeedPageBuilder {
   #rowBytes = 0;
   #keys = 0;
 
-  constructor(machine: ShardMachine, request: ChangesRequest) {
+  constructor(machine: BaseObjectMachine, request: ChangesRequest) {
     this.#machine = machine;
     this.#request = request;
     this.#bytesMax = FEED_PAGE_LIMITS.bytes * (request.scale ?? 1);
@@ -82,7 +92,7 @@ export class FeedPageBuilder {
    * backlog is now delivered completely. In the result, `count` is the number of whole items, and `afterKey` is the
    * position within the next item.
    */
-  addBacklog({ items, restOffset, end }: BacklogPart): BacklogAnswer["delivered"] {
+  addBacklog({ items, restOffset, end }: BacklogPart): FeedBacklogAnswerFields["delivered"] {
     for (const [count, item] of items.entries()) {
       if (!this.wants(item)) continue;
       if (!this.#hasSpaceFor(item)) return { count, afterKey: item.afterKey };
@@ -117,7 +127,7 @@ export class FeedPageBuilder {
 
   wants({ kind, type, key }: Item): boolean {
     const { firstSlot, lastSlot, asRecords } = this.#request;
-    if (!this.#wantsType(type) || (kind === ChangeItemKind.Timers && !asRecords)) return false;
+    if (!this.#wantsType(type) || (kind === ChangeLogItemKind.Timers && !asRecords)) return false;
     const slot = hashKeyToSlot(key);
     return firstSlot <= slot && slot <= lastSlot;
   }
@@ -151,7 +161,7 @@ export class FeedPageBuilder {
 
   #hasSpaceFor(item: Item): boolean {
     if (!this.#isFull) return true;
-    return this.#drafts.has(objectIdOf(item)) && (item.kind === ChangeItemKind.State || !this.#isFullOfRows);
+    return this.#drafts.has(objectIdOf(item)) && (item.kind === ChangeLogItemKind.State || !this.#isFullOfRows);
   }
 
   #wantsType(type: string): boolean {
@@ -165,17 +175,17 @@ export class FeedPageBuilder {
     const { kind, name, keys } = item;
     const draft = this.#draftOf(item);
     if (draft === undefined) {
-      if (kind !== ChangeItemKind.Timers) this.#removed.set(objectIdOf(item), item);
-    } else if (kind === ChangeItemKind.Reset) this.#reset(draft, keys);
-    else if (kind === ChangeItemKind.Cleared) this.#clear(draft, name);
-    else if (kind === ChangeItemKind.Staged) return this.#addPart(draft, name, afterKey);
-    else if (kind !== ChangeItemKind.State)
+      if (kind !== ChangeLogItemKind.Timers) this.#removed.set(objectIdOf(item), item);
+    } else if (kind === ChangeLogItemKind.Reset) this.#reset(draft, keys);
+    else if (kind === ChangeLogItemKind.Cleared) this.#clear(draft, name);
+    else if (kind === ChangeLogItemKind.Staged) return this.#addPart(draft, name, afterKey);
+    else if (kind !== ChangeLogItemKind.State)
       return this.#addKeys(draft, name, afterKey === undefined ? keys : keys.slice(keys.indexOf(afterKey) + 1));
     return undefined;
   }
 
   /** Adds the next objects of the initial listing. Returns where the listing continues, or undefined at its end. */
-  #list(from: ListingPosition): ListingPosition | undefined {
+  #list(from: InitialListingPosition): InitialListingPosition | undefined {
     if (this.#isFull) return from;
     let last = from.part === undefined ? from : this.#addObject(from);
     const types = [...this.#machine.counts().keys()].filter((type) => type >= from.type && this.#wantsType(type));
@@ -193,7 +203,7 @@ export class FeedPageBuilder {
     return last.part === undefined ? undefined : last;
   }
 
-  #addObject({ type, key, part: first, afterKey: firstKey }: ListingPosition): ListingPosition {
+  #addObject({ type, key, part: first, afterKey: firstKey }: InitialListingPosition): InitialListingPosition {
     const draft = this.#wantsType(type) ? this.#draftOf({ type, key }) : undefined;
     if (draft === undefined) return { type, key };
     if (first === undefined) draft.reset = true;
@@ -239,9 +249,9 @@ export class FeedPageBuilder {
   }
 
   *#keysOf(stored: StoredObject, part: string, afterKey: string | undefined): Iterable<string> {
-    const head = collectionOf(stored, part);
+    const head = collectionMetadataOf(stored, part);
     const next = (after: string | undefined): string[] => {
-      if (part === TIMERS) return timerPage(this.#machine, stored, { after }).timers.map(({ name }) => name);
+      if (part === TIMERS) return readTimerPage(this.#machine, stored, { after }).timers.map(({ name }) => name);
       const range = { from: after === undefined ? "" : successorKey(after) };
       return head === undefined ? [] : this.#machine.data.rowKeys(head.id, range, SCANNED_KEYS);
     };
@@ -263,17 +273,21 @@ export class FeedPageBuilder {
       this.#keys += 1;
       this.#rowBytes += 3 * key.length;
       if (rows !== undefined) rows.set(key, this.#readRow(stored, part, key));
-      else if (key !== EXPIRY_LABEL) timers.set(key, this.#readTimer(stored, key));
+      else if (key !== EXPIRY_TIMER_LABEL) timers.set(key, this.#readTimer(stored, key));
     }
     return undefined;
   }
 
   #readRow(stored: StoredObject, name: string, key: string): EncodedRow | undefined {
-    const head = collectionOf(stored, name);
+    const head = collectionMetadataOf(stored, name);
     const text = head && this.#machine.data.row(head.id, key);
     if (text === undefined) return undefined;
-    const row = [decodeRowKey(key), bytesOfRow(valueOfRow(text)), versionOfRow(text, baseVersionOf(stored))] as const;
-    this.#rowBytes += sizeOfRow(row);
+    const row = [
+      decodeRowKey(key),
+      bytesOfRow(valueOfRow(text)),
+      versionOfRow(text, fallbackTypeVersionOf(stored)),
+    ] as const;
+    this.#rowBytes += maxEncodedRowBytes(row);
     return row;
   }
 
@@ -282,8 +296,8 @@ export class FeedPageBuilder {
     if (incarnation === 0) return undefined;
     const task = this.#machine.tasks.timerOf(incarnation, label);
     const found = task === undefined ? this.#machine.data.timers.get(incarnation, label) : timerOfTask(task);
-    const timer = found && encodedTimer(found, stored);
-    if (timer !== undefined) this.#rowBytes += sizeOfTimer(timer);
+    const timer = found && toEncodedTimer(found, stored);
+    if (timer !== undefined) this.#rowBytes += maxEncodedTimerBytes(timer);
     return timer;
   }
 
@@ -293,17 +307,17 @@ export class FeedPageBuilder {
     const collections = [...changed].flatMap(([name, { cleared, rows }]) => {
       const { set, deleted } = setAndDeleted(rows);
       const change = { name, cleared, set, deleted: deleted.map(decodeRowKey) };
-      const last = collectionOf(stored, name)?.last;
+      const last = collectionMetadataOf(stored, name)?.last;
       // With `asRecords`, omit a collection that no longer exists, because the record's `reset` removes it.
       return asRecords ? (last === undefined ? [] : { ...change, last }) : change;
     });
     const change = { type, key, revision, removed: false, version, state, collections } as const;
     if (!asRecords) return change;
-    const [alarm, expiry] = [this.#machine.tasks.alarmOf(type, key), this.#readTimer(stored, EXPIRY_LABEL)];
+    const [alarm, expiry] = [this.#machine.tasks.alarmOf(type, key), this.#readTimer(stored, EXPIRY_TIMER_LABEL)];
     return {
       ...change,
       reset,
-      ...alarmFields(alarm && exportedDueTimeOf(alarm), alarm?.provenance),
+      ...toExportedAlarmFields(alarm && exportedDueTimeOf(alarm), alarm?.provenance),
       ...(expiry && { expireAt: expiry.time }),
       ...(timers.size > 0 && { timers: setAndDeleted(timers) }),
     };

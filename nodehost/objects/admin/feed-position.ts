@@ -17,7 +17,7 @@ import type { ChangeLog } from "../state/change-log.js";
  * The last object that the initial listing has delivered. A change feed that starts without a cursor begins with this
  * listing of all existing objects.
  */
-export interface ListingPosition {
+export interface InitialListingPosition {
   readonly type: string;
   readonly key: string;
   /**
@@ -37,7 +37,7 @@ export interface FeedProgress {
   /** The key of the last delivered row or timer, if the item at `offset` was delivered only in part. */
   readonly afterKey: string | undefined;
   /** Undefined once the listing is complete. */
-  readonly listing: ListingPosition | undefined;
+  readonly listing: InitialListingPosition | undefined;
 }
 
 /** The shard that serves a page of the change feed. `slots` is the number of its hash slots. */

@@ -4,20 +4,20 @@ import { invalidArgument } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ChangesPage, ChangesRequest } from "../../../shared/objects/changes.js";
 import {
-  type BacklogAnswer,
   BacklogDeduplicator,
   type BacklogItem,
   type BacklogPart,
+  type FeedBacklogAnswerFields,
 } from "../../../shared/objects/feed-backlog.js";
 import type { EncodedChange } from "../../../shared/objects/operations.js";
 import type { ObjectWatchOptions } from "../../../shared/objects/port.js";
-import { levelNeededMessage, shardSupports } from "../../../shared/types/features.js";
+import { featureLevelNeededMessage, shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { Application } from "../run/application.js";
-import { checkMayStillRun, mayRun } from "../run/gate.js";
+import { canRunInShardState, checkCanStillRunInShardState } from "../run/gate.js";
 import { commitEntry, ensureFeatureLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { changeLogSizeEntry } from "../state/change-log.js";
-import type { ShardMachine } from "../state/machine.js";
+import { encodeChangeLogSizeEntry } from "../state/change-log.js";
+import type { BaseObjectMachine } from "../state/machine.js";
 import { FEED_PAGE_LIMITS, FeedPageBuilder } from "./feed-page.js";
 import {
   checkFeedPosition,
@@ -27,7 +27,7 @@ import {
   type FeedProgress,
 } from "./feed-position.js";
 
-type ChangeLog = NonNullable<ShardMachine["changeLog"]>;
+type ChangeLog = NonNullable<BaseObjectMachine["changeLog"]>;
 type ObjectName = Pick<BacklogItem, "type" | "key">;
 
 interface Request {
@@ -48,12 +48,12 @@ export async function setChangeLogSize(
   const bytesMax = wanted === true ? present || LIMITS.changeLogBytes : wanted;
   if (bytesMax === present) return present;
   if (!shardSupports(Math.max(replica.level(), replica.machine.level), "changeLog")) {
-    throw new OpError("DL_ERR_VERSION", levelNeededMessage("the change log", "changeLog"));
+    throw new OpError("DL_ERR_VERSION", featureLevelNeededMessage("the change log", "changeLog"));
   }
   await ensureFeatureLevel(replica, options);
   await commitEntry(
     replica,
-    changeLogSizeEntry(bytesMax, shardTime(replica), application.random.uuid()),
+    encodeChangeLogSizeEntry(bytesMax, shardTime(replica), application.random.uuid()),
     options.timeoutMs,
   );
   return bytesMax;
@@ -93,7 +93,7 @@ export async function readChangeFeedPage(
   // too, it would fall behind under load, and the log would drop items that the reader still needs.
   if (from.listing !== undefined) await replica.nextStep?.();
   replica.checkReadable();
-  checkMayStillRun("shardOperation", machine);
+  checkCanStillRunInShardState("shardOperation", machine);
   const log = logOf(replica);
   checkFeedPosition(inLog, log, source);
   const delivered = backlog && page.addBacklog(backlog);
@@ -118,7 +118,11 @@ function positionInLog(position: FeedPosition, offset = position.offset): FeedPo
   return offset === position.offset ? position : { ...position, offset, afterKey: undefined };
 }
 
-function scan(log: ChangeLog, page: FeedPageBuilder, from: FeedProgress): NonNullable<BacklogAnswer["scanned"]> {
+function scan(
+  log: ChangeLog,
+  page: FeedPageBuilder,
+  from: FeedProgress,
+): NonNullable<FeedBacklogAnswerFields["scanned"]> {
   const latest = new BacklogDeduplicator();
   let { offset, afterKey } = from;
   for (const { end, kind, type, key, name, keys } of log.itemsFrom(offset)) {
@@ -137,7 +141,7 @@ function scan(log: ChangeLog, page: FeedPageBuilder, from: FeedProgress): NonNul
  */
 function oldestUndelivered(
   { items, restOffset, end }: BacklogPart,
-  delivered: NonNullable<BacklogAnswer["delivered"]>,
+  delivered: NonNullable<FeedBacklogAnswerFields["delivered"]>,
 ): Omit<FeedProgress, "listing"> {
   let oldest: Omit<FeedProgress, "listing"> = { offset: Math.min(restOffset, end), afterKey: undefined };
   for (const [at, { offset, afterKey }] of items.slice(delivered.count).entries()) {
@@ -151,10 +155,11 @@ function oldestUndelivered(
  * caller needs no access role, because the watch reveals nothing: a caller that does not know the log's checksum always
  * gets 1.
  */
-export function watchChanges(replica: ReplicaPort, position: Uint8Array, options: ObjectWatchOptions) {
+export function watchChangeLogEnd(replica: ReplicaPort, position: Uint8Array, options: ObjectWatchOptions) {
   const { shardId, offset, checksum } = decodeFeedPosition(position);
   return replica.watch((machine) => {
-    const log = shardId === replica.shardId && mayRun("shardOperation", machine) ? machine.changeLog : undefined;
+    const log =
+      shardId === replica.shardId && canRunInShardState("shardOperation", machine) ? machine.changeLog : undefined;
     return Uint8Array.of(Number(log?.end !== offset || log.checksum !== checksum));
   }, options);
 }
@@ -166,7 +171,7 @@ function logOf({ machine, shardId }: ReplicaPort): ChangeLog {
 }
 
 /** Rejects unknown types, because a misspelt name would give a feed that stays empty. */
-function checkTypes(machine: ShardMachine, types: readonly string[] = []): void {
+function checkTypes(machine: BaseObjectMachine, types: readonly string[] = []): void {
   const unknown = types.find((type) => machine.highestVersion(type) === 0 && !machine.written.has(type));
   if (unknown === undefined) return;
   throw invalidArgument(

@@ -18,7 +18,7 @@ export type StoredItemKind = "object" | "row" | "alarm" | "timer" | "message" | 
  * a newer version has stored the item. `hangs`: a function did not return. `unstable` and the values listed after it
  * are mistakes that no host would detect: see data-checks.ts.
  */
-export type FindingCause =
+export type StoredItemProblemCause =
   | "missing"
   | "newer"
   | "migrate"
@@ -48,7 +48,7 @@ export interface StoredItemRef {
  * release.
  */
 export interface StoredItemProblem {
-  readonly cause: FindingCause;
+  readonly cause: StoredItemProblemCause;
   /** Set if the problem would not cause a failure on a host. */
   readonly isWarning?: true;
   readonly error: string;
@@ -57,9 +57,9 @@ export interface StoredItemProblem {
 }
 
 /** The problems that have the same kind, type, name and cause. */
-export interface Finding extends Pick<StoredItemRef, "kind" | "type" | "name"> {
+export interface StoredDataFinding extends Pick<StoredItemRef, "kind" | "type" | "name"> {
   readonly severity: "failure" | "warning";
-  readonly cause: FindingCause;
+  readonly cause: StoredItemProblemCause;
   count: number;
   readonly examples: (Pick<StoredItemRef, "key" | "item"> & Pick<StoredItemProblem, "error" | "at">)[];
 }
@@ -67,8 +67,8 @@ export interface Finding extends Pick<StoredItemRef, "kind" | "type" | "name"> {
 /**
  * Collects a rehearsal's problems in a bounded number of groups. A rehearsal checks stored data against a new release.
  */
-export class Findings {
-  readonly #findings = new Map<string, Finding>();
+export class StoredDataFindings {
+  readonly #findings = new Map<string, StoredDataFinding>();
   failures = 0;
   warnings = 0;
   /** The number of problems that are not listed, because the limit of findings was reached. */
@@ -99,7 +99,7 @@ export class Findings {
   }
 
   /** Returns the findings with failures before warnings, each sorted by type, kind and name. */
-  list(): readonly Finding[] {
+  list(): readonly StoredDataFinding[] {
     const ordered = [...this.#findings].map(([id, finding]) => ({ order: finding.severity + id, finding }));
     return ordered.sort((a, b) => (a.order < b.order ? -1 : 1)).map(({ finding }) => finding);
   }

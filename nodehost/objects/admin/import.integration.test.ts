@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { NO_SUCCESSORS } from "../../../shared/client/objects/successors.js";
+import { NEVER_SPLIT_SUCCESSOR_FINDER } from "../../../shared/client/objects/successors.js";
 import type { ImportCounts, ImportOptions } from "../../../shared/client/objects/transfer.js";
 import { pause } from "../../../shared/env/env.js";
 import { invalidArgumentWithReason } from "../../../shared/errors.js";
@@ -32,7 +32,7 @@ class Bank extends ObjectShards {
   readonly #port: ImporterPort = {
     shardIds: async () => SHARDS,
     shardOf: async (key) => this.shardOf(key),
-    successors: NO_SUCCESSORS,
+    successors: NEVER_SPLIT_SUCCESSOR_FINDER,
     send: (call) => this.intercept(call, () => this.replica(call.shardId).calls.call(call, {})),
     newId: () => ({ client: "importer", number: ++this.#ids, confirmed: 0, latestMs: this.now + 60_000 }),
   };

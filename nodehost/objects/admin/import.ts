@@ -12,10 +12,10 @@ import { checkDeadlineNotTooFar } from "../../../shared/objects/deadline.js";
 import { checkObjectKey, type ObjectDefinition } from "../../../shared/objects/define.js";
 import {
   type ImportId,
-  type ImportMode,
+  type ImportPageOptions,
   type ImportPageResult,
   ImportRecordResult,
-  type ImportState,
+  type ShardStateAtImportStart,
 } from "../../../shared/objects/imports.js";
 import {
   type EncodedRecord,
@@ -37,30 +37,30 @@ import {
   PORTABLE_ENCODING,
   supportsExactValues,
 } from "../../../shared/objects/value.js";
-import { levelNeededMessage, REQUIRED_FEATURE_LEVELS, shardSupports } from "../../../shared/types/features.js";
+import { featureLevelNeededMessage, REQUIRED_FEATURE_LEVELS, shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { Result } from "../../rsm/state-machine.js";
-import { type Application, failedAnswer, indexesTooNewReason, stateForDefinition } from "../run/application.js";
+import { type Application, failedAnswer, indexesTooNewReason, initialOrMigratedStateOf } from "../run/application.js";
 import { checkAlarmTime } from "../run/context.js";
 import { indexDeclarationOf } from "../run/declarations.js";
-import { checkMayStillRun } from "../run/gate.js";
+import { checkCanStillRunInShardState } from "../run/gate.js";
 import { commitEntry, ensureFeatureLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { answerBindingOf, checkCallId, storedAnswerOrError } from "../state/answers.js";
 import {
   countTimers,
+  encodeImportEntry,
+  encodeImportProgressEntry,
+  encodeReleaseTimersEntry,
   type ImportRule,
-  importEntry,
-  importProgressEntry,
-  releaseTimersEntry,
 } from "../state/apply-import.js";
-import { type DataChanges, INDEX_FAILURE_MARKER, sweepRowsEntry } from "../state/data-changes.js";
-import { type FinalFailure, replaceObjectsEntry } from "../state/given-up.js";
-import type { ShardMachine } from "../state/machine.js";
-import { AnswerKind, encodeOutcomesEntry, type Outcome, StateChange } from "../state/outcome.js";
+import { type CollectionAndIndexChanges, encodeSweepRowsEntry, INDEX_FAILURE_MARKER } from "../state/data-changes.js";
+import { encodeReplaceObjectsEntry, type GiveUpCause } from "../state/given-up.js";
+import type { BaseObjectMachine } from "../state/machine.js";
+import { AnswerKind, encodeOutcomesEntry, type Outcome, StateChangeKind } from "../state/outcome.js";
 import { StoredObject } from "../state/stored-object.js";
 import { TaskKind } from "../state/task.js";
 import { objectIdOf } from "../state/task-store.js";
-import { revisionOf } from "./revision.js";
+import { exportedRevisionOf } from "./revision.js";
 import { parseImportedCollections } from "./row-transfer.js";
 import { parseImportedAlarmProvenance, parseImportedTimers } from "./timer-transfer.js";
 
@@ -74,7 +74,7 @@ const TRIES_MAX = 20;
 /** One call of an operation on a replica. */
 interface Request {
   readonly replica: ReplicaPort;
-  readonly machine: ShardMachine;
+  readonly machine: BaseObjectMachine;
   readonly application: Application;
   readonly call: ObjectCall;
   readonly options: CallOptions;
@@ -84,7 +84,7 @@ interface Request {
 export async function readImportState(
   id: ImportId,
   { replica, machine, options }: Request,
-): Promise<ImportState | undefined> {
+): Promise<ShardStateAtImportStart | undefined> {
   if (!shardSupports(Math.max(machine.level, replica.level()), "importRules")) return undefined;
   await ensureFeatureLevel(replica, options);
   const { imports } = machine.data;
@@ -100,7 +100,7 @@ export async function recordImportProgress(
   note: ShardOperationSignatures["noteImport"][0],
   { replica, options }: Request,
 ): Promise<undefined> {
-  await commitEntry(replica, importProgressEntry(rowKeyOf(note), note.progress), options.timeoutMs);
+  await commitEntry(replica, encodeImportProgressEntry(rowKeyOf(note), note.progress), options.timeoutMs);
 }
 
 function rowKeyOf({ checksum, key }: ImportId): string {
@@ -115,11 +115,11 @@ export async function releaseImportedTimers(
   { objects }: ShardOperationSignatures["releaseObjects"][0],
   { replica, machine, options }: Request,
 ): Promise<ShardOperationSignatures["releaseObjects"][1]> {
-  await commitEntry(replica, releaseTimersEntry(objects), options.timeoutMs);
+  await commitEntry(replica, encodeReleaseTimersEntry(objects), options.timeoutMs);
   // Check the shard again. If it is restoring a snapshot or was split meanwhile, it has no objects, and would wrongly
   // report that all were released.
   replica.checkReadable();
-  checkMayStillRun("shardOperation", machine);
+  checkCanStillRunInShardState("shardOperation", machine);
   return objects.filter((object) => machine.data.imports.held(object) !== undefined);
 }
 
@@ -142,7 +142,7 @@ async function demandLevelFor({ records, mode }: ImportPage, { replica, options 
     await ensureFeatureLevel(replica, options);
   if (records.some(hasIfRevision)) {
     if (!shardSupports(replica.machine.level, "ifRevision"))
-      throw new OpError("DL_ERR_VERSION", levelNeededMessage("ifRevision", "ifRevision"));
+      throw new OpError("DL_ERR_VERSION", featureLevelNeededMessage("ifRevision", "ifRevision"));
     if (records.length > 1) throw invalidArgument("a record with ifRevision must be the only one of its page");
   }
 }
@@ -159,7 +159,7 @@ export async function importRecords(page: ImportPage, request: Request): Promise
   const result = await importPage(outcomes, rules, request, records.some(hasIfRevision));
   // Discard the rows that were uploaded ahead ("staged") for objects that the import has skipped.
   const left = stagedOf(outcomes).flatMap(({ id }) => (machine.data.staged(id) === undefined ? [] : id));
-  if (left.length > 0) await commitEntry(replica, sweepRowsEntry(left), options.timeoutMs);
+  if (left.length > 0) await commitEntry(replica, encodeSweepRowsEntry(left), options.timeoutMs);
   return result instanceof Uint8Array ? result : Number(result);
 }
 
@@ -167,7 +167,7 @@ function ruleOf(
   replica: ReplicaPort,
   outcome: Outcome,
   record: EncodedRecord | undefined,
-  mode: ImportMode,
+  mode: ImportPageOptions,
 ): ImportRule {
   // A record with `ifRevision` corrects an object that is in use, so its timers must keep running.
   if (hasIfRevision(record)) return { keepsWork: mode.keepWork, timerCount: countTimers(replica.machine, outcome) };
@@ -216,7 +216,7 @@ async function importPage(
   const value = encodeValue(new Set(fitting.map(objectIdOf)).size, "import");
   const answer = { kind: AnswerKind.Returned, code: "", value };
   const calls = [{ id, answer, binding: shardSupports(machine.level, "boundAnswers") ? binding : undefined }];
-  const nothing = { tasks: [], sent: [], alarmMs: undefined, stateChange: StateChange.None, size: 0, bytes: [] };
+  const nothing = { tasks: [], sent: [], alarmMs: undefined, stateChange: StateChangeKind.None, size: 0, bytes: [] };
   const marker: Outcome = { type: "", key: "", revision: 0, version: 0, calls, ...nothing };
   const timeMs = replica.knowsTime() ? now : 0;
   if (rules !== undefined) {
@@ -251,7 +251,7 @@ function commitImport(outcomes: Uint8Array, request: Request): Promise<Result> {
   const { replica, options } = request;
   if (!shardSupports(replica.machine.level, "replacedEffects"))
     return commitEntry(replica, outcomes, options.timeoutMs);
-  return commitEntry(replica, replaceObjectsEntry(failureOfReplaced(request), outcomes), options.timeoutMs);
+  return commitEntry(replica, encodeReplaceObjectsEntry(failureOfReplaced(request), outcomes), options.timeoutMs);
 }
 
 async function commitWithRules(
@@ -259,11 +259,11 @@ async function commitWithRules(
   rules: readonly ImportRule[],
   request: Request,
 ): Promise<Uint8Array> {
-  const entry = importEntry(failureOfReplaced(request), rules, outcomes);
+  const entry = encodeImportEntry(failureOfReplaced(request), rules, outcomes);
   return (await commitEntry(request.replica, entry, request.options.timeoutMs)).data ?? new Uint8Array(0);
 }
 
-function failureOfReplaced({ replica, application }: Request): FinalFailure {
+function failureOfReplaced({ replica, application }: Request): GiveUpCause {
   const timeMs = replica.knowsTime() ? shardTime(replica) : replica.machine.answers.timeMs;
   const error = application.failures.textOfTask(failedAnswer("an import has replaced its object"), timeMs);
   return { timeMs, reason: "replaced", error };
@@ -286,7 +286,7 @@ function replacedRevision(
   if (ifRevision === undefined && !replace) return 0;
   const stored = replica.machine.find(type, key);
   if (ifRevision === undefined) return stored?.revision ?? 0;
-  return stored && revisionOf(replica.machine, replica.lineage(), stored) === ifRevision
+  return stored && exportedRevisionOf(replica.machine, replica.lineage(), stored) === ifRevision
     ? stored.revision
     : NO_REVISION;
 }
@@ -319,7 +319,7 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
     );
   }
   const revision = replacedRevision(parts.replica, { type: definition.name, key }, rest["ifRevision"], replace);
-  const whole = { stateChange: StateChange.Whole, size: bytes.length, bytes: [bytes] };
+  const whole = { stateChange: StateChangeKind.Whole, size: bytes.length, bytes: [bytes] };
   const alarmMs = checkAlarmTime(wakeAt, definition);
   const stored = new StoredObject({ type: definition.name, key, revision, version, size: 0 }, value);
   const imported = { definition, level: machine.level, version };
@@ -352,7 +352,7 @@ function dataOf(
   definition: ObjectDefinition,
   stored: StoredObject,
   record: PlainObject,
-): DataChanges | undefined {
+): CollectionAndIndexChanges | undefined {
   if (!shardSupports(machine.level, "collections")) return undefined;
   const { type, key } = stored;
   const refusal = indexesTooNewReason(machine, definition);
@@ -362,7 +362,7 @@ function dataOf(
   if (!hasIndexes && collections.length === 0 && machine.find(type, key)?.refs === undefined) return undefined;
   if (!hasIndexes) return { isReset: true, collections, indexed: undefined };
   const declaration = indexDeclarationOf(definition, machine.level);
-  const state = () => stateForDefinition(stored, definition, machine.level);
+  const state = () => initialOrMigratedStateOf(stored, definition, machine.level);
   const values = application.indexValues(definition, { key, state, reports: true }, declaration.names);
   const reason = values.find((value) => value.startsWith(INDEX_FAILURE_MARKER))?.slice(INDEX_FAILURE_MARKER.length);
   if (reason !== undefined && (record["version"] === undefined || !shardSupports(machine.level, "indexVersions"))) {
@@ -391,13 +391,20 @@ export async function importTimerPage(
   const nothing = { version: 0, calls: [], tasks: [], sent: [], alarmMs: undefined, size: 0, bytes: [] };
   for (let tries = 0; tries < TRIES_MAX; tries++) {
     const revision = machine.find(definition.name, key)?.revision ?? 0;
-    const outcome = { ...nothing, type: definition.name, key, revision, taskChanges, stateChange: StateChange.None };
+    const outcome = {
+      ...nothing,
+      type: definition.name,
+      key,
+      revision,
+      taskChanges,
+      stateChange: StateChangeKind.None,
+    };
     const entry = encodeOutcomesEntry(0, [outcome]);
     if (missingPages === undefined) {
       if ((await commitEntry(replica, entry, options.timeoutMs)).value === 0) return;
     } else {
       replica.checkReadable();
-      checkMayStillRun("objectOperation", machine);
+      checkCanStillRunInShardState("objectOperation", machine);
       if (machine.data.imports.held(outcome)?.missingPages !== missingPages + 1) return;
       const [result] = await commitWithRules(entry, [{ missingPages }], request);
       if (result === ImportRecordResult.Written) return;

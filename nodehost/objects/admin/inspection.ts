@@ -9,20 +9,20 @@ import {
   type TaskSelection,
 } from "../../../shared/objects/operations.js";
 import { EXACT_ENCODING, encodeWith } from "../../../shared/objects/value.js";
-import { failureOfGivenUp, readTaskError } from "../run/failures.js";
+import { failureOfGivenUpEffect, parseStoredTaskError } from "../run/failures.js";
 import type { ReplicaPort } from "../run/replica-port.js";
 import type { GivenUpEffect } from "../state/given-up.js";
 import { effectNameOfTask, isEffectOrResult, TaskKind } from "../state/task.js";
 import {
-  awaitsVersion,
-  isMessage,
-  isStopped,
+  isAwaitingTypeVersion,
+  isMessageAskOrReply,
+  isTaskStoppedAfterCrash,
   qualifiedMethodName,
   STOPPED_TASK_DUE_MS,
   type Task,
 } from "../state/task-store.js";
 import { matchesTaskName, selectGivenUpEffects } from "./task-repair.js";
-import { exportedDueTimeOf, timerPage } from "./timer-transfer.js";
+import { exportedDueTimeOf, readTimerPage } from "./timer-transfer.js";
 
 type Shard = Pick<ReplicaPort, "shardId" | "machine" | "time">;
 
@@ -45,11 +45,11 @@ export function inspectStoredObject(
   for (const task of machine.tasks.all.values()) {
     if (task.key !== key || task.type !== type) continue;
     if (task.failures > 0) failing.push(task);
-    else if (isMessage(task)) waiting.push(task);
+    else if (isMessageAskOrReply(task)) waiting.push(task);
     if (isEffectOrResult(task)) effects.push(task);
   }
   const state = stored && encodeWith(stored.state, "state", EXACT_ENCODING);
-  const { timers, hasMore } = timerPage(machine, stored, { limit: TASKS_MAX });
+  const { timers, hasMore } = readTimerPage(machine, stored, { limit: TASKS_MAX });
   const heads = stored?.refs?.collections ?? [];
   const indexes = stored === undefined ? {} : machine.data.valuesOf(stored);
   return {
@@ -59,7 +59,7 @@ export function inspectStoredObject(
       collections: Object.fromEntries(heads.map(({ name, size, last }) => [name, { size, last }])),
     }),
     ...(Object.keys(indexes).length > 0 && { indexes }),
-    ...(alarm && !isStopped(alarm) && { wakeAt: exportedDueTimeOf(alarm) }),
+    ...(alarm && !isTaskStoppedAfterCrash(alarm) && { wakeAt: exportedDueTimeOf(alarm) }),
     ...(timers.length > 0 && { timers }),
     ...(hasMore && { hasMoreTimers: true }),
     ...(effects.length > 0 && { effects: pageOf(effects).map(openEffectOf), effectCount: effects.length }),
@@ -106,7 +106,7 @@ export function givenUpEffectsStatus(shard: Shard): Pick<ObjectShardStatus, "giv
         key,
         name,
         failures,
-        error: readTaskError(error).error,
+        error: parseStoredTaskError(error).error,
         dueMs: STOPPED_TASK_DUE_MS,
         givenUp: reason,
       };
@@ -116,7 +116,7 @@ export function givenUpEffectsStatus(shard: Shard): Pick<ObjectShardStatus, "giv
 
 function givenUpPage(shard: Shard, selection: TaskSelection): Pick<FailingTasksPage, "givenUp" | "givenUpCount"> {
   const all = selectGivenUpEffects(shard, selection);
-  const givenUp = pageOf(inTurn(all)).map((effect) => failureOfGivenUp(shard.shardId, effect));
+  const givenUp = pageOf(inTurn(all)).map((effect) => failureOfGivenUpEffect(shard.shardId, effect));
   return all.length === 0 ? {} : { givenUp, givenUpCount: all.length };
 }
 
@@ -153,9 +153,13 @@ function failureOf({ shardId }: Shard, task: Task): EncodedFailure {
     type,
     key,
     ...identityOf(task),
-    ...readTaskError(task.error),
+    ...parseStoredTaskError(task.error),
     failures,
-    ...(isStopped(task) ? { isStopped: true } : awaitsVersion(task) ? { awaitsVersion: true } : { dueMs }),
+    ...(isTaskStoppedAfterCrash(task)
+      ? { isStopped: true }
+      : isAwaitingTypeVersion(task)
+        ? { awaitsVersion: true }
+        : { dueMs }),
   };
 }
 

@@ -6,8 +6,8 @@ import { collection } from "../../../shared/objects/collection.js";
 import { defineObject, type ObjectDefinition } from "../../../shared/objects/define.js";
 import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import { EPOCH_MS, ObjectShards } from "../../../test/kit/object-shards.js";
-import { Findings } from "./findings.js";
-import { Rehearsal, type RehearsalOptions, type RehearsalReport } from "./rehearsal.js";
+import { StoredDataFindings } from "./findings.js";
+import { ReleaseDataCheck, type ReleaseDataCheckOptions, type ReleaseDataCheckReport } from "./rehearsal.js";
 
 const LATER_MS = EPOCH_MS + 86_400_000;
 
@@ -58,9 +58,9 @@ function shardsAt(level: number, version = 1): ObjectShards {
 async function rehearse(
   chunks: readonly Uint8Array[],
   types: readonly ObjectDefinition[],
-  options?: Partial<RehearsalOptions>,
+  options?: Partial<ReleaseDataCheckOptions>,
 ) {
-  const rehearsal = new Rehearsal(new Map(types.map((one) => [one.name, one])), {
+  const rehearsal = new ReleaseDataCheck(new Map(types.map((one) => [one.name, one])), {
     now: () => performance.now(),
     ...options,
   });
@@ -72,7 +72,7 @@ async function rehearse(
   return { ...rehearsal.report, passes };
 }
 
-function summary({ findings }: RehearsalReport): string[] {
+function summary({ findings }: ReleaseDataCheckReport): string[] {
   return findings.map((f) => `${f.severity} ${f.count} ${f.kind} ${f.type}.${f.name} ${f.cause}`);
 }
 
@@ -196,7 +196,7 @@ test("migrations and each index run on everything, with the versions that wrote 
   assert.match(examples.get("o2")?.error ?? "", /the migrated state\.cents/);
   assert.match(examples.get("o3")?.error ?? "", /the state would have \d+ bytes/);
   // The order of the rows decides which of the nine warnings are the examples.
-  const comparable = (one: RehearsalReport) => ({ ...one, findings: [summary(one), one.findings.slice(0, 3)] });
+  const comparable = (one: ReleaseDataCheckReport) => ({ ...one, findings: [summary(one), one.findings.slice(0, 3)] });
   assert.deepEqual(comparable(await rehearse(chunks, [Next], { ownersBytes: 1 })), {
     ...comparable(report),
     passes: 11,
@@ -263,7 +263,7 @@ test("a migration that never returns is named, and ends the rehearsal", async ()
 });
 
 test("findings keep a bounded number of groups, examples and characters, and count the rest", () => {
-  const findings = new Findings();
+  const findings = new StoredDataFindings();
   for (let i = 0; i < 1_500; i++) {
     const place = { kind: "timer", type: "order", name: `command${i % 150}`, key: `${i}` } as const;
     findings.add(place, { cause: "missing", error: "x".repeat(10_000) });

@@ -10,16 +10,16 @@ import { createContext, Script } from "node:vm";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { decodeRowKey, decodeSortableNumber, SORTABLE_NUMBER_CHARS } from "../../../shared/objects/order.js";
-import { INDEX_SETS_PREFIX, readIndexSet } from "../state/index-sets.js";
-import { readSentFrame } from "../state/outbox.js";
+import { INDEX_SET_ROW_PREFIX, readIndexSet } from "../state/index-sets.js";
+import { readSentMessageFrame } from "../state/outbox.js";
 import { readRow } from "../state/snapshot.js";
-import { baseVersionOf, readObject, type StoredObject } from "../state/stored-object.js";
-import { EXPIRY_LABEL, TaskKind } from "../state/task.js";
+import { fallbackTypeVersionOf, readObject, type StoredObject } from "../state/stored-object.js";
+import { EXPIRY_TIMER_LABEL, TaskKind } from "../state/task.js";
 import { readTask } from "../state/task-store.js";
 import { readTimer, TIMER_ROW_PREFIX } from "../state/timer-rows.js";
 import { readSnapshotSections } from "./backup.js";
 import { type StoredCollectionRef, StoredDataChecker } from "./data-checks.js";
-import type { Finding } from "./findings.js";
+import type { StoredDataFinding } from "./findings.js";
 
 /** The memory budget of one pass over a snapshot for remembering owners: the objects that own rows and timers. */
 const OWNERS_BYTES = 64 * 1024 * 1024;
@@ -32,8 +32,8 @@ const OWNER_BYTES = 200;
 const SLICE_MS = 100;
 const NOT_STORED = { id: 0, dueMs: 0, failures: 0, error: "" };
 
-/** The result of a `Rehearsal`: how many stored items were checked against the new code, and what was found. */
-export interface RehearsalReport {
+/** The result of a `ReleaseDataCheck`: how many stored items were checked against the new code, and what was found. */
+export interface ReleaseDataCheckReport {
   /** `work` counts alarms, timers, messages, replies, effects and their results. */
   readonly checked: Readonly<StoredDataChecker["checked"]>;
   readonly migrated: Readonly<StoredDataChecker["migrated"]>;
@@ -41,17 +41,17 @@ export interface RehearsalReport {
   readonly warnings: number;
   /** False if the rehearsal ended because a function hung. */
   readonly isComplete: boolean;
-  readonly findings: readonly Finding[];
+  readonly findings: readonly StoredDataFinding[];
   /** Failures and warnings beyond the limit of findings. */
   readonly unlisted: number;
 }
 
-/** The clock, progress callback and limits of a `Rehearsal`. */
-export interface RehearsalOptions {
+/** The clock, progress callback and limits of a `ReleaseDataCheck`. */
+export interface ReleaseDataCheckOptions {
   /** Real time in milliseconds, from any origin. */
   readonly now: () => number;
   /** Called after each piece of a snapshot. */
-  readonly onProgress?: (checked: RehearsalReport["checked"]) => void;
+  readonly onProgress?: (checked: ReleaseDataCheckReport["checked"]) => void;
   readonly ownersBytes?: number;
   /** Time after which a function counts as hanging. */
   readonly limitMs?: number;
@@ -86,28 +86,29 @@ class Owners {
       return;
     }
     this.incarnations.add(refs.incarnation);
-    for (const { id, name } of heads) this.collections.set(id, { type, key, name, baseVersion: baseVersionOf(stored) });
+    for (const { id, name } of heads)
+      this.collections.set(id, { type, key, name, baseVersion: fallbackTypeVersionOf(stored) });
     this.#bytesLeft -= OWNER_BYTES / 4 + heads.length * (OWNER_BYTES + 2 * key.length);
   }
 }
 
 /** Checks the stored data in the snapshots of object shards against the code of a new release, without a host. */
-export class Rehearsal {
+export class ReleaseDataCheck {
   readonly #checks: StoredDataChecker;
-  readonly #options: RehearsalOptions;
+  readonly #options: ReleaseDataCheckOptions;
   readonly #hasIndexes: boolean;
   readonly #guard = { script: new Script("slice()"), context: createContext({}) };
   /** The pending checks of the chunk that was read last. */
   #waiting: (() => void)[] = [];
   #hangs = false;
 
-  constructor(definitions: ReadonlyMap<string, ObjectDefinition>, options: RehearsalOptions) {
+  constructor(definitions: ReadonlyMap<string, ObjectDefinition>, options: ReleaseDataCheckOptions) {
     this.#checks = new StoredDataChecker(definitions, options.now);
     this.#hasIndexes = [...definitions.values()].some(({ indexes }) => indexes !== undefined);
     this.#options = options;
   }
 
-  get report(): RehearsalReport {
+  get report(): ReleaseDataCheckReport {
     const { checked, migrated, findings } = this.#checks;
     const { failures, warnings, unlisted } = findings;
     return { checked, migrated, failures, warnings, isComplete: !this.#hangs, findings: findings.list(), unlisted };
@@ -136,7 +137,7 @@ export class Rehearsal {
     await readSnapshotSections(payload, {
       row: (r) => {
         const { prefix, key, value } = readRow(r);
-        if (prefix === INDEX_SETS_PREFIX) this.#checks.indexes(key, readIndexSet(value));
+        if (prefix === INDEX_SET_ROW_PREFIX) this.#checks.indexes(key, readIndexSet(value));
       },
     });
   }
@@ -154,7 +155,7 @@ export class Rehearsal {
         if (isFirst) this.#waiting.push(() => checks.task(task));
       },
       sent: (r) => {
-        const message = readSentFrame(r);
+        const message = readSentMessageFrame(r);
         if (isFirst) this.#waiting.push(() => checks.task({ ...message, ...NOT_STORED }));
       },
       row: (r) => this.#row(readRow(r), owners),
@@ -172,7 +173,7 @@ export class Rehearsal {
       this.#waiting.push(() => this.#checks.row(owner, decodeRowKey(key.slice(SORTABLE_NUMBER_CHARS)), value));
     } else if (prefix === TIMER_ROW_PREFIX && owners.incarnations.has(decodeSortableNumber(key, 0))) {
       const timer = readTimer(key, value);
-      const kind = timer.label === EXPIRY_LABEL ? TaskKind.Expiry : TaskKind.Timer;
+      const kind = timer.label === EXPIRY_TIMER_LABEL ? TaskKind.Expiry : TaskKind.Timer;
       this.#waiting.push(() => this.#checks.task({ ...NOT_STORED, ...timer, kind }));
     }
   }

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { exportShard, importRecords, withRevisions } from "../../../shared/client/objects/transfer.js";
+import { exportShard, importRecords, withRevisionsInExports } from "../../../shared/client/objects/transfer.js";
 import type { CallShardOperation, ObjectRecord } from "../../../shared/objects/operations.js";
 import { all } from "../../../test/kit/data-model.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
@@ -88,7 +88,9 @@ test("a page that is sent again says what became of its object, even if a comman
   for (const isOvertaken of [false, true]) {
     const shards = Object.assign(new ObjectShards([Account]), { level: 7 });
     await shards.call("a", "add", [1]);
-    const [{ revision = "" } = {}] = await all(exportShard(withRevisions(shards.operate.bind(shards)), 1, undefined));
+    const [{ revision = "" } = {}] = await all(
+      exportShard(withRevisionsInExports(shards.operate.bind(shards)), 1, undefined),
+    );
     const records = [{ type: "account", key: "a", state: encodeValue({ n: 100 }, "state"), ifRevision: revision }];
     const id = { client: "importer", number: 1, confirmed: 0, latestMs: shards.now + 60_000 };
     const send = () => shards.ask(1, "import", { records, replace: false }, { id });
@@ -108,7 +110,7 @@ test("below their level revisions are refused, even if the host ignores them", a
   const old: CallShardOperation = async (shardId, name, argument) =>
     name === "checkImport" ? (undefined as never) : await present(shardId, name, argument);
   const record = { type: "account", key: "a", version: 1, state: { n: 1 } };
-  await assert.rejects(all(exportShard(withRevisions(present), 1, undefined)), { code: "DL_ERR_VERSION" });
+  await assert.rejects(all(exportShard(withRevisionsInExports(present), 1, undefined)), { code: "DL_ERR_VERSION" });
   for (const operate of [present, old]) {
     const records = [record, { ...record, key: "b", ifRevision: "1-00000000" }].values();
     const target = { operate, shardOf: async () => 1, write: () => assert.fail("written") };

@@ -1,12 +1,12 @@
 /** Computes the revision that an export gives an object. An import compares `ifRevision` with this revision. */
 import { crc32 } from "node:zlib";
-import { revisionText } from "../../../shared/objects/revision.js";
+import { formatRevision } from "../../../shared/objects/revision.js";
 import { EXACT_ENCODING, encodeWith } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import { countTimers } from "../state/apply-import.js";
-import type { ShardMachine } from "../state/machine.js";
+import type { BaseObjectMachine } from "../state/machine.js";
 import type { StoredObject } from "../state/stored-object.js";
-import { timerPage } from "./timer-transfer.js";
+import { readTimerPage } from "./timer-transfer.js";
 
 /**
  * Returns an object's revision for an export: the log index of its last change, and a checksum. The checksum covers:
@@ -15,17 +15,17 @@ import { timerPage } from "./timer-transfer.js";
  *   have the same lineage.
  * - The alarm and timers, because firing them does not necessarily change the object's log index.
  */
-export function revisionOf(
-  machine: ShardMachine,
+export function exportedRevisionOf(
+  machine: BaseObjectMachine,
   lineage: number,
   stored: StoredObject,
   state = encodeWith(stored.state, "state", EXACT_ENCODING),
 ): string {
   const collections = stored.refs?.collections.map(({ name, size, last }) => [name, size, last]);
-  const page = timerPage(machine, stored, {});
+  const page = readTimerPage(machine, stored, {});
   const timers: (string | number)[] = page.timers.map(({ name }) => name);
   if (page.hasMore && shardSupports(machine.level, "importRules")) timers.push(countTimers(machine, stored));
   const hasAlarm = machine.tasks.alarmOf(stored.type, stored.key) !== undefined;
   const parts = JSON.stringify([lineage, stored.version, collections ?? [], timers, hasAlarm]);
-  return revisionText(stored.revision, crc32(parts, crc32(state)));
+  return formatRevision(stored.revision, crc32(parts, crc32(state)));
 }

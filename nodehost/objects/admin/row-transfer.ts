@@ -11,24 +11,24 @@ import { LIMITS } from "../../../shared/limits.js";
 import { checkWholeNumber } from "../../../shared/objects/collection.js";
 import { isValidDefinitionPartName, type ObjectDefinition } from "../../../shared/objects/define.js";
 import {
-  type CollectionSizes,
+  type CollectionRowCounts,
   type EncodedCollection,
   type EncodedRow,
   EXPORT_PAGE_LIMITS,
+  maxEncodedRowBytes,
   type ShardOperationSignatures,
-  sizeOfRow,
 } from "../../../shared/objects/operations.js";
 import { decodeRowKey, describeWithoutContent, encodeRowKey, successorKey } from "../../../shared/objects/order.js";
 import { checkStorableAtLevel, decodeValue, isPlain, type PlainObject } from "../../../shared/objects/value.js";
-import { levelNeededMessage, shardSupports } from "../../../shared/types/features.js";
+import { featureLevelNeededMessage, shardSupports } from "../../../shared/types/features.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { type CollectionChange, type RowChange, stageRowsEntry } from "../state/data-changes.js";
-import type { ShardMachine } from "../state/machine.js";
+import { type CollectionChange, encodeStageRowsEntry, type RowChange } from "../state/data-changes.js";
+import type { BaseObjectMachine } from "../state/machine.js";
 import {
-  baseVersionOf,
   bytesOfRow,
   type CollectionMetadata,
-  collectionOf,
+  collectionMetadataOf,
+  fallbackTypeVersionOf,
   latin1Of,
   type StoredObject,
   valueOfRow,
@@ -40,8 +40,8 @@ import {
  * Returns an object's collections for an export. The collections that together fit into one page include their rows.
  * The other collections are marked `isLarge`.
  */
-export function exportedCollections(
-  machine: ShardMachine,
+export function readCollectionsForExport(
+  machine: BaseObjectMachine,
   stored: StoredObject,
   withVersions: boolean,
 ): EncodedCollection[] {
@@ -52,7 +52,7 @@ export function exportedCollections(
       size > EXPORT_PAGE_LIMITS.rows || bytes >= EXPORT_PAGE_LIMITS.bytes
         ? []
         : pageOfRows(machine, stored, { name, id }, { from: "", version });
-    bytes += rows.reduce((sum, row) => sum + sizeOfRow(row), 0);
+    bytes += rows.reduce((sum, row) => sum + maxEncodedRowBytes(row), 0);
     return rows.length === size && bytes < EXPORT_PAGE_LIMITS.bytes
       ? { name, last, rows }
       : { name, last, rows: [], isLarge: true };
@@ -60,17 +60,17 @@ export function exportedCollections(
 }
 
 /** Returns the name and the number of rows of each of the object's collections. */
-export function collectionSizesOf(stored: StoredObject | undefined): CollectionSizes {
+export function collectionSizesOf(stored: StoredObject | undefined): CollectionRowCounts {
   return (stored?.refs?.collections ?? []).map(({ name, size }) => [name, size]);
 }
 
 /** Returns one page of a collection's rows for an export, beginning after the key `after`. */
-export function exportedRows(
-  machine: ShardMachine,
+export function readRowPageForExport(
+  machine: BaseObjectMachine,
   { type, key, collection, after, version }: ShardOperationSignatures["rows"][0],
 ): EncodedRow[] {
   const stored = machine.find(type, key);
-  const head = collectionOf(stored, collection);
+  const head = collectionMetadataOf(stored, collection);
   const from = after === undefined ? "" : successorKey(encodeRowKey(after, "after"));
   return stored === undefined || head === undefined ? [] : pageOfRows(machine, stored, head, { from, version });
 }
@@ -80,7 +80,7 @@ export function exportedRows(
  * `version`, and would lose the versions of all rows. So its request fails if `migrate` must still convert a row.
  */
 function pageOfRows(
-  { data, definitions }: ShardMachine,
+  { data, definitions }: BaseObjectMachine,
   stored: StoredObject,
   { name, id }: Pick<CollectionMetadata, "name" | "id">,
   { from, version }: { readonly from: string; readonly version: number | undefined },
@@ -90,7 +90,7 @@ function pageOfRows(
   let bytes = 0;
   for (const key of data.rowKeys(id, { from }, EXPORT_PAGE_LIMITS.rows)) {
     const text = data.row(id, key) ?? "";
-    const own = versionOfRow(text, baseVersionOf(stored));
+    const own = versionOfRow(text, fallbackTypeVersionOf(stored));
     if (version === undefined && migrates && own !== stored.version) {
       const what = `${stored.type}.${name} has rows that migrate must convert`;
       throw new OpError("DL_ERR_INVALID_OPERATION", `${what}: export it with Drumline 0.4 or later`);
@@ -98,7 +98,7 @@ function pageOfRows(
     const bare = [decodeRowKey(key), bytesOfRow(valueOfRow(text))] as const;
     const row: EncodedRow = own === (version ?? own) ? bare : [...bare, own];
     rows.push(row);
-    bytes += sizeOfRow(row);
+    bytes += maxEncodedRowBytes(row);
     if (bytes >= EXPORT_PAGE_LIMITS.bytes) break;
   }
   return rows;
@@ -108,7 +108,7 @@ function pageOfRows(
  * Stores one part of a large collection's rows ahead of their object. Without rows, it only checks that the type has
  * the collection.
  */
-export async function stageRows(
+export async function stageImportedRows(
   replica: ReplicaPort,
   fields: PlainObject,
   timeoutMs: number | undefined,
@@ -131,7 +131,7 @@ export async function stageRows(
   // This time may be used even before the host has synchronized its clock with the masters, because the cleanup of
   // abandoned rows measures their age with the same clock.
   const timeMs = shardTime(replica);
-  await commitEntry(replica, stageRowsEntry({ timeMs, id, part, rows }), timeoutMs);
+  await commitEntry(replica, encodeStageRowsEntry({ timeMs, id, part, rows }), timeoutMs);
   return undefined;
 }
 
@@ -176,7 +176,7 @@ function checkedName({ name: type, collections = {} }: ObjectDefinition, name: u
 
 function checkedVersion({ version: highest }: ObjectDefinition, version: unknown, name: string, level: number): number {
   if (!shardSupports(level, "rowVersions")) {
-    throw new OpError("DL_ERR_VERSION", levelNeededMessage(`a row of ${name} with a version`, "rowVersions"));
+    throw new OpError("DL_ERR_VERSION", featureLevelNeededMessage(`a row of ${name} with a version`, "rowVersions"));
   }
   if (typeof version === "number" && Number.isInteger(version) && version >= 1 && version <= highest) return version;
   throw invalidArgument(

@@ -14,35 +14,35 @@ import {
   EXPORT_PAGE_LIMITS,
   type ExportPageRequest,
   type FailingTask,
+  maxEncodedRowsAndTimersBytes,
   type ObjectShardStatus,
   REPLY_COUNT_KEY,
   SHARD_OPERATIONS,
   type ShardOperationName,
   type ShardOperationSignatures,
   type ShardOperationSpec,
-  sizeOfRowsAndTimers,
 } from "../../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import { EXACT_ENCODING, encodeValue, encodeWith } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { Application } from "../run/application.js";
-import { versionsOfTypes } from "../run/declarations.js";
-import { readTaskError } from "../run/failures.js";
-import { type ActivityKind, checkMayStillRun, mayRun } from "../run/gate.js";
+import { withoutIndexVersions } from "../run/declarations.js";
+import { parseStoredTaskError } from "../run/failures.js";
+import { type ActivityKind, canRunInShardState, checkCanStillRunInShardState } from "../run/gate.js";
 import { commitEntry, ensureFeatureLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { countAwaitedReplies } from "../state/apply-import.js";
-import { backupHoldEntry } from "../state/entry.js";
+import { encodeBackupHoldEntry } from "../state/entry.js";
 import { type BackupHold, BackupHoldState } from "../state/holds.js";
 import { indexStatusOf } from "../state/index-status.js";
-import type { ShardMachine } from "../state/machine.js";
-import { isPaused, resumeEntry } from "../state/shard-state.js";
+import type { BaseObjectMachine } from "../state/machine.js";
+import { encodeResumeShardEntry, isPausedAfterRestore } from "../state/shard-state.js";
 import { isInheritedReplicaId } from "../state/split.js";
-import { awaitsVersion, isStopped, type Task } from "../state/task-store.js";
-import type { ExpiryWaits } from "../tasks/expiry-waits.js";
+import { isAwaitingTypeVersion, isTaskStoppedAfterCrash, type Task } from "../state/task-store.js";
+import type { ExpiredObjectCallWaits } from "../tasks/expiry-waits.js";
 import type { Inbox } from "../tasks/inbox.js";
 import { handleInheritedAttempts } from "../tasks/inherited-attempts.js";
-import { aheadMs, CLOCK_AHEAD_WARNING_MS } from "../tasks/shard-clock.js";
+import { SHARD_CLOCK_AHEAD_OF_HOST_WARN_MS, shardClockAheadOfHostMs } from "../tasks/shard-clock.js";
 import { readChangeFeedPage, setChangeLogSize } from "./feed.js";
 import {
   checkImportRecords,
@@ -53,19 +53,24 @@ import {
   releaseImportedTimers,
 } from "./import.js";
 import { givenUpEffectsStatus, inspectStoredObject, listFailingTasks } from "./inspection.js";
-import { revisionOf } from "./revision.js";
-import { collectionSizesOf, exportedCollections, exportedRows, stageRows } from "./row-transfer.js";
+import { exportedRevisionOf } from "./revision.js";
+import {
+  collectionSizesOf,
+  readCollectionsForExport,
+  readRowPageForExport,
+  stageImportedRows,
+} from "./row-transfer.js";
 import { freezeForSplit, retireSplitParent, unfreezeShard } from "./split-requests.js";
 import { repairTasks } from "./task-repair.js";
-import { alarmFields, exportedDueTimeOf, timerPage } from "./timer-transfer.js";
+import { exportedDueTimeOf, readTimerPage, toExportedAlarmFields } from "./timer-transfer.js";
 
 /** The parts of a replica that operations use. */
-export interface OperationReplicaDeps {
+export interface ShardOperationDeps {
   readonly replica: ReplicaPort;
   readonly inbox: Inbox;
   readonly application: Application;
   delays(): Iterable<Delay>;
-  readonly expiry: Pick<ExpiryWaits, "serve">;
+  readonly expiry: Pick<ExpiredObjectCallWaits, "serve">;
   /** The operations that run application code, as calls of objects do. */
   readonly reads: {
     find(request: ShardOperationSignatures["find"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
@@ -83,14 +88,14 @@ export interface OperationReplicaDeps {
 }
 
 /** The parts of a host that are used by operations that need no replica. */
-export interface OperationHostDeps {
+export interface HostOperationDeps {
   readonly application: Application;
   methodsOf(app: string): ShardOperationSignatures["methods"][1];
 }
 
 /** One call of an operation on a replica. */
-interface Request extends OperationReplicaDeps {
-  readonly machine: ShardMachine;
+interface Request extends ShardOperationDeps {
+  readonly machine: BaseObjectMachine;
   readonly call: ObjectCall;
   readonly options: CallOptions;
 }
@@ -105,7 +110,7 @@ type Action<Argument, Result> =
   | { readonly run: Run<Argument, Result> }
   /** Runs immediately, and builds the whole answer. */
   | { readonly answer: Run<Argument, ObjectAnswer> }
-  | { readonly onHost: (argument: Argument, host: OperationHostDeps) => Result };
+  | { readonly onHost: (argument: Argument, host: HostOperationDeps) => Result };
 
 /**
  * How an operation is handled. `work` names the operation's row in the table of run/gate.ts, which says when it may
@@ -143,12 +148,12 @@ const HANDLERS: {
   status: {
     work: "status",
     run(_, { replica, delays }) {
-      const ahead = aheadMs(replica);
+      const ahead = shardClockAheadOfHostMs(replica);
       const first = [...delays()].slice(0, FAILING_MAX);
       return {
         ...objectShardStatusOf(replica),
         delays: first,
-        ...(ahead > CLOCK_AHEAD_WARNING_MS && { aheadMs: ahead }),
+        ...(ahead > SHARD_CLOCK_AHEAD_OF_HOST_WARN_MS && { aheadMs: ahead }),
       };
     },
   },
@@ -170,11 +175,15 @@ const HANDLERS: {
     run: (repair, { replica, options }) => repairTasks(replica, repair, options.timeoutMs),
   },
   export: { work: "shardOperation", isBackground: true, run: pageOf },
-  rows: { work: "objectOperation", isBackground: true, run: (page, { machine }) => exportedRows(machine, { ...page }) },
+  rows: {
+    work: "objectOperation",
+    isBackground: true,
+    run: (page, { machine }) => readRowPageForExport(machine, { ...page }),
+  },
   timers: {
     work: "objectOperation",
     run: ({ type, key, after, withStamps }, { machine }) =>
-      timerPage(machine, machine.find(type, key), { after, withStamps }),
+      readTimerPage(machine, machine.find(type, key), { after, withStamps }),
   },
   import: { work: "shardOperation", run: importRecords },
   checkImport: { work: "shardOperation", run: checkImportRecords },
@@ -195,7 +204,10 @@ const HANDLERS: {
         return sizes;
       }),
   },
-  stage: { work: "shardOperation", run: (rows, { replica, options }) => stageRows(replica, rows, options.timeoutMs) },
+  stage: {
+    work: "shardOperation",
+    run: (rows, { replica, options }) => stageImportedRows(replica, rows, options.timeoutMs),
+  },
   setTimers: { work: "objectOperation", run: importTimerPage },
   changeLog: { work: "shardOperation", run: setChangeLogSize },
   changes: { work: "shardOperation", run: readChangeFeedPage },
@@ -209,7 +221,8 @@ const HANDLERS: {
   },
   resume: {
     work: "shardOperation",
-    run: async (_, { replica, options }) => void (await commitEntry(replica, resumeEntry(), options.timeoutMs)),
+    run: async (_, { replica, options }) =>
+      void (await commitEntry(replica, encodeResumeShardEntry(), options.timeoutMs)),
   },
   freeze: { work: "control", run: freezeForSplit },
   thaw: { work: "control", run: unfreezeShard },
@@ -229,7 +242,7 @@ function lookUp(name: string): { spec: ShardOperationSpec; handler: Handler<unkn
  * Returns an operation's row in the table of run/gate.ts. An unknown operation never waits, so that its sender gets the
  * error immediately.
  */
-export function activityOfOperation(name: string): ActivityKind {
+export function activityOfShardOperation(name: string): ActivityKind {
   return lookUp(name)?.handler.work ?? "control";
 }
 
@@ -237,7 +250,7 @@ export function activityOfOperation(name: string): ActivityKind {
  * Runs an operation that is addressed to the host itself, not to a replica, and returns the answer. Returns undefined
  * for all other operations.
  */
-export function runHostOperation(host: OperationHostDeps, { name, args }: ObjectCall): ObjectAnswer | undefined {
+export function runHostOperation(host: HostOperationDeps, { name, args }: ObjectCall): ObjectAnswer | undefined {
   const found = lookUp(name);
   if (found === undefined || !("onHost" in found.handler)) return undefined;
   return { value: encodeValue(found.handler.onHost(found.spec.parse(args), host), name), index: 0 };
@@ -245,7 +258,7 @@ export function runHostOperation(host: OperationHostDeps, { name, args }: Object
 
 /** Runs a built-in operation, such as a page of an export, on a replica of an object shard. */
 export async function runShardOperation(
-  parts: OperationReplicaDeps,
+  parts: ShardOperationDeps,
   call: ObjectCall,
   options: CallOptions,
 ): Promise<ObjectAnswer> {
@@ -264,7 +277,7 @@ export async function runShardOperation(
   if (handler.isBackground) await replica.nextStep?.();
   replica.checkReadable();
   if (spec.level !== undefined) await ensureFeatureLevel(replica, options, spec.level);
-  checkMayStillRun(handler.work, replica.machine);
+  checkCanStillRunInShardState(handler.work, replica.machine);
   return answerOf(await handler.run(argument, request), request);
 }
 
@@ -276,7 +289,12 @@ function answerOf(result: unknown, { call, machine }: Request): ObjectAnswer {
  * Lists one page of the keys that begin with `prefix`. Such keys are adjacent in key order, and a key that equals the
  * prefix comes first. That key is looked up separately, because `machine.keys` lists only the keys after a given one.
  */
-function keysOf(machine: ShardMachine, type: string, after: string | undefined, prefix: string): readonly string[] {
+function keysOf(
+  machine: BaseObjectMachine,
+  type: string,
+  after: string | undefined,
+  prefix: string,
+): readonly string[] {
   if (prefix === "") return machine.keys(type, after, LIMITS.objectListMax);
   const exact = after === undefined && machine.find(type, prefix) !== undefined ? [prefix] : [];
   const longer = machine.keys(type, after ?? prefix, LIMITS.objectListMax - exact.length);
@@ -290,12 +308,12 @@ async function commitHold(
 ): Promise<undefined> {
   await commitEntry(
     replica,
-    backupHoldEntry({ id, untilMs: Math.ceil(shardTime(replica) + forMs), state }),
+    encodeBackupHoldEntry({ id, untilMs: Math.ceil(shardTime(replica) + forMs), state }),
     options.timeoutMs,
   );
 }
 
-function dataStatusOf(machine: ShardMachine): Pick<ObjectShardStatus, "rows" | "indexes" | "newer"> {
+function dataStatusOf(machine: BaseObjectMachine): Pick<ObjectShardStatus, "rows" | "indexes" | "newer"> {
   const { rows } = machine.data.rowCounts();
   const [indexes, newer] = [indexStatusOf(machine), machine.newerObjects()];
   return {
@@ -312,7 +330,7 @@ export function objectShardStatusOf(shard: Pick<ReplicaPort, "shardId" | "machin
   const timers = machine.data.timers.count + tasks.timers;
   const failing = [
     ...tasks.stopped,
-    ...[...tasks.all.values()].filter((task) => task.failures > 0 && !isStopped(task)),
+    ...[...tasks.all.values()].filter((task) => task.failures > 0 && !isTaskStoppedAfterCrash(task)),
   ];
   return {
     shardId,
@@ -324,14 +342,14 @@ export function objectShardStatusOf(shard: Pick<ReplicaPort, "shardId" | "machin
     ...(tasks.effects > 0 && { effects: tasks.effects }),
     ...(machine.data.imports.askerCount > 0 && { awaitingReplies: machine.data.imports.askerCount }),
     ...(machine.data.imports.heldCount > 0 && { heldObjects: machine.data.imports.heldCount }),
-    ...(isPaused(machine) && { isPaused: true }),
-    ...(!mayRun("command", machine) && { isFrozen: true }),
+    ...(isPausedAfterRestore(machine) && { isPaused: true }),
+    ...(!canRunInShardState("command", machine) && { isFrozen: true }),
     ...(log && { changeLog: { bytesMax: log.bytesMax, bytes: log.end - log.start, sinceMs: log.sinceMs } }),
     written: Object.fromEntries(written),
     versions: Object.fromEntries(
       [...announced]
         .filter(([id]) => !isInheritedReplicaId(id))
-        .map(([id, { versions }]) => [id, Object.fromEntries(versionsOfTypes(versions))]),
+        .map(([id, { versions }]) => [id, Object.fromEntries(withoutIndexVersions(versions))]),
     ),
     failingCount: failing.length,
     failing: failing.slice(0, FAILING_MAX).map(failingOf),
@@ -341,7 +359,7 @@ export function objectShardStatusOf(shard: Pick<ReplicaPort, "shardId" | "machin
 
 function failingOf(task: Task): FailingTask {
   const { type, key, name, failures, dueMs } = task;
-  const { error } = readTaskError(task.error);
+  const { error } = parseStoredTaskError(task.error);
   return {
     type,
     key,
@@ -349,8 +367,8 @@ function failingOf(task: Task): FailingTask {
     failures,
     error,
     dueMs,
-    ...(isStopped(task) && { isStopped: true }),
-    ...(awaitsVersion(task) && { awaitsVersion: true }),
+    ...(isTaskStoppedAfterCrash(task) && { isStopped: true }),
+    ...(isAwaitingTypeVersion(task) && { awaitsVersion: true }),
   };
 }
 
@@ -358,7 +376,7 @@ function failingOf(task: Task): FailingTask {
  * Prefetches the next objects of an export page. Prefetching starts at the second key, because `pageOf` must not wait
  * before the first record. Only a few objects are prefetched at a time, because large objects end the page early.
  */
-function prefetchNext({ data }: ShardMachine, type: string, keys: readonly string[], at: number) {
+function prefetchNext({ data }: BaseObjectMachine, type: string, keys: readonly string[], at: number) {
   if (at % PREFETCHED_OBJECTS !== 1) return undefined;
   const waits = keys.slice(at, at + PREFETCHED_OBJECTS).flatMap((key) => data.tables.objects.prefetch(type, key) ?? []);
   return waits.length === 0 ? undefined : Promise.all(waits);
@@ -393,21 +411,21 @@ async function pageOf(page: ExportPageRequest, { machine, replica }: Request): P
       replica.checkReadable();
       // If a split has begun, end the page. The gate (run/gate.ts) then delays or refuses the request for the next
       // page.
-      if (!mayRun("shardOperation", machine)) break;
+      if (!canRunInShardState("shardOperation", machine)) break;
     }
     const stored = machine.find(type, key);
     if (stored === undefined) continue;
     const alarm = machine.tasks.alarmOf(type, key);
     const state =
       exact === true ? encodeWith(stored.state, "state", EXACT_ENCODING) : encodeValue(stored.state, "state");
-    const collections = exportedCollections(machine, stored, withStamps);
-    const { timers, hasMore } = timerPage(machine, stored, { withStamps });
+    const collections = readCollectionsForExport(machine, stored, withStamps);
+    const { timers, hasMore } = readTimerPage(machine, stored, { withStamps });
     if (collections.length + timers.length > 0 && exact !== true) {
       const what = collections.length > 0 ? "collections" : "timers";
       throw new OpError("DL_ERR_INVALID_OPERATION", `${type} has ${what}: export it with version 0.3 or later`);
     }
     const more = {
-      ...alarmFields(alarm && exportedDueTimeOf(alarm), withStamps ? alarm?.provenance : undefined),
+      ...toExportedAlarmFields(alarm && exportedDueTimeOf(alarm), withStamps ? alarm?.provenance : undefined),
       ...(collections.length > 0 && { collections }),
     };
     const record = {
@@ -418,10 +436,10 @@ async function pageOf(page: ExportPageRequest, { machine, replica }: Request): P
       ...more,
       ...(timers.length > 0 && { timers }),
       ...(hasMore && { hasMoreTimers: true as const }),
-      ...(lineage !== undefined && { revision: revisionOf(machine, lineage, stored, state) }),
+      ...(lineage !== undefined && { revision: exportedRevisionOf(machine, lineage, stored, state) }),
     };
     records.push(record);
-    bytes += state.length + key.length + sizeOfRowsAndTimers(record);
+    bytes += state.length + key.length + maxEncodedRowsAndTimersBytes(record);
     // End the page after a large collection. Its rows are not in the record, but a whole page of them may have been
     // read just to find out that the collection is too large.
     if (collections.some(({ isLarge }) => isLarge)) bytes += EXPORT_PAGE_LIMITS.bytes;

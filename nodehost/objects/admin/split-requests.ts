@@ -4,15 +4,21 @@
  * applied proposes nothing, so the masters may poll by repeating the request.
  */
 import { OpError } from "../../../shared/errors.js";
-import type { FreezeResult, RetireStepRequest, SplitStepRequest } from "../../../shared/objects/split.js";
+import type { SplitFreezeResult, SplitRetireRequest, SplitStepRequest } from "../../../shared/objects/split.js";
 import { SPLIT_PHASES } from "../../../shared/types/control.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { CallOptions } from "../../api/call-options.js";
-import type { AttachedObjects, HostCalls } from "../../api/host-calls.js";
+import type { HostCalls, HostObjectRuntime } from "../../api/host-calls.js";
 import { commitEntry, type ReplicaPort } from "../run/replica-port.js";
-import { ShardMachine } from "../state/machine.js";
-import { isPaused } from "../state/shard-state.js";
-import { encodeFreezeEntry, encodeRetireEntry, encodeThawEntry, isRetired, isSealedBy } from "../state/split.js";
+import { BaseObjectMachine } from "../state/machine.js";
+import { isPausedAfterRestore } from "../state/shard-state.js";
+import {
+  encodeFreezeEntry,
+  encodeRetireEntry,
+  encodeThawEntry,
+  isRetiredBySplit,
+  isSealedForSplit,
+} from "../state/split.js";
 import { deriveChildSnapshot } from "./split.js";
 
 interface Request {
@@ -27,11 +33,12 @@ interface Request {
 export async function freezeForSplit(
   { splitId }: SplitStepRequest,
   { replica, options }: Request,
-): Promise<FreezeResult> {
+): Promise<SplitFreezeResult> {
   const { machine, shardId } = replica;
   if (splitId > machine.split.splitId) {
-    if (isRetired(machine)) throw refusal(`shard ${shardId} was split already`);
-    if (isPaused(machine)) throw refusal(`shard ${shardId} is a paused copy: resume its keyspace before a split`);
+    if (isRetiredBySplit(machine)) throw refusal(`shard ${shardId} was split already`);
+    if (isPausedAfterRestore(machine))
+      throw refusal(`shard ${shardId} is a paused copy: resume its keyspace before a split`);
     await commitEntry(replica, encodeFreezeEntry(splitId, shardId), options.timeoutMs);
   }
   return { sealedIndex: machine.split.splitId === splitId ? machine.split.sealedIndex : 0 };
@@ -44,7 +51,7 @@ export async function freezeForSplit(
 export async function unfreezeShard({ splitId }: SplitStepRequest, { replica, options }: Request): Promise<undefined> {
   const { machine } = replica;
   const known = machine.split.splitId;
-  if (isRetired(machine) || splitId < known || (splitId === known && !machine.isFrozen)) return;
+  if (isRetiredBySplit(machine) || splitId < known || (splitId === known && !machine.isFrozen)) return;
   await commitEntry(replica, encodeThawEntry(splitId), options.timeoutMs);
 }
 
@@ -52,12 +59,12 @@ export async function unfreezeShard({ splitId }: SplitStepRequest, { replica, op
  * Retires the parent shard of a split, so that its children take over. Resolves only if the shard is retired under this
  * split id, because the masters end the split when this request succeeds.
  */
-export async function retireSplitParent(step: RetireStepRequest, { replica, options }: Request): Promise<undefined> {
+export async function retireSplitParent(step: SplitRetireRequest, { replica, options }: Request): Promise<undefined> {
   const { machine, shardId } = replica;
   const { splitId, children } = step;
   if (children.some((child) => child.shardId === shardId)) throw refusal(`shard ${shardId} cannot be its own child`);
-  if (isSealedBy(machine.split, splitId)) await commitEntry(replica, encodeRetireEntry(step), options.timeoutMs);
-  if (!isRetired(machine) || machine.split.splitId !== splitId)
+  if (isSealedForSplit(machine.split, splitId)) await commitEntry(replica, encodeRetireEntry(step), options.timeoutMs);
+  if (!isRetiredBySplit(machine) || machine.split.splitId !== splitId)
     throw refusal(`shard ${shardId} is not sealed for split ${splitId}, so it keeps its objects`);
 }
 
@@ -72,13 +79,13 @@ function refusal(what: string): OpError {
 export function createSplitHooks(
   host: Pick<HostCalls, "machineOf" | "slicer">,
   backlogOf: (shardId: ShardId) => string | undefined,
-): NonNullable<AttachedObjects["splits"]> {
+): NonNullable<HostObjectRuntime["splits"]> {
   const nextStep = (): Promise<void> | undefined => host.slicer.nextStep("urgent");
   return {
     backlogOf,
     splitOf(shardId) {
       const machine = host.machineOf(shardId);
-      if (!(machine instanceof ShardMachine)) return undefined;
+      if (!(machine instanceof BaseObjectMachine)) return undefined;
       const { splitId, phase, sealedIndex, children } = machine.split;
       return { splitId, phase: SPLIT_PHASES[phase] ?? "open", sealedIndex, ...(children.length > 0 && { children }) };
     },

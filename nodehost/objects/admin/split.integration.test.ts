@@ -7,26 +7,26 @@ import { MalformedError } from "../../../shared/codec/bytes.js";
 import { hashKeyBytesToSlot, hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../../shared/codec/slots.js";
 import { isOpError } from "../../../shared/errors.js";
 import { decodeIndexValue, encodeSortableNumber, readSortableNumber } from "../../../shared/objects/order.js";
-import { SPLIT_LOAD_METHOD } from "../../../shared/objects/port.js";
+import { SPLIT_COST_FACTORS_METHOD } from "../../../shared/objects/port.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
-import { ESTIMATE_BYTES } from "../../../shared/types/storage.js";
+import { ESTIMATE_STATE_BYTES } from "../../../shared/types/storage.js";
 import { childOf, SplitShards, streamOf } from "../../../test/kit/split-shards.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { collection, defineObject, encodeValue, type ObjectDefinition } from "../../objects.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { DiskObjectMachine } from "../state/disk-machine.js";
 import {
-  deliveredEntry,
-  featureLevelEntry,
-  messagesEntry,
-  rewindReceivedNumberEntry,
-  versionsEntry,
+  encodeFeatureLevelEntry,
+  encodeIncomingMessagesEntry,
+  encodeMessagesDeliveredEntry,
+  encodeRewindReceivedNumberEntry,
+  encodeVersionAnnouncementEntry,
 } from "../state/entry.js";
 import { indexStatusOf } from "../state/index-status.js";
 import { ObjectMachine } from "../state/machine.js";
 import { encodeOutcomesEntry } from "../state/outcome.js";
 import { encodeFreezeEntry, encodeRetireEntry } from "../state/split.js";
-import { plainMessage } from "../state/task.js";
+import { createPlainMessage } from "../state/task.js";
 import { TableCache } from "../table/slot-cache.js";
 
 const NEVER = new AbortController().signal;
@@ -155,8 +155,8 @@ for (const [level, copies] of [
     await ringAll();
     const split = await shards.seal(1);
     const parent = shards.machine();
-    const load = parent[SPLIT_LOAD_METHOD]();
-    parent.update([{ index: parent.index + 1, cmd: featureLevelEntry(5) }]);
+    const load = parent[SPLIT_COST_FACTORS_METHOD]();
+    parent.update([{ index: parent.index + 1, cmd: encodeFeatureLevelEntry(5) }]);
     await shards.restart();
     await shards.createChildren(split);
     shards.publish(split);
@@ -174,8 +174,8 @@ for (const [level, copies] of [
 
 test("a message that the parent has taken does not run again when its sender repeats it to a child", async () => {
   const shards = new SplitShards([boxOf(1)]);
-  const message = plainMessage({ type: "box", key: "a", name: "ring", args: encodeValue(["once"], "arguments") });
-  const entry = messagesEntry(7, [{ ...message, number: 1 }]);
+  const message = createPlainMessage({ type: "box", key: "a", name: "ring", args: encodeValue(["once"], "arguments") });
+  const entry = encodeIncomingMessagesEntry(7, [{ ...message, number: 1 }]);
   await shards.operate(1, "deliver", entry);
   await shards.split(1);
   await shards.operate(shards.shardOf("a"), "deliver", entry);
@@ -247,12 +247,12 @@ test("a child depends neither on the chunks of its parent nor on entries after t
   await shards.world.run(60_000);
   await shards.operate(1, "hold", { id: "backup", forMs: 1_000 });
   const entries = [
-    versionsEntry(7, new Map([["box", 9]])),
-    featureLevelEntry(5),
-    deliveredEntry([]),
+    encodeVersionAnnouncementEntry(7, new Map([["box", 9]])),
+    encodeFeatureLevelEntry(5),
+    encodeMessagesDeliveredEntry([]),
     encodeFreezeEntry(1, 1),
   ];
-  for (const cmd of [...entries, rewindReceivedNumberEntry(1, 19, 0), encodeOutcomesEntry(shards.now, [])])
+  for (const cmd of [...entries, encodeRewindReceivedNumberEntry(1, 19, 0), encodeOutcomesEntry(shards.now, [])])
     shards.machine().update([{ index: shards.machine().index + 1, cmd }]);
   const later = Buffer.concat(await shards.snapshot());
   const random = seededRandom(1);
@@ -368,9 +368,9 @@ test("a retired parent gives the space of its file back while it runs, but not w
     const view = isRead ? disk.prepareSnapshot() : undefined;
     await apply(encodeRetireEntry({ splitId: 1, children }));
     assert.equal(isLarge(), isRead);
-    assert.ok(disk[ESTIMATE_BYTES]() < 100_000, "free pages do not count for its size");
+    assert.ok(disk[ESTIMATE_STATE_BYTES]() < 100_000, "free pages do not count for its size");
     if (isRead) await disk.saveSnapshot(view, { write: async () => {} }, NEVER);
-    await apply(featureLevelEntry(5));
+    await apply(encodeFeatureLevelEntry(5));
     assert.equal(isLarge(), false);
     const hash = await disk.getHash();
     await disk.close();

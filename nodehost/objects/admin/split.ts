@@ -17,7 +17,7 @@ import { readObjectMessage } from "../../../shared/objects/message.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { StepScheduler } from "../../../shared/scheduling/sliced.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import { readSoleCalledKey } from "../state/answers.js";
+import { readObjectKeyOfOneCallClient } from "../state/answers.js";
 import {
   EMPTY_FRAME,
   SNAPSHOT_SECTIONS,
@@ -27,10 +27,10 @@ import {
   UNKNOWN_FRAME_COUNT,
   writeSnapshotHead,
 } from "../state/snapshot.js";
-import { isSealedBy, NEVER_SPLIT, SplitPhase, toInheritedReplicaId } from "../state/split.js";
+import { isSealedForSplit, NEVER_SPLIT, SplitPhase, toInheritedReplicaId } from "../state/split.js";
 import { isEffect } from "../state/task.js";
 import { readTask, type Task, writeTask } from "../state/task-store.js";
-import { ChildRowFilter } from "./child-rows.js";
+import { SplitChildDataFilter } from "./child-rows.js";
 
 type Chunks = AsyncIterable<Uint8Array>;
 
@@ -79,7 +79,7 @@ export async function* deriveChildSnapshot(payload: Chunks, options: ChildSnapsh
 class ChildSnapshot {
   readonly #splitId: number;
   readonly #has: (slot: number) => boolean;
-  readonly #rows: ChildRowFilter;
+  readonly #rows: SplitChildDataFilter;
   readonly #writer = new ValueWriter();
   readonly #pieces: Uint8Array[] = [];
   /**
@@ -97,7 +97,7 @@ class ChildSnapshot {
   constructor({ splitId, firstSlot, lastSlot }: ChildSnapshotOptions) {
     this.#splitId = splitId;
     this.#has = (slot) => firstSlot <= slot && slot <= lastSlot;
-    this.#rows = new ChildRowFilter(this.#has);
+    this.#rows = new SplitChildDataFilter(this.#has);
   }
 
   take(): Uint8Array {
@@ -107,7 +107,7 @@ class ChildSnapshot {
 
   onHead(parent: SnapshotHeadWithCounts): void {
     const splitId = this.#splitId;
-    if (!isSealedBy(parent.split, splitId))
+    if (!isSealedForSplit(parent.split, splitId))
       throw new OpError("DL_ERR_INVALID_OPERATION", `this replica is not sealed for split ${splitId}`);
     const { sealedIndex: index, sealedLevel: level } = parent.split;
     this.#dividesAnswers = shardSupports(level, "dividedAnswers");
@@ -175,7 +175,7 @@ class ChildSnapshot {
   }
 
   #keepsClient(r: ValueReader): boolean {
-    const key = this.#dividesAnswers ? readSoleCalledKey(r) : undefined;
+    const key = this.#dividesAnswers ? readObjectKeyOfOneCallClient(r) : undefined;
     return key === undefined || this.#has(hashKeyToSlot(key));
   }
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { defineObject } from "../../../shared/objects/define.js";
-import type { TaskRepairRequest } from "../../../shared/objects/operations.js";
+import type { RetryDropOrRemoveRequest } from "../../../shared/objects/operations.js";
 import { encodeValue } from "../../../shared/objects/value.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 
@@ -27,12 +27,12 @@ function open() {
   const shards = new ObjectShards([Job]);
   /** Returns the numbers of tasks and objects. */
   const repairTasks = async (
-    request: Omit<TaskRepairRequest, "dryRun">,
+    request: Omit<RetryDropOrRemoveRequest, "dryRun">,
     dryRun = false,
     pauseMs = 50,
   ): Promise<number[]> => {
     let [tasks, objects] = [0, 0];
-    let from: TaskRepairRequest["from"];
+    let from: RetryDropOrRemoveRequest["from"];
     do {
       const page = await shards.operate(1, "amend", { ...request, dryRun, from });
       [tasks, objects, from] = [tasks + page.tasks, objects + page.objects, page.next];

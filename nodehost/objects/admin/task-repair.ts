@@ -4,12 +4,16 @@
  * one page.
  */
 
-import type { TaskRepairPage, TaskRepairRequest, TaskSelection } from "../../../shared/objects/operations.js";
+import type {
+  RetryDropOrRemoveRequest,
+  RetryDropOrRemoveResult,
+  TaskSelection,
+} from "../../../shared/objects/operations.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { taskRepairEntry } from "../state/entry.js";
-import { forgetGivenUpEntry, type GivenUpEffect } from "../state/given-up.js";
+import { encodeTaskRepairEntry } from "../state/entry.js";
+import { encodeForgetGivenUpEffectsEntry, type GivenUpEffect } from "../state/given-up.js";
 import { effectNameOfTask, isEffect, isEffectOrResult, taskDisplayName } from "../state/task.js";
-import { isMessage, type Task } from "../state/task-store.js";
+import { isMessageAskOrReply, type Task } from "../state/task-store.js";
 
 const PAGE_TASKS = 10_000;
 const PAGE_OBJECTS = 1_000;
@@ -22,9 +26,9 @@ const ROUNDS_MAX = 20;
 /** Runs one page of an operator's request to retry or drop tasks, or to remove objects. */
 export async function repairTasks(
   replica: ReplicaPort,
-  request: TaskRepairRequest,
+  request: RetryDropOrRemoveRequest,
   timeoutMs?: number,
-): Promise<TaskRepairPage> {
+): Promise<RetryDropOrRemoveResult> {
   const { machine } = replica;
   if (request.action === "dropGivenUp")
     return { tasks: await forget(replica, request, timeoutMs), objects: 0, next: undefined };
@@ -65,9 +69,10 @@ export function selectGivenUpEffects(
  * Removes the selected effects from the list of effects that were given up, and returns their number. No paging is
  * needed, because a shard's whole list fits into one log entry.
  */
-async function forget(replica: ReplicaPort, request: TaskRepairRequest, timeoutMs?: number): Promise<number> {
+async function forget(replica: ReplicaPort, request: RetryDropOrRemoveRequest, timeoutMs?: number): Promise<number> {
   const effects = selectGivenUpEffects(replica, request);
-  if (effects.length > 0 && !request.dryRun) await commitEntry(replica, forgetGivenUpEntry(effects), timeoutMs);
+  if (effects.length > 0 && !request.dryRun)
+    await commitEntry(replica, encodeForgetGivenUpEffectsEntry(effects), timeoutMs);
   return effects.length;
 }
 
@@ -75,7 +80,11 @@ async function forget(replica: ReplicaPort, request: TaskRepairRequest, timeoutM
  * Drops the tasks that the pages have missed. The pages cover only the ids that existed when the request began. A task
  * gets a new id whenever it fails, so the pages miss the tasks that have failed since the request began.
  */
-async function dropRenumbered(replica: ReplicaPort, request: TaskRepairRequest, timeoutMs?: number): Promise<number> {
+async function dropRenumbered(
+  replica: ReplicaPort,
+  request: RetryDropOrRemoveRequest,
+  timeoutMs?: number,
+): Promise<number> {
   // The action "drop" spares tasks with only one failure, because they were not failing yet when the request began.
   const failuresMin = request.action === "drop" ? 2 : 1;
   const lastId = request.from?.lastId ?? 0;
@@ -88,7 +97,11 @@ async function dropRenumbered(replica: ReplicaPort, request: TaskRepairRequest, 
   return count;
 }
 
-function pageOf({ machine }: ReplicaPort, request: TaskRepairRequest, isWanted: (task: Task) => boolean): Task[] {
+function pageOf(
+  { machine }: ReplicaPort,
+  request: RetryDropOrRemoveRequest,
+  isWanted: (task: Task) => boolean,
+): Task[] {
   const tasks: Task[] = [];
   for (const task of machine.tasks.all.values()) {
     if (tasks.length === PAGE_TASKS) break;
@@ -103,7 +116,7 @@ function pageOf({ machine }: ReplicaPort, request: TaskRepairRequest, isWanted: 
  */
 async function change(
   replica: ReplicaPort,
-  { action, type = "" }: TaskRepairRequest,
+  { action, type = "" }: RetryDropOrRemoveRequest,
   { tasks, keys }: { readonly tasks: readonly Task[]; readonly keys: readonly string[] },
   timeoutMs?: number,
 ): Promise<number> {
@@ -114,7 +127,7 @@ async function change(
   const dropped = action === "remove" ? tasks.filter((task) => !isEffectOrResult(task)) : tasks;
   const changed = dropped.map(({ id }) => ({ id, retryMs, error: "" }));
   const removed = keys.map((key) => ({ type, key }));
-  const { value: missed } = await commitEntry(replica, taskRepairEntry(changed, removed), timeoutMs);
+  const { value: missed } = await commitEntry(replica, encodeTaskRepairEntry(changed, removed), timeoutMs);
   return action === "retry" ? tasks.length : tasks.length - missed;
 }
 
@@ -130,10 +143,10 @@ export function matchesTaskName(task: Task, name: string | undefined): boolean {
   );
 }
 
-function isSelected(task: Task, { action, type, key, name }: TaskRepairRequest): boolean {
+function isSelected(task: Task, { action, type, key, name }: RetryDropOrRemoveRequest): boolean {
   if ((type ?? task.type) !== task.type || (key ?? task.key) !== task.key || !matchesTaskName(task, name)) return false;
   // Do not retry an effect whose next attempt is already running, because that would abort the attempt.
   if (action === "retry" && isEffect(task) && task.runner !== 0) return false;
-  const waits = isMessage(task) || isEffect(task);
+  const waits = isMessageAskOrReply(task) || isEffect(task);
   return task.failures > 0 || action === "remove" || (action === "dropAll" && waits);
 }

@@ -3,7 +3,7 @@
  * sets.
  */
 
-import { checkVersionAndSeed } from "../../../shared/client/objects/timer-transfer.js";
+import { checkTimerVersionAndSeed } from "../../../shared/client/objects/timer-transfer.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
@@ -11,19 +11,19 @@ import {
   type EncodedRecord,
   type EncodedTimer,
   EXPORT_PAGE_LIMITS,
-  sizeOfTimer,
+  maxEncodedTimerBytes,
   type TimerPage,
 } from "../../../shared/objects/operations.js";
 import { checkStorableAtLevel, isPlain, type PlainObject } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import { checkTimerName, checkTimestamp } from "../run/context.js";
-import { readTaskError } from "../run/failures.js";
-import type { ShardMachine } from "../state/machine.js";
-import { legacyTimerSeed, type Provenance } from "../state/provenance.js";
-import { baseVersionOf, type StoredObject } from "../state/stored-object.js";
-import { ALARM_TASK_NAME, EXPIRY_LABEL, EXPIRY_TASK_NAME, TaskKind } from "../state/task.js";
+import { parseStoredTaskError } from "../run/failures.js";
+import type { BaseObjectMachine } from "../state/machine.js";
+import { legacyTimerSeed, type TaskProvenance } from "../state/provenance.js";
+import { fallbackTypeVersionOf, type StoredObject } from "../state/stored-object.js";
+import { ALARM_TASK_NAME, EXPIRY_TASK_NAME, EXPIRY_TIMER_LABEL, TaskKind } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
-import { awaitsVersion, type Task } from "../state/task-store.js";
+import { isAwaitingTypeVersion, type Task } from "../state/task-store.js";
 import type { Timer } from "../state/timer-rows.js";
 
 const PAGE_TIMERS = 1_000;
@@ -40,7 +40,7 @@ export function timerOfTask(task: Task): Timer | undefined {
  * not a real time. The result is then the time at which the wait began.
  */
 export function exportedDueTimeOf(task: Task): number {
-  return (awaitsVersion(task) ? readTaskError(task.error).timeMs : undefined) ?? task.dueMs;
+  return (isAwaitingTypeVersion(task) ? parseStoredTaskError(task.error).timeMs : undefined) ?? task.dueMs;
 }
 
 /**
@@ -48,17 +48,20 @@ export function exportedDueTimeOf(task: Task): number {
  * `owner`, the timer's object, is given. The provenance fields are optional because clients of version 0.3 would write
  * them into export files, and then refuse those files.
  */
-export function encodedTimer({ label, dueMs, name, args, provenance }: Timer, owner?: StoredObject): EncodedTimer {
+export function toEncodedTimer({ label, dueMs, name, args, provenance }: Timer, owner?: StoredObject): EncodedTimer {
   const timer = { name: label, time: dueMs, command: name, args };
-  if (owner === undefined || label === EXPIRY_LABEL) return timer;
-  return { ...timer, ...(provenance ?? { version: baseVersionOf(owner) }) };
+  if (owner === undefined || label === EXPIRY_TIMER_LABEL) return timer;
+  return { ...timer, ...(provenance ?? { version: fallbackTypeVersionOf(owner) }) };
 }
 
 /** The fields of a record that describe its alarm. */
-export type AlarmFields = Pick<EncodedRecord, "wakeAt" | "wakeVersion" | "wakeSeed">;
+export type ExportedAlarmFields = Pick<EncodedRecord, "wakeAt" | "wakeVersion" | "wakeSeed">;
 
 /** Returns the fields of an exported record that describe its alarm; none if the object has no alarm. */
-export function alarmFields(wakeAt: number | undefined, provenance: Provenance | undefined): AlarmFields {
+export function toExportedAlarmFields(
+  wakeAt: number | undefined,
+  provenance: TaskProvenance | undefined,
+): ExportedAlarmFields {
   if (wakeAt === undefined) return {};
   return { wakeAt, ...(provenance && { wakeVersion: provenance.version, wakeSeed: provenance.seed }) };
 }
@@ -71,7 +74,11 @@ interface TimerRange {
 }
 
 /** Returns a page of an object's timers in name order, including those that are due or have failed. */
-export function timerPage(machine: ShardMachine, stored: StoredObject | undefined, range: TimerRange): TimerPage {
+export function readTimerPage(
+  machine: BaseObjectMachine,
+  stored: StoredObject | undefined,
+  range: TimerRange,
+): TimerPage {
   const { after, limit = PAGE_TIMERS, withStamps = false } = range;
   const incarnation = stored?.refs?.incarnation ?? 0;
   const owner = withStamps ? stored : undefined;
@@ -82,14 +89,14 @@ export function timerPage(machine: ShardMachine, stored: StoredObject | undefine
   for (const timer of machine.data.timers.of(incarnation, limit + 1, after)) {
     all.push(timer);
     if (bytes >= EXPORT_PAGE_LIMITS.bytes) break;
-    bytes += sizeOfTimer(encodedTimer(timer, owner));
+    bytes += maxEncodedTimerBytes(toEncodedTimer(timer, owner));
   }
   const timers: EncodedTimer[] = [];
   bytes = 0;
   for (const timer of all.sort((a, b) => (a.label < b.label ? -1 : 1))) {
     if (timers.length === limit || bytes >= EXPORT_PAGE_LIMITS.bytes) break;
-    timers.push(encodedTimer(timer, owner));
-    bytes += sizeOfTimer(encodedTimer(timer, owner));
+    timers.push(toEncodedTimer(timer, owner));
+    bytes += maxEncodedTimerBytes(toEncodedTimer(timer, owner));
   }
   return { timers, hasMore: timers.length < all.length };
 }
@@ -109,7 +116,7 @@ export function parseImportedAlarmProvenance(
   object: Imported,
   { wakeVersion, wakeSeed }: PlainObject,
   timeMs: number,
-): Provenance | undefined {
+): TaskProvenance | undefined {
   const given = { version: wakeVersion, seed: wakeSeed };
   return importedProvenance(
     object,
@@ -124,8 +131,8 @@ function importedProvenance(
   given: PlainObject,
   oldSeed: string,
   what: string,
-): Provenance | undefined {
-  const { version = object.version, seed = oldSeed } = checkVersionAndSeed(given["version"], given["seed"], what);
+): TaskProvenance | undefined {
+  const { version = object.version, seed = oldSeed } = checkTimerVersionAndSeed(given["version"], given["seed"], what);
   return shardSupports(object.level, "provenance") ? { version, seed } : undefined;
 }
 
@@ -136,8 +143,8 @@ export function parseImportedTimers(object: Imported, given: unknown): TaskChang
   if (!Array.isArray(given)) throw invalidArgument(`the timers of ${type} must be an array`);
   return given.map((timer) => {
     const { name, time, command, args, version, seed } = isPlain(timer) ? timer : {};
-    const dueMs = checkTimestamp(time, name === EXPIRY_LABEL ? EXPIRY_TASK_NAME : "a timer");
-    if (name === EXPIRY_LABEL)
+    const dueMs = checkTimestamp(time, name === EXPIRY_TIMER_LABEL ? EXPIRY_TASK_NAME : "a timer");
+    if (name === EXPIRY_TIMER_LABEL)
       return { kind: TaskKind.Expiry, label: name, dueMs, name: EXPIRY_TASK_NAME, args: new Uint8Array(0) };
     const label = checkTimerName(name);
     const provenance = importedProvenance(

@@ -7,8 +7,8 @@ import { LIMITS } from "../../../shared/limits.js";
 import { checkObjectKey, type ObjectDefinition } from "../../../shared/objects/define.js";
 import type { FollowPageRequest } from "../../../shared/objects/follow.js";
 import type { BatchCallRef } from "../../../shared/objects/port.js";
-import { encodeValue, type StateContainer } from "../../../shared/objects/value.js";
-import { type Application, AuthorizeFailure, stateForDefinition } from "../run/application.js";
+import { encodeValue, type PlainObjectOrArray } from "../../../shared/objects/value.js";
+import { type Application, AuthorizeFailure, initialOrMigratedStateOf } from "../run/application.js";
 import type { MethodCall } from "../run/executor.js";
 import { checkObjectNotTooNew, objectTooNewReason } from "../run/gate.js";
 import { type Method, type MethodTarget, publicMethodNames } from "../run/method.js";
@@ -16,12 +16,12 @@ import type { MethodCounters } from "../run/method-counters.js";
 import { type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { AnswerKind } from "../state/outcome.js";
 import type { StoredObject } from "../state/stored-object.js";
-import { FollowRead } from "./follow-reads.js";
+import { FollowRequestHandler } from "./follow-reads.js";
 import { lazyAuthorizeContext, ObjectAuthorizer } from "./rights.js";
 import { UnknownMethod } from "./rollout.js";
 
 /** The encoded empty list of arguments. */
-export const NO_ARGUMENTS: Uint8Array = encodeValue([], "arguments");
+export const ENCODED_EMPTY_ARGUMENTS: Uint8Array = encodeValue([], "arguments");
 
 /** A call of an object's command or query, without the id of its shard. */
 export type Call = Omit<MethodCall, "shardId">;
@@ -80,7 +80,7 @@ export class CallAdmission {
     if (call.needsAuthorize === true) demandAuthorize(definition);
     const admitted = { call, position, method, isDecided: isInside || this.#admits(call, method) };
     if (needsSchema !== true || method.schemas !== undefined) return admitted;
-    if (method.kind === "query" && Buffer.compare(args, NO_ARGUMENTS) === 0) return admitted;
+    if (method.kind === "query" && Buffer.compare(args, ENCODED_EMPTY_ARGUMENTS) === 0) return admitted;
     throw invalidArgument(
       `${method.what} cannot be called over HTTP without schemas: add args: { ${name}: […] } to ${type}`,
     );
@@ -89,7 +89,9 @@ export class CallAdmission {
   /** Throws unless the caller may learn the keys of a type. */
   admitListing(type: string, caller: string | undefined): void {
     const definition = this.definition(type);
-    const initial = lazyAuthorizeContext(() => stateForDefinition(undefined, definition, this.#replica.machine.level));
+    const initial = lazyAuthorizeContext(() =>
+      initialOrMigratedStateOf(undefined, definition, this.#replica.machine.level),
+    );
     this.#rights.demand(definition, { caller, key: "", name: "keys" }, initial);
   }
 
@@ -101,7 +103,7 @@ export class CallAdmission {
   ): void {
     const definition = this.definition(type);
     checkObjectNotTooNew("query", stored, definition);
-    const state = lazyAuthorizeContext(() => stateForDefinition(stored, definition, this.#replica.machine.level));
+    const state = lazyAuthorizeContext(() => initialOrMigratedStateOf(stored, definition, this.#replica.machine.level));
     this.#rights.demand(definition, { caller, key, name: "exists" }, state);
   }
 
@@ -109,10 +111,15 @@ export class CallAdmission {
    * Prepares a read for `follow`. Throws if the caller is refused for a reason that does not depend on the object's
    * state.
    */
-  admitReader(followed: FollowPageRequest, call: Call): FollowRead {
+  admitReader(followed: FollowPageRequest, call: Call): FollowRequestHandler {
     const definition = this.definition(followed.type);
     if (call.needsAuthorize === true) demandAuthorize(definition);
-    return new FollowRead({ rights: this.#rights, application: this.#application }, definition, followed, call);
+    return new FollowRequestHandler(
+      { rights: this.#rights, application: this.#application },
+      definition,
+      followed,
+      call,
+    );
   }
 
   /** Returns the definition of a type. Throws UnknownMethod if this host has none. */
@@ -143,11 +150,11 @@ export class CallAdmission {
     // Skip the check if the command has a stored answer, or if a newer version wrote the object. In those cases the
     // executor settles the call without calling `authorize`.
     if (this.#wasAnswered(call) || objectTooNewReason("command", stored, method.definition) !== undefined) return;
-    this.demand(call, method, () => stateForDefinition(stored, method.definition, machine.level));
+    this.demand(call, method, () => initialOrMigratedStateOf(stored, method.definition, machine.level));
   }
 
   /** Throws unless `authorize` allows the call on this state. */
-  demand(call: Call, method: Method, state: () => StateContainer): void {
+  demand(call: Call, method: Method, state: () => PlainObjectOrArray): void {
     try {
       this.#rights.demand(method.definition, call, lazyAuthorizeContext(state));
     } catch (error) {

@@ -4,8 +4,8 @@ import type { OpError } from "../../../shared/errors.js";
 import type { JobDeadline, ShardQueueJob } from "../../../shared/scheduling/shard-queue.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
 
-/** The callbacks with which a `BatchJob` runs or rejects its calls. */
-export interface BatchHandler<Call> {
+/** The callbacks with which a `CallBatchJob` runs or rejects its calls. */
+export interface CallBatchHandler<Call> {
   /**
    * Runs the calls of one time slice. `calls` is an iterator that stops when the slice ends, and `run` must exhaust it.
    * If `run` may iterate asynchronously, it must return a promise.
@@ -18,11 +18,11 @@ export interface BatchHandler<Call> {
  * A job that runs a batch of calls across time slices. It is its own iterator, because a generator would cost more than
  * all the rest of the scheduling.
  */
-export class BatchJob<Call> implements ShardQueueJob, IterableIterator<Call> {
+export class CallBatchJob<Call> implements ShardQueueJob, IterableIterator<Call> {
   readonly limit: JobDeadline;
   readonly #calls: readonly Call[];
   readonly #now: () => TimeMs;
-  readonly #work: BatchHandler<Call>;
+  readonly #work: CallBatchHandler<Call>;
   #next = 0;
   /** The index of the first call of the current time slice. */
   #first = 0;
@@ -30,7 +30,7 @@ export class BatchJob<Call> implements ShardQueueJob, IterableIterator<Call> {
   #endMs: TimeMs = 0;
   #isIterating = false;
 
-  constructor(calls: readonly Call[], limit: JobDeadline, now: () => TimeMs, work: BatchHandler<Call>) {
+  constructor(calls: readonly Call[], limit: JobDeadline, now: () => TimeMs, work: CallBatchHandler<Call>) {
     this.limit = limit;
     this.#calls = calls;
     this.#now = now;

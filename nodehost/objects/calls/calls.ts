@@ -17,27 +17,27 @@
 
 import { OpError } from "../../../shared/errors.js";
 import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
-import { SHARD_OPERATIONS, shardOperationSpec } from "../../../shared/objects/operations.js";
+import { findShardOperationSpec, SHARD_OPERATIONS } from "../../../shared/objects/operations.js";
 import {
   type BatchCallRef,
   type CallBatch,
   isShardOperationCall,
-  type MemoryLimitedQuery,
+  type MemoryLimitedQueryExecutor,
   type ObjectAnswer,
   type ObjectCall,
   type ObjectCallOptions,
 } from "../../../shared/objects/port.js";
 import type { CallScheduler } from "../../../shared/scheduling/call-slices.js";
-import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
+import { ShardJobQueue } from "../../../shared/scheduling/shard-queue.js";
 import type { CallOptions } from "../../api/call-options.js";
-import { activityOfOperation, type OperationReplicaDeps, runShardOperation } from "../admin/shard-operations.js";
-import type { ArrivalContext, Executor, MethodCall } from "../run/executor.js";
-import { type ActivityKind, activityVerdictOf, splitRefusalError } from "../run/gate.js";
-import { jobLimitOf, type ReplicaPort } from "../run/replica-port.js";
+import { activityOfShardOperation, runShardOperation, type ShardOperationDeps } from "../admin/shard-operations.js";
+import type { BatchArrival, CommandExecutor, MethodCall } from "../run/executor.js";
+import { type ActivityKind, activityVerdictOf, frozenOrRetiredShardError } from "../run/gate.js";
+import { jobDeadlineOf, type ReplicaPort } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
-import type { ExpiryWaits } from "../tasks/expiry-waits.js";
+import type { ExpiredObjectCallWaits } from "../tasks/expiry-waits.js";
 import type { AdmittedCall, CallAdmission } from "./admission.js";
-import { type BatchHandler, BatchJob } from "./batch-job.js";
+import { type CallBatchHandler, CallBatchJob } from "./batch-job.js";
 import type { ObjectReads } from "./reads.js";
 import { UnknownMethod } from "./rollout.js";
 import type { SplitCallForwarder } from "./split-calls.js";
@@ -61,18 +61,18 @@ interface BatchPart {
 type Accepted = AdmittedCall<MethodCall> & { readonly round?: number };
 
 /** The components of a replica that `Calls` uses. */
-export interface CallsDeps {
+export interface ObjectCallDispatcherDeps {
   readonly admission: CallAdmission;
   readonly election: RunnerElection;
-  readonly executor: Executor;
+  readonly executor: CommandExecutor;
   readonly reads: ObjectReads;
-  readonly expiry: ExpiryWaits;
+  readonly expiry: ExpiredObjectCallWaits;
   readonly splitCalls: SplitCallForwarder;
-  readonly operated: OperationReplicaDeps;
+  readonly operated: ShardOperationDeps;
   readonly slices: CallScheduler;
 }
 
-const lookUpNow: MemoryLimitedQuery = async (find) => find();
+const lookUpNow: MemoryLimitedQueryExecutor = async (find) => find();
 
 /**
  * A batch of one call, which settles a promise. Only such a call may be a shard operation (admin/shard-operations.ts),
@@ -125,14 +125,14 @@ class SingleCall implements Batch {
  */
 export class Calls {
   readonly #replica: ReplicaPort;
-  readonly #parts: CallsDeps;
+  readonly #parts: ObjectCallDispatcherDeps;
   /** The calls that wait for a time slice in which to call `authorize`. */
-  readonly #admissions: ShardQueue;
+  readonly #admissions: ShardJobQueue;
 
-  constructor(replica: ReplicaPort, parts: CallsDeps) {
+  constructor(replica: ReplicaPort, parts: ObjectCallDispatcherDeps) {
     this.#replica = replica;
     this.#parts = parts;
-    this.#admissions = new ShardQueue(parts.slices, replica.shardId);
+    this.#admissions = new ShardJobQueue(parts.slices, replica.shardId);
   }
 
   /** Runs a single call, and resolves to its answer. Rejects with an OpError. */
@@ -151,7 +151,7 @@ export class Calls {
     const callsObjects = operation === undefined || operation.name === "inside";
     // Treat every object call as a command here. The call's method is not looked up yet, because after a split a child
     // shard may have methods that this host lacks.
-    const work = callsObjects ? "command" : activityOfOperation(operation.name);
+    const work = callsObjects ? "command" : activityOfShardOperation(operation.name);
     const verdict = activityVerdictOf(work, this.#replica.machine);
     if (verdict === "runs") {
       if (callsObjects) this.#admitAll(batch, options, operation !== undefined);
@@ -160,7 +160,7 @@ export class Calls {
     else if (verdict === "forwarded") {
       for (const [position, call] of batch.calls.entries())
         settle(batch, position, this.#forward(call, options, operation !== undefined));
-    } else failBatch(batch, splitRefusalError(this.#replica));
+    } else failBatch(batch, frozenOrRetiredShardError(this.#replica));
   }
 
   #enterLater(work: ActivityKind, batch: Batch, options: CallOptions): void {
@@ -176,8 +176,8 @@ export class Calls {
     // Without `mayOperate`, the sender's role was not checked. Do not forward such a call: the child shard would run it
     // as an operation sent by this host.
     if (!mayOperate) return await this.#refuseUnknown(admission.unknownType(call.type, call.name));
-    const { key }: { key?: unknown } = Object(shardOperationSpec(call.name)?.parse(call.args));
-    if (typeof key !== "string") throw splitRefusalError(this.#replica);
+    const { key }: { key?: unknown } = Object(findShardOperationSpec(call.name)?.parse(call.args));
+    if (typeof key !== "string") throw frozenOrRetiredShardError(this.#replica);
     return await splitCalls.forward(call, key, options);
   }
 
@@ -197,10 +197,10 @@ export class Calls {
 
   #admitInTurn(batch: Batch, options: CallOptions): void {
     const { now } = this.#parts.slices;
-    const limit = jobLimitOf(options, now());
+    const limit = jobDeadlineOf(options, now());
     const count = batch.calls.length;
     let hasWaited = false;
-    const job: BatchJob<ObjectCall> = new BatchJob(batch.calls, limit, now, {
+    const job: CallBatchJob<ObjectCall> = new CallBatchJob(batch.calls, limit, now, {
       run: (calls) => {
         const left = hasWaited ? { ...options, timeoutMs: Math.max(1, limit.deadlineMs - now()) } : options;
         this.#admit({ calls, first: count - job.left, hasWaited }, batch, left, false);
@@ -287,7 +287,7 @@ export class Calls {
    * replica may be a deposed leader, which does not know of a newer command that has granted the caller access. So a
    * denial reaches the caller only if a linearizable read confirms it. Otherwise the command runs again.
    */
-  #executeGuarded(admitted: Accepted, batch: Batch, arrival: ArrivalContext, options: CallOptions): void {
+  #executeGuarded(admitted: Accepted, batch: Batch, arrival: BatchArrival, options: CallOptions): void {
     const { admission, executor, reads } = this.#parts;
     const { call, method, position, round = 1 } = admitted;
     let unconfirmed: OpError | undefined;
@@ -331,8 +331,8 @@ export class Calls {
   #answerInTurn(queries: readonly AdmittedCall[], batch: Batch, options: CallOptions, arrivedMs: number): void {
     const { reads, slices } = this.#parts;
     const answer = (query: AdmittedCall): ObjectAnswer => reads.answer(query, arrivedMs);
-    const limit = jobLimitOf(options, arrivedMs);
-    const work: BatchHandler<AdmittedCall> = {
+    const limit = jobDeadlineOf(options, arrivedMs);
+    const work: CallBatchHandler<AdmittedCall> = {
       run: (some) => batch.lookUp(some, answer),
       reject: (rest, error) => failAll(batch, rest, error),
     };
@@ -341,9 +341,9 @@ export class Calls {
     if (hot?.objects.hasAny(arrivedMs) === true) {
       const ofHot = queries.filter(({ call }) => hot.objects.has(call));
       quiet = queries.filter(({ call }) => !hot.objects.has(call));
-      if (ofHot.length > 0) hot.queue.add(new BatchJob(ofHot, limit, slices.now, work));
+      if (ofHot.length > 0) hot.queue.add(new CallBatchJob(ofHot, limit, slices.now, work));
     }
-    if (quiet.length > 0) reads.queue.add(new BatchJob(quiet, limit, slices.now, work));
+    if (quiet.length > 0) reads.queue.add(new CallBatchJob(quiet, limit, slices.now, work));
   }
 
   /**

@@ -22,13 +22,19 @@ import { decodeValue } from "../../../shared/objects/value.js";
 import { takeFirstKeys } from "../../../shared/sorted-keys.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { Application } from "../run/application.js";
-import { isIndexInUse } from "../run/declarations.js";
+import { isIndexDefinedByAnyReplica } from "../run/declarations.js";
 import { checkObjectNotTooNew } from "../run/gate.js";
-import { hasMigrate } from "../run/row-migration.js";
+import { hasCollectionMigration } from "../run/row-migration.js";
 import type { StoredIndex } from "../state/index-sets.js";
-import type { ShardMachine } from "../state/machine.js";
+import type { BaseObjectMachine } from "../state/machine.js";
 import type { ShardData } from "../state/shard-data.js";
-import { baseVersionOf, bytesOfRow, collectionOf, valueOfRow, versionOfRow } from "../state/stored-object.js";
+import {
+  bytesOfRow,
+  collectionMetadataOf,
+  fallbackTypeVersionOf,
+  valueOfRow,
+  versionOfRow,
+} from "../state/stored-object.js";
 
 const PAGE_ROWS = 1_000;
 /** How many objects are scanned in a single read if some objects may be filtered out. No page of `find` is larger. */
@@ -36,7 +42,7 @@ const SCANNED = 1_000;
 
 /** Throws DL_ERR_INVALID_ARGUMENT unless clients may follow this collection. */
 export function checkFollowable({ name: type, collections = {} }: ObjectDefinition, name: string): void {
-  if (!Object.hasOwn(collections, name)) throw unknownMemberError(type, "collection", name, collections);
+  if (!Object.hasOwn(collections, name)) throw unknownDefinitionMemberError(type, "collection", name, collections);
   if (collections[name]?.follow === true) return;
   throw invalidArgument(`${type}.${name} cannot be followed: define it with collection({ follow: true })`);
 }
@@ -45,7 +51,7 @@ export function checkFollowable({ name: type, collections = {} }: ObjectDefiniti
  * Returns the error for an unknown query, collection or index. The error lists the valid names, which are the keys of
  * `known`.
  */
-export function unknownMemberError(
+export function unknownDefinitionMemberError(
   type: string,
   kind: "query" | "collection" | "index",
   name: string,
@@ -60,9 +66,12 @@ export function unknownMemberError(
  * Describes the end of a collection for `follow`: whether its object exists, the log index of the collection's first
  * change (`born`), and the collection's last integer key.
  */
-export function collectionTailOf(machine: ShardMachine, { type, key, collection }: FollowedCollection): CollectionTail {
+export function collectionTailOf(
+  machine: BaseObjectMachine,
+  { type, key, collection }: FollowedCollection,
+): CollectionTail {
   const stored = machine.find(type, key);
-  const { born = 0, last = 0 } = collectionOf(stored, collection) ?? {};
+  const { born = 0, last = 0 } = collectionMetadataOf(stored, collection) ?? {};
   return { exists: stored !== undefined, born, last };
 }
 
@@ -71,7 +80,7 @@ export function collectionTailOf(machine: ShardMachine, { type, key, collection 
  * object's type.
  */
 function rowReader(
-  machine: ShardMachine,
+  machine: BaseObjectMachine,
   followed: FollowedCollection,
   application: Application,
 ): (key: number, row: string) => Uint8Array {
@@ -80,9 +89,9 @@ function rowReader(
   return (key, row) => {
     const bytes = bytesOfRow(valueOfRow(row));
     if (stored === undefined || definition === undefined) return bytes;
-    const from = versionOfRow(row, baseVersionOf(stored));
+    const from = versionOfRow(row, fallbackTypeVersionOf(stored));
     if (from > definition.version) checkObjectNotTooNew("follow", stored, definition);
-    if (from === definition.version || !hasMigrate(definition, followed.collection)) return bytes;
+    if (from === definition.version || !hasCollectionMigration(definition, followed.collection)) return bytes;
     return application.migratedRow(definition, followed, { key, value: decodeValue(bytes), from });
   };
 }
@@ -109,17 +118,17 @@ function keyBeforeLast(
 
 /** Reads the next page of a collection's rows for `follow`. */
 export function readFollowPage(
-  machine: ShardMachine,
+  machine: BaseObjectMachine,
   followed: FollowPageRequest,
   application: Application,
   isTimeUp: () => boolean,
 ): FollowedPage {
   const definition = machine.definitions.get(followed.type);
-  const migrates = definition !== undefined && hasMigrate(definition, followed.collection);
+  const migrates = definition !== undefined && hasCollectionMigration(definition, followed.collection);
   const read = rowReader(machine, followed, application);
   const { data } = machine;
   const tail = collectionTailOf(machine, followed);
-  const id = collectionOf(machine.find(followed.type, followed.key), followed.collection)?.id ?? 0;
+  const id = collectionMetadataOf(machine.find(followed.type, followed.key), followed.collection)?.id ?? 0;
   const after = followed.last === undefined ? followed.after : keyBeforeLast(data, { ...tail, id }, followed.last);
   const range = { from: encodeRowKey(after + 1, "after"), to: encodeRowKey(tail.last + 1, "last") };
   const rows: [number, Uint8Array][] = [];
@@ -149,7 +158,7 @@ export type OmitKeyPredicate = ((key: string) => boolean) | undefined;
  * reached its limit before the page was full. The caller must then fill the page with the keys after `next`.
  */
 export function readKeyPage(
-  machine: ShardMachine,
+  machine: BaseObjectMachine,
   { type, after, limit }: { readonly type: string; readonly after: string | undefined; readonly limit: number },
   isLeftOut: OmitKeyPredicate,
 ): { readonly keys: readonly string[]; readonly next?: string | undefined } {
@@ -171,7 +180,7 @@ interface PageSource {
  * the scan instead, because clients treat an empty page as the last one.
  */
 export function readFindPage(
-  machine: ShardMachine,
+  machine: BaseObjectMachine,
   definition: ObjectDefinition,
   request: FindRequest,
   { answerOf, isLeftOut, isTimeUp }: PageSource,
@@ -229,15 +238,18 @@ function answered(place: string, answerOf: (key: string) => ObjectAnswer): Found
  * yet. During an upgrade, this function uses the shard's stored indexes rather than the indexes in this host's code,
  * because commands keep the stored indexes up to date.
  */
-function filledIndex(machine: ShardMachine, definition: ObjectDefinition, name: string): StoredIndex | undefined {
+function filledIndex(machine: BaseObjectMachine, definition: ObjectDefinition, name: string): StoredIndex | undefined {
   const { name: type, indexes = {} } = definition;
   const stored = machine.data.indexesOf(type).find((index) => index.name === name);
   // Ignore a stored index if no replica has its code. Such an index exists right after a restart with other code, until
   // the runner has dropped its old values.
   const isStale =
-    stored !== undefined && shardSupports(machine.level, "indexVersions") && !isIndexInUse(machine, type, stored);
+    stored !== undefined &&
+    shardSupports(machine.level, "indexVersions") &&
+    !isIndexDefinedByAnyReplica(machine, type, stored);
   const index = isStale ? undefined : stored;
-  if (index === undefined && !Object.hasOwn(indexes, name)) throw unknownMemberError(type, "index", name, indexes);
+  if (index === undefined && !Object.hasOwn(indexes, name))
+    throw unknownDefinitionMemberError(type, "index", name, indexes);
   const count = machine.counts().get(type) ?? 0;
   if (count === 0) return undefined;
   if (index?.isReady === true) return index;

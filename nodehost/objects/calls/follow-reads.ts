@@ -12,23 +12,23 @@ import { invalidArgument } from "../../../shared/input/arguments.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import {
   type CollectionTail,
-  FOLLOW_PAGE_READERS_MAX,
+  FOLLOW_USERS_PER_REQUEST_MAX,
   type FollowedCollection,
   type FollowedPage,
   type FollowPageRequest,
-  type UsersByAuthStamp,
+  type UsersByLastAuthorizedState,
 } from "../../../shared/objects/follow.js";
 import type { ObjectCall } from "../../../shared/objects/port.js";
-import { type Application, stateForDefinition } from "../run/application.js";
+import { type Application, initialOrMigratedStateOf } from "../run/application.js";
 import { checkObjectNotTooNew } from "../run/gate.js";
-import type { ShardMachine } from "../state/machine.js";
+import type { BaseObjectMachine } from "../state/machine.js";
 import { checkFollowable, collectionTailOf, readFollowPage } from "./data-reads.js";
 import { type AuthorizeArgs, lazyAuthorizeContext, type ObjectAuthorizer } from "./rights.js";
 
 type Sender = Pick<ObjectCall, "caller" | "needsAuthorize">;
 
 /** Serves one read of `follow`: a request for a page of a collection's rows, or a watch of the collection's end. */
-export class FollowRead {
+export class FollowRequestHandler {
   readonly #rights: ObjectAuthorizer;
   readonly #application: Application;
   readonly #definition: ObjectDefinition;
@@ -60,7 +60,7 @@ export class FollowRead {
     this.#isAdmitted = request.readers === undefined && rights.admits(definition, this.#question);
   }
 
-  tail(machine: ShardMachine): CollectionTail {
+  tail(machine: BaseObjectMachine): CollectionTail {
     const tag = this.#authorize(machine);
     if (tag !== undefined && this.#request.namesReaders !== true) {
       const what = `${this.#definition.name}.authorize uses the state, so pages can share a stream of its rows`;
@@ -69,7 +69,7 @@ export class FollowRead {
     return { ...collectionTailOf(machine, this.#request), ...(tag !== undefined && { stamp: tag }) };
   }
 
-  page(machine: ShardMachine, isTimeUp: () => boolean): FollowedPage {
+  page(machine: BaseObjectMachine, isTimeUp: () => boolean): FollowedPage {
     const { readers } = this.#request;
     if (readers !== undefined) return this.#pageFor(readers, machine, isTimeUp);
     const tag = this.#authorize(machine);
@@ -79,7 +79,7 @@ export class FollowRead {
     };
   }
 
-  #pageFor(readers: UsersByAuthStamp, machine: ShardMachine, isTimeUp: () => boolean): FollowedPage {
+  #pageFor(readers: UsersByLastAuthorizedState, machine: BaseObjectMachine, isTimeUp: () => boolean): FollowedPage {
     const { tag, context } = this.#stateIn(machine);
     const isRefused = (caller: string): boolean =>
       !this.#rights.allows(this.#definition, { ...this.#question, caller }, context);
@@ -93,7 +93,7 @@ export class FollowRead {
    * Throws unless the caller is allowed. Returns the state's tag (`ObjectAuthorizer.tagOf`) if the request comes from a
    * web server and the verdict may change with the state.
    */
-  #authorize(machine: ShardMachine): string | undefined {
+  #authorize(machine: BaseObjectMachine): string | undefined {
     if (this.#isAdmitted && !this.#rights.usesState(this.#definition)) return undefined;
     const { tag, context } = this.#stateIn(machine);
     if (tag !== this.#allowedAt) this.#rights.demand(this.#definition, this.#question, context);
@@ -101,17 +101,17 @@ export class FollowRead {
     return this.#isFromGateway ? tag : undefined;
   }
 
-  #stateIn(machine: ShardMachine) {
+  #stateIn(machine: BaseObjectMachine) {
     const definition = this.#definition;
     const { type, key }: FollowedCollection = this.#request;
     const stored = machine.find(type, key);
     checkObjectNotTooNew("follow", stored, definition);
-    const context = lazyAuthorizeContext(() => stateForDefinition(stored, definition, machine.level));
+    const context = lazyAuthorizeContext(() => initialOrMigratedStateOf(stored, definition, machine.level));
     return { tag: this.#rights.tagOf(definition, stored), context };
   }
 }
 
-function countOf(readers: UsersByAuthStamp): number {
+function countOf(readers: UsersByLastAuthorizedState): number {
   return [...readers.values()].reduce((sum, names) => sum + names.length, 0);
 }
 
@@ -123,9 +123,13 @@ function checkReaders(readers: unknown, isFromGateway: boolean): void {
   if (!isFromGateway) throw invalidArgument("only a web server that serves pages can name the readers of follow");
   const areNames = (names: unknown): boolean =>
     Array.isArray(names) && [...names].every((name) => typeof name === "string" && name !== "");
-  if (readers instanceof Map && [...readers.values()].every(areNames) && countOf(readers) <= FOLLOW_PAGE_READERS_MAX)
+  if (
+    readers instanceof Map &&
+    [...readers.values()].every(areNames) &&
+    countOf(readers) <= FOLLOW_USERS_PER_REQUEST_MAX
+  )
     return;
   throw invalidArgument(
-    `the readers of follow must be a map with lists of names, at most ${FOLLOW_PAGE_READERS_MAX} in all`,
+    `the readers of follow must be a map with lists of names, at most ${FOLLOW_USERS_PER_REQUEST_MAX} in all`,
   );
 }

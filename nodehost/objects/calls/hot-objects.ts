@@ -17,7 +17,7 @@ const HOT_MS = 50;
  * Queries that take less time than this are not counted. That spares fast queries the cost of counting, and bounds the
  * number of objects that are tracked per period.
  */
-export const COUNTED_QUERY_MS_MIN = 0.2;
+export const EXPENSIVE_QUERY_MS_MIN = 0.2;
 
 /** Tracks which objects of a shard are "hot", which means that their queries have recently taken much time. */
 export class HotObjects {

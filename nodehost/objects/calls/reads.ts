@@ -19,35 +19,35 @@ import {
   type ObjectListing,
   type ObjectWatchOptions,
 } from "../../../shared/objects/port.js";
-import { encodeValue, type StateContainer } from "../../../shared/objects/value.js";
+import { encodeValue, type PlainObjectOrArray } from "../../../shared/objects/value.js";
 import { decodeWatchQuery, encodeWatchAnswer } from "../../../shared/objects/watch-codec.js";
 import type { CallScheduler } from "../../../shared/scheduling/call-slices.js";
-import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
+import { ShardJobQueue } from "../../../shared/scheduling/shard-queue.js";
 import { isSlowCall } from "../../../shared/scheduling/slow-calls.js";
 import { WATCH_ANSWER_UNCHANGED, type WatchedValue } from "../../../shared/types/watched-value.js";
 import type { CallOptions } from "../../api/call-options.js";
-import { watchChanges } from "../admin/feed.js";
-import { type Application, stateForDefinition } from "../run/application.js";
+import { watchChangeLogEnd } from "../admin/feed.js";
+import { type Application, initialOrMigratedStateOf } from "../run/application.js";
 import { objectRemovedError } from "../run/executor.js";
 import {
   type ActivityKind,
   activityVerdictOf,
-  checkMayStillRun,
+  canRunInShardState,
+  checkCanStillRunInShardState,
   checkObjectNotTooNew,
   conditionBlocks,
-  mayRun,
-  splitRefusalError,
+  frozenOrRetiredShardError,
 } from "../run/gate.js";
 import type { MethodCounters } from "../run/method-counters.js";
-import { jobLimitOf, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { RowDraft } from "../run/row-draft.js";
+import { jobDeadlineOf, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { CollectionRowsDraft } from "../run/row-draft.js";
 import type { ObjectName } from "../state/expiry.js";
-import type { ShardMachine } from "../state/machine.js";
+import type { BaseObjectMachine } from "../state/machine.js";
 import { AnswerKind, callResultOfAnswer } from "../state/outcome.js";
-import type { CallTarget, ExpiryWaits } from "../tasks/expiry-waits.js";
-import { type AdmittedCall, type Call, type CallAdmission, NO_ARGUMENTS } from "./admission.js";
-import { type OmitKeyPredicate, readFindPage, readKeyPage, unknownMemberError } from "./data-reads.js";
-import { COUNTED_QUERY_MS_MIN, HotObjects } from "./hot-objects.js";
+import type { CallTarget, ExpiredObjectCallWaits } from "../tasks/expiry-waits.js";
+import { type AdmittedCall, type Call, type CallAdmission, ENCODED_EMPTY_ARGUMENTS } from "./admission.js";
+import { type OmitKeyPredicate, readFindPage, readKeyPage, unknownDefinitionMemberError } from "./data-reads.js";
+import { EXPENSIVE_QUERY_MS_MIN, HotObjects } from "./hot-objects.js";
 import type { SplitCallForwarder } from "./split-calls.js";
 
 type Values = AsyncIterable<WatchedValue<unknown>>;
@@ -64,33 +64,33 @@ export interface ObjectReadsDeps {
   readonly application: Application;
   readonly admission: CallAdmission;
   readonly counters: MethodCounters;
-  readonly expiry: ExpiryWaits;
+  readonly expiry: ExpiredObjectCallWaits;
   readonly splitCalls: SplitCallForwarder;
 }
 
 /** Serves the reads of one replica's objects: queries, watches, `keys`, `find`, `exists` and `follow`. */
 export class ObjectReads {
   /** The reads that have passed their linearizable read barrier, and wait for a time slice. */
-  readonly queue: ShardQueue;
+  readonly queue: ShardJobQueue;
   /** A separate queue for the objects with expensive queries. Undefined until a query is expensive. */
-  hot: { readonly objects: HotObjects; readonly queue: ShardQueue } | undefined;
+  hot: { readonly objects: HotObjects; readonly queue: ShardJobQueue } | undefined;
   readonly #replica: ReplicaPort;
   readonly #parts: ObjectReadsDeps;
 
   constructor(replica: ReplicaPort, parts: ObjectReadsDeps) {
     this.#replica = replica;
     this.#parts = parts;
-    this.queue = new ShardQueue(parts.slices, replica.shardId);
+    this.queue = new ShardJobQueue(parts.slices, replica.shardId);
   }
 
   /** A linearizable read. If `object` is given and has expired, the read waits for the expiry to be processed. */
   async read<T>(
     work: ActivityKind,
     options: ObjectCallOptions,
-    read: (machine: ShardMachine) => T,
+    read: (machine: BaseObjectMachine) => T,
     object?: CallTarget,
   ): Promise<T> {
-    const limit = jobLimitOf(options, this.#replica.env.now());
+    const limit = jobDeadlineOf(options, this.#replica.env.now());
     await this.#replica.readPoint(options);
     const ended = object && this.#parts.expiry.wait(work, object, options);
     if (ended !== undefined) await ended;
@@ -120,7 +120,7 @@ export class ObjectReads {
 
   #checkReadable(work: ActivityKind): void {
     this.#replica.checkReadable();
-    checkMayStillRun(work, this.#replica.machine);
+    checkCanStillRunInShardState(work, this.#replica.machine);
   }
 
   #query(
@@ -134,9 +134,15 @@ export class ObjectReads {
     const stored = machine.find(call.type, call.key);
     if (call.origin !== undefined && call.origin.incarnation !== stored?.refs?.incarnation)
       throw objectRemovedError(call);
-    let made: StateContainer | undefined;
-    const state = (): StateContainer => (made ??= stateForDefinition(stored, method.definition, machine.level));
-    const subject = { machine, now: shardTime(this.#replica), state, rows: () => new RowDraft(machine.data, stored) };
+    let made: PlainObjectOrArray | undefined;
+    const state = (): PlainObjectOrArray =>
+      (made ??= initialOrMigratedStateOf(stored, method.definition, machine.level));
+    const subject = {
+      machine,
+      now: shardTime(this.#replica),
+      state,
+      rows: () => new CollectionRowsDraft(machine.data, stored),
+    };
     checkObjectNotTooNew(work, stored, method.definition);
     if (!isDecided) admission.demand(call, method, state);
     const { damagedReads } = machine;
@@ -146,8 +152,8 @@ export class ObjectReads {
     const endMs = env.now();
     counters.count(method, call.key, answer.kind, endMs - arrivedMs);
     if (answer.kind === AnswerKind.Failed) application.failures.remember(shardId, call, answer, subject.now);
-    if (endMs - startMs >= COUNTED_QUERY_MS_MIN) {
-      this.hot ??= { objects: new HotObjects(), queue: new ShardQueue(this.#parts.slices, shardId) };
+    if (endMs - startMs >= EXPENSIVE_QUERY_MS_MIN) {
+      this.hot ??= { objects: new HotObjects(), queue: new ShardJobQueue(this.#parts.slices, shardId) };
       this.hot.objects.charge(call, endMs - startMs, endMs);
     }
     if (isSlowCall(endMs - startMs, endMs - arrivedMs)) {
@@ -186,11 +192,11 @@ export class ObjectReads {
   async keys({ type, after: first, limit, caller }: ObjectListing, given: CallOptions): Promise<readonly string[]> {
     this.#parts.admission.admitListing(type, caller);
     const options = await this.#parts.splitCalls.wait("keys", given);
-    if (!mayRun("keys", this.#replica.machine)) throw splitRefusalError(this.#replica);
+    if (!canRunInShardState("keys", this.#replica.machine)) throw frozenOrRetiredShardError(this.#replica);
     const all: string[] = [];
     for (let after = first; ; ) {
       const range = { type, after, limit: Math.min(limit, LIMITS.objectListMax) - all.length };
-      const page = (machine: ShardMachine) => readKeyPage(machine, range, this.leftOut("keys", type));
+      const page = (machine: BaseObjectMachine) => readKeyPage(machine, range, this.leftOut("keys", type));
       const { keys, next } = await this.read("keys", options, page);
       all.push(...keys);
       if (next === undefined) return all;
@@ -204,10 +210,10 @@ export class ObjectReads {
     const definition = admission.definition(type);
     admission.admitListing(type, caller);
     if (name !== undefined && !Object.hasOwn(definition.queries, name)) {
-      throw unknownMemberError(type, "query", name, definition.queries);
+      throw unknownDefinitionMemberError(type, "query", name, definition.queries);
     }
     const query = (key: string): ObjectAnswer =>
-      this.#query("find", admission.admit({ type, key, name: name ?? "", args: NO_ARGUMENTS, caller }));
+      this.#query("find", admission.admit({ type, key, name: name ?? "", args: ENCODED_EMPTY_ARGUMENTS, caller }));
     const answerOf = name === undefined ? undefined : query;
     for (let request = first; ; ) {
       const answer = await this.read("find", options, (machine) => {
@@ -224,7 +230,7 @@ export class ObjectReads {
   }
 
   exists(object: ObjectName, { caller }: Call, options: CallOptions): Promise<ObjectAnswer> {
-    const answer = (machine: ShardMachine): ObjectAnswer => {
+    const answer = (machine: BaseObjectMachine): ObjectAnswer => {
       const stored = machine.find(object.type, object.key);
       this.#parts.admission.admitExists(object, caller, stored);
       return { value: encodeValue(stored !== undefined, "exists"), index: machine.index };
@@ -234,7 +240,7 @@ export class ObjectReads {
 
   follow(followed: FollowPageRequest, call: Call, options: CallOptions): Promise<ObjectAnswer> {
     const read = this.#parts.admission.admitReader(followed, call);
-    const page = (machine: ShardMachine): ObjectAnswer => {
+    const page = (machine: BaseObjectMachine): ObjectAnswer => {
       return { value: encodeValue(read.page(machine, this.#pageTimer()), "follow"), index: machine.index };
     };
     return this.read("follow", options, page, { type: followed.type, key: followed.key });
@@ -248,12 +254,13 @@ export class ObjectReads {
     const { admission, splitCalls } = this.#parts;
     const named = { ...decodeWatchQuery(query), needsAuthorize };
     const call = callerOf === undefined ? named : { ...named, caller: callerOf(named.caller) };
-    if (isShardOperationCall(call) && call.name === "changes") return watchChanges(this.#replica, call.args, options);
+    if (isShardOperationCall(call) && call.name === "changes")
+      return watchChangeLogEnd(this.#replica, call.args, options);
     const followed =
       isShardOperationCall(call) && call.name === "follow" ? SHARD_OPERATIONS.follow.parse(call.args) : undefined;
     const here = (left: ObjectWatchOptions): Values =>
       followed === undefined ? this.#watchQuery(call, left) : this.#watchEnd(followed, call, left);
-    if (mayRun("watch", this.#replica.machine)) return here(options);
+    if (canRunInShardState("watch", this.#replica.machine)) return here(options);
     if (isShardOperationCall(call) && followed === undefined) throw admission.unknownType(call.type, call.name);
     return splitCalls.watch(call, (followed ?? call).key, options, here);
   }
@@ -275,7 +282,7 @@ export class ObjectReads {
   /** Watches the end of a collection (see `collectionTailOf`), so that `follow` learns of changes such as new rows. */
   #watchEnd(followed: FollowPageRequest, call: Call, options: ObjectWatchOptions): Values {
     const read = this.#perDefinition(followed.type, () => this.#parts.admission.admitReader(followed, call));
-    const tail = (machine: ShardMachine) => encodeValue(read().tail(machine), "follow");
+    const tail = (machine: BaseObjectMachine) => encodeValue(read().tail(machine), "follow");
     return this.#watch(followed, options, (machine) => ({ value: tail(machine), index: machine.index }));
   }
 
@@ -295,7 +302,7 @@ export class ObjectReads {
   #watch(
     { type, key }: ObjectName,
     options: ObjectWatchOptions,
-    answer: (machine: ShardMachine) => ObjectAnswer,
+    answer: (machine: BaseObjectMachine) => ObjectAnswer,
   ): Values {
     const { expiry } = this.#parts;
     const object = { type, key };
@@ -305,7 +312,7 @@ export class ObjectReads {
       // have a log index that the child has not reached.
       if (activityVerdictOf("watch", machine) === "waits") return WATCH_ANSWER_UNCHANGED;
       // After a split this throws, and the client opens the watch again, on the child shard if it knows the child.
-      checkMayStillRun("watch", machine);
+      checkCanStillRunInShardState("watch", machine);
       const revision = machine.find(type, key)?.revision ?? 0;
       if (revision === seen) return WATCH_ANSWER_UNCHANGED;
       // If the object has expired, request that its expiry is processed, and send nothing yet. Processing the expiry

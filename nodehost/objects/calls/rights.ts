@@ -11,7 +11,7 @@
 import { OpError } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import type { AuthorizeContext } from "../../../shared/objects/definition.js";
-import type { StateContainer } from "../../../shared/objects/value.js";
+import type { PlainObjectOrArray } from "../../../shared/objects/value.js";
 import type { Application } from "../run/application.js";
 import { Draft } from "../state/draft.js";
 import type { StoredObject } from "../state/stored-object.js";
@@ -29,7 +29,7 @@ type Verdict = ReturnType<Application["authorize"]>;
  * The last argument of `authorize`. It builds the state only on first access, because that may run `initial` or
  * `migrate`.
  */
-export function lazyAuthorizeContext(state: () => StateContainer): AuthorizeContext<StateContainer> {
+export function lazyAuthorizeContext(state: () => PlainObjectOrArray): AuthorizeContext<PlainObjectOrArray> {
   let draft: Draft | undefined;
   return {
     get state() {
@@ -49,7 +49,7 @@ export class ObjectAuthorizer {
   readonly #stateReaders = new Set<ObjectDefinition>();
   readonly #tags = new WeakMap<object, { readonly definition: ObjectDefinition; readonly tag: string }>();
   /** A placeholder context that detects whether `authorize` reads the state before the state is available. */
-  readonly #probe: AuthorizeContext<StateContainer>;
+  readonly #probe: AuthorizeContext<PlainObjectOrArray>;
   #probes = 0;
 
   constructor(application: Application) {
@@ -85,7 +85,7 @@ export class ObjectAuthorizer {
   }
 
   /** Calls `authorize`. Throws DL_ERR_NOT_AUTHORIZED if it refuses, or DL_ERR_COMMAND_FAILED if it throws. */
-  demand(definition: ObjectDefinition, question: AuthorizeArgs, context: AuthorizeContext<StateContainer>): void {
+  demand(definition: ObjectDefinition, question: AuthorizeArgs, context: AuthorizeContext<PlainObjectOrArray>): void {
     const verdict = this.#application.authorize(definition, question, context);
     if (verdict !== true) throw this.#errorOf(verdict, definition, question);
   }
@@ -94,7 +94,11 @@ export class ObjectAuthorizer {
    * True if `authorize` allows the call. An exception counts as a denial and is not reported, so after a denial the
    * calling code must call `demand`, which reports the exception.
    */
-  allows(definition: ObjectDefinition, question: AuthorizeArgs, context: AuthorizeContext<StateContainer>): boolean {
+  allows(
+    definition: ObjectDefinition,
+    question: AuthorizeArgs,
+    context: AuthorizeContext<PlainObjectOrArray>,
+  ): boolean {
     return this.#application.authorize(definition, question, context) === true;
   }
 

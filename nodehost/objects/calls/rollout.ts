@@ -12,7 +12,7 @@ import type { Env } from "../../../shared/env/env.js";
 import { errorDetailOf, invalidArgumentWithReason, OpError } from "../../../shared/errors.js";
 
 /** The commands and queries of a module, by type. */
-export type MethodNames = ReadonlyMap<string, ReadonlySet<string>>;
+export type MethodNamesByType = ReadonlyMap<string, ReadonlySet<string>>;
 
 /** The error for a type, command or query that this host's module does not define. */
 export class UnknownMethod extends OpError {
@@ -30,7 +30,7 @@ export class UnknownMethod extends OpError {
     return this.#name === undefined ? `the type ${this.#type}` : `${this.#type}.${this.#name}`;
   }
 
-  isAmong(names: MethodNames): boolean {
+  isAmong(names: MethodNamesByType): boolean {
     return this.#name === undefined ? names.has(this.#type) : names.get(this.#type)?.has(this.#name) === true;
   }
 }
@@ -40,7 +40,7 @@ export interface RolloutDetectorOptions {
   readonly env: Pick<Env, "now" | "timers" | "random">;
   /** API addresses of the other hosts. */
   readonly others: () => readonly string[];
-  readonly ask: (address: string, app: string, timeoutMs: number) => Promise<MethodNames>;
+  readonly ask: (address: string, app: string, timeoutMs: number) => Promise<MethodNamesByType>;
 }
 
 /**
@@ -55,7 +55,7 @@ interface Survey {
   startedMs: number;
   done: Promise<void>;
   /** The last answer of each host. It stays while the host is silent, for example because it restarts. */
-  readonly names: Map<string, MethodNames>;
+  readonly names: Map<string, MethodNamesByType>;
 }
 
 /** Finds out whether another host has a method that this host lacks, as during a rolling deployment. */
@@ -92,7 +92,7 @@ export class RolloutDetector {
     return new OpError("DL_ERR_SHARD_NOT_READY", detail, { fields: { reason: "deploying" } });
   }
 
-  #round(app: string, names: Map<string, MethodNames>): Promise<void> {
+  #round(app: string, names: Map<string, MethodNamesByType>): Promise<void> {
     const { env, others, ask } = this.#options;
     const all = others();
     for (const address of names.keys()) if (!all.includes(address)) names.delete(address);

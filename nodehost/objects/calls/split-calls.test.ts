@@ -3,16 +3,25 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hasErrorReason } from "../../../shared/errors.js";
 import { encodeShardOperationCall } from "../../../shared/objects/operations.js";
-import { type ObjectCall, stripBrowserPrefix } from "../../../shared/objects/port.js";
+import { type ObjectCall, stripOnBehalfTypePrefix } from "../../../shared/objects/port.js";
 import { ELSEWHERE, SplitShards } from "../../../test/kit/split-shards.js";
 import { defineObject, encodeValue, objectApp } from "../../objects.js";
 import { checkStateMachine } from "../../testing.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { KeyspaceMeter } from "../metrics/keyspace-meter.js";
 import { objectMetrics } from "../metrics/object-metrics.js";
-import { featureLevelEntry, messagesEntry, rewindReceivedNumberEntry } from "../state/entry.js";
-import { encodeFreezeEntry, encodeRetireEntry, encodeThawEntry, FROZEN_SHARD_RESULT } from "../state/split.js";
-import { plainMessage } from "../state/task.js";
+import {
+  encodeFeatureLevelEntry,
+  encodeIncomingMessagesEntry,
+  encodeRewindReceivedNumberEntry,
+} from "../state/entry.js";
+import {
+  encodeFreezeEntry,
+  encodeRetireEntry,
+  encodeThawEntry,
+  REFUSED_BY_FROZEN_SHARD_RESULT,
+} from "../state/split.js";
+import { createPlainMessage } from "../state/task.js";
 
 const INVALID = { code: "DL_ERR_INVALID_OPERATION" };
 const CHILDREN = [
@@ -78,14 +87,15 @@ test("neither a paused copy nor a shard below feature level 4 is frozen", async 
   shards.level = 4;
   const machine = shards.machine();
   const apply = (cmd: Uint8Array) => machine.update([{ index: machine.index + 1, cmd }]);
-  for (const cmd of [featureLevelEntry(4), messagesEntry(0, [{ ...messageOf("x"), number: 1 }])]) apply(cmd);
+  for (const cmd of [encodeFeatureLevelEntry(4), encodeIncomingMessagesEntry(0, [{ ...messageOf("x"), number: 1 }])])
+    apply(cmd);
   await assert.rejects(shards.operate(1, "freeze", { splitId: 1 }), INVALID);
   apply(encodeFreezeEntry(1, 1));
   assert.equal(machine.isFrozen, false);
 });
 
 function messageOf(item: string) {
-  return plainMessage({ type: "list", key: "a", name: "add", args: encodeValue([item], "arguments") });
+  return createPlainMessage({ type: "list", key: "a", name: "add", args: encodeValue([item], "arguments") });
 }
 
 test("calls wait for a frozen shard within their time, and run when it is thawed", async () => {
@@ -120,7 +130,7 @@ test("a call that is repeated at any ancestor runs once, and listings of an ance
     () => shards.operate(1, "failing", {}),
     () => shards.operate(1, "status", undefined),
     () => shards.operate(1, "import", { records: [], replace: false }),
-    () => shards.operate(1, "deliver", rewindReceivedNumberEntry(9, 1, 0)),
+    () => shards.operate(1, "deliver", encodeRewindReceivedNumberEntry(9, 1, 0)),
   ];
   for (const listing of listings) await assert.rejects(listing, wasSplit);
 });
@@ -131,7 +141,7 @@ test("a forwarded call keeps its caller and its checks, and never becomes an ope
   const sent: Pick<ObjectCall, "type" | "isFromServer" | "needsSchema">[] = [];
   shards.onTheWay = ({ type, isFromServer = false, needsSchema = false, ...call }) => {
     sent.push({ type, isFromServer, needsSchema });
-    return { ...call, type: stripBrowserPrefix(type) ?? type, needsSchema };
+    return { ...call, type: stripOnBehalfTypePrefix(type) ?? type, needsSchema };
   };
   const origins = [
     {},
@@ -186,7 +196,7 @@ test("a frozen shard delivers its messages to itself, even if it must rewind the
   await shards.call("a", "items");
   const machine = shards.machine();
   const apply = (cmd: Uint8Array) => machine.update([{ index: machine.index + 1, cmd }]);
-  apply(messagesEntry(1, [{ ...messageOf("old"), number: 2 ** 52 }]));
+  apply(encodeIncomingMessagesEntry(1, [{ ...messageOf("old"), number: 2 ** 52 }]));
   await shards.world.run(100);
   const told = shards.send("a", "tell", ["a", "new"]);
   await shards.world.when("the message is sent", () => machine.outbox.all.size > 0);
@@ -255,12 +265,14 @@ test("the steps and the state of a split have these bytes", async () => {
   const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
   assert.deepEqual(steps.map(hex), ["011b01", "011a0201", "011c02020200038040"]);
   const machine = shards.machine();
-  machine.update([featureLevelEntry(4), ...steps].map((cmd, at) => ({ index: at + 1, cmd })));
+  machine.update([encodeFeatureLevelEntry(4), ...steps].map((cmd, at) => ({ index: at + 1, cmd })));
   assert.equal(
     (await shards.snapshot()).map(hex).join(""),
     "1c00000005040000000000000400000000000000000203000300020200038040",
   );
-  assert.deepEqual(machine.update([{ index: 5, cmd: rewindReceivedNumberEntry(9, 1, 0) }]), [FROZEN_SHARD_RESULT]);
+  assert.deepEqual(machine.update([{ index: 5, cmd: encodeRewindReceivedNumberEntry(9, 1, 0) }]), [
+    REFUSED_BY_FROZEN_SHARD_RESULT,
+  ]);
 });
 
 test("damaged steps never stop a replica, and leave a state that snapshots hold", async () => {
@@ -276,7 +288,7 @@ test("damaged steps never stop a replica, and leave a state that snapshots hold"
   for (let round = 0; round < 200; round++) {
     const entries = steps.map((cmd) => damaged(round % 5 === 0 ? cmd.subarray(0, 2 + random.int(cmd.length)) : cmd));
     assert.deepEqual(
-      await checkStateMachine(objectApp("t", []), [featureLevelEntry(4), ...entries]),
+      await checkStateMachine(objectApp("t", []), [encodeFeatureLevelEntry(4), ...entries]),
       [],
       `round ${round}`,
     );

@@ -11,20 +11,20 @@
 import { type ErrorCode, isOpError, OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import {
-  BROWSER_TYPE_PREFIX,
   isShardOperationCall,
   type ObjectAnswer,
   type ObjectCall,
   type ObjectWatchOptions,
-  stripBrowserPrefix,
+  ON_BEHALF_TYPE_PREFIX,
+  stripOnBehalfTypePrefix,
 } from "../../../shared/objects/port.js";
 import { encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import type { WatchedValue } from "../../../shared/types/watched-value.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { type ActivityKind, activityVerdictOf } from "../run/gate.js";
-import { CALL_TIMEOUT_MS, type ReplicaPort, shardWasSplitError } from "../run/replica-port.js";
+import { DEFAULT_OBJECT_CALL_TIMEOUT_MS, type ReplicaPort, shardWasSplitError } from "../run/replica-port.js";
 import { WaitingCalls } from "../run/waits.js";
-import { shardStateOf } from "../state/shard-state.js";
+import { shardLifecycleStateOf } from "../state/shard-state.js";
 import { childShardForKey } from "../state/split.js";
 
 /** Calls wait here for only one event: the next change of the shard's state. This is the name of that event. */
@@ -47,7 +47,7 @@ export class SplitCallForwarder {
   /** Resumes the waiting calls so that they check again. Must be called when the shard's state may have changed. */
   review(): void {
     const { env, machine, peers, shardId } = this.#replica;
-    const state = shardStateOf(machine);
+    const state = shardLifecycleStateOf(machine);
     this.#frozenSinceMs = state === "frozen" ? (this.#frozenSinceMs ?? env.now()) : undefined;
     this.#waits.end(NEXT_STATE);
     // The result of this lookup is not needed: it only makes the host connect to the shard registry. That must happen
@@ -86,7 +86,7 @@ export class SplitCallForwarder {
   async forward(
     call: ObjectCall,
     key: string,
-    { timeoutMs = CALL_TIMEOUT_MS, signal }: CallOptions,
+    { timeoutMs = DEFAULT_OBJECT_CALL_TIMEOUT_MS, signal }: CallOptions,
   ): Promise<ObjectAnswer> {
     const { machine, peers } = this.#replica;
     const sent = { ...this.#forChild(call), shardId: childShardForKey(machine.split, key) };
@@ -111,9 +111,9 @@ export class SplitCallForwarder {
       const options = await this.wait("watch", { ...given, signal });
       if (activityVerdictOf("watch", machine) !== "forwarded") return here(options);
       if (peers.watch === undefined) throw shardWasSplitError(shardId);
-      // The first value is a linearizable read of the child, so it is not older than any value that the reader has
-      // seen.
-      const limit = { timeoutMs: options.timeoutMs ?? CALL_TIMEOUT_MS, signal };
+      const limit = { timeoutMs: options.timeoutMs ?? DEFAULT_OBJECT_CALL_TIMEOUT_MS, signal };
+      // The first value of the child's watch is a linearizable read. So it is not older than any value that the reader
+      // has received from the parent shard.
       return peers.watch(
         childShardForKey(machine.split, key),
         encodeWatchQuery({ ...this.#forChild(query, true), key }),
@@ -127,19 +127,19 @@ export class SplitCallForwarder {
    */
   #forChild(call: Query, isWatch = false): Query {
     const { type, key, name, args, id, caller, needsSchema, needsAuthorize = false } = call;
-    if (stripBrowserPrefix(type) !== undefined)
+    if (stripOnBehalfTypePrefix(type) !== undefined)
       throw invalidArgument(`there is no type of objects ${JSON.stringify(type)}`);
     // Do not forward an empty caller name. On the wire, an empty name looks like a missing name, and `authorize` may
     // trust a caller without a name.
     if (caller === "") throw shardWasSplitError(this.#replica.shardId);
     const plain = { type, key, name, args, id, caller, needsSchema };
-    if (needsAuthorize) return { ...plain, type: BROWSER_TYPE_PREFIX + type };
-    // Without TLS, a host trusts the caller's name only in a call with `BROWSER_TYPE_PREFIX`. So a call that has a
+    if (needsAuthorize) return { ...plain, type: ON_BEHALF_TYPE_PREFIX + type };
+    // Without TLS, a host trusts the caller's name only in a call with `ON_BEHALF_TYPE_PREFIX`. So a call that has a
     // caller gets that prefix where possible. A watch that needs schemas can have the prefix only if it comes from a
     // browser client, which is handled above. Any other such watch has got its caller's name from a certificate.
     const hasForm = !(isWatch && needsSchema === true) && (!isShardOperationCall(call) || name === "follow");
     const isMarked = caller !== undefined && hasForm;
-    return isMarked ? { ...plain, type: BROWSER_TYPE_PREFIX + type, isFromServer: true } : plain;
+    return isMarked ? { ...plain, type: ON_BEHALF_TYPE_PREFIX + type, isFromServer: true } : plain;
   }
 }
 

@@ -17,16 +17,21 @@ import { shardSupports } from "../../../shared/types/features.js";
 import { type Application, EMPTY_ANSWER, failedAnswer } from "../run/application.js";
 import type { EffectAttemptScope } from "../run/effect-scope.js";
 import type { FailureRecorder } from "../run/failures.js";
-import { ownErrorMessageOf } from "../run/failures.js";
+import { drumlineErrorMessageOf } from "../run/failures.js";
 import { storedVersionOfTask } from "../run/method.js";
 import { type ReplicaPort, shardTime } from "../run/replica-port.js";
-import type { FinalFailure } from "../state/given-up.js";
-import type { ShardMachine } from "../state/machine.js";
+import type { GiveUpCause } from "../state/given-up.js";
+import type { BaseObjectMachine } from "../state/machine.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
-import { type Completion, CompletionKind, effectNameOfTask, unknownCompletion } from "../state/task.js";
+import {
+  createUnknownEffectResult,
+  type EffectOrAskResult,
+  EffectOrAskResultKind,
+  effectNameOfTask,
+} from "../state/task.js";
 import { type EffectTask, qualifiedEffectName, qualifiedMethodName } from "../state/task-store.js";
 import type { EffectObjectCalls } from "./inside-calls.js";
-import { encodeEffectResult, refusalAnswer } from "./result.js";
+import { answerOfThrownRefusal, encodeEffectResult } from "./result.js";
 
 /**
  * If a call of an effect's `run` takes this long to return its promise, it has blocked the event loop for that time.
@@ -39,7 +44,7 @@ export interface EffectAttemptDeps {
   readonly application: Application;
   readonly inside: Pick<EffectObjectCalls, "call" | "optionsOf">;
   readonly timers: Pick<Timers, "after">;
-  readonly machine: Pick<ShardMachine, "level" | "find" | "definitions">;
+  readonly machine: Pick<BaseObjectMachine, "level" | "find" | "definitions">;
   now(): number;
   keyspace?(): string | undefined;
   mark(task: EffectTask): void;
@@ -49,7 +54,7 @@ export interface EffectAttemptDeps {
    * Called when the attempt ends. `answer` is the result of this attempt. If `completion` is given, the whole effect is
    * over and is not retried, regardless of the answer.
    */
-  onEnded(attempt: RunningEffectAttempt, answer: Answer, completion?: Completion): void;
+  onEnded(attempt: RunningEffectAttempt, answer: Answer, completion?: EffectOrAskResult): void;
 }
 
 /** One attempt of an effect: a single call of the application's `run`, with its timeout and abort signal. */
@@ -222,8 +227,8 @@ export class RunningEffectAttempt implements EffectAttemptScope {
       this.#end(answer, answer);
     } catch (error) {
       // Do not retry: the effect has happened, and another attempt would return an equally unstorable result.
-      const answer = failedAnswer(ownErrorMessageOf(error));
-      this.#end(answer, unknownCompletion("result", answer.code));
+      const answer = failedAnswer(drumlineErrorMessageOf(error));
+      this.#end(answer, createUnknownEffectResult("result", answer.code));
     }
   }
 
@@ -237,10 +242,12 @@ export class RunningEffectAttempt implements EffectAttemptScope {
    * Handles the two errors with which `run` controls its retries. For a `RetryAfter`, it records the delay before the
    * next attempt. For a `GiveUp`, it returns the completion, which ends the effect without a retry.
    */
-  #handleRetrySignal(error: unknown): Completion | undefined {
+  #handleRetrySignal(error: unknown): EffectOrAskResult | undefined {
     try {
       if (isRetryAfter(error)) this.retryAfterMs = error.ms;
-      return isGiveUp(error) ? unknownCompletion("gave-up", failedAnswer(String(error.message)).code) : undefined;
+      return isGiveUp(error)
+        ? createUnknownEffectResult("gave-up", failedAnswer(String(error.message)).code)
+        : undefined;
     } catch {
       // A value that cannot be read is an ordinary failure.
       return undefined;
@@ -253,13 +260,15 @@ export class RunningEffectAttempt implements EffectAttemptScope {
         return failedAnswer(`${this.what} did not catch the refusal "${error.code}" of an object that it called`);
       }
       const { application, machine } = this.#parts;
-      return refusalAnswer(error, machine.level) ?? application.failed(error, this.what, this.key, { logs: false });
+      return (
+        answerOfThrownRefusal(error, machine.level) ?? application.failed(error, this.what, this.key, { logs: false })
+      );
     } catch {
       return failedAnswer(`${this.what} has thrown a value that cannot be read`);
     }
   }
 
-  #end(answer: Answer, completion?: Completion): void {
+  #end(answer: Answer, completion?: EffectOrAskResult): void {
     this.state = "ended";
     this.#timer?.cancel();
     this.#parts.onEnded(this, answer, completion);
@@ -292,10 +301,10 @@ export function giveUpEffect(
   replica: ReplicaPort,
   failures: FailureRecorder,
   { task, attempt, answer }: FailedAttempt,
-  { kind, code }: Completion,
-): FinalFailure | undefined {
+  { kind, code }: EffectOrAskResult,
+): GiveUpCause | undefined {
   const timeMs = shardTime(replica);
-  const isRefused = kind === CompletionKind.Refused;
+  const isRefused = kind === EffectOrAskResultKind.Refused;
   const error = failures.textOfTask(isRefused ? { ...answer, code: `refused: ${code}` } : answer, timeMs);
   const failure = { timeMs, reason: isRefused ? "refused" : code, error };
   if (shardSupports(replica.machine.level, "givenUpEffects")) return failure;

@@ -14,7 +14,7 @@ import { TestObjects } from "../../testkit/test-objects.js";
 import { rewriteSnapshotForRestore } from "../admin/backup.js";
 import { EffectLimiter } from "../run/effect-host.js";
 import { EffectBudget } from "../state/effect-budget.js";
-import { encodeEffectsEntry } from "../state/task-changes.js";
+import { encodeEffectAttemptsEntry } from "../state/task-changes.js";
 
 type Run = (context: EffectContext, value: unknown) => unknown;
 const never = (): Promise<never> => new Promise(() => {});
@@ -332,7 +332,7 @@ test("an attempt that another replica takes over is aborted, and the new one is 
   await shards.world.run(100);
   const machine = shards.machine();
   const reports = [{ id: 1, attempt: 1, retry: { dueMs: 1, error: "silent" } }];
-  const cmd = encodeEffectsEntry({ replicaId: 2, claims: [{ id: 1, attempt: 2 }], reports });
+  const cmd = encodeEffectAttemptsEntry({ replicaId: 2, claims: [{ id: 1, attempt: 2 }], reports });
   for (let beats = 0; beats < 10; beats++) {
     machine.update([{ index: machine.index + 1, cmd }]);
     await shards.world.run(2_000);

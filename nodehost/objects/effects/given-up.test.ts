@@ -12,12 +12,12 @@ import { tempDir } from "../../../test/kit/temp.js";
 import { TestObjects } from "../../testkit/test-objects.js";
 import { readSnapshotInventory, rewriteSnapshotForRestore } from "../admin/backup.js";
 import { DiskObjectMachine } from "../state/disk-machine.js";
-import { featureLevelEntry } from "../state/entry.js";
-import { forgetGivenUpEntry, GivenUpEffects } from "../state/given-up.js";
+import { encodeFeatureLevelEntry } from "../state/entry.js";
+import { encodeForgetGivenUpEffectsEntry, GivenUpEffects } from "../state/given-up.js";
 import { ObjectMachine } from "../state/machine.js";
 import { readSnapshotHead } from "../state/snapshot.js";
 import { TaskKind } from "../state/task.js";
-import { encodeEffectsEntry } from "../state/task-changes.js";
+import { encodeEffectAttemptsEntry } from "../state/task-changes.js";
 import { TableCache } from "../table/slot-cache.js";
 
 const ENDS: Readonly<Record<string, () => unknown>> = {
@@ -158,10 +158,10 @@ test("on disk the list is the same after each start, and a repeated report is li
   const memory = shards.machine();
   const givenUp = { timeMs: shards.now, reason: "attempts", error: "down" };
   const [a, b, c] = [...memory.tasks.all.keys()].map((id) => () => {
-    return encodeEffectsEntry({ replicaId: 1, claims: [], reports: [{ id, attempt: 1, givenUp }] });
+    return encodeEffectAttemptsEntry({ replicaId: 1, claims: [], reports: [{ id, attempt: 1, givenUp }] });
   });
   const counts: number[] = [];
-  for (const entryOf of [b, b, a, () => forgetGivenUpEntry(memory.givenUp.stored.slice(1)), c]) {
+  for (const entryOf of [b, b, a, () => encodeForgetGivenUpEffectsEntry(memory.givenUp.stored.slice(1)), c]) {
     const entries = [{ index: memory.index + 1, cmd: entryOf?.() ?? new Uint8Array() }];
     memory.update(entries);
     await disk.update(entries);
@@ -174,11 +174,11 @@ test("on disk the list is the same after each start, and a repeated report is li
 
 test("damaged entries do not make the machine throw", () => {
   const machine = new ObjectMachine(1, new Map());
-  machine.update([{ index: 1, cmd: featureLevelEntry(4) }]);
+  machine.update([{ index: 1, cmd: encodeFeatureLevelEntry(4) }]);
   const report = { id: 1, attempt: 1, givenUp: { timeMs: 1, reason: "", error: "" } };
   const heads = [
-    forgetGivenUpEntry([]).subarray(0, 2),
-    encodeEffectsEntry({ replicaId: 1, claims: [], reports: [report] }).subarray(0, 8),
+    encodeForgetGivenUpEffectsEntry([]).subarray(0, 2),
+    encodeEffectAttemptsEntry({ replicaId: 1, claims: [], reports: [report] }).subarray(0, 8),
   ];
   const applies = (head: Uint8Array, rest: Uint8Array) =>
     machine.update([{ index: machine.index + 1, cmd: Buffer.concat([head, rest]) }]).length === 1;

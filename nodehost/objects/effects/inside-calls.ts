@@ -20,8 +20,8 @@ import type { CallId, ObjectAnswer, ObjectCall } from "../../../shared/objects/p
 import { shardSupports } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { CallOptions } from "../../api/call-options.js";
-import { mayRun } from "../run/gate.js";
-import { CALL_TIMEOUT_MS, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { canRunInShardState } from "../run/gate.js";
+import { DEFAULT_OBJECT_CALL_TIMEOUT_MS, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { activeBackupHold } from "../state/holds.js";
 import type { EffectTask } from "../state/task-store.js";
 
@@ -96,7 +96,7 @@ export class EffectObjectCalls {
     const { level, definitions } = this.#replica.machine;
     const from = shardSupports(level, "callVersions") ? definitions.get(type)?.version : undefined;
     const sent = { type, key, name, args, origin, from };
-    const { idempotencyKey, signal: given, timeoutMs = CALL_TIMEOUT_MS } = options;
+    const { idempotencyKey, signal: given, timeoutMs = DEFAULT_OBJECT_CALL_TIMEOUT_MS } = options;
     if (given === undefined || given === signal) return await this.#call(sent, idempotencyKey, { timeoutMs, signal });
     if (given.aborted) throw new OpError("DL_ERR_ABORTED");
     // Not AbortSignal.any, which in Node 20 keeps a little memory per call for as long as a shared signal lives.
@@ -163,7 +163,8 @@ export class EffectObjectCalls {
     for (; ; await pause(env.timers, KEYSPACE_POLL_MS, signal)) {
       if (signal.aborted) throw new OpError("DL_ERR_CANCELED", "the effect was aborted", { outcome: "rejected" });
       const target =
-        peers.shardOf(shardId, key) ?? (mayRun("command", machine) ? undefined : peers.successorOf?.(shardId, key));
+        peers.shardOf(shardId, key) ??
+        (canRunInShardState("command", machine) ? undefined : peers.successorOf?.(shardId, key));
       if (target !== undefined) return target;
       if (env.now() > endMs)
         throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", `this host does not know the keyspace of shard ${shardId}`);

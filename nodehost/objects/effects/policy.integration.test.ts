@@ -10,7 +10,7 @@ import { defineObject, GiveUp, RetryAfter } from "../../objects.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { TestObjects } from "../../testkit/test-objects.js";
 import { EffectLimiter } from "../run/effect-host.js";
-import { backoffOf, jitteredRetryDelayMs, retryAfterDueMs } from "../run/retry-delays.js";
+import { effectBackoffOf, jitteredRetryDelayMs, retryAfterDueMs } from "../run/retry-delays.js";
 
 const never = (): Promise<never> => new Promise(() => {});
 const down = (): Promise<never> => Promise.reject(new Error("down"));
@@ -74,7 +74,7 @@ test("jitter spreads every step of the backoff within its bounds, and never shor
     const all = Array.from({ length: 2_000 }, draw);
     return [Math.min(...all), Math.max(...all)];
   };
-  const backoff = backoffOf({ retry: { minMs: 10, maxMs: 48 } });
+  const backoff = effectBackoffOf({ retry: { minMs: 10, maxMs: 48 } });
   const steps = [0, 1, 2, 3, 5_000].map((failures) =>
     range(() => jitteredRetryDelayMs(backoff, failures, random)).join("-"),
   );

@@ -11,20 +11,20 @@ import type { OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { isBytes, isError } from "../../../shared/kinds.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { intendedRefusal } from "../../../shared/objects/refusal.js";
+import { extractRefusalCodeAndData } from "../../../shared/objects/refusal.js";
 import { PORTABLE_ENCODING, VALUE_DEPTH_MAX, ValueWriter } from "../../../shared/objects/value.js";
 import {
+  epochMsOfDate,
   formatPropertyPath,
   isDate,
   isMap,
   isPlain,
   isSet,
-  millisecondsOf,
   type PlainObject,
 } from "../../../shared/objects/value-kinds.js";
 import { truncateText } from "../../../shared/text/thrown.js";
 import { takeBytesWithinLimit } from "../run/context.js";
-import { ERROR_CHARS_MAX, ownErrorMessageOf, thrownValueText } from "../run/failures.js";
+import { drumlineErrorMessageOf, ERROR_CHARS_MAX, thrownValueText } from "../run/failures.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
 
 /** Methods of Node's streams and sockets, of web streams, and of the streams of generated API clients. */
@@ -46,8 +46,8 @@ export function encodeEffectResult(value: unknown, what: string, level: number):
  * A refusal must not be retried. So if its data cannot be stored, it still counts as a refusal, and the data is
  * replaced by `{ notStored: reason }`.
  */
-export function refusalAnswer(error: unknown, level: number): Answer | undefined {
-  const refusal = intendedRefusal(error);
+export function answerOfThrownRefusal(error: unknown, level: number): Answer | undefined {
+  const refusal = extractRefusalCodeAndData(error);
   if (refusal === undefined) return undefined;
   const { code } = refusal;
   const encode = (data: unknown) => encodeData(data, `the data of refusal ${code}`, LIMITS.objectCallBytesMax, level);
@@ -57,7 +57,7 @@ export function refusalAnswer(error: unknown, level: number): Answer | undefined
     return {
       kind: AnswerKind.Refused,
       code,
-      value: encode({ notStored: truncateText(ownErrorMessageOf(cause), ERROR_CHARS_MAX) }),
+      value: encode({ notStored: truncateText(drumlineErrorMessageOf(cause), ERROR_CHARS_MAX) }),
     };
   }
 }
@@ -101,7 +101,7 @@ class DataCopier {
     if (inInstance && isCode(value)) return undefined;
     if (inInstance && typeof value === "number" && !Number.isFinite(value)) return null;
     if (typeof value !== "object" || value === null || isBytes(value)) return value;
-    if (isDate(value)) return Number.isNaN(millisecondsOf(value)) ? null : value;
+    if (isDate(value)) return Number.isNaN(epochMsOfDate(value)) ? null : value;
     if (this.#owners.includes(value)) throw this.#refusal("refers to a value that contains it, which is a cycle");
     if (this.#owners.length > 2 * VALUE_DEPTH_MAX)
       throw this.#refusal(`is nested deeper than ${VALUE_DEPTH_MAX} levels`);

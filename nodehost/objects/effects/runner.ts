@@ -19,15 +19,15 @@
 import type { TimerHandle } from "../../../shared/env/env.js";
 import type { EffectDefinition } from "../../../shared/objects/definition.js";
 import type { CallScheduler } from "../../../shared/scheduling/call-slices.js";
-import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
+import { ShardJobQueue } from "../../../shared/scheduling/shard-queue.js";
 import { truncateText } from "../../../shared/text/thrown.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import { failedAnswer } from "../run/application.js";
 import { BackgroundJob } from "../run/background-job.js";
-import type { CrashGuard } from "../run/crash-guard.js";
+import type { TaskCrashGuard } from "../run/crash-guard.js";
 import type { EffectLimiter } from "../run/effect-host.js";
-import { EFFECT_LEASE_MS, SPLIT_LEASE_EXTRA_MS } from "../run/effect-host.js";
-import { readTaskError } from "../run/failures.js";
+import { EFFECT_LEASE_MS, EFFECT_LEASE_SPLIT_EXTRA_MS } from "../run/effect-host.js";
+import { parseStoredTaskError } from "../run/failures.js";
 import { activityVerdictOf, taskTooNewReason } from "../run/gate.js";
 import type { MethodCounters } from "../run/method-counters.js";
 import {
@@ -37,15 +37,21 @@ import {
   shardFrozenError,
   shardTime,
 } from "../run/replica-port.js";
-import { backoffOf, jitteredRetryDelayMs, retryAfterDueMs } from "../run/retry-delays.js";
+import { effectBackoffOf, jitteredRetryDelayMs, retryAfterDueMs } from "../run/retry-delays.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import type { InterruptedAttempt, InterruptedAttemptsFile } from "../run/unsent-requeues.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
 import { isInheritedReplicaId } from "../state/split.js";
-import { type Completion, CompletionKind, effectNameOfTask, TaskKind, unknownCompletion } from "../state/task.js";
-import { type AttemptClaim, type AttemptReport, encodeEffectsEntry } from "../state/task-changes.js";
 import {
-  AWAITS_VERSION_DUE_MS,
+  createUnknownEffectResult,
+  type EffectOrAskResult,
+  EffectOrAskResultKind,
+  effectNameOfTask,
+  TaskKind,
+} from "../state/task.js";
+import { type EffectAttemptClaim, type EffectAttemptReport, encodeEffectAttemptsEntry } from "../state/task-changes.js";
+import {
+  AWAITS_TYPE_VERSION_DUE_MS,
   type EffectTask,
   qualifiedEffectName,
   qualifiedMethodName,
@@ -91,7 +97,7 @@ interface StoppedAttempt {
 export interface EffectRunnerDeps extends Pick<EffectAttemptDeps, "application" | "inside"> {
   readonly slices: CallScheduler;
   readonly election: Pick<RunnerElection, "isRunner">;
-  readonly crashGuard: CrashGuard;
+  readonly crashGuard: TaskCrashGuard;
   readonly counters: Pick<MethodCounters, "count">;
   /**
    * Returns the due effects that run before all others. They belong to expired objects for which calls are waiting.
@@ -100,7 +106,7 @@ export interface EffectRunnerDeps extends Pick<EffectAttemptDeps, "application" 
   called(): Iterable<EffectTask>;
 }
 
-function claimOf({ task, number }: RunningEffectAttempt): AttemptClaim {
+function claimOf({ task, number }: RunningEffectAttempt): EffectAttemptClaim {
   return { id: task.id, attempt: number };
 }
 
@@ -112,7 +118,7 @@ export class EffectRunner {
    * Spreads the starts of effects over time slices. Their synchronous part is application code, and hundreds may be due
    * together.
    */
-  readonly #starts: ShardQueue;
+  readonly #starts: ShardJobQueue;
   readonly #replica: ReplicaPort;
   readonly #parts: EffectRunnerDeps;
   readonly #host: EffectLimiter;
@@ -127,7 +133,7 @@ export class EffectRunner {
   /** The number of attempts in `#holding` for each object (identified by its incarnation) and effect name. */
   readonly #slots = new Map<string, number>();
   #unclaimed: RunningEffectAttempt[] = [];
-  readonly #reports: AttemptReport[] = [];
+  readonly #reports: EffectAttemptReport[] = [];
   /** The waiting effects. Used only on the runner. */
   #queue: EffectQueue | undefined;
   /** The time of the last heartbeat of each attempt that runs on another replica. Used only on the runner. */
@@ -148,7 +154,7 @@ export class EffectRunner {
 
   constructor(replica: ReplicaPort, parts: EffectRunnerDeps) {
     this.#replica = replica;
-    this.#starts = new ShardQueue(parts.slices, replica.shardId);
+    this.#starts = new ShardJobQueue(parts.slices, replica.shardId);
     this.#parts = parts;
     this.#host = parts.application.effects;
     this.stalls = new EffectStallDetector(replica, parts.application, this.#holding, () => this.job.wake());
@@ -268,7 +274,7 @@ export class EffectRunner {
     const items = this.#reports.flatMap(({ id, attempt, completion, requeuedBy }): InterruptedAttempt[] => {
       const task = this.#isForwarding ? this.#attempts.get(id)?.task : this.#stored(id);
       if (task === undefined) return [];
-      const hasReturned = completion?.kind === CompletionKind.Returned;
+      const hasReturned = completion?.kind === EffectOrAskResultKind.Returned;
       const mayRepeat = requeuedBy !== undefined || (hasReturned && this.#effectOf(task)?.attempts !== 1);
       return mayRepeat ? [[shardId, requeuedBy ?? machine.replicaId, id, attempt, task.label]] : [];
     });
@@ -293,7 +299,7 @@ export class EffectRunner {
       if (this.#isForwarding) {
         if (!(await sendAttemptsToChildShards(this.#replica, batch)).isApplied) throw shardFrozenError();
       } else if (reports.length > 0 && shardSupports(machine.level, "requeues"))
-        await commitEntry(this.#replica, encodeEffectsEntry(batch));
+        await commitEntry(this.#replica, encodeEffectAttemptsEntry(batch));
       unsent.forget(items);
     }
     this.#hasSentEarlier = true;
@@ -329,7 +335,10 @@ export class EffectRunner {
     if (claimed.length + reports.length === 0 && stall === undefined)
       return this.#holding.size > 0 ? Math.min(sleepMs ?? BEAT_MS, BEAT_MS) : sleepMs;
     const claims = claimed.map(claimOf);
-    await commitEntry(this.#replica, encodeEffectsEntry({ replicaId: machine.replicaId, claims, reports, stall }));
+    await commitEntry(
+      this.#replica,
+      encodeEffectAttemptsEntry({ replicaId: machine.replicaId, claims, reports, stall }),
+    );
     if (beats) this.#renewedMs = startMs;
     if (this.stalls.unannounced === stall) this.stalls.unannounced = undefined;
     this.#reports.splice(0, reports.length);
@@ -375,7 +384,7 @@ export class EffectRunner {
     const { env, machine } = this.#replica;
     this.stalls.check();
     for (const attempt of this.#unclaimed.splice(0)) if (this.#holding.has(attempt)) this.#stop(attempt);
-    if (this.#isSilent(this.#renewedMs + SPLIT_LEASE_EXTRA_MS)) this.#abandonAll();
+    if (this.#isSilent(this.#renewedMs + EFFECT_LEASE_SPLIT_EXTRA_MS)) this.#abandonAll();
     const [startMs, claimed, reports] = [env.now(), [...this.#holding], this.#nextReports()];
     if (claimed.length + reports.length === 0) return undefined;
     const claims = claimed.map(claimOf);
@@ -443,7 +452,10 @@ export class EffectRunner {
       // lease has ended, when its attempts have already failed.
       const wasRemoved = removed.get(task.runner) ?? this.#replica.wasRemoved(task.runner);
       removed.set(task.runner, wasRemoved);
-      if (!wasRemoved && !this.#isSilent(heardMs + (isInheritedReplicaId(task.runner) ? SPLIT_LEASE_EXTRA_MS : 0)))
+      if (
+        !wasRemoved &&
+        !this.#isSilent(heardMs + (isInheritedReplicaId(task.runner) ? EFFECT_LEASE_SPLIT_EXTRA_MS : 0))
+      )
         continue;
       this.#heardMs.delete(id);
       const text = `the host of attempt ${task.attempts} of ${qualifiedMethodName(task)} has stopped or lost contact`;
@@ -534,7 +546,7 @@ export class EffectRunner {
     const newer = taskTooNewReason(this.#replica.machine, task, undefined);
     if (newer !== undefined) {
       const error = this.#parts.application.failures.textOfTask(failedAnswer(newer), shardTime(this.#replica));
-      this.#reports.push({ id: task.id, attempt: attempts, retry: { dueMs: AWAITS_VERSION_DUE_MS, error } });
+      this.#reports.push({ id: task.id, attempt: attempts, retry: { dueMs: AWAITS_TYPE_VERSION_DUE_MS, error } });
       this.#warn(task, failedAnswer(newer), "an effect waits for a newer version");
       return;
     }
@@ -543,7 +555,7 @@ export class EffectRunner {
       : `the module has no effect ${task.type}.${effectNameOfTask(task)}`;
     const isUsedUp = attempts - uncounted >= (effect?.attempts ?? Number.POSITIVE_INFINITY);
     if (effect === undefined || reason !== undefined || isUsedUp) {
-      this.#failed(task, attempts, failedAnswer(reason ?? readTaskError(task.error).error));
+      this.#failed(task, attempts, failedAnswer(reason ?? parseStoredTaskError(task.error).error));
       return;
     }
     const attempt = new RunningEffectAttempt(task, effect, this.#replica.env.now(), this.#attemptParts);
@@ -603,7 +615,7 @@ export class EffectRunner {
     this.#host.close();
   }
 
-  readonly #onEnded = (attempt: RunningEffectAttempt, answer: Answer, completion?: Completion): void => {
+  readonly #onEnded = (attempt: RunningEffectAttempt, answer: Answer, completion?: EffectOrAskResult): void => {
     const { task, number, claimedMs } = attempt;
     const kind = answer.kind === AnswerKind.WrongArguments ? AnswerKind.Failed : answer.kind;
     this.#parts.counters.count(task, task.key, kind, this.#replica.env.now() - claimedMs);
@@ -621,7 +633,7 @@ export class EffectRunner {
     const counted = attempt - (task.uncounted ?? 0);
     if (counted >= attempts) {
       const text = `attempt ${counted} of ${attempts} has failed: ${answer.thrown?.text ?? answer.code}`;
-      this.#conclude(task, attempt, unknownCompletion("attempts", text), answer);
+      this.#conclude(task, attempt, createUnknownEffectResult("attempts", text), answer);
       return;
     }
     const now = shardTime(this.#replica);
@@ -632,7 +644,7 @@ export class EffectRunner {
     const dueMs =
       retryAfterMs > 0
         ? retryAfterDueMs(now, retryAfterMs, random)
-        : now + jitteredRetryDelayMs(backoffOf(effect), task.failures, random);
+        : now + jitteredRetryDelayMs(effectBackoffOf(effect), task.failures, random);
     this.#reports.push({ id: task.id, attempt, retry: { dueMs, error } });
     reportFailedAttempt(this.#parts.application.failures, { task, attempt, answer }, false);
     this.#warn(task, answer, "an effect failed, and runs again later");
@@ -647,8 +659,8 @@ export class EffectRunner {
     return budgets.hostFullness("effects") > 1 && machine.tasks.effectBudget.isLarge(qualifiedEffectName(task));
   }
 
-  #conclude(task: EffectTask, attempt: number, completion: Completion, answer: Answer): void {
-    const hasReturned = completion.kind === CompletionKind.Returned;
+  #conclude(task: EffectTask, attempt: number, completion: EffectOrAskResult, answer: Answer): void {
+    const hasReturned = completion.kind === EffectOrAskResultKind.Returned;
     const isWanted = this.#effectOf(task)?.[hasReturned ? "done" : "failed"] !== undefined;
     const { failures } = this.#parts.application;
     const failed = { task, attempt, answer };
@@ -656,9 +668,9 @@ export class EffectRunner {
     this.#reports.push({ id: task.id, attempt, completion: isWanted ? completion : undefined, givenUp });
     // Report the attempt as failed if its outcome is unknown, or if it was refused and the effect has no `failed`
     // handler. A refusal that `failed` handles is an answer, not an error.
-    if (completion.kind === CompletionKind.Unknown || !(hasReturned || isWanted))
+    if (completion.kind === EffectOrAskResultKind.Unknown || !(hasReturned || isWanted))
       reportFailedAttempt(failures, failed, true);
-    if (completion.kind === CompletionKind.Unknown)
+    if (completion.kind === EffectOrAskResultKind.Unknown)
       this.#warn(task, answer, "an effect is not retried, and may or may not have happened");
     else if (!hasReturned && !isWanted)
       this.#warn(task, answer, "an effect was refused, and its definition has no `failed`");
@@ -676,7 +688,7 @@ export class EffectRunner {
     env.logger.warn({ ...fields, ...(leftOut > 0 && { leftOut }) }, message);
   }
 
-  #nextReports(): AttemptReport[] {
+  #nextReports(): EffectAttemptReport[] {
     let bytes = 0;
     const end = this.#reports.findIndex(({ completion, retry, givenUp }) => {
       const isFull = bytes >= ENTRY_BYTES;

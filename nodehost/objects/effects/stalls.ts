@@ -11,7 +11,7 @@ import { LIMITS } from "../../../shared/limits.js";
 import { type Application, failedAnswer } from "../run/application.js";
 import { EFFECT_LEASE_MS } from "../run/effect-host.js";
 import { type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { backoffOf } from "../run/retry-delays.js";
+import { effectBackoffOf } from "../run/retry-delays.js";
 import type { EventLoopStall } from "../state/task-changes.js";
 import type { RunningEffectAttempt } from "./attempt.js";
 
@@ -110,7 +110,9 @@ export class EffectStallDetector {
       this.#name(attempt, `the event loop stood still for ${ms} ms while ${attempt.what} ran: if it blocks, ${REMEDY}`);
     // Extend the lease for long enough to cover the next attempt. That attempt begins within the longest backoff, and
     // may block at any time before its timeout.
-    const spans = attempts.map(({ effect }) => backoffOf(effect).maxMs + (effect.timeoutMs ?? LIMITS.objectEffectMs));
+    const spans = attempts.map(
+      ({ effect }) => effectBackoffOf(effect).maxMs + (effect.timeoutMs ?? LIMITS.objectEffectMs),
+    );
     const untilMs = shardTime(this.#replica) + spans.reduce((a, b) => Math.max(a, b), 0);
     const earlier = this.unannounced ?? { ms, untilMs };
     this.unannounced = { ms: Math.max(ms, earlier.ms), untilMs: Math.max(untilMs, earlier.untilMs) };

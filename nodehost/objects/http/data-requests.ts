@@ -15,7 +15,7 @@ import { checkWholeNumber } from "../../../shared/objects/collection.js";
 import { formatFollowCursor, parseFollowCursor } from "../../../shared/objects/cursor.js";
 import { findAcrossShards } from "../../../shared/objects/find.js";
 import {
-  type FollowStart,
+  type FollowPositionWithSignal,
   fetchFollowPage,
   followCollection,
   parseFollowOptions,
@@ -32,7 +32,7 @@ const FOUND_CHARS_MAX = 8 * LIMITS.objectQueryBytesMax;
 const REMOVED = "removed";
 
 /** One server-sent event of an HTTP event stream. */
-export interface ServerEvent {
+export interface ServerSentEvent {
   /** The event's type. Default: "message". */
   readonly name?: string;
   /** The id of the event. */
@@ -81,7 +81,7 @@ export async function runFindAsJson(
   return `[${hits.join(",")}]`;
 }
 
-/** The HTTP client that follows a collection, as `followEvents` sees it. */
+/** The HTTP client that follows a collection, as `streamFollowedRowsAsEvents` sees it. */
 export interface FollowStreamClient {
   /** The header Last-Event-ID, which an EventSource sends when it reconnects. It overrides `after` and `last`. */
   readonly lastId: string | undefined;
@@ -97,15 +97,19 @@ export interface FollowStreamClient {
  * Yields the rows of a followed collection as server-sent events. If the reader has set `untilRemoved` and the object
  * is gone, it yields nothing and does not call `onTail`.
  */
-export async function* followEvents(
+export async function* streamFollowedRowsAsEvents(
   route: KeyspaceCallRoute,
   call: ObjectCall,
   reader: FollowStreamClient,
-): AsyncGenerator<ServerEvent> {
+): AsyncGenerator<ServerSentEvent> {
   const { lastId, onTail, signal } = reader;
   const asked = parseFollowOptions(optionsIn(call));
   if (lastId === REMOVED && asked.untilRemoved === true) return;
-  const position: FollowStart = { ...(lastId ? positionAt(lastId) : asked), untilRemoved: asked.untilRemoved, signal };
+  const position: FollowPositionWithSignal = {
+    ...(lastId ? positionAt(lastId) : asked),
+    untilRemoved: asked.untilRemoved,
+    signal,
+  };
   const followed = { type: call.type, key: call.key, collection: call.name };
   const transport = createFollowTransport(route, async () => reader.shardId());
   if (position.last !== undefined) {
@@ -124,7 +128,7 @@ export async function* followEvents(
   if (isRemoved && reader.isAccepted()) yield { name: REMOVED, index: REMOVED, json: "{}" };
 }
 
-function positionAt(id: string): FollowStart {
+function positionAt(id: string): FollowPositionWithSignal {
   const position = parseFollowCursor(id);
   if (position === undefined) throw invalidArgument("Last-Event-ID is not the id of an event of follow");
   return position;

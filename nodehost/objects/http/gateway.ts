@@ -22,16 +22,16 @@ import { valueToJson } from "../../../shared/objects/json.js";
 import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { envOf } from "../host.js";
+import { hostEnvOrDefault } from "../host.js";
 import { HostObjectClient } from "../host-peers.js";
 import type { ObjectHost } from "../object-host.js";
-import { followEvents, runFindAsJson, type ServerEvent } from "./data-requests.js";
+import { runFindAsJson, type ServerSentEvent, streamFollowedRowsAsEvents } from "./data-requests.js";
 import { failureOf, HttpError, type HttpErrorResponse, RETRY_AFTER_SECONDS } from "./failure.js";
 import { CallerTimeoutEstimator } from "./hang-ups.js";
 import { HttpCallLimiter } from "./open-calls.js";
 import { answerPreflight, OriginPolicy } from "./origin-policy.js";
 import { type HttpCall, parseRequestTarget, readHttpCall } from "./request.js";
-import { WaitingConnections } from "./waiting-connections.js";
+import { ClientWaitLimiter } from "./waiting-connections.js";
 
 /** Address, timeout and allowed origins of the HTTP server that `serveObjects` starts. */
 export interface ServeObjectsOptions {
@@ -100,20 +100,20 @@ class Gateway {
   readonly #timeoutMs: number;
   readonly #peers: HostObjectClient;
   readonly #ids: CallIdAllocator;
-  readonly #waiting: WaitingConnections;
+  readonly #waiting: ClientWaitLimiter;
   readonly #open: HttpCallLimiter;
   readonly #hangUps: CallerTimeoutEstimator;
 
   constructor(host: ObjectHost, options: ServeObjectsOptions) {
     const { mutualTls, tokenFile } = host.options;
     this.#host = host;
-    this.#env = envOf(host);
+    this.#env = hostEnvOrDefault(host);
     this.#policy = new OriginPolicy(options, [options.address, host.apiAddress]);
     this.#guard = mutualTls === undefined ? undefined : new Guard({ mutualTls, tokenFile, env: this.#env });
     this.#timeoutMs = options.timeoutMs ?? 10_000;
     this.#peers = new HostObjectClient(host);
     this.#ids = new CallIdAllocator(() => host.time());
-    this.#waiting = new WaitingConnections(this.#env, WAITING_MAX);
+    this.#waiting = new ClientWaitLimiter(this.#env, WAITING_MAX);
     this.#open = new HttpCallLimiter(host.slicer.calls.meter);
     this.#hangUps = new CallerTimeoutEstimator(this.#env.now, host.slicer.calls.meter, this.#timeoutMs);
   }
@@ -254,7 +254,7 @@ class Gateway {
     const lastId = request.headersDistinct["last-event-id"]?.[0];
     await this.#stream(
       { request, response, watch },
-      followEvents(route, call, {
+      streamFollowedRowsAsEvents(route, call, {
         lastId,
         onTail,
         shardId,
@@ -266,7 +266,7 @@ class Gateway {
 
   async #stream(
     { request, response, watch }: Exchange & { watch: AbortController },
-    events: AsyncIterable<ServerEvent>,
+    events: AsyncIterable<ServerSentEvent>,
   ): Promise<void> {
     const { socket } = request;
     if (socket.destroyed) return;
@@ -310,7 +310,7 @@ class Gateway {
   }
 }
 
-async function* answersOf(route: Route, call: ObjectCall, signal: AbortSignal): AsyncGenerator<ServerEvent> {
+async function* answersOf(route: Route, call: ObjectCall, signal: AbortSignal): AsyncGenerator<ServerSentEvent> {
   // The first value comes from a linearizable read, so it is always current. A reader that connects again therefore
   // needs no Last-Event-ID.
   for await (const { value, index } of route.watch(call.shardId, encodeWatchQuery(call), signal)) {
@@ -333,7 +333,7 @@ const EVENT_HEADERS = {
  */
 async function sendEvent(
   response: ServerResponse,
-  { name, index, json }: ServerEvent,
+  { name, index, json }: ServerSentEvent,
   signal: AbortSignal,
 ): Promise<void> {
   if (!response.headersSent) response.writeHead(200, EVENT_HEADERS);

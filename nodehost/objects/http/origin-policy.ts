@@ -6,7 +6,12 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { isAllowedHostName } from "../../../shared/access/index.js";
 import { OpError } from "../../../shared/errors.js";
-import { HOST_NAME_FORM, ORIGIN_FORM, parseHostName, parseOrigin } from "../../../shared/input/origins.js";
+import {
+  HOST_NAME_FORMAT_HINT,
+  ORIGIN_FORMAT_HINT,
+  parseHostName,
+  parseOrigin,
+} from "../../../shared/input/origins.js";
 import { HttpError } from "./failure.js";
 import { ALLOWED_HTTP_METHODS } from "./request.js";
 
@@ -27,8 +32,8 @@ export class OriginPolicy {
 
   /** `own` are the addresses of this host. Throws DL_ERR_INVALID_CONFIG. */
   constructor({ hosts = [], origins = [] }: Allowed, own: readonly string[]) {
-    this.#origins = origins.map((origin) => parseOrigin(origin) ?? refuse("origins", origin, ORIGIN_FORM));
-    const names = hosts.map((host) => parseHostName(host) ?? refuse("hosts", host, HOST_NAME_FORM));
+    this.#origins = origins.map((origin) => parseOrigin(origin) ?? refuse("origins", origin, ORIGIN_FORMAT_HINT));
+    const names = hosts.map((host) => parseHostName(host) ?? refuse("hosts", host, HOST_NAME_FORMAT_HINT));
     this.#names = [...own, ...names, ...this.#origins.map((origin) => new URL(origin).hostname)];
   }
 

@@ -6,10 +6,10 @@
  * stall cannot keep others out. A connection with a call or watch in progress is closed only to enforce the byte limit.
  */
 import type { Env } from "../../../shared/env/env.js";
-import { oncePerMinute } from "../../../shared/env/line-budget.js";
+import { createOncePerMinuteLogLimiter } from "../../../shared/env/line-budget.js";
 
 /** The limits on connections on which the server waits for the client. */
-export interface WaitingConnectionLimits {
+export interface ClientWaitLimits {
   readonly connections: number;
   /** Size of all incomplete bodies and unread answers together. */
   readonly bytes: number;
@@ -21,9 +21,9 @@ interface Connection {
 }
 
 /** Limits the HTTP connections on which the server waits for the client, by closing those that have waited longest. */
-export class WaitingConnections {
+export class ClientWaitLimiter {
   readonly #env: Pick<Env, "now" | "logger">;
-  readonly #limits: WaitingConnectionLimits;
+  readonly #limits: ClientWaitLimits;
   readonly #mayLog: (kind: string) => boolean;
   /** The number of calls in progress on each open connection. A client can pipeline several requests. */
   readonly #calls = new Map<Connection, number>();
@@ -33,10 +33,10 @@ export class WaitingConnections {
   readonly #held = new Map<Connection, number>();
   #bytes = 0;
 
-  constructor(env: Pick<Env, "now" | "logger">, limits: WaitingConnectionLimits) {
+  constructor(env: Pick<Env, "now" | "logger">, limits: ClientWaitLimits) {
     this.#env = env;
     this.#limits = limits;
-    this.#mayLog = oncePerMinute(env.now);
+    this.#mayLog = createOncePerMinuteLogLimiter(env.now);
   }
 
   add(connection: Connection): void {
@@ -83,7 +83,7 @@ export class WaitingConnections {
     this.#close(longest, "connections");
   }
 
-  #close(connection: Connection, limit: keyof WaitingConnectionLimits): void {
+  #close(connection: Connection, limit: keyof ClientWaitLimits): void {
     if (this.#mayLog(limit)) {
       const fields = { [limit]: this.#limits[limit] };
       this.#env.logger.warn(fields, "idle or stalled HTTP clients have reached a limit; the oldest are disconnected");

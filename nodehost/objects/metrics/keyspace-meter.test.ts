@@ -5,7 +5,7 @@ import { PrometheusTextMetrics } from "../../../shared/env/text-metrics.js";
 import { OBJECT_STATS_ROWS_MAX, OTHER_STATS_ROW_NAME } from "../../../shared/types/object-reports.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { defineObject, Refusal } from "../../objects.js";
-import { readTaskError } from "../run/failures.js";
+import { parseStoredTaskError } from "../run/failures.js";
 import { MethodCounters } from "../run/method-counters.js";
 import { AnswerKind } from "../state/outcome.js";
 import { KeyspaceMeter, type MeteredObjectReplica } from "./keyspace-meter.js";
@@ -72,7 +72,7 @@ test("below feature level 3 a task stores no details, and its host remembers the
   const [task] = shards.machine().tasks.all.values();
   assert.equal(task?.failures, 1);
   assert.doesNotMatch(task.error, /\0/);
-  for (const error of ["a\0", "a\0{}", "a\0[1]", "a\0[1,"]) assert.deepEqual(readTaskError(error), { error });
+  for (const error of ["a\0", "a\0{}", "a\0[1]", "a\0[1,"]) assert.deepEqual(parseStoredTaskError(error), { error });
 });
 
 test("a message that cannot be delivered is overdue, and fills a budget, until its shard is back", async () => {

@@ -15,11 +15,11 @@ import {
   OBJECT_STATS_ROWS_MAX,
   OTHER_STATS_ROW_NAME,
   REPORTED_KEYSPACES_MAX,
-  type ShardBudget,
+  type ShardBudgetName,
 } from "../../../shared/types/object-reports.js";
-import { emptyTimedRuns, type MethodRunCounts, type TimedRuns } from "../run/method-counters.js";
+import { emptyTimedRunCounts, type MethodRunCounts, type TimedRunCounts } from "../run/method-counters.js";
 import { taskDisplayName } from "../state/task.js";
-import { CLOCK_AHEAD_WARNING_MS } from "../tasks/shard-clock.js";
+import { SHARD_CLOCK_AHEAD_OF_HOST_WARN_MS } from "../tasks/shard-clock.js";
 import type { ObjectShardStats } from "./shard-figures.js";
 
 /** The part of a replica that the meter reads. */
@@ -67,7 +67,7 @@ export interface LeaderShardTotals {
   frozenMs: number;
   /** The total size of the change logs, and how far back in time the shortest log reaches. */
   changeLog?: ObjectShardStats["changeLog"];
-  readonly budgets: Record<ShardBudget, Peak>;
+  readonly budgets: Record<ShardBudgetName, Peak>;
 }
 
 /** The metrics of a host's objects at one moment. */
@@ -78,13 +78,13 @@ export interface HostObjectStats {
   readonly failing: readonly Row<FailingCounts>[];
   readonly givenUp: readonly Row<{ count: number }>[];
   /** The counts of method runs since the host started, or since the host got its first replica of the keyspace. */
-  readonly runs: readonly Row<TimedRuns>[];
+  readonly runs: readonly Row<TimedRunCounts>[];
 }
 
 /** The method runs of one time bucket of about `SLICE_MS`. Reports cover the last few buckets. */
 interface Slice {
   readonly fromMs: number;
-  readonly runs: Tables<TimedRuns>;
+  readonly runs: Tables<TimedRunCounts>;
   hotKeys: readonly KeyRow[];
 }
 
@@ -99,7 +99,7 @@ const NO_PEAK: Peak = { value: 0, shardId: 0 };
 /** Adds up the counts of a host's object replicas by keyspace, for its reports and its metrics. */
 export class KeyspaceMeter {
   readonly #options: KeyspaceMeterOptions;
-  readonly #totals = new Tables(emptyTimedRuns);
+  readonly #totals = new Tables(emptyTimedRunCounts);
   /**
    * Each replica's last known keyspace. With it, the replica's final runs are still counted after a split has removed
    * the replica from the keyspace.
@@ -152,7 +152,7 @@ export class KeyspaceMeter {
 
   reports(): KeyspaceReport[] {
     const { keyspaces, objects, failing, givenUp } = this.measure();
-    const recent = new Tables(emptyTimedRuns);
+    const recent = new Tables(emptyTimedRunCounts);
     for (const row of this.#slices.flatMap(({ runs }) => runs.rows)) {
       addRunCounts(recent.row(row.keyspace, row.type, row.method), row);
     }
@@ -178,7 +178,9 @@ export class KeyspaceMeter {
           }),
           waitingMs: waitingMs.value,
           waitingShardId: waitingMs.shardId,
-          ...(aheadMs.value > CLOCK_AHEAD_WARNING_MS && { ahead: { shardId: aheadMs.shardId, ms: aheadMs.value } }),
+          ...(aheadMs.value > SHARD_CLOCK_AHEAD_OF_HOST_WARN_MS && {
+            ahead: { shardId: aheadMs.shardId, ms: aheadMs.value },
+          }),
           ...(newer > 0 && { newer }),
           budget,
           budgetPercent: Math.floor(100 * fullest.value),
@@ -200,7 +202,7 @@ export class KeyspaceMeter {
     this.#measuredMs = this.#options.now();
     const last = this.#slices.at(-1);
     if (last !== undefined && fromMs - last.fromMs < SLICE_MS) return last;
-    const slice = { fromMs, runs: new Tables(emptyTimedRuns), hotKeys: [] };
+    const slice = { fromMs, runs: new Tables(emptyTimedRunCounts), hotKeys: [] };
     this.#slices = [...this.#slices.filter((old) => fromMs - old.fromMs < WINDOW_MS), slice];
     return slice;
   }
@@ -279,12 +281,12 @@ function addShard(led: LeaderShardTotals, shardId: ShardId, figures: ObjectShard
     const { bytes = 0, reachMs = Number.POSITIVE_INFINITY } = led.changeLog ?? {};
     led.changeLog = { bytes: bytes + figures.changeLog.bytes, reachMs: Math.min(reachMs, figures.changeLog.reachMs) };
   }
-  for (const name of Object.keys(led.budgets) as ShardBudget[]) {
+  for (const name of Object.keys(led.budgets) as ShardBudgetName[]) {
     led.budgets[name] = higher(led.budgets[name], figures.budgets[name]);
   }
 }
 
-function addTaken(tables: Tables<TimedRuns>, keyspace: string, { runs }: MethodRunCounts): void {
+function addTaken(tables: Tables<TimedRunCounts>, keyspace: string, { runs }: MethodRunCounts): void {
   for (const [type, methods] of runs) {
     for (const [name, counts] of methods) {
       const row = tables.row(keyspace, type, taskDisplayName(name));

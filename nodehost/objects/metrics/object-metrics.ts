@@ -5,8 +5,8 @@
  */
 import type { MetricFamily, MetricLabels, MetricSample } from "../../../shared/env/env.js";
 import { MS_PER_SECOND } from "../../../shared/env/text-metrics.js";
-import { DURATION_BOUNDS_MS, RUN_OUTCOMES } from "../../../shared/types/object-reports.js";
-import type { TimedRuns } from "../run/method-counters.js";
+import { METHOD_RUN_OUTCOMES, RUN_DURATION_BUCKET_BOUNDS_MS } from "../../../shared/types/object-reports.js";
+import type { TimedRunCounts } from "../run/method-counters.js";
 import type { HostObjectStats, LeaderShardTotals, Row } from "./keyspace-meter.js";
 
 const DATA_GAUGES = [
@@ -28,6 +28,13 @@ const DATA_GAUGES = [
   ["object_effects_running", "runningEffects", "Effect attempts in flight, by keyspace"],
   ["object_frozen_shards", "frozen", "Shards whose calls wait for a split, by keyspace"],
 ] as const;
+
+function outcomeSamplesOf(row: Row<TimedRunCounts>): MetricSample[] {
+  return METHOD_RUN_OUTCOMES.map((outcome, at) => ({
+    labels: { ...labelsOf(row), outcome },
+    value: row.outcomes[at] ?? 0,
+  }));
+}
 
 /** Returns all object metrics, including those that have no series. */
 export function objectMetrics({ keyspaces, objects, failing, givenUp, runs }: HostObjectStats): MetricFamily[] {
@@ -93,9 +100,7 @@ export function objectMetrics({ keyspaces, objects, failing, givenUp, runs }: Ho
       name: "drumline_object_runs_total",
       help: "Runs of commands, queries, alarms and effects, by keyspace, type, method and outcome: returned, refused, failed or rejected",
       kind: "counter",
-      samples: runs.flatMap((row) =>
-        RUN_OUTCOMES.map((outcome, at) => ({ labels: { ...labelsOf(row), outcome }, value: row.outcomes[at] ?? 0 })),
-      ),
+      samples: runs.flatMap(outcomeSamplesOf),
     },
     {
       name: "drumline_object_run_seconds",
@@ -133,11 +138,11 @@ function labelsOf({ keyspace, type, method }: Row<object>): MetricLabels {
   return { keyspace, type, method };
 }
 
-function histogramOf(row: Row<TimedRuns>): MetricSample[] {
+function histogramOf(row: Row<TimedRunCounts>): MetricSample[] {
   const labels = labelsOf(row);
   let count = 0;
   const buckets = row.durations.map((runs, at) => {
-    const bound = DURATION_BOUNDS_MS[at];
+    const bound = RUN_DURATION_BUCKET_BOUNDS_MS[at];
     count += runs;
     const le = bound === undefined ? "+Inf" : String(bound / MS_PER_SECOND);
     return { suffix: "_bucket", labels: { ...labels, le }, value: count };

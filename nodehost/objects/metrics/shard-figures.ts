@@ -4,17 +4,17 @@
  */
 import { isOpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
-import type { FailingCounts, MethodName, ShardBudget } from "../../../shared/types/object-reports.js";
+import type { FailingCounts, MethodName, ShardBudgetName } from "../../../shared/types/object-reports.js";
 import type { EffectRunner } from "../effects/runner.js";
-import type { BlockedTasks } from "../run/backpressure.js";
+import type { BackpressuredTasks } from "../run/backpressure.js";
 import { type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { indexStatusOf } from "../state/index-status.js";
 import { sentAtMs } from "../state/outbox.js";
-import { isPaused } from "../state/shard-state.js";
+import { isPausedAfterRestore } from "../state/shard-state.js";
 import { taskDisplayName } from "../state/task.js";
 import type { OutboxSender } from "../tasks/courier.js";
 import type { TaskScheduler } from "../tasks/scheduler.js";
-import { aheadMs } from "../tasks/shard-clock.js";
+import { shardClockAheadOfHostMs } from "../tasks/shard-clock.js";
 
 /** The metrics of one object shard, as its leader measures them. */
 export interface ObjectShardStats {
@@ -56,14 +56,14 @@ export interface ObjectShardStats {
   /**
    * The used share of each memory budget, such as the budget for stored answers. At 1 the shard begins to refuse work.
    */
-  readonly budgets: Readonly<Record<ShardBudget, number>>;
+  readonly budgets: Readonly<Record<ShardBudgetName, number>>;
 }
 
 interface Workers {
   readonly scheduler: Pick<TaskScheduler, "nextDueMs">;
   readonly courier: Pick<OutboxSender, "fullness">;
   readonly effects: Pick<EffectRunner, "running" | "oldestDueMs">;
-  readonly waiting: Pick<BlockedTasks, "objects" | "bytes">;
+  readonly waiting: Pick<BackpressuredTasks, "objects" | "bytes">;
   readonly splitCalls: Pick<ObjectShardStats, "frozenMs">;
 }
 
@@ -114,14 +114,17 @@ export class ObjectShardMeter {
       runningEffects: this.#workers.effects.running,
       // A restored keyspace starts paused, and runs no tasks. So omit the tasks that had failed before the backup.
       // Those tasks would otherwise raise an alert.
-      failing: Array.from(isPaused(machine) ? [] : tasks.failing.values(), ({ type, name, all, stopped }) => {
-        return { type, method: taskDisplayName(name), count: all.size, stopped };
-      }),
-      givenUp: (isPaused(machine) ? [] : machine.givenUp.at(this.#replica.time())).map(({ type, name }) => {
+      failing: Array.from(
+        isPausedAfterRestore(machine) ? [] : tasks.failing.values(),
+        ({ type, name, all, stopped }) => {
+          return { type, method: taskDisplayName(name), count: all.size, stopped };
+        },
+      ),
+      givenUp: (isPausedAfterRestore(machine) ? [] : machine.givenUp.at(this.#replica.time())).map(({ type, name }) => {
         return { type, method: name };
       }),
       waitingMs: this.#waitingMs(),
-      aheadMs: aheadMs(this.#replica),
+      aheadMs: shardClockAheadOfHostMs(this.#replica),
       frozenMs: this.#workers.splitCalls.frozenMs,
       changeLog: log && { bytes: log.end - log.start, reachMs: Math.max(0, shardTime(this.#replica) - log.sinceMs) },
       budgets: this.#budgets(),
@@ -132,7 +135,7 @@ export class ObjectShardMeter {
     const { machine, budgets } = this.#replica;
     const { tasks, answers } = machine;
     const { courier, waiting } = this.#workers;
-    const fuller = (kind: ShardBudget, ofShard: number): number => Math.max(ofShard, budgets.hostFullness(kind));
+    const fuller = (kind: ShardBudgetName, ofShard: number): number => Math.max(ofShard, budgets.hostFullness(kind));
     const inboxBytes = Math.max(tasks.messageBytes - waiting.bytes, waiting.bytes);
     return {
       answers: fuller("answers", answers.bytes / LIMITS.objectAnswersBytesMax),
@@ -164,7 +167,7 @@ export class ObjectShardMeter {
     let oldestMs = Math.min(this.#workers.scheduler.nextDueMs ?? now, sent === undefined ? now : sentAtMs(sent));
     oldestMs = Math.min(oldestMs, this.#workers.effects.oldestDueMs);
     for (const { tasks } of this.#workers.waiting.objects) oldestMs = Math.min(oldestMs, tasks[0]?.dueMs ?? now);
-    if (now - oldestMs < OVERDUE_MS || isPaused(machine)) {
+    if (now - oldestMs < OVERDUE_MS || isPausedAfterRestore(machine)) {
       this.#overdueSinceMs = undefined;
       return 0;
     }

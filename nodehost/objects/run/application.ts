@@ -15,28 +15,28 @@ import { LIMITS } from "../../../shared/limits.js";
 import { copyStateAsStored, isRefusal, type ObjectDefinition, type Refusal } from "../../../shared/objects/define.js";
 import type { FollowedCollection } from "../../../shared/objects/follow.js";
 import { encodeIndexValue } from "../../../shared/objects/order.js";
-import { detectThenable, WrongArguments } from "../../../shared/objects/schemas.js";
+import { detectThenableAndIgnoreRejection, WrongArguments } from "../../../shared/objects/schemas.js";
 import {
   copyValue,
   EXACT_ENCODING,
   encodeWith,
-  type StateContainer,
+  type PlainObjectOrArray,
   supportsExactValues,
   ValueWriter,
 } from "../../../shared/objects/value.js";
 import { formatPropertyPath } from "../../../shared/objects/value-kinds.js";
 import { SlowCallLogger } from "../../../shared/scheduling/slow-calls.js";
 import { errorLogFields } from "../../../shared/text/thrown.js";
-import { FEATURE_LEVEL_MAX, levelNeededMessage, shardSupports } from "../../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX, featureLevelNeededMessage, shardSupports } from "../../../shared/types/features.js";
 import { INDEX_FAILURE_MARKER, type IndexDeclaration, type ObjectIndexValues } from "../state/data-changes.js";
 import { applyChanges, Draft } from "../state/draft.js";
 import { Mistake } from "../state/draft-part.js";
-import type { ShardMachine } from "../state/machine.js";
+import type { BaseObjectMachine } from "../state/machine.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
 import type { StoredObject } from "../state/stored-object.js";
-import { collectionsOf } from "./collections.js";
+import { openCollectionsForRun } from "./collections.js";
 import {
-  contextOf,
+  createMethodContext,
   ENCODER_BYTES_MAX,
   encodeCallValue,
   encodeFinalStateChanges,
@@ -47,23 +47,23 @@ import {
 import { indexDeclarationOf } from "./declarations.js";
 import { EffectLimiter, type EffectLimiterOptions } from "./effect-host.js";
 import {
+  drumlineErrorMessageOf,
   ERROR_CHARS_MAX,
   FailureRecorder,
-  ownErrorMessageOf,
   thrownTextAndStack,
   thrownValueText,
 } from "./failures.js";
 import {
-  argumentsOf,
+  decodeAndCheckArguments,
   type Invocation,
   type Method,
+  type MethodRunResult,
   type Methods,
   type MethodTarget,
   methodsOf,
-  type RunResult,
 } from "./method.js";
-import type { RowDraft } from "./row-draft.js";
-import { checkRowMigrationSupported, migratedRow, type OlderRow } from "./row-migration.js";
+import type { CollectionRowsDraft } from "./row-draft.js";
+import { checkRowMigrationSupported, migrateAndEncodeRow, type RowToMigrate } from "./row-migration.js";
 import { CollectionWarnings, MethodWarnings } from "./warnings.js";
 import type { Watchdog } from "./watchdog.js";
 
@@ -160,7 +160,7 @@ export class Application {
   authorize(
     definition: ObjectDefinition,
     { caller, key, name }: { readonly caller?: string | undefined; readonly key: string; readonly name: string },
-    context: { readonly state: StateContainer },
+    context: { readonly state: PlainObjectOrArray },
   ): boolean | { readonly thrown: unknown } {
     if (definition.authorize === undefined) return true;
     const what = `${definition.name}.authorize`;
@@ -188,7 +188,7 @@ export class Application {
     invocation: Invocation,
     subject: MethodTarget,
     sendBlockReason?: MethodRun["sendBlockReason"],
-  ): RunResult {
+  ): MethodRunResult {
     const { key } = invocation;
     const { what, kind } = method;
     const { indexes, collections } = method.definition;
@@ -200,7 +200,7 @@ export class Application {
     const inherited = inheritedKeys();
     this.#options.watchdog?.begin(what, invocation.kind !== undefined);
     try {
-      const given = argumentsOf(invocation, method);
+      const given = decodeAndCheckArguments(invocation, method);
       const state = subject.state(method.definition);
       const draft = new Draft(state, kind !== "query");
       const rows = collections === undefined ? undefined : subject.rows();
@@ -219,7 +219,7 @@ export class Application {
         atRemoval: undefined,
         hasEnded: false,
       };
-      const context = contextOf(
+      const context = createMethodContext(
         running,
         rows === undefined ? NO_COLLECTIONS : collectionsIn(running, rows, this.#rowWarnings),
       );
@@ -238,11 +238,11 @@ export class Application {
       if (kind === "query") this.#checkQuery(method, draft);
       else result.changes = encodeFinalStateChanges(context.state, running, this.#writer);
       result.rowBytes = rows?.bytes ?? 0;
-      if (rows !== undefined && !shardSupports(level, "rowVersions") && writesState(result)) {
+      if (rows !== undefined && !shardSupports(level, "rowVersions") && mustStoreState(result)) {
         checkRowMigrationSupported(rows.stored, method.definition);
       }
-      if (!shardSupports(level, "provenance") && writesState(result)) warnOfUnversionedTasks(running);
-      if (indexes !== undefined && shardSupports(subject.machine.level, "indexes") && writesState(result)) {
+      if (!shardSupports(level, "provenance") && mustStoreState(result)) warnOfUnversionedTasks(running);
+      if (indexes !== undefined && shardSupports(subject.machine.level, "indexes") && mustStoreState(result)) {
         const next = result.changes === undefined ? state : applyChanges(state, result.changes);
         result.indexed = this.#indexedOf(method.definition, next, level);
       }
@@ -265,7 +265,11 @@ export class Application {
    */
   indexValues(
     definition: ObjectDefinition,
-    { key, state, reports }: { readonly key: string; readonly state: () => StateContainer; readonly reports: boolean },
+    {
+      key,
+      state,
+      reports,
+    }: { readonly key: string; readonly state: () => PlainObjectOrArray; readonly reports: boolean },
     names: readonly string[],
   ): string[] {
     const type = definition.name;
@@ -296,11 +300,11 @@ export class Application {
    * Converts a row of an older version, using its collection's `migrate`. This is for `follow`. Throws
    * DL_ERR_COMMAND_FAILED.
    */
-  migratedRow(definition: ObjectDefinition, { key, collection }: FollowedCollection, row: OlderRow): Uint8Array {
+  migratedRow(definition: ObjectDefinition, { key, collection }: FollowedCollection, row: RowToMigrate): Uint8Array {
     const what = `${definition.name}.${collection}.migrate`;
     this.#options.watchdog?.begin(what);
     try {
-      return migratedRow(definition, collection, row);
+      return migrateAndEncodeRow(definition, collection, row);
     } catch (error) {
       throw new OpError("DL_ERR_COMMAND_FAILED", this.failed(error, what, key, { logs: this.#logsCalls }).code);
     } finally {
@@ -308,7 +312,7 @@ export class Application {
     }
   }
 
-  #indexedOf(definition: ObjectDefinition, state: StateContainer, level: number): ObjectIndexValues {
+  #indexedOf(definition: ObjectDefinition, state: PlainObjectOrArray, level: number): ObjectIndexValues {
     let known = this.#declarations.get(definition);
     if (known?.level !== level) {
       known = { level, declaration: indexDeclarationOf(definition, level) };
@@ -368,9 +372,9 @@ export class Application {
     }
     // A Drumline error, for example from a call that an effect has made. Its code and cause become the failure message.
     if (isOpError(error) && error.code !== "DL_ERR_INVALID_ARGUMENT")
-      return { ...failedAnswer(ownErrorMessageOf(error)), thrown: thrownTextAndStack(error) };
+      return { ...failedAnswer(drumlineErrorMessageOf(error)), thrown: thrownTextAndStack(error) };
     if (error instanceof Mistake || error instanceof MalformedError || isOpError(error))
-      return failedAnswer(ownErrorMessageOf(error));
+      return failedAnswer(drumlineErrorMessageOf(error));
     const isClone = isError(error) && error.name === "DataCloneError";
     const hint = isClone ? "; the state is a proxy: copy it with copyValue, not with structuredClone" : "";
     return {
@@ -405,8 +409,8 @@ export function failedAnswer(text: string, kind: number = AnswerKind.Failed): An
   return { kind, code: text.slice(0, ERROR_CHARS_MAX).toWellFormed(), value: NOTHING };
 }
 
-/** Returns a `RunResult` that has this answer and changes nothing. */
-export function unchangedRunResult(answer: Answer): RunResult {
+/** Returns a `MethodRunResult` that has this answer and changes nothing. */
+export function unchangedRunResult(answer: Answer): MethodRunResult {
   return {
     answer,
     changes: undefined,
@@ -427,7 +431,7 @@ export function unchangedRunResult(answer: Answer): RunResult {
  * True if the run must store the object's state. That includes a run that only changes rows, sets an alarm or a timer,
  * starts an effect, or sends a message that expects a reply. The object must then exist, even with its initial state.
  */
-export function writesState({ removed, changes, rowBytes, alarmMs, isAwaited }: RunResult): boolean {
+export function mustStoreState({ removed, changes, rowBytes, alarmMs, isAwaited }: MethodRunResult): boolean {
   return !removed && (changes !== undefined || rowBytes > 0 || isAwaited || typeof alarmMs === "number");
 }
 
@@ -435,7 +439,7 @@ export function writesState({ removed, changes, rowBytes, alarmMs, isAwaited }: 
  * Computes a state's encoded value for one index, or "" if the state has no value in that index. Throws what the
  * application throws.
  */
-export function indexValueOf(definition: ObjectDefinition, name: string, state: StateContainer): string {
+export function indexValueOf(definition: ObjectDefinition, name: string, state: PlainObjectOrArray): string {
   const what = `the value of index ${definition.name}.${name}`;
   const draft = new Draft(state, false, "an index function");
   const value = requireSync(definition.indexes?.[name]?.(draft.state as never), what);
@@ -443,7 +447,7 @@ export function indexValueOf(definition: ObjectDefinition, name: string, state: 
   return value === undefined ? "" : encodeIndexValue(value, what);
 }
 
-function collectionsIn(running: MethodRun, rows: RowDraft, warnings: CollectionWarnings): object {
+function collectionsIn(running: MethodRun, rows: CollectionRowsDraft, warnings: CollectionWarnings): object {
   const { method, subject, draft, result } = running;
   const check = (what: string, writes: boolean): void => {
     if (running.hasEnded) throw new Mistake(`${method.what} has ended, so it cannot use ${what}`);
@@ -451,9 +455,16 @@ function collectionsIn(running: MethodRun, rows: RowDraft, warnings: CollectionW
     if (method.kind === "query") throw new Mistake(`${method.what} calls ${what}, but a query cannot change rows`);
     if (result.removed) throw new Mistake(`${method.what} calls ${what} after remove(): call remove() last`);
     if (!shardSupports(subject.machine.level, "collections"))
-      throw new Mistake(levelNeededMessage(what, "collections"));
+      throw new Mistake(featureLevelNeededMessage(what, "collections"));
   };
-  return collectionsOf(method.definition, { method, warnings, rows, draft, check, level: subject.machine.level });
+  return openCollectionsForRun(method.definition, {
+    method,
+    warnings,
+    rows,
+    draft,
+    check,
+    level: subject.machine.level,
+  });
 }
 
 /** The enumerable keys of `Object.prototype`. Usually there are none. */
@@ -480,7 +491,7 @@ function restorePrototype(before: readonly string[]): string | undefined {
 }
 
 function requireSync(value: unknown, what: string): unknown {
-  if (!detectThenable(value)) return value;
+  if (!detectThenableAndIgnoreRejection(value)) return value;
   throw new Mistake(`${what} returned a promise, but must be synchronous: do asynchronous work in an effect`);
 }
 
@@ -488,24 +499,27 @@ function requireSync(value: unknown, what: string): unknown {
  * Returns an error message if the shard's indexes were built by a newer version of the type than this host has. This
  * can happen only below feature level 4.
  */
-export function indexesTooNewReason({ data }: ShardMachine, { name, version }: ObjectDefinition): string | undefined {
+export function indexesTooNewReason(
+  { data }: BaseObjectMachine,
+  { name, version }: ObjectDefinition,
+): string | undefined {
   const needed = data.indexes.get(name)?.version ?? 0;
   if (needed <= version) return undefined;
   const ways = `deploy version ${needed} again, release this code as version ${needed + 1}, or`;
-  const level = levelNeededMessage("going back", "indexVersions");
+  const level = featureLevelNeededMessage("going back", "indexVersions");
   return `version ${needed} made the indexes of ${name}, and this host has version ${version}: ${ways} upgrade Drumline (${level})`;
 }
 
 /**
- * Returns an error message if a shard at this feature level cannot store the state. `stateForDefinition` does not check
- * that, because a query or an index may use an initial or migrated state that is never stored.
+ * Returns an error message if a shard at this feature level cannot store the state. `initialOrMigratedStateOf` does not
+ * check that, because a query or an index may use an initial or migrated state that is never stored.
  */
-export function levelTooLowForStateReason(level: number, state: StateContainer, type: string): string | undefined {
+export function levelTooLowForStateReason(level: number, state: PlainObjectOrArray, type: string): string | undefined {
   try {
     if (!shardSupports(level, "dates")) encodeWith(state, `${type}: state`, EXACT_ENCODING, level);
     return undefined;
   } catch (error) {
-    return ownErrorMessageOf(error);
+    return drumlineErrorMessageOf(error);
   }
 }
 
@@ -513,11 +527,11 @@ export function levelTooLowForStateReason(level: number, state: StateContainer, 
  * Returns an object's state for the definition's version: the initial state if the object does not exist, or the
  * migrated state if another version wrote it.
  */
-export function stateForDefinition(
+export function initialOrMigratedStateOf(
   stored: StoredObject | undefined,
   definition: ObjectDefinition,
   level: number,
-): StateContainer {
+): PlainObjectOrArray {
   const { name, version, initial, migrate } = definition;
   const exact = supportsExactValues(level);
   // Skip the strict check for the initial state: if it would fail that check, `defineObject` has already warned.

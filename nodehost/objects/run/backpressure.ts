@@ -9,7 +9,7 @@
 
 import type { Message } from "../../../shared/objects/message.js";
 import type { BackpressureTarget } from "../../../shared/objects/operations.js";
-import { isMessage, objectIdOf, type Task, taskSizeBytes } from "../state/task-store.js";
+import { isMessageAskOrReply, objectIdOf, type Task, taskSizeBytes } from "../state/task-store.js";
 
 /**
  * The kinds of work that send messages, in the order in which backpressure stops them. Backpressure "closes" an object
@@ -18,7 +18,7 @@ import { isMessage, objectIdOf, type Task, taskSizeBytes } from "../state/task-s
  *   would never drain.
  * - A reply, because its receiver is waiting for it.
  */
-export const SenderKind = { Caller: 0, GrowingTask: 1, Task: 2, ParkedTask: 3, Reply: 4 } as const;
+export const MessageSenderKind = { Caller: 0, GrowingTask: 1, Task: 2, ParkedTask: 3, Reply: 4 } as const;
 
 /** At most this many objects are closed individually to new messages. Those with the largest backlogs are chosen. */
 const CLOSED_OBJECTS_MAX = 16;
@@ -31,18 +31,20 @@ const OBJECT_SHARE = 1 / 128;
 const TYPE_SHARE = 1 / 4;
 
 /**
- * Returns the `SenderKind` of a task that sends `sentBytes`. If the task is an incoming message that has failed before,
- * it is a `ParkedTask`. Otherwise it is a `GrowingTask` if it adds to the backlog: either the task is not a message, or
- * it sends more bytes than its own size.
+ * Returns the `MessageSenderKind` of a task that sends `sentBytes`. If the task is an incoming message that has failed
+ * before, it is a `ParkedTask`. Otherwise it is a `GrowingTask` if it adds to the backlog: either the task is not a
+ * message, or it sends more bytes than its own size.
  */
-export function senderKindOf(task: Task, sentBytes: number): number {
-  if (isMessage(task) && task.failures > 0) return SenderKind.ParkedTask;
-  return !isMessage(task) || sentBytes > taskSizeBytes(task) ? SenderKind.GrowingTask : SenderKind.Task;
+export function messageSenderKindOf(task: Task, sentBytes: number): number {
+  if (isMessageAskOrReply(task) && task.failures > 0) return MessageSenderKind.ParkedTask;
+  return !isMessageAskOrReply(task) || sentBytes > taskSizeBytes(task)
+    ? MessageSenderKind.GrowingTask
+    : MessageSenderKind.Task;
 }
 
 /**
  * Picks the objects and types that receive the largest share of `messages`, so that they can be closed to new messages.
- * `stops` is the highest `SenderKind` that these targets then refuse.
+ * `stops` is the highest `MessageSenderKind` that these targets then refuse.
  */
 export function pickOverloadedTargets(
   messages: Iterable<Message>,
@@ -68,7 +70,8 @@ export function pickOverloadedTargets(
 }
 
 /**
- * Returns the reason why the target object refuses messages from this `SenderKind`, or undefined if it accepts them.
+ * Returns the reason why the target object refuses messages from this `MessageSenderKind`, or undefined if it accepts
+ * them.
  */
 export function overloadedTargetReason(
   closed: readonly BackpressureTarget[],
@@ -78,14 +81,14 @@ export function overloadedTargetReason(
   const found = closed.find((one) => one.type === type && (one.key ?? key) === key && sender <= one.stops);
   if (found === undefined) return undefined;
   const target = found.key === undefined ? `objects of type ${type}` : `${type} ${JSON.stringify(key)}`;
-  return `too many messages for ${target} ${found.stops === SenderKind.Task ? "have failed" : "wait to run"}`;
+  return `too many messages for ${target} ${found.stops === MessageSenderKind.Task ? "have failed" : "wait to run"}`;
 }
 
 /** A callback that returns the reason why a task must wait, or undefined once it can run. */
 export type BackpressureCheck = () => string | undefined;
 
 /** The tasks that wait for capacity to send, by object. Only the runner has such tasks. */
-export class BlockedTasks {
+export class BackpressuredTasks {
   readonly #objects = new Map<string, { readonly tasks: Task[]; readonly backpressure: BackpressureCheck }>();
   #bytes = 0;
 
@@ -138,5 +141,5 @@ export class BlockedTasks {
 }
 
 function waitingBytes(task: Task): number {
-  return !isMessage(task) || task.failures > 0 ? 0 : taskSizeBytes(task);
+  return !isMessageAskOrReply(task) || task.failures > 0 ? 0 : taskSizeBytes(task);
 }

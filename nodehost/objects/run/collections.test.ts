@@ -7,7 +7,7 @@ import { all } from "../../../test/kit/data-model.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { type Collection, collection, defineObject, encodeValue } from "../../objects.js";
 import { TestObjects } from "../../testkit/test-objects.js";
-import { STAGED_ROWS_TTL_MS } from "../tasks/maintenance.js";
+import { STAGED_IMPORT_ROWS_TTL_MS } from "../tasks/maintenance.js";
 
 const MIB = 1024 * 1024;
 /** A string of this length has exactly 1 MiB as a row. */
@@ -189,7 +189,7 @@ test("a large collection is exported in parts, and appears whole with its object
   assert.deepEqual([await shards.call("a", "say", ["next"]), await shards.call("a", "sizes")], [2, [1, 9_000]]);
   assert.deepEqual(await importRecords(records, targetOf(shards)), { imported: 0, skipped: 1 });
   assert.equal(data.stagedIds(9).length, 1, "only the rows of the import that broke off wait");
-  shards.aheadMs = STAGED_ROWS_TTL_MS;
+  shards.aheadMs = STAGED_IMPORT_ROWS_TTL_MS;
   await shards.world.when("they are freed", () => data.rowCounts().rows === 9_001, 120_000);
 });
 

@@ -1,6 +1,6 @@
 /**
  * The collection objects that commands and queries receive. They validate and encode the application's keys and values,
- * and store the rows in a `RowDraft`.
+ * and store the rows in a `CollectionRowsDraft`.
  *
  * Invariant: a method that throws has changed nothing, so a command may catch the error and continue.
  */
@@ -26,9 +26,9 @@ import { decodeValue, type ValueEncoding, ValueWriter } from "../../../shared/ob
 import { Mistake } from "../state/draft-part.js";
 import { bytesOfRow, latin1Of } from "../state/stored-object.js";
 import type { Method } from "./method.js";
-import type { RowDraft } from "./row-draft.js";
-import { hasMigrate, migratedRow } from "./row-migration.js";
-import type { CollectionWarnings, UsedCollection } from "./warnings.js";
+import type { CollectionRowsDraft } from "./row-draft.js";
+import { hasCollectionMigration, migrateAndEncodeRow } from "./row-migration.js";
+import type { CollectionWarningContext, CollectionWarnings } from "./warnings.js";
 
 const LIST_OPTIONS = ["limit", "after", "before", "prefix", "reverse"];
 
@@ -36,7 +36,7 @@ const LIST_OPTIONS = ["limit", "after", "before", "prefix", "reverse"];
 export interface CollectionRunContext {
   readonly method: Method;
   readonly warnings: CollectionWarnings;
-  readonly rows: RowDraft;
+  readonly rows: CollectionRowsDraft;
   readonly draft: ValueEncoding["draft"];
   /** The feature level of the shard. */
   readonly level: number;
@@ -48,7 +48,10 @@ export interface CollectionRunContext {
 }
 
 /** Creates the collection objects that one run of a command or query receives, by name. */
-export function collectionsOf(definition: ObjectDefinition, owner: CollectionRunContext): Record<string, Collection> {
+export function openCollectionsForRun(
+  definition: ObjectDefinition,
+  owner: CollectionRunContext,
+): Record<string, Collection> {
   const collections: Record<string, Collection> = {};
   for (const name of Object.keys(definition.collections ?? {})) collections[name] = new OpenCollection(name, owner);
   return Object.freeze(collections);
@@ -126,12 +129,12 @@ class OpenCollection implements Collection {
     const { method, rows } = this.#owner;
     const { definition } = method;
     const value = decodeValue(bytesOfRow(row));
-    const from = hasMigrate(definition, this.#name) ? rows.versionOf(this.#name, key) : undefined;
+    const from = hasCollectionMigration(definition, this.#name) ? rows.versionOf(this.#name, key) : undefined;
     if (from === undefined || from === definition.version) return value;
-    return decodeValue(migratedRow(definition, this.#name, { key: decodeRowKey(key), value, from }));
+    return decodeValue(migrateAndEncodeRow(definition, this.#name, { key: decodeRowKey(key), value, from }));
   }
 
-  #used(): UsedCollection {
+  #used(): CollectionWarningContext {
     return { method: this.#owner.method, rows: this.#owner.rows, name: this.#name };
   }
 

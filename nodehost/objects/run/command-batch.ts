@@ -5,29 +5,29 @@
 import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
-import { EXACT_ENCODING, encodeWith, type StateContainer } from "../../../shared/objects/value.js";
+import { EXACT_ENCODING, encodeWith, type PlainObjectOrArray } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import type { DataChanges, ObjectIndexValues } from "../state/data-changes.js";
+import type { CollectionAndIndexChanges, ObjectIndexValues } from "../state/data-changes.js";
 import { applyChanges } from "../state/draft.js";
 import { dueExpiryOf } from "../state/expiry.js";
-import type { ShardMachine } from "../state/machine.js";
-import { type Answer, AnswerKind, type CallResult, type Outcome, StateChange } from "../state/outcome.js";
-import type { Provenance } from "../state/provenance.js";
+import type { BaseObjectMachine } from "../state/machine.js";
+import { type Answer, AnswerKind, type CallIdAndAnswer, type Outcome, StateChangeKind } from "../state/outcome.js";
+import type { TaskProvenance } from "../state/provenance.js";
 import type { StoredObject } from "../state/stored-object.js";
 import {
-  type Completion,
-  CompletionKind,
+  createPlainMessage,
   createReplyTask,
   DROPPED_ERROR_CODE,
   type Effect,
+  type EffectOrAskResult,
+  EffectOrAskResultKind,
   type Envelope,
   effectNameOfTask,
-  plainMessage,
   TaskKind,
 } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
 import {
-  AWAITS_VERSION_DUE_MS,
+  AWAITS_TYPE_VERSION_DUE_MS,
   qualifiedEffectName,
   qualifiedMethodName,
   type Task,
@@ -39,52 +39,52 @@ import {
   EMPTY_ANSWER,
   failedAnswer,
   indexesTooNewReason,
+  initialOrMigratedStateOf,
   levelTooLowForStateReason,
-  stateForDefinition,
+  mustStoreState,
   unchangedRunResult,
-  writesState,
 } from "./application.js";
-import { type BackpressureCheck, SenderKind, senderKindOf } from "./backpressure.js";
+import { type BackpressureCheck, MessageSenderKind, messageSenderKindOf } from "./backpressure.js";
 import { outcomeTooLargeMessage } from "./collections.js";
-import type { CrashGuard } from "./crash-guard.js";
-import { onlyDeletes } from "./deletions.js";
+import type { TaskCrashGuard } from "./crash-guard.js";
+import { isDeleteOnlyRun } from "./deletions.js";
 import { activityOfTask, conditionBlocks, taskTooNewReason } from "./gate.js";
-import { FIXED_BUDGETS, heapHint, type ShardMemoryBudgets } from "./heap-budgets.js";
-import type { MethodTarget, RunResult } from "./method.js";
+import { FIXED_SHARD_MEMORY_BUDGETS, heapLimitErrorSuffixOf, type ShardMemoryBudgets } from "./heap-budgets.js";
+import type { MethodRunResult, MethodTarget } from "./method.js";
 import { taskRetryDelayMs } from "./retry-delays.js";
-import { RowDraft } from "./row-draft.js";
+import { CollectionRowsDraft } from "./row-draft.js";
 
 /** Approximate size of a call in a log entry, excluding its answer. */
 const CALL_BYTES = 100;
-const NO_STATE: StateContainer = [];
+const NO_STATE: PlainObjectOrArray = [];
 
 /** Collects the changes of consecutive commands and tasks of one object into one outcome. */
-export class CommandBatch implements MethodTarget {
-  readonly machine: ShardMachine;
+export class OutcomeBuilder implements MethodTarget {
+  readonly machine: BaseObjectMachine;
   readonly now: number;
   readonly stored: StoredObject | undefined;
   readonly #type: string;
   readonly #key: string;
   readonly #budgets: ShardMemoryBudgets;
-  #calls: readonly CallResult[] = EMPTY_LIST;
+  #calls: readonly CallIdAndAnswer[] = EMPTY_LIST;
   #tasks: readonly TaskResult[] = EMPTY_LIST;
   #sent: readonly Envelope[] = EMPTY_LIST;
   #taskChanges: TaskChange[] | undefined;
   #startedBytes = 0;
   #changes: readonly Uint8Array[] = EMPTY_LIST;
-  #stateChange: number = StateChange.None;
+  #stateChange: number = StateChangeKind.None;
   #alarmMs: number | null | undefined;
-  #alarmProvenance: Provenance | undefined;
+  #alarmProvenance: TaskProvenance | undefined;
   #version = 0;
   /** The state on which the last command ran. */
-  #state: StateContainer = NO_STATE;
+  #state: PlainObjectOrArray = NO_STATE;
   #hasState = false;
   /**
    * The last command's changes, not yet applied to `#state`. They are applied lazily, because most objects get only one
    * command per entry.
    */
   #unapplied: Uint8Array | undefined;
-  #rows: RowDraft | undefined;
+  #rows: CollectionRowsDraft | undefined;
   #indexed: ObjectIndexValues | undefined;
   /** True if a command of this batch has removed the object, so that its stored rows are gone. */
   #wasRemoved = false;
@@ -92,10 +92,10 @@ export class CommandBatch implements MethodTarget {
   #bytes = 0;
 
   constructor(
-    machine: ShardMachine,
+    machine: BaseObjectMachine,
     { type, key }: Pick<StoredObject, "type" | "key">,
     now: number,
-    budgets = FIXED_BUDGETS,
+    budgets = FIXED_SHARD_MEMORY_BUDGETS,
   ) {
     this.#budgets = budgets;
     this.machine = machine;
@@ -108,7 +108,7 @@ export class CommandBatch implements MethodTarget {
 
   /** Approximate size of the outcome. */
   get bytes(): number {
-    return this.#bytes + (this.#stateChange === StateChange.Whole ? this.#size : 0);
+    return this.#bytes + (this.#stateChange === StateChangeKind.Whole ? this.#size : 0);
   }
 
   /** The size of the effects that the batch's commands have started. */
@@ -158,14 +158,14 @@ export class CommandBatch implements MethodTarget {
       this.#startedBytes + bytes,
       limits,
     );
-    return reason && reason + heapHint(this.#budgets, "effects");
+    return reason && reason + heapLimitErrorSuffixOf(this.#budgets, "effects");
   }
 
-  state(definition: ObjectDefinition): StateContainer {
+  state(definition: ObjectDefinition): PlainObjectOrArray {
     if (!this.#hasState) {
       const { level } = this.machine;
-      this.#state = stateForDefinition(
-        this.#stateChange === StateChange.Removed ? undefined : this.stored,
+      this.#state = initialOrMigratedStateOf(
+        this.#stateChange === StateChangeKind.Removed ? undefined : this.stored,
         definition,
         level,
       );
@@ -175,8 +175,8 @@ export class CommandBatch implements MethodTarget {
     return this.#current();
   }
 
-  rows(): RowDraft {
-    this.#rows ??= new RowDraft(this.machine.data, this.#wasRemoved ? undefined : this.stored);
+  rows(): CollectionRowsDraft {
+    this.#rows ??= new CollectionRowsDraft(this.machine.data, this.#wasRemoved ? undefined : this.stored);
     this.#rows.rollBack();
     return this.#rows;
   }
@@ -185,19 +185,19 @@ export class CommandBatch implements MethodTarget {
    * True if the run is allowed on a full disk: it changes nothing, or it deletes data and adds very little
    * (deletions.ts). Call this before passing the run to `keep`.
    */
-  onlyDeletes(result: RunResult): boolean {
+  onlyDeletes(result: MethodRunResult): boolean {
     const exists = this.stored !== undefined && !this.#wasRemoved;
-    return onlyDeletes(result, exists ? this.#state : undefined, this.#rows);
+    return isDeleteOnlyRun(result, exists ? this.#state : undefined, this.#rows);
   }
 
   /**
    * Records the changes of a run and returns the run's answer. Returns a failure instead if the state or outcome would
    * be too big.
    */
-  keep(result: RunResult): Answer {
+  keep(result: MethodRunResult): Answer {
     const { answer, removed, alarmMs, sent, sentBytes, taskChanges } = result;
     if (removed) {
-      this.#stateChange = StateChange.Removed;
+      this.#stateChange = StateChangeKind.Removed;
       this.#hasState = false;
       this.#alarmMs = null;
       this.#alarmProvenance = undefined;
@@ -208,7 +208,7 @@ export class CommandBatch implements MethodTarget {
       // indexes would be rejected, and an expiry must always apply. So use the version that has built the indexes.
       this.#version ||= this.machine.data.indexes.get(this.#type)?.version ?? 0;
     } else {
-      const tooLarge = writesState(result) ? this.#change(result) : undefined;
+      const tooLarge = mustStoreState(result) ? this.#change(result) : undefined;
       if (tooLarge !== undefined) return tooLarge;
       if (alarmMs !== undefined) [this.#alarmMs, this.#alarmProvenance] = [alarmMs, result.alarmProvenance];
       if (taskChanges !== undefined) this.#taskChanges = this.#taskChanges?.concat(taskChanges) ?? taskChanges;
@@ -218,12 +218,12 @@ export class CommandBatch implements MethodTarget {
     // Turn asks (messages that expect a reply) into plain messages. The object may be created again in this outcome,
     // and must not get replies that are meant for the removed object.
     if (removed)
-      this.#sent = this.#sent.map((one) => (one.kind === TaskKind.Ask ? plainMessage(one, one.provenance) : one));
+      this.#sent = this.#sent.map((one) => (one.kind === TaskKind.Ask ? createPlainMessage(one, one.provenance) : one));
     this.#bytes += sentBytes;
     return answer;
   }
 
-  addCall(call: CallResult): void {
+  addCall(call: CallIdAndAnswer): void {
     const { answer } = call;
     this.#calls = pushOrCreate(this.#calls, call);
     this.#bytes += CALL_BYTES + answer.value.length + answer.code.length;
@@ -236,7 +236,8 @@ export class CommandBatch implements MethodTarget {
 
   outcome(): Outcome {
     const stateChange = this.#stateChange;
-    const whole = stateChange === StateChange.Whole ? encodeWith(this.#current(), "state", EXACT_ENCODING) : undefined;
+    const whole =
+      stateChange === StateChangeKind.Whole ? encodeWith(this.#current(), "state", EXACT_ENCODING) : undefined;
     return {
       type: this.#type,
       key: this.#key,
@@ -247,15 +248,15 @@ export class CommandBatch implements MethodTarget {
       sent: this.#sent,
       alarmMs: this.#alarmMs,
       alarmProvenance: this.#alarmProvenance,
-      data: stateChange === StateChange.None || stateChange === StateChange.Removed ? undefined : this.#data(),
+      data: stateChange === StateChangeKind.None || stateChange === StateChangeKind.Removed ? undefined : this.#data(),
       taskChanges: this.#taskChanges,
       stateChange,
       size: whole?.length ?? this.#size,
-      bytes: stateChange === StateChange.Changed ? this.#changes : whole === undefined ? EMPTY_LIST : [whole],
+      bytes: stateChange === StateChangeKind.Changed ? this.#changes : whole === undefined ? EMPTY_LIST : [whole],
     };
   }
 
-  #data(): DataChanges | undefined {
+  #data(): CollectionAndIndexChanges | undefined {
     const isReset = this.#wasRemoved && this.stored?.refs !== undefined;
     if (!isReset && this.#rows === undefined && this.#indexed === undefined) return undefined;
     const collections = this.#rows?.changes() ?? [];
@@ -263,18 +264,18 @@ export class CommandBatch implements MethodTarget {
     return { isReset, collections, indexed: this.#indexed };
   }
 
-  #current(): StateContainer {
+  #current(): PlainObjectOrArray {
     if (this.#unapplied !== undefined) this.#state = applyChanges(this.#state, this.#unapplied);
     this.#unapplied = undefined;
     return this.#state;
   }
 
-  #change({ changes, rowBytes, indexed, sentBytes, answer }: RunResult): Answer | undefined {
+  #change({ changes, rowBytes, indexed, sentBytes, answer }: MethodRunResult): Answer | undefined {
     // The other replicas cannot compute an initial or migrated state, so such a state is written whole, not as changes.
     const isNew =
-      this.#stateChange === StateChange.None
+      this.#stateChange === StateChangeKind.None
         ? this.#state !== this.stored?.state
-        : this.#stateChange === StateChange.Removed;
+        : this.#stateChange === StateChangeKind.Removed;
     let size = this.#size + (changes?.length ?? 0);
     // `size` is an upper bound that only grows, so measure the real size when it exceeds the limit.
     if (isNew || size > LIMITS.objectStateBytesMax) {
@@ -285,7 +286,7 @@ export class CommandBatch implements MethodTarget {
     }
     const tooLarge = stateTooLargeReason(this.#type, size);
     if (tooLarge !== undefined) return failedAnswer(tooLarge);
-    const isWhole = isNew || this.#stateChange === StateChange.Whole;
+    const isWhole = isNew || this.#stateChange === StateChangeKind.Whole;
     if (rowBytes > 0) {
       const bytes = rowBytes + (isWhole ? size : (changes?.length ?? 0)) + sentBytes + answer.value.length;
       if (bytes > LIMITS.objectOutcomeBytesMax)
@@ -295,7 +296,7 @@ export class CommandBatch implements MethodTarget {
     // Only the index values of the last command are written, so their size replaces the size of the earlier values.
     this.#bytes += rowBytes + indexedBytes(indexed) - indexedBytes(this.#indexed);
     this.#indexed = indexed;
-    this.#stateChange = isWhole ? StateChange.Whole : StateChange.Changed;
+    this.#stateChange = isWhole ? StateChangeKind.Whole : StateChangeKind.Changed;
     this.#size = size;
     this.#unapplied = changes;
     if (changes !== undefined) this.#changes = pushOrCreate(this.#changes, changes);
@@ -321,7 +322,7 @@ function indexedBytes(indexed: ObjectIndexValues | undefined): number {
 export interface TaskRunDeps {
   readonly application: Application;
   readonly courier: { blockReason(message: Envelope, sender: number): string | undefined };
-  readonly crashGuard: Pick<CrashGuard, "blockReason" | "begin">;
+  readonly crashGuard: Pick<TaskCrashGuard, "blockReason" | "begin">;
 }
 
 /** True if the method has failed. Returning a value or throwing a `Refusal` does not count as failing. */
@@ -335,14 +336,14 @@ export function isFailedAnswer({ kind }: Answer): boolean {
  */
 export function runTask(
   task: Task,
-  batch: CommandBatch,
+  batch: OutcomeBuilder,
   parts: TaskRunDeps,
   untilSpace?: BackpressureCheck,
 ): Answer | BackpressureCheck {
   const { application, courier } = parts;
   const newer = taskTooNewReason(batch.machine, task, batch.stored);
   const result = newer === undefined ? runMethod(task, batch, parts) : unchangedRunResult(failedAnswer(newer));
-  const ofTask = senderKindOf(task, result.sentBytes);
+  const ofTask = messageSenderKindOf(task, result.sentBytes);
   const reply =
     task.kind === TaskKind.Ask && !isFailedAnswer(result.answer) ? createReplyTask(task, result.answer) : undefined;
   if (reply !== undefined) {
@@ -350,7 +351,7 @@ export function runTask(
     result.sentBytes += taskSizeBytes(reply);
   }
   const blockReason = (message: Envelope) =>
-    courier.blockReason(message, message === reply ? SenderKind.Reply : ofTask);
+    courier.blockReason(message, message === reply ? MessageSenderKind.Reply : ofTask);
   const blocked = result.sent?.find((message) => blockReason(message) !== undefined);
   if (blocked !== undefined) return () => blockReason(blocked);
   if (untilSpace !== undefined && conditionBlocks("full", activityOfTask(task)) && !batch.onlyDeletes(result))
@@ -360,14 +361,14 @@ export function runTask(
   const { machine, now } = batch;
   if (isFailedAnswer(answer)) {
     const waits = newer !== undefined && shardSupports(machine.level, "provenance");
-    const retryMs = waits ? AWAITS_VERSION_DUE_MS : now + taskRetryDelayMs(key, failures, application.random);
+    const retryMs = waits ? AWAITS_TYPE_VERSION_DUE_MS : now + taskRetryDelayMs(key, failures, application.random);
     const keepsDetails = shardSupports(machine.level, "failureDetails");
     batch.addTask({ id, retryMs, error: keepsDetails ? application.failures.textOfTask(answer, now) : answer.code });
   } else batch.addTask({ id, retryMs: 0, error: "" });
   return answer;
 }
 
-function runMethod(task: Task, batch: CommandBatch, { application, crashGuard }: TaskRunDeps): RunResult {
+function runMethod(task: Task, batch: OutcomeBuilder, { application, crashGuard }: TaskRunDeps): MethodRunResult {
   const { kind } = task;
   if (kind === TaskKind.Expiry) return { ...unchangedRunResult(EMPTY_ANSWER), removed: true };
   const definition = batch.machine.definitions.get(task.type);
@@ -375,7 +376,7 @@ function runMethod(task: Task, batch: CommandBatch, { application, crashGuard }:
   const method = (kind === TaskKind.Result ? methods?.results : methods?.named)?.get(task.name);
   if (method === undefined) {
     return unchangedRunResult(
-      isDiscardableResult(task, definition)
+      isDiscardableEffectResult(task, definition)
         ? EMPTY_ANSWER
         : failedAnswer(`the module has no ${qualifiedMethodName(task)}`),
     );
@@ -392,11 +393,11 @@ function runMethod(task: Task, batch: CommandBatch, { application, crashGuard }:
  * - The module defines the effect. Its handlers `done` and `failed` are optional.
  * - An operator has dropped the effect. The effect must not fail again then, even if the module no longer defines it.
  */
-export function isDiscardableResult(task: Task, definition: ObjectDefinition | undefined): boolean {
+export function isDiscardableEffectResult(task: Task, definition: ObjectDefinition | undefined): boolean {
   if (task.kind !== TaskKind.Result) return false;
   return isDropped(task.completion) || Object.hasOwn(definition?.effects ?? {}, effectNameOfTask(task));
 }
 
-function isDropped({ kind, code }: Completion): boolean {
-  return kind === CompletionKind.Unknown && code === DROPPED_ERROR_CODE;
+function isDropped({ kind, code }: EffectOrAskResult): boolean {
+  return kind === EffectOrAskResultKind.Unknown && code === DROPPED_ERROR_CODE;
 }

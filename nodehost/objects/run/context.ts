@@ -1,7 +1,7 @@
 /**
- * The functions in a command's context, such as `send`. They only record the command's requests in its `RunResult`.
- * Each function validates as much as it can immediately, because an error that occurs later, when the request is
- * carried out, would reach nobody.
+ * The functions in a command's context, such as `send`. They only record the command's requests in its
+ * `MethodRunResult`. Each function validates as much as it can immediately, because an error that occurs later, when
+ * the request is carried out, would reach nobody.
  */
 
 import type { Random } from "../../../shared/env/env.js";
@@ -16,16 +16,22 @@ import {
 import { describeWithoutContent } from "../../../shared/objects/order.js";
 import { checkArguments } from "../../../shared/objects/schemas.js";
 import { PORTABLE_ENCODING, ValueWriter } from "../../../shared/objects/value.js";
-import { levelNeededMessage, shardSupports } from "../../../shared/types/features.js";
+import { featureLevelNeededMessage, shardSupports } from "../../../shared/types/features.js";
 import type { Draft } from "../state/draft.js";
 import { Mistake } from "../state/draft-part.js";
-import type { Provenance } from "../state/provenance.js";
-import { type Envelope, EXPIRY_LABEL, EXPIRY_TASK_NAME, TaskKind } from "../state/task.js";
+import type { TaskProvenance } from "../state/provenance.js";
+import { type Envelope, EXPIRY_TASK_NAME, EXPIRY_TIMER_LABEL, TaskKind } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
 import { taskSizeBytes } from "../state/task-store.js";
 import { thrownValueText } from "./failures.js";
-import { type Invocation, type Method, type MethodTarget, type RunResult, storedVersionOfTask } from "./method.js";
-import type { RowDraft } from "./row-draft.js";
+import {
+  type Invocation,
+  type Method,
+  type MethodRunResult,
+  type MethodTarget,
+  storedVersionOfTask,
+} from "./method.js";
+import type { CollectionRowsDraft } from "./row-draft.js";
 import type { MethodWarnings } from "./warnings.js";
 import { TaskIdGenerator } from "./work-ids.js";
 
@@ -49,8 +55,8 @@ export interface MethodRun {
   readonly subject: MethodTarget;
   readonly draft: Draft;
   /** Undefined if the type has no collections. */
-  readonly rows: RowDraft | undefined;
-  readonly result: RunResult;
+  readonly rows: CollectionRowsDraft | undefined;
+  readonly result: MethodRunResult;
   readonly random: Pick<Random, "uuid">;
   readonly warnings: Pick<MethodWarnings, "once">;
   readonly sendBlockReason: ((message: Envelope) => string | undefined) | undefined;
@@ -62,7 +68,7 @@ export interface MethodRun {
 }
 
 /** Builds the context, which is the method's first argument. A query's context has no functions such as `send`. */
-export function contextOf(running: MethodRun, collections: object): { state: unknown } {
+export function createMethodContext(running: MethodRun, collections: object): { state: unknown } {
   const { method, invocation, subject, draft } = running;
   if (method.kind !== "query") return commandContext(running, collections);
   const context = { state: draft.state, collections, key: invocation.key, now: subject.now, caller: invocation.caller };
@@ -106,7 +112,7 @@ function idsOf(running: MethodRun): TaskIdGenerator {
  * uses the seed for the ids of the tasks that it creates in turn. The seed is derived from `name`, which says how the
  * task is created, for example `"schedule", label`. Without `name`, the task gets no seed.
  */
-function provenanceOf(running: MethodRun, type: string, ...name: readonly string[]): Provenance | undefined {
+function provenanceOf(running: MethodRun, type: string, ...name: readonly string[]): TaskProvenance | undefined {
   const { level, definitions } = running.subject.machine;
   if (!shardSupports(level, "provenance")) return undefined;
   return { version: definitions.get(type)?.version ?? 0, seed: name.length === 0 ? "" : idsOf(running).next(...name) };
@@ -267,7 +273,7 @@ function cancelOf(running: MethodRun): (effect: unknown) => void {
     draft.checkOpen();
     const name = `${ownEffect(method.definition, effect, "cancel")}.run`;
     if (!shardSupports(subject.machine.level, "cancelEffects"))
-      throw new Mistake(levelNeededMessage("cancel", "cancelEffects"));
+      throw new Mistake(featureLevelNeededMessage("cancel", "cancelEffects"));
     addTaskChange(running, { kind: TaskKind.Effect, label: "", name, args: NOTHING }, null);
   };
 }
@@ -299,13 +305,17 @@ function schedule(running: MethodRun, [timer, timeMs, command, ...args]: readonl
 
 function expireAt(running: MethodRun, timeMs: unknown): void {
   if (timeMs === undefined) {
-    cancel(running, "expireAt", EXPIRY_LABEL);
+    cancel(running, "expireAt", EXPIRY_TIMER_LABEL);
     return;
   }
   checkAwaits(running, "expireAt");
   const dueMs = checkTimestamp(timeMs, "expireAt", ", or undefined");
   warnOfDelay(running, "expireAt", dueMs);
-  addTaskChange(running, { kind: TaskKind.Expiry, label: EXPIRY_LABEL, name: EXPIRY_TASK_NAME, args: NOTHING }, dueMs);
+  addTaskChange(
+    running,
+    { kind: TaskKind.Expiry, label: EXPIRY_TIMER_LABEL, name: EXPIRY_TASK_NAME, args: NOTHING },
+    dueMs,
+  );
 }
 
 /** Cancels a timer or the expiry. Does nothing below feature level 3, where there are no timers. */
@@ -360,7 +370,7 @@ function checkAwaits({ method, subject, draft, result }: MethodRun, what: string
   if (result.removed)
     throw new Mistake(`${method.what} calls ${what} after remove(), but nothing reaches a removed object`);
   if (shardSupports(subject.machine.level, "timersAndEffects")) return;
-  throw new Mistake(levelNeededMessage(what, "timersAndEffects"));
+  throw new Mistake(featureLevelNeededMessage(what, "timersAndEffects"));
 }
 
 /** Validates and returns the name of a timer. Throws DL_ERR_INVALID_ARGUMENT. */

@@ -13,8 +13,8 @@ import { crc32 } from "node:zlib";
 import { STABLE_ERROR_PHRASES, wasStoppedWithCodeHash } from "../../../shared/codec/older-peers.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import { taskCrashEntry, taskRepairEntry } from "../state/entry.js";
-import { isStopped, qualifiedMethodName, STOPPED_TASK_DUE_MS, type Task } from "../state/task-store.js";
+import { encodeTaskCrashEntry, encodeTaskRepairEntry } from "../state/entry.js";
+import { isTaskStoppedAfterCrash, qualifiedMethodName, STOPPED_TASK_DUE_MS, type Task } from "../state/task-store.js";
 import { BackgroundJob } from "./background-job.js";
 import type { CrashMarker, CrashRecord } from "./crash-marker.js";
 import { isAwaitedVersionAvailable } from "./gate.js";
@@ -31,7 +31,7 @@ const STOPPED_OF_METHOD = 5;
 const LEVEL_POLL_MS = 1_000;
 
 /** Stops the tasks of a shard that crash their host, so that they do not crash one host after another. */
-export class CrashGuard {
+export class TaskCrashGuard {
   readonly #replica: ReplicaPort;
   readonly #marker: CrashMarker | undefined;
   readonly #onReported: () => void;
@@ -73,7 +73,7 @@ export class CrashGuard {
 
   /** True if the task was stopped for crashing a host, and this host has different code for its type. */
   #isCorrected(task: Task): boolean {
-    return isStopped(task) && !wasStoppedWithCodeHash(task.error, this.#codeOf(task.type));
+    return isTaskStoppedAfterCrash(task) && !wasStoppedWithCodeHash(task.error, this.#codeOf(task.type));
   }
 
   /** Says why the task must not run; undefined if it may. */
@@ -112,10 +112,13 @@ export class CrashGuard {
     const task = machine.tasks.all.get(marker.taskId);
     if (task !== undefined) {
       if (!shardSupports(machine.level, "crashReports")) return LEVEL_POLL_MS;
-      if (!marker.hasHung) await commitEntry(this.#replica, taskCrashEntry(task.id, marker.processId));
+      if (!marker.hasHung) await commitEntry(this.#replica, encodeTaskCrashEntry(task.id, marker.processId));
       if (marker.hasHung || (machine.tasks.suspects.get(task.id) ?? marker.processId) !== marker.processId) {
         const error = stopReason(task, marker);
-        await commitEntry(this.#replica, taskRepairEntry([{ id: task.id, retryMs: STOPPED_TASK_DUE_MS, error }], []));
+        await commitEntry(
+          this.#replica,
+          encodeTaskRepairEntry([{ id: task.id, retryMs: STOPPED_TASK_DUE_MS, error }], []),
+        );
         env.logger.error({ shardId, type: task.type, key: task.key, reason: error }, "a task is stopped");
       }
     }

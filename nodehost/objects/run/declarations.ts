@@ -4,12 +4,12 @@
  */
 import { crc32 } from "node:zlib";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
-import { indexVersionAndFunction } from "../../../shared/objects/index-definition.js";
+import { unwrapIndexDefinition } from "../../../shared/objects/index-definition.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { IndexDeclaration } from "../state/data-changes.js";
 import type { TypeVersions } from "../state/entry.js";
 import type { StoredIndex } from "../state/index-sets.js";
-import type { ShardMachine } from "../state/machine.js";
+import type { BaseObjectMachine } from "../state/machine.js";
 
 /** Separates a type name from an index name. No type name contains this character. */
 const SEPARATOR = "/";
@@ -19,7 +19,7 @@ const SEPARATOR = "/";
  */
 export function indexDeclarationOf({ version, indexes = {} }: ObjectDefinition, level: number): IndexDeclaration {
   const sorted = Object.entries(indexes).sort(([a], [b]) => (a < b ? -1 : 1));
-  const versions = sorted.map(([, index]) => indexVersionAndFunction(index).version);
+  const versions = sorted.map(([, index]) => unwrapIndexDefinition(index).version);
   const hasOwn = shardSupports(level, "indexVersions") && versions.some((own) => own > 0);
   return { version, names: sorted.map(([name]) => name), versions: hasOwn ? versions : undefined };
 }
@@ -27,7 +27,7 @@ export function indexDeclarationOf({ version, indexes = {} }: ObjectDefinition, 
 /** Returns a checksum of the source code of each index function, ignoring white space. A checksum is never 0. */
 export function indexSourceChecksumsOf({ indexes = {} }: ObjectDefinition, { names }: IndexDeclaration): number[] {
   const texts = new Map(
-    Object.entries(indexes).map(([name, index]) => [name, String(indexVersionAndFunction(index).value)]),
+    Object.entries(indexes).map(([name, index]) => [name, String(unwrapIndexDefinition(index).value)]),
   );
   return names.map((name) => crc32(texts.get(name)?.replace(/\s+/g, "") ?? "") || 1);
 }
@@ -39,12 +39,12 @@ export function indexSourceChecksumsOf({ indexes = {} }: ObjectDefinition, { nam
  * Index versions are included to support a rolling restart that changes only an index. The replicas with the old code
  * then keep running the commands during the restart, so the shard switches to the new code only once.
  */
-export function typeAndIndexVersionsOf(definitions: ShardMachine["definitions"]): TypeVersions {
+export function typeAndIndexVersionsOf(definitions: BaseObjectMachine["definitions"]): TypeVersions {
   const versions = new Map<string, number>();
   for (const [type, { version, indexes = {} }] of definitions) {
     versions.set(type, version);
     for (const [name, index] of Object.entries(indexes)) {
-      const own = indexVersionAndFunction(index).version;
+      const own = unwrapIndexDefinition(index).version;
       if (own > 0) versions.set(type + SEPARATOR + name, own);
     }
   }
@@ -52,7 +52,7 @@ export function typeAndIndexVersionsOf(definitions: ShardMachine["definitions"])
 }
 
 /** Returns only the versions of object types, without the "type/index" entries that `typeAndIndexVersionsOf` adds. */
-export function versionsOfTypes(versions: TypeVersions): [type: string, version: number][] {
+export function withoutIndexVersions(versions: TypeVersions): [type: string, version: number][] {
   return [...versions].filter(([name]) => !name.includes(SEPARATOR));
 }
 
@@ -60,7 +60,11 @@ export function versionsOfTypes(versions: TypeVersions): [type: string, version:
  * True if some replica's definitions still have this index in this version. If none do, the stored index is about to be
  * replaced.
  */
-export function isIndexInUse(machine: ShardMachine, type: string, { name, version, isPlain }: StoredIndex): boolean {
+export function isIndexDefinedByAnyReplica(
+  machine: BaseObjectMachine,
+  type: string,
+  { name, version, isPlain }: StoredIndex,
+): boolean {
   return [typeAndIndexVersionsOf(machine.definitions), ...machine.versionsOfOthers()].some((versions) => {
     const own = versions.get(type + SEPARATOR + name);
     return isPlain === (own === undefined) && version === (own ?? versions.get(type));

@@ -5,11 +5,11 @@ import { ValueReader } from "../../../shared/objects/value.js";
 import { IS_DELETE_ONLY_COMMAND } from "../../../shared/types/capacity.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { collection, defineObject } from "../../objects.js";
-import { stageRowsEntry, sweepRowsEntry } from "../state/data-changes.js";
-import { EntryKind, LEVEL_4, readEntryKind } from "../state/entry.js";
-import { forgetGivenUpEntry } from "../state/given-up.js";
-import { encodeOutcomesEntry, StateChange } from "../state/outcome.js";
-import { encodeEffectsEntry } from "../state/task-changes.js";
+import { encodeStageRowsEntry, encodeSweepRowsEntry } from "../state/data-changes.js";
+import { EntryKind, FEATURE_LEVEL_4, readEntryKind } from "../state/entry.js";
+import { encodeForgetGivenUpEffectsEntry } from "../state/given-up.js";
+import { encodeOutcomesEntry, StateChangeKind } from "../state/outcome.js";
+import { encodeEffectAttemptsEntry } from "../state/task-changes.js";
 
 const addsNothing = (entry: Uint8Array): boolean => new ObjectShards([]).machine(1)[IS_DELETE_ONLY_COMMAND](entry);
 
@@ -95,7 +95,7 @@ test("an alarm that adds waits for free space, and holds up no expiry", async ()
 
 test("an object that is called after its time expires ahead of other timers", async (t) => {
   const shards = new ObjectShards([Log]);
-  shards.level = LEVEL_4;
+  shards.level = FEATURE_LEVEL_4;
   for (const key of ["b", "c", "d"]) await shards.call(key, "remind", [1_000]);
   await shards.call("a", "add", [50]);
   await shards.call("a", "expire");
@@ -113,9 +113,9 @@ test("an object that is called after its time expires ahead of other timers", as
 test("attempts are requeued, stalls are reported, and effects that were given up are cleared", () => {
   const batch = { replicaId: 1, claims: [], reports: [] };
   const entries = [
-    encodeEffectsEntry({ ...batch, reports: [{ id: 1, attempt: 1, requeuedBy: 1 }] }),
-    encodeEffectsEntry({ ...batch, stall: { ms: 5_000, untilMs: 60_000 } }),
-    forgetGivenUpEntry([]),
+    encodeEffectAttemptsEntry({ ...batch, reports: [{ id: 1, attempt: 1, requeuedBy: 1 }] }),
+    encodeEffectAttemptsEntry({ ...batch, stall: { ms: 5_000, untilMs: 60_000 } }),
+    encodeForgetGivenUpEffectsEntry([]),
   ];
   assert.deepEqual(entries.map(addsNothing), [true, true, true]);
 });
@@ -137,12 +137,12 @@ test("of the entries of operators and upkeep, those that store data are refused"
       0,
       changes.map((stateChange) => ({ ...outcome, alarmMs: undefined, stateChange })),
     );
-  const stage = stageRowsEntry({ timeMs: 0, id: "x", part: 0, rows: [] });
+  const stage = encodeStageRowsEntry({ timeMs: 0, id: "x", part: 0, rows: [] });
   const entries = [
     of(),
-    of(StateChange.Removed),
-    sweepRowsEntry([]),
-    of(StateChange.Removed, StateChange.Whole),
+    of(StateChangeKind.Removed),
+    encodeSweepRowsEntry([]),
+    of(StateChangeKind.Removed, StateChangeKind.Whole),
     stage,
   ];
   assert.deepEqual(entries.map(addsNothing), [true, true, true, false, false]);

@@ -169,7 +169,7 @@ export const EFFECT_LEASE_MS = 3_000;
  * Extra lease time for an effect attempt that began before its shard was split. The replica that runs the attempt can
  * report to the child shard only after the split has retired the parent shard, and the lease must last until then.
  */
-export const SPLIT_LEASE_EXTRA_MS = 7_000;
+export const EFFECT_LEASE_SPLIT_EXTRA_MS = 7_000;
 /**
  * The lease (`EFFECT_LEASE_MS`) grows by this multiple of the longest stall of the event loop, because the next attempt
  * may block for longer than the previous attempt did.

@@ -21,9 +21,9 @@ import { OUTCOMES_PER_ENTRY_MAX } from "../../../shared/objects/operations.js";
 import type { BatchResultSink, CallId, ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import type { CallScheduler } from "../../../shared/scheduling/call-slices.js";
 import { QueueLoadShedder } from "../../../shared/scheduling/queue-wait.js";
-import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
-import { isSlowCall, SLOW_RUN_MS } from "../../../shared/scheduling/slow-calls.js";
-import type { AcceptedWrites } from "../../../shared/types/capacity.js";
+import { ShardJobQueue } from "../../../shared/scheduling/shard-queue.js";
+import { isSlowCall, SLOW_CALL_RUN_TIME_MS } from "../../../shared/scheduling/slow-calls.js";
+import type { AcceptedWriteKinds } from "../../../shared/types/capacity.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { RequestResult } from "../../engine/index.js";
@@ -36,7 +36,7 @@ import {
 import type { ObjectName } from "../state/expiry.js";
 import {
   type Answer,
-  type AnswerBinding,
+  type AnswerCallerBinding,
   AnswerKind,
   callResultOfAnswer,
   encodeOutcomesEntry,
@@ -46,22 +46,22 @@ import type { StoredObject } from "../state/stored-object.js";
 import { type Envelope, TaskKind, taskDisplayName } from "../state/task.js";
 import { objectIdOf, type Task, taskSizeBytes } from "../state/task-store.js";
 import { type Application, indexesTooNewReason } from "./application.js";
-import { type BackpressureCheck, SenderKind } from "./backpressure.js";
-import { CommandBatch, isFailedAnswer, runTask, type TaskRunDeps } from "./command-batch.js";
+import { type BackpressureCheck, MessageSenderKind } from "./backpressure.js";
+import { isFailedAnswer, OutcomeBuilder, runTask, type TaskRunDeps } from "./command-batch.js";
 import {
   type ActivityKind,
   activityOfTask,
-  checkMayStillRun,
+  checkCanStillRunInShardState,
   conditionBlocks,
-  expiredWaitMessage,
+  expiredObjectWaitReason,
   objectTooNewReason,
 } from "./gate.js";
-import { heapHint } from "./heap-budgets.js";
+import { heapLimitErrorSuffixOf } from "./heap-budgets.js";
 import type { Method, MethodTarget } from "./method.js";
 import type { MethodCounters } from "./method-counters.js";
 import {
   appliedResultOrError,
-  CALL_TIMEOUT_MS,
+  DEFAULT_OBJECT_CALL_TIMEOUT_MS,
   INTERNAL_REQUEST_OPTIONS,
   type ReplicaPort,
   shardTime,
@@ -110,11 +110,11 @@ interface Command {
   readonly id: CallId;
   /** The method to run. It is looked up again if the definition is replaced while the command waits. */
   method: Method;
-  readonly binding: AnswerBinding;
+  readonly binding: AnswerCallerBinding;
 }
 
 /** The common fields of commands or tasks that have arrived together. */
-export interface ArrivalContext {
+export interface BatchArrival {
   readonly recipient: BatchResultSink;
   readonly signal: AbortSignal | undefined;
   /** The shard's wall-clock time at the arrival. The other times here come from the monotonic clock. */
@@ -131,8 +131,8 @@ interface Expiries {
   onChanged(object: ObjectName): void;
 }
 
-/** The components of a replica that an `Executor` uses. */
-export interface ExecutorDeps extends TaskRunDeps {
+/** The components of a replica that a `CommandExecutor` uses. */
+export interface CommandExecutorDeps extends TaskRunDeps {
   readonly election: RunnerElection;
   readonly counters: Pick<MethodCounters, "count">;
   readonly expiry: Expiries;
@@ -142,7 +142,7 @@ export interface ExecutorDeps extends TaskRunDeps {
 /** A command or task that waits, or whose outcome is proposed. */
 interface Pending {
   readonly work: Command | Task;
-  readonly arrival: ArrivalContext;
+  readonly arrival: BatchArrival;
   /** The call's index in its batch, by which the recipient identifies it. */
   readonly position: number;
   /** True until the command or task is settled: answered, failed, canceled or timed out. */
@@ -176,14 +176,14 @@ interface Group {
 }
 
 /** Queues the commands and tasks of one shard by object, runs them, and proposes their outcomes to the log. */
-export class Executor {
+export class CommandExecutor {
   readonly #replica: ReplicaPort;
   readonly #election: RunnerElection;
   readonly #application: Application;
-  readonly #courier: ExecutorDeps["courier"];
-  readonly #parts: ExecutorDeps;
-  readonly #counters: ExecutorDeps["counters"];
-  readonly #turns: ShardQueue;
+  readonly #courier: CommandExecutorDeps["courier"];
+  readonly #parts: CommandExecutorDeps;
+  readonly #counters: CommandExecutorDeps["counters"];
+  readonly #turns: ShardJobQueue;
   readonly #wait: QueueLoadShedder;
   /**
    * The tasks of the current `runTasks` call that must wait for capacity, and the tasks queued behind them. A task
@@ -221,9 +221,9 @@ export class Executor {
    */
   #graceEndMs = 0;
   /** Which writes the host has capacity for, read once at the start of each time slice. */
-  #accepts: AcceptedWrites = "all";
+  #accepts: AcceptedWriteKinds = "all";
 
-  constructor(replica: ReplicaPort, parts: ExecutorDeps) {
+  constructor(replica: ReplicaPort, parts: CommandExecutorDeps) {
     const { election, application, courier, counters } = parts;
     this.#replica = replica;
     this.#election = election;
@@ -231,12 +231,15 @@ export class Executor {
     this.#courier = courier;
     this.#parts = parts;
     this.#counters = counters;
-    this.#turns = new ShardQueue(parts.slices, replica.shardId);
+    this.#turns = new ShardJobQueue(parts.slices, replica.shardId);
     this.#wait = new QueueLoadShedder(parts.slices.meter, replica.shardId);
   }
 
-  /** Creates the `ArrivalContext` for a batch of commands, so that the clocks are read once for all of them. */
-  arrival(recipient: BatchResultSink, { timeoutMs = CALL_TIMEOUT_MS, signal }: CallOptions): ArrivalContext {
+  /** Creates the `BatchArrival` for a batch of commands, so that the clocks are read once for all of them. */
+  arrival(
+    recipient: BatchResultSink,
+    { timeoutMs = DEFAULT_OBJECT_CALL_TIMEOUT_MS, signal }: CallOptions,
+  ): BatchArrival {
     const arrivedMs = this.#replica.env.now();
     const timeMs = shardTime(this.#replica);
     return { recipient, signal, timeMs, arrivedMs, timeoutMs, deadlineMs: arrivedMs + timeoutMs };
@@ -246,7 +249,7 @@ export class Executor {
    * Queues a command, or throws an OpError if it is not accepted. Its answer or error later goes to
    * `arrival.recipient`.
    */
-  add(call: MethodCall, method: Method, arrival: ArrivalContext, position: number): void {
+  add(call: MethodCall, method: Method, arrival: BatchArrival, position: number): void {
     const { id, shardId } = call;
     if (id === undefined)
       throw invalidArgumentWithReason(
@@ -270,7 +273,7 @@ export class Executor {
    * Throws if the command would wait too long in the queue. Objects are served round-robin. So for a command of an idle
    * object, the estimated wait does not include the whole backlog of another, busy object.
    */
-  #checkWait({ waiting }: Queue, command: Command, { arrivedMs, timeoutMs }: ArrivalContext): void {
+  #checkWait({ waiting }: Queue, command: Command, { arrivedMs, timeoutMs }: BatchArrival): void {
     const ahead = Math.min(this.#openCount, (waiting.length + 1) * (this.#ready.length + this.#proposed.length));
     if (!this.#wait.exceeds(ahead, timeoutMs, arrivedMs) || this.#wasApplied(command)) return;
     throw this.#wait.reject(1, timeoutMs, arrivedMs);
@@ -337,7 +340,7 @@ export class Executor {
     this.#queuesMax = 2 * this.#queueCount + IDLE_QUEUES;
   }
 
-  #enqueue(queue: Queue, work: Command | Task, arrival: ArrivalContext, position: number): void {
+  #enqueue(queue: Queue, work: Command | Task, arrival: BatchArrival, position: number): void {
     const pending = {
       work,
       arrival,
@@ -386,7 +389,7 @@ export class Executor {
     this.#isScheduled = false;
     try {
       this.#replica.checkReadable();
-      checkMayStillRun("command", this.#replica.machine);
+      checkCanStillRunInShardState("command", this.#replica.machine);
       if (!this.#election.check())
         throw new OpError("DL_ERR_SHARD_NOT_READY", "a new term has begun, and this replica must catch up first");
     } catch (error) {
@@ -485,7 +488,7 @@ export class Executor {
    */
   #runQueue(queue: Queue, now: number, endMs: number): Group | undefined {
     const { machine, env, budgets } = this.#replica;
-    const batch = new CommandBatch(machine, queue, now, budgets);
+    const batch = new OutcomeBuilder(machine, queue, now, budgets);
     let calls: readonly Pending[] = EMPTY_LIST;
     let taken = 0;
     for (const pending of queue.waiting) {
@@ -549,7 +552,7 @@ export class Executor {
    * True if the command or task must wait because its object has expired. The task scheduler has already checked all
    * tasks, but an object may expire between that check and the run of its message.
    */
-  #hasExpiredFor(work: Command | Task, { stored, now }: CommandBatch): boolean {
+  #hasExpiredFor(work: Command | Task, { stored, now }: OutcomeBuilder): boolean {
     const { expiry } = this.#parts;
     return "call" in work
       ? expiry.blocks("command", stored, now, work.call.origin)
@@ -572,7 +575,7 @@ export class Executor {
    * Returns the stored answer of a call that has already run, or an error if the call must not run. Returns undefined
    * if the call may run.
    */
-  #knownResult(command: Command, { machine, now, stored }: CommandBatch): ObjectAnswer | OpError | undefined {
+  #knownResult(command: Command, { machine, now, stored }: OutcomeBuilder): ObjectAnswer | OpError | undefined {
     const known = storedAnswerOrError(machine.answers, command, command.method.what, now);
     if (known !== undefined) return known;
     // Use the current definition. The commands of a batch share one state, so they must not run two versions of the
@@ -601,7 +604,7 @@ export class Executor {
     }
   }
 
-  #isGone(task: Task, batch: CommandBatch): boolean {
+  #isGone(task: Task, batch: OutcomeBuilder): boolean {
     return !batch.machine.tasks.all.has(task.id) || batch.cancels(task);
   }
 
@@ -617,10 +620,13 @@ export class Executor {
     // Propose an empty entry to advance the shard's time. Stored answers expire only through an entry, and if all
     // commands are refused, the next entry may not come for a long time.
     if (this.#proposed.length === 0 && now - answers.timeMs > ANSWERS_SWEEP_MS / 10) this.#propose([], now);
-    return new OpError("DL_ERR_SYSTEM_BUSY", `${shortage}${heapHint(budgets, "answers")} (shard ${call.shardId})`);
+    return new OpError(
+      "DL_ERR_SYSTEM_BUSY",
+      `${shortage}${heapLimitErrorSuffixOf(budgets, "answers")} (shard ${call.shardId})`,
+    );
   }
 
-  #runCommand({ call, id, method, binding }: Command, batch: CommandBatch, pending: Pending): Answer | undefined {
+  #runCommand({ call, id, method, binding }: Command, batch: OutcomeBuilder, pending: Pending): Answer | undefined {
     // The call comes from an effect whose object has since been removed. This answer is not stored, so that a later
     // object with the same key can use the same idempotency key.
     if (call.origin !== undefined && call.origin.incarnation !== batch.incarnation) return REMOVED;
@@ -637,7 +643,7 @@ export class Executor {
   }
 
   readonly #sendBlockReason = (message: Envelope): string | undefined =>
-    this.#courier.blockReason(message, SenderKind.Caller);
+    this.#courier.blockReason(message, MessageSenderKind.Caller);
 
   readonly #untilSpace: BackpressureCheck = () =>
     this.#replica.capacity.accepts() === "all" ? undefined : this.#replica.capacity.refuse().message;
@@ -646,7 +652,7 @@ export class Executor {
     this.#replica.capacity.accepts() === "nothing" ? this.#replica.capacity.refuse().message : undefined;
 
   /** Runs a task, and returns its answer, or undefined if the task must wait for capacity. */
-  #runTask(task: Task, batch: CommandBatch): Answer | undefined {
+  #runTask(task: Task, batch: OutcomeBuilder): Answer | undefined {
     const untilSpace = this.#accepts === "all" ? undefined : this.#untilSpace;
     const ended = this.#accepts === "nothing" ? this.#untilAccepted : runTask(task, batch, this.#parts, untilSpace);
     if (typeof ended !== "function") return ended;
@@ -665,7 +671,7 @@ export class Executor {
     for (const { calls } of groups) {
       for (const { arrival, runMs } of calls) {
         endMs = Math.max(endMs, arrival.deadlineMs);
-        hasBlocked ||= runMs >= SLOW_RUN_MS;
+        hasBlocked ||= runMs >= SLOW_CALL_RUN_TIME_MS;
       }
     }
     const settled = (result: RequestResult): void => {
@@ -771,7 +777,7 @@ export class Executor {
     const outcome = answer === undefined ? "rejected" : "unknown";
     if (!open) return;
     const isSetAside = "call" in work && this.#setAside.get(objectIdOf(work.call))?.has(pending) === true;
-    const what = "call" in work ? (isSetAside ? expiredWaitMessage(work.call) : work.method.what) : work.type;
+    const what = "call" in work ? (isSetAside ? expiredObjectWaitReason(work.call) : work.method.what) : work.type;
     this.#settle(pending, new OpError(code, what, { outcome }));
   }
 

@@ -13,7 +13,11 @@
 import type { ErrorHandler, ErrorSource } from "../../../shared/env/error-tracker.js";
 import { errorDetailOf, errorText, isOpError } from "../../../shared/errors.js";
 import type { Message } from "../../../shared/objects/message.js";
-import { type EncodedFailure, FAILED_CALLS_KEPT, type FailureDetails } from "../../../shared/objects/operations.js";
+import {
+  type EncodedFailure,
+  FAILED_CALLS_PER_HOST_MAX,
+  type FailureDetails,
+} from "../../../shared/objects/operations.js";
 import { describeThrown, stackOf, truncateText } from "../../../shared/text/thrown.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { GivenUpEffect } from "../state/given-up.js";
@@ -41,7 +45,7 @@ const RUN_URL = new URL("./application.js", import.meta.url).href;
 const ATTEMPT_URL = new URL("../effects/attempt.js", import.meta.url).href;
 
 /** Identifies the call or task whose application code has failed: its object, its method and its caller. */
-export interface FailedRun extends Message {
+export interface FailedMethodRef extends Message {
   readonly caller?: string | undefined;
 }
 
@@ -83,7 +87,7 @@ export class FailureRecorder {
   }
 
   /** Keeps a failed run in this host's list of recent failures. The error of a call is also passed to `onError`. */
-  remember(shardId: ShardId, run: FailedRun, answer: Answer, timeMs: number): void {
+  remember(shardId: ShardId, run: FailedMethodRef, answer: Answer, timeMs: number): void {
     const { code, thrown } = answer;
     const { type, key, name, caller } = run;
     // A copy, because the arguments may be a view of a large network buffer.
@@ -92,14 +96,14 @@ export class FailureRecorder {
     const kind = "dueMs" in run ? (name === ALARM_TASK_NAME ? "alarm" : ofTask) : "call";
     const details = { timeMs, hostId: this.#hostId, text: thrown?.text ?? "", stack: thrown?.stack ?? "" };
     this.#recent.push({ kind, shardId, type, key, name: taskDisplayName(name), args, caller, error: code, ...details });
-    if (this.#recent.length > FAILED_CALLS_KEPT) this.#recent.shift();
+    if (this.#recent.length > FAILED_CALLS_PER_HOST_MAX) this.#recent.shift();
     if (kind === "call") this.track(answer, { kind, type, key, name });
   }
 
   rememberGivenUp(shardId: ShardId, effect: Omit<GivenUpEffect, "number">): void {
     const args = effect.args.length <= CALL_ARGUMENTS_BYTES ? effect.args : undefined;
-    this.#givenUp.push({ ...failureOfGivenUp(shardId, effect), args });
-    if (this.#givenUp.length > FAILED_CALLS_KEPT) this.#givenUp.shift();
+    this.#givenUp.push({ ...failureOfGivenUpEffect(shardId, effect), args });
+    if (this.#givenUp.length > FAILED_CALLS_PER_HOST_MAX) this.#givenUp.shift();
   }
 
   /**
@@ -112,16 +116,27 @@ export class FailureRecorder {
 }
 
 /** Converts an effect that has failed permanently to the form in which operators see failures. */
-export function failureOfGivenUp(shardId: ShardId, effect: Omit<GivenUpEffect, "number">): EncodedFailure {
+export function failureOfGivenUpEffect(shardId: ShardId, effect: Omit<GivenUpEffect, "number">): EncodedFailure {
   const { type, key, name, args, label: id, attempts: failures, reason, error } = effect;
-  return { kind: "effect", shardId, type, key, name, args, id, ...readTaskError(error), failures, givenUp: reason };
+  return {
+    kind: "effect",
+    shardId,
+    type,
+    key,
+    name,
+    args,
+    id,
+    ...parseStoredTaskError(error),
+    failures,
+    givenUp: reason,
+  };
 }
 
 /**
  * Splits the error text that is stored with a task into two parts: the error as a caller would see it, and the details
  * for operators, if there are any.
  */
-export function readTaskError(stored: string): { readonly error: string } & Partial<FailureDetails> {
+export function parseStoredTaskError(stored: string): { readonly error: string } & Partial<FailureDetails> {
   const at = stored.lastIndexOf(SEPARATOR);
   const [timeMs, hostId, text, stack] = at < 0 ? [] : listOf(stored.slice(at + 1));
   if (
@@ -149,7 +164,7 @@ function listOf(json: string): readonly unknown[] {
  * That error is also raised for a value that cannot be stored. Such a value is not an argument, so the full message
  * would mislead.
  */
-export function ownErrorMessageOf(error: unknown): string {
+export function drumlineErrorMessageOf(error: unknown): string {
   return (isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT" && errorDetailOf(error)) || errorText(error);
 }
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { OpError } from "../../../shared/errors.js";
-import { SMALL_WRITE_BYTES, UNLIMITED_CAPACITY } from "../../../shared/types/capacity.js";
+import { SMALL_WRITE_BYTES_MAX, UNLIMITED_WRITE_ADMISSION } from "../../../shared/types/capacity.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { defineObject } from "../../objects.js";
 import { commitEntry, type ReplicaPort } from "./replica-port.js";
@@ -47,8 +47,11 @@ test("commands wait for capacity among the writes in flight, in their order and 
 test("a large entry of another kind is refused while there is no capacity, and a small one passes", async () => {
   const propose: ReplicaPort["propose"] = (_entry, _timeoutMs, settled) =>
     settled({ code: "completed", index: 1, result: { value: 0 } });
-  const replica = { capacity: { ...UNLIMITED_CAPACITY, hasRoom: () => false }, propose } as unknown as ReplicaPort;
-  await commitEntry(replica, new Uint8Array(SMALL_WRITE_BYTES));
+  const replica = {
+    capacity: { ...UNLIMITED_WRITE_ADMISSION, hasRoom: () => false },
+    propose,
+  } as unknown as ReplicaPort;
+  await commitEntry(replica, new Uint8Array(SMALL_WRITE_BYTES_MAX));
   const busy = { code: "DL_ERR_SYSTEM_BUSY", outcome: "rejected" };
-  await assert.rejects(commitEntry(replica, new Uint8Array(SMALL_WRITE_BYTES + 1)), busy);
+  await assert.rejects(commitEntry(replica, new Uint8Array(SMALL_WRITE_BYTES_MAX + 1)), busy);
 });

@@ -12,8 +12,8 @@ import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import { SplitShards } from "../../../test/kit/split-shards.js";
-import { messagesEntry } from "../state/entry.js";
-import { plainMessage } from "../state/task.js";
+import { encodeIncomingMessagesEntry } from "../state/entry.js";
+import { createPlainMessage } from "../state/task.js";
 import { ACTIVITY_VERDICTS, type ActivityKind, type ActivityVerdict, type BlockingCondition } from "./gate.js";
 
 const ITEM = { type: "item", key: "a" };
@@ -128,8 +128,8 @@ const PROBES: Partial<Record<ActivityKind, Probe>> = {
 };
 
 function delivery(fromShardId: number): Uint8Array {
-  const message = plainMessage({ type: "item", key: "b", name: "create", args: NO_ARGUMENTS });
-  return messagesEntry(fromShardId, [{ ...message, number: 1 }]);
+  const message = createPlainMessage({ type: "item", key: "b", name: "create", args: NO_ARGUMENTS });
+  return encodeIncomingMessagesEntry(fromShardId, [{ ...message, number: 1 }]);
 }
 
 /** Each puts its obstacle in the way, and resolves to the function that removes it. */

@@ -11,11 +11,11 @@
 import { OpError } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import type { ObjectName } from "../state/expiry.js";
-import type { ShardMachine } from "../state/machine.js";
-import { type ShardState, shardStateOf } from "../state/shard-state.js";
+import type { BaseObjectMachine } from "../state/machine.js";
+import { type ShardLifecycleState, shardLifecycleStateOf } from "../state/shard-state.js";
 import type { StoredObject } from "../state/stored-object.js";
 import { isEffect, TaskKind } from "../state/task.js";
-import { awaitsVersion, isMessage, qualifiedMethodName, type Task } from "../state/task-store.js";
+import { isAwaitingTypeVersion, isMessageAskOrReply, qualifiedMethodName, type Task } from "../state/task-store.js";
 import { type ReplicaPort, shardFrozenError, shardWasSplitError } from "./replica-port.js";
 
 /**
@@ -25,7 +25,7 @@ import { type ReplicaPort, shardFrozenError, shardWasSplitError } from "./replic
  *   as after a rollback.
  * - full: the host has no space for more data. Commands and tasks that add nothing still run (deletions.ts).
  */
-export type BlockingCondition = Exclude<ShardState, "open"> | "expired" | "tooNew" | "full";
+export type BlockingCondition = Exclude<ShardLifecycleState, "open"> | "expired" | "tooNew" | "full";
 
 /**
  * What happens to an activity. "forwarded": after a split, the activity runs on the child shard that owns the object's
@@ -77,11 +77,11 @@ export const ACTIVITY_VERDICTS = {
 /** A kind of request or task, which is a row of `ACTIVITY_VERDICTS`. */
 export type ActivityKind = keyof typeof ACTIVITY_VERDICTS;
 
-type Shard = Pick<ShardMachine, "received" | "split">;
+type Shard = Pick<BaseObjectMachine, "received" | "split">;
 
 /** Says whether this activity may run, given whether the shard is open, paused, frozen or retired. */
 export function activityVerdictOf(work: ActivityKind, shard: Shard): ActivityVerdict {
-  const state = shardStateOf(shard);
+  const state = shardLifecycleStateOf(shard);
   return state === "open" ? "runs" : ACTIVITY_VERDICTS[work][state];
 }
 
@@ -89,7 +89,7 @@ export function activityVerdictOf(work: ActivityKind, shard: Shard): ActivityVer
  * True if the shard's state lets this activity run now. The shard is open, paused (after a restore), frozen (during a
  * split) or retired (after a split).
  */
-export function mayRun(work: ActivityKind, shard: Shard): boolean {
+export function canRunInShardState(work: ActivityKind, shard: Shard): boolean {
   return activityVerdictOf(work, shard) === "runs";
 }
 
@@ -97,15 +97,15 @@ export function mayRun(work: ActivityKind, shard: Shard): boolean {
  * Returns the error for a request that a shard refuses because it is being split (frozen) or was split (retired). Only
  * the error of a frozen shard is retryable.
  */
-export function splitRefusalError({ shardId, machine }: Pick<ReplicaPort, "shardId" | "machine">): OpError {
-  return shardStateOf(machine) === "retired" ? shardWasSplitError(shardId) : shardFrozenError();
+export function frozenOrRetiredShardError({ shardId, machine }: Pick<ReplicaPort, "shardId" | "machine">): OpError {
+  return shardLifecycleStateOf(machine) === "retired" ? shardWasSplitError(shardId) : shardFrozenError();
 }
 
 /**
  * Checks the gate again after an activity has waited for something else. Throws if a split has frozen the shard since.
  */
-export function checkMayStillRun(work: ActivityKind, shard: Shard): void {
-  if (!mayRun(work, shard)) throw shardFrozenError();
+export function checkCanStillRunInShardState(work: ActivityKind, shard: Shard): void {
+  if (!canRunInShardState(work, shard)) throw shardFrozenError();
 }
 
 /** True if this condition keeps the activity from running normally. */
@@ -115,14 +115,14 @@ export function conditionBlocks(obstacle: BlockingCondition, work: ActivityKind)
 
 /** Returns the row of `ACTIVITY_VERDICTS` that decides whether this task may run. */
 export function activityOfTask(task: Task): ActivityKind {
-  if (isMessage(task)) return "message";
+  if (isMessageAskOrReply(task)) return "message";
   if (task.kind === TaskKind.Expiry) return "expiry";
   if (task.kind === TaskKind.Result) return "result";
   return isEffect(task) ? "effect" : "timer";
 }
 
 /** Returns the message that explains why a call or message waits for an expired object. */
-export function expiredWaitMessage({ type, key }: ObjectName): string {
+export function expiredObjectWaitReason({ type, key }: ObjectName): string {
   return `${type} ${JSON.stringify(key)} has expired, and its overdue timers and their effects run first, once no import holds them back`;
 }
 
@@ -160,7 +160,7 @@ export function checkObjectNotTooNew(
  * is not retried periodically, so messages keep their order. It runs immediately on a host that has the version.
  */
 export function taskTooNewReason(
-  { definitions }: Pick<ShardMachine, "definitions">,
+  { definitions }: Pick<BaseObjectMachine, "definitions">,
   task: Task,
   stored: StoredObject | undefined,
 ): string | undefined {
@@ -174,7 +174,7 @@ export function taskTooNewReason(
 }
 
 /** True if the task has been waiting for a newer version of its object type, and this host has that version. */
-export function isAwaitedVersionAvailable(machine: ShardMachine, task: Task): boolean {
-  if (!awaitsVersion(task) || !machine.definitions.has(task.type)) return false;
+export function isAwaitedVersionAvailable(machine: BaseObjectMachine, task: Task): boolean {
+  if (!isAwaitingTypeVersion(task) || !machine.definitions.has(task.type)) return false;
   return taskTooNewReason(machine, task, machine.find(task.type, task.key)) === undefined;
 }

@@ -5,10 +5,10 @@ import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { defineObject } from "../../../shared/objects/define.js";
 import { MEMORY_USE } from "../../../shared/types/heap.js";
-import type { ShardBudget } from "../../../shared/types/object-reports.js";
+import type { ShardBudgetName } from "../../../shared/types/object-reports.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { longTest } from "../../../test/kit/volume.js";
-import { readTaskError } from "./failures.js";
+import { parseStoredTaskError } from "./failures.js";
 import { HeapBudgets, heapBytesOf } from "./heap-budgets.js";
 
 const MIB = 1024 * 1024;
@@ -55,7 +55,7 @@ function open(heapBytes: number) {
     return { cancel() {} };
   };
   shards.heapBudgets = new HeapBudgets({ limitBytes: () => heapBytes, onCollected }, shards.env.timers);
-  const used = (kind: ShardBudget) => SHARDS.reduce((sum, id) => sum + heapBytesOf(shards.machine(id), kind), 0);
+  const used = (kind: ShardBudgetName) => SHARDS.reduce((sum, id) => sum + heapBytesOf(shards.machine(id), kind), 0);
   /** Repeats the call until it is refused. */
   const flood = async (call: (n: number) => Promise<unknown>): Promise<string> => {
     for (let n = 0; n < 20_000; n++) {
@@ -104,7 +104,7 @@ longTest("effects that fill the host and then fail keep short errors, and others
   while (tasks().some(({ error }) => !/xxx|fetch/.test(error))) await shards.world.run(500);
   assert.ok(used("effects") < 1.25 * before, `${used("effects")}, ${before} before`);
   const innocent = tasks().find(({ key }) => key === "1-innocent");
-  assert.match(readTaskError(innocent?.error ?? "").text ?? "", /ECONNREFUSED/);
+  assert.match(parseStoredTaskError(innocent?.error ?? "").text ?? "", /ECONNREFUSED/);
   shards.machine(1).close();
 });
 
@@ -174,7 +174,7 @@ longTest("a budget counts what its items take of the real heap", async (t) => {
         await host.shards.world.until(Promise.all(Array.from({ length: 100 }, (_, at) => fill(host, n + at))));
       await host.shards.world.run(2_000);
       collect();
-      sizes.push([process.memoryUsage().heapUsed, host.used(kind.split(" ")[0] as ShardBudget)]);
+      sizes.push([process.memoryUsage().heapUsed, host.used(kind.split(" ")[0] as ShardBudgetName)]);
     }
     const [real = 0, counted = 0] = [0, 1].map((at) => ((sizes[1]?.[at] ?? 0) - (sizes[0]?.[at] ?? 0)) / ITEMS);
     assert.ok(real < 1.25 * counted && counted < 2 * real, `${kind}: ${real} bytes each, counted as ${counted}`);

@@ -11,13 +11,13 @@
 import type { Heap, TimerHandle, Timers } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { HEAP_USE_THRESHOLDS, type MemoryReportingStateMachine, objectCacheOf } from "../../../shared/types/heap.js";
-import type { ShardBudget } from "../../../shared/types/object-reports.js";
-import type { ShardMachine } from "../state/machine.js";
+import type { ShardBudgetName } from "../../../shared/types/object-reports.js";
+import type { BaseObjectMachine } from "../state/machine.js";
 
 /** A shard's whole outbox may be this many times as large as its budget for one destination shard. */
-export const OUTBOX_BUDGET_FACTOR = 4;
+export const OUTBOX_TO_DESTINATION_BUDGET_RATIO = 4;
 
-type Holder = Pick<ShardMachine, "tasks" | "outbox" | "answers"> & MemoryReportingStateMachine;
+type Holder = Pick<BaseObjectMachine, "tasks" | "outbox" | "answers"> & MemoryReportingStateMachine;
 
 interface Kind {
   /** The budget of a shard whose host has enough free heap. */
@@ -42,7 +42,7 @@ const EFFECT_USER_BYTES = 600;
 const MESSAGE_EXTRA_BYTES = 300;
 const CLIENT_EXTRA_BYTES = 400;
 
-const KINDS: Readonly<Record<ShardBudget, Kind>> = {
+const KINDS: Readonly<Record<ShardBudgetName, Kind>> = {
   answers: {
     bytesMax: LIMITS.objectAnswersBytesMax,
     share: 1 / 4,
@@ -56,7 +56,7 @@ const KINDS: Readonly<Record<ShardBudget, Kind>> = {
     extraBytes: ({ tasks }) => (tasks.messages - tasks.parked) * MESSAGE_EXTRA_BYTES,
   },
   outbox: {
-    bytesMax: OUTBOX_BUDGET_FACTOR * LIMITS.objectMessagesBytesMax,
+    bytesMax: OUTBOX_TO_DESTINATION_BUDGET_RATIO * LIMITS.objectMessagesBytesMax,
     share: 1 / 4,
     bytes: ({ outbox }) => outbox.bytes,
     extraBytes: ({ outbox }) => outbox.all.size * MESSAGE_EXTRA_BYTES,
@@ -95,16 +95,16 @@ const PROPOSED_FACTOR = 3;
 const SUMS_MS = 20;
 
 /** Returns the heap bytes that this state machine uses for one kind of data, such as stored answers or effects. */
-export function heapBytesOf(machine: Holder, kind: ShardBudget): number {
+export function heapBytesOf(machine: Holder, kind: ShardBudgetName): number {
   return KINDS[kind].bytes(machine) + KINDS[kind].extraBytes(machine);
 }
 
-/** One shard's memory budgets. For each kind of data (`ShardBudget`), a budget limits how much the shard keeps. */
+/** One shard's memory budgets. For each kind of data (`ShardBudgetName`), a budget limits how much the shard keeps. */
 export interface ShardMemoryBudgets {
   /** The shard's current budget for this kind, in the shard's counted bytes, which exclude heap overhead. */
-  bytesMax(kind: ShardBudget): number;
+  bytesMax(kind: ShardBudgetName): number;
   /** The fraction of the host's budget for this kind that is in use; 0 if this shard uses none of it. */
-  hostFullness(kind: ShardBudget): number;
+  hostFullness(kind: ShardBudgetName): number;
   /** Size of the effects that commands have started, and that are not applied yet. */
   readonly proposedBytes: number;
   /** Adds to `proposedBytes`. A negative `bytes` releases that many bytes. */
@@ -112,7 +112,7 @@ export interface ShardMemoryBudgets {
 }
 
 /** Constant budgets, for a host whose heap size is not known, as in a simulation. */
-export const FIXED_BUDGETS: ShardMemoryBudgets = {
+export const FIXED_SHARD_MEMORY_BUDGETS: ShardMemoryBudgets = {
   bytesMax: (kind) => KINDS[kind].bytesMax,
   hostFullness: () => 0,
   proposedBytes: 0,
@@ -120,11 +120,11 @@ export const FIXED_BUDGETS: ShardMemoryBudgets = {
 };
 
 /** Returns a hint to append to an overload error if the host's heap has lowered the budget, and otherwise "". */
-export function heapHint(budgets: ShardMemoryBudgets, kind: ShardBudget): string {
+export function heapLimitErrorSuffixOf(budgets: ShardMemoryBudgets, kind: ShardBudgetName): string {
   return budgets.bytesMax(kind) < KINDS[kind].bytesMax ? " for the heap of this host (--max-old-space-size)" : "";
 }
 
-type Sums = Record<ShardBudget, number>;
+type Sums = Record<ShardBudgetName, number>;
 
 /** Divides a host's free heap into the budgets of its shards for stored answers, messages and effects. */
 export class HeapBudgets {
@@ -152,7 +152,7 @@ export class HeapBudgets {
       const neededBytes = liveBytes - this.#cacheBytes();
       // The heap that everything else needs is the total minus this kind's bytes. Clamp it at 0, because counted bytes
       // may lie outside the heap, as large arguments do.
-      const available = (kind: ShardBudget): number => usable - Math.max(0, neededBytes - this.#sum(kind));
+      const available = (kind: ShardBudgetName): number => usable - Math.max(0, neededBytes - this.#sum(kind));
       Object.assign(this.#availableBytes, byKind(available));
     });
   }
@@ -161,8 +161,8 @@ export class HeapBudgets {
   add(machine: Holder): ShardMemoryBudgets {
     this.#machines.add(machine);
     const budgets = {
-      bytesMax: (kind: ShardBudget) => this.#bytesMax(kind, KINDS[kind].bytes(machine) + proposed(kind)),
-      hostFullness: (kind: ShardBudget) =>
+      bytesMax: (kind: ShardBudgetName) => this.#bytesMax(kind, KINDS[kind].bytes(machine) + proposed(kind)),
+      hostFullness: (kind: ShardBudgetName) =>
         KINDS[kind].bytes(machine) + proposed(kind) === 0 ? 0 : this.#used(kind) / this.#hostBytesMax(kind),
       proposedBytes: 0,
       propose: (bytes: number) => {
@@ -173,7 +173,7 @@ export class HeapBudgets {
         if (bytes < 0 && this.#sums !== undefined) this.#sums.effects -= PROPOSED_FACTOR * bytes;
       },
     };
-    const proposed = (kind: ShardBudget): number => (kind === "effects" ? budgets.proposedBytes : 0);
+    const proposed = (kind: ShardBudgetName): number => (kind === "effects" ? budgets.proposedBytes : 0);
     return budgets;
   }
 
@@ -185,7 +185,7 @@ export class HeapBudgets {
     this.#collections.cancel();
   }
 
-  #bytesMax(kind: ShardBudget, ownBytes: number): number {
+  #bytesMax(kind: ShardBudgetName, ownBytes: number): number {
     const hostBytesMax = this.#hostBytesMax(kind);
     const used = this.#used(kind);
     const least = (EVEN_SHARE_MIN * hostBytesMax) / Math.max(1, this.#machines.size);
@@ -194,11 +194,11 @@ export class HeapBudgets {
     return Math.min(KINDS[kind].bytesMax, Math.max(least, bytes));
   }
 
-  #hostBytesMax(kind: ShardBudget): number {
+  #hostBytesMax(kind: ShardBudgetName): number {
     return Math.max(SHARE_MIN * this.#limitBytes, KINDS[kind].share * this.#availableBytes[kind]);
   }
 
-  #used(kind: ShardBudget): number {
+  #used(kind: ShardBudgetName): number {
     if (this.#sums === undefined) {
       this.#sums = byKind((each) => this.#sum(each));
       this.#timers.after(SUMS_MS, () => {
@@ -213,14 +213,14 @@ export class HeapBudgets {
     return [...caches].reduce((sum, cache) => sum + (cache?.bytes ?? 0), 0);
   }
 
-  #sum(kind: ShardBudget): number {
+  #sum(kind: ShardBudgetName): number {
     let bytes = 0;
     for (const machine of this.#machines) bytes += heapBytesOf(machine, kind);
     return bytes;
   }
 }
 
-function byKind(of: (kind: ShardBudget) => number): Sums {
+function byKind(of: (kind: ShardBudgetName) => number): Sums {
   return {
     answers: of("answers"),
     inbox: of("inbox"),

@@ -10,10 +10,15 @@ import { checkStateMachine } from "../../testing.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { TestObjects } from "../../testkit/test-objects.js";
 import { objectApp } from "../app.js";
-import { type DataChanges, legacyIndexBuildEntry, stageRowsEntry, sweepRowsEntry } from "../state/data-changes.js";
-import { featureLevelEntry } from "../state/entry.js";
+import {
+  type CollectionAndIndexChanges,
+  encodeLegacyIndexBuildEntry,
+  encodeStageRowsEntry,
+  encodeSweepRowsEntry,
+} from "../state/data-changes.js";
+import { encodeFeatureLevelEntry } from "../state/entry.js";
 import { ObjectMachine } from "../state/machine.js";
-import { encodeOutcomesEntry, StateChange } from "../state/outcome.js";
+import { encodeOutcomesEntry, StateChangeKind } from "../state/outcome.js";
 
 interface State {
   n: number;
@@ -176,8 +181,13 @@ test("find merges the pages of several shards", async () => {
   );
 });
 
-function outcome(key: string, revision: number, version: number, data?: Partial<DataChanges>): Uint8Array {
-  const effect = { stateChange: StateChange.Whole, size: 2, bytes: [encodeValue({}, "state")], alarmMs: undefined };
+function outcome(
+  key: string,
+  revision: number,
+  version: number,
+  data?: Partial<CollectionAndIndexChanges>,
+): Uint8Array {
+  const effect = { stateChange: StateChangeKind.Whole, size: 2, bytes: [encodeValue({}, "state")], alarmMs: undefined };
   const changes = data && { isReset: false, collections: [], indexed: undefined, ...data };
   return encodeOutcomesEntry(1, [
     { type: "t", key, revision, version, calls: [], tasks: [], sent: [], data: changes, ...effect },
@@ -187,21 +197,21 @@ function outcome(key: string, revision: number, version: number, data?: Partial<
 const DECLARED = { type: "t", version: 2, names: ["i"] };
 const ROWS = [["sk", "\u0001"] as const];
 const ENTRIES = [
-  featureLevelEntry(3),
+  encodeFeatureLevelEntry(3),
   outcome("a", 0, 1),
   outcome("b", 0, 1),
-  legacyIndexBuildEntry({ ...DECLARED, id: 0, from: "", next: "", objects: [] }),
-  stageRowsEntry({ timeMs: 5, id: "s", part: 0, rows: ROWS }),
+  encodeLegacyIndexBuildEntry({ ...DECLARED, id: 0, from: "", next: "", objects: [] }),
+  encodeStageRowsEntry({ timeMs: 5, id: "s", part: 0, rows: ROWS }),
   outcome("a", 2, 2, {
     indexed: { ...DECLARED, values: ["snew\u0000"] },
     collections: [{ name: "c", isCleared: true, last: 4, staged: { id: "s", parts: 1 }, rows: [["sl", "\u0002"]] }],
   }),
-  legacyIndexBuildEntry({
+  encodeLegacyIndexBuildEntry({
     ...DECLARED,
     ...{ id: 1, from: "", next: "" },
     objects: [2, 3].map((revision, at) => ({ key: "ab"[at] ?? "", revision, error: "", values: ["sold\u0000"] })),
   }),
-  sweepRowsEntry(["s"]),
+  encodeSweepRowsEntry(["s"]),
 ];
 
 /** The last five entries, and the snapshot. What is stored must stay readable: change these only with a new version. */
@@ -238,7 +248,7 @@ test("damaged entries of collections and indexes never stop a replica, and leave
   for (let round = 0; round < 150; round++) {
     const damage = (cmd: Uint8Array) =>
       cmd.map((byte, at) => (at > 1 && random.int(50) === 0 ? random.int(256) : byte));
-    const entries = [featureLevelEntry(3), ...ENTRIES.slice(1).map((cmd) => damage(new Uint8Array(cmd)))];
+    const entries = [encodeFeatureLevelEntry(3), ...ENTRIES.slice(1).map((cmd) => damage(new Uint8Array(cmd)))];
     assert.deepEqual(await checkStateMachine(objectApp("t", []), entries), [], `round ${round}`);
   }
 });

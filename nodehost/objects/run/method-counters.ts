@@ -3,21 +3,21 @@
  * through here, so a run costs two lookups and three additions, and allocates nothing.
  */
 import {
-  DURATION_BOUNDS_MS,
   emptyRunCounts,
   type HotKey,
+  RUN_DURATION_BUCKET_BOUNDS_MS,
   type RunCounts,
 } from "../../../shared/types/object-reports.js";
 
 /** Runs of one method, with the sum of their durations. */
-export interface TimedRuns extends RunCounts {
+export interface TimedRunCounts extends RunCounts {
   sumMs: number;
 }
 
 /** The runs of a replica since the last `take`. */
 export interface MethodRunCounts {
   /** The counts by object type and method name. */
-  readonly runs: ReadonlyMap<string, ReadonlyMap<string, TimedRuns>>;
+  readonly runs: ReadonlyMap<string, ReadonlyMap<string, TimedRunCounts>>;
   readonly hotKeys: readonly HotKey[];
 }
 
@@ -28,14 +28,14 @@ export interface MethodRunCounts {
 const COUNTED_KEYS = 64;
 
 /** Returns zeroed counts. */
-export function emptyTimedRuns(): TimedRuns {
+export function emptyTimedRunCounts(): TimedRunCounts {
   const { outcomes, durations } = emptyRunCounts();
   return { outcomes, durations, sumMs: 0 };
 }
 
 /** Counts the runs of one replica's methods by outcome and duration, until the host takes the counts. */
 export class MethodCounters {
-  #runs = new Map<string, Map<string, TimedRuns>>();
+  #runs = new Map<string, Map<string, TimedRunCounts>>();
   /** The run counts of the busiest objects, by type and key. Undefined unless the option `showKeys` is set. */
   readonly #keys: Map<string, { readonly type: string; readonly key: string; runs: number }> | undefined;
 
@@ -43,11 +43,13 @@ export class MethodCounters {
     this.#keys = countsKeys ? new Map() : undefined;
   }
 
-  /** Counts one run that took `ms`. `kind` is an `AnswerKind`, whose values are the positions in `RUN_OUTCOMES`. */
+  /**
+   * Counts one run that took `ms`. `kind` is an `AnswerKind`, whose values are the positions in `METHOD_RUN_OUTCOMES`.
+   */
   count({ type, name }: { readonly type: string; readonly name: string }, key: string, kind: number, ms: number): void {
     const runs = this.#runs.get(type)?.get(name) ?? this.#begin(type, name);
     let at = 0;
-    while (at < DURATION_BOUNDS_MS.length && ms > (DURATION_BOUNDS_MS[at] ?? 0)) at += 1;
+    while (at < RUN_DURATION_BUCKET_BOUNDS_MS.length && ms > (RUN_DURATION_BUCKET_BOUNDS_MS[at] ?? 0)) at += 1;
     runs.durations[at] = (runs.durations[at] ?? 0) + 1;
     runs.outcomes[kind] = (runs.outcomes[kind] ?? 0) + 1;
     runs.sumMs += ms;
@@ -61,9 +63,9 @@ export class MethodCounters {
     return taken;
   }
 
-  #begin(type: string, name: string): TimedRuns {
-    const runs = emptyTimedRuns();
-    this.#runs.set(type, (this.#runs.get(type) ?? new Map<string, TimedRuns>()).set(name, runs));
+  #begin(type: string, name: string): TimedRunCounts {
+    const runs = emptyTimedRunCounts();
+    this.#runs.set(type, (this.#runs.get(type) ?? new Map<string, TimedRunCounts>()).set(name, runs));
     return runs;
   }
 

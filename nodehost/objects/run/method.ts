@@ -6,23 +6,23 @@ import { type ObjectDefinition, Refusal } from "../../../shared/objects/define.j
 import type { EffectError, Reply } from "../../../shared/objects/definition.js";
 import type { EffectCallMessage } from "../../../shared/objects/message.js";
 import { type ArgumentSchema, checkArguments, WrongArguments } from "../../../shared/objects/schemas.js";
-import { decodeValue, isPlain, type StateContainer } from "../../../shared/objects/value.js";
+import { decodeValue, isPlain, type PlainObjectOrArray } from "../../../shared/objects/value.js";
 import type { ObjectIndexValues } from "../state/data-changes.js";
-import type { ShardMachine } from "../state/machine.js";
+import type { BaseObjectMachine } from "../state/machine.js";
 import type { Answer } from "../state/outcome.js";
-import type { Provenance } from "../state/provenance.js";
+import type { TaskProvenance } from "../state/provenance.js";
 import type { StoredObject } from "../state/stored-object.js";
 import {
   ALARM_TASK_NAME,
-  type Completion,
-  CompletionKind,
   type Effect,
+  type EffectOrAskResult,
+  EffectOrAskResultKind,
   type Envelope,
   TaskKind,
 } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
 import type { Task } from "../state/task-store.js";
-import type { RowDraft } from "./row-draft.js";
+import type { CollectionRowsDraft } from "./row-draft.js";
 
 /**
  * A function that belongs to an object definition and runs on an object: a command, a query, the alarm, or the handler
@@ -55,7 +55,7 @@ export type Invocation =
 
 /** The object on which a method runs, and its shard. */
 export interface MethodTarget {
-  readonly machine: Pick<ShardMachine, "definitions" | "level">;
+  readonly machine: Pick<BaseObjectMachine, "definitions" | "level">;
   readonly now: number;
   /**
    * The object as it is stored. Consecutive commands on one object can share one outcome, and `stored` is the object
@@ -65,15 +65,15 @@ export interface MethodTarget {
   /** The time at which the object has expired. It is set while the overdue timers of the expired object run. */
   readonly expiredMs?: number | undefined;
   /** Returns the object's state. May throw, because it can run the application's `initial` or `migrate`. */
-  state(definition: ObjectDefinition): StateContainer;
+  state(definition: ObjectDefinition): PlainObjectOrArray;
   /** Returns the object's rows, after discarding the uncommitted changes of an earlier run. */
-  rows(): RowDraft;
+  rows(): CollectionRowsDraft;
   /** Says why there is no capacity for effects of this size; undefined if there is. */
   startBlockReason?(effect: Effect, bytes: number, isTask: boolean): string | undefined;
 }
 
 /** The answer of one run, and all that it has changed. */
-export interface RunResult {
+export interface MethodRunResult {
   answer: Answer;
   /** The encoded changes of the state, or undefined if it has not changed. */
   changes: Uint8Array | undefined;
@@ -84,7 +84,7 @@ export interface RunResult {
   removed: boolean;
   /** `null` clears the alarm, and `undefined` leaves the alarm unchanged. */
   alarmMs: number | null | undefined;
-  alarmProvenance: Provenance | undefined;
+  alarmProvenance: TaskProvenance | undefined;
   sent: Envelope[] | undefined;
   /** The size of the run's messages, timers and effects. */
   sentBytes: number;
@@ -148,7 +148,7 @@ export function storedVersionOfTask({ provenance }: Task, stored: StoredObject |
 /**
  * Decodes and validates the arguments that a method gets after its context. Throws WrongArguments or MalformedError.
  */
-export function argumentsOf(invocation: Invocation, { what, kind, schemas }: Method): readonly unknown[] {
+export function decodeAndCheckArguments(invocation: Invocation, { what, kind, schemas }: Method): readonly unknown[] {
   let args = kind === "alarm" ? [] : decodeValue(invocation.args);
   if (!Array.isArray(args)) throw new WrongArguments(`the arguments of ${what} must be an array`);
   if (invocation.kind === TaskKind.Result) return [resultOf(invocation.completion), ...args];
@@ -156,17 +156,17 @@ export function argumentsOf(invocation: Invocation, { what, kind, schemas }: Met
   return schemas === undefined ? (args as unknown[]) : checkArguments(args as unknown[], schemas, what);
 }
 
-function replyOf({ kind, code, value: bytes }: Completion): Reply {
+function replyOf({ kind, code, value: bytes }: EffectOrAskResult): Reply {
   const value = decodeValue(bytes);
-  return kind === CompletionKind.Returned ? { value } : { refusal: code, data: isPlain(value) ? value : {} };
+  return kind === EffectOrAskResultKind.Returned ? { value } : { refusal: code, data: isPlain(value) ? value : {} };
 }
 
 /** The second argument of `done` or `failed`. */
-function resultOf({ kind, code, value: bytes }: Completion): unknown {
+function resultOf({ kind, code, value: bytes }: EffectOrAskResult): unknown {
   const value = decodeValue(bytes);
-  if (kind === CompletionKind.Returned) return value;
+  if (kind === EffectOrAskResultKind.Returned) return value;
   const error: EffectError =
-    kind === CompletionKind.Refused
+    kind === EffectOrAskResultKind.Refused
       ? Object.assign(new Refusal(code, isPlain(value) ? value : {}), { outcome: "rejected" as const })
       : Object.assign(new Error(String(value)), { outcome: "unknown" as const, code, data: {} });
   return error;

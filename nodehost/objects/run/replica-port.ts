@@ -9,26 +9,29 @@ import { OUTCOMES_PER_ENTRY_MAX } from "../../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall, ObjectWatchOptions } from "../../../shared/objects/port.js";
 import type { CallScheduler } from "../../../shared/scheduling/call-slices.js";
 import type { JobDeadline } from "../../../shared/scheduling/shard-queue.js";
-import { inFlightLimitError, type ShardCapacity, SMALL_WRITE_BYTES } from "../../../shared/types/capacity.js";
+import { inFlightLimitError, type ShardWriteAdmission, SMALL_WRITE_BYTES_MAX } from "../../../shared/types/capacity.js";
 import { FEATURE_LEVEL_MAX, versionOfLevel } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { WatchedValue } from "../../../shared/types/watched-value.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { RequestResult } from "../../engine/index.js";
 import type { Result } from "../../rsm/state-machine.js";
-import { featureLevelEntry, LEVEL_3 } from "../state/entry.js";
-import type { ShardMachine } from "../state/machine.js";
-import { FROZEN_SHARD_RESULT } from "../state/split.js";
+import { encodeFeatureLevelEntry, FEATURE_LEVEL_3 } from "../state/entry.js";
+import type { BaseObjectMachine } from "../state/machine.js";
+import { REFUSED_BY_FROZEN_SHARD_RESULT } from "../state/split.js";
 import type { ShardMemoryBudgets } from "./heap-budgets.js";
 
 /** Call options for the requests that a replica makes on its own behalf. The replica retries them after a timeout. */
 export const INTERNAL_REQUEST_OPTIONS: { readonly timeoutMs: number } = { timeoutMs: 2_000 };
 
 /** The default timeout of a call. */
-export const CALL_TIMEOUT_MS = 10_000;
+export const DEFAULT_OBJECT_CALL_TIMEOUT_MS = 10_000;
 
 /** Returns the deadline and the abort signal of a call that arrived at `arrivedMs`. */
-export function jobLimitOf({ timeoutMs = CALL_TIMEOUT_MS, signal }: CallOptions, arrivedMs: number): JobDeadline {
+export function jobDeadlineOf(
+  { timeoutMs = DEFAULT_OBJECT_CALL_TIMEOUT_MS, signal }: CallOptions,
+  arrivedMs: number,
+): JobDeadline {
   return { deadlineMs: arrivedMs + timeoutMs, signal };
 }
 
@@ -53,7 +56,7 @@ export interface ObjectPeers {
 export interface ReplicaPort {
   readonly env: Pick<Env, "now" | "timers" | "logger">;
   readonly shardId: ShardId;
-  readonly machine: ShardMachine;
+  readonly machine: BaseObjectMachine;
   readonly peers: ObjectPeers;
   readonly budgets: ShardMemoryBudgets;
   /** Whole milliseconds since 1970. */
@@ -83,7 +86,7 @@ export interface ReplicaPort {
   lineage(): number;
   /** The name of the shard's keyspace, if the host knows it. */
   keyspace?(): string | undefined;
-  readonly capacity: ShardCapacity;
+  readonly capacity: ShardWriteAdmission;
   /**
    * Proposes an entry, and calls `settled` with the result. Set `onlyDeletes` if the replica accepts only deletions,
    * and the entry is known to add no data.
@@ -110,7 +113,7 @@ export interface ReplicaPort {
   readPoint(options: CallOptions): Promise<unknown>;
   /** Calls `query` once as a linearizable read and again after changes of the state, and yields each new answer. */
   watch(
-    query: (machine: ShardMachine) => Uint8Array,
+    query: (machine: BaseObjectMachine) => Uint8Array,
     options: ObjectWatchOptions,
   ): AsyncIterable<WatchedValue<unknown>>;
 }
@@ -143,7 +146,7 @@ export function shardWasSplitError(shardId: ShardId): OpError {
  */
 export function appliedResultOrError({ result, error }: RequestResult): Result | OpError {
   if (result !== undefined && result.value <= OUTCOMES_PER_ENTRY_MAX) return result;
-  if (result?.value === FROZEN_SHARD_RESULT.value) return shardFrozenError();
+  if (result?.value === REFUSED_BY_FROZEN_SHARD_RESULT.value) return shardFrozenError();
   return error ?? new OpError("DL_ERR_INTERNAL", "the shard found a log entry malformed", { outcome: "unknown" });
 }
 
@@ -156,7 +159,7 @@ export async function commitEntry(
   entry: Uint8Array,
   timeoutMs = INTERNAL_REQUEST_OPTIONS.timeoutMs,
 ): Promise<Result> {
-  if (entry.length > SMALL_WRITE_BYTES && !replica.capacity.hasRoom(entry.length)) throw inFlightLimitError();
+  if (entry.length > SMALL_WRITE_BYTES_MAX && !replica.capacity.hasRoom(entry.length)) throw inFlightLimitError();
   const result = appliedResultOrError(await new Promise((resolve) => replica.propose(entry, timeoutMs, resolve)));
   if (result instanceof OpError) throw result;
   return result;
@@ -174,12 +177,12 @@ export function reachableFeatureLevel(replica: ReplicaPort): number {
 export async function ensureFeatureLevel(
   replica: ReplicaPort,
   { timeoutMs }: CallOptions = {},
-  level = LEVEL_3,
+  level = FEATURE_LEVEL_3,
 ): Promise<void> {
   if (replica.machine.level >= Math.max(level, reachableFeatureLevel(replica))) return;
   if (replica.level() < level) {
     const what = `shard ${replica.shardId} is below feature level ${level}`;
     throw new OpError("DL_ERR_VERSION", `${what}: all hosts and masters need version ${versionOfLevel(level)}`);
   }
-  await commitEntry(replica, featureLevelEntry(reachableFeatureLevel(replica)), timeoutMs);
+  await commitEntry(replica, encodeFeatureLevelEntry(reachableFeatureLevel(replica)), timeoutMs);
 }

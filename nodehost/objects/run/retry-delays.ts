@@ -29,7 +29,7 @@ const NAMED_JITTER = { share: 0.1, maxMs: 60_000 };
 /**
  * Returns an effect's backoff bounds. If the effect sets only one bound, the other bound's default is adjusted to fit.
  */
-export function backoffOf({ retry = {} }: EffectOptions = {}): Backoff {
+export function effectBackoffOf({ retry = {} }: EffectOptions = {}): Backoff {
   const { minMs = Math.min(EFFECT_BACKOFF.minMs, retry.maxMs ?? Number.POSITIVE_INFINITY) } = retry;
   return { minMs, maxMs: retry.maxMs ?? Math.max(EFFECT_BACKOFF.maxMs, minMs) };
 }

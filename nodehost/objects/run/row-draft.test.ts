@@ -5,7 +5,7 @@ import { encodeRowKey } from "../../../shared/objects/order.js";
 import { type KeyRange, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { StoredObject } from "../state/stored-object.js";
-import { RowDraft } from "./row-draft.js";
+import { CollectionRowsDraft } from "./row-draft.js";
 
 const keyOf = (n: number): string => encodeRowKey(n, "key");
 
@@ -33,16 +33,16 @@ function draftOf(size: number) {
     baseVersion: 0,
   };
   const stored = new StoredObject({ type: "t", key: "k", revision: 1, version: 1, size: 0 }, {}, refs);
-  return { draft: new RowDraft(data, stored), rows, work };
+  return { draft: new CollectionRowsDraft(data, stored), rows, work };
 }
 
-function take(draft: RowDraft, range: KeyRange): string {
+function take(draft: CollectionRowsDraft, range: KeyRange): string {
   const [key = assert.fail("no row is left")] = draft.keys("c", range, 1);
   draft.set("c", key, "");
   return key;
 }
 
-const LOOPS: Record<string, (draft: RowDraft, step: number) => unknown> = {
+const LOOPS: Record<string, (draft: CollectionRowsDraft, step: number) => unknown> = {
   "the first row": (draft) => take(draft, {}),
   "the last row": (draft) => take(draft, { reverse: true }),
   "rows from both ends": (draft, step) => take(draft, { reverse: step % 2 === 0 }),

@@ -8,7 +8,13 @@ import { advanceAppendCounter, type KeyRange, successorKey } from "../../../shar
 import { mergeSortedKeys, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
 import type { CollectionChange } from "../state/data-changes.js";
 import type { ShardData } from "../state/shard-data.js";
-import { baseVersionOf, collectionOf, type StoredObject, valueOfRow, versionOfRow } from "../state/stored-object.js";
+import {
+  collectionMetadataOf,
+  fallbackTypeVersionOf,
+  type StoredObject,
+  valueOfRow,
+  versionOfRow,
+} from "../state/stored-object.js";
 import { DeletedKeyRanges } from "../table/key-gaps.js";
 
 /**
@@ -41,18 +47,18 @@ interface Pending {
 }
 
 /** Read access to the collection rows that a shard has stored. */
-export type StoredRows = Pick<ShardData, "row" | "rowKeys">;
+export type StoredRowReader = Pick<ShardData, "row" | "rowKeys">;
 
 /** The collection rows of one object as its commands see them: the stored rows, overlaid with their pending changes. */
-export class RowDraft {
-  readonly #data: StoredRows;
+export class CollectionRowsDraft {
+  readonly #data: StoredRowReader;
   readonly #stored: StoredObject | undefined;
   readonly #pending = new Map<string, Pending>();
   #undo: (() => void)[] = [];
   #bytes = 0;
   #hasSetRows = false;
 
-  constructor(data: StoredRows, stored: StoredObject | undefined) {
+  constructor(data: StoredRowReader, stored: StoredObject | undefined) {
     this.#data = data;
     this.#stored = stored;
   }
@@ -73,7 +79,7 @@ export class RowDraft {
   }
 
   head(name: string): Pick<Pending, "id" | "size" | "last"> {
-    return this.#pending.get(name) ?? collectionOf(this.#stored, name) ?? { id: undefined, size: 0, last: 0 };
+    return this.#pending.get(name) ?? collectionMetadataOf(this.#stored, name) ?? { id: undefined, size: 0, last: 0 };
   }
 
   get(name: string, key: string): string | undefined {
@@ -89,7 +95,7 @@ export class RowDraft {
     const { id } = this.head(name);
     if (id === undefined || this.#stored === undefined || this.#pending.get(name)?.rows.has(key) === true)
       return undefined;
-    return versionOfRow(this.#data.row(id, key) ?? "", baseVersionOf(this.#stored));
+    return versionOfRow(this.#data.row(id, key) ?? "", fallbackTypeVersionOf(this.#stored));
   }
 
   keys(name: string, range: KeyRange, limit: number): string[] {

@@ -7,7 +7,7 @@ import { all } from "../../../test/kit/data-model.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { collection, decodeValue, defineObject, type ObjectRecord } from "../../objects.js";
 import { TestObjects } from "../../testkit/test-objects.js";
-import { readSnapshotInventory, readStoredObjects } from "../admin/backup.js";
+import { readSnapshotInventory, readSnapshotObjects } from "../admin/backup.js";
 
 type Migrate = (value: unknown, from: number, key: string | number) => unknown;
 const noted: Migrate = (value, from, key) => `${value} from ${from} at ${key}`;
@@ -96,7 +96,7 @@ for (const times of [1, 4_000]) {
     async function* payload(): AsyncIterable<Uint8Array> {
       yield* chunks;
     }
-    const stored = (await all(readStoredObjects(payload, await readSnapshotInventory(payload())))).flat();
+    const stored = (await all(readSnapshotObjects(payload, await readSnapshotInventory(payload())))).flat();
     for (const records of [await all(exportShard(operateOf(shards), 1, undefined)), stored]) {
       assert.equal(records.length > 1, times > 1, "a large collection has records of its own");
       const copy = new TestObjects([userOf(4)]);

@@ -4,21 +4,21 @@
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import type { RowKey } from "../../../shared/objects/order.js";
-import { detectThenable } from "../../../shared/objects/schemas.js";
+import { detectThenableAndIgnoreRejection } from "../../../shared/objects/schemas.js";
 import { ValueWriter } from "../../../shared/objects/value.js";
-import { levelNeededMessage } from "../../../shared/types/features.js";
+import { featureLevelNeededMessage } from "../../../shared/types/features.js";
 import { Mistake } from "../state/draft-part.js";
 import type { StoredObject } from "../state/stored-object.js";
 
 /** A decoded row, and the version that wrote it. */
-export interface OlderRow {
+export interface RowToMigrate {
   readonly key: RowKey;
   readonly value: unknown;
   readonly from: number;
 }
 
 /** True if the collection `name` has a `migrate` function for its rows. */
-export function hasMigrate({ collections }: ObjectDefinition, name: string): boolean {
+export function hasCollectionMigration({ collections }: ObjectDefinition, name: string): boolean {
   return collections?.[name]?.migrate !== undefined;
 }
 
@@ -26,7 +26,11 @@ export function hasMigrate({ collections }: ObjectDefinition, name: string): boo
  * Converts a row's value to the format of `definition.version`, and returns it encoded. Errors that the application
  * throws are passed on.
  */
-export function migratedRow(definition: ObjectDefinition, name: string, { key, value, from }: OlderRow): Uint8Array {
+export function migrateAndEncodeRow(
+  definition: ObjectDefinition,
+  name: string,
+  { key, value, from }: RowToMigrate,
+): Uint8Array {
   const row = `row ${JSON.stringify(key)} of ${definition.name}.${name}`;
   if (from > definition.version) {
     throw new Mistake(
@@ -36,7 +40,8 @@ export function migratedRow(definition: ObjectDefinition, name: string, { key, v
   const migrate = from < definition.version ? definition.collections?.[name]?.migrate : undefined;
   const migrated: unknown = migrate === undefined ? value : migrate(value, from, key);
   if (migrated === undefined) throw new Mistake(`migrate returned undefined for ${row}: return the value, or null`);
-  if (detectThenable(migrated)) throw new Mistake(`migrate returned a promise for ${row}, but must be synchronous`);
+  if (detectThenableAndIgnoreRejection(migrated))
+    throw new Mistake(`migrate returned a promise for ${row}, but must be synchronous`);
   const encoding = { exact: true, strict: true, draft: undefined };
   return new ValueWriter(8 * LIMITS.objectRowBytesMax).begin(`the migrated ${row}`, encoding).value(migrated).finish();
 }
@@ -48,7 +53,7 @@ export function migratedRow(definition: ObjectDefinition, name: string, { key, v
  */
 export function checkRowMigrationSupported(stored: StoredObject | undefined, definition: ObjectDefinition): void {
   if (stored === undefined || stored.version === definition.version) return;
-  const head = stored.refs?.collections.find(({ name, size }) => size > 0 && hasMigrate(definition, name));
+  const head = stored.refs?.collections.find(({ name, size }) => size > 0 && hasCollectionMigration(definition, name));
   if (head !== undefined)
-    throw new Mistake(levelNeededMessage(`migrate of ${definition.name}.${head.name}`, "rowVersions"));
+    throw new Mistake(featureLevelNeededMessage(`migrate of ${definition.name}.${head.name}`, "rowVersions"));
 }

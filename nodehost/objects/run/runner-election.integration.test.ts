@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { defineObject, type ObjectDefinition } from "../../../shared/objects/define.js";
 import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import { SimObjects, shardOf } from "../../../test/sim/hosts/sim-objects.js";
-import { versionsEntry } from "../state/entry.js";
+import { encodeVersionAnnouncementEntry } from "../state/entry.js";
 
 const Old = defineObject("counter", {
   initial: () => ({ n: 0 }),
@@ -93,7 +93,9 @@ test("an old replica that was removed during the release does not delay the new 
   const old = cluster.host(2);
   assert.equal(await call("count"), "old 1");
   await world.until(old.syncRequestAddNonVoting(shardId, 4, "gone:1", 0));
-  await world.until(old.syncPropose(old.getNoOPSession(shardId), versionsEntry(4, new Map([["counter", 1]]))));
+  await world.until(
+    old.syncPropose(old.getNoOPSession(shardId), encodeVersionAnnouncementEntry(4, new Map([["counter", 1]]))),
+  );
   await world.until(old.syncRequestDeleteReplica(shardId, 4, 0));
   old.requestLeaderTransfer(shardId, 1);
   await world.until(old.close());

@@ -18,7 +18,7 @@ import { pause } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
-import { featureLevelEntry, type TypeVersions, versionsEntry } from "../state/entry.js";
+import { encodeFeatureLevelEntry, encodeVersionAnnouncementEntry, type TypeVersions } from "../state/entry.js";
 import { isInheritedReplicaId } from "../state/split.js";
 import { BackgroundJob } from "./background-job.js";
 import { typeAndIndexVersionsOf } from "./declarations.js";
@@ -144,7 +144,11 @@ export class RunnerElection {
     const term = this.#replica.leader()?.term ?? -1;
     await this.#replica.readPoint(options);
     if (this.#canRaise())
-      await commitEntry(this.#replica, featureLevelEntry(reachableFeatureLevel(this.#replica)), options.timeoutMs);
+      await commitEntry(
+        this.#replica,
+        encodeFeatureLevelEntry(reachableFeatureLevel(this.#replica)),
+        options.timeoutMs,
+      );
     this.#caughtUpTerm = Math.max(this.#caughtUpTerm, term);
   }
 
@@ -179,7 +183,7 @@ export class RunnerElection {
     if (!this.#isLastOld()) return;
     this.#job.stop();
     try {
-      await commitEntry(this.#replica, versionsEntry(machine.replicaId, new Map()));
+      await commitEntry(this.#replica, encodeVersionAnnouncementEntry(machine.replicaId, new Map()));
     } catch (error) {
       // The failure is harmless, because the leader later drops the announcement by itself.
       env.logger.debug({ shardId, error: errorText(error) }, "the versions of objects were not withdrawn");
@@ -211,7 +215,7 @@ export class RunnerElection {
   }
 
   async #announce(): Promise<void> {
-    await commitEntry(this.#replica, versionsEntry(this.#replica.machine.replicaId, this.#own));
+    await commitEntry(this.#replica, encodeVersionAnnouncementEntry(this.#replica.machine.replicaId, this.#own));
   }
 
   /**
@@ -235,7 +239,7 @@ export class RunnerElection {
       const missed = before.get(index) ?? 0;
       this.#missed.set(index, missed + 1);
       if (missed < MISSED_ROUNDS_MAX && !this.#replica.wasRemoved(replicaId)) continue;
-      await commitEntry(this.#replica, versionsEntry(replicaId, new Map()));
+      await commitEntry(this.#replica, encodeVersionAnnouncementEntry(replicaId, new Map()));
       if (isInheritedReplicaId(replicaId)) continue;
       env.logger.info(
         { shardId, replicaId },

@@ -15,7 +15,7 @@ import { seededRandom } from "../../testkit/seeded-random.js";
 import { TestObjects } from "../../testkit/test-objects.js";
 import { ObjectMachine } from "../state/machine.js";
 import { Application } from "./application.js";
-import { CommandBatch } from "./command-batch.js";
+import { OutcomeBuilder } from "./command-batch.js";
 
 interface State {
   n: number;
@@ -149,7 +149,7 @@ test("a query that changes a Map is answered, and logged once", (t) => {
   const logger = Object.assign(Object.create(silentLogger), { warn });
   const application = new Application({ random: seededRandom(1), logger }, {});
   const machine = new ObjectMachine(1, new Map());
-  const subject = new CommandBatch(machine, { type: "t", key: "k" }, 0);
+  const subject = new OutcomeBuilder(machine, { type: "t", key: "k" }, 0);
   const answers = ["read", "take", "take", "read"].map((name) => {
     const method = application.methods(T).named.get(name) ?? assert.fail();
     return decodeValue(application.run(method, { key: "k", args: encodeValue([], "") }, subject).answer.value);

@@ -5,7 +5,7 @@
 import { type ErrorCode, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { CallOptions } from "../../api/call-options.js";
-import { CALL_TIMEOUT_MS, type ReplicaPort } from "./replica-port.js";
+import { DEFAULT_OBJECT_CALL_TIMEOUT_MS, type ReplicaPort } from "./replica-port.js";
 
 /** Ends one wait. The wait's promise rejects with `code` if a code is given, and resolves if none is given. */
 type End = (code?: ErrorCode) => void;
@@ -30,7 +30,7 @@ export class WaitingCalls {
    */
   add<Options extends CallOptions>(name: string, reason: string, options: Options, calls = 1): Promise<Options> {
     const env = this.#env;
-    const { timeoutMs = CALL_TIMEOUT_MS, signal } = options;
+    const { timeoutMs = DEFAULT_OBJECT_CALL_TIMEOUT_MS, signal } = options;
     const endMs = env.now() + timeoutMs;
     const errorOf = (code: ErrorCode): OpError => new OpError(code, reason, { outcome: "rejected" });
     return new Promise((resolve, reject) => {

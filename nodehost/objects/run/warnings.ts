@@ -5,11 +5,16 @@
 
 import { type Logger, silentLogger } from "../../../shared/env/env.js";
 import { isDefaultLogger } from "../../../shared/env/fallback-logger.js";
-import { appendCallSite, CallWarnings, callSiteOf, emitProcessWarning } from "../../../shared/objects/call-warnings.js";
+import {
+  appendCallSite,
+  CallWarningDeduplicator,
+  captureCallSite,
+  emitProcessWarning,
+} from "../../../shared/objects/call-warnings.js";
 import { encodeRowKey, type RowKey } from "../../../shared/objects/order.js";
 import type { PlainObject } from "../../../shared/objects/value.js";
 import type { Method } from "./method.js";
-import type { RowDraft } from "./row-draft.js";
+import type { CollectionRowsDraft } from "./row-draft.js";
 
 /** Warns the developer about likely mistakes in the methods of objects, once for each method and topic. */
 export class MethodWarnings {
@@ -33,9 +38,9 @@ export class MethodWarnings {
 const FIRST_STRING = encodeRowKey("", "a key");
 
 /** The collection that a warning is about, with the command or query that is using it. */
-export interface UsedCollection {
+export interface CollectionWarningContext {
   readonly method: Method;
-  readonly rows: RowDraft;
+  readonly rows: CollectionRowsDraft;
   readonly name: string;
 }
 
@@ -43,7 +48,7 @@ type Callee = (...args: never) => unknown;
 
 /** Warns when a call to a collection is valid, but is probably a mistake (shared/objects/call-warnings.ts). */
 export class CollectionWarnings {
-  readonly #given = new CallWarnings();
+  readonly #given = new CallWarningDeduplicator();
   readonly #logger: Logger;
   /** Whether to detect rows that `follow` would miss. It costs a read for each `set`, so only tests do it. */
   readonly checksLateRows: boolean;
@@ -57,7 +62,7 @@ export class CollectionWarnings {
    * Warns about suspicious options of a `list` call. `conditions` are the validated options, and `keys` the encoded
    * keys that they have selected.
    */
-  list(used: UsedCollection, conditions: PlainObject, keys: readonly string[], callee: Callee): void {
+  list(used: CollectionWarningContext, conditions: PlainObject, keys: readonly string[], callee: Callee): void {
     const { after, before, prefix, reverse } = conditions;
     const warn = (text: string): void => this.#warn(used, `list: ${text}`, callee);
     if (prefix === undefined && Object.hasOwn(conditions, "prefix")) {
@@ -82,7 +87,7 @@ export class CollectionWarnings {
    * Warns if `set` inserts a row below the last key, where a running `follow` misses it. Must be called before the row
    * is set. `last` is the collection's last key before this command.
    */
-  set(used: UsedCollection, key: unknown, last: number, callee: Callee): void {
+  set(used: CollectionWarningContext, key: unknown, last: number, callee: Callee): void {
     const { method, rows, name } = used;
     if (typeof key !== "number" || !Number.isInteger(key) || key < 1 || key > last) return;
     if (method.definition.collections?.[name]?.follow !== true) return;
@@ -94,10 +99,10 @@ export class CollectionWarnings {
    * Logs a warning once, with its call site. The stack is read only for a new warning, because a mistake may be in
    * every call.
    */
-  #warn({ method, name }: UsedCollection, mistake: string, callee: Callee): void {
+  #warn({ method, name }: CollectionWarningContext, mistake: string, callee: Callee): void {
     const text = `${method.what}: ${name}.${mistake}`;
     if (!this.#given.isNew(text)) return;
-    const warning = appendCallSite(text, callSiteOf(callee));
+    const warning = appendCallSite(text, captureCallSite(callee));
     if (isDefaultLogger(this.#logger)) emitProcessWarning(warning);
     else this.#logger.warn({ method: method.what }, warning);
   }
@@ -109,7 +114,12 @@ export class CollectionWarnings {
  * collection has only string keys; or `after` or `before` (`isBound`) is a string of digits and the listed keys include
  * numbers.
  */
-function fitsKeys({ rows, name }: UsedCollection, bound: unknown, keys: readonly string[], isBound: boolean): boolean {
+function fitsKeys(
+  { rows, name }: CollectionWarningContext,
+  bound: unknown,
+  keys: readonly string[],
+  isBound: boolean,
+): boolean {
   const { size, last } = rows.head(name);
   if (size === 0) return true;
   if (typeof bound === "number") return last > 0 || rows.keys(name, { to: FIRST_STRING }, 1).length > 0;

@@ -4,15 +4,20 @@
  */
 import { writeSync } from "node:fs";
 import { workerData } from "node:worker_threads";
-import { blameRunningEffect, exitMainThread } from "../../../shared/patches/interrupt.js";
+import { forceExitProcess, recordBlockingEffect } from "../../../shared/patches/interrupt.js";
 import { CrashMarkerState } from "./crash-marker.js";
-import { WATCHDOG_CHECKS_PER_TIMEOUT, WATCHDOG_FIELD_COUNT, type WatchdogData, WatchdogField } from "./watchdog.js";
+import {
+  WATCHDOG_CHECKS_PER_TIMEOUT,
+  WATCHDOG_FIELD_COUNT,
+  WatchdogField,
+  type WatchdogWorkerData,
+} from "./watchdog.js";
 
 const STDERR = 2;
 /** The code with which a shell reports SIGKILL. */
 const KILLED = 137;
 
-function watch({ memory, limitMs, fd, mayInterrupt }: WatchdogData): void {
+function watch({ memory, limitMs, fd, mayInterrupt }: WatchdogWorkerData): void {
   const fields = new Int32Array(memory, 0, WATCHDOG_FIELD_COUNT);
   let seen = 0;
   let runs = 0;
@@ -21,7 +26,7 @@ function watch({ memory, limitMs, fd, mayInterrupt }: WatchdogData): void {
     const before = beats;
     beats = Atomics.load(fields, WatchdogField.Beats);
     const isBlocked = beats !== 0 && beats === before;
-    if (isBlocked && mayInterrupt && Atomics.load(fields, WatchdogField.IsTask) === 0) blameRunningEffect();
+    if (isBlocked && mayInterrupt && Atomics.load(fields, WatchdogField.IsTask) === 0) recordBlockingEffect();
     const at = Atomics.load(fields, WatchdogField.Running);
     const now = Atomics.load(fields, WatchdogField.Runs);
     seen = at !== 0 && now === runs ? seen + 1 : 0;
@@ -38,7 +43,7 @@ function watch({ memory, limitMs, fd, mayInterrupt }: WatchdogData): void {
     } finally {
       process.kill(process.pid, "SIGKILL");
       // The first process of a container cannot kill itself.
-      if (mayInterrupt) exitMainThread(KILLED);
+      if (mayInterrupt) forceExitProcess(KILLED);
     }
   }
 }

@@ -28,7 +28,7 @@ const MEMORY_BYTES = 64 * 1024;
 const NAME_BYTES_MAX = 255;
 
 /** The `workerData` with which the watchdog thread is started. */
-export interface WatchdogData {
+export interface WatchdogWorkerData {
   readonly memory: SharedArrayBuffer;
   readonly limitMs: number;
   /** The file descriptor of the crash marker (crash-marker.ts). */
@@ -123,7 +123,7 @@ export class Watchdog {
    * starts again with the preloads, because they may be needed to resolve the thread's file.
    */
   #start(mayInterrupt: boolean, hasPreloads = false): Worker {
-    const workerData: WatchdogData = { memory: this.#memory, limitMs: this.#limitMs, fd: this.#fd, mayInterrupt };
+    const workerData: WatchdogWorkerData = { memory: this.#memory, limitMs: this.#limitMs, fd: this.#fd, mayInterrupt };
     const { NODE_OPTIONS, ...others } = process.env;
     const env = hasPreloads ? process.env : others;
     const worker = new Worker(new URL("./watchdog-thread.js", import.meta.url), { workerData, execArgv: [], env });

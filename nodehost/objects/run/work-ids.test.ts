@@ -5,7 +5,7 @@ import { exportShard, importRecords } from "../../../shared/client/objects/trans
 import { defineObject } from "../../../shared/objects/define.js";
 import type { CallShardOperation, ObjectRecord } from "../../../shared/objects/operations.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
-import { readSnapshotInventory, readStoredObjects } from "../admin/backup.js";
+import { readSnapshotInventory, readSnapshotObjects } from "../admin/backup.js";
 import { TaskKind } from "../state/task.js";
 import { TaskIdGenerator } from "./work-ids.js";
 
@@ -99,7 +99,7 @@ for (const [way, count] of Object.entries(WAYS)) {
         yield* snapshots[0];
       };
       const ofBackup: ObjectRecord[] = [];
-      for await (const batch of readStoredObjects(payload, await readSnapshotInventory(payload())))
+      for await (const batch of readSnapshotObjects(payload, await readSnapshotInventory(payload())))
         ofBackup.push(...batch);
       assert.deepEqual(ofBackup, records);
     });

@@ -17,7 +17,7 @@ import type { CallId, ObjectAnswer, ObjectCall } from "../../../shared/objects/p
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { isSafeUint } from "../../../shared/types/ids.js";
 import type { AnsweredCall } from "./outcome.js";
-import { type AnswerBinding, answerOfCall, callResultOfAnswer } from "./outcome.js";
+import { type AnswerCallerBinding, answerOfCall, callResultOfAnswer } from "./outcome.js";
 
 /** The interval at which expired answers are removed, measured on the shard's replicated clock. */
 export const ANSWER_SWEEP_INTERVAL_MS = 10_000;
@@ -90,7 +90,7 @@ class Account {
 }
 
 /** A copy of one client's stored answers, for a snapshot. */
-export interface ClientAnswersView extends Omit<Client, "answers" | "bytes"> {
+export interface ClientAnswersSnapshot extends Omit<Client, "answers" | "bytes"> {
   readonly name: string;
   /**
    * The caller to which the answers belong. Undefined for answers that were stored at feature level 2: those are not
@@ -144,7 +144,7 @@ export class StoredAnswers {
   shortage(
     { type, key }: Pick<ObjectCall, "type" | "key">,
     id: CallId,
-    binding?: AnswerBinding,
+    binding?: AnswerCallerBinding,
     budget: number = LIMITS.objectAnswersBytesMax,
   ): string | undefined {
     if (this.#bytes <= budget) return undefined;
@@ -234,7 +234,7 @@ export class StoredAnswers {
     this.#timeMs = timeMs;
   }
 
-  view(): readonly ClientAnswersView[] {
+  view(): readonly ClientAnswersSnapshot[] {
     return [...this.#accounts].flatMap(([caller, { clients }]) =>
       [...clients].map(([name, { confirmed, latestMs, answers, object }]) => {
         return { name, caller, object, confirmed, latestMs, answers: [...answers] };
@@ -265,7 +265,7 @@ export class StoredAnswers {
  * Returns what ties a call's stored answer to that call: its caller, its fingerprint, and whether it has an idempotency
  * key.
  */
-export function answerBindingOf(call: ObjectCall, id: CallId, nowMs: number): AnswerBinding {
+export function answerBindingOf(call: ObjectCall, id: CallId, nowMs: number): AnswerCallerBinding {
   const isKeyed = id.number === 1 && id.latestMs - nowMs > KEYED_MS;
   return { caller: call.caller ?? "", fingerprint: callFingerprintOf(call), isKeyed };
 }
@@ -309,7 +309,7 @@ function placeOf(number: number, answers: readonly AnsweredCall[]): number {
  * confirmed, varint latest time and the varint count of answers. Each answer has varint number, varint latest time,
  * varint fingerprint (only if bound), varint log index, and the answer itself (outcome.ts).
  */
-export function writeClientAnswers(w: ValueWriter, client: ClientAnswersView, version: number): void {
+export function writeClientAnswers(w: ValueWriter, client: ClientAnswersSnapshot, version: number): void {
   const { name, caller, object, confirmed, latestMs, answers } = client;
   w.text(name);
   if (caller !== undefined) w.u8(1).text(caller).text(object);
@@ -330,7 +330,7 @@ export function writeClientAnswers(w: ValueWriter, client: ClientAnswersView, ve
  * deadline. But the first call of an ordinary client whose clock is ahead looks the same, and its later calls go to any
  * object. So the named object counts only if there is no trace of a second call.
  */
-export function readSoleCalledKey(r: ValueReader): string | undefined {
+export function readObjectKeyOfOneCallClient(r: ValueReader): string | undefined {
   r.text();
   if (r.u8() !== 1) return undefined;
   const [_caller, object, confirmed, _latestMs, count] = [r.text(), r.text(), r.varint(), r.varint(), r.varint()];
@@ -346,7 +346,7 @@ const CLIENT_CHARS_MAX = 64;
  */
 export function storedAnswerOrError(
   answers: Pick<StoredAnswers, "find">,
-  { id, binding }: { readonly id: CallId; readonly binding: AnswerBinding },
+  { id, binding }: { readonly id: CallId; readonly binding: AnswerCallerBinding },
   what: string,
   now: number,
 ): ObjectAnswer | OpError | undefined {

@@ -14,10 +14,10 @@ import { MalformedError } from "../../../shared/codec/bytes.js";
 import { ImportRecordResult } from "../../../shared/objects/imports.js";
 import { encodeValue, ValueReader } from "../../../shared/objects/value.js";
 import type { TaskApplyContext } from "./apply-tasks.js";
-import { beginEntry, EntryKind, OUTCOME_KINDS, readEntryKind } from "./entry.js";
+import { beginEntry, EntryKind, OUTCOME_ENTRY_KINDS, readEntryKind } from "./entry.js";
 import type { ObjectName } from "./expiry.js";
-import { type FinalFailure, readFinalFailure, writeFinalFailure } from "./given-up.js";
-import { type AppliedOutcome, type OutcomeApplier, StateChange } from "./outcome.js";
+import { type GiveUpCause, readGiveUpCause, writeGiveUpCause } from "./given-up.js";
+import { type DecodedOutcome, type OutcomeApplier, StateChangeKind } from "./outcome.js";
 import { latin1Of } from "./stored-object.js";
 import { isEffectOrResult, TaskKind } from "./task.js";
 import type { TaskChange } from "./task-changes.js";
@@ -55,8 +55,12 @@ interface Readable {
 }
 
 /** Builds the log entry that imports objects: their encoded `outcomes`, with one rule for each object. */
-export function importEntry(failure: FinalFailure, rules: readonly ImportRule[], outcomes: Uint8Array): Uint8Array {
-  const w = writeFinalFailure(beginEntry(EntryKind.Import), failure).varint(rules.length);
+export function encodeImportEntry(
+  failure: GiveUpCause,
+  rules: readonly ImportRule[],
+  outcomes: Uint8Array,
+): Uint8Array {
+  const w = writeGiveUpCause(beginEntry(EntryKind.Import), failure).varint(rules.length);
   for (const { keepsWork = false, missingPages = -1, timerCount = -1 } of rules) {
     w.u8(Number(keepsWork));
     w.varint(missingPages + 1).varint(timerCount + 1);
@@ -65,19 +69,19 @@ export function importEntry(failure: FinalFailure, rules: readonly ImportRule[],
 }
 
 /** Builds the log entry that lets the suspended timers of these imported objects run. */
-export function releaseTimersEntry(objects: readonly ObjectName[]): Uint8Array {
+export function encodeReleaseTimersEntry(objects: readonly ObjectName[]): Uint8Array {
   const w = beginEntry(EntryKind.Release).varint(objects.length);
   for (const { type, key } of objects) w.text(type).text(key);
   return w.finish();
 }
 
 /** Builds the log entry that records how far an import has come. */
-export function importProgressEntry(id: string, progress: string): Uint8Array {
+export function encodeImportProgressEntry(id: string, progress: string): Uint8Array {
   return beginEntry(EntryKind.ImportProgress).text(id).text(progress).finish();
 }
 
 /**
- * Applies an import entry, and returns a `ImportRecordResult` for each imported object. `perform` applies one outcome,
+ * Applies an import entry, and returns an `ImportRecordResult` for each imported object. `perform` applies one outcome,
  * and `applyAll` iterates over all outcomes of the entry.
  */
 export function applyImport(
@@ -86,12 +90,12 @@ export function applyImport(
   perform: OutcomeApplier,
   applyAll: (outcomes: ValueReader, kind: number, apply: OutcomeApplier) => unknown,
 ): Uint8Array {
-  const [failure, rules, outcomes] = [readFinalFailure(r), r.items(readRule), new ValueReader(r.blob())];
+  const [failure, rules, outcomes] = [readGiveUpCause(r), r.items(readRule), new ValueReader(r.blob())];
   const kind = readEntryKind(outcomes);
-  if (!OUTCOME_KINDS.includes(kind)) throw new MalformedError(`an import holds an entry of kind ${kind}`);
+  if (!OUTCOME_ENTRY_KINDS.includes(kind)) throw new MalformedError(`an import holds an entry of kind ${kind}`);
   const results: number[] = [];
   applyAll(outcomes, kind, (outcome, reader, end) => {
-    const write = (changed: AppliedOutcome): boolean => perform(changed, reader, end);
+    const write = (changed: DecodedOutcome): boolean => perform(changed, reader, end);
     const rule = rules[results.length];
     if (rule === undefined) {
       // This last outcome carries the import call itself, whose stored answer is the list of results. The results are
@@ -113,13 +117,13 @@ function readRule(r: ValueReader): ImportRule {
 
 function importOne(
   state: TaskApplyContext,
-  outcome: AppliedOutcome,
-  { keepsWork, missingPages, timerCount, failure }: ImportRule & { readonly failure: FinalFailure },
-  write: (outcome: AppliedOutcome) => boolean,
+  outcome: DecodedOutcome,
+  { keepsWork, missingPages, timerCount, failure }: ImportRule & { readonly failure: GiveUpCause },
+  write: (outcome: DecodedOutcome) => boolean,
 ): number {
   const { data, tasks, givenUp } = state;
   const held = data.imports.held(outcome);
-  if (outcome.stateChange === StateChange.None) {
+  if (outcome.stateChange === StateChangeKind.None) {
     if (held === undefined || held.missingPages - 1 !== missingPages || !write(outcome))
       return ImportRecordResult.Skipped;
     hold(state, outcome, held.alarmId, missingPages);
@@ -144,8 +148,8 @@ function importOne(
  */
 function update(
   state: TaskApplyContext,
-  outcome: AppliedOutcome,
-  write: (outcome: AppliedOutcome) => boolean,
+  outcome: DecodedOutcome,
+  write: (outcome: DecodedOutcome) => boolean,
 ): boolean {
   const { data, tasks, changeLog } = state;
   const incarnation = incarnationOf(state, outcome);
@@ -176,7 +180,7 @@ function isSameTimer({ dueMs, name, args }: Task, change: TaskChange | undefined
   return change?.dueMs === dueMs && change.name === name && Buffer.compare(change.args, args) === 0;
 }
 
-function hold(state: TaskApplyContext, outcome: AppliedOutcome, alarmId: number, missingPages: number): void {
+function hold(state: TaskApplyContext, outcome: DecodedOutcome, alarmId: number, missingPages: number): void {
   const incarnation = incarnationOf(state, outcome);
   for (const { label } of outcome.taskChanges ?? []) state.data.timers.hold(incarnation, label);
   state.data.imports.setHeld(outcome, { alarmId, missingPages });

@@ -12,16 +12,16 @@ import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { checkStateMachine } from "../../testing.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { TestObjects } from "../../testkit/test-objects.js";
-import { readSnapshotInventory, readStoredObjects } from "../admin/backup.js";
+import { readSnapshotInventory, readSnapshotObjects } from "../admin/backup.js";
 import { objectApp } from "../app.js";
-import { RowTable } from "../table/row-table.js";
+import { MemoryRowTable } from "../table/row-table.js";
 import { DiskMirror } from "./disk-mirror.js";
-import { EntryKind, featureLevelEntry, messagesEntry, taskRepairEntry } from "./entry.js";
+import { EntryKind, encodeFeatureLevelEntry, encodeIncomingMessagesEntry, encodeTaskRepairEntry } from "./entry.js";
 import { ObjectMachine } from "./machine.js";
-import { encodeOutcomesEntry, StateChange } from "./outcome.js";
+import { encodeOutcomesEntry, StateChangeKind } from "./outcome.js";
 import { ROW_CODEC } from "./stored-object.js";
-import { CompletionKind, TaskKind } from "./task.js";
-import { type AttemptBatch, encodeEffectsEntry, encodeFireTimersEntry } from "./task-changes.js";
+import { EffectOrAskResultKind, TaskKind } from "./task.js";
+import { type EffectAttemptBatch, encodeEffectAttemptsEntry, encodeFireTimersEntry } from "./task-changes.js";
 
 const args = encodeValue([], "arguments");
 const OBJECT = { type: "t", key: "a" };
@@ -29,7 +29,7 @@ const ASK = { ...OBJECT, name: "c", args, kind: TaskKind.Ask, incarnation: 1, la
 const STARTED = encodeOutcomesEntry(5, [
   {
     ...{ ...OBJECT, revision: 0, version: 1, calls: [], tasks: [], alarmMs: undefined, sent: [ASK] },
-    ...{ stateChange: StateChange.Whole, size: 2, bytes: [args] },
+    ...{ stateChange: StateChangeKind.Whole, size: 2, bytes: [args] },
     taskChanges: [
       { kind: TaskKind.Effect, label: "id", dueMs: 5, name: "e.run", args },
       { kind: TaskKind.Timer, label: "t", dueMs: 9, name: "c", args },
@@ -38,9 +38,9 @@ const STARTED = encodeOutcomesEntry(5, [
   },
 ]);
 const claim = (replicaId: number, attempt: number) =>
-  encodeEffectsEntry({ replicaId, claims: [{ id: 1, attempt }], reports: [] });
-const report = (attempt: number, more: Partial<AttemptBatch["reports"][number]>) =>
-  encodeEffectsEntry({ replicaId: 1, claims: [], reports: [{ id: 1, attempt, ...more }] });
+  encodeEffectAttemptsEntry({ replicaId, claims: [{ id: 1, attempt }], reports: [] });
+const report = (attempt: number, more: Partial<EffectAttemptBatch["reports"][number]>) =>
+  encodeEffectAttemptsEntry({ replicaId: 1, claims: [], reports: [{ id: 1, attempt, ...more }] });
 const retry = { retry: { dueMs: 7, error: "e" } };
 const completion = (kind: number) => ({ completion: { kind, code: "c", value: args } });
 
@@ -53,16 +53,16 @@ function tasksAfter(...commands: Uint8Array[]): string[] {
 }
 
 test("one replica gets an attempt, repeats change nothing, and only the success of an earlier attempt counts", () => {
-  const begun = [featureLevelEntry(3), STARTED, claim(1, 1)];
+  const begun = [encodeFeatureLevelEntry(3), STARTED, claim(1, 1)];
   assert.deepEqual(tasksAfter(STARTED, claim(1, 1)), []);
   assert.deepEqual(tasksAfter(...begun, claim(2, 1), claim(2, 2), claim(1, 1)), ["e.run 0 1 1"]);
   const second = [...begun, report(1, retry), report(1, retry), claim(1, 1), claim(2, 2)];
-  assert.deepEqual(tasksAfter(...second, report(1, retry), report(1, completion(CompletionKind.Refused))), [
+  assert.deepEqual(tasksAfter(...second, report(1, retry), report(1, completion(EffectOrAskResultKind.Refused))), [
     "e.run 1 2 2",
   ]);
   const [returned, refused] = [
-    report(1, completion(CompletionKind.Returned)),
-    report(2, completion(CompletionKind.Refused)),
+    report(1, completion(EffectOrAskResultKind.Returned)),
+    report(2, completion(EffectOrAskResultKind.Refused)),
   ];
   assert.deepEqual(tasksAfter(...second, returned, returned, refused), ["e.done 0"]);
   assert.deepEqual(tasksAfter(...second, refused, returned), ["e.failed 0"]);
@@ -71,9 +71,9 @@ test("one replica gets an attempt, repeats change nothing, and only the success 
 test("the copy on disk follows an effect that changes under its id", async () => {
   const options = {};
   const [machine, reopened] = [new ObjectMachine(1, new Map(), options), new ObjectMachine(1, new Map(), options)];
-  const copy = new DiskMirror(new RowTable(ROW_CODEC));
+  const copy = new DiskMirror(new MemoryRowTable(ROW_CODEC));
   for (const [at, cmd] of [
-    featureLevelEntry(3),
+    encodeFeatureLevelEntry(3),
     STARTED,
     encodeFireTimersEntry(10),
     claim(1, 1),
@@ -88,13 +88,13 @@ test("the copy on disk follows an effect that changes under its id", async () =>
 
 test("damaged entries of timers, effects and replies never stop a replica, and leave a state that snapshots hold", async () => {
   const reply = { ...OBJECT, name: "r", args, kind: TaskKind.Reply, incarnation: 1, label: "a", ...completion(0) };
-  const envelopes = messagesEntry(7, [
+  const envelopes = encodeIncomingMessagesEntry(7, [
     { ...ASK, number: 1 },
     { ...reply, number: 2 },
   ]);
-  const drop = taskRepairEntry([{ id: 2, retryMs: 0, error: "" }], []);
+  const drop = encodeTaskRepairEntry([{ id: 2, retryMs: 0, error: "" }], []);
   const good = [
-    featureLevelEntry(3),
+    encodeFeatureLevelEntry(3),
     STARTED,
     envelopes,
     claim(1, 1),
@@ -170,7 +170,7 @@ test("exports of a shard and of its backup have all timers, which run after an i
   await shards.world.run(100);
   const chunks = await shards.snapshot();
   const taskChanges = await readSnapshotInventory(Readable.from(chunks));
-  const stored = (await all(readStoredObjects(() => Readable.from(chunks), taskChanges))).flat();
+  const stored = (await all(readSnapshotObjects(() => Readable.from(chunks), taskChanges))).flat();
   const first = new TestObjects([Box]);
   await first.import(stored);
   const exported = await all(first.export());

@@ -15,36 +15,42 @@ import type { ChangeLog } from "./change-log.js";
 import type { TypeVersions } from "./entry.js";
 import type { GivenUpEffects } from "./given-up.js";
 import type { Outbox, SentMessage } from "./outbox.js";
-import { legacyTimerSeed, type Provenance } from "./provenance.js";
+import { legacyTimerSeed, type TaskProvenance } from "./provenance.js";
 import type { ShardData } from "./shard-data.js";
-import { baseVersionOf, type StoredObject } from "./stored-object.js";
+import { fallbackTypeVersionOf, type StoredObject } from "./stored-object.js";
 import {
   ALARM_TASK_NAME,
   CANCELED_ERROR_CODE,
-  type Completion,
-  CompletionKind,
   createEffectResultTask,
   createReplyTask,
+  createUnknownEffectResult,
   DROPPED_ERROR_CODE,
+  type EffectOrAskResult,
+  EffectOrAskResultKind,
   type Envelope,
-  EXPIRY_LABEL,
+  EXPIRY_TIMER_LABEL,
   type NewTask,
   TaskKind,
-  unknownCompletion,
 } from "./task.js";
-import type { AttemptBatch, AttemptClaim, AttemptReport, EventLoopStall, TaskChange } from "./task-changes.js";
+import type {
+  EffectAttemptBatch,
+  EffectAttemptClaim,
+  EffectAttemptReport,
+  EventLoopStall,
+  TaskChange,
+} from "./task-changes.js";
 import { type TaskResult, type TaskStore, taskSizeBytes } from "./task-store.js";
 
 /** Limits the timers that one entry fires. All replicas must apply an entry alike, so these must never change. */
-export const FIRE_ENTRY_LIMITS = { timers: 512, bytes: 1024 * 1024 };
+export const FIRE_TIMERS_ENTRY_LIMITS = { timers: 512, bytes: 1024 * 1024 };
 
-const DROPPED_ASK: Completion = {
-  kind: CompletionKind.Refused,
+const DROPPED_ASK: EffectOrAskResult = {
+  kind: EffectOrAskResultKind.Refused,
   code: DROPPED_ERROR_CODE,
   value: encodeValue({}, "data"),
 };
-const DROPPED_EFFECT = unknownCompletion(DROPPED_ERROR_CODE, "an operator has dropped the effect");
-const CANCELED_EFFECT = unknownCompletion(CANCELED_ERROR_CODE, "a command has canceled the effect");
+const DROPPED_EFFECT = createUnknownEffectResult(DROPPED_ERROR_CODE, "an operator has dropped the effect");
+const CANCELED_EFFECT = createUnknownEffectResult(CANCELED_ERROR_CODE, "a command has canceled the effect");
 
 type Named = Pick<Message, "type" | "key">;
 
@@ -81,8 +87,8 @@ export function deriveLegacyProvenance(
   dueMs: number,
   stored: StoredObject | undefined,
   written: TypeVersions,
-): Provenance {
-  const version = stored === undefined ? (written.get(task.type) ?? 0) : baseVersionOf(stored);
+): TaskProvenance {
+  const version = stored === undefined ? (written.get(task.type) ?? 0) : fallbackTypeVersionOf(stored);
   if (task.kind === TaskKind.Timer) return { version, seed: legacyTimerSeed(task.label, dueMs) };
   return { version, seed: task.kind === TaskKind.Alarm ? legacyTimerSeed(ALARM_TASK_NAME, dueMs) : "" };
 }
@@ -91,7 +97,7 @@ export function deriveLegacyProvenance(
  * True if an outcome creates a timer or an effect, or sends an ask (a message that expects a reply). Timers, effects
  * and asks are stored under the object's incarnation id (stored-object.ts), so the object must then have such an id.
  */
-export function needsIncarnation(taskChanges: readonly TaskChange[], sent: readonly Envelope[]): boolean {
+export function needsObjectIncarnation(taskChanges: readonly TaskChange[], sent: readonly Envelope[]): boolean {
   return taskChanges.some(({ dueMs }) => dueMs !== null) || sent.some(({ kind }) => kind === TaskKind.Ask);
 }
 
@@ -152,18 +158,18 @@ export function receiveMessageAsTask(parts: TaskApplyContext, envelope: Envelope
   parts.tasks.add(envelope, parts.timeMs);
 }
 
-/** Turns the earliest due timers into tasks, up to `FIRE_ENTRY_LIMITS`. */
+/** Turns the earliest due timers into tasks, up to `FIRE_TIMERS_ENTRY_LIMITS`. */
 export function fireDueTimers(parts: TaskApplyContext, timeMs: number): void {
   let bytes = 0;
-  for (const timer of parts.data.timers.takeDue(timeMs, FIRE_ENTRY_LIMITS.timers)) {
+  for (const timer of parts.data.timers.takeDue(timeMs, FIRE_TIMERS_ENTRY_LIMITS.timers)) {
     const { type, key, name, args, provenance, incarnation, label, dueMs } = timer;
-    const kind = label === EXPIRY_LABEL ? TaskKind.Expiry : TaskKind.Timer;
+    const kind = label === EXPIRY_TIMER_LABEL ? TaskKind.Expiry : TaskKind.Timer;
     if (incarnationOf(parts, timer) === incarnation)
       parts.tasks.add({ kind, type, key, name, args, provenance, incarnation, label }, dueMs);
     // Leave the label out of the size. Existing logs were applied without it, so counting it would make a replay of
     // such a log fire fewer timers than its first run did.
     bytes += taskSizeBytes({ key, args });
-    if (bytes >= FIRE_ENTRY_LIMITS.bytes) return;
+    if (bytes >= FIRE_TIMERS_ENTRY_LIMITS.bytes) return;
   }
 }
 
@@ -203,13 +209,16 @@ export function applyTaskRepair(
  * how an attempt has ended. Any claim or report may be a duplicate, or come from a replica that no longer owns the
  * attempt.
  */
-export function applyAttemptBatch(parts: TaskApplyContext, { replicaId, claims, reports, stall }: AttemptBatch): void {
+export function applyEffectAttemptBatch(
+  parts: TaskApplyContext,
+  { replicaId, claims, reports, stall }: EffectAttemptBatch,
+): void {
   if (stall !== undefined) parts.listener?.onStall(stall);
   for (const report of reports) applyReport(parts, report);
   for (const claim of claims) applyClaim(parts, claim, replicaId);
 }
 
-function applyClaim({ tasks, timeMs }: TaskApplyContext, { id, attempt }: AttemptClaim, runner: number): void {
+function applyClaim({ tasks, timeMs }: TaskApplyContext, { id, attempt }: EffectAttemptClaim, runner: number): void {
   const task = tasks.all.get(id);
   if (task?.kind !== TaskKind.Effect) return;
   if (attempt === task.attempts && task.runner === runner) tasks.renew(task);
@@ -220,13 +229,13 @@ function applyClaim({ tasks, timeMs }: TaskApplyContext, { id, attempt }: Attemp
   }
 }
 
-function applyReport({ tasks, givenUp, timeMs }: TaskApplyContext, report: AttemptReport): void {
+function applyReport({ tasks, givenUp, timeMs }: TaskApplyContext, report: EffectAttemptReport): void {
   const { id, attempt, completion, retry, requeuedBy } = report;
   const task = tasks.all.get(id);
   if (task?.kind !== TaskKind.Effect) return;
   // The report may be about an earlier attempt. Accept a success, because the effect has happened. Ignore a failure,
   // which says nothing about the later attempt.
-  if (attempt !== task.attempts && completion?.kind !== CompletionKind.Returned) return;
+  if (attempt !== task.attempts && completion?.kind !== EffectOrAskResultKind.Returned) return;
   if (requeuedBy !== undefined) {
     if (task.runner === requeuedBy) tasks.replace(task, { runner: 0, uncounted: (task.uncounted ?? 0) + 1 });
   } else if (retry === undefined) {

@@ -3,8 +3,8 @@ import { test } from "node:test";
 import { ValueWriter } from "../../../shared/objects/value.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { Shelf } from "../../../test/kit/shelves.js";
-import { RowTable } from "../table/row-table.js";
-import { CHANGE_LOG_PREFIX, ChangeLog, changeLogSizeEntry, writeChangeLogHead } from "./change-log.js";
+import { MemoryRowTable } from "../table/row-table.js";
+import { CHANGE_LOG_PREFIX, ChangeLog, encodeChangeLogSizeEntry, writeChangeLogHead } from "./change-log.js";
 import { ROW_CODEC, StoredObject } from "./stored-object.js";
 
 const hexOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
@@ -16,7 +16,7 @@ test("below its feature level the log is refused, and its entry changes nothing"
   assert.equal(await shards.operate(1, "changeLog", 0), 0);
   await shards.call("a", "step", [0]);
   const machine = shards.machine();
-  machine.update([{ index: machine.index + 1, cmd: changeLogSizeEntry(1024, 0, "") }]);
+  machine.update([{ index: machine.index + 1, cmd: encodeChangeLogSizeEntry(1024, 0, "") }]);
   assert.equal(machine.changeLog, undefined);
 });
 
@@ -37,9 +37,9 @@ test("a snapshot holds the log, and a full disk lets it be turned off, which fre
 });
 
 test("the entry, the head and the items have these bytes", () => {
-  assert.equal(hexOf(changeLogSizeEntry(1024, 5, "n")), "011f800805016e");
+  assert.equal(hexOf(encodeChangeLogSizeEntry(1024, 5, "n")), "011f800805016e");
   const head = { id: 1, bornIndex: 2, bytesMax: 1024, start: 3, sinceMs: 4, tailStart: 5, checksum: 0 };
-  const log = new ChangeLog({ ...head, tail: new Uint8Array(0) }, new RowTable(ROW_CODEC), () => 0);
+  const log = new ChangeLog({ ...head, tail: new Uint8Array(0) }, new MemoryRowTable(ROW_CODEC), () => 0);
   const refs = {
     collections: [{ name: "c", id: 1, born: 1, size: 1, last: 0 }],
     entries: [],

@@ -33,7 +33,7 @@ import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { Table } from "../table/port.js";
 import { readStringList, writeStringList } from "./data-changes.js";
 import { beginEntry, EntryKind } from "./entry.js";
-import { type AppliedOutcome, StateChange } from "./outcome.js";
+import { type DecodedOutcome, StateChangeKind } from "./outcome.js";
 import { bytesOfRow, latin1Of, type StoredObject } from "./stored-object.js";
 import { TaskKind } from "./task.js";
 import type { Task } from "./task-store.js";
@@ -46,7 +46,7 @@ const SEGMENT = { bytesMax: 4096, shareOfBound: 1 / 16, trimmedPerStep: 2048 };
 const ITEM_KEYS_MAX = 64;
 
 /** The kinds of items in the change log. These numbers are stored, so they must not change. */
-export const ChangeItemKind = {
+export const ChangeLogItemKind = {
   Checksum: 0,
   /** The object was written or removed. */
   State: 1,
@@ -67,8 +67,8 @@ export const ChangeItemKind = {
 
 type ObjectName = Pick<StoredObject, "type" | "key">;
 
-/** One decoded item of the change log. `kind` is an `ChangeItemKind`. */
-export interface ChangeItem extends ObjectName {
+/** One decoded item of the change log. `kind` is a `ChangeLogItemKind`. */
+export interface ChangeLogItem extends ObjectName {
   readonly kind: number;
   readonly name: string;
   /** Each key occurs once. */
@@ -138,36 +138,36 @@ export class ChangeLog {
   }
 
   /** Records an outcome that was applied. `before` is the object on which it ran. */
-  addOutcome(outcome: AppliedOutcome, before: StoredObject | undefined): void {
+  addOutcome(outcome: DecodedOutcome, before: StoredObject | undefined): void {
     const { stateChange, data, alarmMs, taskChanges } = outcome;
-    if (stateChange === StateChange.Removed) {
+    if (stateChange === StateChangeKind.Removed) {
       this.addRemoval(before);
       return;
     }
-    if (stateChange !== StateChange.None) {
+    if (stateChange !== StateChangeKind.None) {
       const collections = data?.collections ?? EMPTY_LIST;
       if (data?.isReset === true) this.addRemoval(before);
-      if (collections.length === 0) this.#add(ChangeItemKind.State, outcome);
+      if (collections.length === 0) this.#add(ChangeLogItemKind.State, outcome);
       for (const { name, isCleared, staged, rows } of collections) {
-        if (staged !== undefined) this.#add(ChangeItemKind.Staged, outcome, name);
-        else if (isCleared) this.#add(ChangeItemKind.Cleared, outcome, name);
+        if (staged !== undefined) this.#add(ChangeLogItemKind.Staged, outcome, name);
+        else if (isCleared) this.#add(ChangeLogItemKind.Cleared, outcome, name);
         const keys = rows.map(([key]) => key);
-        this.#addKeys(ChangeItemKind.Rows, outcome, name, keys);
+        this.#addKeys(ChangeLogItemKind.Rows, outcome, name, keys);
       }
     }
     const labels = taskChanges?.flatMap(({ kind, label }) => (kind === TaskKind.Effect ? [] : label)) ?? EMPTY_LIST;
-    if (labels.length > 0 || alarmMs !== undefined) this.#addKeys(ChangeItemKind.Timers, outcome, "", labels);
+    if (labels.length > 0 || alarmMs !== undefined) this.#addKeys(ChangeLogItemKind.Timers, outcome, "", labels);
   }
 
   addRemoval(stored: StoredObject | undefined): void {
     const names = stored?.refs?.collections.map(({ name }) => name);
-    if (stored !== undefined) this.#add(ChangeItemKind.Reset, stored, "", names);
+    if (stored !== undefined) this.#add(ChangeLogItemKind.Reset, stored, "", names);
   }
 
   /** Records a task that has ended or was rescheduled. Messages and effects are not logged. */
   addTask(task: Task | undefined): void {
-    if (task?.kind === TaskKind.Timer) this.#add(ChangeItemKind.Timers, task, "", [task.label]);
-    else if (task?.kind === TaskKind.Alarm || task?.kind === TaskKind.Expiry) this.#add(ChangeItemKind.Timers, task);
+    if (task?.kind === TaskKind.Timer) this.#add(ChangeLogItemKind.Timers, task, "", [task.label]);
+    else if (task?.kind === TaskKind.Alarm || task?.kind === TaskKind.Expiry) this.#add(ChangeLogItemKind.Timers, task);
   }
 
   /** Must be called after each applied Raft entry. If the entry has logged a change, adds the entry to the checksum. */
@@ -191,14 +191,14 @@ export class ChangeLog {
     // A reader's offset may come from another history of the log, for example from before a restore. It may then point
     // into the middle of an item, so walk from the start of the segment.
     while (start + r.offset < offset) readItem(r, start);
-    return start + r.offset === offset && r.u8() === ChangeItemKind.Checksum ? readChecksum(r) : undefined;
+    return start + r.offset === offset && r.u8() === ChangeLogItemKind.Checksum ? readChecksum(r) : undefined;
   }
 
   /**
    * Yields the items from the offset `first` on. That offset must not have been trimmed from the log. No Raft entry may
    * be applied during the iteration.
    */
-  *itemsFrom(first: number): Iterable<ChangeItem> {
+  *itemsFrom(first: number): Iterable<ChangeLogItem> {
     for (let offset = first; offset < this.end; ) {
       const { r, start } = this.#segmentAt(offset);
       for (r.seek(offset - start); !r.isAtEnd; ) {
@@ -231,10 +231,10 @@ export class ChangeLog {
 
   #add(kind: number, { type, key }: ObjectName, name = "", keys: readonly string[] = EMPTY_LIST): void {
     const tail = this.#tail;
-    if (!this.#isInEntry) writeChecksum(tail.u8(ChangeItemKind.Checksum), this.checksum);
+    if (!this.#isInEntry) writeChecksum(tail.u8(ChangeLogItemKind.Checksum), this.checksum);
     this.#isInEntry = true;
     tail.u8(kind).text(type).text(key);
-    if (kind !== ChangeItemKind.State) writeStringList(tail.text(name), keys);
+    if (kind !== ChangeLogItemKind.State) writeStringList(tail.text(name), keys);
     if (tail.length < Math.min(SEGMENT.bytesMax, SEGMENT.shareOfBound * this.bytesMax)) return;
     this.#rows.set(
       CHANGE_LOG_PREFIX,
@@ -279,23 +279,23 @@ function readChecksum(r: ValueReader): number {
 }
 
 /** Reads one item, or skips a checksum and returns undefined. `start` is the log offset at which `r`'s input begins. */
-function readItem(r: ValueReader, start: number): ChangeItem | undefined {
+function readItem(r: ValueReader, start: number): ChangeLogItem | undefined {
   const kind = r.u8();
-  if (kind === ChangeItemKind.Checksum) return void readChecksum(r);
+  if (kind === ChangeLogItemKind.Checksum) return void readChecksum(r);
   const [type, key] = [r.text(), r.text()];
-  const name = kind === ChangeItemKind.State ? "" : r.text();
+  const name = kind === ChangeLogItemKind.State ? "" : r.text();
   return {
     kind,
     type,
     key,
     name,
-    keys: kind === ChangeItemKind.State ? EMPTY_LIST : readStringList(r),
+    keys: kind === ChangeLogItemKind.State ? EMPTY_LIST : readStringList(r),
     end: start + r.offset,
   };
 }
 
 /** Builds the log entry that turns the change log on, or sets its size limit. A `bytesMax` of 0 turns it off. */
-export function changeLogSizeEntry(bytesMax: number, timeMs: number, nonce: string): Uint8Array {
+export function encodeChangeLogSizeEntry(bytesMax: number, timeMs: number, nonce: string): Uint8Array {
   return beginEntry(EntryKind.ChangeLog).varint(bytesMax).varint(timeMs).text(nonce).finish();
 }
 

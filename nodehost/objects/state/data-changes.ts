@@ -70,7 +70,7 @@ export const INDEX_FAILURE_MARKER = "!";
  * The content of an `indexPage` entry: the index values of a page of objects, for some of a type's indexes. Such
  * entries exist from feature level 4 on.
  */
-export interface IndexPage {
+export interface IndexBuildPage {
   readonly type: string;
   /** The key prefixes (`StoredIndex.start`) of the indexes that the values are for. */
   readonly starts: readonly string[];
@@ -88,7 +88,7 @@ export interface ObjectIndexValues extends IndexDeclaration {
 }
 
 /** The changes that one outcome makes to an object's collections and index values. */
-export interface DataChanges {
+export interface CollectionAndIndexChanges {
   /** True if the object was removed and created again, or was replaced by an import. */
   readonly isReset: boolean;
   /**
@@ -133,10 +133,13 @@ export interface StagedRowsPart {
 }
 
 const Flag = { Reset: 1, Versions: 2 } as const;
-const NO_DATA: DataChanges = { isReset: false, collections: [], indexed: undefined };
+const NO_DATA: CollectionAndIndexChanges = { isReset: false, collections: [], indexed: undefined };
 
 /** Encodes an outcome's changes to collections and index values. */
-export function writeDataChanges(w: ValueWriter, { isReset, collections, indexed }: DataChanges = NO_DATA): void {
+export function writeCollectionAndIndexChanges(
+  w: ValueWriter,
+  { isReset, collections, indexed }: CollectionAndIndexChanges = NO_DATA,
+): void {
   const { version = 0, names = [], values = [], versions } = indexed ?? {};
   w.u8((isReset ? Flag.Reset : 0) | (versions === undefined ? 0 : Flag.Versions)).varint(collections.length);
   for (const { name, isCleared, last, staged, rows } of collections) {
@@ -149,7 +152,7 @@ export function writeDataChanges(w: ValueWriter, { isReset, collections, indexed
 }
 
 /** Decodes an outcome's changes to collections and index values. */
-export function readDataChanges(r: ValueReader): DataChanges {
+export function readCollectionAndIndexChanges(r: ValueReader): CollectionAndIndexChanges {
   const flags = r.u8();
   const collections = r.items(readCollection);
   const version = r.varint();
@@ -190,7 +193,7 @@ export function readStringList(r: ValueReader): string[] {
 }
 
 /** Builds the `fill` entry for one page of an index build at feature level 3. */
-export function legacyIndexBuildEntry({
+export function encodeLegacyIndexBuildEntry({
   type,
   version,
   names,
@@ -218,7 +221,7 @@ export function readLegacyIndexBuildPage(r: ValueReader): LegacyIndexBuildPage {
 }
 
 /** Builds the log entry that declares the indexes of a type. */
-export function indexDeclareEntry({ type, version, names, versions, checksums }: IndexDeclareEntry): Uint8Array {
+export function encodeIndexDeclareEntry({ type, version, names, versions, checksums }: IndexDeclareEntry): Uint8Array {
   const w = beginEntry(EntryKind.Declare).text(type).varint(version).varint(names.length);
   for (const [at, name] of names.entries())
     w.text(name)
@@ -235,7 +238,7 @@ export function readIndexDeclareEntry(r: ValueReader): IndexDeclareEntry {
 }
 
 /** Builds the log entry with the index values of one page of objects. */
-export function indexPageEntry({ type, starts, step, objects }: IndexPage): Uint8Array {
+export function encodeIndexBuildEntry({ type, starts, step, objects }: IndexBuildPage): Uint8Array {
   const w = writeStringList(beginEntry(EntryKind.IndexPage).text(type), starts).u8(Number(step !== undefined));
   if (step !== undefined) w.text(step.from).text(step.next);
   w.varint(objects.length);
@@ -243,7 +246,7 @@ export function indexPageEntry({ type, starts, step, objects }: IndexPage): Uint
   return w.finish();
 }
 
-export function readIndexPage(r: ValueReader): IndexPage {
+export function readIndexBuildPage(r: ValueReader): IndexBuildPage {
   const [type, starts] = [r.text(), readStringList(r)];
   const step = r.u8() === 1 ? { from: r.text(), next: r.text() } : undefined;
   return {
@@ -255,12 +258,12 @@ export function readIndexPage(r: ValueReader): IndexPage {
 }
 
 /** Builds the entry that counts the next page of a type's objects by version (version-counts.ts). */
-export function recountVersionsEntry(type: string): Uint8Array {
+export function encodeRecountVersionsEntry(type: string): Uint8Array {
   return beginEntry(EntryKind.Recount).text(type).finish();
 }
 
 /** Builds the log entry that uploads one part of an imported object's rows, before the object itself is written. */
-export function stageRowsEntry({ timeMs, id, part, rows }: StagedRowsPart): Uint8Array {
+export function encodeStageRowsEntry({ timeMs, id, part, rows }: StagedRowsPart): Uint8Array {
   return writeRows(beginEntry(EntryKind.Stage).varint(timeMs).text(id).varint(part), rows).finish();
 }
 
@@ -272,6 +275,6 @@ export function readStagedRowsPart(r: ValueReader): StagedRowsPart {
  * Builds the entry that discards the staged rows with these ids. Staged rows are rows that an import has uploaded
  * before their object. The entry also removes some of the rows that nothing refers to anymore.
  */
-export function sweepRowsEntry(stagedIds: readonly string[]): Uint8Array {
+export function encodeSweepRowsEntry(stagedIds: readonly string[]): Uint8Array {
   return writeStringList(beginEntry(EntryKind.Sweep), stagedIds).finish();
 }

@@ -12,13 +12,13 @@ import { ObjectHosts } from "../../../test/kit/object-hosts.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { eventually } from "../../../test/kit/wait.js";
-import { lmdbOptions, verifyLmdbInChildProcess } from "../../lmdb/index.js";
+import { buildLmdbOpenOptions, verifyLmdbInChildProcess } from "../../lmdb/index.js";
 import { collection, defineObject } from "../../objects.js";
 import { DiskStore } from "../table/disk-store.js";
 import { LmdbRecordStore, RecordNameReader } from "../table/records.js";
 import { TableCache } from "../table/slot-cache.js";
 import { DiskObjectMachine } from "./disk-machine.js";
-import { ObjectMachine, type ShardMachine } from "./machine.js";
+import { type BaseObjectMachine, ObjectMachine } from "./machine.js";
 
 const NEVER = new AbortController().signal;
 
@@ -71,7 +71,7 @@ async function logOf(t: TestContext, commands: number) {
 }
 
 /** Everything that a machine holds, in a form that does not depend on its storage. */
-async function contentOf(machine: ShardMachine): Promise<unknown> {
+async function contentOf(machine: BaseObjectMachine): Promise<unknown> {
   const copy = new ObjectMachine(1, new Map());
   await copy.recoverFromSnapshot(snapshotOf(machine), NEVER);
   const { answers, tasks, sent } = copy.prepareSnapshot();
@@ -79,7 +79,10 @@ async function contentOf(machine: ShardMachine): Promise<unknown> {
   return { hashes: [await machine.getHash(), await copy.getHash()], clients, tasks, sent };
 }
 
-async function* snapshotOf(machine: ShardMachine, failsAfter = Number.POSITIVE_INFINITY): AsyncGenerator<Uint8Array> {
+async function* snapshotOf(
+  machine: BaseObjectMachine,
+  failsAfter = Number.POSITIVE_INFINITY,
+): AsyncGenerator<Uint8Array> {
   const chunks: Uint8Array[] = [];
   await machine.saveSnapshot(machine.prepareSnapshot(), { write: async (bytes) => void chunks.push(bytes) }, NEVER);
   yield* chunks.slice(0, failsAfter);
@@ -148,7 +151,7 @@ test("a record that is missing after a crash is found at the start, and a clean 
   const disk = await opened(t, directory);
   await disk.update(await logOf(t, 20));
   await disk.close();
-  const db = openLmdb<Buffer, Buffer>({ ...lmdbOptions(directory), keyEncoding: "binary" });
+  const db = openLmdb<Buffer, Buffer>({ ...buildLmdbOpenOptions(directory), keyEncoding: "binary" });
   for (const key of [...db.getKeys({ start: Buffer.of(1), limit: 1 })]) await db.remove(key);
   await db.close();
   const clean = await opened(t, directory);
@@ -173,7 +176,7 @@ test("a damaged page of a table is an error after a crash, and does not crash th
   const file = join(directory, "data.mdb");
   const intact = readFileSync(file);
   await verifyLmdbInChildProcess(directory);
-  const db = openLmdb<Buffer, Buffer>({ ...lmdbOptions(directory), keyEncoding: "binary", readOnly: true });
+  const db = openLmdb<Buffer, Buffer>({ ...buildLmdbOpenOptions(directory), keyEncoding: "binary", readOnly: true });
   const keys = [...db.getKeys()];
   await db.close();
   // A page in the middle, with its older copies: a check that reads no record still passes the first or the last one.

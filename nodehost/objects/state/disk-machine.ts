@@ -11,9 +11,9 @@
 import { errorText, isDiskFull, type OpError } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { HAS_FREE_PAGES } from "../../../shared/types/capacity.js";
-import { TRANSACTION_BYTES_MAX, UncommittedChangeBudget } from "../../../shared/types/change-budget.js";
-import { DISK_CACHE } from "../../../shared/types/heap.js";
-import { ESTIMATE_BYTES, VERIFY_CHECKSUMS } from "../../../shared/types/storage.js";
+import { STORE_COMMIT_THRESHOLD_BYTES, UncommittedChangeBudget } from "../../../shared/types/change-budget.js";
+import { DISK_SHARD_OBJECT_CACHE } from "../../../shared/types/heap.js";
+import { ESTIMATE_STATE_BYTES, VERIFY_CHECKSUMS } from "../../../shared/types/storage.js";
 import type {
   OnDiskStateMachine,
   OnDiskStateMachineEnv,
@@ -24,22 +24,22 @@ import type {
   SnapshotSource,
 } from "../../rsm/state-machine.js";
 import {
+  createLmdbOpener,
   DiskStore,
   type LmdbOpenFunction,
+  type LmdbRewriteQueue,
   type LmdbRewriteResult,
-  lmdbOpener,
-  type RewriteQueue,
 } from "../table/disk-store.js";
 import type { DiskTable } from "../table/disk-table.js";
 import type { TableCache } from "../table/slot-cache.js";
 import { DiskMirror } from "./disk-mirror.js";
-import { prefetchEntries } from "./entry-prefetch.js";
-import { ShardMachine } from "./machine.js";
-import type { BulkSnapshotReaders, MachineOptions, SnapshotStateView } from "./snapshot.js";
-import { isRetired } from "./split.js";
+import { prefetchRecordsForEntries } from "./entry-prefetch.js";
+import { BaseObjectMachine } from "./machine.js";
+import type { BulkSnapshotFrameReaders, ObjectMachineOptions, SnapshotStateView } from "./snapshot.js";
+import { isRetiredBySplit } from "./split.js";
 import {
+  createEncodedObjectReader,
   createObjectCodec,
-  encodedObjectReader,
   hashOfObject,
   latin1Of,
   ROW_CODEC,
@@ -59,10 +59,10 @@ const FULLNESS = { writes: 1, waits: 2 };
 const WORK_SHARE = 1 / 2;
 
 /** The options of an object state machine that keeps its tables on disk. */
-export interface DiskMachineOptions extends MachineOptions {
+export interface DiskMachineOptions extends ObjectMachineOptions {
   readonly directory: string;
   readonly cache: TableCache;
-  readonly inTurn?: RewriteQueue;
+  readonly inTurn?: LmdbRewriteQueue;
   /** Replaces the function that opens LMDB, so that a simulation can supply its own disk. */
   readonly openLmdb?: LmdbOpenFunction;
 }
@@ -74,7 +74,7 @@ interface Opened {
 }
 
 /** The state machine of an object shard that keeps its objects and rows on disk, in LMDB. */
-export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachine {
+export class DiskObjectMachine extends BaseObjectMachine implements OnDiskStateMachine {
   readonly partialUpdate: PartialBatchUpdater = {
     replaces: this.update,
     apply: (entries, isOverBudget) => this.#apply(entries, () => isOverBudget?.() === true || this.#isDueToWrite()),
@@ -125,7 +125,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     return this.#mirror !== undefined && this.#disk?.hasFreePages === true;
   }
 
-  [ESTIMATE_BYTES](): number {
+  [ESTIMATE_STATE_BYTES](): number {
     return this.#mirror === undefined ? 0 : (this.#disk?.usedBytes ?? 0);
   }
 
@@ -133,7 +133,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     await this.#disk?.checkRecords(signal);
   }
 
-  get [DISK_CACHE](): TableCache {
+  get [DISK_SHARD_OBJECT_CACHE](): TableCache {
     return this.#options.cache;
   }
 
@@ -146,7 +146,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   }
 
   prefetchEntries(entries: readonly SmEntry[]): Promise<void> | undefined {
-    return prefetchEntries(this.data, entries);
+    return prefetchRecordsForEntries(this.data, entries);
   }
 
   useHostEnv(env: OnDiskStateMachineEnv): void {
@@ -161,7 +161,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     const env = this.#env;
     this.#account = env?.changes?.open() ?? this.#account;
     this.#disk = await this.#openStore(
-      lmdbOpener({ inTurn: this.#options.inTurn, signal, env, checksLater: env !== undefined }),
+      createLmdbOpener({ inTurn: this.#options.inTurn, signal, env, checksLater: env !== undefined }),
     );
     const { tables, mirror } = this.#openTables();
     await this.recoverInto(tables, mirror.snapshot(this.smallParts()), signal, loadersOf(tables));
@@ -179,7 +179,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     const disk = this.#usableStore();
     const results = this.#change(() => this.applyEntries(entries, mustStop));
     // Ignore an error here: the next `sync` writes again, and reports it.
-    if (this.#hasTables && isRetired(this)) this.sync().catch(() => {});
+    if (this.#hasTables && isRetiredBySplit(this)) this.sync().catch(() => {});
     const fullness = this.#fullness(disk);
     if (fullness < FULLNESS.writes) return results;
     if (this.#writing !== undefined && fullness < FULLNESS.waits) return results;
@@ -202,7 +202,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
 
   /** The size of the changes that are not durable yet, as a fraction of what this shard may keep in memory. */
   #fullness({ changedBytes, changedPageBytes }: DiskStore): number {
-    const leastBytes = Math.min(TRANSACTION_BYTES_MAX, 1 + WORK_SHARE * this.workBytes());
+    const leastBytes = Math.min(STORE_COMMIT_THRESHOLD_BYTES, 1 + WORK_SHARE * this.workBytes());
     return Math.min(this.#account.weigh(changedBytes, changedPageBytes), changedBytes / leastBytes);
   }
 
@@ -319,7 +319,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   async #writeOnce(): Promise<void> {
     const disk = this.#usableStore();
     if (this.#mirror === undefined) throw new Error("the store of objects is not complete");
-    if (this.#hasTables && isRetired(this)) {
+    if (this.#hasTables && isRetiredBySplit(this)) {
       disk.discard();
       this.#mirror = this.#openTables().mirror;
       this.#hasTables = false;
@@ -345,7 +345,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     this.#mirror = undefined;
     try {
       await old.close();
-      this.#disk = await this.#openStore(lmdbOpener({}));
+      this.#disk = await this.#openStore(createLmdbOpener({}));
     } catch (error) {
       this.#disk = undefined;
       this.#env?.logger.error({ error: errorText(error) }, "the file of a retired shard cannot be opened again");
@@ -357,8 +357,8 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   }
 }
 
-function loadersOf({ objects, rows }: Opened["tables"]): Pick<BulkSnapshotReaders, "objectFrame" | "row"> {
-  const readObject = encodedObjectReader();
+function loadersOf({ objects, rows }: Opened["tables"]): Pick<BulkSnapshotFrameReaders, "objectFrame" | "row"> {
+  const readObject = createEncodedObjectReader();
   return {
     objectFrame: (bytes, start, end) =>
       objects.load(readObject(bytes, start, end), hashOfObject(bytes.subarray(start, end))),

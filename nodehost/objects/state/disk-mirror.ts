@@ -5,10 +5,10 @@
 import { encodeSortableNumber } from "../../../shared/objects/order.js";
 import { ValueWriter } from "../../../shared/objects/value.js";
 import type { Table } from "../table/port.js";
-import { type ClientAnswersView, writeClientAnswers } from "./answers.js";
+import { type ClientAnswersSnapshot, writeClientAnswers } from "./answers.js";
 import { writeGivenUpEffect } from "./given-up.js";
 import { writeSentMessage } from "./outbox.js";
-import { type InMemoryState, snapshotFormatVersionOf, writeSnapshotHead } from "./snapshot.js";
+import { type ShardStateWithoutTables, snapshotFormatVersionOf, writeSnapshotHead } from "./snapshot.js";
 import { bytesOfRow, latin1Of } from "./stored-object.js";
 import { writeTask } from "./task-store.js";
 
@@ -21,7 +21,7 @@ export class DiskMirror {
   readonly #table: Table<string>;
   readonly #writer = new ValueWriter();
   /** The in-memory parts of the state, as they were last written to the table or loaded from the table. */
-  #copied: InMemoryState | undefined;
+  #copied: ShardStateWithoutTables | undefined;
 
   constructor(table: Table<string>) {
     this.#table = table;
@@ -31,7 +31,7 @@ export class DiskMirror {
    * Yields the contents of the mirror in the format of a snapshot that has no objects and no rows. If the table is
    * empty, the snapshot header is made from `initial`.
    */
-  async *snapshot(initial: InMemoryState): AsyncGenerator<Uint8Array> {
+  async *snapshot(initial: ShardStateWithoutTables): AsyncGenerator<Uint8Array> {
     if (this.#table.get("head", "") === undefined)
       yield bytesOfRow(this.#frame(writeSnapshotHead, { ...initial, ...NONE }));
     for (const prefix of PREFIXES) {
@@ -42,11 +42,11 @@ export class DiskMirror {
   }
 
   /** Records that the state machine has loaded these parts from the mirror, so that only later changes are written. */
-  adopt(parts: InMemoryState): void {
+  adopt(parts: ShardStateWithoutTables): void {
     this.#copied = parts;
   }
 
-  update(parts: InMemoryState): void {
+  update(parts: ShardStateWithoutTables): void {
     const { tasks = [], sent = [], givenUp = [] } = this.#copied ?? {};
     this.#table.set("head", "", this.#frame(writeSnapshotHead, { ...parts, ...NONE }));
     this.#updateClients(parts);
@@ -56,7 +56,7 @@ export class DiskMirror {
     this.#copied = parts;
   }
 
-  #updateClients(parts: InMemoryState): void {
+  #updateClients(parts: ShardStateWithoutTables): void {
     const version = snapshotFormatVersionOf({ ...parts, ...NONE });
     const hasSameForm = this.#copied?.level === parts.level;
     const gone = new Map(this.#copied?.answers.map((client) => [keyOf(client), client]));
@@ -109,11 +109,11 @@ export class DiskMirror {
   }
 }
 
-function keyOf({ caller, name }: ClientAnswersView): string {
+function keyOf({ caller, name }: ClientAnswersSnapshot): string {
   return `${caller?.length ?? "-"} ${caller ?? ""}${name}`;
 }
 
-function isSame(a: ClientAnswersView, b: ClientAnswersView): boolean {
+function isSame(a: ClientAnswersSnapshot, b: ClientAnswersSnapshot): boolean {
   const hasSameAnswers = a.answers.length === b.answers.length && a.answers.every((one, at) => one === b.answers[at]);
   return hasSameAnswers && a.confirmed === b.confirmed && a.latestMs === b.latestMs && a.object === b.object;
 }

@@ -10,7 +10,7 @@ import {
   hasNullPrototype,
   isArrayIndexKey,
   type PlainObject,
-  type StateContainer,
+  type PlainObjectOrArray,
 } from "../../../shared/objects/value-kinds.js";
 
 /**
@@ -46,14 +46,14 @@ const PRINTED = {
   note: { configurable: true, enumerable: true, value: "a proxy: print it with console.log, or print copyValue(it)" },
   [inspect.custom]: {
     configurable: true,
-    value(this: StateContainer): StateContainer {
+    value(this: PlainObjectOrArray): PlainObjectOrArray {
       return Array.isArray(this) ? Object.assign(new Array(this.length), this) : shallowCopy(this);
     },
   },
 };
 /** The targets of all proxies. No trap reads or changes them. */
-const OBJECT_TARGET: StateContainer = Object.defineProperties({}, PRINTED);
-const ARRAY_TARGET: StateContainer = Object.defineProperties([], PRINTED);
+const OBJECT_TARGET: PlainObjectOrArray = Object.defineProperties({}, PRINTED);
+const ARRAY_TARGET: PlainObjectOrArray = Object.defineProperties([], PRINTED);
 
 export function shallowCopy(object: PlainObject): PlainObject {
   return hasNullPrototype(object) ? Object.assign(Object.create(null), object) : { ...object };
@@ -63,11 +63,11 @@ export function shallowCopy(object: PlainObject): PlainObject {
  * The proxy handler for one object or array (a "part") within the state that a command works on. It reads the original
  * until the first change, and a shallow copy from then on.
  */
-export class DraftNode implements ProxyHandler<StateContainer> {
-  readonly original: StateContainer;
-  readonly proxy: StateContainer;
+export class DraftNode implements ProxyHandler<PlainObjectOrArray> {
+  readonly original: PlainObjectOrArray;
+  readonly proxy: PlainObjectOrArray;
   /** A shallow copy of `original`, made before the first change. Unchanged values are shared with `original`. */
-  copy: StateContainer | undefined;
+  copy: PlainObjectOrArray | undefined;
   /** Keys whose values the command has read, and so may have modified in place. */
   read: Set<string> | undefined;
   /** The keys that the command has deleted from an object, including keys that it has since set again. */
@@ -79,7 +79,7 @@ export class DraftNode implements ProxyHandler<StateContainer> {
   readonly #parent: DraftNode | undefined;
   readonly #key: string;
 
-  constructor(owner: DraftNodeOwner, original: StateContainer, parent: DraftNode | undefined, key: string) {
+  constructor(owner: DraftNodeOwner, original: PlainObjectOrArray, parent: DraftNode | undefined, key: string) {
     this.#owner = owner;
     this.#parent = parent;
     this.#key = key;
@@ -87,7 +87,7 @@ export class DraftNode implements ProxyHandler<StateContainer> {
     this.proxy = new Proxy(Array.isArray(original) ? ARRAY_TARGET : OBJECT_TARGET, this);
   }
 
-  get content(): StateContainer {
+  get content(): PlainObjectOrArray {
     return this.copy ?? this.original;
   }
 
@@ -105,13 +105,13 @@ export class DraftNode implements ProxyHandler<StateContainer> {
     ];
   }
 
-  #changed(key: string | symbol | undefined): StateContainer {
+  #changed(key: string | symbol | undefined): PlainObjectOrArray {
     this.#owner.checkWrite(this, key);
     this.copy ??= Array.isArray(this.original) ? this.original.slice() : shallowCopy(this.original);
     return this.copy;
   }
 
-  get(_: StateContainer, key: string | symbol): unknown {
+  get(_: PlainObjectOrArray, key: string | symbol): unknown {
     const from = this.copy ?? this.original;
     const value = (from as Record<string | symbol, unknown>)[key];
     if (typeof value === "function" && Array.isArray(from)) return this.#fastArrayMethod(key) ?? value;
@@ -143,7 +143,7 @@ export class DraftNode implements ProxyHandler<StateContainer> {
     };
   }
 
-  set(_: StateContainer, key: string | symbol, value: unknown, receiver: unknown): boolean {
+  set(_: PlainObjectOrArray, key: string | symbol, value: unknown, receiver: unknown): boolean {
     // If the receiver is not this proxy, the write targets another object: one that inherits from this proxy, or an
     // application's proxy around it. Pass the write on to that object.
     if (receiver !== this.proxy) return Reflect.set(Object.create(null), key, value, receiver);
@@ -168,7 +168,7 @@ export class DraftNode implements ProxyHandler<StateContainer> {
     return true;
   }
 
-  deleteProperty(_: StateContainer, key: string | symbol): boolean {
+  deleteProperty(_: PlainObjectOrArray, key: string | symbol): boolean {
     const copy = this.#changed(key);
     if (!Array.isArray(copy)) {
       this.deleted ??= new Set();
@@ -177,7 +177,7 @@ export class DraftNode implements ProxyHandler<StateContainer> {
     return Reflect.deleteProperty(copy, key);
   }
 
-  has(_: StateContainer, key: string | symbol): boolean {
+  has(_: PlainObjectOrArray, key: string | symbol): boolean {
     return key !== "__proto__" && Reflect.has(this.content, key);
   }
 
@@ -185,14 +185,14 @@ export class DraftNode implements ProxyHandler<StateContainer> {
     return Reflect.ownKeys(this.content);
   }
 
-  getOwnPropertyDescriptor(target: StateContainer, key: string | symbol): PropertyDescriptor | undefined {
+  getOwnPropertyDescriptor(target: PlainObjectOrArray, key: string | symbol): PropertyDescriptor | undefined {
     const found = Reflect.getOwnPropertyDescriptor(this.content, key);
     if (found !== undefined) found.value = this.get(target, key);
     return found;
   }
 
   /** Accepts only a property definition that is equivalent to an assignment, and throws for any other. */
-  defineProperty(_: StateContainer, key: string | symbol, property: PropertyDescriptor): boolean {
+  defineProperty(_: PlainObjectOrArray, key: string | symbol, property: PropertyDescriptor): boolean {
     const exists = Object.hasOwn(this.content, key);
     const { writable = exists, enumerable = exists, configurable = exists } = property;
     if ("value" in property && writable && enumerable && configurable) return this.#assign(key, property.value);

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type StateContainer, ValueWriter } from "../../../shared/objects/value.js";
+import { type PlainObjectOrArray, ValueWriter } from "../../../shared/objects/value.js";
 import { fc } from "../../../test/kit/fast-check.js";
 import { volume } from "../../../test/kit/volume.js";
 import { applyChanges, Draft } from "./draft.js";
@@ -97,7 +97,7 @@ function structuredCloneOf(value: Item): Item {
   return JSON.parse(JSON.stringify(value));
 }
 
-function run(state: StateContainer, steps: readonly [string, number][]): void {
+function run(state: PlainObjectOrArray, steps: readonly [string, number][]): void {
   for (const [name, n] of steps) STEPS[name]?.(state as State, n);
 }
 
@@ -106,9 +106,9 @@ test("a draft leads to the state that the same command gives on a plain object",
   void fc.assert(
     fc.property(fc.array(command, { minLength: 1, maxLength: 5 }), (commands) => {
       const plain = initial();
-      let state: StateContainer = initial();
+      let state: PlainObjectOrArray = initial();
       for (const steps of commands) {
-        const before: StateContainer = structuredClone(state);
+        const before: PlainObjectOrArray = structuredClone(state);
         const draft = new Draft(state, true);
         run(draft.state, steps);
         const changes = draft.changes(new ValueWriter());

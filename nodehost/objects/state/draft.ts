@@ -31,12 +31,12 @@ import {
   isPlain,
   mayHoldDate,
   type PlainObject,
-  type StateContainer,
+  type PlainObjectOrArray,
   supportsExactValues,
   ValueReader,
   ValueWriter,
 } from "../../../shared/objects/value.js";
-import { datesIn, millisecondsOf } from "../../../shared/objects/value-kinds.js";
+import { datesIn, epochMsOfDate } from "../../../shared/objects/value-kinds.js";
 import { DraftNode, type DraftNodeOwner, Mistake, shallowCopy } from "./draft-part.js";
 import { INITIAL_FEATURE_LEVEL } from "./entry.js";
 
@@ -86,12 +86,12 @@ export class Draft implements DraftNodeOwner {
   #isRemoved = false;
 
   /** If `writable` is false, every change throws a TypeError that names the `reader`. */
-  constructor(state: StateContainer, writable: boolean, reader = "a query") {
+  constructor(state: PlainObjectOrArray, writable: boolean, reader = "a query") {
     this.#closed = writable ? undefined : `${reader} cannot change the state`;
     this.#root = new DraftNode(this, state, undefined, "");
   }
 
-  get state(): StateContainer {
+  get state(): PlainObjectOrArray {
     return this.#root.proxy;
   }
 
@@ -121,7 +121,7 @@ export class Draft implements DraftNodeOwner {
   checkDates(): void {
     if (this.#dates === undefined) return;
     for (const { date, timeMs, parent, key } of this.#dates) {
-      if (millisecondsOf(date) === timeMs) continue;
+      if (epochMsOfDate(date) === timeMs) continue;
       throw new Mistake(`${this.#closed} (a Date at ${parent.placeOf(key)}): change a copy, made by new Date(date)`);
     }
   }
@@ -154,7 +154,7 @@ export class Draft implements DraftNodeOwner {
       this.#copies.set(value, copy);
       for (const date of this.#closed !== undefined && mayHoldDate(before) ? datesIn(copy.value) : EMPTY_LIST) {
         this.#dates ??= [];
-        this.#dates.push({ date, timeMs: millisecondsOf(date), parent, key });
+        this.#dates.push({ date, timeMs: epochMsOfDate(date), parent, key });
       }
     }
     return copy.value;
@@ -329,7 +329,7 @@ export class Draft implements DraftNodeOwner {
 }
 
 /** Returns the next state. Throws MalformedError, for example if the changes do not fit the state. */
-export function applyChanges(state: StateContainer, bytes: Uint8Array): StateContainer {
+export function applyChanges(state: PlainObjectOrArray, bytes: Uint8Array): PlainObjectOrArray {
   const reader = new ValueReader(bytes);
   const next = readChanges(state, reader);
   reader.end();
@@ -337,7 +337,7 @@ export function applyChanges(state: StateContainer, bytes: Uint8Array): StateCon
 }
 
 /** Like `applyChanges`, but reads the changes from where the reader is. */
-export function readChanges(tree: unknown, reader: ValueReader): StateContainer {
+export function readChanges(tree: unknown, reader: ValueReader): PlainObjectOrArray {
   if (Array.isArray(tree)) return changedArray(tree, reader);
   if (!isPlain(tree)) throw new MalformedError("changes of a value that has no parts");
   const next = shallowCopy(tree);

@@ -28,7 +28,7 @@ const EFFECT_RESULTS_BYTES = 64 * 1024 * 1024;
 const TASK_FACTOR = 1.25;
 
 /** The limits that decide whether one command may start effects. */
-export interface EffectLimits {
+export interface EffectBudgetCheckInput {
   /** The budget of the shard. */
   readonly bytesMax: number;
   /** The size of the effects that earlier commands have started, counting only outcomes that are not applied yet. */
@@ -66,7 +66,7 @@ export class EffectBudget {
   }
 
   /** Says why there is no capacity for `bytes` more; undefined if there is. */
-  blockReason(incarnation: number, effect: string, bytes: number, limits: EffectLimits): string | undefined {
+  blockReason(incarnation: number, effect: string, bytes: number, limits: EffectBudgetCheckInput): string | undefined {
     const factor = limits.isTask ? TASK_FACTOR : 1;
     const ofObject = (this.#used.get(incarnation)?.bytes ?? 0) + bytes;
     const fullness = (this.#bytes + limits.proposedBytes + bytes) / (factor * limits.bytesMax);

@@ -9,11 +9,11 @@ import { MalformedError } from "../../../shared/codec/bytes.js";
 import { encodeSortableNumber, SORTABLE_NUMBER_CHARS } from "../../../shared/objects/order.js";
 import { ValueReader } from "../../../shared/objects/value.js";
 import type { SmEntry } from "../../rsm/state-machine.js";
-import { FIRE_ENTRY_LIMITS } from "./apply-tasks.js";
-import { readIndexPage } from "./data-changes.js";
-import { EntryKind, OUTCOME_KINDS, readEntryKind } from "./entry.js";
+import { FIRE_TIMERS_ENTRY_LIMITS } from "./apply-tasks.js";
+import { readIndexBuildPage } from "./data-changes.js";
+import { EntryKind, OUTCOME_ENTRY_KINDS, readEntryKind } from "./entry.js";
 import { readSentEnvelope, readSentPlainMessage } from "./outbox.js";
-import { type AppliedOutcome, OutcomesEntryReader, StateChange } from "./outcome.js";
+import { type DecodedOutcome, OutcomesEntryReader, StateChangeKind } from "./outcome.js";
 import type { ShardData } from "./shard-data.js";
 import { TaskKind } from "./task.js";
 import { readTimer, TIMER_ROW_PREFIX } from "./timer-rows.js";
@@ -23,7 +23,7 @@ type Data = Pick<ShardData, "tables" | "indexesOf">;
 /**
  * Starts loading the records that these entries need. Returns undefined if all are in memory. Fails on corrupt data.
  */
-export function prefetchEntries(data: Data, entries: readonly SmEntry[]): Promise<void> | undefined {
+export function prefetchRecordsForEntries(data: Data, entries: readonly SmEntry[]): Promise<void> | undefined {
   const prefetch = new EntryPrefetch(data);
   for (const { cmd } of entries) {
     try {
@@ -47,10 +47,10 @@ class EntryPrefetch {
 
   add(r: ValueReader): void {
     const kind = readEntryKind(r);
-    if (OUTCOME_KINDS.includes(kind)) this.#outcomes(new OutcomesEntryReader(r, 0, kind, (type) => type));
+    if (OUTCOME_ENTRY_KINDS.includes(kind)) this.#outcomes(new OutcomesEntryReader(r, 0, kind, (type) => type));
     else if (kind === EntryKind.Fire) this.#dueTimers(r.varint());
     else if (kind === EntryKind.IndexPage) {
-      const { type, objects } = readIndexPage(r);
+      const { type, objects } = readIndexBuildPage(r);
       for (const { key } of objects) this.#object({ type, key });
     } else if (kind === EntryKind.Messages || kind === EntryKind.Envelopes) {
       // Skip the id of the sending shard. Prefetch the target objects, which the runner reads as soon as the entry is
@@ -74,10 +74,10 @@ class EntryPrefetch {
   }
 
   #outcomes(entry: OutcomesEntryReader): void {
-    const add = (outcome: AppliedOutcome): boolean => {
+    const add = (outcome: DecodedOutcome): boolean => {
       const { data, taskChanges, stateChange } = outcome;
       this.#object(outcome);
-      if (data || taskChanges || stateChange === StateChange.Removed) this.#later.push(() => this.#rowsOf(outcome));
+      if (data || taskChanges || stateChange === StateChangeKind.Removed) this.#later.push(() => this.#rowsOf(outcome));
       return true;
     };
     for (let left = entry.count; left > 0; left--) entry.next(add);
@@ -86,7 +86,7 @@ class EntryPrefetch {
   /**
    * Prefetches the rows, index entries and timers that an outcome changes. shard-data.ts has the layout of their keys.
    */
-  #rowsOf({ type, key, data, taskChanges = [] }: AppliedOutcome): void {
+  #rowsOf({ type, key, data, taskChanges = [] }: DecodedOutcome): void {
     const { collections = [], entries = [], incarnation = 0 } = this.#data.tables.objects.get(type, key)?.refs ?? {};
     for (const { name, rows } of data?.collections ?? []) {
       const head = collections.find((one) => one.name === name);
@@ -103,7 +103,7 @@ class EntryPrefetch {
 
   #dueTimers(timeMs: number): void {
     const { rows } = this.#data.tables;
-    for (const due of rows.keys("due", { to: encodeSortableNumber(timeMs + 1) }, FIRE_ENTRY_LIMITS.timers)) {
+    for (const due of rows.keys("due", { to: encodeSortableNumber(timeMs + 1) }, FIRE_TIMERS_ENTRY_LIMITS.timers)) {
       const key = due.slice(SORTABLE_NUMBER_CHARS);
       this.#row(TIMER_ROW_PREFIX, key);
       this.#later.push(() => this.#object(readTimer(key, rows.get(TIMER_ROW_PREFIX, key) ?? "")));

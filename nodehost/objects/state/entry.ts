@@ -86,7 +86,7 @@ export const EntryKind = {
 } as const;
 
 /** The kinds of entries that consist of the outcomes of commands (outcome.ts). */
-export const OUTCOME_KINDS: readonly number[] = [
+export const OUTCOME_ENTRY_KINDS: readonly number[] = [
   EntryKind.Outcomes,
   EntryKind.BoundOutcomes,
   EntryKind.DataOutcomes,
@@ -97,9 +97,9 @@ export const OUTCOME_KINDS: readonly number[] = [
 /** The feature level of a shard whose log has never raised it. */
 export const INITIAL_FEATURE_LEVEL: number = REQUIRED_FEATURE_LEVELS.createKeyspace;
 /** The feature level that adds version 0.3's entries, values and snapshots to object shards. */
-export const LEVEL_3: number = REQUIRED_FEATURE_LEVELS.objectsOf03;
+export const FEATURE_LEVEL_3: number = REQUIRED_FEATURE_LEVELS.objectsOf03;
 /** The feature level that adds all the log entries and snapshot contents of version 0.4. */
-export const LEVEL_4: number = REQUIRED_FEATURE_LEVELS.commandsOf04;
+export const FEATURE_LEVEL_4: number = REQUIRED_FEATURE_LEVELS.commandsOf04;
 
 /** A version for each object type, by type name. */
 export type TypeVersions = ReadonlyMap<string, number>;
@@ -127,7 +127,7 @@ export function readEntryKind(r: ValueReader): number {
 }
 
 /** Builds the log entry that delivers messages from the shard `fromShardId`. */
-export function messagesEntry(fromShardId: number, messages: readonly SentMessage[]): Uint8Array {
+export function encodeIncomingMessagesEntry(fromShardId: number, messages: readonly SentMessage[]): Uint8Array {
   const isPlain = messages.every(isLegacyMessage);
   const w = beginEntry(isPlain ? EntryKind.Messages : EntryKind.Envelopes);
   w.varint(fromShardId).varint(messages.length);
@@ -139,19 +139,19 @@ export function messagesEntry(fromShardId: number, messages: readonly SentMessag
 }
 
 /** Builds the entry that removes these delivered messages from the outbox. */
-export function deliveredEntry(messages: readonly SentMessage[]): Uint8Array {
+export function encodeMessagesDeliveredEntry(messages: readonly SentMessage[]): Uint8Array {
   const w = beginEntry(EntryKind.Delivered).varint(messages.length);
   for (const { number } of messages) w.varint(number);
   return w.finish();
 }
 
 /** Builds the log entry that announces a replica's object type versions. An empty map withdraws the announcement. */
-export function versionsEntry(replicaId: number, versions: TypeVersions): Uint8Array {
-  return writeVersions(beginEntry(EntryKind.Versions).varint(replicaId), versions).finish();
+export function encodeVersionAnnouncementEntry(replicaId: number, versions: TypeVersions): Uint8Array {
+  return writeTypeVersions(beginEntry(EntryKind.Versions).varint(replicaId), versions).finish();
 }
 
 /** Builds the log entry that raises the shard's feature level. */
-export function featureLevelEntry(level: number): Uint8Array {
+export function encodeFeatureLevelEntry(level: number): Uint8Array {
   return beginEntry(EntryKind.Level).varint(level).finish();
 }
 
@@ -162,7 +162,7 @@ export function readFeatureLevelEntry(r: ValueReader): number {
 }
 
 /** Builds the log entry that begins or ends a backup hold (holds.ts). */
-export function backupHoldEntry(hold: BackupHold): Uint8Array {
+export function encodeBackupHoldEntry(hold: BackupHold): Uint8Array {
   return writeBackupHold(beginEntry(EntryKind.Hold), hold).finish();
 }
 
@@ -171,17 +171,17 @@ export function backupHoldEntry(hold: BackupHold): Uint8Array {
  * from `last` to `lower`. A sender that was restored from a backup needs this rewind, because the receiver would ignore
  * its messages up to `last`.
  */
-export function rewindReceivedNumberEntry(fromShardId: number, last: number, lower: number): Uint8Array {
+export function encodeRewindReceivedNumberEntry(fromShardId: number, last: number, lower: number): Uint8Array {
   return beginEntry(EntryKind.Rewind).varint(fromShardId).varint(last).varint(lower).finish();
 }
 
 /** Builds the entry that records a process crash during a run of this task (crash-guard.ts). */
-export function taskCrashEntry(taskId: number, processId: number): Uint8Array {
+export function encodeTaskCrashEntry(taskId: number, processId: number): Uint8Array {
   return beginEntry(EntryKind.Suspect).varint(taskId).varint(processId).finish();
 }
 
 /** Builds the log entry that retries, stops or drops tasks, and removes objects (`applyTaskRepair`). */
-export function taskRepairEntry(
+export function encodeTaskRepairEntry(
   tasks: readonly TaskResult[],
   removed: readonly Pick<Message, "type" | "key">[],
 ): Uint8Array {
@@ -192,24 +192,25 @@ export function taskRepairEntry(
   return w.finish();
 }
 
-export function writeVersions(w: ValueWriter, versions: TypeVersions): ValueWriter {
+export function writeTypeVersions(w: ValueWriter, versions: TypeVersions): ValueWriter {
   w.varint(versions.size);
   for (const [type, version] of versions) w.text(type).varint(version);
   return w;
 }
 
-export function writeAnnouncements(w: ValueWriter, announced: VersionAnnouncements): ValueWriter {
+export function writeVersionAnnouncements(w: ValueWriter, announced: VersionAnnouncements): ValueWriter {
   w.varint(announced.size);
-  for (const [replicaId, { index, versions }] of announced) writeVersions(w.varint(replicaId).varint(index), versions);
+  for (const [replicaId, { index, versions }] of announced)
+    writeTypeVersions(w.varint(replicaId).varint(index), versions);
   return w;
 }
 
 /** Decodes the latest announcement of each replica: the object type versions that the replica's code has. */
-export function readAnnouncements(r: ValueReader): VersionAnnouncements {
-  return new Map(r.items(() => [r.varint(), { index: r.varint(), versions: readVersions(r) }]));
+export function readVersionAnnouncements(r: ValueReader): VersionAnnouncements {
+  return new Map(r.items(() => [r.varint(), { index: r.varint(), versions: readTypeVersions(r) }]));
 }
 
-/** Decodes the version of each object type, by type name, as `writeVersions` has encoded them. */
-export function readVersions(r: ValueReader): Map<string, number> {
+/** Decodes the version of each object type, by type name, as `writeTypeVersions` has encoded them. */
+export function readTypeVersions(r: ValueReader): Map<string, number> {
   return new Map(r.items(() => [r.text(), r.varint()]));
 }

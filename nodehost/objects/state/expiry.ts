@@ -1,8 +1,7 @@
 /**
  * Finds the objects whose expiry is due, and fires their timers ahead of a backlog.
  *
- *   applyFireNamedTimers  varint time; varint count, each a varint incarnation and the text name of a timer. The named
- *   timers that
+ *   fireNamed  varint time; varint count, each a varint incarnation and the text name of a timer. The named timers that
  *              are due at that time become tasks
  */
 import type { Message } from "../../../shared/objects/message.js";
@@ -10,16 +9,16 @@ import type { ValueReader } from "../../../shared/objects/value.js";
 import type { TaskApplyContext } from "./apply-tasks.js";
 import { beginEntry, EntryKind } from "./entry.js";
 import type { ShardData } from "./shard-data.js";
-import { isPaused } from "./shard-state.js";
+import { isPausedAfterRestore } from "./shard-state.js";
 import type { StoredObject } from "./stored-object.js";
-import { EXPIRY_LABEL, TaskKind } from "./task.js";
+import { EXPIRY_TIMER_LABEL, TaskKind } from "./task.js";
 import type { TaskStore } from "./task-store.js";
 import type { Timer } from "./timer-rows.js";
 
 /** Identifies an object by its type and key. */
 export type ObjectName = Pick<Message, "type" | "key">;
 /** Identifies a timer by the incarnation id of its object (stored-object.ts) and its label. */
-export type TimerName = Pick<Timer, "incarnation" | "label">;
+export type TimerRef = Pick<Timer, "incarnation" | "label">;
 
 /** The parts of the state machine that tell whether an object has expired. */
 interface Expiries {
@@ -29,19 +28,19 @@ interface Expiries {
 }
 
 /** The timer that removes an object. The timer has an `id` once it has fired and become a task. */
-export type Expiry = Timer & { readonly id?: number };
+export type ExpiryTimer = Timer & { readonly id?: number };
 
 /** Returns the timer that will remove the object with this incarnation, or undefined if the object has no expiry. */
-export function expiryOf({ data, tasks }: Expiries, incarnation: number): Expiry | undefined {
-  const task = tasks.timerOf(incarnation, EXPIRY_LABEL);
-  return task?.kind === TaskKind.Expiry ? task : data.timers.get(incarnation, EXPIRY_LABEL);
+export function expiryOf({ data, tasks }: Expiries, incarnation: number): ExpiryTimer | undefined {
+  const task = tasks.timerOf(incarnation, EXPIRY_TIMER_LABEL);
+  return task?.kind === TaskKind.Expiry ? task : data.timers.get(incarnation, EXPIRY_TIMER_LABEL);
 }
 
 /**
  * A quick check before looking up an expiry: false means that no timer is due, so no object can have expired. It
  * allocates nothing while no timer is due.
  */
-export function hasDueTimers({ data, tasks }: Expiries, now: number): boolean {
+export function mayHaveDueTimers({ data, tasks }: Expiries, now: number): boolean {
   return tasks.timers > 0 || data.timers.hasHeld || data.timers.hasDue(now);
 }
 
@@ -49,22 +48,22 @@ export function hasDueTimers({ data, tasks }: Expiries, now: number): boolean {
  * Returns the object's expiry if it is due, otherwise undefined. A keyspace that `restore --as` creates is paused
  * until an operator resumes it. Nothing expires meanwhile, because such a keyspace exists to be read.
  */
-export function dueExpiryOf(machine: Expiries, stored: StoredObject | undefined, now: number): Expiry | undefined {
+export function dueExpiryOf(machine: Expiries, stored: StoredObject | undefined, now: number): ExpiryTimer | undefined {
   const incarnation = stored?.refs?.incarnation ?? 0;
-  if (incarnation === 0 || !hasDueTimers(machine, now)) return undefined;
+  if (incarnation === 0 || !mayHaveDueTimers(machine, now)) return undefined;
   const expiry = expiryOf(machine, incarnation);
-  return expiry === undefined || expiry.dueMs > now || isPaused(machine) ? undefined : expiry;
+  return expiry === undefined || expiry.dueMs > now || isPausedAfterRestore(machine) ? undefined : expiry;
 }
 
 /** Builds the log entry that turns these timers into tasks, if they are due at `timeMs`. */
-export function fireNamedTimersEntry(timeMs: number, timers: readonly TimerName[]): Uint8Array {
+export function encodeFireNamedTimersEntry(timeMs: number, timers: readonly TimerRef[]): Uint8Array {
   const w = beginEntry(EntryKind.FireNamed).varint(timeMs).varint(timers.length);
   for (const { incarnation, label } of timers) w.varint(incarnation).text(label);
   return w.finish();
 }
 
 /**
- * Applies a `applyFireNamedTimers` entry, which turns the named timers into tasks if they are due. If the entry is
+ * Applies a `fireNamed` entry, which turns the named timers into tasks if they are due. If the entry is
  * malformed, it throws MalformedError before it changes anything.
  */
 export function applyFireNamedTimers({ data, tasks }: TaskApplyContext, r: ValueReader): void {
@@ -77,7 +76,7 @@ export function applyFireNamedTimers({ data, tasks }: TaskApplyContext, r: Value
     const { type, key, name, args, provenance, dueMs } = timer;
     if (data.tables.objects.get(type, key)?.refs?.incarnation !== incarnation) continue;
     data.timers.delete(incarnation, label);
-    const kind = label === EXPIRY_LABEL ? TaskKind.Expiry : TaskKind.Timer;
+    const kind = label === EXPIRY_TIMER_LABEL ? TaskKind.Expiry : TaskKind.Timer;
     tasks.add({ kind, type, key, name, args, provenance, incarnation, label }, dueMs);
   }
 }

@@ -15,7 +15,7 @@ import { beginEntry, EntryKind } from "./entry.js";
 import { qualifiedEffectName, taskSizeBytes } from "./task-store.js";
 
 /** Why and when an effect was given up. */
-export interface FinalFailure {
+export interface GiveUpCause {
   readonly timeMs: number;
   /** "refused", "replaced", or the code that `failed` would have received. */
   readonly reason: string;
@@ -23,7 +23,7 @@ export interface FinalFailure {
 }
 
 /** An effect that never runs again, and is kept so that operators can inspect it. */
-export interface GivenUpEffect extends Message, FinalFailure {
+export interface GivenUpEffect extends Message, GiveUpCause {
   /** Increases in the order in which the effects were added. */
   readonly number: number;
   /** The id that the effect's task had. */
@@ -59,7 +59,7 @@ export class GivenUpEffects {
     return this.stored.filter((effect) => nowMs < expiryOf(effect));
   }
 
-  add({ id, type, key, name, args, label, attempts = 0 }: Unfinished, failure: FinalFailure): void {
+  add({ id, type, key, name, args, label, attempts = 0 }: Unfinished, failure: GiveUpCause): void {
     this.expire(failure.timeMs);
     // Derive the number from the stored effects, and not from a counter. A snapshot contains only the effects, and a
     // replica that has restored the snapshot must choose the same number.
@@ -95,7 +95,7 @@ export class GivenUpEffects {
   /** Adds one effect of a snapshot. */
   restore(r: ValueReader): void {
     const [number, id, message] = [r.varint(), r.varint(), readObjectMessage(r)];
-    const effect = { number, id, ...message, label: r.text(), attempts: r.varint(), ...readFinalFailure(r) };
+    const effect = { number, id, ...message, label: r.text(), attempts: r.varint(), ...readGiveUpCause(r) };
     this.remove(id);
     this.#put(effect);
   }
@@ -130,7 +130,7 @@ export class GivenUpEffects {
   }
 }
 
-function expiryOf({ timeMs }: FinalFailure): number {
+function expiryOf({ timeMs }: GiveUpCause): number {
   return timeMs + LIMITS.objectGivenUpMs;
 }
 
@@ -138,21 +138,21 @@ function sizeOf(effect: GivenUpEffect): number {
   return taskSizeBytes(effect) + 2 * effect.error.length;
 }
 
-export function writeFinalFailure(w: ValueWriter, { timeMs, reason, error }: FinalFailure): ValueWriter {
+export function writeGiveUpCause(w: ValueWriter, { timeMs, reason, error }: GiveUpCause): ValueWriter {
   return w.varint(timeMs).text(reason).text(error);
 }
 
-export function readFinalFailure(r: ValueReader): FinalFailure {
+export function readGiveUpCause(r: ValueReader): GiveUpCause {
   return { timeMs: r.varint(), reason: r.text(), error: r.text() };
 }
 
 export function writeGivenUpEffect(w: ValueWriter, effect: GivenUpEffect): ValueWriter {
   writeObjectMessage(w.varint(effect.number).varint(effect.id), effect).text(effect.label).varint(effect.attempts);
-  return writeFinalFailure(w, effect);
+  return writeGiveUpCause(w, effect);
 }
 
 /** Builds the log entry that removes these effects from the list of effects that were given up. */
-export function forgetGivenUpEntry(effects: readonly GivenUpEffect[]): Uint8Array {
+export function encodeForgetGivenUpEffectsEntry(effects: readonly GivenUpEffect[]): Uint8Array {
   const w = beginEntry(EntryKind.Forget).varint(effects.length);
   for (const { id } of effects) w.varint(id);
   return w.finish();
@@ -162,6 +162,6 @@ export function forgetGivenUpEntry(effects: readonly GivenUpEffect[]): Uint8Arra
  * Builds the log entry for an import's outcomes. If an outcome replaces an existing object, that object's effects are
  * given up with `failure`: they never run again.
  */
-export function replaceObjectsEntry(failure: FinalFailure, outcomes: Uint8Array): Uint8Array {
-  return writeFinalFailure(beginEntry(EntryKind.Replace), failure).blob(outcomes).finish();
+export function encodeReplaceObjectsEntry(failure: GiveUpCause, outcomes: Uint8Array): Uint8Array {
+  return writeGiveUpCause(beginEntry(EntryKind.Replace), failure).blob(outcomes).finish();
 }

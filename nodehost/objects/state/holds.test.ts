@@ -2,9 +2,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { encodeValue } from "../../../shared/objects/value.js";
-import { backupHoldEntry, featureLevelEntry, LEVEL_3, messagesEntry } from "./entry.js";
+import {
+  encodeBackupHoldEntry,
+  encodeFeatureLevelEntry,
+  encodeIncomingMessagesEntry,
+  FEATURE_LEVEL_3,
+} from "./entry.js";
 import { BackupHoldState } from "./holds.js";
-import { BACKUP_HOLD_RESULT, ObjectMachine } from "./machine.js";
+import { ObjectMachine, REFUSED_BY_BACKUP_HOLD_RESULT } from "./machine.js";
 import { TaskKind } from "./task.js";
 
 test("a delivery from a replica that did not know the hold yet is refused when it is applied", () => {
@@ -19,9 +24,12 @@ test("a delivery from a replica that did not know the hold yet is refused when i
     args: encodeValue([], "arguments"),
   };
   const hold = { id: "backup", untilMs: 1_000 };
-  apply(featureLevelEntry(LEVEL_3));
-  apply(backupHoldEntry({ ...hold, state: BackupHoldState.Active }));
-  assert.deepEqual([apply(messagesEntry(2, [message])), machine.tasks.all.size], [BACKUP_HOLD_RESULT, 0]);
-  apply(backupHoldEntry({ ...hold, state: BackupHoldState.Released }));
-  assert.deepEqual([apply(messagesEntry(2, [message])), machine.tasks.all.size], [{ value: 0 }, 1]);
+  apply(encodeFeatureLevelEntry(FEATURE_LEVEL_3));
+  apply(encodeBackupHoldEntry({ ...hold, state: BackupHoldState.Active }));
+  assert.deepEqual(
+    [apply(encodeIncomingMessagesEntry(2, [message])), machine.tasks.all.size],
+    [REFUSED_BY_BACKUP_HOLD_RESULT, 0],
+  );
+  apply(encodeBackupHoldEntry({ ...hold, state: BackupHoldState.Released }));
+  assert.deepEqual([apply(encodeIncomingMessagesEntry(2, [message])), machine.tasks.all.size], [{ value: 0 }, 1]);
 });

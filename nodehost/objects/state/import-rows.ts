@@ -12,16 +12,16 @@ import type { StoredObject } from "./stored-object.js";
 import { objectIdOf } from "./task-store.js";
 
 /** The prefix, in the table of rows, for held objects. The top of this file describes the rows under each prefix. */
-export const HELD_OBJECTS_PREFIX = "heldObjects";
+export const IMPORT_HELD_OBJECT_ROW_PREFIX = "heldObjects";
 /** The prefix, in the table of rows, for the progress of imports. */
-export const IMPORT_PROGRESS_PREFIX = "imports";
+export const IMPORT_PROGRESS_ROW_PREFIX = "imports";
 /** The prefix, in the table of rows, for the counts of asks whose replies have not arrived. */
-export const OPEN_ASKS_PREFIX = "asks";
+export const OPEN_ASK_COUNT_ROW_PREFIX = "asks";
 
 type ObjectName = Pick<StoredObject, "type" | "key">;
 
 /** An object whose imported timers, alarm and expiry are suspended ("held") until they are released. */
-export interface HeldObject {
+export interface ImportTimerHold {
   /** The task id of the suspended alarm. An alarm that a command sets later has another id, and runs normally. */
   readonly alarmId: number;
   /** Pages of timers that the import has still to send. */
@@ -38,8 +38,8 @@ export class ImportRows {
 
   constructor(rows: Table<string>) {
     this.#rows = rows;
-    this.#heldCount = rows.counts().get(HELD_OBJECTS_PREFIX) ?? 0;
-    this.#askerCount = rows.counts().get(OPEN_ASKS_PREFIX) ?? 0;
+    this.#heldCount = rows.counts().get(IMPORT_HELD_OBJECT_ROW_PREFIX) ?? 0;
+    this.#askerCount = rows.counts().get(OPEN_ASK_COUNT_ROW_PREFIX) ?? 0;
   }
 
   get heldCount(): number {
@@ -50,8 +50,8 @@ export class ImportRows {
     return this.#askerCount;
   }
 
-  held(object: ObjectName): HeldObject | undefined {
-    const row = this.#heldCount === 0 ? undefined : this.#rows.get(HELD_OBJECTS_PREFIX, objectIdOf(object));
+  held(object: ObjectName): ImportTimerHold | undefined {
+    const row = this.#heldCount === 0 ? undefined : this.#rows.get(IMPORT_HELD_OBJECT_ROW_PREFIX, objectIdOf(object));
     if (row === undefined) return undefined;
     const [alarmId = 0, missingPages = 0] = row.split(" ").map(Number);
     return { alarmId, missingPages };
@@ -59,33 +59,35 @@ export class ImportRows {
 
   listHeld(after: ObjectName | undefined, limit: number): ObjectName[] {
     const from = after === undefined ? "" : successorKey(objectIdOf(after));
-    return this.#rows.keys(HELD_OBJECTS_PREFIX, { from }, limit).map((rowKey) => {
+    return this.#rows.keys(IMPORT_HELD_OBJECT_ROW_PREFIX, { from }, limit).map((rowKey) => {
       return { type: rowKey.slice(0, rowKey.indexOf(" ")), key: objectKeyOfRowKey(rowKey) };
     });
   }
 
-  setHeld(object: ObjectName, { alarmId, missingPages }: HeldObject): void {
-    if (this.#rows.set(HELD_OBJECTS_PREFIX, objectIdOf(object), `${alarmId} ${missingPages}`)) this.#heldCount += 1;
+  setHeld(object: ObjectName, { alarmId, missingPages }: ImportTimerHold): void {
+    if (this.#rows.set(IMPORT_HELD_OBJECT_ROW_PREFIX, objectIdOf(object), `${alarmId} ${missingPages}`))
+      this.#heldCount += 1;
   }
 
   deleteHeld(object: ObjectName): void {
-    if (this.#heldCount > 0 && this.#rows.delete(HELD_OBJECTS_PREFIX, objectIdOf(object))) this.#heldCount -= 1;
+    if (this.#heldCount > 0 && this.#rows.delete(IMPORT_HELD_OBJECT_ROW_PREFIX, objectIdOf(object)))
+      this.#heldCount -= 1;
   }
 
   /** Returns the progress that an import has recorded, or "" if it has recorded none. */
   progress(id: string): string {
-    return this.#rows.get(IMPORT_PROGRESS_PREFIX, id) ?? "";
+    return this.#rows.get(IMPORT_PROGRESS_ROW_PREFIX, id) ?? "";
   }
 
   setProgress(id: string, progress: string): void {
-    if (progress === "") this.#rows.delete(IMPORT_PROGRESS_PREFIX, id);
-    else this.#rows.set(IMPORT_PROGRESS_PREFIX, id, progress);
+    if (progress === "") this.#rows.delete(IMPORT_PROGRESS_ROW_PREFIX, id);
+    else this.#rows.set(IMPORT_PROGRESS_ROW_PREFIX, id, progress);
   }
 
   openAsks(incarnation: number): number {
     return this.#askerCount === 0
       ? 0
-      : Number(this.#rows.get(OPEN_ASKS_PREFIX, encodeSortableNumber(incarnation)) ?? 0);
+      : Number(this.#rows.get(OPEN_ASK_COUNT_ROW_PREFIX, encodeSortableNumber(incarnation)) ?? 0);
   }
 
   /**
@@ -95,11 +97,12 @@ export class ImportRows {
   countAsks(incarnation: number, change: number): void {
     const count = this.openAsks(incarnation) + change;
     if (count <= 0) this.deleteAsks(incarnation);
-    else if (this.#rows.set(OPEN_ASKS_PREFIX, encodeSortableNumber(incarnation), String(count))) this.#askerCount += 1;
+    else if (this.#rows.set(OPEN_ASK_COUNT_ROW_PREFIX, encodeSortableNumber(incarnation), String(count)))
+      this.#askerCount += 1;
   }
 
   deleteAsks(incarnation: number): void {
-    if (this.#askerCount > 0 && this.#rows.delete(OPEN_ASKS_PREFIX, encodeSortableNumber(incarnation)))
+    if (this.#askerCount > 0 && this.#rows.delete(OPEN_ASK_COUNT_ROW_PREFIX, encodeSortableNumber(incarnation)))
       this.#askerCount -= 1;
   }
 }

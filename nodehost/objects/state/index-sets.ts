@@ -16,11 +16,11 @@
 import { encodeSortableNumber, rangeWithPrefix } from "../../../shared/objects/order.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
 import type { Table } from "../table/port.js";
-import { INDEX_FAILURE_MARKER, type IndexDeclaration, type IndexPage } from "./data-changes.js";
+import { INDEX_FAILURE_MARKER, type IndexBuildPage, type IndexDeclaration } from "./data-changes.js";
 import { bytesOfRow, latin1Of, type StoredObject } from "./stored-object.js";
 
 /** The prefix, in the shard's table of rows, under which the `IndexSet` of each object type is stored. */
-export const INDEX_SETS_PREFIX = "indexSets";
+export const INDEX_SET_ROW_PREFIX = "indexSets";
 const ENTRIES = "entries";
 
 /** One index of an object type, with the progress of its build. */
@@ -75,8 +75,8 @@ export class IndexSets {
   constructor(owner: IndexSetsDeps) {
     this.#owner = owner;
     this.#rows = owner.rows;
-    for (const type of this.#rows.keys(INDEX_SETS_PREFIX, {}, Number.POSITIVE_INFINITY)) {
-      this.#sets.set(type, readIndexSet(this.#rows.get(INDEX_SETS_PREFIX, type) ?? ""));
+    for (const type of this.#rows.keys(INDEX_SET_ROW_PREFIX, {}, Number.POSITIVE_INFINITY)) {
+      this.#sets.set(type, readIndexSet(this.#rows.get(INDEX_SET_ROW_PREFIX, type) ?? ""));
     }
   }
 
@@ -169,7 +169,7 @@ export class IndexSets {
    * Applies one page of an index build, or of a retry for objects that were left out. If an object has changed since
    * the page was read, the object is skipped, because that change has already indexed it.
    */
-  fill({ type, starts, step, objects }: IndexPage): void {
+  fill({ type, starts, step, objects }: IndexBuildPage): void {
     const indexes = this.#sets.get(type)?.indexes ?? [];
     const isDue = ({ start, next }: StoredIndex) =>
       starts.includes(start) && (step === undefined || next === step.from);
@@ -198,11 +198,11 @@ export class IndexSets {
   #store(type: string, set: IndexSet): void {
     if (set.indexes.length === 0) {
       this.#sets.delete(type);
-      this.#rows.delete(INDEX_SETS_PREFIX, type);
+      this.#rows.delete(INDEX_SET_ROW_PREFIX, type);
       return;
     }
     this.#sets.set(type, set);
-    this.#rows.set(INDEX_SETS_PREFIX, type, latin1Of(encodeValue(set, INDEX_SETS_PREFIX)));
+    this.#rows.set(INDEX_SET_ROW_PREFIX, type, latin1Of(encodeValue(set, INDEX_SET_ROW_PREFIX)));
   }
 }
 

@@ -1,8 +1,8 @@
 /** Describes the indexes of a shard for `status` and the metrics. */
 import type { IndexStatus } from "../../../shared/objects/operations.js";
-import type { ShardMachine } from "./machine.js";
+import type { BaseObjectMachine } from "./machine.js";
 
-export function indexStatusOf({ data }: ShardMachine): IndexStatus[] {
+export function indexStatusOf({ data }: BaseObjectMachine): IndexStatus[] {
   const together = [...data.indexes].map(([type, { version, names, next, filled, failed, error }]) => {
     return { type, version, names, isReady: next === undefined, filled, failed, error };
   });

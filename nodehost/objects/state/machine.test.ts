@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { CallId } from "../../../shared/objects/port.js";
-import { encodeValue, type StateContainer, ValueWriter } from "../../../shared/objects/value.js";
+import { encodeValue, type PlainObjectOrArray, ValueWriter } from "../../../shared/objects/value.js";
 import { runInserter } from "../../../test/kit/byte-runs.js";
 import { fc } from "../../../test/kit/fast-check.js";
 import { checkStateMachine } from "../../testing.js";
@@ -11,19 +11,19 @@ import { seededRandom } from "../../testkit/seeded-random.js";
 import { objectApp } from "../app.js";
 import { Draft } from "./draft.js";
 import {
-  backupHoldEntry,
-  deliveredEntry,
   EntryKind,
-  featureLevelEntry,
-  messagesEntry,
-  rewindReceivedNumberEntry,
-  taskCrashEntry,
-  taskRepairEntry,
-  versionsEntry,
+  encodeBackupHoldEntry,
+  encodeFeatureLevelEntry,
+  encodeIncomingMessagesEntry,
+  encodeMessagesDeliveredEntry,
+  encodeRewindReceivedNumberEntry,
+  encodeTaskCrashEntry,
+  encodeTaskRepairEntry,
+  encodeVersionAnnouncementEntry,
 } from "./entry.js";
 import { BackupHoldState } from "./holds.js";
 import { ObjectMachine } from "./machine.js";
-import { AnswerKind, encodeOutcomesEntry, type Outcome, StateChange } from "./outcome.js";
+import { AnswerKind, encodeOutcomesEntry, type Outcome, StateChangeKind } from "./outcome.js";
 import { TaskKind } from "./task.js";
 
 const LATEST_MS = 10_000;
@@ -57,7 +57,7 @@ const GOLDEN_3 = [
     "00000b00000001740161000004500201660d000000e907017401620163040c010501",
 ];
 
-const PLAIN = { stateChange: StateChange.None, version: 1, tasks: [], sent: [], alarmMs: undefined };
+const PLAIN = { stateChange: StateChangeKind.None, version: 1, tasks: [], sent: [], alarmMs: undefined };
 const MESSAGE = { kind: TaskKind.Message, type: "t", key: "b", name: "c", args: encodeValue([1], "arguments") };
 
 const id = (number: number, confirmed = 0): CallId => ({ client: "c", number, latestMs: LATEST_MS, confirmed });
@@ -95,18 +95,18 @@ class Replica {
   }
 }
 
-const whole = (state: StateContainer): Partial<Outcome> => ({
-  stateChange: StateChange.Whole,
+const whole = (state: PlainObjectOrArray): Partial<Outcome> => ({
+  stateChange: StateChangeKind.Whole,
   bytes: [encodeValue(state, "state")],
 });
-const removed: Partial<Outcome> = { stateChange: StateChange.Removed };
+const removed: Partial<Outcome> = { stateChange: StateChangeKind.Removed };
 
 /** Changes that set `n` of a state. */
-function setting(state: StateContainer, n: number): Partial<Outcome> {
+function setting(state: PlainObjectOrArray, n: number): Partial<Outcome> {
   const draft = new Draft(state, true);
   Object.assign(draft.state, { n });
   const changes = draft.changes(new ValueWriter());
-  return { stateChange: StateChange.Changed, bytes: changes === undefined ? [] : [changes] };
+  return { stateChange: StateChangeKind.Changed, bytes: changes === undefined ? [] : [changes] };
 }
 
 test("an outcome for an older state is refused, also after the object was removed and made again", () => {
@@ -137,9 +137,9 @@ test("a call has one outcome until it cannot arrive any more", () => {
 function addTasks(replica: Replica): void {
   assert.ok(replica.apply(id(100), { alarmMs: 50, sent: [MESSAGE, MESSAGE] }));
   const sent = [...replica.machine.outbox.all.values()].slice(0, 1);
-  assert.ok(replica.entry(messagesEntry(7, sent)));
-  assert.ok(replica.entry(deliveredEntry(sent)));
-  assert.ok(replica.entry(versionsEntry(2, new Map([["t", 3]]))));
+  assert.ok(replica.entry(encodeIncomingMessagesEntry(7, sent)));
+  assert.ok(replica.entry(encodeMessagesDeliveredEntry(sent)));
+  assert.ok(replica.entry(encodeVersionAnnouncementEntry(2, new Map([["t", 3]]))));
   assert.ok(replica.apply(id(101), { tasks: [{ id: 1, retryMs: 60, error: "e" }] }));
 }
 
@@ -156,7 +156,7 @@ test("a message is accepted once, and a sender that was restored from a backup u
   for (const timeMs of [5, 5, 6]) {
     const sender = new Replica();
     sender.apply(id(1), { sent: [MESSAGE, MESSAGE] }, timeMs);
-    target.entry(messagesEntry(7, [...sender.machine.outbox.all.values()]));
+    target.entry(encodeIncomingMessagesEntry(7, [...sender.machine.outbox.all.values()]));
   }
   assert.equal(target.machine.tasks.all.size, 4);
 });
@@ -229,7 +229,7 @@ test("a call that is proposed both bound and unbound while the level rises count
   const replica = new Replica();
   assert.ok(replica.apply(id(1), { sent: [MESSAGE] }));
   assert.equal(replica.apply(id(2), bound(id(2))), false, "version 0.2 skips a bound outcome, so all replicas must");
-  replica.entry(featureLevelEntry(3));
+  replica.entry(encodeFeatureLevelEntry(3));
   assert.equal(replica.apply(id(1), { sent: [MESSAGE], ...bound(id(1)) }), false);
   assert.ok(replica.apply(id(2), { sent: [MESSAGE], ...bound(id(2)) }));
   assert.equal(replica.apply(id(2), { sent: [MESSAGE] }), false);
@@ -238,14 +238,14 @@ test("a call that is proposed both bound and unbound while the level rises count
 
 test("a delivery that was proposed before a hold is refused when it is applied after it", () => {
   const replica = new Replica();
-  replica.entry(featureLevelEntry(3));
-  replica.entry(backupHoldEntry({ id: "h", untilMs: 5, state: BackupHoldState.Active }));
-  assert.equal(replica.entry(messagesEntry(7, [{ number: 1, ...MESSAGE }])), false);
+  replica.entry(encodeFeatureLevelEntry(3));
+  replica.entry(encodeBackupHoldEntry({ id: "h", untilMs: 5, state: BackupHoldState.Active }));
+  assert.equal(replica.entry(encodeIncomingMessagesEntry(7, [{ number: 1, ...MESSAGE }])), false);
   assert.deepEqual([replica.machine.tasks.all.size, replica.machine.received.size], [0, 0]);
 });
 
 test("a replica stops at a feature level that it does not know", () => {
-  assert.throws(() => new Replica().entry(featureLevelEntry(1002)), {
+  assert.throws(() => new Replica().entry(encodeFeatureLevelEntry(1002)), {
     code: "DL_ERR_VERSION",
     message: /install version 1\.2/,
   });
@@ -258,13 +258,13 @@ function bound(call: CallId, isKeyed = false): Partial<Outcome> {
 
 /** Adds the entries of feature level 3 to those of `addTasks`. */
 function addLevel3(replica: Replica): void {
-  assert.ok(replica.entry(featureLevelEntry(3)));
+  assert.ok(replica.entry(encodeFeatureLevelEntry(3)));
   assert.ok(replica.apply(id(200), bound(id(200))));
   assert.ok(replica.apply(id(1), bound({ ...id(1), client: "k" }, true)));
-  assert.ok(replica.entry(rewindReceivedNumberEntry(7, replica.machine.received.get(7) ?? 0, 4)));
-  assert.ok(replica.entry(backupHoldEntry({ id: "h", untilMs: 70, state: BackupHoldState.Active })));
-  assert.ok(replica.entry(taskCrashEntry(2, 9)));
-  assert.ok(replica.entry(taskRepairEntry([{ id: 3, retryMs: 80, error: "f" }], [{ type: "t", key: "b" }])));
+  assert.ok(replica.entry(encodeRewindReceivedNumberEntry(7, replica.machine.received.get(7) ?? 0, 4)));
+  assert.ok(replica.entry(encodeBackupHoldEntry({ id: "h", untilMs: 70, state: BackupHoldState.Active })));
+  assert.ok(replica.entry(encodeTaskCrashEntry(2, 9)));
+  assert.ok(replica.entry(encodeTaskRepairEntry([{ id: 3, retryMs: 80, error: "f" }], [{ type: "t", key: "b" }])));
 }
 
 /** The entries of a replica, then its snapshot. */

@@ -17,14 +17,14 @@ import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { OUTCOMES_PER_ENTRY_MAX } from "../../../shared/objects/operations.js";
 import { successorKey } from "../../../shared/objects/order.js";
-import { HOLDS_OBJECTS, SPLIT_LOAD_METHOD } from "../../../shared/objects/port.js";
-import { readStateRoot, type StateContainer, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import { HOLDS_OBJECTS_MARKER, SPLIT_COST_FACTORS_METHOD } from "../../../shared/objects/port.js";
+import { type PlainObjectOrArray, readStateRoot, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { HASH_IN_STEPS, type StepScheduler } from "../../../shared/scheduling/sliced.js";
 import { HAS_FREE_PAGES, IS_DELETE_ONLY_COMMAND } from "../../../shared/types/capacity.js";
 import type { SplitCostFactors } from "../../../shared/types/control.js";
 import { FEATURE_LEVEL_MAX, type ShardFeature, shardSupports, versionOfLevel } from "../../../shared/types/features.js";
 import { MEMORY_USE, type StateMachineMemory } from "../../../shared/types/heap.js";
-import { ESTIMATE_BYTES, REPLAY_COST_BYTES } from "../../../shared/types/storage.js";
+import { ESTIMATE_STATE_BYTES, REPLAY_COST_BYTES } from "../../../shared/types/storage.js";
 import type {
   ConcurrentStateMachine,
   PartialBatchUpdater,
@@ -38,19 +38,19 @@ import { StoredAnswers } from "./answers.js";
 import { applyImport, applyReleaseTimers } from "./apply-import.js";
 import {
   addToOutbox,
-  applyAttemptBatch,
+  applyEffectAttemptBatch,
   applyTaskChanges,
   applyTaskRepair,
   deriveLegacyProvenance,
   fireDueTimers,
-  needsIncarnation,
+  needsObjectIncarnation,
   receiveMessageAsTask,
   type TaskApplyContext,
 } from "./apply-tasks.js";
 import { ChangeLog, type ChangeLogHead, readChangeLogSizeEntry } from "./change-log.js";
 import {
+  readIndexBuildPage,
   readIndexDeclareEntry,
-  readIndexPage,
   readLegacyIndexBuildPage,
   readStagedRowsPart,
   readStringList,
@@ -59,40 +59,46 @@ import { readChanges } from "./draft.js";
 import {
   EntryKind,
   INITIAL_FEATURE_LEVEL,
-  OUTCOME_KINDS,
+  OUTCOME_ENTRY_KINDS,
   readEntryKind,
   readFeatureLevelEntry,
-  readVersions,
+  readTypeVersions,
   type TypeVersions,
   type VersionAnnouncement,
 } from "./entry.js";
 import { applyFireNamedTimers } from "./expiry.js";
-import { GivenUpEffects, readFinalFailure, writeGivenUpEffect } from "./given-up.js";
+import { GivenUpEffects, readGiveUpCause, writeGivenUpEffect } from "./given-up.js";
 import { activeBackupHold, applyBackupHold, type BackupHolds, readBackupHold } from "./holds.js";
 import {
   Outbox,
   readSentEnvelope,
-  readSentFrame,
+  readSentMessageFrame,
   readSentPlainMessage,
   type SentMessage,
   writeSentMessage,
 } from "./outbox.js";
 import {
-  type AppliedOutcome,
+  type DecodedOutcome,
+  isNoOpOrRemovalOutcome,
   type OutcomeApplier,
   OutcomesEntryReader,
-  StateChange,
-  storesNothing,
+  StateChangeKind,
 } from "./outcome.js";
 import { patchState } from "./patch-state.js";
-import { type DataListener, type MemoryTables, memoryTables, ShardData, type ShardTables } from "./shard-data.js";
-import { isPaused, shardStateOf } from "./shard-state.js";
 import {
-  type BulkSnapshotReaders,
-  type InMemoryState,
-  type MachineOptions,
+  createMemoryTables,
+  type MemoryTables,
+  ShardData,
+  type ShardDataListener,
+  type ShardTables,
+} from "./shard-data.js";
+import { isPausedAfterRestore, shardLifecycleStateOf } from "./shard-state.js";
+import {
+  type BulkSnapshotFrameReaders,
+  type ObjectMachineOptions,
   readRow,
   readSnapshot,
+  type ShardStateWithoutTables,
   SNAPSHOT_PIECE_BYTES,
   type SnapshotHead,
   type SnapshotStateView,
@@ -101,16 +107,16 @@ import {
 } from "./snapshot.js";
 import {
   applySplitEntry,
-  FROZEN_SHARD_RESULT,
   isDeliveryToSelf,
-  isRetired,
+  isRetiredBySplit,
   NEVER_SPLIT,
+  REFUSED_BY_FROZEN_SHARD_RESULT,
   SplitPhase,
   type SplitState,
 } from "./split.js";
-import { encodedObjectReader, StoredObject } from "./stored-object.js";
+import { createEncodedObjectReader, StoredObject } from "./stored-object.js";
 import { isEffectOrResult } from "./task.js";
-import { type EventLoopStall, readAttemptBatch } from "./task-changes.js";
+import { type EventLoopStall, readEffectAttemptBatch } from "./task-changes.js";
 import { readTaskResult, type Task, type TaskListener, TaskStore, writeTask } from "./task-store.js";
 
 /**
@@ -119,7 +125,7 @@ import { readTaskResult, type Task, type TaskListener, TaskStore, writeTask } fr
  */
 const ALL_APPLIED: Result = { value: 0 };
 /** The result of a message delivery that the shard has refused because a backup is in progress (holds.ts). */
-export const BACKUP_HOLD_RESULT: Result = { value: 1 };
+export const REFUSED_BY_BACKUP_HOLD_RESULT: Result = { value: 1 };
 const MALFORMED: Result = { value: OUTCOMES_PER_ENTRY_MAX + 1 };
 
 /**
@@ -148,7 +154,7 @@ interface EntryRule {
   readonly isUpkeep?: true;
   /** Applies the entry. `r` is positioned just after the kind byte. Returning nothing means `ALL_APPLIED`. */
   // biome-ignore lint/suspicious/noConfusingVoidType: most handlers call a function that returns void
-  apply(machine: ShardMachine, r: ValueReader, kind: number): Result | void;
+  apply(machine: BaseObjectMachine, r: ValueReader, kind: number): Result | void;
 }
 
 const UNKNOWN_KIND: EntryRule = { apply: () => MALFORMED };
@@ -196,8 +202,8 @@ const REPLAY = { outcomeBytes: 64, coldBytes: 1_024 };
  * The state machine of an object shard, with all its logic. Subclasses only decide whether its tables are in memory or
  * on disk.
  */
-export abstract class ShardMachine {
-  readonly [HOLDS_OBJECTS] = true;
+export abstract class BaseObjectMachine {
+  readonly [HOLDS_OBJECTS_MARKER] = true;
   readonly pieceBytes = SNAPSHOT_PIECE_BYTES;
   readonly replicaId: number;
   readonly definitions: ReadonlyMap<string, ObjectDefinition>;
@@ -220,11 +226,15 @@ export abstract class ShardMachine {
   #changeLog: ChangeLog | undefined;
   #replayBytes = 0;
 
-  constructor(replicaId: number, definitions: ReadonlyMap<string, ObjectDefinition>, options: MachineOptions = {}) {
+  constructor(
+    replicaId: number,
+    definitions: ReadonlyMap<string, ObjectDefinition>,
+    options: ObjectMachineOptions = {},
+  ) {
     this.replicaId = replicaId;
     this.definitions = definitions;
     this.#cache = options.cache ?? new TableCache(LIMITS.objectCacheBytes);
-    this.#memory = memoryTables(this.#cache);
+    this.#memory = createMemoryTables(this.#cache);
     this.#data = this.#dataIn(this.#memory);
   }
 
@@ -249,7 +259,7 @@ export abstract class ShardMachine {
    * True while a split blocks reads and writes of this shard's objects. A retired parent shard stays frozen forever.
    */
   get isFrozen(): boolean {
-    const state = shardStateOf(this);
+    const state = shardLifecycleStateOf(this);
     return state === "frozen" || state === "retired";
   }
 
@@ -354,7 +364,7 @@ export abstract class ShardMachine {
     return this.#replayBytes + this.#memory.objects.coldChanges * REPLAY.coldBytes;
   }
 
-  [SPLIT_LOAD_METHOD](): SplitCostFactors {
+  [SPLIT_COST_FACTORS_METHOD](): SplitCostFactors {
     const { objects, rows } = this.#data.tables;
     const { bytes, keyedBytes, clients } = this.#answers;
     return {
@@ -418,7 +428,7 @@ export abstract class ShardMachine {
     Effects: {
       needs: "timersAndEffects",
       isUpkeep: true,
-      apply: (m, r) => applyAttemptBatch(m.#taskState(), readAttemptBatch(r)),
+      apply: (m, r) => applyEffectAttemptBatch(m.#taskState(), readEffectAttemptBatch(r)),
     },
     Suspect: { needs: "crashReports", isUpkeep: true, apply: (m, r) => m.#tasks.suspect(r.varint(), r.varint()) },
     Repair: { needs: "crashReports", isUpkeep: true, apply: (m, r) => m.#repair(r) },
@@ -428,7 +438,7 @@ export abstract class ShardMachine {
     Sweep: { needs: "collections", isUpkeep: true, apply: (m, r) => m.#data.sweep(readStringList(r)) },
     Fill: { needs: "indexes", apply: (m, r) => m.#data.fill(readLegacyIndexBuildPage(r)) },
     Declare: { needs: "indexVersions", isUpkeep: true, apply: (m, r) => m.#declare(r) },
-    IndexPage: { needs: "indexVersions", apply: (m, r) => m.#data.indexSets.fill(readIndexPage(r)) },
+    IndexPage: { needs: "indexVersions", apply: (m, r) => m.#data.indexSets.fill(readIndexBuildPage(r)) },
     Recount: { needs: "rowVersions", isUpkeep: true, apply: (m, r) => m.#data.versionCounts.count(r.text()) },
     ChangeLog: { needs: "changeLog", isUpkeep: true, apply: (m, r) => m.#setChangeLog(r) },
 
@@ -446,9 +456,9 @@ export abstract class ShardMachine {
   [IS_DELETE_ONLY_COMMAND](entry: Uint8Array): boolean {
     const r = new ValueReader(entry);
     const kind = readEntryKind(r);
-    if (!OUTCOME_KINDS.includes(kind)) return ShardMachine.#ENTRIES[kind]?.isUpkeep === true;
+    if (!OUTCOME_ENTRY_KINDS.includes(kind)) return BaseObjectMachine.#ENTRIES[kind]?.isUpkeep === true;
     const outcomes = new OutcomesEntryReader(r, 0, kind, (type) => type);
-    for (let left = outcomes.count; left > 0; left--) if (!outcomes.next(storesNothing)) return false;
+    for (let left = outcomes.count; left > 0; left--) if (!outcomes.next(isNoOpOrRemovalOutcome)) return false;
     return true;
   }
 
@@ -462,10 +472,10 @@ export abstract class ShardMachine {
     try {
       const r = new ValueReader(cmd);
       const kind = readEntryKind(r);
-      const rule = ShardMachine.#ENTRIES[kind] ?? UNKNOWN_KIND;
+      const rule = BaseObjectMachine.#ENTRIES[kind] ?? UNKNOWN_KIND;
       if (rule.needs !== undefined && !shardSupports(this.#level, rule.needs)) return MALFORMED;
       if (this.isFrozen && rule.frozen !== "all" && !(rule.frozen === "own" && isDeliveryToSelf(this.#split, r)))
-        return FROZEN_SHARD_RESULT;
+        return REFUSED_BY_FROZEN_SHARD_RESULT;
       return rule.apply(this, r, kind) ?? ALL_APPLIED;
     } catch (error) {
       if (error instanceof MalformedError) return MALFORMED;
@@ -486,9 +496,9 @@ export abstract class ShardMachine {
   }
 
   #replace(r: ValueReader): Result {
-    const [failure, outcomes] = [readFinalFailure(r), new ValueReader(r.blob())];
+    const [failure, outcomes] = [readGiveUpCause(r), new ValueReader(r.blob())];
     const kind = readEntryKind(outcomes);
-    if (!OUTCOME_KINDS.includes(kind)) return MALFORMED;
+    if (!OUTCOME_ENTRY_KINDS.includes(kind)) return MALFORMED;
     return this.#applyOutcomes(outcomes, kind, (outcome, reader, end) => {
       const effects = this.effectsOf(outcome);
       const fits = this.#perform(outcome, reader, end);
@@ -502,7 +512,7 @@ export abstract class ShardMachine {
   }
 
   #receive(fromShardId: number, messages: readonly SentMessage[]): Result {
-    if (activeBackupHold(this.#holds) !== undefined) return BACKUP_HOLD_RESULT;
+    if (activeBackupHold(this.#holds) !== undefined) return REFUSED_BY_BACKUP_HOLD_RESULT;
     const state = this.#taskState();
     for (const message of messages) {
       if (message.number <= (this.#received.get(fromShardId) ?? 0)) continue;
@@ -519,10 +529,10 @@ export abstract class ShardMachine {
 
   #applySplitStep(r: ValueReader, kind: number): void {
     const before = this.#split;
-    this.#split = applySplitEntry(before, kind, r, isPaused(this));
+    this.#split = applySplitEntry(before, kind, r, isPausedAfterRestore(this));
     if (this.#split === before) return;
     this.#sealIfDrained();
-    if (isRetired(this)) this.#dropObjects();
+    if (isRetiredBySplit(this)) this.#dropObjects();
     this.listener?.onShardState();
   }
 
@@ -591,9 +601,9 @@ export abstract class ShardMachine {
 
   #rewind(r: ValueReader): void {
     const [fromShardId, last, lower] = [r.varint(), r.varint(), r.varint()];
-    const wasPaused = isPaused(this);
+    const wasPaused = isPausedAfterRestore(this);
     if (this.#received.get(fromShardId) === last) this.#received.set(fromShardId, lower);
-    if (isPaused(this) !== wasPaused) this.listener?.onShardState();
+    if (isPausedAfterRestore(this) !== wasPaused) this.listener?.onShardState();
   }
 
   #applyLevel(level: number): void {
@@ -621,7 +631,7 @@ export abstract class ShardMachine {
   }
 
   #announce(r: ValueReader): void {
-    const [replicaId, versions] = [r.varint(), readVersions(r)];
+    const [replicaId, versions] = [r.varint(), readTypeVersions(r)];
     if (versions.size === 0) this.#announced.delete(replicaId);
     else this.#announced.set(replicaId, { index: this.#index, versions });
     this.listener?.onVersions();
@@ -643,10 +653,10 @@ export abstract class ShardMachine {
       if (this.#answers.find(call, call.caller) !== undefined) return false;
     }
     for (const { id } of tasks) if (!this.#tasks.all.has(id)) return false;
-    if (outcome.stateChange !== StateChange.None) {
+    if (outcome.stateChange !== StateChangeKind.None) {
       if (!this.#data.fits(type, outcome.version, outcome.data)) return false;
-      const isAwaited = taskChanges !== undefined && needsIncarnation(taskChanges, sent);
-      if (outcome.stateChange === StateChange.Removed) this.#data.remove(before);
+      const isAwaited = taskChanges !== undefined && needsObjectIncarnation(taskChanges, sent);
+      if (outcome.stateChange === StateChangeKind.Removed) this.#data.remove(before);
       else this.#data.put(before, this.#after(outcome, before, reader, end), outcome.data, isAwaited);
     }
     this.#changeLog?.addOutcome(outcome, before);
@@ -663,7 +673,7 @@ export abstract class ShardMachine {
   };
 
   #after(
-    { type, key, version, stateChange, size }: AppliedOutcome,
+    { type, key, version, stateChange, size }: DecodedOutcome,
     before: StoredObject | undefined,
     reader: ValueReader,
     end: number,
@@ -683,7 +693,7 @@ export abstract class ShardMachine {
   readonly #shared = (type: string): string => this.definitions.get(type)?.name ?? type;
 
   #dataIn(tables: ShardTables, level = this.#level): ShardData {
-    const listener: DataListener = {
+    const listener: ShardDataListener = {
       onDeclared: (type, version) => this.#noteWritten(type, version),
       onMaintenanceDue: () => this.listener?.onMaintenanceDue(),
       onEnded: (incarnation) => {
@@ -721,7 +731,7 @@ export abstract class ShardMachine {
     return { ...this.smallParts(), objects: objects.view(), rows: rows.view() };
   }
 
-  protected smallParts(): InMemoryState {
+  protected smallParts(): ShardStateWithoutTables {
     return {
       index: this.#index,
       timeMs: this.#answers.timeMs,
@@ -759,18 +769,18 @@ export abstract class ShardMachine {
     tables: ShardTables,
     source: SnapshotSource,
     signal: AbortSignal,
-    loaders: Pick<BulkSnapshotReaders, "objectFrame" | "row">,
+    loaders: Pick<BulkSnapshotFrameReaders, "objectFrame" | "row">,
   ): Promise<void> {
     const head = await readSnapshot(source, signal, {
       client: (r, version) => this.#answers.restore(r, version),
       task: (r) => this.#tasks.restore(r),
-      sent: (r) => this.#outbox.put(readSentFrame(r)),
+      sent: (r) => this.#outbox.put(readSentMessageFrame(r)),
       givenUp: (r) => this.#givenUp.restore(r),
       ...loaders,
     });
     // A retired shard (the parent of a finished split) has no objects. Ignore the tables that its disk may still have
     // after a crash.
-    this.#restore(head, isRetired(head) ? memoryTables(this.#cache) : tables);
+    this.#restore(head, isRetiredBySplit(head) ? createMemoryTables(this.#cache) : tables);
   }
 
   #restore(head: SnapshotHead, tables: ShardTables): void {
@@ -796,7 +806,7 @@ export abstract class ShardMachine {
   protected clear(): void {
     this.#replayBytes = this[REPLAY_COST_BYTES]();
     this.#memory.objects.release();
-    this.#memory = memoryTables(this.#cache);
+    this.#memory = createMemoryTables(this.#cache);
     this.#data = this.#dataIn(this.#memory);
     this.#answers = new StoredAnswers();
     this.#tasks = this.#newTasks();
@@ -858,14 +868,14 @@ export abstract class ShardMachine {
 }
 
 /** The state machine of an object shard that keeps its tables in memory. */
-export class ObjectMachine extends ShardMachine implements ConcurrentStateMachine {
+export class ObjectMachine extends BaseObjectMachine implements ConcurrentStateMachine {
   /** @internal */
   readonly partialUpdate: PartialBatchUpdater = {
     replaces: this.update,
     apply: (entries, isOverBudget) => this.applyEntries(entries, isOverBudget),
   };
 
-  [ESTIMATE_BYTES](): number {
+  [ESTIMATE_STATE_BYTES](): number {
     const { objects, rows } = this.memory;
     return objects.footprint.encodedBytes + rows.footprint.encodedBytes;
   }
@@ -884,7 +894,7 @@ export class ObjectMachine extends ShardMachine implements ConcurrentStateMachin
   async recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal): Promise<void> {
     this.clear();
     const { objects, rows } = this.memory;
-    const readObject = encodedObjectReader();
+    const readObject = createEncodedObjectReader();
     await this.recoverInto({ objects, rows }, source, signal, {
       objectFrame(bytes, start, end) {
         const object = readObject(bytes, start, end);
@@ -907,9 +917,9 @@ function readState(
   before: StoredObject | undefined,
   reader: ValueReader,
   end: number,
-): StateContainer | string {
-  if (stateChange === StateChange.Whole) return readStateRoot(reader);
-  if (stateChange !== StateChange.Changed || before === undefined)
+): PlainObjectOrArray | string {
+  if (stateChange === StateChangeKind.Whole) return readStateRoot(reader);
+  if (stateChange !== StateChangeKind.Changed || before === undefined)
     throw new MalformedError(`change ${stateChange} does not fit the state`);
   const patched = typeof before.content === "string" ? patchState(before.content, reader, end) : undefined;
   if (patched !== undefined) return patched;

@@ -9,9 +9,9 @@
 import { readObjectMessage, writeObjectMessage } from "../../../shared/objects/message.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import {
+  createPlainMessage,
   type Envelope,
   type FlatTaskFields,
-  plainMessage,
   readEnvelope,
   readPlainMessage,
   TaskKind,
@@ -92,7 +92,7 @@ export function readSentEnvelope(r: ValueReader): SentMessage {
 }
 
 /** Reads a sent message from a snapshot frame. */
-export function readSentFrame(r: ValueReader): SentMessage {
+export function readSentMessageFrame(r: ValueReader): SentMessage {
   const [number, message] = [r.varint(), readObjectMessage(r)];
-  return numbered(number, r.isAtEnd ? plainMessage(message) : readEnvelope(r, message));
+  return numbered(number, r.isAtEnd ? createPlainMessage(message) : readEnvelope(r, message));
 }

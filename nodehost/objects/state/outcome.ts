@@ -16,7 +16,7 @@
  *   bound    a call from `BoundOutcomes` on. A client that is not "" is followed by text caller and u8 1 if it is
  *            keyed; then comes a varint fingerprint (answers.ts), and the rest of the call
  *   answer   u8 kind, text code, bytes of the value
- *   state    u8 StateChange, varint size, bytes: consecutive changes (draft.ts), or the whole state (value.ts)
+ *   state    u8 StateChangeKind, varint size, bytes: consecutive changes (draft.ts), or the whole state (value.ts)
  *
  * Each kind of entry includes the fields of the kinds before it: `Outcomes`, `BoundOutcomes`, `DataOutcomes`,
  * `TaskOutcomes`, `AlarmOutcomes`.
@@ -27,9 +27,13 @@ import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { writeObjectMessage } from "../../../shared/objects/message.js";
 import type { CallId, ObjectAnswer } from "../../../shared/objects/port.js";
 import type { ValueReader } from "../../../shared/objects/value.js";
-import { type DataChanges, readDataChanges, writeDataChanges } from "./data-changes.js";
+import {
+  type CollectionAndIndexChanges,
+  readCollectionAndIndexChanges,
+  writeCollectionAndIndexChanges,
+} from "./data-changes.js";
 import { beginEntry, EntryKind } from "./entry.js";
-import { type Provenance, readProvenance, writeProvenance } from "./provenance.js";
+import { readProvenance, type TaskProvenance, writeProvenance } from "./provenance.js";
 import { type Envelope, isLegacyMessage, readEnvelope, readPlainMessage, writeEnvelope } from "./task.js";
 import { readTaskChange, type TaskChange, writeTaskChanges } from "./task-changes.js";
 import { readTaskResult, type TaskResult } from "./task-store.js";
@@ -40,7 +44,7 @@ export const AnswerKind = { Returned: 0, Refused: 1, Failed: 2, WrongArguments: 
  * What an outcome does to the state. The outcome leaves the state unchanged, applies changes to the state, replaces the
  * whole state, or removes the object.
  */
-export const StateChange = { None: 0, Changed: 1, Whole: 2, Removed: 3 } as const;
+export const StateChangeKind = { None: 0, Changed: 1, Whole: 2, Removed: 3 } as const;
 
 const USUAL_OUTCOME_BYTES = 64;
 
@@ -57,13 +61,13 @@ export interface Answer {
 }
 
 /** The id and answer of a call whose command has run. */
-export interface CallResult {
+export interface CallIdAndAnswer {
   readonly id: CallId;
   readonly answer: Answer;
   /**
    * Ties the answer to its caller, from feature level 3 on. Either all calls of an entry have a binding, or none does.
    */
-  readonly binding?: AnswerBinding | undefined;
+  readonly binding?: AnswerCallerBinding | undefined;
 }
 
 /** The outcomes of consecutive commands on one object. They apply together or not at all. */
@@ -76,7 +80,7 @@ export interface Outcome {
   readonly revision: number;
   /** Version of the definition that ran. */
   readonly version: number;
-  readonly calls: readonly CallResult[];
+  readonly calls: readonly CallIdAndAnswer[];
   readonly tasks: readonly TaskResult[];
   readonly sent: readonly Envelope[];
   /** The new alarm. `null` clears the alarm, and `undefined` leaves the alarm unchanged. */
@@ -85,9 +89,9 @@ export interface Outcome {
    * The type version under which the new alarm is stored, and the alarm's seed (provenance.ts). When the alarm creates
    * work, the ids of that work derive from this seed. Used from feature level 4 on.
    */
-  readonly alarmProvenance?: Provenance | undefined;
+  readonly alarmProvenance?: TaskProvenance | undefined;
   /** Changes of collections and indexes. From feature level 3 on, and only together with a change of the state. */
-  readonly data?: DataChanges | undefined;
+  readonly data?: CollectionAndIndexChanges | undefined;
   /** Changes of the object's timers and effects. From feature level 3 on. */
   readonly taskChanges?: readonly TaskChange[] | undefined;
   readonly stateChange: number;
@@ -156,7 +160,7 @@ export function encodeOutcomesEntry(timeMs: number, outcomes: readonly Outcome[]
   const hasData = kind >= EntryKind.DataOutcomes;
   const w = beginEntry(kind, (outcomes.length + 1) * USUAL_OUTCOME_BYTES);
   w.varint(timeMs).varint(outcomes.length);
-  let last: CallResult | undefined;
+  let last: CallIdAndAnswer | undefined;
   for (const outcome of outcomes) {
     const { type, key, revision, version, calls, tasks, sent, alarmMs, data, taskChanges, stateChange, size, bytes } =
       outcome;
@@ -178,7 +182,7 @@ export function encodeOutcomesEntry(timeMs: number, outcomes: readonly Outcome[]
     w.varint(sent.length);
     for (const message of sent) (hasTaskChanges ? writeEnvelope : writeObjectMessage)(w, message);
     w.varint(alarmMs === undefined ? 0 : alarmMs === null ? 1 : alarmMs + 2);
-    if (hasData) writeDataChanges(w, data);
+    if (hasData) writeCollectionAndIndexChanges(w, data);
     if (hasTaskChanges) writeTaskChanges(w, taskChanges);
     if (outcome.alarmProvenance !== undefined) writeProvenance(w.u8(1), outcome.alarmProvenance);
     else if (kind === EntryKind.AlarmOutcomes) w.u8(0);
@@ -229,7 +233,7 @@ export class OutcomesEntryReader {
     const sent = r.list(this.#hasTaskChanges ? readEnvelope : readPlainMessage);
     const alarm = r.varint();
     const alarmMs = alarm === 0 ? undefined : alarm === 1 ? null : alarm - 2;
-    const data = this.#hasData ? readDataChanges(r) : undefined;
+    const data = this.#hasData ? readCollectionAndIndexChanges(r) : undefined;
     const taskChanges = this.#hasTaskChanges ? r.list(readTaskChange) : undefined;
     const alarmProvenance = this.#hasAlarmProvenance && r.u8() === 1 ? readProvenance(r) : undefined;
     const stateChange = r.u8();
@@ -271,13 +275,13 @@ export class OutcomesEntryReader {
 }
 
 /** An outcome as a replica reads it from a log entry, without the bytes of its state change. */
-export type AppliedOutcome = Omit<Outcome, "calls" | "bytes"> & { readonly calls: readonly AnsweredCall[] };
+export type DecodedOutcome = Omit<Outcome, "calls" | "bytes"> & { readonly calls: readonly AnsweredCall[] };
 
 /**
  * A function that applies one outcome. The function may read the outcome's state change from `reader` up to the offset
  * `end`. Returns false if the outcome no longer fits the state.
  */
-export type OutcomeApplier = (outcome: AppliedOutcome, reader: ValueReader, end: number) => boolean;
+export type OutcomeApplier = (outcome: DecodedOutcome, reader: ValueReader, end: number) => boolean;
 
 /** Converts a stored answer back to the form that the executor uses. */
 export function answerOfCall({ kind, code, value }: AnsweredCall): Answer {
@@ -293,7 +297,7 @@ export function callResultOfAnswer({ kind, code, value }: Answer, index: number)
 }
 
 /** Ties an answer to its caller and its call. */
-export interface AnswerBinding {
+export interface AnswerCallerBinding {
   /** The name of the caller, or "" for a caller without a name. */
   readonly caller: string;
   readonly fingerprint: number;
@@ -306,7 +310,7 @@ export interface AnswerBinding {
 }
 
 /** True for an outcome that does nothing, or only removes its object. */
-export function storesNothing({ stateChange, sent, taskChanges = [], alarmMs }: AppliedOutcome): boolean {
+export function isNoOpOrRemovalOutcome({ stateChange, sent, taskChanges = [], alarmMs }: DecodedOutcome): boolean {
   const hasTasks = sent.length > 0 || taskChanges.length > 0 || typeof alarmMs === "number";
-  return !hasTasks && (stateChange === StateChange.Removed || stateChange === StateChange.None);
+  return !hasTasks && (stateChange === StateChangeKind.Removed || stateChange === StateChangeKind.None);
 }

@@ -28,14 +28,21 @@ async function codecOf(release: string): Promise<typeof CURRENT> {
 
 const codecs = [CURRENT, ...(await Promise.all(PEERS.map(({ release }) => codecOf(release))))];
 
-function changesOf(state: valueModule.StateContainer, command: (state: Record<string, unknown>) => void): Uint8Array {
+function changesOf(
+  state: valueModule.PlainObjectOrArray,
+  command: (state: Record<string, unknown>) => void,
+): Uint8Array {
   const draft = new Draft(state, true);
   command(Object(draft.state));
   return draft.changes(new ValueWriter(), "state", FEATURE_LEVEL_MAX) ?? Uint8Array.of(0);
 }
 
 /** Returns true if the changes could be patched. */
-function compare(codec: typeof CURRENT, state: valueModule.StateContainer, commands: readonly Uint8Array[]): boolean {
+function compare(
+  codec: typeof CURRENT,
+  state: valueModule.PlainObjectOrArray,
+  commands: readonly Uint8Array[],
+): boolean {
   const encode = (tree: unknown) => latin1Of(codec.encodeWith(tree, "state", codec.EXACT_ENCODING));
   const bytes = Buffer.concat(commands);
   const reader = new ValueReader(bytes);
@@ -52,7 +59,8 @@ test("random changes give identical bytes on both paths, with the encoder of eac
   for (let seed = FIRST_SEED; seed < FIRST_SEED + runs; seed++) {
     const random = seededRandom(seed);
     const pick = <T>(list: readonly T[]): T => list[random.int(list.length)] as T;
-    const randomTree = () => copyValue(new Command(random.int(2 ** 32), true).initial()) as valueModule.StateContainer;
+    const randomTree = () =>
+      copyValue(new Command(random.int(2 ** 32), true).initial()) as valueModule.PlainObjectOrArray;
     const change = (part: Record<string, unknown>): void => {
       const key = pick<string | number>(Array.isArray(part) ? [...part.keys()] : Object.keys(part)) ?? 0;
       const child = part[key];

@@ -4,8 +4,8 @@
  *
  *   provenance  varint version, text seed
  *
- * In a stored task, the provenance follows the task's kind, which then has the bit `HAS_PROVENANCE`. So a task without
- * provenance is encoded exactly as in version 0.3.
+ * In a stored task, the provenance follows the task's kind, which then has the bit `HAS_PROVENANCE_BIT`. So a task
+ * without provenance is encoded exactly as in version 0.3.
  */
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 
@@ -13,7 +13,7 @@ import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js"
  * Where a stored task comes from: the version that its object type had when the task was stored, and the seed of its
  * ids.
  */
-export interface Provenance {
+export interface TaskProvenance {
   /** The version that the receiving object type had when the task was stored. 0 if that is not known. */
   readonly version: number;
   /**
@@ -25,23 +25,27 @@ export interface Provenance {
 }
 
 /** This bit is set in a task's stored kind if a provenance follows the kind. */
-export const HAS_PROVENANCE = 0x80;
+export const HAS_PROVENANCE_BIT = 0x80;
 
 /** Derives a seed for a timer or alarm that was stored without a seed. */
 export function legacyTimerSeed(name: string, timeMs: number): string {
   return `${timeMs} ${name}`;
 }
 
-/** Encodes a task's `Provenance`: the type version under which the task was stored, and its seed for ids. */
-export function writeProvenance(w: ValueWriter, { version, seed }: Provenance): ValueWriter {
+/** Encodes a task's `TaskProvenance`: the type version under which the task was stored, and its seed for ids. */
+export function writeProvenance(w: ValueWriter, { version, seed }: TaskProvenance): ValueWriter {
   return w.varint(version).text(seed);
 }
 
-export function readProvenance(r: ValueReader): Provenance {
+export function readProvenance(r: ValueReader): TaskProvenance {
   return { version: r.varint(), seed: r.text() };
 }
 
 /** Writes a task's kind, followed by its provenance if it has one. */
-export function writeKindAndProvenance(w: ValueWriter, kind: number, provenance: Provenance | undefined): ValueWriter {
-  return provenance === undefined ? w.u8(kind) : writeProvenance(w.u8(kind | HAS_PROVENANCE), provenance);
+export function writeKindAndProvenance(
+  w: ValueWriter,
+  kind: number,
+  provenance: TaskProvenance | undefined,
+): ValueWriter {
+  return provenance === undefined ? w.u8(kind) : writeProvenance(w.u8(kind | HAS_PROVENANCE_BIT), provenance);
 }

@@ -6,7 +6,7 @@
  *   rows     number of a collection, row key → value, perhaps with its version (stored-object.ts)
  *   entries  number of a type's indexes, one character for the position of the index, value, object key → nothing
  *   indexes  type → LegacyIndexState, at feature level 3. From level 4 on, see index-sets.ts
- *   staged   id → StagedRows: rows that an import has sent ahead of their object
+ *   staged   id → StagedImportRows: rows that an import has sent ahead of their object
  *   garbage  number, or start of an index → the prefix in which the keys with this beginning wait to be removed
  *   timers, due, held: timer-rows.ts
  *   heldObjects, imports, asks: import-rows.ts
@@ -34,14 +34,14 @@ import {
   rangeWithPrefix,
 } from "../../../shared/objects/order.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
-import { ObjectTable } from "../table/object-table.js";
+import { MemoryObjectTable } from "../table/object-table.js";
 import type { Table } from "../table/port.js";
-import { RowTable } from "../table/row-table.js";
+import { MemoryRowTable } from "../table/row-table.js";
 import type { TableCache } from "../table/slot-cache.js";
 import { CHANGE_LOG_PREFIX, type ChangeLog } from "./change-log.js";
 import {
+  type CollectionAndIndexChanges,
   type CollectionChange,
-  type DataChanges,
   INDEX_FAILURE_MARKER,
   type IndexDeclaration,
   type LegacyIndexBuildPage,
@@ -51,10 +51,10 @@ import {
 import { ImportRows } from "./import-rows.js";
 import { IndexSets, indexKeyPrefix, type StoredIndex } from "./index-sets.js";
 import {
-  baseVersionOf,
   bytesOfRow,
   type CollectionMetadata,
   createObjectCodec,
+  fallbackTypeVersionOf,
   latin1Of,
   type ObjectRowRefs,
   ROW_CODEC,
@@ -62,7 +62,7 @@ import {
   withRowVersion,
 } from "./stored-object.js";
 import { TIMER_ROW_PREFIX, TimerRows } from "./timer-rows.js";
-import { VersionCounts } from "./version-counts.js";
+import { ObjectCountsByVersion } from "./version-counts.js";
 
 /**
  * The maximum number of rows that one sweep of garbage removes. All replicas must apply an entry alike, so this limit
@@ -89,12 +89,12 @@ export interface ShardTables {
 
 /** The tables of a shard that keeps its objects and rows in memory. */
 export interface MemoryTables extends ShardTables {
-  readonly objects: ObjectTable<StoredObject>;
-  readonly rows: RowTable;
+  readonly objects: MemoryObjectTable<StoredObject>;
+  readonly rows: MemoryRowTable;
 }
 
-export function memoryTables(cache: TableCache): MemoryTables {
-  return { objects: new ObjectTable(createObjectCodec(), cache), rows: new RowTable(ROW_CODEC) };
+export function createMemoryTables(cache: TableCache): MemoryTables {
+  return { objects: new MemoryObjectTable(createObjectCodec(), cache), rows: new MemoryRowTable(ROW_CODEC) };
 }
 
 /** The indexes of one type at feature level 3. */
@@ -120,14 +120,14 @@ type Rows = Pick<CollectionMetadata, "id" | "size" | "last">;
  * The rows that an import has uploaded for one collection, before it writes the collection's object. `parts` counts the
  * log entries that have carried these rows so far.
  */
-export interface StagedRows extends Rows {
+export interface StagedImportRows extends Rows {
   readonly parts: number;
   /** The time at which the last part was stored. */
   readonly timeMs: number;
 }
 
 /** The callbacks through which `ShardData` informs its state machine of changes. */
-export interface DataListener {
+export interface ShardDataListener {
   /**
    * Called when a version has declared its indexes, at feature level 3 only. Code with a lower version can no longer
    * write objects of the type.
@@ -150,10 +150,10 @@ export class ShardData {
   readonly timers: TimerRows;
   readonly imports: ImportRows;
   readonly indexSets: IndexSets;
-  readonly versionCounts: VersionCounts;
+  readonly versionCounts: ObjectCountsByVersion;
   readonly #objects: Table<StoredObject>;
   readonly #rows: Table<string>;
-  readonly #listener: DataListener;
+  readonly #listener: ShardDataListener;
   /** The decoded rows under the prefix `indexes`, by object type. */
   readonly #indexes = new Map<string, LegacyIndexState>();
   /**
@@ -162,7 +162,7 @@ export class ShardData {
    */
   #keepsVersions: boolean;
 
-  constructor(tables: ShardTables, listener: DataListener, keepsVersions = false) {
+  constructor(tables: ShardTables, listener: ShardDataListener, keepsVersions = false) {
     this.#keepsVersions = keepsVersions;
     this.tables = tables;
     this.#objects = tables.objects;
@@ -170,7 +170,7 @@ export class ShardData {
     this.timers = new TimerRows(tables.rows);
     this.imports = new ImportRows(tables.rows);
     this.#listener = listener;
-    this.versionCounts = new VersionCounts(tables.objects, tables.rows);
+    this.versionCounts = new ObjectCountsByVersion(tables.objects, tables.rows);
     this.indexSets = new IndexSets({
       ...tables,
       newId: () => this.#newId(),
@@ -248,8 +248,8 @@ export class ShardData {
     return Object.fromEntries(values);
   }
 
-  staged(id: string): StagedRows | undefined {
-    return this.#read<StagedRows>("staged", id);
+  staged(id: string): StagedImportRows | undefined {
+    return this.#read<StagedImportRows>("staged", id);
   }
 
   stagedIds(limit: number): string[] {
@@ -262,7 +262,7 @@ export class ShardData {
    * version has declared the type's indexes. Second, the outcome refers to uploaded ("staged") rows, and its number of
    * parts differs from the number that the shard has.
    */
-  fits(type: string, version: number, data: DataChanges | undefined): boolean {
+  fits(type: string, version: number, data: CollectionAndIndexChanges | undefined): boolean {
     if (data === undefined && this.#indexes.size === 0) return true;
     if ((data?.indexed?.version ?? version) < (this.#indexes.get(type)?.version ?? 0)) return false;
     return (data?.collections ?? []).every(({ staged }) => !staged || this.staged(staged.id)?.parts === staged.parts);
@@ -275,7 +275,7 @@ export class ShardData {
   put(
     before: StoredObject | undefined,
     after: StoredObject,
-    data: DataChanges | undefined,
+    data: CollectionAndIndexChanges | undefined,
     needsIncarnation = false,
   ): void {
     const { type, key, version, revision } = after;
@@ -301,7 +301,7 @@ export class ShardData {
       }
     }
     const hasPast = this.#keepsVersions && before !== undefined && !data?.isReset && heads.length + incarnation > 0;
-    const base = hasPast ? baseVersionOf(before) : version;
+    const base = hasPast ? fallbackTypeVersionOf(before) : version;
     if (needsIncarnation && incarnation === 0) incarnation = this.#newId();
     for (const change of data?.collections ?? []) {
       const old = heads.find(({ name }) => name === change.name);
@@ -356,7 +356,7 @@ export class ShardData {
     const known = this.staged(id);
     if (part !== (known?.parts ?? 0)) return;
     const written = this.#written(known ?? { id: this.#newId(), size: 0, last: 0 }, rows);
-    this.#write("staged", id, { ...written, parts: part + 1, timeMs } satisfies StagedRows);
+    this.#write("staged", id, { ...written, parts: part + 1, timeMs } satisfies StagedImportRows);
     this.#listener.onMaintenanceDue();
   }
 

@@ -14,8 +14,8 @@
  * which never sends. That way the pause fits into the snapshots of every version, and a `rewind` entry that lowers
  * shard 0's number ends the pause. The phases of a frozen shard are in split.ts.
  */
-import { MASTER_SHARD } from "../../../shared/types/ids.js";
-import { rewindReceivedNumberEntry } from "./entry.js";
+import { MASTER_SHARD_ID } from "../../../shared/types/ids.js";
+import { encodeRewindReceivedNumberEntry } from "./entry.js";
 import type { SnapshotHead } from "./snapshot.js";
 import { SplitPhase } from "./split.js";
 
@@ -23,29 +23,29 @@ import { SplitPhase } from "./split.js";
  * Where a shard is in its life. "open" is normal operation. A shard is "paused" after a restore from a backup, "frozen"
  * while it takes part in a split, and "retired" once a split has replaced it.
  */
-export type ShardState = "open" | "paused" | "frozen" | "retired";
+export type ShardLifecycleState = "open" | "paused" | "frozen" | "retired";
 
-const PAUSE_SENDER = MASTER_SHARD;
+const PAUSE_SENDER = MASTER_SHARD_ID;
 const PauseState = { Running: 0, Paused: 1 } as const;
 /**
  * A shard that `restore --as` creates from a backup is paused until an operator resumes it. The pause is stored as this
  * key and value in the shard's `received` map. The map's other entries have the last message number from each sending
  * shard.
  */
-export const PAUSE_ROW = [PAUSE_SENDER, PauseState.Paused] as const;
+export const RESTORE_PAUSE_MARKER = [PAUSE_SENDER, PauseState.Paused] as const;
 
-export function shardStateOf(shard: Pick<SnapshotHead, "received" | "split">): ShardState {
+export function shardLifecycleStateOf(shard: Pick<SnapshotHead, "received" | "split">): ShardLifecycleState {
   const { phase } = shard.split;
-  if (phase === SplitPhase.Open) return isPaused(shard) ? "paused" : "open";
+  if (phase === SplitPhase.Open) return isPausedAfterRestore(shard) ? "paused" : "open";
   return phase === SplitPhase.Retired ? "retired" : "frozen";
 }
 
 /** True if the shard was restored from a backup, and no operator has resumed it yet. */
-export function isPaused({ received }: Pick<SnapshotHead, "received">): boolean {
+export function isPausedAfterRestore({ received }: Pick<SnapshotHead, "received">): boolean {
   return received.get(PAUSE_SENDER) === PauseState.Paused;
 }
 
 /** Builds the log entry that ends the pause of a restored shard. */
-export function resumeEntry(): Uint8Array {
-  return rewindReceivedNumberEntry(PAUSE_SENDER, PauseState.Paused, PauseState.Running);
+export function encodeResumeShardEntry(): Uint8Array {
+  return encodeRewindReceivedNumberEntry(PAUSE_SENDER, PauseState.Paused, PauseState.Running);
 }

@@ -24,22 +24,22 @@ import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
 import type { Entry, TableView } from "../table/port.js";
 import type { TableCache } from "../table/slot-cache.js";
-import { type ClientAnswersView, writeClientAnswers } from "./answers.js";
+import { type ClientAnswersSnapshot, writeClientAnswers } from "./answers.js";
 import { type ChangeLogHead, readChangeLogHead, writeChangeLogHead } from "./change-log.js";
 import {
+  FEATURE_LEVEL_3,
   INITIAL_FEATURE_LEVEL,
-  LEVEL_3,
-  readAnnouncements,
-  readVersions,
+  readTypeVersions,
+  readVersionAnnouncements,
   type TypeVersions,
   type VersionAnnouncements,
-  writeAnnouncements,
-  writeVersions,
+  writeTypeVersions,
+  writeVersionAnnouncements,
 } from "./entry.js";
 import { type GivenUpEffect, writeGivenUpEffect } from "./given-up.js";
 import { type BackupHolds, readBackupHold, writeBackupHold } from "./holds.js";
 import { type SentMessage, writeSentMessage } from "./outbox.js";
-import { NEVER_SPLIT, readSplit, type SplitState, writeSplit } from "./split.js";
+import { NEVER_SPLIT, readSplitState, type SplitState, writeSplitState } from "./split.js";
 import { type Task, writeTask } from "./task-store.js";
 
 const HEAD_BYTES = 4;
@@ -82,17 +82,17 @@ export interface SnapshotHead {
 export interface SnapshotStateView extends SnapshotHead {
   readonly objects: TableView;
   readonly rows: TableView;
-  readonly answers: readonly ClientAnswersView[];
+  readonly answers: readonly ClientAnswersSnapshot[];
   readonly tasks: readonly Task[];
   readonly sent: readonly SentMessage[];
   readonly givenUp: readonly GivenUpEffect[];
 }
 
 /** The parts of a shard's state that always stay in memory: everything except its objects and rows. */
-export type InMemoryState = Omit<SnapshotStateView, "objects" | "rows">;
+export type ShardStateWithoutTables = Omit<SnapshotStateView, "objects" | "rows">;
 
 /** The options of an object shard's state machine. */
-export interface MachineOptions {
+export interface ObjectMachineOptions {
   /** The cache of decoded objects, which the state machines of an app share. Default: an unshared cache. */
   readonly cache?: TableCache;
 }
@@ -134,7 +134,7 @@ export function snapshotFormatVersionOf({ level, rows, givenUp, split, changeLog
   if (changeLog !== undefined) return 6;
   if (split.splitId > 0) return 5;
   if (givenUp.length > 0) return 4;
-  return level < LEVEL_3 ? 1 : rows.length === 0 ? 2 : 3;
+  return level < FEATURE_LEVEL_3 ? 1 : rows.length === 0 ? 2 : 3;
 }
 
 export function writeSnapshotHead(w: ValueWriter, view: SnapshotHeadWithCounts): ValueWriter {
@@ -145,7 +145,7 @@ export function writeSnapshotHead(w: ValueWriter, view: SnapshotHeadWithCounts):
     .varint(view.lastNumber);
   w.varint(view.received.size);
   for (const [shardId, number] of view.received) w.varint(shardId).varint(number);
-  writeAnnouncements(writeVersions(w, view.written), view.announced);
+  writeVersionAnnouncements(writeTypeVersions(w, view.written), view.announced);
   if (snapshotFormatVersionOf(view) > 1) {
     w.varint(view.level).varint(view.holds.length);
     for (const hold of view.holds) writeBackupHold(w, hold);
@@ -156,7 +156,7 @@ export function writeSnapshotHead(w: ValueWriter, view: SnapshotHeadWithCounts):
   if (snapshotFormatVersionOf(view) > 2) w.varint(view.rows.length);
   if (snapshotFormatVersionOf(view) > 3) w.varint(view.givenUp.length);
   if (view.changeLog !== undefined) writeChangeLogHead(w, view.changeLog);
-  return view.split.splitId > 0 ? writeSplit(w, view.split) : w;
+  return view.split.splitId > 0 ? writeSplitState(w, view.split) : w;
 }
 
 /** Reads a snapshot's header, including the number of frames in each section. */
@@ -169,8 +169,8 @@ export function readSnapshotHead(r: ValueReader): SnapshotHeadWithCounts {
     lastTaskId: r.varint(),
     lastNumber: r.varint(),
     received: new Map(r.items(() => [r.varint(), r.varint()])),
-    written: readVersions(r),
-    announced: readAnnouncements(r),
+    written: readTypeVersions(r),
+    announced: readVersionAnnouncements(r),
     level: version > 1 ? r.varint() : INITIAL_FEATURE_LEVEL,
     holds: version > 1 ? r.items(readBackupHold) : [],
     suspects: new Map(version > 1 ? r.items(() => [r.varint(), r.varint()]) : []),
@@ -181,7 +181,7 @@ export function readSnapshotHead(r: ValueReader): SnapshotHeadWithCounts {
     rows: { length: version > 2 ? r.varint() : 0 },
     givenUp: { length: version > 3 ? r.varint() : 0 },
     ...(version > 5 && { changeLog: readChangeLogHead(r) }),
-    split: version === 5 || (version > 5 && !r.isAtEnd) ? readSplit(r) : NEVER_SPLIT,
+    split: version === 5 || (version > 5 && !r.isAtEnd) ? readSplitState(r) : NEVER_SPLIT,
   };
 }
 
@@ -194,19 +194,21 @@ export function readRow(r: ValueReader): Entry<string> {
 type ReadPart = (r: ValueReader, version: number, content: Uint8Array) => void;
 
 /** The callbacks that read snapshot frames, one for each kind of frame. */
-export type SnapshotReaders = Readonly<Record<"object" | "client" | "task" | "sent" | "row" | "givenUp", ReadPart>>;
+export type SnapshotFrameReaders = Readonly<
+  Record<"object" | "client" | "task" | "sent" | "row" | "givenUp", ReadPart>
+>;
 
 /**
- * Reads the content of a snapshot frame. The arguments have the same meaning as in `FrameListener.onFrame`. The
+ * Reads the content of a snapshot frame. The arguments have the same meaning as in `SnapshotFrameListener.onFrame`. The
  * function must check that it consumes exactly the range from `start` to `end`.
  */
 type ReadFrame = (bytes: Buffer, start: number, end: number) => void;
 
 /**
- * Like `SnapshotReaders`, but with `objectFrame` instead of `object`. `objectFrame` avoids allocating a view and a
+ * Like `SnapshotFrameReaders`, but with `objectFrame` instead of `object`. `objectFrame` avoids allocating a view and a
  * reader for each object.
  */
-export type BulkSnapshotReaders = Omit<SnapshotReaders, "object"> & { readonly objectFrame: ReadFrame };
+export type BulkSnapshotFrameReaders = Omit<SnapshotFrameReaders, "object"> & { readonly objectFrame: ReadFrame };
 
 /**
  * Reads a snapshot, passes each frame to its reader in `parts`, and returns the header. Throws MalformedError if the
@@ -215,7 +217,7 @@ export type BulkSnapshotReaders = Omit<SnapshotReaders, "object"> & { readonly o
 export async function readSnapshot(
   source: SnapshotSource,
   signal: AbortSignal,
-  parts: SnapshotReaders | BulkSnapshotReaders,
+  parts: SnapshotFrameReaders | BulkSnapshotFrameReaders,
 ): Promise<SnapshotHead> {
   let version = 0;
   const framed =
@@ -248,7 +250,7 @@ export async function readSnapshot(
 }
 
 /** Receives the head and the frames that `SnapshotFrameParser` parses from a snapshot. */
-export interface FrameListener {
+export interface SnapshotFrameListener {
   onHead(head: SnapshotHeadWithCounts): void;
   /**
    * Called for each frame. The frame's content, without the length prefix, lies in `bytes` from `start` to `end`.
@@ -262,7 +264,7 @@ export interface FrameListener {
  * MalformedError.
  */
 export class SnapshotFrameParser {
-  readonly #listener: FrameListener;
+  readonly #listener: SnapshotFrameListener;
   #head: SnapshotHeadWithCounts | undefined;
   /** The sections that have not been read completely. */
   #open: { readonly section: SnapshotSection; readonly isCounted: boolean; left: number }[] = [];
@@ -270,7 +272,7 @@ export class SnapshotFrameParser {
   #have = 0;
   #need = HEAD_BYTES;
 
-  constructor(listener: FrameListener) {
+  constructor(listener: SnapshotFrameListener) {
     this.#listener = listener;
   }
 

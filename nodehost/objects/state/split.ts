@@ -16,17 +16,17 @@
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { hashKeyToSlot } from "../../../shared/codec/slots.js";
 import { OUTCOMES_PER_ENTRY_MAX } from "../../../shared/objects/operations.js";
-import { areValidChildShards, type ChildShard, type RetireStepRequest } from "../../../shared/objects/split.js";
+import { areValidChildShards, type ChildShard, type SplitRetireRequest } from "../../../shared/objects/split.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { Result } from "../../rsm/state-machine.js";
 import {
   beginEntry,
   EntryKind,
-  LEVEL_4,
-  readAnnouncements,
+  FEATURE_LEVEL_4,
+  readVersionAnnouncements,
   type VersionAnnouncements,
-  writeAnnouncements,
+  writeVersionAnnouncements,
 } from "./entry.js";
 
 /** The phases of a split. In all phases but `Open`, the shard is frozen. The numbers are stored, so must not change. */
@@ -76,12 +76,12 @@ export const NEVER_SPLIT: SplitState = {
   shardId: 0,
   sealedIndex: 0,
   announced: new Map(),
-  sealedLevel: LEVEL_4,
+  sealedLevel: FEATURE_LEVEL_4,
   children: [],
 };
 
 /** The result of an entry that a shard has refused because it is frozen for a split. The entry has changed nothing. */
-export const FROZEN_SHARD_RESULT: Result = { value: OUTCOMES_PER_ENTRY_MAX + 2 };
+export const REFUSED_BY_FROZEN_SHARD_RESULT: Result = { value: OUTCOMES_PER_ENTRY_MAX + 2 };
 
 /**
  * The child of a split inherits records that name replicas of its parent: claims (which replica runs an effect) and
@@ -125,18 +125,18 @@ export function applySplitEntry(split: SplitState, kind: number, r: ValueReader,
     return { ...open, phase: SplitPhase.Draining, shardId };
   }
   if (!areValidChildShards(children)) throw new MalformedError("a shard cannot be retired without its two children");
-  if (!isSealedBy(split, splitId)) return split;
+  if (!isSealedForSplit(split, splitId)) return split;
   return { ...NEVER_SPLIT, splitId, phase: SplitPhase.Retired, sealedIndex: split.sealedIndex, children };
 }
 
 /**
  * True if the shard is sealed for the split with this id, so that the state that a child inherits no longer changes.
  */
-export function isSealedBy({ phase, splitId }: SplitState, id: number): boolean {
+export function isSealedForSplit({ phase, splitId }: SplitState, id: number): boolean {
   return phase === SplitPhase.Sealed && splitId === id;
 }
 
-export function isRetired({ split }: { readonly split: SplitState }): boolean {
+export function isRetiredBySplit({ split }: { readonly split: SplitState }): boolean {
   return split.phase === SplitPhase.Retired;
 }
 
@@ -170,24 +170,24 @@ export function encodeThawEntry(splitId: number): Uint8Array {
 }
 
 /** Builds the log entry that retires the parent of a split, and hands its objects to the children. */
-export function encodeRetireEntry({ splitId, children }: RetireStepRequest): Uint8Array {
+export function encodeRetireEntry({ splitId, children }: SplitRetireRequest): Uint8Array {
   return writeChildren(beginEntry(EntryKind.Retire).varint(splitId), children).finish();
 }
 
-export function writeSplit(w: ValueWriter, split: SplitState): ValueWriter {
+export function writeSplitState(w: ValueWriter, split: SplitState): ValueWriter {
   w.varint(split.splitId).u8(split.phase).varint(split.shardId).varint(split.sealedIndex);
-  writeChildren(writeAnnouncements(w, split.announced), split.children);
-  return split.sealedLevel > LEVEL_4 ? w.varint(split.sealedLevel) : w;
+  writeChildren(writeVersionAnnouncements(w, split.announced), split.children);
+  return split.sealedLevel > FEATURE_LEVEL_4 ? w.varint(split.sealedLevel) : w;
 }
 
 /** Reads the split state, which must be the last thing in `r`. */
-export function readSplit(r: ValueReader): SplitState {
+export function readSplitState(r: ValueReader): SplitState {
   const [splitId, phase, shardId, sealedIndex] = [r.varint(), r.u8(), r.varint(), r.varint()];
-  const [announced, children] = [readAnnouncements(r), readChildren(r)];
+  const [announced, children] = [readVersionAnnouncements(r), readChildren(r)];
   const hasChildren = phase === SplitPhase.Retired ? areValidChildShards(children) : children.length === 0;
   if (splitId === 0 || !hasChildren || phase > SplitPhase.Born)
     throw new MalformedError(`split ${splitId} cannot be in phase ${phase} with ${children.length} children`);
-  const sealedLevel = phase === SplitPhase.Sealed && !r.isAtEnd ? r.varint() : LEVEL_4;
+  const sealedLevel = phase === SplitPhase.Sealed && !r.isAtEnd ? r.varint() : FEATURE_LEVEL_4;
   return { splitId, phase, shardId, sealedIndex, announced, sealedLevel, children };
 }
 

@@ -10,8 +10,8 @@ import { crc32 } from "node:zlib";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { mix32 } from "../../../shared/codec/mix.js";
 import {
+  type PlainObjectOrArray,
   readStateRoot,
-  type StateContainer,
   skipStateRoot,
   ValueReader,
   ValueWriter,
@@ -39,7 +39,7 @@ export class StoredObject {
    * The decoded state. Until `state` is first read, this field may instead hold the encoded state, as a string with one
    * character per byte.
    */
-  content: StateContainer | string;
+  content: PlainObjectOrArray | string;
   readonly revision: number;
   /** Version of the definition that wrote the state. */
   readonly version: number;
@@ -52,7 +52,7 @@ export class StoredObject {
   readonly refs: ObjectRowRefs | undefined;
   hash: number | undefined;
 
-  constructor(head: Head, content: StateContainer | string, refs?: ObjectRowRefs) {
+  constructor(head: Head, content: PlainObjectOrArray | string, refs?: ObjectRowRefs) {
     this.type = head.type;
     this.key = head.key;
     this.content = content;
@@ -62,7 +62,7 @@ export class StoredObject {
     this.refs = refs;
   }
 
-  get state(): StateContainer {
+  get state(): PlainObjectOrArray {
     if (typeof this.content === "string") this.content = readStateRoot(readerOf(this.content));
     return this.content;
   }
@@ -83,8 +83,8 @@ export interface ObjectRowRefs {
    */
   readonly incarnation: number;
   /**
-   * See `baseVersionOf`. The value 0 stands for the object's current version. The field stays 0 until the object's
-   * version changes at feature level 4 or later.
+   * See `fallbackTypeVersionOf`. The value 0 stands for the object's current version. The field stays 0 until the
+   * object's version changes at feature level 4 or later.
    */
   readonly baseVersion: number;
 }
@@ -109,11 +109,11 @@ export interface CollectionMetadata {
  * Returns the type version to assume if one of the object's rows or tasks stores no version itself. This is the version
  * that the object had when it got its first row or task, or when its shard reached feature level 4.
  */
-export function baseVersionOf(stored: StoredObject): number {
+export function fallbackTypeVersionOf(stored: StoredObject): number {
   return stored.refs?.baseVersion || stored.version;
 }
 
-export function collectionOf(stored: StoredObject | undefined, name: string): CollectionMetadata | undefined {
+export function collectionMetadataOf(stored: StoredObject | undefined, name: string): CollectionMetadata | undefined {
   return stored?.refs?.collections.find((head) => head.name === name);
 }
 
@@ -160,7 +160,7 @@ export interface EncodedObject extends Entry<Uint8Array> {
  * `start` to `end`, and returns a view of the object's encoded body as `value`. Consecutive objects share one reader
  * and one string for their type.
  */
-export function encodedObjectReader(): (bytes: Uint8Array, start: number, end: number) => EncodedObject {
+export function createEncodedObjectReader(): (bytes: Uint8Array, start: number, end: number) => EncodedObject {
   let prefix = "";
   let chunk = openChunk(new Uint8Array(0));
   return (bytes, start, end) => {
@@ -266,8 +266,8 @@ export function bytesOfRow(value: string): Uint8Array {
 
 /**
  * If a row stores the type version that wrote it, the row begins with this character. Most rows store no version,
- * because they have their object's base version (`baseVersionOf`). From feature level 4 on, a row with any other
- * version begins with U+00FF, the version in decimal digits, and a space. No encoded value begins like that.
+ * because they have their object's base version (`fallbackTypeVersionOf`). From feature level 4 on, a row with any
+ * other version begins with U+00FF, the version in decimal digits, and a space. No encoded value begins like that.
  */
 const MARK = "\u00ff";
 

@@ -17,9 +17,15 @@ import { MalformedError } from "../../../shared/codec/bytes.js";
 import { DATE_MAX_MS } from "../../../shared/objects/define.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { beginEntry, EntryKind } from "./entry.js";
-import { type FinalFailure, readFinalFailure, writeFinalFailure } from "./given-up.js";
-import { HAS_PROVENANCE, type Provenance, readProvenance, writeKindAndProvenance } from "./provenance.js";
-import { ALARM_TASK_NAME, type Completion, readCompletion, TaskKind, writeCompletion } from "./task.js";
+import { type GiveUpCause, readGiveUpCause, writeGiveUpCause } from "./given-up.js";
+import { HAS_PROVENANCE_BIT, readProvenance, type TaskProvenance, writeKindAndProvenance } from "./provenance.js";
+import {
+  ALARM_TASK_NAME,
+  type EffectOrAskResult,
+  readEffectOrAskResult,
+  TaskKind,
+  writeEffectOrAskResult,
+} from "./task.js";
 
 /** The stored kind of a change that cancels effects. It is the next free number after those of `TaskKind`. */
 const CANCEL_EFFECTS = 8;
@@ -33,11 +39,11 @@ export interface TaskChange {
   readonly dueMs: number | null;
   readonly name: string;
   readonly args: Uint8Array;
-  readonly provenance?: Provenance | undefined;
+  readonly provenance?: TaskProvenance | undefined;
 }
 
 /** Identifies one attempt of an effect, which a replica claims in the log before it runs the attempt. */
-export interface AttemptClaim {
+export interface EffectAttemptClaim {
   readonly id: number;
   readonly attempt: number;
 }
@@ -46,8 +52,8 @@ export interface AttemptClaim {
  * Reports the end of an attempt. If none of the optional fields is set, the effect has ended and the application has no
  * handler for its result.
  */
-export interface AttemptReport extends AttemptClaim {
-  readonly completion?: Completion | undefined;
+export interface EffectAttemptReport extends EffectAttemptClaim {
+  readonly completion?: EffectOrAskResult | undefined;
   readonly retry?: { readonly dueMs: number; readonly error: string } | undefined;
   /**
    * The id of the replica whose attempt was interrupted by a planned stop. The attempt does not count, and the next one
@@ -55,7 +61,7 @@ export interface AttemptReport extends AttemptClaim {
    */
   readonly requeuedBy?: number | undefined;
   /** Set if the effect has failed permanently, and has no `failed` handler. */
-  readonly givenUp?: FinalFailure | undefined;
+  readonly givenUp?: GiveUpCause | undefined;
 }
 
 /**
@@ -71,10 +77,10 @@ export interface EventLoopStall {
  * The content of an `Effects` log entry: the attempts that a replica claims, and the results of attempts that have
  * ended.
  */
-export interface AttemptBatch {
+export interface EffectAttemptBatch {
   readonly replicaId: number;
-  readonly claims: readonly AttemptClaim[];
-  readonly reports: readonly AttemptReport[];
+  readonly claims: readonly EffectAttemptClaim[];
+  readonly reports: readonly EffectAttemptReport[];
   readonly stall?: EventLoopStall | undefined;
 }
 
@@ -91,7 +97,7 @@ export function writeTaskChanges(w: ValueWriter, taskChanges: readonly TaskChang
 
 export function readTaskChange(r: ValueReader): TaskChange {
   const first = r.u8();
-  const stored = first & ~HAS_PROVENANCE;
+  const stored = first & ~HAS_PROVENANCE_BIT;
   const provenance = stored === first ? undefined : readProvenance(r);
   const [label, time, name] = [r.text(), r.varint(), r.text()];
   const kind = stored === CANCEL_EFFECTS && time === 0 ? TaskKind.Effect : stored;
@@ -111,34 +117,34 @@ export function encodeFireTimersEntry(timeMs: number): Uint8Array {
 }
 
 /** Builds the log entry with a replica's claims and reports of effect attempts. */
-export function encodeEffectsEntry({ replicaId, claims, reports, stall }: AttemptBatch): Uint8Array {
+export function encodeEffectAttemptsEntry({ replicaId, claims, reports, stall }: EffectAttemptBatch): Uint8Array {
   const w = beginEntry(EntryKind.Effects).varint(replicaId).varint(claims.length);
   for (const { id, attempt } of claims) w.varint(id).varint(attempt);
   w.varint(reports.length);
   for (const { id, attempt, completion, retry, requeuedBy, givenUp } of reports) {
     w.varint(id).varint(attempt);
-    if (completion !== undefined) writeCompletion(w.u8(1), completion);
+    if (completion !== undefined) writeEffectOrAskResult(w.u8(1), completion);
     else if (retry !== undefined) w.u8(2).varint(retry.dueMs).text(retry.error);
     else if (requeuedBy !== undefined) w.u8(3).varint(requeuedBy);
-    else if (givenUp !== undefined) writeFinalFailure(w.u8(4), givenUp);
+    else if (givenUp !== undefined) writeGiveUpCause(w.u8(4), givenUp);
     else w.u8(0);
   }
   if (stall !== undefined) w.varint(stall.ms).varint(stall.untilMs);
   return w.finish();
 }
 
-export function readAttemptBatch(r: ValueReader): AttemptBatch {
+export function readEffectAttemptBatch(r: ValueReader): EffectAttemptBatch {
   const replicaId = r.varint();
   const claims = r.items(() => ({ id: r.varint(), attempt: r.varint() }));
   const reports = r.items(readReport);
   return { replicaId, claims, reports, stall: r.isAtEnd ? undefined : { ms: r.varint(), untilMs: r.varint() } };
 }
 
-function readReport(r: ValueReader): AttemptReport {
+function readReport(r: ValueReader): EffectAttemptReport {
   const [id, attempt, form] = [r.varint(), r.varint(), r.u8()];
   if (form === 3) return { id, attempt, requeuedBy: r.varint() };
-  if (form === 4) return { id, attempt, givenUp: readFinalFailure(r) };
+  if (form === 4) return { id, attempt, givenUp: readGiveUpCause(r) };
   if (form > 4) throw new MalformedError(`unknown form ${form} of a report`);
-  const completion = form === 1 ? readCompletion(r) : undefined;
+  const completion = form === 1 ? readEffectOrAskResult(r) : undefined;
   return { id, attempt, completion, retry: form === 2 ? { dueMs: r.varint(), error: r.text() } : undefined };
 }

@@ -10,16 +10,16 @@ import { assertNever } from "../../../shared/assert.js";
 import { type Message, readObjectMessage, writeObjectMessage } from "../../../shared/objects/message.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { EffectBudget } from "./effect-budget.js";
-import type { Provenance } from "./provenance.js";
+import type { TaskProvenance } from "./provenance.js";
 import {
   ALARM_TASK_NAME,
+  createPlainMessage,
   type Effect,
   type Envelope,
   effectNameOfTask,
   type FlatTaskFields,
   isEffectOrResult,
   type NewTask,
-  plainMessage,
   readTaskKindFields,
   TaskKind,
   taskDisplayName,
@@ -60,7 +60,7 @@ export interface FailingMethod extends Pick<Message, "type" | "name"> {
  */
 export const STOPPED_TASK_DUE_MS = 8.64e15;
 /** The special due time of a task that waits until a host has the type version that the task needs (run/gate.ts). */
-export const AWAITS_VERSION_DUE_MS = STOPPED_TASK_DUE_MS - 2;
+export const AWAITS_TYPE_VERSION_DUE_MS = STOPPED_TASK_DUE_MS - 2;
 const NOTHING = new Uint8Array(0);
 /** Memory of a message besides its key and arguments. */
 const MESSAGE_BYTES = 300;
@@ -80,7 +80,7 @@ export interface TaskListener {
  * A function that derives a provenance (a type version and a seed for ids) for a task that was stored without one. It
  * returns undefined below feature level 4.
  */
-export type LegacyProvenanceFactory = (task: NewTask, dueMs: number) => Provenance | undefined;
+export type LegacyProvenanceFactory = (task: NewTask, dueMs: number) => TaskProvenance | undefined;
 
 /** The pending tasks of one shard, which are part of its replicated state. */
 export class TaskStore {
@@ -167,7 +167,7 @@ export class TaskStore {
   }
 
   /** Sets or replaces an object's alarm. `null` clears the alarm. */
-  setAlarm(type: string, key: string, dueMs: number | null, provenance?: Provenance): void {
+  setAlarm(type: string, key: string, dueMs: number | null, provenance?: TaskProvenance): void {
     this.remove(this.alarmOf(type, key)?.id ?? 0);
     if (dueMs !== null)
       this.add({ kind: TaskKind.Alarm, type, key, name: ALARM_TASK_NAME, args: NOTHING, provenance }, dueMs);
@@ -293,11 +293,11 @@ export class TaskStore {
 
   #trackFailure(task: Task, change: 1 | -1): void {
     if (task.failures === 0) return;
-    if (isMessage(task)) {
+    if (isMessageAskOrReply(task)) {
       this.#parked += change;
       this.errorChars.messages += change * task.error.length;
     } else if (isEffectOrResult(task)) this.errorChars.effects += change * task.error.length;
-    if (isStopped(task) && change > 0) this.#stopped.add(task);
+    if (isTaskStoppedAfterCrash(task) && change > 0) this.#stopped.add(task);
     else this.#stopped.delete(task);
 
     const { type, name } = task;
@@ -305,7 +305,7 @@ export class TaskStore {
     const method = this.#failing.get(id) ?? { type, name, all: new Set(), stopped: 0 };
     if (change > 0) method.all.add(task);
     else method.all.delete(task);
-    if (isStopped(task)) method.stopped += change;
+    if (isTaskStoppedAfterCrash(task)) method.stopped += change;
     if (method.all.size > 0) this.#failing.set(id, method);
     else this.#failing.delete(id);
   }
@@ -345,7 +345,7 @@ function setOrDelete<Key, Value>(map: Map<Key, Value>, key: Key, value: Value, c
 }
 
 /** True for a task that another object has sent. */
-export function isMessage(task: Task): task is Envelope & Progress {
+export function isMessageAskOrReply(task: Task): task is Envelope & Progress {
   return task.kind === TaskKind.Message || task.kind === TaskKind.Ask || task.kind === TaskKind.Reply;
 }
 
@@ -363,13 +363,13 @@ export function qualifiedEffectName(task: Pick<Message, "type" | "name">): strin
 }
 
 /** True if the task is not retried automatically, because it has crashed a host (crash-guard.ts). */
-export function isStopped({ dueMs, failures }: Task): boolean {
+export function isTaskStoppedAfterCrash({ dueMs, failures }: Task): boolean {
   return dueMs === STOPPED_TASK_DUE_MS && failures > 0;
 }
 
 /** True if the task waits for a host with a newer version of its object type (run/gate.ts). */
-export function awaitsVersion({ dueMs, failures }: Task): boolean {
-  return dueMs === AWAITS_VERSION_DUE_MS && failures > 0;
+export function isAwaitingTypeVersion({ dueMs, failures }: Task): boolean {
+  return dueMs === AWAITS_TYPE_VERSION_DUE_MS && failures > 0;
 }
 
 /** Identifies an object within its shard. */
@@ -405,5 +405,5 @@ export function writeTask(w: ValueWriter, task: Task): ValueWriter {
 export function readTask(r: ValueReader): Task {
   const message = readObjectMessage(r);
   const progress = { id: r.varint(), dueMs: r.varint(), failures: r.varint(), error: r.text() };
-  return taskOf(r.isAtEnd ? plainMessage(message) : readTaskKindFields(r, message), progress);
+  return taskOf(r.isAtEnd ? createPlainMessage(message) : readTaskKindFields(r, message), progress);
 }

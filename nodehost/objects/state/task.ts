@@ -15,7 +15,7 @@ import { assertNever } from "../../../shared/assert.js";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { type Message, readObjectMessage, writeObjectMessage } from "../../../shared/objects/message.js";
 import { encodeValue, type ValueReader, type ValueWriter } from "../../../shared/objects/value.js";
-import { HAS_PROVENANCE, type Provenance, readProvenance, writeKindAndProvenance } from "./provenance.js";
+import { HAS_PROVENANCE_BIT, readProvenance, type TaskProvenance, writeKindAndProvenance } from "./provenance.js";
 
 /**
  * The kinds of tasks. These numbers are stored, apart from that of `Alarm`: an alarm is stored as a plain message with
@@ -29,7 +29,7 @@ export const ALARM_TASK_NAME = "";
 /** The name of the task that removes an expired object. */
 export const EXPIRY_TASK_NAME = "expireAt";
 /** The label of the timer for the `EXPIRY_TASK_NAME` task. `schedule` refuses this label. */
-export const EXPIRY_LABEL = "";
+export const EXPIRY_TIMER_LABEL = "";
 /**
  * The error code that the application receives when an operator drops either an effect or an ask (a message that
  * expects a reply).
@@ -39,13 +39,13 @@ export const DROPPED_ERROR_CODE = "dropped";
 export const CANCELED_ERROR_CODE = "canceled";
 
 /** How an effect or an ask has ended. `Returned` and `Refused` have the same values as in `AnswerKind`. */
-export const CompletionKind = { Returned: 0, Refused: 1, Unknown: 2 } as const;
+export const EffectOrAskResultKind = { Returned: 0, Refused: 1, Unknown: 2 } as const;
 
 /**
  * The result of an effect, or of a command that was called with `ask`. For the kind `Unknown`, the value is the error
  * message.
  */
-export interface Completion {
+export interface EffectOrAskResult {
   readonly kind: number;
   readonly code: string;
   readonly value: Uint8Array;
@@ -56,7 +56,7 @@ interface Work extends Message {
    * The version that the object's type had when the task was stored, and the seed for the ids of the work that the task
    * creates. Every task has a provenance from feature level 4 on, but messages in flight may not.
    */
-  readonly provenance?: Provenance | undefined;
+  readonly provenance?: TaskProvenance | undefined;
 }
 
 /** A one-way message, created by `send`. */
@@ -87,7 +87,7 @@ export interface Ask extends Extended<Kind["Ask"]> {
 
 /** Carries the answer to an ask back to its sender. The label is the key of the object that was asked. */
 interface Reply extends Extended<Kind["Reply"]> {
-  readonly completion: Completion;
+  readonly completion: EffectOrAskResult;
 }
 
 /** A timer from `schedule` that has become due. The label is the name of the timer. */
@@ -111,7 +111,7 @@ export interface Effect extends Extended<Kind["Effect"]> {
 
 /** The task that runs the `done` or `failed` handler of an effect that has ended. It has the effect's label. */
 interface Result extends Extended<Kind["Result"]> {
-  readonly completion: Completion;
+  readonly completion: EffectOrAskResult;
 }
 
 /** The kinds of tasks that one object sends to another. */
@@ -127,7 +127,7 @@ export type NewTask = Envelope | Alarm | Timer | Expiry | Effect | Result;
 export type FlatTaskFields = Message & Partial<Omit<Ask, "kind"> & Omit<Reply, "kind"> & Omit<Effect, "kind">>;
 
 /** Builds a one-way message, which expects no reply. */
-export function plainMessage({ type, key, name, args }: Message, provenance?: Provenance): PlainMessage {
+export function createPlainMessage({ type, key, name, args }: Message, provenance?: TaskProvenance): PlainMessage {
   return { kind: TaskKind.Message, type, key, name, args, provenance };
 }
 
@@ -159,12 +159,12 @@ export function isEffectOrResult<Given extends NewTask>(task: Given): task is Ex
 }
 
 /** Builds the completion for an effect that may or may not have happened. */
-export function unknownCompletion(code: string, text: string): Completion {
-  return { kind: CompletionKind.Unknown, code, value: encodeValue(text, "an error") };
+export function createUnknownEffectResult(code: string, text: string): EffectOrAskResult {
+  return { kind: EffectOrAskResultKind.Unknown, code, value: encodeValue(text, "an error") };
 }
 
 /** Builds the reply that carries `answer` back to the object that has sent `ask`. */
-export function createReplyTask(ask: Ask, answer: Completion): Reply {
+export function createReplyTask(ask: Ask, answer: EffectOrAskResult): Reply {
   const { key: label, args, asker, incarnation, label: name } = ask;
   const provenance =
     ask.provenance && asker.version ? { version: asker.version, seed: ask.provenance.seed } : undefined;
@@ -183,19 +183,19 @@ export function createReplyTask(ask: Ask, answer: Completion): Reply {
 }
 
 /** Builds the task that passes an effect's completion to its `done` or `failed` handler. */
-export function createEffectResultTask(effect: Effect, completion: Completion): Result {
+export function createEffectResultTask(effect: Effect, completion: EffectOrAskResult): Result {
   const { type, key, args, provenance, incarnation, label } = effect;
-  const name = `${effectNameOfTask(effect)}.${completion.kind === CompletionKind.Returned ? "done" : "failed"}`;
+  const name = `${effectNameOfTask(effect)}.${completion.kind === EffectOrAskResultKind.Returned ? "done" : "failed"}`;
   return { kind: TaskKind.Result, type, key, name, args, provenance, incarnation, label, completion };
 }
 
-export function writeCompletion(w: ValueWriter, { kind, code, value }: Completion): ValueWriter {
+export function writeEffectOrAskResult(w: ValueWriter, { kind, code, value }: EffectOrAskResult): ValueWriter {
   return w.u8(kind).text(code).blob(value);
 }
 
-export function readCompletion(r: ValueReader): Completion {
+export function readEffectOrAskResult(r: ValueReader): EffectOrAskResult {
   const kind = r.u8();
-  if (kind > CompletionKind.Unknown) throw new MalformedError(`unknown kind ${kind} of a completion`);
+  if (kind > EffectOrAskResultKind.Unknown) throw new MalformedError(`unknown kind ${kind} of a completion`);
   return { kind, code: r.text(), value: new Uint8Array(r.blob()) };
 }
 
@@ -214,7 +214,7 @@ export function writeTaskKindFields(w: ValueWriter, task: NewTask): ValueWriter 
       return provenance === undefined ? w : w.varint(task.asker.version ?? 0);
     case TaskKind.Reply:
     case TaskKind.Result:
-      return writeCompletion(w, task.completion);
+      return writeEffectOrAskResult(w, task.completion);
     case TaskKind.Effect:
       w.varint(task.attempts).varint(task.runner);
       return task.uncounted === undefined ? w : w.varint(task.uncounted);
@@ -232,9 +232,9 @@ export function writeTaskKindFields(w: ValueWriter, task: NewTask): ValueWriter 
  */
 export function readTaskKindFields(r: ValueReader, message: Message): NewTask {
   const stored = r.u8();
-  const kind = stored & ~HAS_PROVENANCE;
+  const kind = stored & ~HAS_PROVENANCE_BIT;
   const provenance = kind === stored ? undefined : readProvenance(r);
-  if (kind === TaskKind.Message) return plainMessage(message, provenance);
+  if (kind === TaskKind.Message) return createPlainMessage(message, provenance);
   const { type, key, name, args } = message;
   const [incarnation, label] = [r.varint(), r.text()];
   switch (kind) {
@@ -244,7 +244,7 @@ export function readTaskKindFields(r: ValueReader, message: Message): NewTask {
     }
     case TaskKind.Reply:
     case TaskKind.Result:
-      return { kind, type, key, name, args, provenance, incarnation, label, completion: readCompletion(r) };
+      return { kind, type, key, name, args, provenance, incarnation, label, completion: readEffectOrAskResult(r) };
     case TaskKind.Effect: {
       // `uncounted` is optional. An effect is never sent as a message, so these fields are always the last ones of a
       // snapshot frame, and `isAtEnd` tells whether `uncounted` is present.
@@ -265,7 +265,7 @@ export function writeEnvelope(w: ValueWriter, envelope: Envelope): ValueWriter {
 }
 
 export function readPlainMessage(r: ValueReader): Envelope {
-  return plainMessage(readObjectMessage(r));
+  return createPlainMessage(readObjectMessage(r));
 }
 
 /** Reads a message, ask or reply. Pass `message` if its common fields have been read already. */

@@ -20,21 +20,21 @@ import {
 } from "../../../shared/objects/order.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { Table } from "../table/port.js";
-import { type Provenance, readProvenance, writeProvenance } from "./provenance.js";
+import { readProvenance, type TaskProvenance, writeProvenance } from "./provenance.js";
 import { bytesOfRow, latin1Of } from "./stored-object.js";
 
 /** The prefix of the timers in the table of rows. The top of this file describes the rows of each prefix. */
 export const TIMER_ROW_PREFIX = "timers";
 /** The prefix of the rows for timers that an import holds back. They take the place of the rows under `due`. */
-export const HELD_TIMER_ROW_PREFIX = "held";
+export const IMPORT_HELD_TIMER_ROW_PREFIX = "held";
 
-/** A command that runs later. The timer of `expireAt` has the label `EXPIRY_LABEL`. */
+/** A command that runs later. The timer of `expireAt` has the label `EXPIRY_TIMER_LABEL`. */
 export interface Timer extends Message {
   readonly incarnation: number;
   /** The timer's name, as passed to `schedule`. */
   readonly label: string;
   readonly dueMs: number;
-  readonly provenance?: Provenance | undefined;
+  readonly provenance?: TaskProvenance | undefined;
 }
 
 /** Stores the timers of a shard's objects as rows of a table. The top of this file describes those rows. */
@@ -48,7 +48,7 @@ export class TimerRows {
 
   constructor(rows: Table<string>) {
     this.#rows = rows;
-    this.#heldCount = rows.counts().get(HELD_TIMER_ROW_PREFIX) ?? 0;
+    this.#heldCount = rows.counts().get(IMPORT_HELD_TIMER_ROW_PREFIX) ?? 0;
   }
 
   get hasHeld(): boolean {
@@ -110,15 +110,15 @@ export class TimerRows {
     if (timer === undefined) return;
     this.#rows.delete("due", encodeSortableNumber(timer.dueMs) + encodeSortableNumber(incarnation) + label);
     this.#isExact = false;
-    if (this.#rows.set(HELD_TIMER_ROW_PREFIX, heldKeyOf(timer), "")) this.#heldCount += 1;
+    if (this.#rows.set(IMPORT_HELD_TIMER_ROW_PREFIX, heldKeyOf(timer), "")) this.#heldCount += 1;
   }
 
   /** Lets up to `limit` of an object's held timers become due again, earliest first, and returns their due times. */
   release(incarnation: number, limit: number): number[] {
     const start = encodeSortableNumber(incarnation);
-    return this.#rows.keys(HELD_TIMER_ROW_PREFIX, prependPrefixToRange(start, {}), limit).map((key) => {
+    return this.#rows.keys(IMPORT_HELD_TIMER_ROW_PREFIX, prependPrefixToRange(start, {}), limit).map((key) => {
       const dueMs = decodeSortableNumber(key, SORTABLE_NUMBER_CHARS);
-      this.#rows.delete(HELD_TIMER_ROW_PREFIX, key);
+      this.#rows.delete(IMPORT_HELD_TIMER_ROW_PREFIX, key);
       this.#heldCount -= 1;
       this.#rows.set("due", encodeSortableNumber(dueMs) + start + key.slice(2 * SORTABLE_NUMBER_CHARS), "");
       this.#earliestMs = Math.min(this.#earliestMs, dueMs);
@@ -147,7 +147,7 @@ export class TimerRows {
     if (timer.dueMs <= this.#earliestMs) this.#isExact = false;
     this.#rows.delete(TIMER_ROW_PREFIX, key);
     this.#rows.delete("due", encodeSortableNumber(timer.dueMs) + key);
-    if (this.hasHeld && this.#rows.delete(HELD_TIMER_ROW_PREFIX, heldKeyOf(timer))) this.#heldCount -= 1;
+    if (this.hasHeld && this.#rows.delete(IMPORT_HELD_TIMER_ROW_PREFIX, heldKeyOf(timer))) this.#heldCount -= 1;
     return timer;
   }
 

@@ -24,7 +24,7 @@ const RECOUNT = "census";
 const COUNTED = { objects: 512, bytes: 1024 * 1024 };
 
 /** A shard's replicated counts of its objects, by type and by the version that last wrote them. */
-export class VersionCounts {
+export class ObjectCountsByVersion {
   readonly #objects: Table<StoredObject>;
   readonly #rows: Table<string>;
   /**

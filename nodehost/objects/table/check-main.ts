@@ -1,7 +1,7 @@
 /** The child process that checks the records of a DiskStore while it is in use (nodehost/lmdb/live-check.ts). */
 
 import { decodeValue } from "../../../shared/objects/value.js";
-import { type RecordChecker, runCheckChildProcess } from "../../lmdb/index.js";
+import { type RecordChecker, serveLmdbCheckRequests } from "../../lmdb/index.js";
 import { type DiskStoreSummary, totalKeyCount } from "./disk-store.js";
 import { decodeRecord } from "./records.js";
 
@@ -34,4 +34,4 @@ class StoreChecker implements RecordChecker {
   }
 }
 
-await runCheckChildProcess(() => new StoreChecker());
+await serveLmdbCheckRequests(() => new StoreChecker());

@@ -10,18 +10,18 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { OpError } from "../../../shared/errors.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
-import { changedPageBytes } from "../../../shared/types/change-budget.js";
+import { estimateDirtyPageBytes } from "../../../shared/types/change-budget.js";
 import {
   type CheckedLmdb,
   hasMostlyFreePages,
+  type LmdbRewriteQueue,
   type LmdbRewriteResult,
   LmdbWriter,
-  lmdbPageUsage,
+  lmdbPageUsageOf,
   lmdbUsedBytesOf,
   type OpenOptions,
   openCheckedLmdb,
   POOLED_VALUE_ENCODING,
-  type RewriteQueue,
 } from "../../lmdb/index.js";
 import { DiskTable, type DiskTableTotals } from "./disk-table.js";
 import type { ValueCodec } from "./port.js";
@@ -52,7 +52,7 @@ export interface DiskStoreSummary {
   readonly sheets: readonly DiskTableTotals[];
 }
 
-export type { LmdbRewriteResult, RewriteQueue };
+export type { LmdbRewriteQueue, LmdbRewriteResult };
 /** The type of the function that opens an LMDB directory. */
 export type LmdbOpenFunction = typeof openCheckedLmdb;
 type OpenTable = Pick<
@@ -66,7 +66,7 @@ export function totalKeyCount({ counts }: DiskTableTotals): number {
 }
 
 /** Returns a function that opens an LMDB directory with these options. */
-export function lmdbOpener(options: OpenOptions): LmdbOpenFunction {
+export function createLmdbOpener(options: OpenOptions): LmdbOpenFunction {
   return (directory, read) => openCheckedLmdb(directory, read, { ...options, coding: POOLED_VALUE_ENCODING });
 }
 
@@ -97,7 +97,7 @@ export class DiskStore {
     directory: string,
     cache: TableCache,
     onDamage: CorruptionHandler,
-    open = lmdbOpener({}),
+    open = createLmdbOpener({}),
   ): Promise<DiskStore> {
     const read = async (lmdb: CheckedLmdb): Promise<DiskStore> => {
       const store = new DiskStore(lmdb, cache, onDamage);
@@ -113,7 +113,7 @@ export class DiskStore {
 
   /** True if deletions have left so many free pages that the file can store more changes without growing. */
   get hasFreePages(): boolean {
-    const { bytes, usedBytes } = lmdbPageUsage(this.#lmdb.db);
+    const { bytes, usedBytes } = lmdbPageUsageOf(this.#lmdb.db);
     return bytes - usedBytes - this.changedBytes >= Math.max(KEPT_FREE.bytes, KEPT_FREE.share * bytes);
   }
 
@@ -137,7 +137,7 @@ export class DiskStore {
       changes += table.changes;
       loadedBytes += table.loadedPageBytes;
     }
-    return loadedBytes + changedPageBytes(changes, this.#committedBytes + this.changedBytes / 2);
+    return loadedBytes + estimateDirtyPageBytes(changes, this.#committedBytes + this.changedBytes / 2);
   }
 
   get isCold(): boolean {

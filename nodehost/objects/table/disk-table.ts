@@ -9,10 +9,10 @@
 
 import type { KeyRange } from "../../../shared/objects/order.js";
 import { mergeSortedKeys, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
-import { loadedPageBytes } from "../../../shared/types/change-budget.js";
+import { estimateSnapshotRecordPageBytes } from "../../../shared/types/change-budget.js";
 import { DeletedKeyRanges } from "./key-gaps.js";
-import { type Entry, roughHeapOf, type Table, type TableView, type ValueCodec } from "./port.js";
-import { encodeRecordName, type LmdbRecordStore, RecordNameReader, type StoredRecord } from "./records.js";
+import { type Entry, estimateDecodedHeapBytes, type Table, type TableView, type ValueCodec } from "./port.js";
+import { encodeRecordName, type LmdbRecordStore, type LmdbTableRecord, RecordNameReader } from "./records.js";
 import { type TableCache, TableCacheEntry } from "./slot-cache.js";
 
 /** Memory of a slot besides its key and value. */
@@ -74,11 +74,11 @@ class Slot<Value> extends TableCacheEntry {
   }
 
   get roughBytes(): number {
-    return SLOT_BYTES + 2 * this.key.length + roughHeapOf(this.encodedBytes);
+    return SLOT_BYTES + 2 * this.key.length + estimateDecodedHeapBytes(this.encodedBytes);
   }
 
   get changeBytes(): number {
-    return CHANGE_BYTES + 2 * this.key.length + roughHeapOf(this.encodedBytes);
+    return CHANGE_BYTES + 2 * this.key.length + estimateDecodedHeapBytes(this.encodedBytes);
   }
 
   weigh(): number {
@@ -106,7 +106,7 @@ export class DiskTable<Value> implements Table<Value> {
   readonly #prefixes = new Map<string, Prefix<Value>>();
   readonly #changed = new Set<Slot<Value>>();
   /** The records from `load` that are not durable yet. */
-  readonly #loaded: StoredRecord[] = [];
+  readonly #loaded: LmdbTableRecord[] = [];
   #changedBytes = 0;
   #loadedPageBytes = 0;
   #sum: number;
@@ -158,7 +158,7 @@ export class DiskTable<Value> implements Table<Value> {
     this.#prefix(prefix).count += 1;
     this.#sum = (this.#sum + hash) | 0;
     this.#changedBytes += CHANGE_BYTES + key.length + body.length;
-    this.#loadedPageBytes += loadedPageBytes(prefix.length + key.length, body.length);
+    this.#loadedPageBytes += estimateSnapshotRecordPageBytes(prefix.length + key.length, body.length);
   }
 
   delete(prefix: string, key: string): boolean {
@@ -322,7 +322,7 @@ export class DiskTable<Value> implements Table<Value> {
       slot.isChanged = true;
     }
     const sizeOf = (one: Value | undefined): number => (one === undefined ? 0 : this.#kind.sizeOf(one));
-    this.#changedBytes += roughHeapOf(Math.max(0, sizeOf(value) - sizeOf(slot.value)));
+    this.#changedBytes += estimateDecodedHeapBytes(Math.max(0, sizeOf(value) - sizeOf(slot.value)));
     slot.value = value;
   }
 }

@@ -1,5 +1,5 @@
 /** Describes the memory that a value takes in its stored form, and adds up that memory for a table. */
-import { type MemoryUse, wastedPageBytes } from "../../../shared/types/heap.js";
+import { heapPageGapBytesPerValue, type MemoryUse } from "../../../shared/types/heap.js";
 
 /**
  * The heap overhead of an entry besides its value and the characters of its key: its slots in the map and the sorted
@@ -13,12 +13,12 @@ const ENTRY_HEAP_BYTES = 80;
 const PAGED_HEAP_BYTES = 10;
 
 /** The memory that a stored value takes, and the size of its encoding. */
-export interface Footprint extends MemoryUse {
+export interface MemoryFootprint extends MemoryUse {
   readonly encodedBytes: number;
 }
 
 /** The running total of the footprints of a table's keys and values. */
-export class FootprintTotals implements Footprint {
+export class MemoryFootprintTotals implements MemoryFootprint {
   encodedBytes = 0;
   heapBytes = 0;
   gapBytes = 0;
@@ -34,10 +34,10 @@ export class FootprintTotals implements Footprint {
   addString(length: number, sign: number): void {
     this.encodedBytes += sign * length;
     this.heapBytes += sign * length;
-    this.gapBytes += sign * wastedPageBytes(length);
+    this.gapBytes += sign * heapPageGapBytesPerValue(length);
   }
 
-  add(footprint: Footprint, sign: number): void {
+  add(footprint: MemoryFootprint, sign: number): void {
     this.encodedBytes += sign * footprint.encodedBytes;
     this.heapBytes += sign * footprint.heapBytes;
     this.gapBytes += sign * footprint.gapBytes;

@@ -12,7 +12,7 @@ import {
   isSet,
   type PlainObject,
 } from "../../../shared/objects/value-kinds.js";
-import { type MemoryUse, wastedPageBytes } from "../../../shared/types/heap.js";
+import { heapPageGapBytesPerValue, type MemoryUse } from "../../../shared/types/heap.js";
 
 const WORD = 8;
 /** Header of a string, a bigint or a backing store. */
@@ -88,7 +88,7 @@ function heapSizeOf(value: unknown, tally: Tally): number {
 }
 
 function inOnePiece(bytes: number, tally: Tally): number {
-  tally.gapBytes += wastedPageBytes(bytes);
+  tally.gapBytes += heapPageGapBytesPerValue(bytes);
   return bytes;
 }
 

@@ -14,13 +14,13 @@ interface Gap {
 }
 
 /** A sorted set of keys that still contains deleted keys, which are "hidden". */
-export interface KeySource {
+export interface SortedKeySource {
   /** Returns the keys of the range in its scan direction, including the hidden keys. */
   read(range: KeyRange): Iterable<string>;
   isHidden(key: string): boolean;
 }
 
-/** Remembers the runs of hidden (deleted) keys in a `KeySource` as gaps, so that later scans can skip them. */
+/** Remembers the runs of hidden (deleted) keys in a `SortedKeySource` as gaps, so that later scans can skip them. */
 export class DeletedKeyRanges {
   #starts = new SortedKeys();
   readonly #ends = new Map<string, string>();
@@ -29,7 +29,7 @@ export class DeletedKeyRanges {
    * Yields the keys of the range that are not hidden. It skips the known gaps (runs of hidden keys) without reading
    * them.
    */
-  *scan(source: KeySource, range: KeyRange): Generator<string> {
+  *scan(source: SortedKeySource, range: KeyRange): Generator<string> {
     // A gap is a remembered run of hidden (deleted) keys. If the range starts with hidden keys, extend their gap back
     // to the bound at which the scan starts. The next scan from that bound can then skip the gap before it reads
     // anything.

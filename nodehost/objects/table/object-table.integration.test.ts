@@ -1,11 +1,11 @@
 /** A table of objects gives the same values, views and hashes with any budget, and knows what it takes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { decodeValue, EXACT_ENCODING, encodeWith, type StateContainer } from "../../../shared/objects/value.js";
+import { decodeValue, EXACT_ENCODING, encodeWith, type PlainObjectOrArray } from "../../../shared/objects/value.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { createObjectCodec, ROW_CODEC, StoredObject } from "../state/stored-object.js";
-import { ObjectTable } from "./object-table.js";
-import { RowTable } from "./row-table.js";
+import { MemoryObjectTable } from "./object-table.js";
+import { MemoryRowTable } from "./row-table.js";
 import { TableCache } from "./slot-cache.js";
 
 const MIB = 1024 * 1024;
@@ -25,19 +25,19 @@ function open(cacheBytes: number) {
       return kind.encode(value);
     },
   };
-  return { cache, calls, table: new ObjectTable(counting, cache) };
+  return { cache, calls, table: new MemoryObjectTable(counting, cache) };
 }
 
 /** `size` is the bound that the changes of the object have added up to. */
 function storedOf(
   key: string,
-  state: StateContainer,
+  state: PlainObjectOrArray,
   size = encodeWith(state, "", EXACT_ENCODING).length,
 ): StoredObject {
   return new StoredObject({ type: "a", key, revision: 1, version: 1, size }, state);
 }
 
-function put(table: ObjectTable<StoredObject>, key: string, state: StateContainer, size?: number): void {
+function put(table: MemoryObjectTable<StoredObject>, key: string, state: PlainObjectOrArray, size?: number): void {
   table.set("a", key, storedOf(key, state, size));
 }
 
@@ -45,7 +45,7 @@ function assertNear(bytes: number, expected: number): void {
   assert.ok(Math.abs(bytes - expected) < 0.1 * expected, `${bytes}, expected about ${expected}`);
 }
 
-const STATES: readonly ((n: number) => StateContainer)[] = [
+const STATES: readonly ((n: number) => PlainObjectOrArray)[] = [
   (n) => ({ z: n, 7: -0, a: undefined, 3: [1.5, null] }),
   (n) => ({ text: "é😀\ud800".repeat(n), at: new Date(n), big: -BigInt(n) }),
   (n) => ({ map: new Map([[n, new Set(["b", "a"])]]), dictionary: Object.assign(Object.create(null), { y: 1, x: 2 }) }),
@@ -145,7 +145,7 @@ test("an object whose string would take more heap stays a tree, whether it is ev
     [{ text: "語".repeat(100_000) }, 200_000, 0],
   ] as const) {
     const [changed, loaded] = [open(0), open(0)];
-    put(changed.table, "k", decodeValue(encodeWith(state, "", EXACT_ENCODING)) as StateContainer);
+    put(changed.table, "k", decodeValue(encodeWith(state, "", EXACT_ENCODING)) as PlainObjectOrArray);
     changed.cache.tidy();
     for (const entry of changed.table.view()) loaded.table.load(entry, heapBytes);
     for (const { table, cache } of [changed, loaded]) {
@@ -191,7 +191,7 @@ test("an object that grows while it is in use counts with its size", () => {
 });
 
 test("rows count with their keys, as they are set, replaced and deleted", () => {
-  const table = new RowTable(ROW_CODEC);
+  const table = new MemoryRowTable(ROW_CODEC);
   table.set("rows", "ab", "x".repeat(2_000_000));
   table.set("rows", "c", "xyz");
   table.set("timers", "d", "");

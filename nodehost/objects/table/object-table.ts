@@ -13,10 +13,10 @@
 
 import type { StepScheduler } from "../../../shared/scheduling/sliced.js";
 import { type KeyRange, mergeSortedKeys, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
-import { wastedPageBytes } from "../../../shared/types/heap.js";
-import { type Footprint, FootprintTotals } from "./footprint.js";
+import { heapPageGapBytesPerValue } from "../../../shared/types/heap.js";
+import { type MemoryFootprint, MemoryFootprintTotals } from "./footprint.js";
 import { PackedSortedMap } from "./pages.js";
-import { type Entry, latin1Of, roughHeapOf, type Table, type TableView, type ValueCodec } from "./port.js";
+import { type Entry, estimateDecodedHeapBytes, latin1Of, type Table, type TableView, type ValueCodec } from "./port.js";
 import { type TableCache, TableCacheEntry } from "./slot-cache.js";
 
 /** Bytes that are hashed in one step. */
@@ -41,7 +41,7 @@ const TREE_RATIO_MAX = 1 + 1 / 64;
  */
 const REMEASURE = { share: 1 / 8, sizes: 4, leastBytes: 256 };
 
-/** Tells an `ObjectTable` how to hash, encode and measure its values, also while they are encoded. */
+/** Tells a `MemoryObjectTable` how to hash, encode and measure its values, also while they are encoded. */
 export interface ObjectCodec<Value> extends ValueCodec<Value> {
   /** Equals `hash` of the decoded value. */
   hashEncoded(prefix: string, key: string, bytes: Uint8Array): number;
@@ -53,14 +53,14 @@ export interface ObjectCodec<Value> extends ValueCodec<Value> {
 }
 
 /** A value that stays decoded outside the cache, because encoding it would save almost no heap. */
-class Tree<Value> implements Footprint {
+class Tree<Value> implements MemoryFootprint {
   readonly value: Value;
   readonly encodedBytes: number;
   readonly heapBytes: number;
   readonly gapBytes: number;
   readonly outsideBytes: number;
 
-  constructor(value: Value, { encodedBytes, heapBytes, gapBytes, outsideBytes }: Footprint) {
+  constructor(value: Value, { encodedBytes, heapBytes, gapBytes, outsideBytes }: MemoryFootprint) {
     this.value = value;
     this.encodedBytes = encodedBytes;
     this.heapBytes = heapBytes;
@@ -75,7 +75,7 @@ type Item<Value> = string | Tree<Value> | Slot<Value>;
 class Prefix<Value> {
   readonly name: string;
   readonly kind: ObjectCodec<Value>;
-  readonly footprints: FootprintTotals;
+  readonly footprints: MemoryFootprintTotals;
   readonly pages = new PackedSortedMap();
   /**
    * The values that are cached, or too large for a page. A `Slot` here overrides the entry for its key in the pages.
@@ -85,7 +85,7 @@ class Prefix<Value> {
   readonly unpaged = new SortedKeys();
   count = 0;
 
-  constructor(name: string, kind: ObjectCodec<Value>, footprints: FootprintTotals) {
+  constructor(name: string, kind: ObjectCodec<Value>, footprints: MemoryFootprintTotals) {
     this.name = name;
     this.kind = kind;
     this.footprints = footprints;
@@ -133,7 +133,7 @@ class Slot<Value> extends TableCacheEntry {
   /**
    * What the value contributes to the table's footprint: the length of its encoding, or the size of its decoded tree.
    */
-  stored: number | Footprint = 0;
+  stored: number | MemoryFootprint = 0;
   /** The value's `sizeOf` when the value was last measured. */
   measuredSize = 0;
   /** How far the size may move from `measuredSize` before the value is measured again. */
@@ -148,7 +148,7 @@ class Slot<Value> extends TableCacheEntry {
   }
 
   /** Replaces this value's contribution to the table's footprint, and decides when to measure the value again. */
-  count(stored: number | Footprint): void {
+  count(stored: number | MemoryFootprint): void {
     const { kind, footprints } = this.prefix;
     const [before, bytes] = [encodedBytesOf(this.stored), encodedBytesOf(stored)];
     countStored(footprints, this.stored, -1);
@@ -209,14 +209,14 @@ class Slot<Value> extends TableCacheEntry {
 }
 
 /** A table in memory that keeps its values encoded, and decodes them into a `TableCache` while they are in use. */
-export class ObjectTable<Value> implements Table<Value> {
+export class MemoryObjectTable<Value> implements Table<Value> {
   /**
    * Counts new values, and the first change of each value after its decoding. Such changes are much slower to apply
    * than others, so this count goes into the estimate of what a replay of the log would cost.
    */
   coldChanges = 0;
   readonly #prefixes = new Map<string, Prefix<Value>>();
-  readonly #footprints = new FootprintTotals();
+  readonly #footprints = new MemoryFootprintTotals();
   readonly #kind: ObjectCodec<Value>;
   readonly #cache: TableCache;
 
@@ -225,7 +225,7 @@ export class ObjectTable<Value> implements Table<Value> {
     this.#cache = cache;
   }
 
-  get footprint(): Footprint {
+  get footprint(): MemoryFootprint {
     return this.#footprints;
   }
 
@@ -246,7 +246,7 @@ export class ObjectTable<Value> implements Table<Value> {
     // setting `stored` first keeps the string from being counted twice.
     slot.stored = bytes.length;
     slot.count(bytes.length);
-    this.#cache.add(slot, SLOT_BYTES + roughHeapOf(bytes.length));
+    this.#cache.add(slot, SLOT_BYTES + estimateDecodedHeapBytes(bytes.length));
     return slot.value;
   }
 
@@ -273,7 +273,7 @@ export class ObjectTable<Value> implements Table<Value> {
     this.coldChanges += 1;
     if (!slot.writeThrough(size)) slot.count(size);
     found.addKey(key, slot.isPaged);
-    this.#cache.add(slot, SLOT_BYTES + roughHeapOf(size));
+    this.#cache.add(slot, SLOT_BYTES + estimateDecodedHeapBytes(size));
     return isNew;
   }
 
@@ -420,19 +420,19 @@ function isStoredAsTree(treeBytes: number, encodedBytes: number): boolean {
   return treeBytes < TREE_RATIO_MAX * stringBytesOf(encodedBytes);
 }
 
-function storedSizeOf<Value>(item: Item<Value>): number | Footprint {
+function storedSizeOf<Value>(item: Item<Value>): number | MemoryFootprint {
   return typeof item === "string" ? item.length : item instanceof Slot ? item.stored : item;
 }
 
-function countStored(footprints: FootprintTotals, stored: number | Footprint, sign: number): void {
+function countStored(footprints: MemoryFootprintTotals, stored: number | MemoryFootprint, sign: number): void {
   if (typeof stored === "number") footprints.addString(stored, sign);
   else footprints.add(stored, sign);
 }
 
-function encodedBytesOf(stored: number | Footprint): number {
+function encodedBytesOf(stored: number | MemoryFootprint): number {
   return typeof stored === "number" ? stored : stored.encodedBytes;
 }
 
 function stringBytesOf(length: number): number {
-  return length + wastedPageBytes(length);
+  return length + heapPageGapBytesPerValue(length);
 }

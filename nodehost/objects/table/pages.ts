@@ -25,7 +25,7 @@ const ESCAPED = /[^ -~]/g;
 const ESCAPE = /[^ -~]{3}/g;
 
 /** One key with its value, decoded from a page. */
-export interface PageEntry {
+export interface PackedMapEntry {
   readonly key: string;
   readonly value: Uint8Array;
 }
@@ -112,7 +112,7 @@ export class PackedSortedMap {
    * Returns a point-in-time view of the entries, in key order and page by page. The values of a page are valid only
    * until the iterator advances.
    */
-  view(): Iterable<readonly PageEntry[]> {
+  view(): Iterable<readonly PackedMapEntry[]> {
     this.#endAppending();
     const pages = this.#pages.toArray();
     return {
@@ -256,8 +256,8 @@ function middleOf(entries: string): number {
 }
 
 /** Decodes a page. The returned values are views of `buffer`. */
-function entriesOf(page: string, buffer: Buffer): PageEntry[] {
-  const entries: PageEntry[] = [];
+function entriesOf(page: string, buffer: Buffer): PackedMapEntry[] {
+  const entries: PackedMapEntry[] = [];
   const { buffer: memory, byteOffset } = buffer;
   buffer.write(page, "latin1");
   for (let at = 0; at < page.length; ) {

@@ -61,7 +61,7 @@ export interface ValueCodec<Value> {
 }
 
 /** Roughly estimates the heap that a value takes once decoded, for when `memoryOf` would cost too much. */
-export function roughHeapOf(encodedBytes: number): number {
+export function estimateDecodedHeapBytes(encodedBytes: number): number {
   return 4 * encodedBytes;
 }
 

@@ -15,7 +15,7 @@ import type { Transaction } from "lmdb";
 import { crc32OfRange, TABLE_CRC_BYTES_MAX } from "../../../shared/codec/crc32.js";
 import { errorText, OpError } from "../../../shared/errors.js";
 import type { KeyRange } from "../../../shared/objects/order.js";
-import { type CheckedLmdb, Prefetcher, withReadAhead } from "../../lmdb/index.js";
+import { type CheckedLmdb, LmdbKeyPrefetcher, withReadAhead } from "../../lmdb/index.js";
 
 const NAME_BYTES = 1_800;
 const DIGEST_BYTES = 16;
@@ -37,7 +37,7 @@ const APPEND = { append: true } as const;
 const APPENDED_BYTES_MIN = 256;
 
 /** One table entry as LMDB stores it: its name (`encodeRecordName`), its hash and its encoded value. */
-export interface StoredRecord {
+export interface LmdbTableRecord {
   readonly name: Buffer;
   readonly hash: number;
   readonly body: Uint8Array;
@@ -126,7 +126,7 @@ export type CorruptionHandler = (error: OpError) => OpError;
 export class LmdbRecordStore {
   readonly #lmdb: CheckedLmdb;
   readonly #onDamage: CorruptionHandler;
-  readonly #prefetcher: Prefetcher;
+  readonly #prefetcher: LmdbKeyPrefetcher;
   /** Counts the records that `all` has read. */
   #scanned = 0;
   /** The highest key that LMDB has or is about to get. Undefined unless records are being appended. */
@@ -137,7 +137,7 @@ export class LmdbRecordStore {
   constructor(lmdb: CheckedLmdb, onDamage: CorruptionHandler) {
     this.#lmdb = lmdb;
     this.#onDamage = onDamage;
-    this.#prefetcher = new Prefetcher(lmdb.db);
+    this.#prefetcher = new LmdbKeyPrefetcher(lmdb.db);
   }
 
   /** True while so many of the host's LMDB reads wait for the disk that a prefetch is worth its cost. */
@@ -145,7 +145,7 @@ export class LmdbRecordStore {
     return this.#lmdb.isCold?.() ?? true;
   }
 
-  get(name: Buffer): StoredRecord | undefined {
+  get(name: Buffer): LmdbTableRecord | undefined {
     if (this.areDiscarded) return undefined;
     const key = keyOf(name);
     try {
@@ -205,7 +205,7 @@ export class LmdbRecordStore {
   }
 
   /** All records of a table, in any order. */
-  *all(table: number, transaction?: Transaction): Generator<StoredRecord> {
+  *all(table: number, transaction?: Transaction): Generator<LmdbTableRecord> {
     const range = { start: Buffer.of(table), end: Buffer.of(table + 1), ...(transaction && { transaction }) };
     try {
       for (const { key, value } of this.#lmdb.db.getRange(range)) {
@@ -270,7 +270,7 @@ export class LmdbRecordStore {
 }
 
 /** Decodes an LMDB key and value into a table entry. Throws if the checksum does not match. */
-export function decodeRecord(key: Buffer, value: Buffer): StoredRecord {
+export function decodeRecord(key: Buffer, value: Buffer): LmdbTableRecord {
   if (value.length < HEAD_BYTES || value.readUInt32LE(0) !== checksumOf(key, value)) {
     throw new Error("a record does not have its checksum");
   }

@@ -1,7 +1,7 @@
 /** A table in memory whose values are strings with one character per byte. */
 
 import { type KeyRange, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
-import { type Footprint, FootprintTotals } from "./footprint.js";
+import { type MemoryFootprint, MemoryFootprintTotals } from "./footprint.js";
 import type { Table, TableView, ValueCodec } from "./port.js";
 
 /**
@@ -14,17 +14,17 @@ interface Prefix {
 }
 
 /** The in-memory table of a shard's rows. */
-export class RowTable implements Table<string> {
+export class MemoryRowTable implements Table<string> {
   readonly #prefixes = new Map<string, Prefix>();
   readonly #kind: ValueCodec<string>;
-  readonly #footprints = new FootprintTotals();
+  readonly #footprints = new MemoryFootprintTotals();
   #sum = 0;
 
   constructor(kind: ValueCodec<string>) {
     this.#kind = kind;
   }
 
-  get footprint(): Footprint {
+  get footprint(): MemoryFootprint {
     return this.#footprints;
   }
 

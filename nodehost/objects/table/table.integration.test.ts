@@ -5,9 +5,9 @@ import { tempDir } from "../../../test/kit/temp.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { ROW_CODEC } from "../state/stored-object.js";
 import { DiskStore } from "./disk-store.js";
-import { ObjectTable } from "./object-table.js";
+import { MemoryObjectTable } from "./object-table.js";
 import { type Entry, latin1Of, type Table } from "./port.js";
-import { RowTable } from "./row-table.js";
+import { MemoryRowTable } from "./row-table.js";
 import { TableCache } from "./slot-cache.js";
 
 interface Opened {
@@ -41,11 +41,11 @@ async function onDisk(t: TestContext): Promise<Opened> {
 }
 
 const KINDS: Record<string, (t: TestContext) => Opened | Promise<Opened>> = {
-  "of rows in memory": () => inMemory(new RowTable(ROW_CODEC)),
+  "of rows in memory": () => inMemory(new MemoryRowTable(ROW_CODEC)),
   "of objects in memory": () => {
     const hashEncoded = (prefix: string, key: string, bytes: Uint8Array) =>
       ROW_CODEC.hash(prefix, key, latin1Of(bytes));
-    return inMemory(new ObjectTable({ ...ROW_CODEC, hashEncoded }, new TableCache(50_000)));
+    return inMemory(new MemoryObjectTable({ ...ROW_CODEC, hashEncoded }, new TableCache(50_000)));
   },
   "on disk": onDisk,
 };

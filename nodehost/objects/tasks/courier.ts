@@ -14,12 +14,16 @@ import { type BackpressureTarget, type Delay, encodeShardOperationCall } from ".
 import { decodeValue } from "../../../shared/objects/value.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { BackgroundJob } from "../run/background-job.js";
-import { overloadedTargetReason, SenderKind } from "../run/backpressure.js";
-import { mayRun } from "../run/gate.js";
-import { heapHint, OUTBOX_BUDGET_FACTOR } from "../run/heap-budgets.js";
+import { MessageSenderKind, overloadedTargetReason } from "../run/backpressure.js";
+import { canRunInShardState } from "../run/gate.js";
+import { heapLimitErrorSuffixOf, OUTBOX_TO_DESTINATION_BUDGET_RATIO } from "../run/heap-budgets.js";
 import { commitEntry, INTERNAL_REQUEST_OPTIONS, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
-import { deliveredEntry, messagesEntry, rewindReceivedNumberEntry } from "../state/entry.js";
+import {
+  encodeIncomingMessagesEntry,
+  encodeMessagesDeliveredEntry,
+  encodeRewindReceivedNumberEntry,
+} from "../state/entry.js";
 import { type SentMessage, sentAtMs } from "../state/outbox.js";
 import { type Envelope, TaskKind } from "../state/task.js";
 import { taskSizeBytes } from "../state/task-store.js";
@@ -96,10 +100,11 @@ export class OutboxSender {
     this.#unrouted = undefined;
   }
 
-  /** Says why there is no capacity for this message; undefined if there is. `sender` is a `SenderKind`. */
+  /** Says why there is no capacity for this message; undefined if there is. `sender` is a `MessageSenderKind`. */
   blockReason(message: Envelope, sender: number): string | undefined {
     const { machine, peers, shardId, budgets } = this.#replica;
-    const factor = sender === SenderKind.Caller ? 1 : sender === SenderKind.Reply ? REPLY_FACTOR : TASK_FACTOR;
+    const factor =
+      sender === MessageSenderKind.Caller ? 1 : sender === MessageSenderKind.Reply ? REPLY_FACTOR : TASK_FACTOR;
     const outboxMax = budgets.bytesMax("outbox");
     const budget = Math.min(LIMITS.objectMessagesBytesMax, outboxMax) * factor;
     const asker = message.kind === TaskKind.Ask ? message.asker : undefined;
@@ -108,18 +113,21 @@ export class OutboxSender {
     // object's failed messages count as overload. Its waiting messages do not, because they may be waiting for this
     // very task.
     const closed =
-      asker && this.#inbox.closed().filter(({ stops }) => sender === SenderKind.Caller || stops === SenderKind.Task);
+      asker &&
+      this.#inbox
+        .closed()
+        .filter(({ stops }) => sender === MessageSenderKind.Caller || stops === MessageSenderKind.Task);
     const own = closed && overloadedTargetReason(closed, asker, sender);
     if (own !== undefined) return own;
     const target = peers.shardOf(shardId, message.key);
     if (target === undefined || this.#unrouted === undefined) {
       if (machine.outbox.bytes <= budget) return undefined;
-      return `too many messages of this shard wait for delivery${heapHint(budgets, "outbox")}`;
+      return `too many messages of this shard wait for delivery${heapLimitErrorSuffixOf(budgets, "outbox")}`;
     }
     const link = this.#links.get(target);
     if (link === undefined) return undefined;
     if (link.bytes > (machine.outbox.bytes > factor * outboxMax ? SMALL_SHARE * outboxMax : budget)) {
-      return `too many messages of this shard wait for delivery to shard ${target}${heapHint(budgets, "outbox")}`;
+      return `too many messages of this shard wait for delivery to shard ${target}${heapLimitErrorSuffixOf(budgets, "outbox")}`;
     }
     return overloadedTargetReason(link.closed, message, sender);
   }
@@ -130,7 +138,7 @@ export class OutboxSender {
    */
   get fullness(): number {
     const { bytes } = this.#replica.machine.outbox;
-    let most = this.#links.size === 0 ? bytes : bytes / OUTBOX_BUDGET_FACTOR;
+    let most = this.#links.size === 0 ? bytes : bytes / OUTBOX_TO_DESTINATION_BUDGET_RATIO;
     for (const link of this.#links.values()) most = Math.max(most, link.bytes);
     return most / LIMITS.objectMessagesBytesMax;
   }
@@ -158,7 +166,7 @@ export class OutboxSender {
 
   #route(): number | undefined {
     const { machine, peers, shardId } = this.#replica;
-    if (!this.#election.isRunner || !mayRun("sending", machine)) return void this.reset();
+    if (!this.#election.isRunner || !canRunInShardState("sending", machine)) return void this.reset();
     this.#replica.checkReadable();
     if (this.#unrouted === undefined) this.#inherited = machine.outbox.lastNumber;
     const mapVersion = peers.mapVersion?.();
@@ -206,7 +214,7 @@ export class OutboxSender {
     }
     if (batch.length === 0 && link.closed.length === 0) return undefined;
     const inherited = this.#inherited;
-    const { closed, last } = await this.#deliver(link.target, messagesEntry(shardId, batch));
+    const { closed, last } = await this.#deliver(link.target, encodeIncomingMessagesEntry(shardId, batch));
     link.closed = closed;
     link.error = "";
     if (batch.length === 0) return PROBE_MS;
@@ -214,14 +222,14 @@ export class OutboxSender {
       // The target has seen a higher message number than this shard has ever sent. So this shard was restored from a
       // backup, and the target has ignored the batch. Rewind the target's number, but only to `inherited`, the last
       // number from before this replica became the runner: the target got the messages up to there before the restore.
-      await this.#deliver(link.target, rewindReceivedNumberEntry(shardId, last, inherited));
+      await this.#deliver(link.target, encodeRewindReceivedNumberEntry(shardId, last, inherited));
       return 0;
     }
     // The target's last message number is still below the end of this batch, so keep the batch and send it again. This
     // happens if the target has ignored the batch, and a rewind that was requested before the last `reset` has then
     // lowered the target's message number.
     if (last !== 0 && last < (batch.at(-1)?.number ?? 0)) return 0;
-    await commitEntry(this.#replica, deliveredEntry(batch));
+    await commitEntry(this.#replica, encodeMessagesDeliveredEntry(batch));
     link.queue.splice(0, batch.length);
     link.bytes -= bytes;
     return 0;

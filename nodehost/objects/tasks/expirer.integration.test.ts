@@ -13,7 +13,7 @@ import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { longTest, volume } from "../../../test/kit/volume.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { TestObjects } from "../../testkit/test-objects.js";
-import { fireNamedTimersEntry } from "../state/expiry.js";
+import { encodeFireNamedTimersEntry } from "../state/expiry.js";
 
 const HOUR = 3_600_000;
 const DAY = 24 * HOUR;
@@ -359,7 +359,7 @@ test("the entry that fires named timers needs level 4, spares those that are not
     const machine = shards.machine();
     const incarnation = machine.find("trial", "a")?.refs?.incarnation ?? 0;
     const names = ["timer", "", "timer", "none"].map((label) => ({ incarnation, label }));
-    const cmd = fireNamedTimersEntry(shards.now + HOUR, names);
+    const cmd = encodeFireNamedTimersEntry(shards.now + HOUR, names);
     const random = seededRandom(level);
     machine.update([{ index: machine.index + 1, cmd }]);
     assert.deepEqual([machine.tasks.timers, machine.data.timers.count], level === 4 ? [1, 1] : [0, 2]);

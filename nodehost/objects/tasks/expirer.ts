@@ -15,11 +15,11 @@
  * wait for the newer version may move the expiry. When the newer version is deployed again, those tasks are overdue, as
  * after downtime.
  *
- * If an import has suspended an object's timers, the object stays in the `Expirer` until the timers are released. Its
- * calls and messages wait, because whatever they wrote would be removed with the object.
+ * If an import has suspended an object's timers, the object stays in the `ObjectExpirer` until the timers are released.
+ * Its calls and messages wait, because whatever they wrote would be removed with the object.
  *
- * Invariant: while an object is in the `Expirer`, the task scheduler runs none of the object's tasks by itself, so no
- * task is in a batch twice.
+ * Invariant: while an object is in the `ObjectExpirer`, the task scheduler runs none of the object's tasks by itself,
+ * so no task is in a batch twice.
  */
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -30,16 +30,16 @@ import { activityOfTask, isAwaitedVersionAvailable, objectTooNewReason } from ".
 import { commitEntry, type ReplicaPort } from "../run/replica-port.js";
 import {
   dueExpiryOf,
-  type Expiry,
+  type ExpiryTimer,
+  encodeFireNamedTimersEntry,
   expiryOf,
-  fireNamedTimersEntry,
   type ObjectName,
-  type TimerName,
+  type TimerRef,
 } from "../state/expiry.js";
 import type { StoredObject } from "../state/stored-object.js";
 import { isEffect, isEffectOrResult, TaskKind } from "../state/task.js";
 import { type EffectTask, objectIdOf, qualifiedMethodName, type Task, taskSizeBytes } from "../state/task-store.js";
-import { OverdueEffects } from "./overdue-effects.js";
+import { EffectsBlockingExpiry } from "./overdue-effects.js";
 import { compareTasks } from "./task-heap.js";
 
 /** A task that runs this long after its due time counts as overdue. A shorter delay is normal queueing. */
@@ -50,8 +50,8 @@ const FIRED_BYTES_MAX = 16 * 1024 * 1024;
 const ENTRY_TIMERS = 512;
 const NO_TASKS: readonly Task[] = [];
 
-/** The callbacks through which the `Expirer` notifies the task scheduler. */
-export interface ExpirerListener {
+/** The callbacks through which the `ObjectExpirer` notifies the task scheduler. */
+export interface ObjectExpirerListener {
   /** Called when `take` may have new tasks to return. */
   onWork(): void;
   /**
@@ -84,11 +84,11 @@ interface Step {
 }
 
 /** Runs the remaining tasks of objects whose expiry is due, and then the task that removes each object. */
-export class Expirer {
-  listener: ExpirerListener | undefined;
+export class ObjectExpirer {
+  listener: ObjectExpirerListener | undefined;
   readonly #replica: ReplicaPort;
   readonly #host: Pick<EffectLimiter, "options" | "takeLogLine">;
-  readonly #effects: OverdueEffects;
+  readonly #effects: EffectsBlockingExpiry;
   readonly #objects = new Map<string, Expiring>();
   /** The expired objects that calls are waiting for. */
   readonly #called = new Set<Expiring>();
@@ -99,12 +99,12 @@ export class Expirer {
    * must keep waiting.
    */
   readonly #polled = new Map<Expiring, (step: Step) => boolean>();
-  #unfired: TimerName[] = [];
+  #unfired: TimerRef[] = [];
 
   constructor(replica: ReplicaPort, host: EffectLimiter) {
     this.#replica = replica;
     this.#host = host;
-    this.#effects = new OverdueEffects(replica);
+    this.#effects = new EffectsBlockingExpiry(replica);
   }
 
   /** Number of objects that `take` has yet to examine. */
@@ -219,7 +219,7 @@ export class Expirer {
     const timers = this.#unfired.splice(0);
     const entries: Promise<unknown>[] = [];
     for (let at = 0; at < timers.length; at += ENTRY_TIMERS)
-      entries.push(commitEntry(this.#replica, fireNamedTimersEntry(now, timers.slice(at, at + ENTRY_TIMERS))));
+      entries.push(commitEntry(this.#replica, encodeFireNamedTimersEntry(now, timers.slice(at, at + ENTRY_TIMERS))));
     return entries.length === 0 ? undefined : Promise.all(entries);
   }
 
@@ -323,9 +323,9 @@ export class Expirer {
    * True if the expiry, or timers before it, have not been turned into tasks yet. It also adds their names to
    * `#unfired`, so that `fire` turns them into tasks.
    */
-  #findUnfired(object: Expiring, expiry: Expiry, { timerMs }: Step): boolean {
+  #findUnfired(object: Expiring, expiry: ExpiryTimer, { timerMs }: Step): boolean {
     const { incarnation } = expiry;
-    const found: TimerName[] = [];
+    const found: TimerRef[] = [];
     if (timerMs < expiry.dueMs && !object.isLarge) {
       let [count, bytes] = [0, 0];
       for (const timer of this.#replica.machine.data.timers.of(incarnation, LIMITS.objectHurriedTimersMax + 2)) {
@@ -385,7 +385,7 @@ export class Expirer {
 
 /** The remaining tasks of an expired object whose timers have all run. */
 interface RemainingTasks {
-  readonly expiry: Expiry;
+  readonly expiry: ExpiryTimer;
   /** The task of the expiry. */
   readonly last: Task;
   readonly owned: readonly Task[];

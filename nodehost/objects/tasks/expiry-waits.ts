@@ -8,14 +8,14 @@ import { type ErrorCode, isOpError } from "../../../shared/errors.js";
 import type { EffectCallOrigin } from "../../../shared/objects/message.js";
 import { encodeShardOperationCall } from "../../../shared/objects/operations.js";
 import type { CallOptions } from "../../api/call-options.js";
-import { type ActivityKind, conditionBlocks, expiredWaitMessage } from "../run/gate.js";
+import { type ActivityKind, conditionBlocks, expiredObjectWaitReason } from "../run/gate.js";
 import { INTERNAL_REQUEST_OPTIONS, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import { WaitingCalls } from "../run/waits.js";
-import { hasDueTimers, type ObjectName } from "../state/expiry.js";
+import { mayHaveDueTimers, type ObjectName } from "../state/expiry.js";
 import type { StoredObject } from "../state/stored-object.js";
 import { objectIdOf } from "../state/task-store.js";
-import type { Expirer } from "./expirer.js";
+import type { ObjectExpirer } from "./expirer.js";
 
 const POLL_MS = 100;
 /** Pause after a request that the runner has not answered, for example because it runs Drumline 0.3. */
@@ -35,16 +35,16 @@ interface Awaited extends ObjectName {
 }
 
 /** Makes calls wait for an object that has expired but is not removed yet. */
-export class ExpiryWaits {
+export class ExpiredObjectCallWaits {
   readonly #replica: ReplicaPort;
   readonly #election: RunnerElection;
-  readonly #expirer: Pick<Expirer, "hasExpired" | "hurry" | "onChanged">;
+  readonly #expirer: Pick<ObjectExpirer, "hasExpired" | "hurry" | "onChanged">;
   readonly #objects = new Map<string, Awaited>();
   readonly #reads: WaitingCalls;
   #timer: TimerHandle | undefined;
   #isClosed = false;
 
-  constructor(replica: ReplicaPort, election: RunnerElection, expirer: Expirer) {
+  constructor(replica: ReplicaPort, election: RunnerElection, expirer: ObjectExpirer) {
     this.#replica = replica;
     this.#election = election;
     this.#expirer = expirer;
@@ -61,7 +61,7 @@ export class ExpiryWaits {
   get isNeeded(): boolean {
     const { machine } = this.#replica;
     const hasTimers = machine.tasks.timers > 0 || machine.data.timers.mayHaveAny;
-    return hasTimers && hasDueTimers(machine, shardTime(this.#replica));
+    return hasTimers && mayHaveDueTimers(machine, shardTime(this.#replica));
   }
 
   /**
@@ -108,7 +108,7 @@ export class ExpiryWaits {
     this.#replica.checkReadable();
     if (!this.blocksNow(work, object)) return undefined;
     this.hurry(object);
-    return this.#reads.add(objectIdOf(object), expiredWaitMessage(object), options);
+    return this.#reads.add(objectIdOf(object), expiredObjectWaitReason(object), options);
   }
 
   /**

@@ -9,17 +9,17 @@ import { invalidArgument } from "../../../shared/input/arguments.js";
 import type { BackpressureTarget, DeliveryReceipt } from "../../../shared/objects/operations.js";
 import { holdsDate, ValueReader } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import { type BlockedTasks, pickOverloadedTargets, SenderKind } from "../run/backpressure.js";
-import { mayRun, splitRefusalError } from "../run/gate.js";
-import { heapHint } from "../run/heap-budgets.js";
+import { type BackpressuredTasks, MessageSenderKind, pickOverloadedTargets } from "../run/backpressure.js";
+import { canRunInShardState, frozenOrRetiredShardError } from "../run/gate.js";
+import { heapLimitErrorSuffixOf } from "../run/heap-budgets.js";
 import { commitEntry, ensureFeatureLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { backupHoldEntry, EntryKind, LEVEL_4, readEntryKind } from "../state/entry.js";
+import { EntryKind, encodeBackupHoldEntry, FEATURE_LEVEL_4, readEntryKind } from "../state/entry.js";
 import { activeBackupHold, BackupHoldState } from "../state/holds.js";
-import { BACKUP_HOLD_RESULT } from "../state/machine.js";
+import { REFUSED_BY_BACKUP_HOLD_RESULT } from "../state/machine.js";
 import { readSentEnvelope, readSentPlainMessage } from "../state/outbox.js";
 import { acceptsMessagesFrom } from "../state/split.js";
 import { TaskKind } from "../state/task.js";
-import { isMessage } from "../state/task-store.js";
+import { isMessageAskOrReply } from "../state/task-store.js";
 
 /** How long the list of overloaded ("closed") objects is cached, because computing it reads all tasks. */
 const CLOSED_CACHE_MS = 500;
@@ -34,11 +34,11 @@ const BACKLOG_FACTOR = 3;
 /** Accepts the messages that are delivered to this shard, and tells the senders which objects are overloaded. */
 export class Inbox {
   readonly #replica: ReplicaPort;
-  readonly #waiting: BlockedTasks;
+  readonly #waiting: BackpressuredTasks;
   #closed: readonly BackpressureTarget[] = [];
   #closedUntilMs = Number.NEGATIVE_INFINITY;
 
-  constructor(replica: ReplicaPort, waiting: BlockedTasks) {
+  constructor(replica: ReplicaPort, waiting: BackpressuredTasks) {
     this.#replica = replica;
     this.#waiting = waiting;
   }
@@ -57,12 +57,12 @@ export class Inbox {
     else if (kind !== EntryKind.Messages && kind !== EntryKind.Rewind)
       throw invalidArgument(`a delivery must hold messages, but is an entry of kind ${kind}`);
     if (!shardSupports(machine.level, "provenance") && needsLevel4(entry))
-      await ensureFeatureLevel(this.#replica, {}, LEVEL_4);
+      await ensureFeatureLevel(this.#replica, {}, FEATURE_LEVEL_4);
     const from = r.varint();
     // This check only avoids proposing an entry that would be refused. The state machine makes the real decision, and
     // `commitEntry` throws if it refuses.
-    if (!mayRun("delivery", machine) && !acceptsMessagesFrom(machine.split, from))
-      throw splitRefusalError(this.#replica);
+    if (!canRunInShardState("delivery", machine) && !acceptsMessagesFrom(machine.split, from))
+      throw frozenOrRetiredShardError(this.#replica);
     if (kind === EntryKind.Rewind) await commitEntry(this.#replica, entry);
     else if (r.varint() > 0) await this.#store(entry);
     const last = shardSupports(machine.level, "holds") ? (machine.received.get(from) ?? 0) : 0;
@@ -80,14 +80,16 @@ export class Inbox {
       return [];
     }
     if (env.now() < this.#closedUntilMs) return this.#closed;
-    const parked = isParkedFull ? [...machine.tasks.all.values()].filter((t) => t.failures > 0 && isMessage(t)) : [];
+    const parked = isParkedFull
+      ? [...machine.tasks.all.values()].filter((t) => t.failures > 0 && isMessageAskOrReply(t))
+      : [];
     const waiting = waitingBytes > waitingMax ? [...this.#waiting.objects] : [];
     // If the waiting messages exceed their budget, only the messages of callers are stopped. Above twice that budget,
     // tasks that add to the backlog are stopped too, such as a message that sends itself twice.
-    const stops = waitingBytes > 2 * waitingMax ? SenderKind.GrowingTask : SenderKind.Caller;
+    const stops = waitingBytes > 2 * waitingMax ? MessageSenderKind.GrowingTask : MessageSenderKind.Caller;
     const waitingTasks = waiting.flatMap(({ tasks }) => tasks);
     this.#closed = [
-      ...pickOverloadedTargets(parked, SenderKind.Task, parkedMax),
+      ...pickOverloadedTargets(parked, MessageSenderKind.Task, parkedMax),
       ...pickOverloadedTargets(waitingTasks, stops, 2 * waitingMax),
     ];
     this.#closedUntilMs = env.now() + CLOSED_CACHE_MS;
@@ -100,11 +102,11 @@ export class Inbox {
     const waitingBytes = this.#waiting.bytes;
     if (messageBytes - waitingBytes > budgets.bytesMax("inbox")) {
       const what = `too many messages wait to run in shard ${shardId}`;
-      throw new OpError("DL_ERR_SYSTEM_BUSY", what + heapHint(budgets, "inbox"));
+      throw new OpError("DL_ERR_SYSTEM_BUSY", what + heapLimitErrorSuffixOf(budgets, "inbox"));
     }
     if (parkedBytes + waitingBytes > BACKLOG_FACTOR * budgets.bytesMax("failed")) {
       const what = `too many messages have failed or cannot send in shard ${shardId}`;
-      throw new OpError("DL_ERR_SYSTEM_BUSY", what + heapHint(budgets, "failed"));
+      throw new OpError("DL_ERR_SYSTEM_BUSY", what + heapLimitErrorSuffixOf(budgets, "failed"));
     }
   }
 
@@ -113,13 +115,13 @@ export class Inbox {
     // Skip the capacity check in a shard that is frozen for a split. Such a shard runs no messages, so its inbox would
     // never drain. It accepts only the messages that it has sent to itself, which just move from its outbox to its
     // inbox and need no extra space.
-    if (mayRun("delivery", machine)) this.#throwIfFull();
+    if (canRunInShardState("delivery", machine)) this.#throwIfFull();
     const hold = activeBackupHold(machine.holds);
     const isOver = hold !== undefined && hold.untilMs <= shardTime(this.#replica);
-    if (isOver) await commitEntry(this.#replica, backupHoldEntry({ ...hold, state: BackupHoldState.Broken }));
+    if (isOver) await commitEntry(this.#replica, encodeBackupHoldEntry({ ...hold, state: BackupHoldState.Broken }));
     if (
       (hold !== undefined && !isOver) ||
-      (await commitEntry(this.#replica, entry)).value === BACKUP_HOLD_RESULT.value
+      (await commitEntry(this.#replica, entry)).value === REFUSED_BY_BACKUP_HOLD_RESULT.value
     ) {
       throw new OpError("DL_ERR_SYSTEM_BUSY", `a backup holds shard ${shardId}`);
     }

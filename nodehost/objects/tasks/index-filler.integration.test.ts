@@ -9,12 +9,12 @@ import { defineObject, encodeValue, type ObjectDefinition, objectApp } from "../
 import { checkStateMachine } from "../../testing.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { typeAndIndexVersionsOf } from "../run/declarations.js";
-import { indexDeclareEntry, indexPageEntry, recountVersionsEntry } from "../state/data-changes.js";
-import { featureLevelEntry, versionsEntry } from "../state/entry.js";
+import { encodeIndexBuildEntry, encodeIndexDeclareEntry, encodeRecountVersionsEntry } from "../state/data-changes.js";
+import { encodeFeatureLevelEntry, encodeVersionAnnouncementEntry } from "../state/entry.js";
 import { indexKeyPrefix } from "../state/index-sets.js";
 import { indexStatusOf } from "../state/index-status.js";
 import { ObjectMachine } from "../state/machine.js";
-import { encodeOutcomesEntry, StateChange } from "../state/outcome.js";
+import { encodeOutcomesEntry, StateChangeKind } from "../state/outcome.js";
 
 interface State {
   name: string;
@@ -234,7 +234,7 @@ test("find mixes versions neither between shards nor between pages", async () =>
 test("an index stays as it is while another replica announces its older version", async () => {
   const old = userOf(1, { name: { version: 1, value: name } });
   const shards = await shardsWith(old, 3);
-  const cmd = versionsEntry(2, typeAndIndexVersionsOf(new Map([["user", old]])));
+  const cmd = encodeVersionAnnouncementEntry(2, typeAndIndexVersionsOf(new Map([["user", old]])));
   shards.machine().update([{ index: shards.machine().index + 1, cmd }]);
   await release(shards, userOf(1, { name: { version: 2, value: lower } }));
   assert.equal(await count(shards, "name", { equals: "Ann" }), 3);
@@ -254,7 +254,7 @@ test("a full disk lets the old build declare its indexes, and the fill waits for
 });
 
 function outcome(key: string, revision: number, version: number, values?: string[]): Uint8Array {
-  const state = { stateChange: StateChange.Whole, size: 2, bytes: [encodeValue({}, "state")], alarmMs: undefined };
+  const state = { stateChange: StateChangeKind.Whole, size: 2, bytes: [encodeValue({}, "state")], alarmMs: undefined };
   const collections = [
     { name: "c", isCleared: false, last: 0, staged: undefined, rows: [[`s${version}`, "\u0001"] as const] },
   ];
@@ -265,17 +265,17 @@ function outcome(key: string, revision: number, version: number, values?: string
 }
 
 const ENTRIES = [
-  featureLevelEntry(3),
+  encodeFeatureLevelEntry(3),
   outcome("a", 0, 2),
   outcome("b", 0, 2),
-  featureLevelEntry(4),
-  indexDeclareEntry({ type: "t", version: 3, names: ["i"], versions: [7], checksums: [9] }),
+  encodeFeatureLevelEntry(4),
+  encodeIndexDeclareEntry({ type: "t", version: 3, names: ["i"], versions: [7], checksums: [9] }),
   outcome("a", 2, 3, ["snew\u0000"]),
-  indexPageEntry({
+  encodeIndexBuildEntry({
     ...{ type: "t", starts: [indexKeyPrefix(3, 0)], step: { from: "", next: "" } },
     objects: [2, 3].map((revision, at) => ({ key: "ab"[at] ?? "", revision, values: ["!why"] })),
   }),
-  recountVersionsEntry("t"),
+  encodeRecountVersionsEntry("t"),
 ];
 
 /** The last four entries, and the hash of the state. What is stored must stay readable: change these only with a new level. */

@@ -7,16 +7,16 @@
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { successorKey } from "../../../shared/objects/order.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import { type Application, stateForDefinition } from "../run/application.js";
+import { type Application, initialOrMigratedStateOf } from "../run/application.js";
 import { indexDeclarationOf, indexSourceChecksumsOf } from "../run/declarations.js";
 import { objectTooNewReason } from "../run/gate.js";
 import type { ReplicaPort } from "../run/replica-port.js";
 import {
+  encodeIndexBuildEntry,
+  encodeIndexDeclareEntry,
+  encodeLegacyIndexBuildEntry,
   INDEX_FAILURE_MARKER,
-  type IndexPage,
-  indexDeclareEntry,
-  indexPageEntry,
-  legacyIndexBuildEntry,
+  type IndexBuildPage,
 } from "../state/data-changes.js";
 import { type IndexSet, isSameIndex, matchesIndexDeclaration, type StoredIndex } from "../state/index-sets.js";
 import { supersedesIndexes } from "../state/shard-data.js";
@@ -89,7 +89,7 @@ export class IndexBuilder {
       const remedy = "if it returns other values now, raise that version, or find will mix old and new values";
       this.#application.warnings.once(what, "index", `${problem}: ${remedy}`);
     }
-    return { entry: indexDeclareEntry({ type, ...declaration, checksums }) };
+    return { entry: encodeIndexDeclareEntry({ type, ...declaration, checksums }) };
   }
 
   /** Builds the next page of index values. It covers all indexes whose build has progressed to the same object key. */
@@ -102,7 +102,7 @@ export class IndexBuilder {
     const keys = this.#replica.machine.data.tables.objects.keys(definition.name, { from }, PAGE.objects);
     const { objects, next } = this.#page(definition, keys, due, true);
     const starts = due.map(({ start }) => start);
-    return { entry: indexPageEntry({ type: definition.name, starts, step: { from, next }, objects }) };
+    return { entry: encodeIndexBuildEntry({ type: definition.name, starts, step: { from, next }, objects }) };
   }
 
   #retry(definition: ObjectDefinition): IndexBuildStep | undefined {
@@ -114,7 +114,8 @@ export class IndexBuilder {
     const page = this.#page(definition, keys, [index], false);
     const objects = page.objects.filter(({ values }) => values[0]?.startsWith(INDEX_FAILURE_MARKER) === false);
     return {
-      entry: objects.length === 0 ? undefined : indexPageEntry({ type: definition.name, starts: [start], objects }),
+      entry:
+        objects.length === 0 ? undefined : encodeIndexBuildEntry({ type: definition.name, starts: [start], objects }),
       onDone: () => this.#retries.set(start, page.next || null),
     };
   }
@@ -131,7 +132,7 @@ export class IndexBuilder {
     const declared = { type, ...indexDeclarationOf(definition, level) };
     const state = data.indexes.get(type);
     if (supersedesIndexes(declared, state))
-      return { entry: legacyIndexBuildEntry({ ...declared, id: 0, from: "", next: "", objects: [] }) };
+      return { entry: encodeLegacyIndexBuildEntry({ ...declared, id: 0, from: "", next: "", objects: [] }) };
     if (state?.next === undefined || state.version !== version) return undefined;
     const keys = data.tables.objects.keys(type, { from: state.next }, PAGE.objects);
     const page = this.#page(definition, keys, data.indexesOf(type), true);
@@ -144,7 +145,9 @@ export class IndexBuilder {
         values: values.map((value) => (value.startsWith(INDEX_FAILURE_MARKER) ? "" : value)),
       };
     });
-    return { entry: legacyIndexBuildEntry({ ...declared, id: state.id, from: state.next, next: page.next, objects }) };
+    return {
+      entry: encodeLegacyIndexBuildEntry({ ...declared, id: state.id, from: state.next, next: page.next, objects }),
+    };
   }
 
   /**
@@ -156,15 +159,15 @@ export class IndexBuilder {
     keys: readonly string[],
     indexes: readonly StoredIndex[],
     reports: boolean,
-  ): Pick<IndexPage, "objects"> & { readonly next: string } {
+  ): Pick<IndexBuildPage, "objects"> & { readonly next: string } {
     const { machine, env } = this.#replica;
     const names = indexes.map(({ name }) => name);
-    const objects: IndexPage["objects"][number][] = [];
+    const objects: IndexBuildPage["objects"][number][] = [];
     const endMs = env.now() + PAGE.ms;
     let chars = 0;
     for (const key of keys) {
       const stored = machine.find(definition.name, key);
-      const state = () => stateForDefinition(stored, definition, machine.level);
+      const state = () => initialOrMigratedStateOf(stored, definition, machine.level);
       const values =
         objectTooNewReason("upkeep", stored, definition) === undefined
           ? this.#application.indexValues(definition, { key, state, reports }, names)

@@ -8,7 +8,7 @@
  */
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { createShardOperationCaller } from "../../../shared/objects/operations.js";
-import type { ForwardedAttemptsResult } from "../../../shared/objects/split.js";
+import type { ForwardedEffectAttemptsResult } from "../../../shared/objects/split.js";
 import { ValueReader } from "../../../shared/objects/value.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { activityVerdictOf } from "../run/gate.js";
@@ -16,7 +16,12 @@ import { commitEntry, INTERNAL_REQUEST_OPTIONS, type ReplicaPort } from "../run/
 import { EntryKind, readEntryKind } from "../state/entry.js";
 import { isInheritedReplicaId, toInheritedReplicaId } from "../state/split.js";
 import { isEffect } from "../state/task.js";
-import { type AttemptBatch, type AttemptClaim, encodeEffectsEntry, readAttemptBatch } from "../state/task-changes.js";
+import {
+  type EffectAttemptBatch,
+  type EffectAttemptClaim,
+  encodeEffectAttemptsEntry,
+  readEffectAttemptBatch,
+} from "../state/task-changes.js";
 
 /**
  * Sends a batch of effect attempts from a replica of a split shard to both children. The batch has claims, which the
@@ -25,9 +30,9 @@ import { type AttemptBatch, type AttemptClaim, encodeEffectsEntry, readAttemptBa
  */
 export async function sendAttemptsToChildShards(
   replica: ReplicaPort,
-  batch: AttemptBatch,
-): Promise<ForwardedAttemptsResult> {
-  const entry = encodeEffectsEntry({
+  batch: EffectAttemptBatch,
+): Promise<ForwardedEffectAttemptsResult> {
+  const entry = encodeEffectAttemptsEntry({
     replicaId: toInheritedReplicaId(batch.replicaId),
     claims: batch.claims,
     reports: batch.reports.map((one) => ({
@@ -49,17 +54,17 @@ export async function sendAttemptsToChildShards(
 export async function handleInheritedAttempts(
   entry: Uint8Array,
   { replica, options }: { readonly replica: ReplicaPort; readonly options: CallOptions },
-): Promise<ForwardedAttemptsResult> {
+): Promise<ForwardedEffectAttemptsResult> {
   const { machine } = replica;
   const r = new ValueReader(entry);
-  const batch = readEntryKind(r) === EntryKind.Effects ? readAttemptBatch(r) : undefined;
+  const batch = readEntryKind(r) === EntryKind.Effects ? readEffectAttemptBatch(r) : undefined;
   if (batch === undefined || !isInheritedReplicaId(batch.replicaId))
     throw invalidArgument("attempts must be those of an ancestor");
   const verdict = activityVerdictOf("effect", machine);
   if (verdict === "forwarded") return await sendAttemptsToChildShards(replica, batch);
   const { replicaId } = batch;
-  const isHere = ({ id }: AttemptClaim): boolean => machine.tasks.all.has(id);
-  const holds = ({ id, attempt }: AttemptClaim): boolean => {
+  const isHere = ({ id }: EffectAttemptClaim): boolean => machine.tasks.all.has(id);
+  const holds = ({ id, attempt }: EffectAttemptClaim): boolean => {
     const task = machine.tasks.all.get(id);
     return task !== undefined && isEffect(task) && task.attempts === attempt && task.runner === replicaId;
   };
@@ -67,6 +72,6 @@ export async function handleInheritedAttempts(
   const running = claims.map(({ id }) => id);
   if (claims.length + reports.length === 0) return { isApplied: true, running };
   if (verdict === "waits") return { isApplied: false, running };
-  await commitEntry(replica, encodeEffectsEntry({ replicaId, claims, reports }), options.timeoutMs);
+  await commitEntry(replica, encodeEffectAttemptsEntry({ replicaId, claims, reports }), options.timeoutMs);
   return { isApplied: true, running };
 }

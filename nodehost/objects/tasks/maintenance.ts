@@ -12,17 +12,17 @@
 import { shardSupports } from "../../../shared/types/features.js";
 import type { Application } from "../run/application.js";
 import { BackgroundJob } from "../run/background-job.js";
-import { conditionBlocks, mayRun } from "../run/gate.js";
+import { canRunInShardState, conditionBlocks } from "../run/gate.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
-import { recountVersionsEntry, sweepRowsEntry } from "../state/data-changes.js";
+import { encodeRecountVersionsEntry, encodeSweepRowsEntry } from "../state/data-changes.js";
 import { IndexBuilder } from "./index-filler.js";
 
 /**
  * An import can upload a collection's rows in parts, before it writes their object. These rows are discarded as
  * abandoned when their last part is this old.
  */
-export const STAGED_ROWS_TTL_MS = 3_600_000;
+export const STAGED_IMPORT_ROWS_TTL_MS = 3_600_000;
 const STAGED_POLL_MS = 60_000;
 const FULL_POLL_MS = 1_000;
 const STAGED_PER_ENTRY = 1_000;
@@ -51,7 +51,11 @@ export class ShardMaintenanceJob {
   async #step(): Promise<number | undefined> {
     await this.#replica.nextStep?.();
     const { machine } = this.#replica;
-    if (!shardSupports(machine.level, "indexes") || !this.#election.isRunner || !mayRun("upkeep", machine)) {
+    if (
+      !shardSupports(machine.level, "indexes") ||
+      !this.#election.isRunner ||
+      !canRunInShardState("upkeep", machine)
+    ) {
       this.#filler.reset();
       return undefined;
     }
@@ -65,8 +69,8 @@ export class ShardMaintenanceJob {
     const [uncounted] = data.versionCounts.uncounted;
     if (fill?.entry !== undefined) await commitEntry(this.#replica, fill.entry);
     fill?.onDone?.();
-    if (uncounted !== undefined) await commitEntry(this.#replica, recountVersionsEntry(uncounted));
-    if (sweeps) await commitEntry(this.#replica, sweepRowsEntry(abandoned));
+    if (uncounted !== undefined) await commitEntry(this.#replica, encodeRecountVersionsEntry(uncounted));
+    if (sweeps) await commitEntry(this.#replica, encodeSweepRowsEntry(abandoned));
     if (fill !== undefined || uncounted !== undefined || sweeps) return 0;
     if (isFull) return FULL_POLL_MS;
     return data.stagedIds(1).length > 0 ? STAGED_POLL_MS : undefined;
@@ -80,7 +84,7 @@ export class ShardMaintenanceJob {
     const { machine, env } = this.#replica;
     const { data } = machine;
     if (env.now() < this.#searchMs) return [];
-    const oldestMs = shardTime(this.#replica) - STAGED_ROWS_TTL_MS;
+    const oldestMs = shardTime(this.#replica) - STAGED_IMPORT_ROWS_TTL_MS;
     const abandoned = data.stagedIds(STAGED_PER_ENTRY).filter((id) => (data.staged(id)?.timeMs ?? 0) < oldestMs);
     if (abandoned.length === 0) this.#searchMs = env.now() + STAGED_POLL_MS / 2;
     return abandoned;

@@ -15,8 +15,8 @@
 import { LIMITS } from "../../../shared/limits.js";
 import type { EffectCallOrigin } from "../../../shared/objects/message.js";
 import type { ReplicaPort } from "../run/replica-port.js";
-import type { Expiry } from "../state/expiry.js";
-import { EXPIRY_LABEL, effectNameOfTask, isEffect, isEffectOrResult } from "../state/task.js";
+import type { ExpiryTimer } from "../state/expiry.js";
+import { EXPIRY_TIMER_LABEL, effectNameOfTask, isEffect, isEffectOrResult } from "../state/task.js";
 import type { EffectTask, Task } from "../state/task-store.js";
 
 interface Wait {
@@ -32,7 +32,7 @@ interface Wait {
 }
 
 /** Tracks the effects that must be waited for before an expired object is removed, and for how long. */
-export class OverdueEffects {
+export class EffectsBlockingExpiry {
   readonly #replica: Pick<ReplicaPort, "env" | "machine">;
   /**
    * What each object's expiry is waiting for, by the object's incarnation (an id that changes when an object is removed
@@ -88,7 +88,7 @@ export class OverdueEffects {
    * True if the object's expiry waits for this effect. Such an effect may still call its object, although the object
    * has expired.
    */
-  includes(expiry: Expiry, { taskId, incarnation }: EffectCallOrigin): boolean {
+  includes(expiry: ExpiryTimer, { taskId, incarnation }: EffectCallOrigin): boolean {
     const isLater = taskId > (expiry.id ?? Number.POSITIVE_INFINITY);
     return (
       incarnation === expiry.incarnation && (isLater || this.#waits.get(incarnation)?.effects.has(taskId) === true)
@@ -113,7 +113,7 @@ export class OverdueEffects {
    * Returns those of the object's tasks (`owned`) for which the expiry waits until its deadline. They are effects, and
    * the results of effects.
    */
-  unfinished(expiry: Expiry, owned: readonly Task[]): Task[] {
+  unfinished(expiry: ExpiryTimer, owned: readonly Task[]): Task[] {
     const { incarnation } = expiry;
     const found = owned.filter(
       (task) => isEffectOrResult(task) && this.includes(expiry, { taskId: task.id, incarnation }),
@@ -136,7 +136,7 @@ export class OverdueEffects {
   }
 
   #forgetIfIdle(incarnation: number): void {
-    const isExpiring = this.#replica.machine.tasks.timerOf(incarnation, EXPIRY_LABEL) !== undefined;
+    const isExpiring = this.#replica.machine.tasks.timerOf(incarnation, EXPIRY_TIMER_LABEL) !== undefined;
     if (this.#waits.get(incarnation)?.effects.size === 0 && !isExpiring) this.#waits.delete(incarnation);
   }
 

@@ -4,22 +4,22 @@
  *
  * Two groups of tasks share each batch, so that a backlog in one group does not hold up the other group. Timers and
  * alarms form one group, and messages, replies and results form the other. The tasks of an expired object go to the
- * `Expirer`, and its messages wait.
+ * `ObjectExpirer`, and its messages wait.
  */
 
 import type { Delay } from "../../../shared/objects/operations.js";
 import { BackgroundJob } from "../run/background-job.js";
-import type { BlockedTasks } from "../run/backpressure.js";
-import type { CrashGuard } from "../run/crash-guard.js";
-import type { Executor } from "../run/executor.js";
-import { activityOfTask, conditionBlocks, expiredWaitMessage, mayRun } from "../run/gate.js";
+import type { BackpressuredTasks } from "../run/backpressure.js";
+import type { TaskCrashGuard } from "../run/crash-guard.js";
+import type { CommandExecutor } from "../run/executor.js";
+import { activityOfTask, canRunInShardState, conditionBlocks, expiredObjectWaitReason } from "../run/gate.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
-import { hasDueTimers } from "../state/expiry.js";
+import { mayHaveDueTimers } from "../state/expiry.js";
 import { isEffect, TaskKind } from "../state/task.js";
 import { encodeFireTimersEntry } from "../state/task-changes.js";
-import { isMessage, type Task } from "../state/task-store.js";
-import type { Expirer } from "./expirer.js";
+import { isMessageAskOrReply, type Task } from "../state/task-store.js";
+import type { ObjectExpirer } from "./expirer.js";
 import { compareTasks, TaskHeap } from "./task-heap.js";
 
 const SLICE_TASKS = 512;
@@ -37,10 +37,10 @@ const REPORT_MS = 1_500;
 
 export interface TaskSchedulerDeps {
   readonly election: RunnerElection;
-  readonly executor: Executor;
-  readonly crashGuard: CrashGuard;
-  readonly waiting: BlockedTasks;
-  readonly expirer: Expirer;
+  readonly executor: CommandExecutor;
+  readonly crashGuard: TaskCrashGuard;
+  readonly waiting: BackpressuredTasks;
+  readonly expirer: ObjectExpirer;
 }
 
 /** The priority queues of pending tasks, ordered by due time. Both may contain tasks that no longer exist. */
@@ -85,9 +85,9 @@ export class TaskScheduler {
     for (const { tasks, backpressure } of this.#parts.waiting.objects) {
       const [first] = tasks;
       const what = `for ${first?.type} ${JSON.stringify(first?.key)}`;
-      const messages = tasks.filter(isMessage).length;
+      const messages = tasks.filter(isMessageAskOrReply).length;
       if (first !== undefined && this.#parts.expirer.has(first))
-        yield { what, messages, reason: expiredWaitMessage(first) };
+        yield { what, messages, reason: expiredObjectWaitReason(first) };
       else yield { what, messages, reason: `it cannot send: ${backpressure() ?? "there was no room"}` };
     }
   }
@@ -103,13 +103,13 @@ export class TaskScheduler {
     const heap = heapOf(this.#heaps, task);
     heap.push(this.#parts.crashGuard.scheduled(task));
     if (heap.first?.id === task.id) this.job.wake();
-    // Notify the `Expirer`, which runs the effect results of expired objects ahead of the queue.
+    // Notify the `ObjectExpirer`, which runs the effect results of expired objects ahead of the queue.
     if (task.kind === TaskKind.Result) this.#parts.expirer.onChanged(task);
   }
 
   /**
-   * Takes an object's tasks back from the `Expirer`, after the object was removed or has postponed its expiry. The
-   * object's messages can run now.
+   * Takes an object's tasks back from the `ObjectExpirer`, after the object was removed or has postponed its expiry.
+   * The object's messages can run now.
    */
   onExpiryEnded(tasks: readonly Task[]): void {
     if (this.#heaps !== undefined) this.#putBack(tasks, this.#heaps);
@@ -129,7 +129,7 @@ export class TaskScheduler {
     const { machine, env } = this.#replica;
     // Checking "message" covers all kinds of tasks: they share these queues, so a paused, frozen or retired shard
     // stops them together.
-    if (!election.isRunner || !mayRun("message", machine)) return void this.reset();
+    if (!election.isRunner || !canRunInShardState("message", machine)) return void this.reset();
     if (crashGuard.isReporting) return undefined;
     this.#replica.checkReadable();
     const now = shardTime(this.#replica);
@@ -213,8 +213,8 @@ export class TaskScheduler {
    */
   #takeDue({ timed, arrived }: Heaps, now: number, count: number): Task[] {
     const { all } = this.#replica.machine.tasks;
-    // Take no timed tasks while the `Expirer` has a large backlog, so that it gets newly expired objects only as fast
-    // as it processes them.
+    // Take no timed tasks while the `ObjectExpirer` has a large backlog, so that it gets newly expired objects only as
+    // fast as it processes them.
     const timedMs = this.#parts.expirer.backlog > SLICE_TASKS ? -1 : Math.min(now, this.#timerMs);
     const due: Task[] = [];
     for (let ofTimed = 0, ofArrived = 0; ofTimed + ofArrived < count; ) {
@@ -235,23 +235,23 @@ export class TaskScheduler {
   }
 
   /**
-   * True if the task must not run now. That is the case if an import has suspended the task, if `Expirer.isSuspended`
-   * applies to it, or if its object has expired. It is also the case if the object's tasks are waiting for capacity,
-   * either to send messages or to store data.
+   * True if the task must not run now. That is the case if an import has suspended the task, if
+   * `ObjectExpirer.isSuspended` applies to it, or if its object has expired. It is also the case if the object's tasks
+   * are waiting for capacity, either to send messages or to store data.
    */
   #setAside(task: Task, now: number): boolean {
     const { expirer, waiting } = this.#parts;
     const { machine } = this.#replica;
     // Drop an alarm that an import has suspended. When the import releases the alarm, a new task is created for it.
     if (machine.data.imports.held(task)?.alarmId === task.id) return true;
-    const stored = hasDueTimers(machine, now) ? machine.find(task.type, task.key) : undefined;
+    const stored = mayHaveDueTimers(machine, now) ? machine.find(task.type, task.key) : undefined;
     // If a newer version has written the object, drop its due expiry and the timers that are due after that expiry.
     // They are not lost, because the queues are rebuilt when another version runs.
     if (expirer.isSuspended(task, stored, now)) return true;
     if (!expirer.has(task) && !expirer.hasExpired(stored, now)) return waiting.joins(task);
     if (conditionBlocks("expired", activityOfTask(task))) {
       expirer.hurry(task);
-      waiting.add(task, () => (expirer.has(task) ? expiredWaitMessage(task) : undefined));
+      waiting.add(task, () => (expirer.has(task) ? expiredObjectWaitReason(task) : undefined));
     } else expirer.park(task);
     return true;
   }
@@ -290,14 +290,15 @@ interface Slice {
   /** The due tasks that were taken from the queues. */
   readonly due: readonly Task[];
   /**
-   * The tasks of expired objects that the `Expirer` has chosen. They are still in a queue, or parked in the `Expirer`.
+   * The tasks of expired objects that the `ObjectExpirer` has chosen. They are still in a queue, or parked in the
+   * `ObjectExpirer`.
    */
   readonly ofExpired: readonly Task[];
   readonly now: number;
 }
 
 function heapOf({ timed, arrived }: Heaps, task: Task): TaskHeap {
-  return isMessage(task) || task.kind === TaskKind.Result ? arrived : timed;
+  return isMessageAskOrReply(task) || task.kind === TaskKind.Result ? arrived : timed;
 }
 
 function firstDueMs({ first }: TaskHeap): number {

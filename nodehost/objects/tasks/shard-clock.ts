@@ -7,9 +7,9 @@
  * and each command sees a time at or after that of all earlier commands, whichever host ran them.
  */
 
-import { SHARD_CLOCK_RATE_WHILE_AHEAD } from "../../../shared/types/object-reports.js";
+import { SHARD_CLOCK_RATE_AHEAD_OF_HOSTS } from "../../../shared/types/object-reports.js";
 import { BackgroundJob } from "../run/background-job.js";
-import { mayRun } from "../run/gate.js";
+import { canRunInShardState } from "../run/gate.js";
 import { commitEntry, type ReplicaPort } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import { encodeOutcomesEntry } from "../state/outcome.js";
@@ -29,14 +29,14 @@ const IDLE_ANSWERS = { bytes: 100_000, ms: 60_000 };
 /**
  * A shard whose time is further ahead of the hosts than this logs a warning, and shows in its status that it is ahead.
  */
-export const CLOCK_AHEAD_WARNING_MS = 10_000;
+export const SHARD_CLOCK_AHEAD_OF_HOST_WARN_MS = 10_000;
 const WARN_EVERY_MS = 3_600_000;
 
 /**
  * Returns how far the shard's committed time is ahead of this host's time. Returns 0 if the shard is not ahead, or if
  * the difference is not known.
  */
-export function aheadMs(replica: Pick<ReplicaPort, "machine" | "time" | "knowsTime">): number {
+export function shardClockAheadOfHostMs(replica: Pick<ReplicaPort, "machine" | "time" | "knowsTime">): number {
   return replica.knowsTime() ? Math.max(0, replica.machine.answers.timeMs - replica.time()) : 0;
 }
 
@@ -46,8 +46,9 @@ export class ShardClock {
   readonly #election: Pick<RunnerElection, "isRunner">;
   readonly job: BackgroundJob;
   /**
-   * The shard's slow clock. It starts from the highest committed time, and advances at `SHARD_CLOCK_RATE_WHILE_AHEAD`,
-   * a little slower than real time. This is its value at the moment `#readMs` of the monotonic clock.
+   * The shard's slow clock. It starts from the highest committed time, and advances at
+   * `SHARD_CLOCK_RATE_AHEAD_OF_HOSTS`, a little slower than real time. This is its value at the moment `#readMs` of the
+   * monotonic clock.
    */
   #slowMs = 0;
   #readMs: number;
@@ -70,21 +71,21 @@ export class ShardClock {
     const nowMs = env.now();
     this.#slowMs = Math.max(
       machine.answers.timeMs,
-      this.#slowMs + SHARD_CLOCK_RATE_WHILE_AHEAD * (nowMs - this.#readMs),
+      this.#slowMs + SHARD_CLOCK_RATE_AHEAD_OF_HOSTS * (nowMs - this.#readMs),
     );
     this.#readMs = nowMs;
     return Math.max(this.#replica.time(), Math.floor(this.#slowMs));
   }
 
   async #step(): Promise<number | undefined> {
-    if (!this.#election.isRunner || !mayRun("upkeep", this.#replica.machine)) return undefined;
+    if (!this.#election.isRunner || !canRunInShardState("upkeep", this.#replica.machine)) return undefined;
     const { env, machine, shardId } = this.#replica;
     const now = this.now();
-    const ahead = aheadMs(this.#replica);
+    const ahead = shardClockAheadOfHostMs(this.#replica);
     const { bytes, timeMs } = machine.answers;
     const isSweepDue = bytes > IDLE_ANSWERS.bytes && now - timeMs >= IDLE_ANSWERS.ms && this.#replica.knowsTime();
     if (ahead <= COMMIT_MS && !isSweepDue) return POLL_MS;
-    if (ahead > CLOCK_AHEAD_WARNING_MS && env.now() >= this.#nextWarningMs) {
+    if (ahead > SHARD_CLOCK_AHEAD_OF_HOST_WARN_MS && env.now() >= this.#nextWarningMs) {
       this.#nextWarningMs = env.now() + WARN_EVERY_MS;
       const text = "the time of a shard's objects is ahead of the hosts, and runs slower until they have caught up";
       env.logger.warn({ shardId, aheadMs: ahead }, text);

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { AssertionError } from "../../../shared/assert.js";
 import { BlockBuilder, type EntryBlock, EntryType, sealBlock } from "../../../shared/raft/block.js";
 import { encodeConfigChange } from "../../../shared/raft/membership-codec.js";
-import { RaftLog, type RaftLogStart } from "./raft-log.js";
+import { RaftLog, type RaftLogStartState } from "./raft-log.js";
 
 const key = { replicaId: 1, incarnation: 1, sequence: 1 };
 const write = { term: 1, vote: 1, snapshotIndex: 0 };
@@ -26,7 +26,7 @@ function block(firstIndex: number, term: number, count = 1, type: EntryType = En
   return sealBlock(builder.finish(), { shardId: 1, firstIndex, term });
 }
 
-function logOf(terms: readonly number[], more: Partial<RaftLogStart> = {}): RaftLog {
+function logOf(terms: readonly number[], more: Partial<RaftLogStartState> = {}): RaftLog {
   const start = { first: 1, precedingTerm: 0, last: 0, applied: 0, commit: 0, blocks: [], blocksPrecedingTerm: 0 };
   const log = new RaftLog({ ...start, cacheBytesMax: 0, ...more });
   for (const b of grouped(terms)) log.append(b);

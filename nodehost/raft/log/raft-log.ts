@@ -11,11 +11,11 @@
 import { assert, defined } from "../../../shared/assert.js";
 import { type EntryBlock, EntryType, entriesOf } from "../../../shared/raft/block.js";
 import type { Index, Term } from "../../../shared/types/ids.js";
-import { BlockList } from "./block-list.js";
+import { EntryBlockList } from "./block-list.js";
 import { type PendingWrite, PendingWrites } from "./pending-writes.js";
 
 /** The state from which a `RaftLog` is created when its replica starts. */
-export interface RaftLogStart {
+export interface RaftLogStartState {
   /** First index of the log on disk. */
   readonly first: Index;
   /** Term of the entry before `first`. */
@@ -41,7 +41,7 @@ export type AppendResult = "ok" | "contradiction";
  * older entries from disk (LogReader).
  */
 export class RaftLog {
-  readonly #memory = new BlockList();
+  readonly #memory = new EntryBlockList();
   readonly #pending = new PendingWrites();
   readonly #cacheBytesMax: number;
   #first: Index;
@@ -64,7 +64,7 @@ export class RaftLog {
   #memoryBytes = 0;
   #configs: Index[] = [];
 
-  constructor(start: RaftLogStart) {
+  constructor(start: RaftLogStartState) {
     assert(start.last >= start.first - 1 && start.applied >= start.first - 1, "log starts before its first entry");
     assert(start.applied <= start.last, "applied is beyond the log");
     this.#cacheBytesMax = start.cacheBytesMax;

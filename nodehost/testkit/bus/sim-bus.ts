@@ -7,7 +7,7 @@
  * reordering is enabled, and nothing is stored for a bus that is disconnected.
  */
 
-import { BusCore, type BusLink } from "../../../shared/bus/bus-core.js";
+import { type BrokerConnection, BusCore } from "../../../shared/bus/bus-core.js";
 import type { Bus } from "../../../shared/bus/port.js";
 import { subjectMatches } from "../../../shared/bus/subjects.js";
 import type { Env, TimerHandle } from "../../../shared/env/env.js";
@@ -236,7 +236,7 @@ export class SimBroker {
     this.#endpoints.delete(endpoint.name);
   }
 
-  #link(endpoint: SimEndpoint, epoch: number): BusLink {
+  #link(endpoint: SimEndpoint, epoch: number): BrokerConnection {
     const current = (): boolean => endpoint.connected && endpoint.epoch === epoch;
     return {
       frameBytesMax: this.#frameBytesMax,

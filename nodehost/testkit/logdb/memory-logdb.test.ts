@@ -4,16 +4,16 @@ import { test } from "node:test";
 import { ManualClock } from "../../../test/kit/manual-clock.js";
 import type { LogUpdate } from "../../logdb/port.js";
 import { createMemoryLogDb, MemoryLogStore } from "./memory-logdb.js";
-import { hardStateOf, makeBlock, runPendingCallbacks, SAMPLE_BOOTSTRAP_RECORD } from "./support.js";
+import { hardStateOf, makeEntryBlock, runPendingCallbacks, SAMPLE_BOOTSTRAP_RECORD } from "./support.js";
 
 const KEY = { shardId: 1, replicaId: 1 };
 const FIRST: LogUpdate = {
   ...KEY,
   bootstrap: SAMPLE_BOOTSTRAP_RECORD,
-  blocks: [makeBlock(1, 1, 1)],
+  blocks: [makeEntryBlock(1, 1, 1)],
   hardState: hardStateOf(1, 0),
 };
-const SECOND: LogUpdate = { ...KEY, blocks: [makeBlock(1, 2, 1)], hardState: hardStateOf(1, 1) };
+const SECOND: LogUpdate = { ...KEY, blocks: [makeEntryBlock(1, 2, 1)], hardState: hardStateOf(1, 1) };
 
 test("P08: a crash keeps acknowledged writes; those in progress vanish and never settle", async () => {
   const store = new MemoryLogStore();

@@ -8,7 +8,7 @@ import {
   hardStateOf,
   LogModel,
   LogUpdateGenerator,
-  makeBlock,
+  makeEntryBlock,
   makeSnapshotMeta,
   SAMPLE_BOOTSTRAP_RECORD,
   seededRandomFunction,
@@ -51,7 +51,7 @@ const TWO = { shardId: 8, replicaId: 4 };
 function first(count: number, per = 1): LogUpdate {
   const blocks = [];
   for (let i = 1; i <= count; i += per)
-    blocks.push(makeBlock(ONE.shardId, i, 1, { count: Math.min(per, count - i + 1) }));
+    blocks.push(makeEntryBlock(ONE.shardId, i, 1, { count: Math.min(per, count - i + 1) }));
   return { ...ONE, bootstrap: SAMPLE_BOOTSTRAP_RECORD, blocks, hardState: hardStateOf(1, 0) };
 }
 
@@ -163,7 +163,7 @@ function ranges(each: Each): void {
   each("an append at i removes everything from i on, also within a block", async (open) => {
     let db = await open();
     await db.append([first(10, 5)]);
-    await db.append([{ ...ONE, blocks: [makeBlock(7, 8, 2, { count: 2 })], hardState: hardStateOf(2, 7) }]);
+    await db.append([{ ...ONE, blocks: [makeEntryBlock(7, 8, 2, { count: 2 })], hardState: hardStateOf(2, 7) }]);
     const expected = ["7/6/1/", "7/7/1/", "7/8/2/", "7/9/2/"];
     assert.deepEqual(await texts(db, 6, 9), expected);
     assert.deepEqual(
@@ -174,7 +174,7 @@ function ranges(each: Each): void {
     db = await open();
     assert.deepEqual(await texts(db, 6, 9), expected);
     assert.equal(db.state(ONE)?.last, 9);
-    await db.append([{ ...ONE, blocks: [makeBlock(7, 1, 3)], hardState: hardStateOf(3, 0) }]);
+    await db.append([{ ...ONE, blocks: [makeEntryBlock(7, 1, 3)], hardState: hardStateOf(3, 0) }]);
     assert.deepEqual(await texts(db, 1, 1), ["7/1/3/"]);
     assert.equal(db.state(ONE)?.last, 1);
     await db.close();
@@ -182,7 +182,7 @@ function ranges(each: Each): void {
 
   each("reads clipped blocks, by bytes, and refuses what it does not hold", async (open) => {
     const db = await open();
-    const whole = makeBlock(7, 6, 1, { count: 5 });
+    const whole = makeEntryBlock(7, 6, 1, { count: 5 });
     await db.append([first(5, 5)]);
     await db.append([{ ...ONE, blocks: [whole.clip(6, 8)], hardState: hardStateOf(1, 0) }]);
     assert.deepEqual(await texts(db, 4, 7), ["7/4/1/", "7/5/1/", "7/6/1/", "7/7/1/"]);
@@ -222,7 +222,7 @@ function ranges(each: Each): void {
       db = await open();
     }
     await db.append([{ ...ONE, snapshot: { meta: makeSnapshotMeta(7, 10, 1), reset: false }, compactTo: 10 }]);
-    await db.append([{ ...ONE, blocks: [makeBlock(7, 11, 2)], hardState: hardStateOf(2, 10) }]);
+    await db.append([{ ...ONE, blocks: [makeEntryBlock(7, 11, 2)], hardState: hardStateOf(2, 10) }]);
     assert.deepEqual([db.state(ONE)?.first, db.term(ONE, 10), db.term(ONE, 11)], [11, 1, 2]);
     await db.close();
   });
@@ -236,7 +236,7 @@ function ranges(each: Each): void {
     const reset: LogUpdate = {
       ...ONE,
       snapshot: { meta, reset: true },
-      blocks: [makeBlock(7, 51, 4)],
+      blocks: [makeEntryBlock(7, 51, 4)],
       hardState: hardStateOf(4, 50),
     };
     await db.append([reset]);
@@ -259,14 +259,14 @@ function refusals(each: Each): void {
     const before = await dumpLogDb(db);
     const entries = (at: number, extra: Partial<LogUpdate> = {}): LogUpdate => ({
       ...ONE,
-      blocks: [makeBlock(7, at, 1)],
+      blocks: [makeEntryBlock(7, at, 1)],
       hardState: hardStateOf(1, 0),
       ...extra,
     });
     const bad: LogUpdate[] = [
       entries(7),
-      entries(6, { blocks: [makeBlock(7, 6, 1), makeBlock(7, 8, 1)] }),
-      { ...ONE, blocks: [makeBlock(7, 6, 1)] },
+      entries(6, { blocks: [makeEntryBlock(7, 6, 1), makeEntryBlock(7, 8, 1)] }),
+      { ...ONE, blocks: [makeEntryBlock(7, 6, 1)] },
       { ...ONE, compactTo: 6 },
       { ...ONE, snapshot: { meta: makeSnapshotMeta(7, 9, 1), reset: false } },
       { ...ONE, snapshot: { meta: makeSnapshotMeta(7, 5, 2), reset: false } },
@@ -290,8 +290,8 @@ function order(each: Each): void {
     let db = await open();
     await db.append([
       first(3),
-      { ...ONE, blocks: [makeBlock(7, 3, 2)], hardState: hardStateOf(2, 1) },
-      { ...ONE, blocks: [makeBlock(7, 4, 2)], hardState: hardStateOf(2, 2) },
+      { ...ONE, blocks: [makeEntryBlock(7, 3, 2)], hardState: hardStateOf(2, 1) },
+      { ...ONE, blocks: [makeEntryBlock(7, 4, 2)], hardState: hardStateOf(2, 2) },
       { ...TWO, bootstrap: SAMPLE_BOOTSTRAP_RECORD },
       { ...TWO, remove: true },
     ]);
@@ -310,7 +310,7 @@ function order(each: Each): void {
     const settled: number[] = [];
     const all = [db.append([first(1)])];
     for (let i = 2; i <= 20; i++) {
-      all.push(db.append([{ ...ONE, blocks: [makeBlock(7, i, 1)], hardState: hardStateOf(1, i - 1) }]));
+      all.push(db.append([{ ...ONE, blocks: [makeEntryBlock(7, i, 1)], hardState: hardStateOf(1, i - 1) }]));
     }
     all.push(db.append([]));
     for (const [i, promise] of all.entries()) void promise.then(() => settled.push(i));

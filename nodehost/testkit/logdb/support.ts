@@ -33,7 +33,12 @@ export const SAMPLE_BOOTSTRAP_RECORD: BootstrapRecord = {
  * Returns a block (a batch of consecutive log entries) in which each command names its own position:
  * "shard/index/term/salt".
  */
-export function makeBlock(shardId: number, first: Index, term: Term, options: BlockOptions = {}): EntryBlock {
+export function makeEntryBlock(
+  shardId: number,
+  first: Index,
+  term: Term,
+  options: MakeEntryBlockOptions = {},
+): EntryBlock {
   const builder = new BlockBuilder();
   const { count = 1, salt = "", bytes = 0 } = options;
   for (let i = 0; i < count; i++) {
@@ -47,8 +52,10 @@ export function makeBlock(shardId: number, first: Index, term: Term, options: Bl
   return sealBlock(builder.finish(), { shardId, firstIndex: first, term });
 }
 
-/** The content of a block from `makeBlock`: how many entries it has, and a `salt` that is added to each command. */
-export interface BlockOptions {
+/**
+ * The content of a block from `makeEntryBlock`: how many entries it has, and a `salt` that is added to each command.
+ */
+export interface MakeEntryBlockOptions {
   readonly count?: number;
   readonly salt?: string;
   /** Minimum length to which each command is padded. */
@@ -266,7 +273,11 @@ export class LogUpdateGenerator {
     for (let i = 0; i < count; i++) {
       this.#salt += 1;
       const bytes = this.#random() < 0.2 ? this.#int(this.#bytesMax) : 0;
-      const block = makeBlock(key.shardId, next, term, { count: 1 + this.#int(4), salt: String(this.#salt), bytes });
+      const block = makeEntryBlock(key.shardId, next, term, {
+        count: 1 + this.#int(4),
+        salt: String(this.#salt),
+        bytes,
+      });
       // Sometimes drop the block's last entry, as if a leader had cut this block out of an older block.
       const clipped =
         i === 0 && block.count > 1 && this.#random() < 0.2 ? block.clip(block.first, block.last - 1) : block;

@@ -3,13 +3,13 @@
 import { isOpError, type OpError } from "../../../shared/errors.js";
 import { BlockBuilder, type EntryBlock, EntryType, sealBlock } from "../../../shared/raft/block.js";
 import { HostMessageType, MessageType, type SnapshotMeta, type WireMessage } from "../../../shared/raft/message.js";
-import { type HostPulse, QUIESCENT_DIGEST_GROUPS } from "../../../shared/raft/pulse.js";
+import { type HostPulse, QUIESCENT_DIGEST_GROUP_COUNT } from "../../../shared/raft/pulse.js";
 import type { Target } from "../../../shared/types/ids.js";
 import type { Membership } from "../../../shared/types/membership.js";
 import type { AddressBook, Hello, SnapshotChunks, SnapshotHeader, TransportHandler } from "../../transport/port.js";
 
-/** Describes the block of log entries that `sampleBlock` builds. */
-export interface BlockSpec {
+/** Describes the block of log entries that `sampleEntryBlock` builds. */
+export interface SampleEntryBlockSpec {
   readonly shardId: number;
   readonly firstIndex: number;
   readonly term: number;
@@ -21,7 +21,7 @@ export interface BlockSpec {
  * Returns a block (a batch) of application entries whose commands have the same length. The block is sealed, which
  * means that its header contains the shard id, index, term and checksum.
  */
-export function sampleBlock(spec: BlockSpec): EntryBlock {
+export function sampleEntryBlock(spec: SampleEntryBlockSpec): EntryBlock {
   const builder = new BlockBuilder();
   for (let i = 0; i < spec.count; i++) {
     const cmd = new Uint8Array(spec.cmdBytes).fill(i & 0xff);
@@ -67,8 +67,8 @@ export function sampleMessages(): WireMessage[] {
   const key = { replicaId: 2, incarnation: 9, sequence: 70_000 };
   const body = new BlockBuilder();
   body.add(EntryType.Application, key, new Uint8Array([1, 2, 3]));
-  const first = sampleBlock({ shardId: 5, firstIndex: 8, term: 2, count: 4, cmdBytes: 3 }).clip(10, 11);
-  const second = sampleBlock({ shardId: 5, firstIndex: 12, term: 3, count: 1, cmdBytes: 0 });
+  const first = sampleEntryBlock({ shardId: 5, firstIndex: 8, term: 2, count: 4, cmdBytes: 3 }).clip(10, 11);
+  const second = sampleEntryBlock({ shardId: 5, firstIndex: 12, term: 3, count: 1, cmdBytes: 0 });
   return [
     { ...head, type: MessageType.PreVote, lastIndex: 9, lastTerm: 2 },
     { ...head, type: MessageType.PreVoteResp, granted: true },
@@ -102,7 +102,7 @@ export function sampleMessages(): WireMessage[] {
 
 /** Returns one sample of each `HostPulse` kind that concerns quiescent shards. A pulse is a message between hosts. */
 export function samplePulses(): HostPulse[] {
-  const sums = Uint32Array.from({ length: 2 * QUIESCENT_DIGEST_GROUPS }, (_, i) => i * 0x01000193);
+  const sums = Uint32Array.from({ length: 2 * QUIESCENT_DIGEST_GROUP_COUNT }, (_, i) => i * 0x01000193);
   const row = { shardId: 5, term: 3, leaderId: 1, memberId: 2 };
   const big = { shardId: 2 ** 52, term: 70_000, leaderId: 9, memberId: 4_294_967_296 };
   return [
@@ -222,6 +222,6 @@ export class MemoryAddressBook implements AddressBook {
 }
 
 /** Returns a predicate for `assert.rejects` that is true for an OpError with this code. */
-export function matchesErrorCode(code: string): (error: unknown) => boolean {
+export function createErrorCodeMatcher(code: string): (error: unknown) => boolean {
   return (error) => isOpError(error) && error.code === code;
 }

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { isOpError, OpError } from "../../../shared/errors.js";
 import type { SnapshotHeader } from "../../transport/port.js";
-import { matchesErrorCode, SAMPLE_SNAPSHOT_HEADER } from "./suite-kit.js";
+import { createErrorCodeMatcher, SAMPLE_SNAPSHOT_HEADER } from "./suite-kit.js";
 import type { ClusterTestRegistrar } from "./test-cluster.js";
 
 const CHUNK = 64 * 1024;
@@ -155,7 +155,10 @@ function registerResumeTests(clusterTest: ClusterTestRegistrar): void {
     async function* once(): AsyncGenerator<Uint8Array> {
       yield whole;
     }
-    await assert.rejects(a.transport.sendSnapshot(b.hostId, header, once()), matchesErrorCode("DL_ERR_MALFORMED"));
+    await assert.rejects(
+      a.transport.sendSnapshot(b.hostId, header, once()),
+      createErrorCodeMatcher("DL_ERR_MALFORMED"),
+    );
     assert.equal(b.transport.stats().snapshotsReceived, 0);
   });
 }
@@ -169,7 +172,7 @@ function registerBreakTests(clusterTest: ClusterTestRegistrar): void {
     };
     const seen = fresh();
     const sent = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(2000, seen));
-    await assert.rejects(sent, matchesErrorCode("DL_ERR_DISK_FULL"));
+    await assert.rejects(sent, createErrorCodeMatcher("DL_ERR_DISK_FULL"));
     assert.ok(seen.returned);
     assert.equal(b.transport.stats().snapshotsReceived, 0);
   });
@@ -178,7 +181,7 @@ function registerBreakTests(clusterTest: ClusterTestRegistrar): void {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2, deploymentId: 78 });
     const sent = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(1, fresh()));
-    await assert.rejects(sent, matchesErrorCode("DL_ERR_DEPLOYMENT_MISMATCH"));
+    await assert.rejects(sent, createErrorCodeMatcher("DL_ERR_DEPLOYMENT_MISMATCH"));
   });
 
   clusterTest("abort: the sender gets DL_ERR_CANCELED, the receiver's reader an error", async (c) => {
@@ -201,11 +204,11 @@ function registerBreakTests(clusterTest: ClusterTestRegistrar): void {
       await endless();
     }
     const sent = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, slow(), abort.signal);
-    await assert.rejects(sent, matchesErrorCode("DL_ERR_CANCELED"));
+    await assert.rejects(sent, createErrorCodeMatcher("DL_ERR_CANCELED"));
     await broken.opened;
     assert.ok(isOpError(error));
     const again = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(1, fresh()), abort.signal);
-    await assert.rejects(again, matchesErrorCode("DL_ERR_CANCELED"));
+    await assert.rejects(again, createErrorCodeMatcher("DL_ERR_CANCELED"));
   });
 }
 
@@ -231,7 +234,7 @@ function registerEndTests(clusterTest: ClusterTestRegistrar): void {
     }
     await assert.rejects(
       a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, failing()),
-      matchesErrorCode("DL_ERR_ABORTED"),
+      createErrorCodeMatcher("DL_ERR_ABORTED"),
     );
     await broken.opened;
     assert.equal(b.transport.stats().snapshotsReceived, 0);
@@ -257,18 +260,18 @@ function registerEndTests(clusterTest: ClusterTestRegistrar): void {
       await endless();
     }
     const sent = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, slow());
-    const rejected = assert.rejects(sent, matchesErrorCode("DL_ERR_UNREACHABLE"));
+    const rejected = assert.rejects(sent, createErrorCodeMatcher("DL_ERR_UNREACHABLE"));
     await reading.opened;
     await b.transport.close();
     await broken.opened;
     await rejected;
     const closed = assert.rejects(
       b.transport.sendSnapshot(a.hostId, SAMPLE_SNAPSHOT_HEADER, slow()),
-      matchesErrorCode("DL_ERR_CLOSED"),
+      createErrorCodeMatcher("DL_ERR_CLOSED"),
     );
     await closed;
     const gone = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(1, fresh()));
-    await assert.rejects(gone, matchesErrorCode("DL_ERR_UNREACHABLE"));
+    await assert.rejects(gone, createErrorCodeMatcher("DL_ERR_UNREACHABLE"));
   });
 }
 
@@ -288,10 +291,10 @@ function registerBoundTests(clusterTest: ClusterTestRegistrar): void {
     const first = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(1, fresh()));
     await begun.opened;
     const second = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(1, fresh()));
-    await assert.rejects(second, matchesErrorCode("DL_ERR_SYSTEM_BUSY"));
+    await assert.rejects(second, createErrorCodeMatcher("DL_ERR_SYSTEM_BUSY"));
     const third = a.transport.sendSnapshot(other.hostId, SAMPLE_SNAPSHOT_HEADER, source(1, fresh()));
     const fourth = a.transport.sendSnapshot(other.hostId, SAMPLE_SNAPSHOT_HEADER, source(1, fresh()));
-    await assert.rejects(fourth, matchesErrorCode("DL_ERR_SYSTEM_BUSY"));
+    await assert.rejects(fourth, createErrorCodeMatcher("DL_ERR_SYSTEM_BUSY"));
     release.open();
     await first;
     await third;

@@ -4,7 +4,13 @@ import { describe, test } from "node:test";
 import { OpError } from "../../../shared/errors.js";
 import { EntryBlock } from "../../../shared/raft/block.js";
 import { MessageType, type WireMessage } from "../../../shared/raft/message.js";
-import { matchesErrorCode, messageNumberOf, numberedMessage, sampleBlock, sampleMessages } from "./suite-kit.js";
+import {
+  createErrorCodeMatcher,
+  messageNumberOf,
+  numberedMessage,
+  sampleEntryBlock,
+  sampleMessages,
+} from "./suite-kit.js";
 import { registerPulseTests } from "./suite-pulse.js";
 import { registerSnapshotTests } from "./suite-snapshot.js";
 import { type ClusterTestRegistrar, type TransportHarness, TransportTestCluster } from "./test-cluster.js";
@@ -142,7 +148,7 @@ function registerMessageTests(clusterTest: ClusterTestRegistrar): void {
     const head = { type: MessageType.Replicate, shardId: 5, from: 1, to: 2, term: 3, lineage: 0 } as const;
     const sent: WireMessage[] = [];
     for (let i = 0; i < 4; i++) {
-      const block = sampleBlock({ shardId: 5, firstIndex: i * 4 + 1, term: 3, count: 4, cmdBytes: 512 * 1024 });
+      const block = sampleEntryBlock({ shardId: 5, firstIndex: i * 4 + 1, term: 3, count: 4, cmdBytes: 512 * 1024 });
       sent.push({ ...head, prevIndex: i * 4, prevTerm: i === 0 ? 0 : 3, commit: 0, blocks: [block] });
       sent.push({ ...head, type: MessageType.Heartbeat, commit: 0, round: i });
     }
@@ -235,9 +241,12 @@ function registerFailureTests(clusterTest: ClusterTestRegistrar): void {
 
   clusterTest("an address in use and an address of no form are typed errors", async (c) => {
     const a = await c.host({ host: 1 });
-    await assert.rejects(c.host({ host: 2, listenAddress: a.address }), matchesErrorCode("DL_ERR_ADDRESS_IN_USE"));
+    await assert.rejects(
+      c.host({ host: 2, listenAddress: a.address }),
+      createErrorCodeMatcher("DL_ERR_ADDRESS_IN_USE"),
+    );
     for (const listenAddress of ["nonsense", "127.0.0.1:70000", "127.0.0.1:", ":1", "a b:1"]) {
-      await assert.rejects(c.host({ host: 2, listenAddress }), matchesErrorCode("DL_ERR_INVALID_ADDRESS"));
+      await assert.rejects(c.host({ host: 2, listenAddress }), createErrorCodeMatcher("DL_ERR_INVALID_ADDRESS"));
     }
   });
 }
@@ -246,7 +255,7 @@ function registerBadPeerTests(clusterTest: ClusterTestRegistrar): void {
   clusterTest("a bad block drops its whole frame and breaks the connection, typed on both sides", async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
-    const good = sampleBlock({ shardId: 5, firstIndex: 1, term: 3, count: 1, cmdBytes: 10 });
+    const good = sampleEntryBlock({ shardId: 5, firstIndex: 1, term: 3, count: 1, cmdBytes: 10 });
     const bytes = good.bytes.slice();
     bytes[bytes.length - 1] = 0xee;
     const bad = new EntryBlock(bytes, 3, false, { index: 1, count: 1 }, { first: 1, last: 1 });

@@ -1,13 +1,13 @@
 /** Asks a host which deployment it belongs to, and which replicas it runs. */
 
-import { type Access, openChannel } from "../../access/index.js";
+import { type Access, openHostChannel } from "../../access/index.js";
 import { isOpError, OpError } from "../../errors.js";
 import { buildHostProbeAnswer, type HostProbeAnswer } from "../../types/host-answer.js";
 import type { HostId } from "../../types/ids.js";
 import { NODE_HOST_SERVICE, nodeHostInfoFromWire } from "../../wire/index.js";
 import type { MonitoredHostConnection } from "./connection.js";
 import { HostCallSender } from "./host-link.js";
-import { HEALTHY_RESPONSE_MS, HOST_CONNECT_TIMEOUT_MS } from "./timing.js";
+import { HEALTHY_RESPONSE_MAX_MS, HOST_CONNECT_TIMEOUT_MS } from "./timing.js";
 
 /** Tells `askHost` which host to ask. That host answers with its ids and its replicas. */
 export interface HostIdentityRequest {
@@ -30,9 +30,9 @@ export async function fetchHostIdentity(
   { apiAddress, about, signal }: HostIdentityRequest,
 ): Promise<HostProbeAnswer> {
   if (apiAddress === "") throw new OpError("DL_ERR_UNREACHABLE", "the host has no API port");
-  const channel = openChannel(apiAddress, access);
+  const channel = openHostChannel(apiAddress, access);
   const limit = {
-    timeoutMs: about === undefined ? HOST_CONNECT_TIMEOUT_MS : HOST_CONNECT_TIMEOUT_MS + HEALTHY_RESPONSE_MS,
+    timeoutMs: about === undefined ? HOST_CONNECT_TIMEOUT_MS : HOST_CONNECT_TIMEOUT_MS + HEALTHY_RESPONSE_MAX_MS,
     ...(signal && { signal }),
   };
   try {

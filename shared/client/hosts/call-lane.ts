@@ -44,9 +44,9 @@ export interface QueuedCall {
   /** The time from `askedMs` to the deadline of the whole call. */
   readonly timeoutMs: number;
   /**
-   * True if the call is safe to repeat. The limit on queued calls (`QUEUED_CALLS_MAX` in call-queue.ts) does not apply
-   * to such a call. Only its timeout applies. Rejecting the call would gain nothing, because the call would just wait
-   * for its retry instead.
+   * True if the call is safe to repeat. The limit on queued calls (`QUEUED_CALLS_PER_HOST_MAX` in call-queue.ts) does
+   * not apply to such a call. Only its timeout applies. Rejecting the call would gain nothing, because the call would
+   * just wait for its retry instead.
    */
   readonly isRepeatable?: boolean;
   /**
@@ -82,7 +82,7 @@ export interface QueuedCall {
 }
 
 /** The current load and progress of a shard, from which a `ShardCallQueue` estimates how long a new call would wait. */
-export interface ShardProgress {
+export interface ShardCallQueueProgress {
   /** The total weight of the shard's calls that are sent and not answered. */
   readonly open: number;
   /** When the queue last made progress: the host served a call that was ahead of the queued calls. */
@@ -165,7 +165,7 @@ export class ShardCallQueue<Call extends QueuedCall> {
    * behind 300 calls is expected to wait 3 s. The 100 calls have all been sent, but some may still be unanswered. They
    * are treated as answered, so the estimate errs towards accepting.
    */
-  wouldWaitTooLong(timeoutMs: number, { open, progressMs, nowMs }: ShardProgress): boolean {
+  wouldWaitTooLong(timeoutMs: number, { open, progressMs, nowMs }: ShardCallQueueProgress): boolean {
     const { first } = this;
     if (first === undefined) return false;
     const waitedMs = nowMs - first.askedMs;

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { QueuedCall } from "./call-lane.js";
-import { HostCallQueue, QUEUED_CALLS_MAX, SHARD_WINDOW_BYTES } from "./call-queue.js";
+import { HostCallQueue, QUEUED_CALLS_PER_HOST_MAX, SHARD_SEND_WINDOW_BYTES } from "./call-queue.js";
 
 interface Call extends QueuedCall {
   isSettled: boolean;
@@ -121,9 +121,9 @@ test("calls that end while they wait are not sent, and release everything", () =
 
 test("a burst waits as a whole up to the limit, which leaves other shards their turn", () => {
   const { add, names, rejected } = open(2);
-  add(1, QUEUED_CALLS_MAX + 2);
+  add(1, QUEUED_CALLS_PER_HOST_MAX + 2);
   add(2);
-  assert.deepEqual([names(), rejected], [["1.0", "2.0"], [`1.${QUEUED_CALLS_MAX + 1}`]]);
+  assert.deepEqual([names(), rejected], [["1.0", "2.0"], [`1.${QUEUED_CALLS_PER_HOST_MAX + 1}`]]);
 });
 
 test("a shard that holds half of a large window leaves slots for other shards when the window shrinks", () => {
@@ -203,7 +203,7 @@ test("a stalled queue is not mistaken for an overload", () => {
 
 test("a burst of repeatable calls may exceed the limit of waiting calls", () => {
   const { queue, add } = open(2);
-  add(1, QUEUED_CALLS_MAX + 1);
+  add(1, QUEUED_CALLS_PER_HOST_MAX + 1);
   assert.deepEqual([queue.sheds(1, 1_000, true), queue.sheds(1, 1_000, false)], [false, true]);
 });
 
@@ -248,12 +248,12 @@ test("other objects do not wait until a hot object has shrunk to a smaller windo
 
 for (const isSeparate of [true, false]) {
   test(`small calls pass the waiting large ${isSeparate ? "proposals" : "calls of other objects"} of their shard`, () => {
-    const { queue, names } = open(1_024, 4 * SHARD_WINDOW_BYTES);
+    const { queue, names } = open(1_024, 4 * SHARD_SEND_WINDOW_BYTES);
     const add = (name: string, bytes: number, object = name): void => {
       const call = { shardId: 1, name, bytes, weight: 1, askedMs: 0, timeoutMs: 1_000, isSettled: false };
       queue.add(isSeparate ? { ...call, isSeparate: bytes > 1 } : { ...call, key: object });
     };
-    for (const name of ["a", "b", "c", "d"]) add(name, SHARD_WINDOW_BYTES / 2);
+    for (const name of ["a", "b", "c", "d"]) add(name, SHARD_SEND_WINDOW_BYTES / 2);
     add("small", 1);
     add("after d", 1, "d");
     assert.deepEqual(names(), isSeparate ? ["a", "b", "small", "after d"] : ["a", "b", "small"]);

@@ -12,18 +12,18 @@
  * shrinks, a shard's calls beyond its half do not count against the window.
  *
  * Each shard also has a byte limit, separately for its large and its small calls. A call waits while the shard's open
- * calls of the same size class add up to at least `SHARD_WINDOW_BYTES`. The reason is that the host has to read all
- * those bytes before it reaches a small call to another shard.
+ * calls of the same size class add up to at least `SHARD_SEND_WINDOW_BYTES`. The reason is that the host has to read
+ * all those bytes before it reaches a small call to another shard.
  */
 import type { ShardId } from "../../types/ids.js";
 import { type QueuedCall, ShardCallQueue } from "./call-lane.js";
-import { NEVER } from "./fate.js";
+import { NEVER_TIMESTAMP_MS } from "./fate.js";
 
 /**
  * A call may be sent while the unanswered calls of its shard have fewer bytes than this. The size of the new call is
  * not counted, so no call is too large to send.
  */
-export const SHARD_WINDOW_BYTES = 4 * 1024 * 1024;
+export const SHARD_SEND_WINDOW_BYTES = 4 * 1024 * 1024;
 /**
  * A call to an object counts as large from this size on. Large calls have a queue of their own, so that small calls can
  * overtake them. A proposal or read of this size counts as large only if it is sent as a separate gRPC call. Proposals
@@ -34,7 +34,7 @@ const LARGE_BYTES = 32 * 1024;
  * Once this many calls wait for one host, new calls are rejected for every shard that already has waiting calls. Calls
  * that are safe to repeat (`isRepeatable`) are exempt.
  */
-export const QUEUED_CALLS_MAX = 131_072;
+export const QUEUED_CALLS_PER_HOST_MAX = 131_072;
 /** A call has waited for long if it has used up this fraction of its timeout. */
 const LONG_WAIT_SHARE = 1 / 4;
 
@@ -79,7 +79,7 @@ export class HostCallQueue<Call extends QueuedCall> {
    * burst do not seem to have waited already, and the burst is accepted as a whole.
    */
   #nowMs = 0;
-  #servedMs = NEVER;
+  #servedMs = NEVER_TIMESTAMP_MS;
 
   constructor(send: (call: Call, nowMs: number) => void, reject: (call: Call) => void) {
     this.#reject = reject;
@@ -127,7 +127,7 @@ export class HostCallQueue<Call extends QueuedCall> {
     const shard = this.#waiting === 0 ? undefined : this.#shards.get(shardId);
     if (shard === undefined || !hasWaiting(shard)) return false;
     const lane = call === undefined ? shard.main : laneOf(shard, call);
-    const isFull = !isRepeatable && this.#waiting >= QUEUED_CALLS_MAX;
+    const isFull = !isRepeatable && this.#waiting >= QUEUED_CALLS_PER_HOST_MAX;
     const progress = { open: shard.open, progressMs: this.#progressMsOf(shard, lane), nowMs: this.#nowMs };
     if (!isFull && !lane.wouldWaitTooLong(timeoutMs, progress)) return false;
     lane.overload.noteRejection(timeoutMs, this.#nowMs);
@@ -297,7 +297,7 @@ export class HostCallQueue<Call extends QueuedCall> {
    */
   #maySend({ open, smallBytes, largeBytes }: Shard<Call>, call: Call): boolean {
     const hasSlot = open * Math.max(2, this.#turns.length) < this.#window.calls;
-    return open === 0 || (hasSlot && (isLarge(call) ? largeBytes : smallBytes) < SHARD_WINDOW_BYTES);
+    return open === 0 || (hasSlot && (isLarge(call) ? largeBytes : smallBytes) < SHARD_SEND_WINDOW_BYTES);
   }
 
   /**
@@ -306,7 +306,7 @@ export class HostCallQueue<Call extends QueuedCall> {
    * shard's other objects get every second slot that becomes free, so that they are not blocked.
    */
   #mayPass({ main, hot, freedExcess, smallBytes }: Shard<Call>): boolean {
-    return freedExcess >= 2 && hot !== undefined && main.length > 0 && smallBytes < SHARD_WINDOW_BYTES;
+    return freedExcess >= 2 && hot !== undefined && main.length > 0 && smallBytes < SHARD_SEND_WINDOW_BYTES;
   }
 
   #addOpen(shard: Shard<Call>, weight: number, abandoned = 0): void {
@@ -361,7 +361,7 @@ export class HostCallQueue<Call extends QueuedCall> {
         large: undefined,
         lanes: [main],
         freedExcess: 0,
-        servedMs: NEVER,
+        servedMs: NEVER_TIMESTAMP_MS,
       };
       this.#shards.set(shardId, shard);
     }

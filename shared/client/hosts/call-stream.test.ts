@@ -7,9 +7,9 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { REAL_CLIENT_ENV } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
 import type { OutgoingCallsReply, OutgoingCallsRequest } from "../../wire/index.js";
-import { SHARD_WINDOW_BYTES } from "./call-queue.js";
+import { SHARD_SEND_WINDOW_BYTES } from "./call-queue.js";
 import type { MonitoredHostConnection } from "./connection.js";
-import { NEVER } from "./fate.js";
+import { NEVER_TIMESTAMP_MS } from "./fate.js";
 import { HostCallSender } from "./host-link.js";
 import { HostLivenessMonitor } from "./liveness.js";
 import { innerRequestOf, type RepeatableCall, type StreamCallRequest } from "./open-calls.js";
@@ -20,7 +20,7 @@ function parentOf({ propose }: StreamCallRequest, endMs: number, remainingMs: nu
   return {
     endMs,
     remainingMs,
-    holdUntilMs: propose ? NEVER : endMs - 1_000,
+    holdUntilMs: propose ? NEVER_TIMESTAMP_MS : endMs - 1_000,
     onHeld() {},
     onAbandoned() {},
     onLateAnswer() {},
@@ -140,7 +140,7 @@ test("large commands wait for the window of their shard, and one that ends while
   t.mock.method(link, "call", (_: unknown, { shardId, timeoutMs }: { shardId: number; timeoutMs: number }) => {
     return new Promise((answer) => sent.push({ shardId, timeoutMs, answer }));
   });
-  const command = new Uint8Array(SHARD_WINDOW_BYTES / 2);
+  const command = new Uint8Array(SHARD_SEND_WINDOW_BYTES / 2);
   const propose = (shardId: number, timeoutMs: number, signal = new AbortController().signal) =>
     link.ask(shardId, { propose: { shardId, command } }, { timeoutMs, signal }).catch((error) => error);
   const cancel = new AbortController();

@@ -26,27 +26,27 @@ import {
   type OutgoingCallsReply,
   type OutgoingCallsRequest,
 } from "../../wire/index.js";
-import { HostCallQueue, QUEUED_CALLS_MAX } from "./call-queue.js";
+import { HostCallQueue, QUEUED_CALLS_PER_HOST_MAX } from "./call-queue.js";
 import type { MonitoredHostConnection } from "./connection.js";
-import { decideAttemptAction, NEVER } from "./fate.js";
+import { decideAttemptAction, NEVER_TIMESTAMP_MS } from "./fate.js";
 import { CallBatchingPolicy, HANGING_CALL_THRESHOLD_MS } from "./gathering.js";
 import {
   type BatchedObjectCall,
-  CallBlock,
-  type CallLimit,
+  type CallTimeLimits,
   copyToNewBuffer,
-  createObjectReply,
-  createSingleCall,
+  createObjectAnswerWithLeader,
+  createUnbatchedCall,
   isBatchedObjectCall,
   knownLeaderFromWire,
-  type ObjectReply,
+  type ObjectAnswerWithLeader,
+  ObjectCallBatch,
   OpenCall,
-  objectReplyFromWire,
+  objectAnswerWithLeaderFromWire,
   type Settler,
-  type SingleCall,
-  type SingleCallHandlers,
   type StreamCallRequest,
-  singleCallToWire,
+  type UnbatchedCall,
+  type UnbatchedCallHandlers,
+  unbatchedCallToWire,
 } from "./open-calls.js";
 import { ANSWER_GRACE_MS, HOST_CONNECT_TIMEOUT_MS, OPEN_CALL_POLL_MS } from "./timing.js";
 
@@ -122,7 +122,7 @@ const MESSAGE_BYTES = 1024 * 1024;
  */
 const ASK_WAIT_MS = 500;
 
-type Call = SingleCall | BatchedObjectCall;
+type Call = UnbatchedCall | BatchedObjectCall;
 
 /** The client's end of one bidirectional gRPC stream that carries many calls to one host, with flow control. */
 export class CallStream {
@@ -135,16 +135,16 @@ export class CallStream {
     (call) => this.#rejectSoon(call),
   );
   /** Calls that are sent and not answered, by id. */
-  #open = new Map<number, SingleCall | CallBlock>();
+  #open = new Map<number, UnbatchedCall | ObjectCallBatch>();
   /** The newest block (batch of object calls) of each shard. Further calls are added to the block until it is sent. */
-  readonly #lastBlocks = new Map<ShardId, CallBlock>();
+  readonly #lastBlocks = new Map<ShardId, ObjectCallBatch>();
   /**
    * True if the host accepts blocks of object calls. A host before version 0.4 does not accept them. The client sends
    * no object calls at all to such a host, because the host would ignore the fields that it does not know.
    */
   #takesBlocks = false;
   readonly #timer: TimerHandle;
-  #outgoing: (SingleCall | CallBlock)[] = [];
+  #outgoing: (UnbatchedCall | ObjectCallBatch)[] = [];
   #outgoingBytes = 0;
   #outgoingWeight = 0;
   /** The part of the window that separate gRPC calls use. */
@@ -168,7 +168,7 @@ export class CallStream {
    * and from the latency of answers, and are cleared at each `#tick`.
    */
   readonly #waits = new Map<ShardId, number>();
-  #askedWaitsMs = NEVER;
+  #askedWaitsMs = NEVER_TIMESTAMP_MS;
   #ticks = 0;
   /** Time of the last reply. The stream does not count as idle before its first reply. */
   #usedMs = Number.POSITIVE_INFINITY;
@@ -230,12 +230,12 @@ export class CallStream {
   ask<T>(
     shardId: ShardId,
     question: StreamCallRequest,
-    limit: CallLimit,
-    transport: SingleCallHandlers<T>,
+    limit: CallTimeLimits,
+    transport: UnbatchedCallHandlers<T>,
   ): Promise<T> {
     if (question.objectCall && !this.#takesBlocks) return Promise.reject(new OldHostError(this.#connection.address));
     return new Promise<T>((resolve, reject) => {
-      const call = createSingleCall(shardId, question, { resolve, reject }, limit);
+      const call = createUnbatchedCall(shardId, question, { resolve, reject }, limit);
       call.transport = transport;
       this.#add(call, limit.signal);
     });
@@ -245,7 +245,7 @@ export class CallStream {
    * Like `ask`, but packs an object call into a block with other calls of its shard. `isPackableCall` must be true for
    * the call.
    */
-  askPacked(content: ObjectCall, limit: CallLimit, settler: Settler<ObjectReply>): void {
+  askPacked(content: ObjectCall, limit: CallTimeLimits, settler: Settler<ObjectAnswerWithLeader>): void {
     const call = new OpenCall(content.shardId, content, settler, limit);
     call.key = content.key;
     call.bytes = content.args.length;
@@ -292,7 +292,7 @@ export class CallStream {
       if (this.#lastBlocks.size > 0) this.#lastBlocks.delete(call.shardId);
       this.#begin(call);
     } else if (this.#lastBlocks.get(call.shardId)?.add(call) !== true) {
-      const block = new CallBlock(call);
+      const block = new ObjectCallBatch(call);
       this.#lastBlocks.set(call.shardId, block);
       this.#begin(block);
     }
@@ -306,7 +306,7 @@ export class CallStream {
    * Waits for the answer of a call that was sent as a separate gRPC call. Such a call has its own timeout, and
    * continues even if the stream ends.
    */
-  async #awaitSeparate(call: SingleCall, answer: Promise<OutgoingAnswer>): Promise<void> {
+  async #awaitSeparate(call: UnbatchedCall, answer: Promise<OutgoingAnswer>): Promise<void> {
     let isServed = true;
     this.#separateWeight += call.weight;
     try {
@@ -321,7 +321,7 @@ export class CallStream {
     this.#queue.advance(this.#usedMs);
   }
 
-  #begin(sent: SingleCall | CallBlock): void {
+  #begin(sent: UnbatchedCall | ObjectCallBatch): void {
     this.#lastId += 1;
     this.#open.set(this.#lastId, sent);
     this.#outgoing.push(sent);
@@ -373,7 +373,7 @@ export class CallStream {
     const nowMs = this.#env.now();
     const firstId = this.#lastId - this.#outgoing.length + 1;
     const calls = this.#outgoing.map((sent, i) =>
-      sent instanceof CallBlock ? sent.toWire(firstId + i, nowMs) : singleCallToWire(sent, firstId + i, nowMs),
+      sent instanceof ObjectCallBatch ? sent.toWire(firstId + i, nowMs) : unbatchedCallToWire(sent, firstId + i, nowMs),
     );
     this.#duplex.write({ calls, shed: this.#takeShed() } satisfies OutgoingCallsRequest);
     this.#outgoing = [];
@@ -410,7 +410,7 @@ export class CallStream {
     this.#gathering.onAnswer(latencyMs);
     // Hosts before version 0.9 do not report their queue waits, so a slow answer's latency also counts as a wait.
     if (latencyMs >= ANSWER_GRACE_MS && !answer.error) this.#noteWait(sent.shardId, latencyMs);
-    const isDone = sent instanceof CallBlock ? this.#answerBlock(sent, answer) : this.#answerSingle(sent, answer);
+    const isDone = sent instanceof ObjectCallBatch ? this.#answerBlock(sent, answer) : this.#answerSingle(sent, answer);
     if (isDone) this.#open.delete(id);
   }
 
@@ -419,7 +419,7 @@ export class CallStream {
   }
 
   /** Returns false if more of the answer follows. */
-  #answerSingle(call: SingleCall, answer: OutgoingAnswer): boolean {
+  #answerSingle(call: UnbatchedCall, answer: OutgoingAnswer): boolean {
     const { read, error } = answer;
     if (answer.more === true) call.parts ??= [];
     if (read?.data) call.parts?.push(read.data);
@@ -441,14 +441,14 @@ export class CallStream {
    * Settles the calls of the block that this answer covers. Returns false while the block has unanswered calls. Throws
    * MalformedError.
    */
-  #answerBlock(block: CallBlock, answer: OutgoingAnswer): boolean {
+  #answerBlock(block: ObjectCallBatch, answer: OutgoingAnswer): boolean {
     const { objectBlock, error, position } = answer;
     if (objectBlock) {
       const leader = knownLeaderFromWire(objectBlock);
       unpackAnswers(copyToNewBuffer(objectBlock.answers), (at, index, refusal, value) => {
-        this.#answered(block, at)?.resolve(createObjectReply(value, refusal, index, leader));
+        this.#answered(block, at)?.resolve(createObjectAnswerWithLeader(value, refusal, index, leader));
       });
-    } else if (!error) this.#answered(block, (position ?? 0) - 1)?.resolve(objectReplyFromWire(answer));
+    } else if (!error) this.#answered(block, (position ?? 0) - 1)?.resolve(objectAnswerWithLeaderFromWire(answer));
     else {
       const failure = errorFromWire(error);
       for (const at of position ? [position - 1] : block.calls.keys())
@@ -457,7 +457,7 @@ export class CallStream {
     return block.isAnswered;
   }
 
-  #answered(block: CallBlock, position: number, failure?: OpError): BatchedObjectCall | undefined {
+  #answered(block: ObjectCallBatch, position: number, failure?: OpError): BatchedObjectCall | undefined {
     const call = block.take(position);
     if (call === undefined) return undefined;
     call.isAnswered = true;
@@ -465,7 +465,7 @@ export class CallStream {
     return call;
   }
 
-  #leaveWindow(call: SingleCall | BatchedObjectCall, failure: OpError | undefined): void {
+  #leaveWindow(call: UnbatchedCall | BatchedObjectCall, failure: OpError | undefined): void {
     if (failure !== undefined && hasErrorReason(failure, "overloaded")) this.#queue.onHostOverloaded(call);
     this.#queue.answered(call, failure?.retryable !== true);
   }
@@ -504,7 +504,7 @@ export class CallStream {
     this.#checkSent(nowMs);
     this.#queue.advance(nowMs);
     // A very long queue is checked less often, so that the checks take a bounded share of the time.
-    if (++this.#ticks % Math.ceil(this.#queue.waiting / QUEUED_CALLS_MAX) === 0) this.#checkWaiting(nowMs);
+    if (++this.#ticks % Math.ceil(this.#queue.waiting / QUEUED_CALLS_PER_HOST_MAX) === 0) this.#checkWaiting(nowMs);
     const isIdle = this.#open.size === 0 && this.#separateWeight === 0 && this.#queue.waiting === 0;
     if (isIdle && !this.#isEnded && nowMs - this.#usedMs >= IDLE_MS) {
       this.#isEnded = true;
@@ -531,7 +531,7 @@ export class CallStream {
       else if (fate !== "wait") this.#abandon(call);
     };
     for (const sent of this.#open.values()) {
-      if (sent instanceof CallBlock) sent.calls.forEach(check);
+      if (sent instanceof ObjectCallBatch) sent.calls.forEach(check);
       else check(sent);
     }
     this.#gathering.tick(hanging);
@@ -604,8 +604,8 @@ export class CallStream {
 }
 
 /** The calls that are not answered yet. */
-function callsOf(sent: SingleCall | CallBlock): readonly Call[] {
-  return sent instanceof CallBlock ? sent.calls.filter((call) => call !== undefined) : [sent];
+function callsOf(sent: UnbatchedCall | ObjectCallBatch): readonly Call[] {
+  return sent instanceof ObjectCallBatch ? sent.calls.filter((call) => call !== undefined) : [sent];
 }
 
 function notSent(why: string): OpError {

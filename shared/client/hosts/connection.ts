@@ -3,7 +3,7 @@
  * HostLinks can share one Connection.
  */
 
-import { type Access, clientEnvOf, type HostChannel, openChannel } from "../../access/index.js";
+import { type Access, clientEnvOf, type HostChannel, openHostChannel } from "../../access/index.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { errorDetailOf, isOpError, OpError } from "../../errors.js";
 import { NODE_HOST_SERVICE } from "../../wire/index.js";
@@ -35,7 +35,7 @@ export class MonitoredHostConnection {
   constructor(address: string, access: Access, onSilent?: () => void) {
     this.address = address;
     this.env = clientEnvOf(access);
-    this.channel = openChannel(address, access);
+    this.channel = openHostChannel(address, access);
     this.liveness = new HostLivenessMonitor(this.env, {
       ping: () => this.#ping(),
       hadTraffic: this.channel.watchTraffic(),

@@ -6,10 +6,10 @@ import { Access, type ClientAccess } from "../../access/index.js";
 import type { Index, ReplicaId, ShardId } from "../../types/ids.js";
 import { NODE_HOST_SERVICE } from "../../wire/index.js";
 import { MonitoredHostConnection } from "./connection.js";
-import { createCallLimit, HostCallSender } from "./host-link.js";
+import { createCallTimeLimits, HostCallSender } from "./host-link.js";
 
 /** Downloads exports of shards from one host, and uploads them to it. See proto/backups.proto for the requests. */
-export class ExportClient {
+export class ShardExportTransferClient {
   readonly #link: HostCallSender;
 
   /** Connects at the first call. */
@@ -34,7 +34,7 @@ export class ExportClient {
     piece: Readonly<{ shardId: ShardId; offset: number; data: Uint8Array; description: string }>,
     timeoutMs: number,
   ): Promise<void> {
-    await this.#link.call(NODE_HOST_SERVICE.uploadExport, piece, createCallLimit(timeoutMs));
+    await this.#link.call(NODE_HOST_SERVICE.uploadExport, piece, createCallTimeLimits(timeoutMs));
   }
 
   /** Starts the first replica of a restored shard from the uploaded export. The shard need not belong to a keyspace. */
@@ -48,7 +48,7 @@ export class ExportClient {
     }>,
     timeoutMs: number,
   ): Promise<void> {
-    await this.#link.call(NODE_HOST_SERVICE.importUpload, request, createCallLimit(timeoutMs));
+    await this.#link.call(NODE_HOST_SERVICE.importUpload, request, createCallTimeLimits(timeoutMs));
   }
 
   close(): void {

@@ -3,29 +3,39 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
   type AttemptState,
-  type BlockingCall,
+  blockedHostWaitDeadlineMs,
   decideAttemptAction,
   type HostLivenessState,
-  holdUntilMs,
-  NEVER,
+  NEVER_TIMESTAMP_MS,
+  type PossiblyHostBlockingCall,
 } from "./fate.js";
 
-const HEALTHY: HostLivenessState = { isSilent: false, blockedFromMs: NEVER, blockedToMs: NEVER, pausedMs: NEVER };
+const HEALTHY: HostLivenessState = {
+  isSilent: false,
+  blockedFromMs: NEVER_TIMESTAMP_MS,
+  blockedToMs: NEVER_TIMESTAMP_MS,
+  pausedMs: NEVER_TIMESTAMP_MS,
+};
 const gone = (nowMs: number): HostLivenessState => ({ ...HEALTHY, isSilent: nowMs >= 2_000 });
 const frozen = (nowMs: number): HostLivenessState => ({ ...gone(nowMs), blockedFromMs: 750, blockedToMs: nowMs });
 const recovered = (nowMs: number): HostLivenessState =>
   nowMs < 4_000 ? frozen(nowMs) : { ...frozen(4_000), isSilent: false };
 const paused = (nowMs: number): HostLivenessState => ({ ...HEALTHY, pausedMs: Math.min(nowMs, 5_000) });
 
-type Case = Partial<AttemptState & BlockingCall> & {
+type Case = Partial<AttemptState & PossiblyHostBlockingCall> & {
   readonly host?: (nowMs: number) => HostLivenessState;
   readonly progressUntilMs?: number;
 };
 
 /** By default, an attempt of 3 s is sent at time 0, for a call with the default timeout and an unknown method. */
-function endOf({ host = () => HEALTHY, progressUntilMs = NEVER, timeoutMs = 10_000, ...given }: Case): string {
+function endOf({
+  host = () => HEALTHY,
+  progressUntilMs = NEVER_TIMESTAMP_MS,
+  timeoutMs = 10_000,
+  ...given
+}: Case): string {
   const call = { timeoutMs, endMs: timeoutMs, isKnownQuick: false, isSuspect: false, hasOtherHosts: true, ...given };
-  const attempt = { isSent: true, startedMs: 0, limitMs: 3_000, holdUntilMs: holdUntilMs(call), ...call };
+  const attempt = { isSent: true, startedMs: 0, limitMs: 3_000, holdUntilMs: blockedHostWaitDeadlineMs(call), ...call };
   for (let nowMs = attempt.startedMs; ; nowMs += 50) {
     const fate = decideAttemptAction(attempt, host(nowMs), Math.min(nowMs, progressUntilMs), nowMs);
     if (fate === "move" || fate === "fail") return `${fate} at ${nowMs}`;

@@ -10,7 +10,7 @@
  * The functions in this file have no side effects. All times are milliseconds on the client's clock.
  */
 import { LIMITS } from "../../limits.js";
-import { DEFAULT_TIMEOUT_MS, HEALTHY_RESPONSE_MS, HOST_SILENCE_TIMEOUT_MS } from "./timing.js";
+import { DEFAULT_TIMEOUT_MS, HEALTHY_RESPONSE_MAX_MS, HOST_SILENCE_TIMEOUT_MS } from "./timing.js";
 
 /**
  * What to do with an unanswered attempt of a call:
@@ -23,7 +23,7 @@ import { DEFAULT_TIMEOUT_MS, HEALTHY_RESPONSE_MS, HOST_SILENCE_TIMEOUT_MS } from
 export type AttemptDecision = "wait" | "hold" | "move" | "fail";
 
 /** The timestamp of an event that has not happened. It is earlier than every real time. */
-export const NEVER = Number.NEGATIVE_INFINITY;
+export const NEVER_TIMESTAMP_MS = Number.NEGATIVE_INFINITY;
 
 /** The progress and the time limits of one attempt of a call. This is an input of `decideAttemptAction`. */
 export interface AttemptState {
@@ -74,10 +74,10 @@ export function decideAttemptAction(
   // yet, and a host in the same process was paused too.
   if (
     startedMs < host.pausedMs &&
-    nowMs < Math.min(host.pausedMs + HOST_SILENCE_TIMEOUT_MS, endMs - HEALTHY_RESPONSE_MS)
+    nowMs < Math.min(host.pausedMs + HOST_SILENCE_TIMEOUT_MS, endMs - HEALTHY_RESPONSE_MAX_MS)
   )
     return "wait";
-  if (!attempt.isSent || attempt.holdUntilMs === NEVER) return "move";
+  if (!attempt.isSent || attempt.holdUntilMs === NEVER_TIMESTAMP_MS) return "move";
   if (!isOverdue) return "hold";
   if (startedMs > host.blockedFromMs) return "move";
   // Compute when the answer is due. By default, a command blocks its host for at most `objectCommandMs`, because a
@@ -92,7 +92,7 @@ export function decideAttemptAction(
  * loop. Repeating the call elsewhere may block another host. A proposal is not such a call: every replica applies it,
  * whichever host receives it.
  */
-export interface BlockingCall {
+export interface PossiblyHostBlockingCall {
   readonly timeoutMs: number;
   readonly endMs: number;
   /** The recent calls of the same method were answered quickly. */
@@ -104,15 +104,21 @@ export interface BlockingCall {
 
 /**
  * Returns until when an attempt of this call may keep waiting on a blocked host. The call may itself be what blocks the
- * host, and would then block the next host too. `NEVER` means that the attempt moves to another host as soon as its
- * host is silent.
+ * host, and would then block the next host too. `NEVER_TIMESTAMP_MS` means that the attempt moves to another host as
+ * soon as its host is silent.
  */
-export function holdUntilMs({ timeoutMs, endMs, isKnownQuick, isSuspect, hasOtherHosts }: BlockingCall): number {
+export function blockedHostWaitDeadlineMs({
+  timeoutMs,
+  endMs,
+  isKnownQuick,
+  isSuspect,
+  hasOtherHosts,
+}: PossiblyHostBlockingCall): number {
   // A call that may have blocked two hosts (one in an earlier attempt, and now this one) must not block a third.
   if (isSuspect || !hasOtherHosts) return Number.POSITIVE_INFINITY;
   // A call of a quick method moves immediately, unless the caller announces a slow call by setting a timeout above the
   // default.
-  if (isKnownQuick && timeoutMs <= DEFAULT_TIMEOUT_MS) return NEVER;
+  if (isKnownQuick && timeoutMs <= DEFAULT_TIMEOUT_MS) return NEVER_TIMESTAMP_MS;
   // Stop waiting shortly before the deadline and try another host, because this host may be frozen permanently.
-  return endMs - HEALTHY_RESPONSE_MS;
+  return endMs - HEALTHY_RESPONSE_MAX_MS;
 }

@@ -6,7 +6,7 @@
 import { Access, type ClientAccess } from "../../access/index.js";
 import { CALL_OPTION_NAMES, IgnoredOptionWarner } from "../../access/option-check.js";
 import { OpError } from "../../errors.js";
-import { type BytesInput, copyInputBytes, inputBytes, inputBytesList } from "../../input/input-bytes.js";
+import { type BytesInput, copyInputBytes, inputListToBytes, inputToBytes } from "../../input/input-bytes.js";
 import type { ObjectCall, ObjectListing } from "../../objects/port.js";
 import type { NodeHostInfo, RegistryChange } from "../../types/control.js";
 import type { Index, ReplicaId, ShardId, Target, Term } from "../../types/ids.js";
@@ -22,12 +22,18 @@ import {
   registryChangeFromWire,
 } from "../../wire/index.js";
 import { MonitoredHostConnection } from "./connection.js";
-import { type ClientCallOptions, checkUint, createAttemptLimit, createCallLimit, HostCallSender } from "./host-link.js";
+import {
+  type ClientCallOptions,
+  checkUint,
+  createAttemptTimeLimits,
+  createCallTimeLimits,
+  HostCallSender,
+} from "./host-link.js";
 import {
   copyToNewBuffer,
-  type ObjectReply,
+  type ObjectAnswerWithLeader,
+  objectAnswerWithLeaderFromWire,
   objectCallToWire,
-  objectReplyFromWire,
   type Settler,
 } from "./open-calls.js";
 import { DEFAULT_TIMEOUT_MS } from "./timing.js";
@@ -128,7 +134,7 @@ export class HostClient {
    * it. @internal
    */
   prepare(): void {
-    this.#link.prepare(createCallLimit(DEFAULT_TIMEOUT_MS)).catch(() => {});
+    this.#link.prepare(createCallTimeLimits(DEFAULT_TIMEOUT_MS)).catch(() => {});
   }
 
   /**
@@ -169,7 +175,7 @@ export class HostClient {
       const timeoutMs = this.#timeoutOf(options, PROPOSE_OPTIONS);
       const session = options?.session ?? null;
       const propose = { shardId, command, timeoutMs, session, atCommit };
-      return this.#link.askFor(shardId, { propose }, createAttemptLimit(timeoutMs, options), proposeAnswerOf);
+      return this.#link.askFor(shardId, { propose }, createAttemptTimeLimits(timeoutMs, options), proposeAnswerOf);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -187,10 +193,10 @@ export class HostClient {
     const timeoutMs = this.#timeoutOf(options);
     const request = {
       shardId,
-      commands: inputBytesList(commands, "commands").map((bytes) => Buffer.from(bytes)),
+      commands: inputListToBytes(commands, "commands").map((bytes) => Buffer.from(bytes)),
       timeoutMs,
     };
-    const limit = createCallLimit(timeoutMs, options?.signal);
+    const limit = createCallTimeLimits(timeoutMs, options?.signal);
     const { proposeBatch: reply } = await this.#link.ask(shardId, { proposeBatch: request }, limit);
     return (reply?.results ?? []).map((r) => ({
       value: r.value ?? 0,
@@ -215,21 +221,21 @@ export class HostClient {
       checkUint("maxAgeMs", maxAgeMs);
       if (stale && maxAgeMs > 0) this.#check.ignores("maxAgeMs beside stale, which allows any age: leave out stale");
       const read = { shardId, query: copyInputBytes(query, "query"), timeoutMs, consistency: stale ? 2 : 1, maxAgeMs };
-      return this.#link.askFor(shardId, { read }, createAttemptLimit(timeoutMs, options), readAnswerOf);
+      return this.#link.askFor(shardId, { read }, createAttemptTimeLimits(timeoutMs, options), readAnswerOf);
     } catch (error) {
       return Promise.reject(error);
     }
   }
 
   /** Calls a command or query of an object; see ObjectClient. With `address`, this host forwards the call. @internal */
-  callObject(call: ObjectCall, options?: ClientCallOptions, address?: string): Promise<ObjectReply> {
+  callObject(call: ObjectCall, options?: ClientCallOptions, address?: string): Promise<ObjectAnswerWithLeader> {
     return new Promise((resolve, reject) => {
       const timeoutMs = this.#timeoutOf(options);
       if (address === undefined) this.sendObjectCall(call, timeoutMs, options?.signal, { resolve, reject });
       else {
-        const limit = createAttemptLimit(timeoutMs, options);
+        const limit = createAttemptTimeLimits(timeoutMs, options);
         const forward = { address, objectCall: objectCallToWire(call, limit) };
-        resolve(this.#link.askFor(call.shardId, { forward }, limit, objectReplyFromWire));
+        resolve(this.#link.askFor(call.shardId, { forward }, limit, objectAnswerWithLeaderFromWire));
       }
     });
   }
@@ -242,10 +248,10 @@ export class HostClient {
     call: ObjectCall,
     timeoutMs: number,
     signal: AbortSignal | undefined,
-    settler: Settler<ObjectReply>,
+    settler: Settler<ObjectAnswerWithLeader>,
   ): void {
     try {
-      this.#link.askObject(call, createCallLimit(timeoutMs, signal, settler.parent), settler);
+      this.#link.askObject(call, createCallTimeLimits(timeoutMs, signal, settler.parent), settler);
     } catch (error) {
       settler.reject(error);
     }
@@ -263,7 +269,7 @@ export class HostClient {
     return await this.#link.askFor(
       shardId,
       question,
-      createAttemptLimit(timeoutMs, options),
+      createAttemptTimeLimits(timeoutMs, options),
       (answer) => answer.objectList?.keys ?? [],
     );
   }
@@ -293,11 +299,11 @@ export class HostClient {
   ): AsyncGenerator<WatchedValue<Uint8Array | undefined>> {
     const timeoutMs = this.#timeoutOf(options, WATCH_OPTIONS);
     checkUint("shardId", shardId);
-    const request = { shardId, query: inputBytes(query, "query"), afterIndex: options?.after ?? 0, timeoutMs };
+    const request = { shardId, query: inputToBytes(query, "query"), afterIndex: options?.after ?? 0, timeoutMs };
     const replies = this.#link.newest(
       NODE_HOST_SERVICE.watch,
       request,
-      createAttemptLimit(timeoutMs, options),
+      createAttemptTimeLimits(timeoutMs, options),
       leavesSilent,
     );
     for await (const { found, data, index } of replies)
@@ -310,7 +316,7 @@ export class HostClient {
     return await this.#link.call(
       NODE_HOST_SERVICE.openSession,
       { shardId, timeoutMs },
-      createAttemptLimit(timeoutMs, options),
+      createAttemptTimeLimits(timeoutMs, options),
     );
   }
 
@@ -320,13 +326,13 @@ export class HostClient {
     await this.#link.call(
       NODE_HOST_SERVICE.closeSession,
       { session, timeoutMs },
-      createAttemptLimit(timeoutMs, options),
+      createAttemptTimeLimits(timeoutMs, options),
     );
   }
 
   /** The host's report about itself and its replicas. */
   async info(options?: ClientCallOptions): Promise<NodeHostInfo> {
-    const call = createCallLimit(this.#timeoutOf(options), options?.signal);
+    const call = createCallTimeLimits(this.#timeoutOf(options), options?.signal);
     return nodeHostInfoFromWire(await this.#link.call(NODE_HOST_SERVICE.getNodeHostInfo, {}, call));
   }
 
@@ -335,7 +341,7 @@ export class HostClient {
     const timeoutMs = this.#timeoutOf(options);
     checkUint("shardId", shardId);
     const request = { shardId, timeoutMs };
-    const limit = createCallLimit(timeoutMs, options?.signal);
+    const limit = createCallTimeLimits(timeoutMs, options?.signal);
     return membershipFromWire(await this.#link.call(NODE_HOST_SERVICE.getShardMembership, request, limit));
   }
 
@@ -413,7 +419,7 @@ export class HostClient {
     checkUint("shardId", shardId);
     checkUint("targetReplicaId", targetReplicaId);
     const request = { shardId, targetReplicaId, timeoutMs };
-    const limit = createCallLimit(timeoutMs, options?.signal);
+    const limit = createCallTimeLimits(timeoutMs, options?.signal);
     const reply = await this.#link.call(NODE_HOST_SERVICE.requestLeaderTransfer, request, limit);
     return { leaderId: reply.leaderId ?? 0, term: reply.term ?? 0 };
   }
@@ -478,7 +484,7 @@ export class HostClient {
     const reply = await this.#link.call(
       NODE_HOST_SERVICE.requestSnapshot,
       request,
-      createCallLimit(timeoutMs, options?.signal),
+      createCallTimeLimits(timeoutMs, options?.signal),
     );
     return reply.index ?? 0;
   }
@@ -498,7 +504,7 @@ export class HostClient {
     const reply = await this.#link.call(
       NODE_HOST_SERVICE.queryRaftLog,
       request,
-      createCallLimit(timeoutMs, options?.signal),
+      createCallTimeLimits(timeoutMs, options?.signal),
     );
     return {
       code: reply.outOfRange === true ? "outOfRange" : "completed",
@@ -523,7 +529,7 @@ export class HostClient {
     const replies = this.#link.newest(
       NODE_HOST_SERVICE.pinState,
       { shardId, timeoutMs },
-      createCallLimit(timeoutMs, undefined),
+      createCallTimeLimits(timeoutMs, undefined),
     );
     const { done, value } = await replies.next();
     if (done === true) throw new OpError("DL_ERR_UNREACHABLE", `${this.address} has ended the call`);
@@ -535,7 +541,7 @@ export class HostClient {
     request: { readonly shardId: ShardId; readonly index: Index; readonly exportPath: string },
     { timeoutMs }: { readonly timeoutMs: number },
   ): Promise<void> {
-    await this.#link.call(NODE_HOST_SERVICE.exportPinned, request, createCallLimit(timeoutMs, undefined));
+    await this.#link.call(NODE_HOST_SERVICE.exportPinned, request, createCallTimeLimits(timeoutMs, undefined));
   }
 
   /**
@@ -546,7 +552,7 @@ export class HostClient {
     const reply = await this.#link.call(
       NODE_HOST_SERVICE.markState,
       { shardId, timeoutMs },
-      createCallLimit(timeoutMs, options?.signal),
+      createCallTimeLimits(timeoutMs, options?.signal),
     );
     return reply.index ?? 0;
   }
@@ -562,7 +568,7 @@ export class HostClient {
     readonly hash: string;
     readonly error?: string;
   }> {
-    const call = createCallLimit(this.#timeoutOf(options), options?.signal);
+    const call = createCallTimeLimits(this.#timeoutOf(options), options?.signal);
     const reply = await this.#link.call(NODE_HOST_SERVICE.getStateHash, { shardId, index }, call);
     const { error } = reply;
     return {
@@ -586,7 +592,7 @@ export class HostClient {
     index: Index,
     options?: ClientCallOptions,
   ): Promise<{ readonly replicaId: ReplicaId; readonly kind: string; readonly problem: string }> {
-    const call = createCallLimit(this.#timeoutOf(options), options?.signal);
+    const call = createCallTimeLimits(this.#timeoutOf(options), options?.signal);
     const reply = await this.#link.call(NODE_HOST_SERVICE.getStateHash, { shardId, index, readData: true }, call);
     return { replicaId: reply.replicaId ?? 0, kind: reply.data ?? "", problem: reply.dataProblem ?? "" };
   }
@@ -640,7 +646,11 @@ export class HostClient {
     checkUint("replicaId", replicaId, 1);
     checkUint("configChangeIndex", configChangeIndex);
     const timeoutMs = this.#timeoutOf(options);
-    const reply = await this.#link.call(method, { ...change, timeoutMs }, createCallLimit(timeoutMs, options?.signal));
+    const reply = await this.#link.call(
+      method,
+      { ...change, timeoutMs },
+      createCallTimeLimits(timeoutMs, options?.signal),
+    );
     return reply.configChangeIndex ?? 0;
   }
 }
@@ -658,6 +668,6 @@ function readAnswerOf({ read: reply }: OutgoingAnswer): Uint8Array | undefined {
 }
 
 /** Starting and stopping a replica may take long, so these calls have no time limit by default. */
-function unlimited(options: ClientCallOptions | undefined): ReturnType<typeof createCallLimit> {
-  return createCallLimit(options?.timeoutMs ?? Number.POSITIVE_INFINITY, options?.signal);
+function unlimited(options: ClientCallOptions | undefined): ReturnType<typeof createCallTimeLimits> {
+  return createCallTimeLimits(options?.timeoutMs ?? Number.POSITIVE_INFINITY, options?.signal);
 }

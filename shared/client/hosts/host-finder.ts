@@ -14,7 +14,7 @@ import { pause } from "../../env/env.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { isOpError, OpError } from "../../errors.js";
 import { shuffled } from "./host-ranking.js";
-import { HEALTHY_RESPONSE_MS } from "./timing.js";
+import { HEALTHY_RESPONSE_MAX_MS } from "./timing.js";
 
 /**
  * How many hosts are asked concurrently. This limit does not apply to the seeds (the configured addresses), which are
@@ -108,7 +108,10 @@ export class HostFinder {
     const done = new AbortController();
     const isDecided = (): boolean => majorityOf(answers, this.#seeds.length) !== undefined;
     // After the first answer, only the seeds that respond promptly take part in the choice.
-    await Promise.race([survey.until(isDecided), pause(this.#options.env.timers, HEALTHY_RESPONSE_MS, done.signal)]);
+    await Promise.race([
+      survey.until(isDecided),
+      pause(this.#options.env.timers, HEALTHY_RESPONSE_MAX_MS, done.signal),
+    ]);
     done.abort();
     const named = [...answers].filter(([, deploymentId]) => deploymentId !== 0);
     if (named.length === 0) return;

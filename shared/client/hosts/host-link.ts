@@ -22,11 +22,11 @@ import type { MonitoredHostConnection } from "./connection.js";
 import { type AttemptState, decideAttemptAction } from "./fate.js";
 import { LatestValueBuffer } from "./newest.js";
 import {
-  type CallLimit,
+  type CallTimeLimits,
   innerRequestOf,
-  type ObjectReply,
+  type ObjectAnswerWithLeader,
+  objectAnswerWithLeaderFromWire,
   objectCallToWire,
-  objectReplyFromWire,
   type RepeatableCall,
   type Settler,
   type StreamCallRequest,
@@ -67,7 +67,7 @@ export class HostCallSender {
    * question: for example, `{ read }` is answered with `{ read }`. A `{ forward }` is answered with the field of the
    * call that it contains. Mutates `question`.
    */
-  async ask(shardId: ShardId, question: StreamCallRequest, limit: CallLimit): Promise<OutgoingAnswer> {
+  async ask(shardId: ShardId, question: StreamCallRequest, limit: CallTimeLimits): Promise<OutgoingAnswer> {
     return await this.askFor(shardId, question, limit, unchanged);
   }
 
@@ -78,7 +78,7 @@ export class HostCallSender {
   askFor<T>(
     shardId: ShardId,
     question: StreamCallRequest,
-    limit: CallLimit,
+    limit: CallTimeLimits,
     convert: (answer: OutgoingAnswer) => T,
   ): Promise<T> {
     // Check the id here, because the wire format would silently alter an invalid one, and the call would reach another
@@ -113,14 +113,14 @@ export class HostCallSender {
    * Sends a call to an object, in a batch with other calls if `isPackableCall` allows it. Throws
    * DL_ERR_INVALID_ARGUMENT.
    */
-  askObject(call: ObjectCall, limit: CallLimit, settler: Settler<ObjectReply>): void {
+  askObject(call: ObjectCall, limit: CallTimeLimits, settler: Settler<ObjectAnswerWithLeader>): void {
     const { shardId } = call;
     const stream = this.#stream;
     checkUint("shardId", shardId);
     if (!isPackableCall(call))
       settleWith(
         settler,
-        this.askFor(shardId, { objectCall: objectCallToWire(call, limit) }, limit, objectReplyFromWire),
+        this.askFor(shardId, { objectCall: objectCallToWire(call, limit) }, limit, objectAnswerWithLeaderFromWire),
       );
     else if (stream?.isEnded === false) stream.askPacked(call, limit, settler);
     else {
@@ -135,7 +135,7 @@ export class HostCallSender {
    * Opens the call stream, or throws with the outcome `rejected`. If `limit` expires first, the attempt to connect
    * continues in the background.
    */
-  async prepare(limit: CallLimit): Promise<void> {
+  async prepare(limit: CallTimeLimits): Promise<void> {
     if (this.#stream?.isEnded !== false) await this.#openStream(limit);
   }
 
@@ -145,7 +145,7 @@ export class HostCallSender {
    */
   async #askUnary(
     question: StreamCallRequest,
-    given: CallLimit,
+    given: CallTimeLimits,
     leftMs: number,
     limitMs: number,
   ): Promise<OutgoingAnswer> {
@@ -162,12 +162,12 @@ export class HostCallSender {
   async call<Request, Reply>(
     method: Method<Request, unknown, never, Reply, false>,
     request: Request,
-    limit: CallLimit,
+    limit: CallTimeLimits,
   ): Promise<Reply> {
     const { connection } = this;
     await connection.ready(limit.timeoutMs);
     const metadata = this.#metadata.clone();
-    const send = (given: CallLimit) => connection.channel.call(method, request, { ...given, metadata });
+    const send = (given: CallTimeLimits) => connection.channel.call(method, request, { ...given, metadata });
     const answer = limit.parent === undefined ? send(limit) : this.#attempt(limit, send);
     const reply = await (connection.leavesSilent ? connection.awaiting(answer) : answer);
     connection.liveness.onHeard();
@@ -178,7 +178,7 @@ export class HostCallSender {
    * Makes one attempt of a repeatable call as a separate gRPC call. A gRPC deadline cannot be extended, so it is set to
    * the deadline of the whole call. The attempt is canceled earlier if the call moves to another host.
    */
-  async #attempt<Reply>(limit: CallLimit, send: (limit: CallLimit) => Promise<Reply>): Promise<Reply> {
+  async #attempt<Reply>(limit: CallTimeLimits, send: (limit: CallTimeLimits) => Promise<Reply>): Promise<Reply> {
     const late = new AbortController();
     const abort = (): void => late.abort();
     const { signal, parent } = limit;
@@ -203,7 +203,7 @@ export class HostCallSender {
    * Monitors an attempt that is not on the call stream, and calls `giveUp` when the call must move to another host or
    * fail. Returns the function that stops the monitoring.
    */
-  #supervise({ timeoutMs: limitMs, parent }: CallLimit, isSent: boolean, giveUp: () => void): () => void {
+  #supervise({ timeoutMs: limitMs, parent }: CallTimeLimits, isSent: boolean, giveUp: () => void): () => void {
     const { liveness, env } = this.connection;
     const startedMs = env.now();
     const endMs = Math.max(parent?.endMs ?? 0, startedMs + limitMs);
@@ -246,7 +246,7 @@ export class HostCallSender {
   async *newest<Request, Reply>(
     method: Method<Request, unknown, never, Reply, true>,
     request: Request,
-    limit: CallLimit,
+    limit: CallTimeLimits,
     leavesSilent = false,
   ): AsyncGenerator<Reply> {
     const { connection } = this;
@@ -291,7 +291,7 @@ export class HostCallSender {
 
   /** Measures the round trip time to the host, in milliseconds. */
   async ping(options?: ClientCallOptions): Promise<number> {
-    const limit = createCallLimit(options?.timeoutMs ?? DEFAULT_TIMEOUT_MS, options?.signal);
+    const limit = createCallTimeLimits(options?.timeoutMs ?? DEFAULT_TIMEOUT_MS, options?.signal);
     await this.connection.ready(limit.timeoutMs);
     const startMs = this.connection.env.now();
     await this.call(NODE_HOST_SERVICE.ping, {}, limit);
@@ -308,7 +308,7 @@ export class HostCallSender {
    * Opens the call stream. Concurrent callers share one attempt to connect, and each caller waits until its own `limit`
    * expires.
    */
-  #openStream(limit: CallLimit): Promise<CallStream> {
+  #openStream(limit: CallTimeLimits): Promise<CallStream> {
     if (limit.signal?.aborted === true) return Promise.reject(new OpError("DL_ERR_ABORTED"));
     this.#opening ??= this.#newStream().finally(() => {
       this.#opening = undefined;
@@ -368,29 +368,29 @@ export interface ClientCallOptions {
 
 /**
  * The key of an internal call option. A call that is safe to repeat consists of attempts on single hosts, and this
- * option links an attempt to that whole call (`CallLimit.parent`). The key is a symbol, so that applications cannot
- * pass it.
+ * option links an attempt to that whole call (`CallTimeLimits.parent`). The key is a symbol, so that applications
+ * cannot pass it.
  */
-export const PARENT_CALL = Symbol("parent");
+export const PARENT_CALL_OPTION_KEY = Symbol("parent");
 
 /** The options of a call that may be one attempt of a repeatable call. */
 export interface AttemptOptions extends ClientCallOptions {
-  readonly [PARENT_CALL]?: RepeatableCall | undefined;
+  readonly [PARENT_CALL_OPTION_KEY]?: RepeatableCall | undefined;
 }
 
 /**
- * Returns the time limits of one call to one host, as `createCallLimit` does. If the call is one attempt of a
+ * Returns the time limits of one call to one host, as `createCallTimeLimits` does. If the call is one attempt of a
  * repeatable call, the result also refers to that whole call.
  */
-export function createAttemptLimit(timeoutMs: number, options: AttemptOptions | undefined): CallLimit {
-  return createCallLimit(timeoutMs, options?.signal, options?.[PARENT_CALL]);
+export function createAttemptTimeLimits(timeoutMs: number, options: AttemptOptions | undefined): CallTimeLimits {
+  return createCallTimeLimits(timeoutMs, options?.signal, options?.[PARENT_CALL_OPTION_KEY]);
 }
 
 /**
  * Returns the time limits of a call that the host ends after `timeoutMs`. The client waits `ANSWER_GRACE_MS` longer, so
  * that the host's error can arrive.
  */
-export function createCallLimit(timeoutMs: number, signal?: AbortSignal, parent?: RepeatableCall): CallLimit {
+export function createCallTimeLimits(timeoutMs: number, signal?: AbortSignal, parent?: RepeatableCall): CallTimeLimits {
   if (!(timeoutMs > 0)) throw new OpError("DL_ERR_INVALID_ARGUMENT", `timeoutMs is ${timeoutMs}, expected above 0`);
   const limitMs = timeoutMs + ANSWER_GRACE_MS;
   return signal === undefined

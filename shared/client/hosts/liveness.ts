@@ -11,8 +11,13 @@
  */
 import type { TimerHandle } from "../../env/env.js";
 import type { ClientEnv } from "../../env/plain-env.js";
-import { type HostLivenessState, NEVER } from "./fate.js";
-import { HEALTHY_RESPONSE_MS, HOST_CONNECT_TIMEOUT_MS, HOST_SILENCE_TIMEOUT_MS, OPEN_CALL_POLL_MS } from "./timing.js";
+import { type HostLivenessState, NEVER_TIMESTAMP_MS } from "./fate.js";
+import {
+  HEALTHY_RESPONSE_MAX_MS,
+  HOST_CONNECT_TIMEOUT_MS,
+  HOST_SILENCE_TIMEOUT_MS,
+  OPEN_CALL_POLL_MS,
+} from "./timing.js";
 
 const TICK_MS = 250;
 /** A host is pinged after this many ticks without a message. */
@@ -47,7 +52,7 @@ export class HostLivenessMonitor {
   readonly #checks = new Set<() => void>();
   #timer: TimerHandle | undefined;
   #quietTicks = 0;
-  #trafficMs = NEVER;
+  #trafficMs = NEVER_TIMESTAMP_MS;
   #isSilent = false;
   /**
    * Counts the signs of life from the host. If the count changes while a probe is in flight, the probe's result is
@@ -56,11 +61,11 @@ export class HostLivenessMonitor {
   #heard = 0;
   #isBlocked = false;
   #tickedMs = 0;
-  #blockedFromMs = NEVER;
-  #blockedToMs = NEVER;
-  #pausedMs = NEVER;
+  #blockedFromMs = NEVER_TIMESTAMP_MS;
+  #blockedToMs = NEVER_TIMESTAMP_MS;
+  #pausedMs = NEVER_TIMESTAMP_MS;
   #isPinging = false;
-  #pingedMs = NEVER;
+  #pingedMs = NEVER_TIMESTAMP_MS;
 
   constructor(env: ClientEnv, { ping, hadTraffic, onSilent, acceptsConnection }: Probes) {
     this.#env = env;
@@ -158,7 +163,7 @@ export class HostLivenessMonitor {
   }
 
   #isTickLate(nowMs: number): boolean {
-    return this.#timer !== undefined && nowMs - this.#tickedMs > HEALTHY_RESPONSE_MS;
+    return this.#timer !== undefined && nowMs - this.#tickedMs > HEALTHY_RESPONSE_MAX_MS;
   }
 
   #tick(): void {

@@ -10,9 +10,9 @@ import { LIMITS } from "../../limits.js";
 import { CallPacker, canShareCallBlock } from "../../objects/call-block.js";
 import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import type { ReplicaId, ShardId, Term } from "../../types/ids.js";
-import { callPayloadBytes, callWindowSlots, type OutgoingAnswer, type OutgoingCall } from "../../wire/index.js";
+import { callPayloadBytes, type OutgoingAnswer, type OutgoingCall, openCallSlotsOf } from "../../wire/index.js";
 import type { QueuedCall } from "./call-lane.js";
-import { type AttemptState, NEVER } from "./fate.js";
+import { type AttemptState, NEVER_TIMESTAMP_MS } from "./fate.js";
 import { BATCH_DELAY_MAX_MS } from "./gathering.js";
 
 /**
@@ -33,7 +33,7 @@ const BLOCK_SHARE = 0.02;
 export type StreamCallRequest = Omit<OutgoingCall, "id">;
 
 /** The timeouts and the abort signal of one call to one host. */
-export interface CallLimit {
+export interface CallTimeLimits {
   readonly timeoutMs: number;
   /** The timeout that is sent to the host, if it is shorter than the client's `timeoutMs`. */
   readonly hostMs?: number;
@@ -71,7 +71,7 @@ export interface RepeatableCall extends Pick<AttemptState, "endMs" | "holdUntilM
  * interface saves the allocation of a promise.
  */
 export interface Settler<T> {
-  /** The repeatable call to which the attempt belongs; see `CallLimit.parent`. */
+  /** The repeatable call to which the attempt belongs; see `CallTimeLimits.parent`. */
   readonly parent?: RepeatableCall;
   resolve(value: T): void;
   reject(error: unknown): void;
@@ -92,7 +92,7 @@ export interface KnownLeader {
 }
 
 /** The answer of an object, with the shard's leader if the host knows one. */
-export interface ObjectReply extends ObjectAnswer {
+export interface ObjectAnswerWithLeader extends ObjectAnswer {
   readonly leader?: KnownLeader;
 }
 
@@ -113,8 +113,8 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
   askedMs = Number.NaN;
   startedMs = Number.NaN;
   /**
-   * When the call was written to the stream. A call in a batch does not set this field, and uses `CallBlock.sentMs`
-   * instead.
+   * When the call was written to the stream. A call in a batch does not set this field, and uses
+   * `ObjectCallBatch.sentMs` instead.
    */
   sentMs = 0;
   timeoutMs = 0;
@@ -123,10 +123,10 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
   /** `attemptMs` plus a grace period for the host's answer to arrive. */
   readonly #withGraceMs: number;
   /** The latest time at which the call is known to have been advancing in the host's queue. */
-  progressMs = NEVER;
+  progressMs = NEVER_TIMESTAMP_MS;
   readonly parent: RepeatableCall | undefined;
   /** How the call is sent and its answer is converted. Undefined for a call in a block. */
-  transport: SingleCallHandlers | undefined;
+  transport: UnbatchedCallHandlers | undefined;
   /** Removes the listener from the caller's signal. */
   release: (() => void) | undefined;
   isSent = false;
@@ -144,7 +144,7 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
   /** Data of a large answer that arrives in parts. */
   parts: Uint8Array[] | undefined;
 
-  constructor(shardId: ShardId, content: Content, settler: Settler<Result>, limit: CallLimit) {
+  constructor(shardId: ShardId, content: Content, settler: Settler<Result>, limit: CallTimeLimits) {
     this.shardId = shardId;
     this.content = content;
     this.settler = settler;
@@ -243,8 +243,8 @@ function wireTimeoutOf(endMs: number, nowMs: number): number {
   return Math.max(1, Math.round(endMs - nowMs));
 }
 
-/** How a `SingleCall` converts its answer, and how it is sent if it is too large for the call stream. */
-export interface SingleCallHandlers<T = unknown> {
+/** How an `UnbatchedCall` converts its answer, and how it is sent if it is too large for the call stream. */
+export interface UnbatchedCallHandlers<T = unknown> {
   readonly convert: (answer: OutgoingAnswer) => T;
   /**
    * Set for a call that is too large for the stream. Such a call waits in the same queue as the others, and is then
@@ -253,28 +253,28 @@ export interface SingleCallHandlers<T = unknown> {
   readonly sendSeparately?: ((timeoutMs: number, limitMs: number) => Promise<OutgoingAnswer>) | undefined;
 }
 
-/** A call that is sent as its own request, and not in a `CallBlock`. */
-export type SingleCall = OpenCall<StreamCallRequest, unknown>;
-/** An object call that is sent in a `CallBlock`, a batch of calls to the same shard. */
-export type BatchedObjectCall = OpenCall<ObjectCall, ObjectReply>;
+/** A call that is sent as its own request, and not in an `ObjectCallBatch`. */
+export type UnbatchedCall = OpenCall<StreamCallRequest, unknown>;
+/** An object call that is sent in an `ObjectCallBatch`, a batch of calls to the same shard. */
+export type BatchedObjectCall = OpenCall<ObjectCall, ObjectAnswerWithLeader>;
 
-export function createSingleCall(
+export function createUnbatchedCall(
   shardId: ShardId,
   question: StreamCallRequest,
   settler: Settler<unknown>,
-  limit: CallLimit,
-): SingleCall {
+  limit: CallTimeLimits,
+): UnbatchedCall {
   const call = new OpenCall(shardId, question, settler, limit);
   call.attemptMs = innerRequestOf(question).timeoutMs ?? limit.timeoutMs;
   call.isForwarded = Boolean(question.forward);
   call.key = question.objectCall?.key ?? undefined;
   call.bytes = callPayloadBytes(question);
-  call.weight = callWindowSlots(question);
+  call.weight = openCallSlotsOf(question);
   return call;
 }
 
-/** True if the call is sent in a `CallBlock`, a batch of object calls to one shard. */
-export function isBatchedObjectCall(call: SingleCall | BatchedObjectCall): call is BatchedObjectCall {
+/** True if the call is sent in an `ObjectCallBatch`, a batch of object calls to one shard. */
+export function isBatchedObjectCall(call: UnbatchedCall | BatchedObjectCall): call is BatchedObjectCall {
   return "key" in call.content;
 }
 
@@ -285,7 +285,7 @@ export function innerRequestOf(question: StreamCallRequest): { timeoutMs?: numbe
 }
 
 /** Returns the request message of a call that is sent individually, with its id and its remaining timeout. */
-export function singleCallToWire(call: SingleCall, id: number, nowMs: number): OutgoingCall {
+export function unbatchedCallToWire(call: UnbatchedCall, id: number, nowMs: number): OutgoingCall {
   call.sentMs = nowMs;
   innerRequestOf(call.content).timeoutMs = call.leftMs(nowMs);
   // Mutate the request instead of copying it. In Node 20 each `{ ...question, id }` gets a hidden class of its own,
@@ -299,7 +299,7 @@ export function singleCallToWire(call: SingleCall, id: number, nowMs: number): O
  * A batch of object calls for one shard, which share one request id on the call stream. The format is in
  * shared/objects/call-block.ts.
  */
-export class CallBlock {
+export class ObjectCallBatch {
   readonly shardId: ShardId;
   /** The calls, indexed by their position in the block. An answered call is replaced by undefined. */
   readonly calls: (BatchedObjectCall | undefined)[] = [];
@@ -376,7 +376,10 @@ export class CallBlock {
 }
 
 /** Builds the request for an object call that is sent individually, and not in a block. */
-export function objectCallToWire(call: ObjectCall, limit: CallLimit): NonNullable<StreamCallRequest["objectCall"]> {
+export function objectCallToWire(
+  call: ObjectCall,
+  limit: CallTimeLimits,
+): NonNullable<StreamCallRequest["objectCall"]> {
   const { shardId, type, key, name, args, id: callId = null, caller = null, needsSchema = null } = call;
   const isFromServer = call.isFromServer ?? null;
   const timeoutMs = limit.hostMs ?? limit.timeoutMs;
@@ -389,19 +392,19 @@ export function knownLeaderFromWire({ leaderReplicaId, leaderTerm }: LeaderOnWir
   return leaderReplicaId ? { replicaId: leaderReplicaId, term: leaderTerm ?? 0 } : undefined;
 }
 
-export function createObjectReply(
+export function createObjectAnswerWithLeader(
   value: Uint8Array,
   refusal: string,
   index: number,
   leader: KnownLeader | undefined,
-): ObjectReply {
+): ObjectAnswerWithLeader {
   const reply = leader === undefined ? { value, index } : { value, index, leader };
   return refusal === "" ? reply : { refusal, ...reply };
 }
 
 /** Decodes the reply to an object call that was answered individually, and not in a block. */
-export function objectReplyFromWire({ objectCall: reply }: OutgoingAnswer): ObjectReply {
-  return createObjectReply(
+export function objectAnswerWithLeaderFromWire({ objectCall: reply }: OutgoingAnswer): ObjectAnswerWithLeader {
+  return createObjectAnswerWithLeader(
     copyToNewBuffer(reply?.value),
     reply?.refusal ?? "",
     reply?.index ?? 0,

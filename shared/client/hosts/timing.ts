@@ -11,7 +11,7 @@ export const OPEN_CALL_POLL_MS = 50;
  */
 export const ANSWER_GRACE_MS = 250;
 /** A healthy process responds within this time, even when it is busy. */
-export const HEALTHY_RESPONSE_MS = 1_000;
+export const HEALTHY_RESPONSE_MAX_MS = 1_000;
 /**
  * A host counts as silent if it sends nothing for this long while an answer is expected. For an object call or a
  * proposal in a session, this is also how long one attempt may make no progress. If there are other hosts, this

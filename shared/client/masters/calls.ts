@@ -9,7 +9,7 @@ import type { Client } from "@grpc/grpc-js";
 import { type Access, GrpcClient } from "../../access/index.js";
 import { sleep } from "../../env/plain-env.js";
 import { isOpError, OpError } from "../../errors.js";
-import { callStream, callUnary, connectOrGetError, type Method } from "../../wire/index.js";
+import { callServerStreaming, callUnary, connectOrGetError, type Method } from "../../wire/index.js";
 
 const PAUSE_MS = 200;
 /** The time limit for connecting to a master. The last master in the list gets `LAST_CONNECT_MS` instead. */
@@ -54,7 +54,7 @@ export class MasterCallSender {
     timeoutMs: number,
   ): AsyncGenerator<ReplyGot> {
     const { replies, first } = await this.#atAnyMaster({ timeoutMs }, async (client) => {
-      const begun = callStream(client, method, request);
+      const begun = callServerStreaming(client, method, request);
       return { replies: begun, first: await begun.next() };
     });
     try {

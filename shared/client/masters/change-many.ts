@@ -6,7 +6,7 @@
 import type { drumline } from "#gen/drumline.js";
 import { OpError } from "../../errors.js";
 import { MASTER_SERVICE } from "../../wire/index.js";
-import type { MastersCaller } from "./names.js";
+import type { CallMastersFunction } from "./names.js";
 import { type ManagedShard, shardFromWire } from "./views.js";
 
 /** Selects shards. A shard must match all fields that are given. */
@@ -33,8 +33,8 @@ const CONCURRENCY = 8;
  * Applies `request` to every selected shard. The fields `shardId` and `revision` of the request are ignored. Throws
  * DL_ERR_SHARD_NOT_FOUND if no shard matches.
  */
-export async function changeShards(
-  ask: MastersCaller,
+export async function updateSelectedShards(
+  ask: CallMastersFunction,
   selection: ShardSelection,
   request: drumline.v1.UpdateShardRequest.$Properties,
 ): Promise<readonly ChangedShard[]> {
@@ -61,7 +61,7 @@ export async function changeShards(
 }
 
 async function selectedShards(
-  ask: MastersCaller,
+  ask: CallMastersFunction,
   { named, app, place }: ShardSelection,
 ): Promise<readonly ManagedShard[]> {
   const pattern = named === undefined ? undefined : patternOf(named);
@@ -84,7 +84,7 @@ function patternOf(text: string): RegExp {
   return new RegExp(`^${parts.join(".*")}$`);
 }
 
-async function changeOne(ask: MastersCaller, request: drumline.v1.UpdateShardRequest.$Properties, name: string) {
+async function changeOne(ask: CallMastersFunction, request: drumline.v1.UpdateShardRequest.$Properties, name: string) {
   const { plan, against } = await ask(MASTER_SERVICE.updateShard, request);
   return { shardId: request.shardId ?? 0, name, plan, against };
 }

@@ -6,7 +6,7 @@ import type { ShardId } from "../../types/ids.js";
 import { MASTER_SERVICE } from "../../wire/index.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import { auditAndDryRunFields, type MasterLink } from "./master-link.js";
-import { MASTER_OPTION_NAMES } from "./master-options.js";
+import { MASTER_CLIENT_OPTION_NAMES } from "./master-options.js";
 import type { Backup, BackupOptions, OrderOptions } from "./master-types.js";
 
 /** A backup that the leading master has begun. The fields of `Backup` are empty while it runs. */
@@ -91,7 +91,7 @@ export class BackupCalls {
 
   /** Begins a backup, which continues without the caller. With `to: ""` it goes to the masters' `backupDir`. */
   async begin(options: BackupOptions): Promise<BackupProgress> {
-    const ask = this.#link.change(options, MASTER_OPTION_NAMES.backup);
+    const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.backup);
     const request = { directory: options.to, keep: options.keep ?? 0, mastersOnly: options.mastersOnly === true };
     return progressOf(await ask(MASTER_SERVICE.runBackup, { ...request, detach: true }));
   }
@@ -109,7 +109,7 @@ export class BackupCalls {
     id: string,
     options?: ClientCallOptions & { readonly onProgress?: (progress: BackupProgress) => unknown },
   ): Promise<BackupProgress> {
-    this.#link.check.names(options, { ...MASTER_OPTION_NAMES.call, onProgress: true });
+    this.#link.check.names(options, { ...MASTER_CLIENT_OPTION_NAMES.call, onProgress: true });
     const { timeoutMs = Number.POSITIVE_INFINITY, signal, onProgress } = options ?? {};
     const limit = signal && { signal };
     return await this.#link.until<BackupProgress>({ timeoutMs, ...limit, failFast: true }, async () => {
@@ -161,7 +161,7 @@ export class BackupCalls {
   }
 
   async #resume(name: string, promoteAs: string, options: OrderOptions | undefined): Promise<readonly string[]> {
-    const ask = this.#link.change(options, MASTER_OPTION_NAMES.admin);
+    const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.admin);
     return (await ask(MASTER_SERVICE.resumeCopy, { name, promoteAs, ...auditAndDryRunFields(options) })).plan;
   }
 

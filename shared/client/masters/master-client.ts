@@ -13,8 +13,8 @@ import type { ShardId } from "../../types/ids.js";
 import { MASTER_SERVICE } from "../../wire/index.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import {
+  type CallMastersFunction,
   type ChangedShard,
-  changeShards,
   eventFromWire,
   keyspaceFromWire,
   lookUpHostIds,
@@ -24,11 +24,11 @@ import {
   MasterCallSender,
   type MasterEvent,
   type MasterOperation,
-  type MastersCaller,
-  membersToWire,
+  membersAndPlacementToWire,
   operationFromWire,
   type ShardSelection,
   shardFromWire,
+  updateSelectedShards,
 } from "./index.js";
 import { BackupCalls } from "./master-backups.js";
 import { DetailedMasterCalls } from "./master-detailed.js";
@@ -43,11 +43,11 @@ import {
   resolveShardRefs,
 } from "./master-link.js";
 import {
-  checkChangeOptions,
+  checkMutatingRequestOptions,
   checkOptionalCount,
-  checkQueryOptions,
   checkShardSelection,
-  MASTER_OPTION_NAMES,
+  MASTER_CLIENT_OPTION_NAMES,
+  warnAboutIgnoredOptions,
 } from "./master-options.js";
 import type {
   AuditOptions,
@@ -148,7 +148,7 @@ export class MasterClient {
   async plan(
     options?: ClientCallOptions & { readonly shard?: ShardRef; readonly dryRun?: boolean },
   ): Promise<MastersPlan> {
-    const ask = this.#link.ask(options, MASTER_OPTION_NAMES.plan);
+    const ask = this.#link.ask(options, MASTER_CLIENT_OPTION_NAMES.plan);
     const shardId = options?.shard === undefined ? 0 : await resolveShardRef(ask, options.shard);
     const reply = await ask(MASTER_SERVICE.getPlan, { dryRun: options?.dryRun === true, shardId });
     return {
@@ -167,7 +167,7 @@ export class MasterClient {
 
   /** Creates `count` shards with the same options. If there are several, their names end in -1, -2, and so on. */
   async createShards(count: number, options: CreateShardOptions): Promise<readonly ShardId[]> {
-    checkChangeOptions(this.#link.check, options, MASTER_OPTION_NAMES.createShard);
+    checkMutatingRequestOptions(this.#link.check, options, MASTER_CLIENT_OPTION_NAMES.createShard);
     return (await this.detailed.createShards(count, options)).shardIds;
   }
 
@@ -176,7 +176,7 @@ export class MasterClient {
     shardId: ShardId,
     options?: OrderOptions & { readonly name?: string },
   ): Promise<{ readonly adopted: boolean; readonly plan: readonly string[] }> {
-    const ask = this.#link.change(options, MASTER_OPTION_NAMES.adoptShard);
+    const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.adoptShard);
     checkOptionalCount("shardId", shardId, 0);
     const request = { shardId, name: options?.name ?? "", ...auditAndDryRunFields(options) };
     return pick(await ask(MASTER_SERVICE.adoptShard, request), "adopted", "plan");
@@ -192,9 +192,13 @@ export class MasterClient {
    * defaults keep their values.
    */
   async setShardDefaults(defaults: Partial<ShardDefaults>, options?: SettingOptions): Promise<ShardDefaults> {
-    checkChangeOptions(this.#link.check, defaults, MASTER_OPTION_NAMES.members);
-    const request = { ...membersToWire(defaults), reset: options?.reset === true, ...auditAndDryRunFields(options) };
-    const reply = await this.#link.change(options, MASTER_OPTION_NAMES.setting)(
+    checkMutatingRequestOptions(this.#link.check, defaults, MASTER_CLIENT_OPTION_NAMES.members);
+    const request = {
+      ...membersAndPlacementToWire(defaults),
+      reset: options?.reset === true,
+      ...auditAndDryRunFields(options),
+    };
+    const reply = await this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.setting)(
       MASTER_SERVICE.setShardDefaults,
       request,
     );
@@ -266,7 +270,7 @@ export class MasterClient {
    * then carry out step by step.
    */
   async changeShard(shard: ShardRef, options: ChangeShardOptions): Promise<readonly string[]> {
-    const ask = this.#link.change(options, MASTER_OPTION_NAMES.changeShard);
+    const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.changeShard);
     const request = {
       ...changeOf(options),
       shardId: await resolveShardRef(ask, shard),
@@ -283,8 +287,8 @@ export class MasterClient {
     checkShardSelection(this.#link.check, selection);
     if ("revision" in options && options.revision !== undefined)
       throw invalidArgument("revision belongs to a single shard: leave it out, or use changeShard");
-    const changed = await changeShards(
-      this.#link.change(options, MASTER_OPTION_NAMES.changeShard),
+    const changed = await updateSelectedShards(
+      this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.changeShard),
       selection,
       changeOf(options),
     );
@@ -311,7 +315,7 @@ export class MasterClient {
   /** Stops the masters from starting or continuing operations of a shard, for `forMs` milliseconds. */
   async holdShard(shard: ShardRef, options: AuditOptions & { readonly forMs: number }): Promise<ShardHold> {
     if (!(options.forMs > 0)) throw invalidArgument(`forMs is ${options.forMs}, expected a number above 0`);
-    return await this.#hold(this.#link.change(options, MASTER_OPTION_NAMES.holdShard), shard, {
+    return await this.#hold(this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.holdShard), shard, {
       durationMs: options.forMs,
       ...auditRequestFields(options),
     });
@@ -319,7 +323,7 @@ export class MasterClient {
 
   /** Ends the hold of a shard. */
   async releaseShard(shard: ShardRef, options?: AuditOptions): Promise<ShardHold> {
-    return await this.#hold(this.#link.change(options, MASTER_OPTION_NAMES.audit), shard, {
+    return await this.#hold(this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.audit), shard, {
       durationMs: 0,
       ...auditRequestFields(options),
     });
@@ -331,7 +335,7 @@ export class MasterClient {
    * seconds without progress. The masters continue the scrub after either timeout.
    */
   async scrub(options?: ScrubOptions): Promise<ScrubResult> {
-    checkChangeOptions(this.#link.check, options, MASTER_OPTION_NAMES.scrub);
+    checkMutatingRequestOptions(this.#link.check, options, MASTER_CLIENT_OPTION_NAMES.scrub);
     const ask = this.#link.ask(pollCallOptions(options));
     const shardIds = await resolveShardRefs(ask, options?.shards, "compare all");
     const { startedAtMs } = await ask(MASTER_SERVICE.scrub, { shardIds, ...auditRequestFields(options) });
@@ -357,7 +361,7 @@ export class MasterClient {
    * Releases the replicas that `scrub` has quarantined in a shard, so that they can run again. Resolves to their ids.
    */
   async releaseQuarantine(shard: ShardRef, options?: AuditOptions): Promise<readonly number[]> {
-    const ask = this.#link.change(options, MASTER_OPTION_NAMES.audit);
+    const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.audit);
     const request = { shardId: await resolveShardRef(ask, shard), ...auditRequestFields(options) };
     return (await ask(MASTER_SERVICE.releaseQuarantine, request)).replicaIds;
   }
@@ -367,7 +371,7 @@ export class MasterClient {
    * with `dryRun` first, read the plan, and then pass its `planHash`. `waitForOperation` waits for each shard.
    */
   async recoverShards(options: RecoverShardsOptions): Promise<RecoveryPlan> {
-    const ask = this.#link.change(options, MASTER_OPTION_NAMES.recover);
+    const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.recover);
     const ids = await resolveShardRefs(
       ask,
       options.shards?.map(({ shard }) => shard),
@@ -420,7 +424,7 @@ export class MasterClient {
    * nothing. A call with the same name and other options rejects with DL_ERR_KEYSPACE_EXISTS.
    */
   async createKeyspace(name: string, options: CreateKeyspaceOptions): Promise<ManagedKeyspace> {
-    checkChangeOptions(this.#link.check, options, MASTER_OPTION_NAMES.createKeyspace);
+    checkMutatingRequestOptions(this.#link.check, options, MASTER_CLIENT_OPTION_NAMES.createKeyspace);
     return (await this.detailed.createKeyspace(name, options)).keyspace;
   }
 
@@ -456,7 +460,7 @@ export class MasterClient {
    * level 3, or below level 4 if `shards` is given.
    */
   async changeKeyspace(name: string, options: ChangeKeyspaceOptions): Promise<readonly string[]> {
-    const ask = this.#link.change(options, MASTER_OPTION_NAMES.changeKeyspace);
+    const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.changeKeyspace);
     const { name: _ofShard, ...change }: ChangeShardOptions = options;
     const { shards, allowPause } = options;
     if (shards !== "auto") checkOptionalCount("shards", shards, 1);
@@ -472,7 +476,7 @@ export class MasterClient {
    * if the pause would be long, and with DL_ERR_REJECTED or DL_ERR_OPERATION_OPEN if the shard cannot be split now.
    */
   async splitShard(shard: ShardRef, options?: SplitShardOptions): Promise<ShardSplit> {
-    const ask = this.#link.change(options, MASTER_OPTION_NAMES.splitShard);
+    const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.splitShard);
     const shardId = await resolveShardRef(ask, shard);
     const request = { shardId, allowPause: options?.allowPause === true, ...auditAndDryRunFields(options) };
     return {
@@ -487,7 +491,7 @@ export class MasterClient {
    * after the timeout.
    */
   async waitForSplits(name: string, options?: WaitOptions<ManagedKeyspace>): Promise<ManagedKeyspace> {
-    checkQueryOptions(this.#link.check, options, MASTER_OPTION_NAMES.wait);
+    warnAboutIgnoredOptions(this.#link.check, options, MASTER_CLIENT_OPTION_NAMES.wait);
     return await this.#link.until(options, async () => {
       const found = await this.keyspace(name, pollCallOptions(options));
       await options?.onProgress?.(found);
@@ -526,7 +530,7 @@ export class MasterClient {
 
   /** Resolves when these hosts have no members of any shard. Rejects with DL_ERR_ABORTED if the drain is canceled. */
   async waitForDrain(hosts: readonly string[], options?: WaitOptions<DrainProgress>): Promise<void> {
-    checkQueryOptions(this.#link.check, options, MASTER_OPTION_NAMES.wait);
+    warnAboutIgnoredOptions(this.#link.check, options, MASTER_CLIENT_OPTION_NAMES.wait);
     const hostIds = await this.hostIds(hosts, pollCallOptions(options));
     await this.#link.until(options, async () => {
       const ours = (await this.hosts(pollCallOptions(options))).filter(({ hostId }) => hostIds.includes(hostId));
@@ -567,7 +571,7 @@ export class MasterClient {
    * the declaration.
    */
   async acknowledgeLoss(hosts: readonly string[], options?: AuditOptions & { readonly undo?: boolean }): Promise<void> {
-    const ask = this.#link.change(options, MASTER_OPTION_NAMES.acknowledge);
+    const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.acknowledge);
     const request = {
       hostIds: await lookUpHostIds(ask, hosts),
       undo: options?.undo === true,
@@ -599,7 +603,7 @@ export class MasterClient {
       lineage: options.lineage ?? 0,
       ...auditAndDryRunFields(options),
     };
-    const reply = await this.#link.change(options, MASTER_OPTION_NAMES.confirm)(
+    const reply = await this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.confirm)(
       MASTER_SERVICE.confirmRecovery,
       request,
     );
@@ -608,7 +612,7 @@ export class MasterClient {
 
   /** Stops the masters from starting or continuing operations. They still restart replicas in place. */
   async pauseScheduler(options?: AuditOptions): Promise<void> {
-    await this.#link.change(options, MASTER_OPTION_NAMES.audit)(MASTER_SERVICE.setScheduler, {
+    await this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.audit)(MASTER_SERVICE.setScheduler, {
       paused: true,
       ...auditRequestFields(options),
     });
@@ -616,7 +620,7 @@ export class MasterClient {
 
   /** Ends the pause of the scheduler. */
   async resumeScheduler(options?: AuditOptions): Promise<void> {
-    await this.#link.change(options, MASTER_OPTION_NAMES.audit)(MASTER_SERVICE.setScheduler, {
+    await this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.audit)(MASTER_SERVICE.setScheduler, {
       paused: false,
       ...auditRequestFields(options),
     });
@@ -633,8 +637,8 @@ export class MasterClient {
    * limits.
    */
   async setLimits(limits: Partial<WorkLimits>, options?: SettingOptions): Promise<WorkLimits> {
-    const ask = this.#link.change(options, MASTER_OPTION_NAMES.setting);
-    checkChangeOptions(this.#link.check, limits, MASTER_OPTION_NAMES.limits);
+    const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.setting);
+    checkMutatingRequestOptions(this.#link.check, limits, MASTER_CLIENT_OPTION_NAMES.limits);
     let request = { limits, reset: options?.reset === true, ...auditAndDryRunFields(options) };
     if (limits.snapshotBytesPerSecond === 0 && !request.reset) {
       // In the protocol, 0 means "unchanged". So the only way to remove the rate limit is to reset all limits, and to
@@ -649,7 +653,7 @@ export class MasterClient {
   async operations(
     options?: ClientCallOptions & { readonly shard?: ShardRef; readonly finished?: boolean },
   ): Promise<readonly MasterOperation[]> {
-    const ask = this.#link.ask(options, MASTER_OPTION_NAMES.operations);
+    const ask = this.#link.ask(options, MASTER_CLIENT_OPTION_NAMES.operations);
     const shardId = options?.shard === undefined ? 0 : await resolveShardRef(ask, options.shard);
     const request = { includeFinished: options?.finished === true, shardId };
     return (await ask(MASTER_SERVICE.listOperations, request)).operations.map(operationFromWire);
@@ -660,7 +664,7 @@ export class MasterClient {
    * if the masters do not list the operation.
    */
   async waitForOperation(operationId: number, options?: WaitOptions<MasterOperation>): Promise<MasterOperation> {
-    checkQueryOptions(this.#link.check, options, MASTER_OPTION_NAMES.wait);
+    warnAboutIgnoredOptions(this.#link.check, options, MASTER_CLIENT_OPTION_NAMES.wait);
     return await this.#link.until(options, async () => {
       const all = await this.operations({ ...pollCallOptions(options), finished: true });
       const found = all.find((operation) => operation.operationId === operationId);
@@ -678,7 +682,7 @@ export class MasterClient {
     operationId: number,
     options?: AuditOptions & { readonly holdMs?: number },
   ): Promise<{ readonly canceled: boolean; readonly reason: string }> {
-    const ask = this.#link.change(options, MASTER_OPTION_NAMES.cancel);
+    const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.cancel);
     checkOptionalCount("operationId", operationId, 0);
     const request = { operationId, holdMs: options?.holdMs ?? DEFAULT_HOLD_MS, ...auditRequestFields(options) };
     return pick(await ask(MASTER_SERVICE.cancelOperation, request), "canceled", "reason");
@@ -687,9 +691,9 @@ export class MasterClient {
   /** Returns the events of the masters, oldest first. `after` is the id of the last event that the caller has seen. */
   async events(options?: ClientCallOptions & { readonly after?: number }): Promise<readonly MasterEvent[]> {
     const request = { after: options?.after ?? 0, limit: 0 };
-    return (await this.#link.ask(options, MASTER_OPTION_NAMES.events)(MASTER_SERVICE.listEvents, request)).events.map(
-      eventFromWire,
-    );
+    return (
+      await this.#link.ask(options, MASTER_CLIENT_OPTION_NAMES.events)(MASTER_SERVICE.listEvents, request)
+    ).events.map(eventFromWire);
   }
 
   /** Closes the connections. Open calls end with outcome `unknown`. */
@@ -697,7 +701,7 @@ export class MasterClient {
     this.#link.calls.close();
   }
 
-  async #hold(ask: MastersCaller, shard: ShardRef, hold: { readonly durationMs: number }): Promise<ShardHold> {
+  async #hold(ask: CallMastersFunction, shard: ShardRef, hold: { readonly durationMs: number }): Promise<ShardHold> {
     const shardId = await resolveShardRef(ask, shard);
     const { holdUntilMs } = await ask(MASTER_SERVICE.holdShard, { shardId, ...hold });
     return { shardId, holdUntilMs };
@@ -705,7 +709,10 @@ export class MasterClient {
 
   async #changeMasters(action: string, raftAddress: string, options: OrderOptions | undefined): Promise<MasterChange> {
     const request = { action, raftAddress, ...auditAndDryRunFields(options) };
-    const reply = await this.#link.change(options, MASTER_OPTION_NAMES.admin)(MASTER_SERVICE.changeMasters, request);
+    const reply = await this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.admin)(
+      MASTER_SERVICE.changeMasters,
+      request,
+    );
     return pick(reply, "replicaId", "changed", "plan");
   }
 
@@ -716,7 +723,7 @@ export class MasterClient {
   ): Promise<readonly string[]> {
     const ask = this.#link.change(
       options,
-      change.durationMs === undefined ? MASTER_OPTION_NAMES.hosts : MASTER_OPTION_NAMES.maintenance,
+      change.durationMs === undefined ? MASTER_CLIENT_OPTION_NAMES.hosts : MASTER_CLIENT_OPTION_NAMES.maintenance,
     );
     const hostIds = await lookUpHostIds(ask, hosts);
     const request = { hostIds, ...change, force: options?.force === true, ...auditAndDryRunFields(options) };

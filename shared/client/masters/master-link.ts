@@ -5,8 +5,8 @@ import { OpError } from "../../errors.js";
 import { invalidArgument } from "../../input/arguments.js";
 import type { ShardId } from "../../types/ids.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
-import { localUserAtHostname, lookUpShardId, type MasterCallSender, type MastersCaller } from "./index.js";
-import { checkChangeOptions, checkQueryOptions, MASTER_OPTION_NAMES } from "./master-options.js";
+import { type CallMastersFunction, localUserAtHostname, lookUpShardId, type MasterCallSender } from "./index.js";
+import { checkMutatingRequestOptions, MASTER_CLIENT_OPTION_NAMES, warnAboutIgnoredOptions } from "./master-options.js";
 import type { AuditOptions, OrderOptions, ShardRef, WaitOptions } from "./master-types.js";
 
 const DEFAULT_TIMEOUT_MS = 10_000;
@@ -30,16 +30,16 @@ export class MasterLink {
    * Like `ask`, but for a request that changes something. Checks the options more strictly, and throws
    * DL_ERR_INVALID_ARGUMENT if the request cannot honor an option, such as an unsupported `dryRun`.
    */
-  change(options: ClientCallOptions | undefined, names: Readonly<Record<string, true>>): MastersCaller {
-    checkChangeOptions(this.check, options, names);
+  change(options: ClientCallOptions | undefined, names: Readonly<Record<string, true>>): CallMastersFunction {
+    checkMutatingRequestOptions(this.check, options, names);
     return this.ask(options, names);
   }
 
   ask(
     options: ClientCallOptions | undefined,
-    names: Readonly<Record<string, true>> = MASTER_OPTION_NAMES.call,
-  ): MastersCaller {
-    checkQueryOptions(this.check, options, names);
+    names: Readonly<Record<string, true>> = MASTER_CLIENT_OPTION_NAMES.call,
+  ): CallMastersFunction {
+    warnAboutIgnoredOptions(this.check, options, names);
     const { timeoutMs = this.timeoutMs, signal } = options ?? {};
     return (method, request) => this.calls.call(method, request, { timeoutMs, signal });
   }
@@ -92,7 +92,7 @@ export async function ignoreMastersUnavailable<T>(poll: () => Promise<T>): Promi
 }
 
 /** Returns the id of a shard that is given by id or by name. Only a string is looked up on the masters. */
-export async function resolveShardRef(ask: MastersCaller, shard: ShardRef): Promise<ShardId> {
+export async function resolveShardRef(ask: CallMastersFunction, shard: ShardRef): Promise<ShardId> {
   if (typeof shard === "string") return await lookUpShardId(ask, shard);
   if (Number.isSafeInteger(shard) && shard > 0) return shard;
   throw invalidArgument(`shard is ${shard}, expected an id or a name`);
@@ -103,7 +103,7 @@ export async function resolveShardRef(ask: MastersCaller, shard: ShardRef): Prom
  * then advises to omit the list, and ends with `all`: what the call does without a list, such as "compare all".
  */
 export async function resolveShardRefs(
-  ask: MastersCaller,
+  ask: CallMastersFunction,
   shards: readonly ShardRef[] | undefined,
   all: string,
 ): Promise<ShardId[]> {

@@ -4,7 +4,7 @@
  */
 import { CALL_OPTION_NAMES, type IgnoredOptionWarner } from "../../access/option-check.js";
 import { invalidArgument } from "../../input/arguments.js";
-import { type OptionNames, unknownFields } from "../../input/option-names.js";
+import { findUnknownOptions, type OptionNames } from "../../input/option-names.js";
 import { isSafeUint } from "../../types/ids.js";
 import type { ShardSelection } from "./index.js";
 import type * as Client from "./master-types.js";
@@ -20,7 +20,7 @@ const CREATE = { ...CALL_OPTION_NAMES, ...MEMBERS, app: true } as const;
 const SELECTION: OptionNames<ShardSelection> = { named: true, app: true, place: true };
 
 /** The names of the options that each kind of MasterClient call accepts. */
-export const MASTER_OPTION_NAMES = {
+export const MASTER_CLIENT_OPTION_NAMES = {
   call: CALL_OPTION_NAMES,
   wait: WAIT,
   audit: AUDIT,
@@ -87,7 +87,11 @@ const COUNTS: ReadonlyMap<string, number> = new Map([
 ]);
 
 /** Warns about unknown options, and about boolean options that have a truthy value of another type. */
-export function checkQueryOptions(check: IgnoredOptionWarner, options: object | undefined, names: AnyNames): void {
+export function warnAboutIgnoredOptions(
+  check: IgnoredOptionWarner,
+  options: object | undefined,
+  names: AnyNames,
+): void {
   check.names(options, names);
   for (const [name, value] of Object.entries(options ?? {})) {
     if (names[name] !== true || !SWITCHES.has(name) || !value || value === true) continue;
@@ -96,7 +100,11 @@ export function checkQueryOptions(check: IgnoredOptionWarner, options: object | 
 }
 
 /** Checks the options of a request that changes something. Throws DL_ERR_INVALID_ARGUMENT. */
-export function checkChangeOptions(check: IgnoredOptionWarner, options: object | undefined, names: AnyNames): void {
+export function checkMutatingRequestOptions(
+  check: IgnoredOptionWarner,
+  options: object | undefined,
+  names: AnyNames,
+): void {
   for (const [name, value] of Object.entries(options ?? {})) {
     const isKnown = names[name] === true;
     // A caller that asks for a dry run must never get the real change. So reject a `dryRun` that is written as a
@@ -113,7 +121,7 @@ export function checkChangeOptions(check: IgnoredOptionWarner, options: object |
     if (isKnown && name === "key" && value === "")
       throw invalidArgument("key is empty, expected a string that identifies this call");
   }
-  checkQueryOptions(check, options, names);
+  warnAboutIgnoredOptions(check, options, names);
 }
 
 /**
@@ -135,7 +143,7 @@ export function checkOptionalCount(name: string, value: unknown, least: number):
 export function checkShardSelection(check: IgnoredOptionWarner, selection: ShardSelection): void {
   const given = new Set(Object.entries(selection).flatMap(([name, value]) => (value === undefined ? [] : name)));
   const selectsAll = Object.keys(SELECTION).every((name) => !given.has(name));
-  for (const { name, meant } of unknownFields("", selection, SELECTION)) {
+  for (const { name, meant } of findUnknownOptions("", selection, SELECTION)) {
     if (!selectsAll && (meant === undefined || given.has(meant))) continue;
     throw invalidArgument(`the selection has ${JSON.stringify(name)}, expected ${meant ?? "named, app or place"}`);
   }

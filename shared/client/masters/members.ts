@@ -1,7 +1,7 @@
 /** Encodes the member counts and placement rules in requests that create shards or set the defaults for new shards. */
 
 /** The fields of a request that give the desired members and the placement of a shard. */
-export const MEMBER_FIELDS = ["voters", "nonVotings", "witnesses", "placement"] as const;
+export const MEMBER_AND_PLACEMENT_FIELDS = ["voters", "nonVotings", "witnesses", "placement"] as const;
 
 /** The defaults of new shards until an operator sets others. */
 export const INITIAL_SHARD_DEFAULTS = { voters: 3, nonVotings: 0, witnesses: 0, placement: [] } as const;
@@ -18,14 +18,19 @@ interface GivenMembers {
  * given, and `defaulted` lists the omitted values. Omitted values are sent as `INITIAL_SHARD_DEFAULTS`, because masters
  * of version 0.1 ignore `defaulted`.
  */
-export function membersToWire({ voters, nonVoters: nonVotings, witnesses, place: placement }: GivenMembers) {
+export function membersAndPlacementToWire({
+  voters,
+  nonVoters: nonVotings,
+  witnesses,
+  place: placement,
+}: GivenMembers) {
   const given = { voters, nonVotings, witnesses, placement };
   return {
     voters: voters ?? INITIAL_SHARD_DEFAULTS.voters,
     nonVotings: nonVotings ?? INITIAL_SHARD_DEFAULTS.nonVotings,
     witnesses: witnesses ?? INITIAL_SHARD_DEFAULTS.witnesses,
     placement: [...(placement ?? INITIAL_SHARD_DEFAULTS.placement)],
-    fields: MEMBER_FIELDS.filter((field) => given[field] !== undefined),
-    defaulted: MEMBER_FIELDS.filter((field) => given[field] === undefined),
+    fields: MEMBER_AND_PLACEMENT_FIELDS.filter((field) => given[field] !== undefined),
+    defaulted: MEMBER_AND_PLACEMENT_FIELDS.filter((field) => given[field] === undefined),
   };
 }

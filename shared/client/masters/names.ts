@@ -12,13 +12,13 @@ import { MASTER_SERVICE, type Method } from "../../wire/index.js";
 const HOST_PREFIX_MIN = 4;
 
 /** A function that calls one gRPC method of the masters, and resolves to the reply; see calls.ts. */
-export type MastersCaller = <Sent, Got>(
+export type CallMastersFunction = <Sent, Got>(
   method: Method<Sent, unknown, never, Got, false>,
   request: Sent,
 ) => Promise<Got>;
 
 /** Resolves the id or name of a shard. Throws DL_ERR_INVALID_ARGUMENT or DL_ERR_SHARD_NOT_FOUND. */
-export async function lookUpShardId(ask: MastersCaller, word: string): Promise<number> {
+export async function lookUpShardId(ask: CallMastersFunction, word: string): Promise<number> {
   const name = word.trim();
   if (name === "")
     throw invalidArgument(describeMismatch("shard", word, "an id or a name; drumline shard list shows both"));
@@ -36,7 +36,7 @@ export async function lookUpShardId(ask: MastersCaller, word: string): Promise<n
  * of its id. The forms in which tables print hosts, `3@1b9d6bcd` and `1b9d6bcd…`, are also accepted. Throws
  * DL_ERR_INVALID_ARGUMENT or DL_ERR_HOST_NOT_FOUND.
  */
-export async function lookUpHostIds(ask: MastersCaller, words: readonly string[]): Promise<string[]> {
+export async function lookUpHostIds(ask: CallMastersFunction, words: readonly string[]): Promise<string[]> {
   const { hosts } = await ask(MASTER_SERVICE.listHosts, {});
   return words.map((given) => {
     const word = given.trim().replace(/^\d+@(?=[0-9a-fA-F])|^[{("'<]|[…,;})"'>]+$/g, "");

@@ -10,7 +10,7 @@ import {
   type FailureReport,
   type ObjectInspection,
   type ObjectRecord,
-  type TaskRepairRequest,
+  type RetryDropOrRemoveRequest,
   type TaskSelection,
 } from "../../objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
@@ -20,7 +20,7 @@ import {
   checkChangesOptions,
   type FeedKeyspaceAccess,
   type FeedOptions,
-  type RecordBatch,
+  type FullRecordChangeBatch,
   toChangeLogVersionError,
 } from "./feed.js";
 import {
@@ -29,7 +29,7 @@ import {
   withRetryAfterSplit,
   writeImportPage,
 } from "./import-route.js";
-import { type ClientConnections, findFailures, inspectObject } from "./inspect.js";
+import { type ClientConnections, collectFailureReport, inspectObject } from "./inspect.js";
 import { askEachShard, readShardPages } from "./successors.js";
 import {
   type CallShardOperation,
@@ -38,7 +38,7 @@ import {
   type ImportOptions,
   type ImportTarget,
   importRecords,
-  withRevisions,
+  withRevisionsInExports,
 } from "./transfer.js";
 
 /** The functions with which `Administration` finds the shards of one keyspace, and sends admin operations to them. */
@@ -87,13 +87,13 @@ export class Administration {
     if (key !== undefined) checkObjectKey(key);
     const shardIds = key === undefined ? await this.#parts.shardIds() : [await this.#parts.shardOf(key)];
     const links = { ...this.#parts.links(), successors: this.#parts.successors };
-    return await findFailures(links, this.#operate, shardIds, { type, key, name });
+    return await collectFailureReport(links, this.#operate, shardIds, { type, key, name });
   }
 
   /** Yields all objects, or those of one type. */
   async *export(type?: string, options?: { readonly revisions?: boolean }): AsyncGenerator<ObjectRecord> {
     this.#check.names(options, { revisions: true });
-    const operate = options?.revisions === true ? withRevisions(this.#operate) : this.#operate;
+    const operate = options?.revisions === true ? withRevisionsInExports(this.#operate) : this.#operate;
     yield* exportShards(operate, await this.#parts.shardIds(), type, this.#parts.successors);
   }
 
@@ -143,11 +143,11 @@ export class Administration {
   }
 
   /** @internal */
-  recordChanges(options: FeedOptions = {}): AsyncGenerator<RecordBatch> {
+  recordChanges(options: FeedOptions = {}): AsyncGenerator<FullRecordChangeBatch> {
     return this.#feed(options, true);
   }
 
-  async *#feed(options: FeedOptions, asRecords: boolean, left?: AbortSignal): AsyncGenerator<RecordBatch> {
+  async *#feed(options: FeedOptions, asRecords: boolean, left?: AbortSignal): AsyncGenerator<FullRecordChangeBatch> {
     yield* new ChangeFeedReader(await this.#parts.feed(), options, asRecords).batches(left);
   }
 
@@ -203,7 +203,7 @@ export class Administration {
 
   async #amend(
     selection: TaskSelection,
-    action: TaskRepairRequest["action"],
+    action: RetryDropOrRemoveRequest["action"],
     options: { readonly dryRun?: boolean; readonly waiting?: boolean } = {},
   ): Promise<AmendedCounts> {
     const { type, key, name, ...otherFields } = selection;
@@ -213,7 +213,7 @@ export class Administration {
     if (field !== undefined) throw invalidArgument(`"${field}" is not an option of ${action}`);
     const counts = { tasks: 0, objects: 0 };
     const shardIds = key === undefined ? await this.#parts.shardIds() : [await this.#parts.shardOf(key)];
-    const amend = async (shardId: ShardId, from: TaskRepairRequest["from"]) => {
+    const amend = async (shardId: ShardId, from: RetryDropOrRemoveRequest["from"]) => {
       const page = await this.#operate(shardId, "amend", { type, key, name, action, dryRun, from });
       return { page, next: page.next };
     };

@@ -15,7 +15,7 @@
 import { REAL_CLIENT_ENV } from "../../env/plain-env.js";
 import { isOpError, OpError } from "../../errors.js";
 import { LIMITS } from "../../limits.js";
-import { shardTimeOfRefusal } from "../../objects/deadline.js";
+import { shardTimeMsFromDeadlineError } from "../../objects/deadline.js";
 import type { CallId } from "../../objects/port.js";
 import type { ShardId } from "../../types/ids.js";
 import { type Settler, settleWith } from "../hosts/open-calls.js";
@@ -232,7 +232,7 @@ export class CallIdAllocator {
    * That is the case when the shard has reported its time and the command has certainly not run under `id`.
    */
   learn(shardId: ShardId, id: CallId, error: unknown): boolean {
-    const timeMs = shardTimeOfRefusal(error, id);
+    const timeMs = shardTimeMsFromDeadlineError(error, id);
     if (timeMs === undefined) return false;
     this.noteTime(shardId, timeMs);
     return id.latestMs === PASSED_MS || (isOpError(error) && error.outcome === "rejected");

@@ -6,11 +6,15 @@
 import { Access, type ClientAccess, clientEnvOf, type OwnHost } from "../../access/index.js";
 import { CALL_OPTION_NAMES, IgnoredOptionWarner } from "../../access/option-check.js";
 import { hashKeyToSlot } from "../../codec/slots.js";
-import { createPlainEnv, sleep } from "../../env/plain-env.js";
+import { createPureJsEnv, sleep } from "../../env/plain-env.js";
 import { copyError, isOpError, OpError } from "../../errors.js";
 import { isApiAddress, splitCommaList } from "../../input/host-port.js";
 import type { OptionNames } from "../../input/option-names.js";
-import { CallWarnings, type OnWarning, warnOfUnknownKeysOptions } from "../../objects/call-warnings.js";
+import {
+  CallWarningDeduplicator,
+  type OnWarning,
+  warnOfUnknownOptionsOfKeysMethod,
+} from "../../objects/call-warnings.js";
 import {
   checkObjectKey,
   isObjectDefinition,
@@ -39,20 +43,20 @@ import { ShardRegistry } from "../shards/shard-registry.js";
 import { SlotMap } from "../shards/slot-map.js";
 import { Administration } from "./administration.js";
 import { CallIdAllocator } from "./call-ids.js";
-import { createFindPageReaders, createFollowTransport, withPagePrefetch } from "./data-calls.js";
-import { existsAsCaller, existsByListing, readExistsCallerOption } from "./exists.js";
+import { createFindPageReaders, createFollowTransport, withRowPagePrefetch } from "./data-calls.js";
+import { objectExistsByListingKeys, objectExistsForUser, readExistsCallerOption } from "./exists.js";
 import { createIndexRetrySchedule } from "./find-wait.js";
 import { deriveIdempotentClientIds } from "./idempotency-key.js";
 import type { ClientConnections } from "./inspect.js";
 import type { FeedClient } from "./object-client.js";
 import {
   type ClientFollowOptions,
-  checkHandleOptions,
+  checkObjectOptionsWithCaller,
   type HandleOptions,
   readCallerOption,
 } from "./object-options.js";
 import { InFlightPageWindow } from "./page-window.js";
-import { createBrowserUserRoute, createServerCallerRoute, Route } from "./route.js";
+import { createBrowserUserRoute, createServerRouteForUser, Route } from "./route.js";
 import { askEachShard, readShardPagesWithPrefetch, type SplitSuccessorFinder } from "./successors.js";
 
 const DEFAULT_TIMEOUT_MS = 10_000;
@@ -144,7 +148,7 @@ export class KeyspaceClient extends Administration implements FeedClient {
     watch: this.#watch.bind(this),
   };
   readonly #check = new IgnoredOptionWarner("ObjectClient");
-  readonly #warnings = new CallWarnings();
+  readonly #warnings = new CallWarningDeduplicator();
   /**
    * Holds the caller name by which the hosts know this client. A client without TLS has no name, so the field is `{
    * caller: undefined }` from the start. For other clients, the field itself is undefined until `askCaller` has asked a
@@ -173,7 +177,7 @@ export class KeyspaceClient extends Administration implements FeedClient {
           successors,
           closed: this.#closing.signal,
           shards,
-          now: createPlainEnv().wallClockMs,
+          now: createPureJsEnv().wallClockMs,
           sleep,
         };
       },
@@ -218,9 +222,9 @@ export class KeyspaceClient extends Administration implements FeedClient {
         this.#check.ignores("the third argument of object, which is not an object with options");
       return createObjectHandle(nameOf(type), key, this.#transport);
     }
-    const checked = checkHandleOptions(options);
+    const checked = checkObjectOptionsWithCaller(options);
     const { signal, timeoutMs, caller } = checked;
-    const route = caller === undefined ? this.#route : createServerCallerRoute(caller, this.#shards, this.#timeoutMs);
+    const route = caller === undefined ? this.#route : createServerRouteForUser(caller, this.#shards, this.#timeoutMs);
     return createObjectHandle(nameOf(type), key, {
       keyspace: this.#keyspace,
       call: (message) => this.#callWith(route, message, checked),
@@ -238,14 +242,14 @@ export class KeyspaceClient extends Administration implements FeedClient {
     const caller = readExistsCallerOption(options, this.#check);
     const { timeoutMs = this.#timeoutMs, signal } = options ?? {};
     if (caller !== undefined) {
-      const route = createServerCallerRoute(caller, this.#shards, timeoutMs);
-      return await existsAsCaller(route, await this.#shardOf(key), { type: nameOf(type), key }, signal);
+      const route = createServerRouteForUser(caller, this.#shards, timeoutMs);
+      return await objectExistsForUser(route, await this.#shardOf(key), { type: nameOf(type), key }, signal);
     }
     const limit = { timeoutMs, ...(signal === undefined ? {} : { signal }) };
     for (;;) {
       const shardId = await this.#shardOf(key);
       try {
-        return await existsByListing(key, (range) =>
+        return await objectExistsByListingKeys(key, (range) =>
           this.#shards.listObjects({ shardId, type: nameOf(type), ...range }, limit),
         );
       } catch (error) {
@@ -256,7 +260,7 @@ export class KeyspaceClient extends Administration implements FeedClient {
 
   keys(definition: string | ObjectDefinition, options?: ClientCallOptions): AsyncGenerator<string> {
     if (options !== undefined)
-      warnOfUnknownKeysOptions(options, Object.keys(CALL_OPTION_NAMES), this.#warnings.at(this.keys));
+      warnOfUnknownOptionsOfKeysMethod(options, Object.keys(CALL_OPTION_NAMES), this.#warnings.at(this.keys));
     return this.#keys(definition, options);
   }
 
@@ -328,8 +332,8 @@ export class KeyspaceClient extends Administration implements FeedClient {
     const followed = { type: typeof type === "string" ? type : type.name, key, collection };
     const caller = readCallerOption(options);
     const shardOf = (of: string) => this.#shardOf(of);
-    const route = caller === undefined ? this.#route : createServerCallerRoute(caller, this.#shards, this.#timeoutMs);
-    const transport = withPagePrefetch(createFollowTransport(route, shardOf));
+    const route = caller === undefined ? this.#route : createServerRouteForUser(caller, this.#shards, this.#timeoutMs);
+    const transport = withRowPagePrefetch(createFollowTransport(route, shardOf));
     const rows = followCollection(transport, followed, parseFollowOptions(options, ["caller"]), {
       hasEnded: () => this.#isClosed,
     });

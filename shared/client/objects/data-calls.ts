@@ -8,7 +8,7 @@ import { encodeWatchQuery } from "../../objects/watch-codec.js";
 import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import { RowPagePrefetcher } from "./page-window.js";
-import { askEachShard, NO_SUCCESSORS } from "./successors.js";
+import { askEachShard, NEVER_SPLIT_SUCCESSOR_FINDER } from "./successors.js";
 
 /** Sends calls to the shards of one keyspace and opens watches on them, optionally in the name of a user. */
 export interface KeyspaceCallRoute {
@@ -25,7 +25,7 @@ export interface KeyspaceCallRoute {
 export function createFindPageReaders(
   route: KeyspaceCallRoute,
   shardIds: readonly ShardId[],
-  successors = NO_SUCCESSORS,
+  successors = NEVER_SPLIT_SUCCESSOR_FINDER,
 ): ((request: FindRequest) => Promise<FoundPage>)[] {
   return shardIds.map((first) => {
     let asked = [first];
@@ -65,7 +65,7 @@ export function createFollowTransport(
  * Wraps a transport so that it prefetches pages of rows for one `follow` loop of a client. A gateway does not prefetch,
  * because it would have to keep the pages of all its slow readers in memory.
  */
-export function withPagePrefetch({ page, watch }: FollowTransport): FollowTransport {
+export function withRowPagePrefetch({ page, watch }: FollowTransport): FollowTransport {
   const ahead = new RowPagePrefetcher<FollowedPage>();
   return {
     page(request, signal) {

@@ -26,7 +26,7 @@ export function readExistsCallerOption(options: object | undefined, check: Ignor
 }
 
 /** Asks the shard whether the object exists, in the name of the user `route.caller`. */
-export async function existsAsCaller(
+export async function objectExistsForUser(
   route: KeyspaceCallRoute,
   shardId: ShardId,
   object: ShardOperationSignatures["exists"][0],
@@ -55,7 +55,7 @@ const PAGE_KEYS = 8;
 const HIGHEST = "\uffff";
 
 /** True if the object with this key exists. It finds that out by listing keys, starting just before `key`. */
-export async function existsByListing(key: string, list: List): Promise<boolean> {
+export async function objectExistsByListingKeys(key: string, list: List): Promise<boolean> {
   for (let after = before(key); ; ) {
     const keys = await list({ limit: PAGE_KEYS, ...(after === "" ? {} : { after }) });
     const reached = keys.find((listed) => listed >= key);

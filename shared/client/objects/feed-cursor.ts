@@ -28,7 +28,7 @@ type Types = readonly string[] | undefined;
  * Encodes a cursor: the string that a reader of the change feed stores. The cursor contains the reader's positions and
  * the object types that the reader follows.
  */
-export function encodeCursor(positions: FeedPositions, types: Types = []): string {
+export function encodeFeedCursor(positions: FeedPositions, types: Types = []): string {
   const w = new ValueWriter().u8(VERSION).varint(types.length);
   for (const type of types) w.text(type);
   w.varint(positions.size);
@@ -41,7 +41,7 @@ export function encodeCursor(positions: FeedPositions, types: Types = []): strin
  * if `wanted` includes an object type that the cursor did not follow, because the cursor has skipped that type's
  * changes.
  */
-export function decodeCursor(cursor: unknown, wanted: Types): FeedPositions {
+export function decodeFeedCursor(cursor: unknown, wanted: Types): FeedPositions {
   const { types, positions } = (typeof cursor === "string" && read(Buffer.from(cursor.trim(), "base64url"))) || {};
   if (types === undefined || positions === undefined) {
     throw invalidArgument(

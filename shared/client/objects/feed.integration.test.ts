@@ -11,7 +11,7 @@ import { Shelf, shelfRecord } from "../../../test/kit/shelves.js";
 import { volume } from "../../../test/kit/volume.js";
 import { OpError } from "../../errors.js";
 import { ChangeFeedReader } from "./feed.js";
-import { decodeCursor, encodeCursor } from "./feed-cursor.js";
+import { decodeFeedCursor, encodeFeedCursor } from "./feed-cursor.js";
 
 const Note = defineObject("note", {
   initial: () => ({ text: "" }),
@@ -154,13 +154,13 @@ test("wrong options are refused, and so is every damaged cursor", async () => {
     const at = random.int(bytes.length);
     const damaged =
       run % 2 === 0 ? bytes.subarray(0, at) : bytes.map((b, i) => (i === at ? b + 1 + random.int(255) : b));
-    assert.throws(() => decodeCursor(Buffer.from(damaged).toString("base64url"), undefined), INVALID);
+    assert.throws(() => decodeFeedCursor(Buffer.from(damaged).toString("base64url"), undefined), INVALID);
   }
 });
 
 test("the format of a cursor does not change", () => {
   const position = Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 0, 1, 1, 97, 1, 98, 1, 1, 99, 0);
-  assert.equal(encodeCursor(new Map([[0, position]]), ["a"]), "AQEBYQEAEQECAwQFBgcAAQFhAWIBAWMAm4TSYQ");
+  assert.equal(encodeFeedCursor(new Map([[0, position]]), ["a"]), "AQEBYQEAEQECAwQFBgcAAQFhAWIBAWMAm4TSYQ");
   const listing = { type: "a", key: "b", part: "c", afterKey: undefined };
   const numbers = { logId: 1, shardId: 2, lineage: 3, slots: 4, offset: 5, seen: 11, checksum: 7 };
   assert.deepEqual(decodeFeedPosition(position), { ...numbers, afterKey: undefined, listing });

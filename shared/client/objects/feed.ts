@@ -34,10 +34,10 @@ import {
 import { SHARD_OPERATION_TYPE } from "../../objects/port.js";
 import { decodeValue } from "../../objects/value.js";
 import { encodeWatchQuery } from "../../objects/watch-codec.js";
-import { levelNeededMessage } from "../../types/features.js";
+import { featureLevelNeededMessage } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
 import type { KeyspaceCallRoute } from "./data-calls.js";
-import { decodeCursor, encodeCursor, type FeedPositions } from "./feed-cursor.js";
+import { decodeFeedCursor, encodeFeedCursor, type FeedPositions } from "./feed-cursor.js";
 import { ShardChangeLogReader } from "./shard-feed.js";
 import type { SplitSuccessorFinder } from "./successors.js";
 import { decodeTimerFields } from "./timer-transfer.js";
@@ -85,14 +85,14 @@ export interface FeedOptions {
   readonly types?: readonly string[] | undefined;
   readonly signal?: AbortSignal | undefined;
   /**
-   * An idle feed polls the shards at this interval, and yields an empty batch with a new `mark` (see `RecordBatch`).
-   * Default: never.
+   * An idle feed polls the shards at this interval, and yields an empty batch with a new `mark` (see
+   * `FullRecordChangeBatch`). Default: never.
    */
   readonly idleMs?: number | undefined;
 }
 
 /** A change with all the fields of an exported record. Its alarm and expiry are always the current ones. */
-export type RecordChange =
+export type FullRecordChange =
   | RemovedObject
   | (Omit<ChangedObject, "collections"> &
       Pick<ObjectRecord, "wakeAt" | "wakeVersion" | "wakeSeed" | "expireAt"> & {
@@ -103,7 +103,7 @@ export type RecordChange =
       });
 
 /** A batch of the change feed whose changes have all the fields of exported records. */
-export interface RecordBatch extends ChangeBatch<RecordChange> {
+export interface FullRecordChangeBatch extends ChangeBatch<FullRecordChange> {
   /**
    * Set if the changes so far reproduce each shard exactly as it was at some moment between `fromMs` and `toMs`.
    * Point-in-time recovery can stop after such a batch if the archive has recorded the batch's mark.
@@ -141,7 +141,7 @@ export class ChangeFeedReader {
     this.#port = port;
     this.#options = options;
     this.#asRecords = asRecords;
-    this.#positions = options.after === undefined ? new Map() : decodeCursor(options.after, options.types);
+    this.#positions = options.after === undefined ? new Map() : decodeFeedCursor(options.after, options.types);
     // Disable Node's warning about many listeners. The watch and the request of each shard listen to `#ended`, and each
     // feed of the client listens to `port.closed`.
     setMaxListeners(0, this.#ended.signal, port.closed);
@@ -149,7 +149,7 @@ export class ChangeFeedReader {
   }
 
   /** Yields the batches of changes. The signal `left` aborts when the reader leaves its loop. */
-  async *batches(left?: AbortSignal): AsyncGenerator<RecordBatch> {
+  async *batches(left?: AbortSignal): AsyncGenerator<FullRecordChangeBatch> {
     const { signal } = this.#ended;
     const end = (): void => {
       this.#ended.abort();
@@ -179,10 +179,10 @@ export class ChangeFeedReader {
     }
   }
 
-  async #read(): Promise<RecordBatch> {
+  async #read(): Promise<FullRecordChangeBatch> {
     const batch = ++this.#batch;
     const isFirst = this.#positions.size === 0;
-    const changes: RecordChange[] = [];
+    const changes: FullRecordChange[] = [];
     const batchOf = ({ shardId }: FeedShard): number => this.#lastPages.get(shardId)?.batch ?? 0;
     // `answered` lists the shards that have contributed to this batch. They are compared by slot range, not by id: a
     // shard may be split after it has answered, and its children must not contribute to the same batch again.
@@ -209,7 +209,7 @@ export class ChangeFeedReader {
     const toMs = this.#port.now();
     // `fromMs` is capped at `toMs`, because the clock may have been set back since a shard was asked.
     const mark = { fromMs: Math.min(toMs, ...pages.map((page) => page?.askedMs ?? 0)), toMs };
-    const cursor = encodeCursor(this.#positions, this.#options.types);
+    const cursor = encodeFeedCursor(this.#positions, this.#options.types);
     return { changes, cursor, caughtUp, ...(this.#asRecords && isAtEnd && { mark }) };
   }
 
@@ -230,7 +230,7 @@ export class ChangeFeedReader {
    * Appends the shard's next page to `changes`, and resolves to the page's size in bytes. If the shard was split,
    * resolves to 0 once the child shards are known.
    */
-  async #readPage(shard: FeedShard, changes: RecordChange[]): Promise<number> {
+  async #readPage(shard: FeedShard, changes: FullRecordChange[]): Promise<number> {
     const { shardId, firstSlot } = shard;
     const askedMs = this.#port.now();
     const feed = this.#shardFeeds.get(shardId) ?? this.#openShard(shard);
@@ -350,10 +350,10 @@ function explainToReader(error: unknown): unknown {
  */
 export function toChangeLogVersionError(error: unknown): unknown {
   if (!hasErrorReason(error, "unknownOperation")) return error;
-  return new OpError("DL_ERR_VERSION", levelNeededMessage("the change log", "changeLog"), { cause: error });
+  return new OpError("DL_ERR_VERSION", featureLevelNeededMessage("the change log", "changeLog"), { cause: error });
 }
 
-function decodeChange(change: EncodedChange): RecordChange {
+function decodeChange(change: EncodedChange): FullRecordChange {
   if (change.removed) return change;
   const collections = change.collections.map(({ name, set, ...others }) => {
     return [
@@ -369,5 +369,5 @@ function decodeChange(change: EncodedChange): RecordChange {
     state: decodeValue(change.state),
     collections: Object.fromEntries(collections),
     ...timers,
-  } as RecordChange;
+  } as FullRecordChange;
 }

@@ -13,7 +13,7 @@ const SLOT_WORDS = 4;
  * Two 32-bit words that show whether a duplicate has different content. An object has two checksums, and a row has a
  * checksum and the length of its value.
  */
-export type Checksums = readonly [number, number];
+export type ContentFingerprint = readonly [number, number];
 
 /** Returns a 32-bit, non-cryptographic checksum of a sequence of strings and byte arrays. */
 export function checksumOf(...parts: readonly Part[]): number {
@@ -58,7 +58,7 @@ export class ImportDuplicateDetector {
    * Adds a new name with its checksums, and returns undefined. If the name is already in the set, returns the checksums
    * that were stored with it.
    */
-  add(name: string, checksums: Checksums): Checksums | undefined {
+  add(name: string, checksums: ContentFingerprint): ContentFingerprint | undefined {
     const words = wordsOf(name);
     const at = this.#slotOf(...words);
     if (this.#slots[at] !== 0) return [this.#slots[at + 2] ?? 0, this.#slots[at + 3] ?? 0];

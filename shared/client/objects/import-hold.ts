@@ -8,7 +8,7 @@
  * bring back objects and timers that have ended since the first run.
  */
 import { hasErrorReason, OpError } from "../../errors.js";
-import type { ImportId, ImportState } from "../../objects/imports.js";
+import type { ImportId, ShardStateAtImportStart } from "../../objects/imports.js";
 import type { CallShardOperation } from "../../objects/operations.js";
 import type { ShardId } from "../../types/ids.js";
 import { askEachShard, readShardPages, type SplitSuccessorFinder } from "./successors.js";
@@ -110,7 +110,7 @@ export class ImportTimerSuspension {
     return others;
   }
 
-  async #readState(): Promise<ImportState | undefined> {
+  async #readState(): Promise<ShardStateAtImportStart | undefined> {
     try {
       return await this.#operate(this.#shardId, "importState", this.#id);
     } catch (error) {

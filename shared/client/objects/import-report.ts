@@ -2,7 +2,7 @@
 import { type ImportPageResult, ImportRecordResult } from "../../objects/imports.js";
 import type { EncodedRecord } from "../../objects/operations.js";
 import { hasIfRevision } from "../../objects/revision.js";
-import { levelNeededMessage } from "../../types/features.js";
+import { featureLevelNeededMessage } from "../../types/features.js";
 import type { ObjectName } from "./import-hold.js";
 import { formatObjectName } from "./record-kinds.js";
 
@@ -56,7 +56,8 @@ export class ImportReport {
     const more = this.#skipped > NAMES_MAX ? ", and more: the option onSkipped gets all names" : "";
     if (this.#skipped > 0)
       yield `the import skipped ${this.#skipped} existing objects: ${this.#names.join(", ")}${more}`;
-    if (this.#unnamed > 0) yield levelNeededMessage(`naming ${this.#unnamed} of the skipped objects`, "importRules");
+    if (this.#unnamed > 0)
+      yield featureLevelNeededMessage(`naming ${this.#unnamed} of the skipped objects`, "importRules");
   }
 }
 

@@ -11,7 +11,7 @@ import { encodeShardOperationCall } from "../../objects/operations.js";
 import type { ObjectCall } from "../../objects/port.js";
 import { decodeValue, encodeValue } from "../../objects/value.js";
 import { ShardClient } from "../index.js";
-import { findFailures } from "./inspect.js";
+import { collectFailureReport } from "./inspect.js";
 import type { CallShardOperation } from "./transfer.js";
 
 const TASK = { type: "order", key: "a", name: "pay", failures: 2, error: "order.pay, 12ab", dueMs: 5 };
@@ -43,7 +43,7 @@ test("an error report has what each host can tell, whether it is healthy, broken
     decodeValue(
       (await shards.callObject(encodeShardOperationCall(shardId, name, argument), { timeoutMs: HANG_MS })).value,
     ) as never;
-  const mixed = await findFailures(links, operate, [1, 2], {});
+  const mixed = await collectFailureReport(links, operate, [1, 2], {});
   assert.deepEqual([mixed.failing.map(({ text }) => text), mixed.calls], [["TypeError: x"], []]);
   assert.match(mixed.unanswered.join("\n"), /^shard 2: .*broken\nhost .*no list[^\n]*$/);
 

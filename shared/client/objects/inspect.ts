@@ -12,7 +12,7 @@ import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import { decodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import type { ShardRegistry } from "../index.js";
-import { askEachShard, NO_SUCCESSORS, type SplitSuccessorFinder } from "./successors.js";
+import { askEachShard, NEVER_SPLIT_SUCCESSOR_FINDER, type SplitSuccessorFinder } from "./successors.js";
 import { decodeTimerFields } from "./timer-transfer.js";
 import type { CallShardOperation } from "./transfer.js";
 
@@ -52,7 +52,7 @@ export async function inspectObject(
  * Collects the failing tasks of the shards, and the recent failures that their hosts remember. A shard or host that
  * does not answer is named in the report. Rejects only if no shard answers.
  */
-export async function findFailures(
+export async function collectFailureReport(
   links: ClientConnections & { readonly successors?: SplitSuccessorFinder },
   operate: CallShardOperation,
   shardIds: readonly ShardId[],
@@ -60,7 +60,9 @@ export async function findFailures(
 ): Promise<FailureReport> {
   const addresses = [...new Set(shardIds.flatMap((shardId) => links.registry.addressesOf(shardId)))];
   const pagesOf = (shardId: ShardId) =>
-    askEachShard(links.successors ?? NO_SUCCESSORS, [shardId], (asked) => operate(asked, "failing", selection));
+    askEachShard(links.successors ?? NEVER_SPLIT_SUCCESSOR_FINDER, [shardId], (asked) =>
+      operate(asked, "failing", selection),
+    );
   const [pages, lists] = await Promise.all([
     Promise.allSettled(shardIds.map(pagesOf)),
     Promise.allSettled(addresses.map((address) => recentOf(links, address, shardIds))),

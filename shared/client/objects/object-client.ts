@@ -19,7 +19,7 @@ import type { IndexInput } from "../../objects/order.js";
 import type { Attachment, WebServer } from "../../web/gateway/attach.js";
 import type { AttachOptions } from "../../web/gateway/options.js";
 import type { ClientCallOptions } from "../index.js";
-import type { FeedOptions, RecordBatch } from "./feed.js";
+import type { FeedOptions, FullRecordChangeBatch } from "./feed.js";
 import type { ClientFollowOptions, HandleOptions } from "./object-options.js";
 import type { ImportCounts, ImportOptions } from "./transfer.js";
 
@@ -263,7 +263,7 @@ export interface FeedClient extends ObjectClient {
    * Like `changes`, but each change has all the fields of an export, and a batch may have a `mark` for point-in-time
    * recovery. @internal
    */
-  recordChanges?(options?: FeedOptions): AsyncGenerator<RecordBatch>;
+  recordChanges?(options?: FeedOptions): AsyncGenerator<FullRecordChangeBatch>;
 
   /**
    * Sets the size limit of each shard's change log: 0 turns the log off, and `true` turns it on or keeps its current

@@ -53,7 +53,7 @@ export function checkObjectOptions(options: ObjectOptions, names = NAMES): Objec
 }
 
 /** Checks the options of a client's handle, which also takes `caller`. */
-export function checkHandleOptions(options: HandleOptions): HandleOptions {
+export function checkObjectOptionsWithCaller(options: HandleOptions): HandleOptions {
   const checked = checkObjectOptions(options, [...NAMES, "caller"]);
   readCallerOption(options);
   return checked;

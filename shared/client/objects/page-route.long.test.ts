@@ -10,7 +10,7 @@ import { pageOf, RawPage, userOf, webServer } from "../../../test/kit/pages.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
 import { LIMITS } from "../../limits.js";
-import { BROWSER_TYPE_PREFIX } from "../../objects/port.js";
+import { ON_BEHALF_TYPE_PREFIX } from "../../objects/port.js";
 import { encodeValue } from "../../objects/value.js";
 import { ShardClient } from "../index.js";
 
@@ -81,7 +81,7 @@ test("only the roles web and admin may name callers, and that opens no operation
   const operation = { shardId, key: "", name: "status", args: encodeValue(undefined, ""), caller: "ann" };
   const longTimeout = { timeoutMs: HANG_MS };
   await assert.rejects(
-    shards.callObject({ ...operation, type: BROWSER_TYPE_PREFIX }, longTimeout),
+    shards.callObject({ ...operation, type: ON_BEHALF_TYPE_PREFIX }, longTimeout),
     /needs a caller, and an object/,
   );
   await assert.rejects(

@@ -43,7 +43,7 @@ export const IMPORT_RECORD_FIELDS: Readonly<Record<ImportRecordKind, readonly st
 export type RecordWarningHandler = (place: string, text: string) => void;
 
 /** True unless the value is undefined or null. In imported records, both mean that the field is missing. */
-export function isGiven(value: unknown): boolean {
+export function isNonNullish(value: unknown): boolean {
   return value !== undefined && value !== null;
 }
 
@@ -59,14 +59,14 @@ export function classifyImportRecord(record: ObjectRecord): ImportRecordKind {
       `the type of ${JSON.stringify(key)} is ${describeWithoutContent(type)}, expected the name given to defineObject`,
     );
   }
-  if (isGiven(collection) || isGiven(rows)) return "rows";
-  return Array.isArray(timers) && !isGiven(state) ? "timers" : "object";
+  if (isNonNullish(collection) || isNonNullish(rows)) return "rows";
+  return Array.isArray(timers) && !isNonNullish(state) ? "timers" : "object";
 }
 
 /** Yields a warning for each field that is not valid in this kind of record. The import ignores such fields. */
 export function* ignoredFieldWarnings(record: ObjectRecord, kind: ImportRecordKind): Iterable<string> {
   for (const [name, value] of Object.entries(record)) {
-    if (IMPORT_RECORD_FIELDS[kind].includes(name) || !isGiven(value)) continue;
+    if (IMPORT_RECORD_FIELDS[kind].includes(name) || !isNonNullish(value)) continue;
     yield IMPORT_RECORD_FIELDS.object.includes(name)
       ? `${name} is ignored in records with ${kind}: put it into the record with the state`
       : `${JSON.stringify(name)} is ignored, expected ${IMPORT_RECORD_FIELDS[kind].join(", ")}`;
@@ -82,7 +82,7 @@ export function formatObjectName({ type, key }: Pick<ObjectRecord, "type" | "key
  * An object's record states how many of its rows or timers precede it in separate records. Returns the error for an
  * import that has found a different number.
  */
-export function countMismatchError(what: string, field: string, stated: number, found: number): Error {
+export function rowOrTimerCountMismatchError(what: string, field: string, stated: number, found: number): Error {
   const counts = `the export wrote ${stated} ${what} in separate lines, but ${found} come before the object`;
   return invalidArgument(`${counts}: keep all lines of an object in their order, or correct ${field} if this is meant`);
 }

@@ -1,9 +1,9 @@
 import type { Message } from "../../objects/message.js";
-import { BROWSER_TYPE_PREFIX, type CallId, type ObjectAnswer, type ObjectCall } from "../../objects/port.js";
+import { type CallId, type ObjectAnswer, type ObjectCall, ON_BEHALF_TYPE_PREFIX } from "../../objects/port.js";
 import { decodeWatchQuery, encodeWatchQuery } from "../../objects/watch-codec.js";
 import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
-import type { CallerTransport } from "../../web/gateway/route.js";
+import type { PerCallerHostTransport } from "../../web/gateway/route.js";
 import type { ClientCallOptions, ShardClient } from "../index.js";
 import type { CallIdAllocator } from "./call-ids.js";
 import { createFollowTransport, type KeyspaceCallRoute } from "./data-calls.js";
@@ -14,7 +14,7 @@ interface Sender {
   readonly caller?: string | undefined;
   readonly needsSchema?: true;
   /** A prefix for the object type of each call, which tells hosts that a web server calls on behalf of a user. */
-  readonly mark?: typeof BROWSER_TYPE_PREFIX;
+  readonly mark?: typeof ON_BEHALF_TYPE_PREFIX;
   readonly isFromServer?: true;
 }
 
@@ -126,13 +126,13 @@ export interface BrowserRouteOptions {
 /**
  * Returns a route that calls the hosts in the name of a browser's user. A host of version 0.2 would ignore the named
  * caller and run the call with the web server's permissions. To prevent that, the object type of every call and watch
- * is prefixed with `BROWSER_TYPE_PREFIX`, so that such a host rejects the type as unknown.
+ * is prefixed with `ON_BEHALF_TYPE_PREFIX`, so that such a host rejects the type as unknown.
  */
 export function createBrowserUserRoute(
   caller: string,
   { shards, timeoutMs, shardOf }: BrowserRouteOptions,
-): CallerTransport {
-  const route = new Route(shards, timeoutMs, { caller, mark: BROWSER_TYPE_PREFIX });
+): PerCallerHostTransport {
+  const route = new Route(shards, timeoutMs, { caller, mark: ON_BEHALF_TYPE_PREFIX });
   return {
     call: async (message, id, limit) => await route.send(await shardOf(message.key), message, id, limit),
     ...createFollowTransport(route, shardOf),
@@ -140,6 +140,6 @@ export function createBrowserUserRoute(
 }
 
 /** Returns the route for `object(type, key, { caller })`, with which server code calls in the name of a user. */
-export function createServerCallerRoute(caller: string, shards: Shards, timeoutMs: number): Route {
-  return new Route(shards, timeoutMs, { caller, mark: BROWSER_TYPE_PREFIX, isFromServer: true });
+export function createServerRouteForUser(caller: string, shards: Shards, timeoutMs: number): Route {
+  return new Route(shards, timeoutMs, { caller, mark: ON_BEHALF_TYPE_PREFIX, isFromServer: true });
 }

@@ -14,21 +14,21 @@ import {
   type EncodedRecord,
   type EncodedRow,
   EXPORT_PAGE_LIMITS,
+  maxEncodedRowBytes,
   type ObjectRecord,
-  sizeOfRow,
 } from "../../objects/operations.js";
 import { encodeRowKey, type RowKey } from "../../objects/order.js";
 import { decodeValue, EXACT_ENCODING, encodeWith, isPlain } from "../../objects/value.js";
-import { levelNeededMessage } from "../../types/features.js";
+import { featureLevelNeededMessage } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
 import { checksumOf, ImportDuplicateDetector } from "./fingerprints.js";
 import { InFlightPageWindow, RowPagePrefetcher } from "./page-window.js";
 import {
-  countMismatchError,
   formatObjectName,
-  isGiven,
+  isNonNullish,
   orphanedRecordsError,
   type RecordWarningHandler,
+  rowOrTimerCountMismatchError,
 } from "./record-kinds.js";
 import { decodeTimerFields, exportTimerRecords } from "./timer-transfer.js";
 
@@ -103,7 +103,7 @@ async function* readRows(read: (after: RowKey | undefined) => Promise<readonly E
   let rows = await read(undefined);
   for (let after = rows.at(-1)?.[0]; after !== undefined; after = rows.at(-1)?.[0]) {
     for (const row of rows) {
-      bytes += sizeOfRow(row);
+      bytes += maxEncodedRowBytes(row);
       if (page.push(row) < EXPORT_PAGE_LIMITS.rows && bytes < EXPORT_PAGE_LIMITS.bytes) continue;
       yield page;
       [page, bytes] = [[], 0];
@@ -167,7 +167,7 @@ interface Acceptance {
  * only if they fill the transfer window or exceed the memory limit, or if they do not fit into one page with the
  * object's other rows.
  */
-export class RowImport {
+export class ImportRowCollector {
   readonly #operate: CallShardOperation;
   readonly #writes: boolean;
   readonly #warn: RecordWarningHandler;
@@ -198,7 +198,7 @@ export class RowImport {
   async addPart(shardId: ShardId, record: ObjectRecord, place: string): Promise<void> {
     const { type, key, collection, rows } = record;
     const target = { shardId, type, key };
-    if (typeof collection !== "string" || isGiven(record.state) || isGiven(record.collections)) {
+    if (typeof collection !== "string" || isNonNullish(record.state) || isNonNullish(record.collections)) {
       throw invalidArgument(
         `${formatObjectName(target)}: a record with rows needs the name of their collection, and has no state`,
       );
@@ -217,7 +217,7 @@ export class RowImport {
 
   /** Returns the collections of an object's record, with the rows that came before it. */
   async collectionsOf(target: Target, record: ObjectRecord, place: string): Promise<ImportedRows> {
-    if (this.#ahead.size === 0 && !isGiven(record.collections ?? record.separateRows)) {
+    if (this.#ahead.size === 0 && !isNonNullish(record.collections ?? record.separateRows)) {
       return { collections: [], covered: [], checksum: 0, hasSeparate: false };
     }
     const what = formatObjectName(target);
@@ -227,7 +227,7 @@ export class RowImport {
     const separate = [...(this.#ahead.get(what)?.values() ?? [])];
     const hasSeparate = separate.some(({ keys }) => keys.size > 0);
     const covered = checkCounts(record, separate);
-    const given = new Map(Object.entries(all).filter(([, fields]) => isGiven(fields)));
+    const given = new Map(Object.entries(all).filter(([, fields]) => isNonNullish(fields)));
     const collections: EncodedCollection[] = [];
     let [bytes, checksum] = [0, 0];
     for (const name of new Set([...given.keys(), ...separate.map((gathered) => gathered.name)])) {
@@ -240,7 +240,7 @@ export class RowImport {
       // An export writes the field `last` for every collection, so a collection without `last` was not written by an
       // export. Reject such a collection if the definition lacks it: its name is more likely a misspelling than a
       // collection that the definition no longer declares.
-      if (refusal !== undefined && (!isGiven(fields["last"]) || (hasRows && !isStorable))) throw refusal;
+      if (refusal !== undefined && (!isNonNullish(fields["last"]) || (hasRows && !isStorable))) throw refusal;
       if (!isStorable) continue;
       if (refusal !== undefined && hasRows) {
         const effect = "its rows are stored, but commands see them only if the definition names it again";
@@ -298,8 +298,8 @@ export class RowImport {
       gathered.checksum = (gathered.checksum + checksum) | 0;
       if (!this.#writes) continue;
       if (gathered.rows.push(row) === 1) this.#held.add(gathered);
-      gathered.bytes += sizeOfRow(row);
-      this.#heldBytes += sizeOfRow(row) + ROW_BYTES;
+      gathered.bytes += maxEncodedRowBytes(row);
+      this.#heldBytes += maxEncodedRowBytes(row) + ROW_BYTES;
     }
   }
 
@@ -308,7 +308,10 @@ export class RowImport {
     if (this.#versions.has(kind)) return;
     const nothing = { id: "", part: 0, rows: [], isRetired: true as const };
     if ((await this.#operate(shardId, "stage", { type, collection, rowVersion, ...nothing })) !== true) {
-      throw new OpError("DL_ERR_VERSION", levelNeededMessage(`a row of ${collection} with a version`, "rowVersions"));
+      throw new OpError(
+        "DL_ERR_VERSION",
+        featureLevelNeededMessage(`a row of ${collection} with a version`, "rowVersions"),
+      );
     }
     this.#versions.add(kind);
   }
@@ -366,16 +369,16 @@ export class RowImport {
  */
 function checkCounts(record: ObjectRecord, separate: readonly Gathered[]): string[] {
   const { separateRows } = record;
-  if (!isGiven(separateRows)) return [];
+  if (!isNonNullish(separateRows)) return [];
   const what = formatObjectName(record);
   if (!isPlain(separateRows))
     throw invalidArgument(`separateRows of ${what} must be an object, such as { messages: 9000 }`);
-  const stated = new Map(Object.entries(separateRows).filter(([, count]) => isGiven(count)));
+  const stated = new Map(Object.entries(separateRows).filter(([, count]) => isNonNullish(count)));
   const found = new Map(separate.map(({ name, keys }) => [name, keys.size]));
   for (const name of new Set([...stated.keys(), ...found.keys()])) {
     const count = checkWholeNumber(stated.get(name) ?? 0, `separateRows of ${name} of ${what}`);
     const size = found.get(name) ?? 0;
-    if (count !== size) throw countMismatchError(`rows of ${name} of ${what}`, "separateRows", count, size);
+    if (count !== size) throw rowOrTimerCountMismatchError(`rows of ${name} of ${what}`, "separateRows", count, size);
   }
   return [...stated.keys()];
 }
@@ -389,7 +392,7 @@ function* partsOf(rows: readonly EncodedRow[], window: InFlightPageWindow) {
   let start = 0;
   let bytes = 0;
   for (const [at, row] of rows.entries()) {
-    bytes += sizeOfRow(row);
+    bytes += maxEncodedRowBytes(row);
     if (bytes < (window.size + 1) * EXPORT_PAGE_LIMITS.bytes && at < rows.length - 1) continue;
     yield { rows: rows.slice(start, at + 1), bytes };
     start = at + 1;
@@ -408,7 +411,7 @@ function encodeRows(rows: unknown, what: string): EncodedRow[] {
     if (value === undefined) throw invalidArgument(`${place} has no value`);
     const bytes = encodeWith(value, place, EXACT_ENCODING);
     if (bytes.length <= LIMITS.objectRowBytesMax) {
-      return isGiven(version)
+      return isNonNullish(version)
         ? [key as RowKey, bytes, checkWholeNumber(version, `the version of ${place}`)]
         : [key as RowKey, bytes];
     }

@@ -8,7 +8,7 @@ import { TestObjects } from "../../../nodehost/testkit/test-objects.js";
 import { Mirror } from "../../../test/kit/mirror.js";
 import { Shelf, shelfRecord } from "../../../test/kit/shelves.js";
 import { seedsOf } from "../../../test/kit/volume.js";
-import { parseBacklogRequest } from "../../objects/feed-backlog.js";
+import { parseFeedBacklogRequestFields } from "../../objects/feed-backlog.js";
 import { ShardChangeLogReader, type SizedChangesPage } from "./shard-feed.js";
 
 const Doc = defineObject("doc", {
@@ -131,7 +131,11 @@ test("a backlog stops growing at its bound, and is dropped when a host of 0.7 an
 
 test("a malformed backlog is rejected", () => {
   const backlog = { items: [ITEM], restOffset: 1, end: 1 };
-  assert.deepEqual(parseBacklogRequest({ backlog, scale: 1_000 }), { scanFrom: undefined, backlog, scale: 6 });
+  assert.deepEqual(parseFeedBacklogRequestFields({ backlog, scale: 1_000 }), {
+    scanFrom: undefined,
+    backlog,
+    scale: 6,
+  });
   for (const wrong of [null, -1, 0.5, {}, [7]]) {
     const requests = [
       ...["scanFrom", "backlog", "scale"].map((name) => ({ [name]: wrong })),
@@ -139,6 +143,6 @@ test("a malformed backlog is rejected", () => {
       ...Object.keys(ITEM).map((name) => ({ backlog: { ...backlog, items: [{ ...ITEM, [name]: wrong }] } })),
     ];
     for (const request of requests)
-      assert.throws(() => parseBacklogRequest(request), { code: "DL_ERR_INVALID_ARGUMENT" });
+      assert.throws(() => parseFeedBacklogRequestFields(request), { code: "DL_ERR_INVALID_ARGUMENT" });
   }
 });

@@ -10,13 +10,13 @@
  */
 import type { ChangesPage, ChangesRequest } from "../../objects/changes.js";
 import {
-  type BacklogAnswer,
   BacklogDeduplicator,
   type BacklogItem,
   type BacklogPart,
-  type BacklogRequest,
   FEED_PAGE_BYTES,
   FEED_PAGE_SCALE_MAX,
+  type FeedBacklogAnswerFields,
+  type FeedBacklogRequestFields,
   type LogRange,
 } from "../../objects/feed-backlog.js";
 import type { EncodedChange } from "../../objects/operations.js";
@@ -33,7 +33,7 @@ const CHANGE_BYTES = 64;
 export type SizedChangesPage = ChangesPage<EncodedChange> & { readonly bytes: number };
 /** A function that requests one page of changes from a shard. */
 export type ChangesPageFetcher = (
-  request: BacklogRequest & Pick<ChangesRequest, "position">,
+  request: FeedBacklogRequestFields & Pick<ChangesRequest, "position">,
 ) => Promise<SizedChangesPage>;
 
 /** Reads one shard's change log, page by page, for one reader of the change feed. */
@@ -151,7 +151,7 @@ class Backlog {
     return { items: this.#requested.map(({ item }) => item), restOffset, end: this.#end };
   }
 
-  remove({ count, afterKey }: NonNullable<BacklogAnswer["delivered"]>): void {
+  remove({ count, afterKey }: NonNullable<FeedBacklogAnswerFields["delivered"]>): void {
     for (const entry of this.#requested.slice(0, count)) this.#entries.delete(entry);
     const unfinished = this.#requested[count];
     if (unfinished !== undefined) unfinished.item = { ...unfinished.item, afterKey };

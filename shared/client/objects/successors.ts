@@ -15,7 +15,7 @@ import type { InFlightPageWindow } from "./page-window.js";
 export type SplitSuccessorFinder = (shardId: ShardId, error: unknown) => Promise<readonly ShardId[]>;
 
 /** The `SplitSuccessorFinder` function for shards that are never split. It always rethrows the error. */
-export const NO_SUCCESSORS: SplitSuccessorFinder = (_, error) => Promise.reject(error);
+export const NEVER_SPLIT_SUCCESSOR_FINDER: SplitSuccessorFinder = (_, error) => Promise.reject(error);
 
 /** True if the error says that the shard rejected a request because the shard was split. */
 export function isShardSplitError(error: unknown): boolean {

@@ -11,16 +11,16 @@ import {
   type EncodedRecord,
   type EncodedTimer,
   EXPORT_PAGE_LIMITS,
+  maxEncodedTimerBytes,
   type ObjectRecord,
   type ObjectTimer,
-  sizeOfTimer,
   type TimerPage,
 } from "../../objects/operations.js";
 import { describeWithoutContent } from "../../objects/order.js";
 import { decodeValue, encodeValue, holdsDate } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import { checksumOf } from "./fingerprints.js";
-import { countMismatchError, formatObjectName, isGiven, orphanedRecordsError } from "./record-kinds.js";
+import { formatObjectName, isNonNullish, orphanedRecordsError, rowOrTimerCountMismatchError } from "./record-kinds.js";
 
 const TIMER_FIELDS = ["name", "time", "command", "args", "version", "seed"];
 
@@ -57,7 +57,7 @@ export interface ImportedTimers {
 }
 
 /** Collects and checks the timers during one pass over the records of an import. */
-export class TimerImport {
+export class ImportTimerCollector {
   readonly #operate: CallShardOperation;
   /**
    * The timers that wait for their object's record, keyed by object. `place` is the input location of the object's
@@ -77,7 +77,7 @@ export class TimerImport {
   addPart(record: ObjectRecord, place: string): void {
     const what = formatObjectName(record);
     const { version, wakeAt, expireAt, collections, separateRows, separateTimers } = record;
-    if ([version, wakeAt, expireAt, collections, separateRows, separateTimers].some(isGiven)) {
+    if ([version, wakeAt, expireAt, collections, separateRows, separateTimers].some(isNonNullish)) {
       throw invalidArgument(`${what} has no state`);
     }
     const ahead = this.#ahead.get(what) ?? { place, timers: [] };
@@ -87,14 +87,14 @@ export class TimerImport {
 
   /** Returns all timers of an object: those in its record, and those in separate records before it. */
   async timersOf(shardId: ShardId, record: ObjectRecord): Promise<ImportedTimers> {
-    if (this.#ahead.size === 0 && !isGiven(record.timers ?? record.separateTimers ?? record.expireAt)) {
+    if (this.#ahead.size === 0 && !isNonNullish(record.timers ?? record.separateTimers ?? record.expireAt)) {
       return { pages: [], checksum: 0, hasSeparate: false };
     }
     const what = formatObjectName(record);
     const separate = this.#ahead.get(what)?.timers ?? [];
     const stated = checkWholeNumber(record.separateTimers ?? separate.length, `separateTimers of ${what}`);
     if (stated !== separate.length)
-      throw countMismatchError(`timers of ${what}`, "separateTimers", stated, separate.length);
+      throw rowOrTimerCountMismatchError(`timers of ${what}`, "separateTimers", stated, separate.length);
     const timers = separate.concat(encodeTimers(record));
     this.#ahead.delete(what);
     let checksum = 0;
@@ -115,7 +115,7 @@ export class TimerImport {
         bytes = 0;
       }
       pages.at(-1)?.push(timer);
-      bytes += sizeOfTimer(timer);
+      bytes += maxEncodedTimerBytes(timer);
       checksum = (checksum + checksumOf(timer.name, `${timer.time}`, timer.command, timer.args)) | 0;
     }
     return { pages, checksum, hasSeparate: separate.length > 0 };
@@ -168,7 +168,7 @@ function encodeTimer(timer: unknown, what: string): EncodedTimer {
     time: timeOf(time, `the time of ${what}`),
     command,
     args: bytes,
-    ...checkVersionAndSeed(version, seed, what),
+    ...checkTimerVersionAndSeed(version, seed, what),
   };
 }
 
@@ -176,20 +176,20 @@ function encodeTimer(timer: unknown, what: string): EncodedTimer {
  * Validates the version and the seed of an imported timer or alarm, and returns those of the two that are given. Throws
  * DL_ERR_INVALID_ARGUMENT.
  */
-export function checkVersionAndSeed(
+export function checkTimerVersionAndSeed(
   version: unknown,
   seed: unknown,
   what: string,
 ): Pick<ObjectTimer, "version" | "seed"> {
   const provenance: { version?: number; seed?: string } = {};
   if (typeof version === "number" && Number.isSafeInteger(version) && version >= 1) provenance.version = version;
-  else if (isGiven(version))
+  else if (isNonNullish(version))
     throw invalidArgument(
       `the version of ${what} is ${describeWithoutContent(version)}, expected a whole number from 1`,
     );
   if (typeof seed === "string" && seed.length <= LIMITS.objectSeedCharsMax && seed.isWellFormed())
     provenance.seed = seed;
-  else if (isGiven(seed))
+  else if (isNonNullish(seed))
     throw invalidArgument(
       `the seed of ${what} is ${describeWithoutContent(seed)}, expected the string that the export wrote, or none`,
     );

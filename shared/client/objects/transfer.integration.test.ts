@@ -1,7 +1,7 @@
 /** What an import refuses, what it warns of, and what it costs. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { readObjectsWithSpool, readSnapshotInventory } from "../../../nodehost/objects/admin/backup.js";
+import { readSnapshotInventory, readSnapshotObjectsWithSpool } from "../../../nodehost/objects/admin/backup.js";
 import { RowSpool } from "../../../nodehost/objects/admin/row-spool.js";
 import { collection, defineObject, type ObjectDefinition } from "../../../nodehost/objects.js";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
@@ -64,7 +64,7 @@ async function fromBackup(shards: ObjectShards, memoryBytes?: number): Promise<O
     yield* chunks;
   }
   return (
-    await all(readObjectsWithSpool(payload, await readSnapshotInventory(payload()), new RowSpool(memoryBytes)))
+    await all(readSnapshotObjectsWithSpool(payload, await readSnapshotInventory(payload()), new RowSpool(memoryBytes)))
   ).flat();
 }
 

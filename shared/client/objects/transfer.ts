@@ -5,21 +5,27 @@ import { invalidArgument } from "../../input/arguments.js";
 import { LIMITS } from "../../limits.js";
 import { emitProcessWarning } from "../../objects/call-warnings.js";
 import { DATE_MAX_MS } from "../../objects/define.js";
-import type { ImportMode, ImportPageResult } from "../../objects/imports.js";
+import type { ImportPageOptions, ImportPageResult } from "../../objects/imports.js";
 import {
   type CallShardOperation,
   type EncodedRecord,
   type EncodedTimer,
   EXPORT_PAGE_LIMITS,
   EXPORT_PAGE_SCALE_MAX,
+  maxEncodedRowsAndTimersBytes,
   type ObjectRecord,
   type ObjectShardStatus,
-  sizeOfRowsAndTimers,
 } from "../../objects/operations.js";
 import { describeWithoutContent } from "../../objects/order.js";
 import { checkRevision, hasIfRevision } from "../../objects/revision.js";
-import { checkStateRoot, EXACT_ENCODING, encodeValue, encodeWith, isSurelyPortable } from "../../objects/value.js";
-import { levelNeededMessage } from "../../types/features.js";
+import {
+  checkStateRoot,
+  EXACT_ENCODING,
+  encodeValue,
+  encodeWith,
+  isSurelyPortableEncoding,
+} from "../../objects/value.js";
+import { featureLevelNeededMessage } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
 import { errorWithOutcome } from "../../wire/grpc-status.js";
 import { checksumOf, ImportDuplicateDetector } from "./fingerprints.js";
@@ -34,9 +40,9 @@ import {
   withRecordLocation,
 } from "./record-kinds.js";
 import { findDataLossWarnings, type ReplacingRecord } from "./replaced-rows.js";
-import { exportObjectRecords, RowImport } from "./row-transfer.js";
-import { NO_SUCCESSORS, PREFETCHED_SHARDS_MAX, readShardPagesWithPrefetch } from "./successors.js";
-import { checkVersionAndSeed, TimerImport } from "./timer-transfer.js";
+import { exportObjectRecords, ImportRowCollector } from "./row-transfer.js";
+import { NEVER_SPLIT_SUCCESSOR_FINDER, PREFETCHED_SHARDS_MAX, readShardPagesWithPrefetch } from "./successors.js";
+import { checkTimerVersionAndSeed, ImportTimerCollector } from "./timer-transfer.js";
 
 export type { CallShardOperation };
 
@@ -104,7 +110,7 @@ export async function* exportShards(
   operate: CallShardOperation,
   shardIds: readonly ShardId[],
   only: string | undefined,
-  successors = NO_SUCCESSORS,
+  successors = NEVER_SPLIT_SUCCESSOR_FINDER,
 ): AsyncGenerator<ObjectRecord> {
   const typesOf = async (shardId: ShardId): Promise<string[]> =>
     only === undefined ? Object.keys((await operate(shardId, "status", undefined)).objects).sort() : [only];
@@ -125,12 +131,12 @@ export async function* exportShards(
 }
 
 /** Wraps `operate` so that each exported record has its object's `revision`, for a later import with `ifRevision`. */
-export function withRevisions(operate: CallShardOperation): CallShardOperation {
+export function withRevisionsInExports(operate: CallShardOperation): CallShardOperation {
   return async (shardId, name, argument) => {
     if (name !== "export") return await operate(shardId, name, argument);
     const page = await operate(shardId, "export", { ...Object(argument), withRevisions: true });
     if (page.every(({ revision }) => revision !== undefined)) return page as never;
-    throw new OpError("DL_ERR_VERSION", levelNeededMessage("an export with revisions", "ifRevision"));
+    throw new OpError("DL_ERR_VERSION", featureLevelNeededMessage("an export with revisions", "ifRevision"));
   };
 }
 
@@ -148,7 +154,7 @@ function recordReader(operate: CallShardOperation, window: InFlightPageWindow) {
   const freeIn = ({ free }: InFlightPageWindow, least: number): number =>
     Math.max(least, Math.min(free, EXPORT_PAGE_SCALE_MAX));
   const weightOf = (records: readonly EncodedRecord[]): number =>
-    records.reduce((sum, record) => sum + record.state.length + sizeOfRowsAndTimers(record), 0) /
+    records.reduce((sum, record) => sum + record.state.length + maxEncodedRowsAndTimersBytes(record), 0) /
     EXPORT_PAGE_LIMITS.bytes;
   let heaviest = 0;
   const pagesIn = (records: readonly EncodedRecord[]): number => {
@@ -181,7 +187,11 @@ export function exportShard(
   return exportShards(operate, [shardId], only);
 }
 
-type WritePage = (shardId: ShardId, page: readonly EncodedRecord[], mode?: ImportMode) => Promise<ImportPageResult>;
+type WritePage = (
+  shardId: ShardId,
+  page: readonly EncodedRecord[],
+  mode?: ImportPageOptions,
+) => Promise<ImportPageResult>;
 
 /** One object that has passed the checks of its record. */
 interface Entry extends ReplacingRecord {
@@ -269,8 +279,8 @@ interface PassParts extends ImportTarget {
  */
 class Pass {
   readonly #parts: PassParts;
-  readonly #rows: RowImport;
-  readonly #timers: TimerImport;
+  readonly #rows: ImportRowCollector;
+  readonly #timers: ImportTimerCollector;
   readonly #pages = new Map<ShardId, Page>();
   readonly #objects = new ImportDuplicateDetector();
   /** The kinds of records that a shard has accepted. */
@@ -319,8 +329,8 @@ class Pass {
   constructor(parts: PassParts) {
     this.#parts = parts;
     this.#report = new ImportReport(parts.onSkipped);
-    this.#rows = new RowImport(parts.operate, parts.writes, this.#warn);
-    this.#timers = new TimerImport(parts.operate);
+    this.#rows = new ImportRowCollector(parts.operate, parts.writes, this.#warn);
+    this.#timers = new ImportTimerCollector(parts.operate);
     this.#checksForLosses = parts.onWarning !== undefined;
   }
 
@@ -378,7 +388,7 @@ class Pass {
     if (keepWork && replace && !isCorrection)
       this.#warn(place, "only a record with ifRevision keeps its unfinished work");
     if (this.#hold.isSupported) return;
-    const needsLevel = (what: string): string => levelNeededMessage(what, "importRules");
+    const needsLevel = (what: string): string => featureLevelNeededMessage(what, "importRules");
     if (keepWork) throw new OpError("DL_ERR_VERSION", needsLevel("keeping unfinished work"));
     if (hasTimers) this.#warn(place, needsLevel("timers may run before all objects are in place. Holding them back"));
     if (isCorrection) this.#warn(place, needsLevel("awaited replies are dropped. Keeping or naming them"));
@@ -448,7 +458,7 @@ class Pass {
       ...(first && { timers: first }),
       ...(later.length > 0 && { missingPages: later.length }),
     };
-    const stateBytes = state.length + (own.exact?.length ?? 0) + sizeOfRowsAndTimers(record);
+    const stateBytes = state.length + (own.exact?.length ?? 0) + maxEncodedRowsAndTimersBytes(record);
     return { shardId, record, covered, place, later, bytes: stateBytes + Buffer.byteLength(type + key) + RECORD_BYTES };
   }
 
@@ -499,7 +509,7 @@ class Pass {
     try {
       const knowsRevisions = await operateOnce(shardId, "checkImport", { records, replace: false });
       if (knowsRevisions !== true && records.some(hasIfRevision)) {
-        throw new OpError("DL_ERR_VERSION", levelNeededMessage("ifRevision", "ifRevision"));
+        throw new OpError("DL_ERR_VERSION", featureLevelNeededMessage("ifRevision", "ifRevision"));
       }
     } catch (error) {
       // Whatever the outcome of the call, it has written nothing.
@@ -664,7 +674,7 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
   const what = formatObjectName(given);
   const stateName = `the state of ${what}`;
   const exact = encodeWith(checkStateRoot(value, stateName), stateName, EXACT_ENCODING);
-  const state = isSurelyPortable(exact) ? exact : encodeValue(value, stateName);
+  const state = isSurelyPortableEncoding(exact) ? exact : encodeValue(value, stateName);
   if (state.length > LIMITS.objectStateBytesMax) {
     throw new OpError(
       "DL_ERR_PAYLOAD_TOO_BIG",
@@ -681,7 +691,7 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
   // revisions. If null counted as missing, `replace` would overwrite the object unconditionally.
   if (Object.hasOwn(given, "ifRevision")) checkRevision(ifRevision, what);
   const states = exact === state || Buffer.compare(exact, state) === 0 ? { state } : { state, exact };
-  const { version: wakeVersion, seed: wakeSeed } = checkVersionAndSeed(
+  const { version: wakeVersion, seed: wakeSeed } = checkTimerVersionAndSeed(
     given.wakeVersion,
     given.wakeSeed,
     `the alarm of ${what}`,

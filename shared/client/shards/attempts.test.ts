@@ -9,13 +9,13 @@ import { OpError } from "../../errors.js";
 import { BacklogError, SilenceError } from "../hosts/call-stream.js";
 import type { HostClient } from "../hosts/host-client.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
-import { type ClientHostState, RetryingCall } from "./attempts.js";
+import { type ClientViewOfHosts, RetryingCall } from "./attempts.js";
 import { OverloadedShards } from "./overloaded-shards.js";
 import { QuickMethodTracker } from "./quick-methods.js";
 import { RetryScheduler } from "./retries.js";
-import { SilentHosts } from "./silent-hosts.js";
+import { PerCallSilentHostTracker } from "./silent-hosts.js";
 
-const HOSTS: ClientHostState = {
+const HOSTS: ClientViewOfHosts = {
   env: REAL_CLIENT_ENV,
   isClosed: () => false,
   epoch: () => 0,
@@ -126,7 +126,7 @@ test("after one silent host, a command goes only to a host that has answered a p
     address === "b" && pinged.includes("b")
       ? new OpError("DL_ERR_UNREACHABLE", "b", { outcome: "rejected" })
       : undefined;
-  const silent = new SilentHosts();
+  const silent = new PerCallSilentHostTracker();
   const sent: string[] = [];
   await new RetryingCall({ ...HOSTS, of: () => hosts, silenceOf }, 1, undefined, {
     call: async ({ address }) => {

@@ -13,12 +13,12 @@ import { hasErrorReason, isOpError, OpError } from "../../errors.js";
 import { EMPTY_LIST } from "../../lazy-list.js";
 import type { ShardId } from "../../types/ids.js";
 import { BacklogError, OldHostError, SilenceError } from "../hosts/call-stream.js";
-import { holdUntilMs, NEVER } from "../hosts/fate.js";
+import { blockedHostWaitDeadlineMs, NEVER_TIMESTAMP_MS } from "../hosts/fate.js";
 import type { HostClient } from "../hosts/host-client.js";
 import type { ReadFrom } from "../hosts/host-ranking.js";
 import { type RepeatableCall, type Settler, settleWith } from "../hosts/open-calls.js";
 import { isErrorFromReplica } from "../hosts/retry.js";
-import { ANSWER_GRACE_MS, HEALTHY_RESPONSE_MS, retryPauseMs } from "../hosts/timing.js";
+import { ANSWER_GRACE_MS, HEALTHY_RESPONSE_MAX_MS, retryPauseMs } from "../hosts/timing.js";
 import type { OverloadedShards } from "./overloaded-shards.js";
 import type { MethodName, QuickMethodTracker } from "./quick-methods.js";
 import type { RetryScheduler } from "./retries.js";
@@ -84,7 +84,7 @@ export interface AttemptPolicy<T> {
 }
 
 /** The client's knowledge of hosts, which all its calls share. */
-export interface ClientHostState {
+export interface ClientViewOfHosts {
   readonly env: ClientEnv;
   isClosed(): boolean;
   /** Rises when the client moves to another deployment. */
@@ -116,7 +116,7 @@ export interface ClientHostState {
  * flight.
  */
 export class RetryingCall<T> implements Settler<T>, RepeatableCall {
-  readonly #hosts: ClientHostState;
+  readonly #hosts: ClientViewOfHosts;
   readonly #epoch: number;
   #shardId: ShardId;
   readonly #signal: AbortSignal | undefined;
@@ -166,7 +166,7 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
   /** A host has rejected an attempt for overload. */
   #wasOverloaded = false;
 
-  constructor(hosts: ClientHostState, shardId: ShardId, signal: AbortSignal | undefined, attempt: AttemptPolicy<T>) {
+  constructor(hosts: ClientViewOfHosts, shardId: ShardId, signal: AbortSignal | undefined, attempt: AttemptPolicy<T>) {
     this.#hosts = hosts;
     this.#epoch = hosts.epoch();
     this.#shardId = shardId;
@@ -191,8 +191,8 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
     const { method } = this.#attempt;
     // The call cannot have blocked its host if it has no `method`, as with a proposal, or if the host only forwards it
     // and so runs no application code for it.
-    if (method === undefined || this.#isForwarded) return NEVER;
-    return holdUntilMs({
+    if (method === undefined || this.#isForwarded) return NEVER_TIMESTAMP_MS;
+    return blockedHostWaitDeadlineMs({
       timeoutMs: this.#timeoutMs,
       endMs: this.#endMs,
       isKnownQuick: this.#hosts.quickMethods.has(method),
@@ -396,7 +396,7 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
     const { share = 1, firstMs = leftMs, limitMs = leftMs } = this.#attempt;
     // Give this host all of the little time that is left. This call may be what made the previous host unresponsive, so
     // splitting that time among more hosts would only block a third host.
-    if (leftMs <= HEALTHY_RESPONSE_MS && this.#last instanceof SilenceError) return Math.ceil(leftMs);
+    if (leftMs <= HEALTHY_RESPONSE_MAX_MS && this.#last instanceof SilenceError) return Math.ceil(leftMs);
     const sharedMs = Math.min(leftMs * share, this.#rounds + i === 0 ? firstMs : leftMs);
     return Math.ceil(Math.min(limitMs, i === hosts.length - 1 ? leftMs : sharedMs));
   }
@@ -433,7 +433,7 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
 
   #pause(): void {
     const pauseMs = this.#isBusy
-      ? backoffMs(BUSY_PAUSE_MS, HEALTHY_RESPONSE_MS, this.#busyRounds) * (1 + this.#hosts.env.random.next())
+      ? backoffMs(BUSY_PAUSE_MS, HEALTHY_RESPONSE_MAX_MS, this.#busyRounds) * (1 + this.#hosts.env.random.next())
       : retryPauseMs(this.#rounds);
     this.#rounds += 1;
     this.#busyRounds = this.#isBusy ? this.#busyRounds + 1 : 0;

@@ -4,21 +4,21 @@
  */
 import { hasErrorReason, isOpError, type OpError } from "../../errors.js";
 import {
-  BROWSER_TYPE_PREFIX,
   isShardOperationCall,
   type ObjectCall,
+  ON_BEHALF_TYPE_PREFIX,
   SHARD_OPERATION_TYPE,
 } from "../../objects/port.js";
 import type { ShardId } from "../../types/ids.js";
 import { BacklogError } from "../hosts/call-stream.js";
 import type { HostClient } from "../hosts/host-client.js";
-import { type AttemptOptions, PARENT_CALL } from "../hosts/host-link.js";
-import type { KnownLeader, ObjectReply, RepeatableCall, Settler } from "../hosts/open-calls.js";
+import { type AttemptOptions, PARENT_CALL_OPTION_KEY } from "../hosts/host-link.js";
+import type { KnownLeader, ObjectAnswerWithLeader, RepeatableCall, Settler } from "../hosts/open-calls.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
 import { HOST_SILENCE_TIMEOUT_MS } from "../hosts/timing.js";
 import type { AttemptPolicy } from "./attempts.js";
 import type { MethodName } from "./quick-methods.js";
-import { SilentHosts } from "./silent-hosts.js";
+import { PerCallSilentHostTracker } from "./silent-hosts.js";
 
 /** Lets an object call find the current shard of its key, and tell the client which replica leads that shard. */
 export interface ObjectShardLocator {
@@ -28,13 +28,13 @@ export interface ObjectShardLocator {
 }
 
 /** The retry policy of one object call. It keeps its state across all attempts of that call. */
-export class ObjectAttemptPolicy implements AttemptPolicy<ObjectReply> {
+export class ObjectAttemptPolicy implements AttemptPolicy<ObjectAnswerWithLeader> {
   readonly limitMs = HOST_SILENCE_TIMEOUT_MS;
   readonly #shards: ObjectShardLocator;
   readonly #signal: AbortSignal | undefined;
   #call: ObjectCall;
   /** The hosts that stopped responding during this call. It is created only when an attempt fails. */
-  #silent: SilentHosts | undefined;
+  #silent: PerCallSilentHostTracker | undefined;
   /** The error from a host that lacks the type or method because a rolling deployment has not reached that host. */
   #deploying: unknown;
 
@@ -48,33 +48,38 @@ export class ObjectAttemptPolicy implements AttemptPolicy<ObjectReply> {
     return this.#call;
   }
 
-  call(host: HostClient, timeoutMs: number, settler: Settler<ObjectReply>): undefined {
+  call(host: HostClient, timeoutMs: number, settler: Settler<ObjectAnswerWithLeader>): undefined {
     host.sendObjectCall(this.#call, timeoutMs, this.#signal, settler);
   }
 
-  forward(forwarder: HostClient, address: string, timeoutMs: number, parent: RepeatableCall): Promise<ObjectReply> {
+  forward(
+    forwarder: HostClient,
+    address: string,
+    timeoutMs: number,
+    parent: RepeatableCall,
+  ): Promise<ObjectAnswerWithLeader> {
     const signal = this.#signal;
-    const options: AttemptOptions = { timeoutMs, [PARENT_CALL]: parent, ...(signal && { signal }) };
+    const options: AttemptOptions = { timeoutMs, [PARENT_CALL_OPTION_KEY]: parent, ...(signal && { signal }) };
     return forwarder.callObject(this.#call, options, address);
   }
 
   locate(): ShardId {
     const call = this.#call;
     // An administrative operation addresses a shard, so it does not follow a key.
-    if (isShardOperationCall(call) || call.type === BROWSER_TYPE_PREFIX + SHARD_OPERATION_TYPE) return call.shardId;
+    if (isShardOperationCall(call) || call.type === ON_BEHALF_TYPE_PREFIX + SHARD_OPERATION_TYPE) return call.shardId;
     const shardId = this.#shards.locate(call.shardId, call.key);
     if (shardId !== call.shardId) this.#call = { ...call, shardId };
     return shardId;
   }
 
-  onAnswer({ leader }: ObjectReply): void {
+  onAnswer({ leader }: ObjectAnswerWithLeader): void {
     this.#shards.learnLeader(this.#call.shardId, leader);
   }
 
   onError(address: string, error: unknown): void {
     // A rejection by the client's queue says nothing about the host. Most calls end this way under overload.
     if (error instanceof BacklogError) return;
-    this.#silent ??= new SilentHosts();
+    this.#silent ??= new PerCallSilentHostTracker();
     this.#silent.note(address, error);
     if (hasErrorReason(error, "deploying")) this.#deploying = error;
   }

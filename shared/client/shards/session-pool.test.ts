@@ -6,7 +6,7 @@ import { VirtualWorld } from "../../../test/kit/virtual-world.js";
 import { seedsOf } from "../../../test/kit/volume.js";
 import { type Env, pause, silentLogger } from "../../env/env.js";
 import { isOpError, OpError } from "../../errors.js";
-import { SERIES_REGISTER, SERIES_UNREGISTER, type SessionState } from "../../types/session.js";
+import { SERIES_ID_CLOSE_SESSION, SERIES_ID_OPEN_SESSION, type SessionState } from "../../types/session.js";
 import type { ProposeAnswer } from "../hosts/host-client.js";
 import { POOL_SESSIONS_MAX, SessionPool } from "./session-pool.js";
 import type { SessionCalls, SessionProposal } from "./shard-session.js";
@@ -39,7 +39,7 @@ class Shard implements SessionCalls {
   }
 
   expire(clientId: string): void {
-    this.table.begin({ clientId, seriesId: SERIES_UNREGISTER, respondedTo: 0 }, ++this.#index);
+    this.table.begin({ clientId, seriesId: SERIES_ID_CLOSE_SESSION, respondedTo: 0 }, ++this.#index);
   }
 
   async open(): Promise<SessionState> {
@@ -47,7 +47,7 @@ class Shard implements SessionCalls {
     if (this.#isFault()) throw new OpError("DL_ERR_TIMEOUT");
     const index = ++this.#index;
     const clientId = index.toString(16).padStart(16, "0");
-    this.table.begin({ clientId, seriesId: SERIES_REGISTER, respondedTo: 0 }, index);
+    this.table.begin({ clientId, seriesId: SERIES_ID_OPEN_SESSION, respondedTo: 0 }, index);
     return { shardId: 1, clientId, seriesId: index + 1, respondedTo: index };
   }
 

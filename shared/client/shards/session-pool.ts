@@ -17,7 +17,7 @@ import {
   isSessionGone,
   mayRetryInSession,
   nextSessionState,
-  proposeInSeries,
+  proposeWithSessionRetries,
   type SessionCalls,
 } from "./shard-session.js";
 
@@ -73,7 +73,12 @@ export class SessionPool {
         const session = seat.session ?? (await this.#open(endMs, signal));
         seat.session = session;
         try {
-          const answer = await proposeInSeries(this.#calls, { session, command }, this.#limit(endMs, signal), false);
+          const answer = await proposeWithSessionRetries(
+            this.#calls,
+            { session, command },
+            this.#limit(endMs, signal),
+            false,
+          );
           seat.session = nextSessionState(session);
           return answer;
         } catch (error) {

@@ -14,7 +14,7 @@ import { Access, type ClientAccess, clientEnvOf } from "../../access/index.js";
 import { CALL_OPTION_NAMES, IgnoredOptionWarner } from "../../access/option-check.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
-import { type BytesInput, copyInputBytes, inputBytes } from "../../input/input-bytes.js";
+import { type BytesInput, copyInputBytes, inputToBytes } from "../../input/input-bytes.js";
 import type { ObjectAnswer, ObjectCall, ObjectListing } from "../../objects/port.js";
 import { decodeWatchQuery } from "../../objects/watch-codec.js";
 import type { Index, ShardId } from "../../types/ids.js";
@@ -23,14 +23,14 @@ import type { WatchedValue } from "../../types/watched-value.js";
 import { DEPLOYMENT_METADATA_KEY } from "../../wire/index.js";
 import { MonitoredHostConnection } from "../hosts/connection.js";
 import { type ClientCallOptions, type CommitAnswer, HostClient, type ProposeAnswer } from "../hosts/host-client.js";
-import { type AttemptOptions, HostCallSender, PARENT_CALL } from "../hosts/host-link.js";
+import { type AttemptOptions, HostCallSender, PARENT_CALL_OPTION_KEY } from "../hosts/host-link.js";
 import { HostRanking, type ReadFrom } from "../hosts/host-ranking.js";
 import type { RepeatableCall, Settler } from "../hosts/open-calls.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
 import { DEFAULT_TIMEOUT_MS, HOST_SILENCE_TIMEOUT_MS } from "../hosts/timing.js";
 import {
   type AttemptPolicy,
-  type ClientHostState,
+  type ClientViewOfHosts,
   clientClosedError,
   deploymentChangedError,
   RetryingCall,
@@ -43,7 +43,7 @@ import { RetryScheduler } from "./retries.js";
 import { OpenedKeyspaces, type ShardKeyspace } from "./shard-keyspace.js";
 import type { ShardRegistry } from "./shard-registry.js";
 import { mayRetryInSession, type SessionCalls, ShardSession } from "./shard-session.js";
-import { type OpenWatch, watchShard } from "./shard-watch.js";
+import { type EstablishedWatch, watchShard } from "./shard-watch.js";
 
 /**
  * A function that returns the gRPC addresses of the hosts with a replica of the shard, the leader's host first. The
@@ -87,7 +87,7 @@ export class ShardClient {
   #ranking: HostRanking;
   #epoch = 0;
   readonly #check = new IgnoredOptionWarner("ShardClient");
-  readonly #hosts: ClientHostState;
+  readonly #hosts: ClientViewOfHosts;
   readonly #objectShards: ObjectShardLocator = {
     locate: (shardId, key) => this.locate?.(shardId, key) ?? shardId,
     learnLeader: (shardId, leader) => this.#learnLeader(shardId, leader),
@@ -149,7 +149,7 @@ export class ShardClient {
         names: READ_OPTIONS,
         method: this.#lookupOf(shardId),
         call: (host, timeoutMs, { parent }) => {
-          const limit = { timeoutMs, stale, maxAgeMs, [PARENT_CALL]: parent };
+          const limit = { timeoutMs, stale, maxAgeMs, [PARENT_CALL_OPTION_KEY]: parent };
           return host.read(shardId, query, signal ? { ...limit, signal } : limit);
         },
         again: canRetryRead,
@@ -209,7 +209,7 @@ export class ShardClient {
         watched = this.locate?.(watched, decodeWatchQuery(query).key) ?? watched;
       return watched;
     };
-    const open = (after: Index): Promise<OpenWatch> => {
+    const open = (after: Index): Promise<EstablishedWatch> => {
       epoch ??= this.#epoch;
       if (epoch !== this.#epoch) return Promise.reject(deploymentChangedError());
       return this.#try(this.isRetired?.(watched) === true ? locate(after) : watched, options, {
@@ -338,7 +338,7 @@ export class ShardClient {
     closer.close();
   }
 
-  #createHosts(env: ClientEnv): ClientHostState {
+  #createHosts(env: ClientEnv): ClientViewOfHosts {
     return {
       env,
       isClosed: () => this.#isClosed,
@@ -413,7 +413,7 @@ export class ShardClient {
     write: (host: HostClient, command: Uint8Array, limit: ClientCallOptions) => Promise<Answer>,
   ): Promise<Answer> {
     try {
-      const bytes = inputBytes(given, "command");
+      const bytes = inputToBytes(given, "command");
       const rejection = this.#rejectionOf(shardId, options);
       if (rejection !== undefined) return rejection;
       // The command is sent later, and the caller may reuse its buffer meanwhile.
@@ -474,7 +474,7 @@ export class ShardClient {
     );
   }
 
-  #hostsOf(shardId: ShardId, from: ReadFrom): ReturnType<ClientHostState["of"]> {
+  #hostsOf(shardId: ShardId, from: ReadFrom): ReturnType<ClientViewOfHosts["of"]> {
     const route = this.#route;
     const known = this.#knownHostsOf(shardId, from);
     if (known.length > 0 || isRegistry(route)) return known;
@@ -531,10 +531,12 @@ function attemptOptions(
   parent?: RepeatableCall,
 ): AttemptOptions {
   const signal = options?.signal;
-  // An object literal with a computed key, here `[PARENT_CALL]`, is slower to create, and most writes have no parent
-  // call.
+  // An object literal with a computed key, here `[PARENT_CALL_OPTION_KEY]`, is slower to create, and most writes have
+  // no parent call.
   if (parent === undefined) return signal === undefined ? { timeoutMs } : { timeoutMs, signal };
-  return signal === undefined ? { timeoutMs, [PARENT_CALL]: parent } : { timeoutMs, [PARENT_CALL]: parent, signal };
+  return signal === undefined
+    ? { timeoutMs, [PARENT_CALL_OPTION_KEY]: parent }
+    : { timeoutMs, [PARENT_CALL_OPTION_KEY]: parent, signal };
 }
 
 /**

@@ -134,7 +134,7 @@ export class ShardSession {
    */
   async #attempt(proposal: SessionProposal, options: Limit, isUncertain: boolean): Promise<ProposeAnswer> {
     try {
-      const answer = await proposeInSeries(this.#calls, proposal, options, isUncertain);
+      const answer = await proposeWithSessionRetries(this.#calls, proposal, options, isUncertain);
       this.#pending = undefined;
       this.#session = nextSessionState(proposal.session);
       return answer;
@@ -153,7 +153,7 @@ export class ShardSession {
  * attempts. So the outcome is `rejected` only if no attempt can have been applied. `wasUncertain` is true if an attempt
  * of an earlier call may have been applied.
  */
-export function proposeInSeries(
+export function proposeWithSessionRetries(
   calls: SessionCalls,
   proposal: SessionProposal,
   options: Limit,

@@ -11,14 +11,14 @@ import type { ClientEnv } from "../../env/plain-env.js";
 import { isOpError, type OpError } from "../../errors.js";
 import type { Index } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
-import { CHANNEL_OPTIONS } from "../../wire/channel.js";
+import { GRPC_CHANNEL_OPTIONS } from "../../wire/channel.js";
 import { SilentHostError } from "../hosts/connection.js";
 import { retryPauseMs } from "../hosts/timing.js";
 
 type Value = WatchedValue<Uint8Array | undefined>;
 
 /** A watch that is open on one replica: the replica's first answer, and the generator of its further answers. */
-export interface OpenWatch {
+export interface EstablishedWatch {
   readonly values: AsyncGenerator<Value>;
   readonly first: IteratorResult<Value>;
 }
@@ -27,7 +27,7 @@ export interface OpenWatch {
 export interface WatchOpener {
   readonly env: ClientEnv;
   /** Tries one host after the other until one answers. */
-  open(after: Index): Promise<OpenWatch>;
+  open(after: Index): Promise<EstablishedWatch>;
   /** True if another replica may serve the watch. */
   again(error: OpError): boolean;
 }
@@ -37,7 +37,7 @@ export interface WatchOpener {
  * regardless of the watch's timeout, because the outage may be in the client's own network. The value is the time for
  * which gRPC's keepalive would have kept the connection open, if the watch had stayed on it.
  */
-const OUTAGE_MS = CHANNEL_OPTIONS["grpc.keepalive_time_ms"] + CHANNEL_OPTIONS["grpc.keepalive_timeout_ms"];
+const OUTAGE_MS = GRPC_CHANNEL_OPTIONS["grpc.keepalive_time_ms"] + GRPC_CHANNEL_OPTIONS["grpc.keepalive_timeout_ms"];
 
 /** Yields the values of a watched query whenever they change, and reopens the watch when its replica ends it. */
 export async function* watchShard({ env, open, again }: WatchOpener, signal?: AbortSignal): AsyncGenerator<Value> {
@@ -45,7 +45,7 @@ export async function* watchShard({ env, open, again }: WatchOpener, signal?: Ab
   let last: Value | undefined;
   let outageEndMs = 0;
   while (!isAborted()) {
-    let watch: OpenWatch | undefined;
+    let watch: EstablishedWatch | undefined;
     try {
       watch = await open(last?.index ?? 0);
       outageEndMs = 0;

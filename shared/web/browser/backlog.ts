@@ -17,19 +17,19 @@ const INTERVALS = 5;
 /** An overload period does not begin until the backlog's oldest call has waited for this fraction of its timeout. */
 const OBSERVED_SHARE = 0.25;
 /** The fraction of its timeout that a call may wait during an overload. */
-export const OVERLOAD_WAIT_SHARE = 0.1;
+export const OVERLOAD_WAIT_TIMEOUT_FRACTION = 0.1;
 
 /**
  * What a backlog needs to know about a call. `endMs` is the time of `performance.now()` at which the call times out.
  */
-export interface TimedCall {
+export interface BacklogCall {
   readonly invocation: { readonly name: string };
   readonly timeoutMs: number;
   readonly endMs: number;
 }
 
 /** A browser client's unanswered calls to one object. It estimates their wait, and rejects calls that would be late. */
-export class ObjectCallBacklog<Call extends TimedCall> {
+export class ObjectCallBacklog<Call extends BacklogCall> {
   readonly object: string;
   readonly #calls = new Set<Call>();
   /** The number of calls of each method, so that the cost of a long backlog is cheap to compute. */
@@ -75,12 +75,12 @@ export class ObjectCallBacklog<Call extends TimedCall> {
 
   /**
    * True if a new call would wait too long and must be rejected. A call that the overload period covers may wait only
-   * for `OVERLOAD_WAIT_SHARE` of its timeout. As a side effect, this method records the rejection, which normally
-   * begins or extends the overload period.
+   * for `OVERLOAD_WAIT_TIMEOUT_FRACTION` of its timeout. As a side effect, this method records the rejection, which
+   * normally begins or extends the overload period.
    */
   rejectsNew(timeoutMs: number, nowMs: number): boolean {
     const isTooLong = this.#overload.covers(timeoutMs, nowMs)
-      ? this.#totalCost() > OVERLOAD_WAIT_SHARE * timeoutMs
+      ? this.#totalCost() > OVERLOAD_WAIT_TIMEOUT_FRACTION * timeoutMs
       : this.#hasLasted(nowMs) && this.#totalCost() > timeoutMs;
     return isTooLong && this.#noteRejection(timeoutMs, nowMs);
   }

@@ -10,15 +10,15 @@
  */
 import { type ErrorCode, errorDetailOf, OpError } from "../../errors.js";
 import { OverloadPeriod } from "../../overload-period.js";
-import { ObjectCallBacklog, OVERLOAD_WAIT_SHARE } from "./backlog.js";
+import { ObjectCallBacklog, OVERLOAD_WAIT_TIMEOUT_FRACTION } from "./backlog.js";
 import type { GatewayLink } from "./link.js";
 import {
   type Answer,
   type CallRequest,
   extraRateLimitCost,
   type FailureReply,
-  type Invocation,
   LATE_ATTEMPT_GRACE_MS,
+  type ObjectMethodInvocation,
 } from "./protocol.js";
 import { errorFromFailureReply, oversizedRequestError, unsupportedDateError } from "./replies.js";
 import { encodeBrowserValue } from "./values.js";
@@ -38,7 +38,7 @@ const OVERLOADED = "more calls wait than can be answered within their timeout";
 
 interface Call {
   readonly id: number;
-  readonly invocation: Invocation;
+  readonly invocation: ObjectMethodInvocation;
   readonly backlog: ObjectCallBacklog<Call>;
   readonly timeoutMs: number;
   readonly endMs: number;
@@ -80,7 +80,12 @@ export class Calls {
     this.#link = link;
   }
 
-  call(id: number, invocation: Invocation, timeoutMs: number, signal: AbortSignal | undefined): Promise<Answer> {
+  call(
+    id: number,
+    invocation: ObjectMethodInvocation,
+    timeoutMs: number,
+    signal: AbortSignal | undefined,
+  ): Promise<Answer> {
     if (signal?.aborted === true) return Promise.reject(new OpError("DL_ERR_ABORTED"));
     const object = `${invocation.type} ${invocation.key}`;
     const backlog = this.#backlogs.get(object) ?? new ObjectCallBacklog<Call>(object);
@@ -173,7 +178,7 @@ export class Calls {
 
   #isTooLate(call: Call, nowMs: number): boolean {
     const { timeoutMs, endMs, backlog } = call;
-    if (!this.#overload.covers(timeoutMs, nowMs) || endMs - nowMs > (1 - OVERLOAD_WAIT_SHARE) * timeoutMs)
+    if (!this.#overload.covers(timeoutMs, nowMs) || endMs - nowMs > (1 - OVERLOAD_WAIT_TIMEOUT_FRACTION) * timeoutMs)
       return backlog.rejectsLate(call, nowMs);
     this.#overload.noteRejection(timeoutMs, nowMs);
     return true;

@@ -4,7 +4,7 @@ import { type TestContext, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { ObjectDefinition } from "../../objects/definition.js";
 import { createWatchSource } from "../react/sources.js";
-import { subscribeToStore } from "../react/stores.js";
+import { subscribeToHookStore } from "../react/stores.js";
 import { type Address, type BrowserOptions, connect } from "./index.js";
 import type { BrowserRequest, CallRequest, FailureReply, Reply } from "./protocol.js";
 import { decodeBrowserValue, encodeBrowserValue } from "./values.js";
@@ -378,7 +378,7 @@ test("a hook does not retry after a permanent error", async (t) => {
   reply(WELCOME);
   const retries: Record<string, number> = {};
   for (const code of ["INVALID_ARGUMENT", "OBJECT_REPLACED", "NOT_LOGGED_IN", "COMMAND_FAILED"]) {
-    const unsubscribe = subscribeToStore(
+    const unsubscribe = subscribeToHookStore(
       page,
       code,
       () => createWatchSource(() => room.watch("count")),

@@ -6,15 +6,15 @@
 
 import { OpError } from "../../errors.js";
 import { invalidArgument } from "../../input/arguments.js";
-import { FOLLOW_OPTIONS, parseFollowStart } from "../../objects/cursor.js";
+import { FOLLOW_OPTION_NAMES, parseFollowStartPosition } from "../../objects/cursor.js";
 import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../../objects/definition.js";
 import type { CollectionName, FollowedRow, FollowOptions } from "../../objects/follow.js";
 import { Calls } from "./calls.js";
 import { HANDLE_IDENTITY, type HandleIdentity, IS_LOGGED_OUT } from "./internals.js";
 import { type Address, type ConnectionState, GatewayLink, type SocketClass } from "./link.js";
-import { BROWSER_CALL_TIMEOUT_MAX_MS, type Invocation, type WelcomeMessage } from "./protocol.js";
+import { BROWSER_CALL_TIMEOUT_MAX_MS, type ObjectMethodInvocation, type WelcomeMessage } from "./protocol.js";
 import { decodeAnswerOrThrow } from "./replies.js";
-import { Subscriptions } from "./subscriptions.js";
+import { BrowserSubscriptions } from "./subscriptions.js";
 import { encodeBrowserValue } from "./values.js";
 
 export { isOpError, OpError } from "../../errors.js";
@@ -88,7 +88,7 @@ export function connect(url: Address, options: BrowserOptions = {}): BrowserClie
 export class BrowserClient {
   readonly #link: GatewayLink;
   readonly #calls: Calls;
-  readonly #subscriptions: Subscriptions;
+  readonly #subscriptions: BrowserSubscriptions;
   readonly #timeoutMs: number;
   readonly #keepsLoops: boolean | undefined;
   readonly #listeners = new Set<() => void>();
@@ -134,7 +134,7 @@ export class BrowserClient {
       onChange,
     });
     this.#calls = new Calls(this.#link);
-    this.#subscriptions = new Subscriptions(this.#link, () => ++this.#lastId);
+    this.#subscriptions = new BrowserSubscriptions(this.#link, () => ++this.#lastId);
     onChange();
   }
 
@@ -171,7 +171,7 @@ export class BrowserClient {
     checkOptions(options, ["signal", "timeoutMs"]);
     const { signal, timeoutMs = this.#timeoutMs } = options;
     const target = targetOf(type, key);
-    const invocationOf = (name: string, args: unknown[]): Invocation => {
+    const invocationOf = (name: string, args: unknown[]): ObjectMethodInvocation => {
       return { ...target, name, args: encodeBrowserValue(args, `the arguments of ${target.type}.${name}`) };
     };
     const watch = (query: unknown, ...args: unknown[]): ObjectWatch<unknown> =>
@@ -201,14 +201,14 @@ export class BrowserClient {
     collection: Name,
     options: FollowOptions<number | string> = {},
   ): ObjectWatch<FollowedRow<Definition, Name>> {
-    checkOptions(options, FOLLOW_OPTIONS);
+    checkOptions(options, FOLLOW_OPTION_NAMES);
     if ((typeof options !== "object" || Symbol.iterator in options) && !this.#hasWarned) {
       this.#hasWarned = true;
       // biome-ignore lint/suspicious/noConsole: a page has no other log. It shows the stack, and so the call's place.
       console.warn(new Error("follow ignores options that are not an object such as { after: 120 }"));
     }
     const { after, last, untilRemoved, signal } = options;
-    const start = parseFollowStart({ after, last, untilRemoved, signal });
+    const start = parseFollowStartPosition({ after, last, untilRemoved, signal });
     const wanted = { kind: "follow", ...targetOf(type, key), name: String(collection), ...start } as const;
     return this.#subscriptions.open(wanted, signal) as ObjectWatch<FollowedRow<Definition, Name>>;
   }

@@ -27,9 +27,9 @@ export const IS_LOGGED_OUT = Symbol.for("drumline.isLoggedOut");
  * The key under which the React hooks set a listener on a `follow` iterator. The listener gets the iterator's position
  * as a cursor after each reply, even after a reply without rows, for which the iterator yields nothing.
  */
-export const ON_POSITION = Symbol.for("drumline.onPosition");
+export const ON_FOLLOW_POSITION = Symbol.for("drumline.onPosition");
 
-/** A `follow` iterator on which a listener for its position can be set; see `ON_POSITION`. */
-export interface PositionListener {
-  [ON_POSITION]?: (cursor: string) => void;
+/** A `follow` iterator on which a listener for its position can be set; see `ON_FOLLOW_POSITION`. */
+export interface FollowPositionEmitter {
+  [ON_FOLLOW_POSITION]?: (cursor: string) => void;
 }

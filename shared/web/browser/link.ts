@@ -8,14 +8,14 @@ import { backoffMs } from "../../backoff.js";
 import { invalidArgument } from "../../input/arguments.js";
 import {
   type BrowserRequest,
-  CLOSE_NOT_LOGGED_IN,
+  CLOSE_CODE_NOT_LOGGED_IN,
   MessageTokenBucket,
   type Reply,
   type ReplyPart,
   WEBSOCKET_SUBPROTOCOL,
   type WelcomeMessage,
 } from "./protocol.js";
-import { decodeEnvelope, encodeBrowserValue } from "./values.js";
+import { decodeBrowserValueZeroCopy, encodeBrowserValue } from "./values.js";
 
 /**
  * The state of a browser client's connection:
@@ -106,7 +106,7 @@ export class GatewayLink {
    * nothing.
    */
   readonly isIdle: boolean = true;
-  /** The server's `WelcomeMessage` message on the current connection, or on the last connection. */
+  /** The server's `WelcomeMessage` on the current connection, or on the last connection. */
   welcome: WelcomeMessage | undefined;
   readonly #user: GatewayLinkDelegate;
   /**
@@ -264,7 +264,7 @@ export class GatewayLink {
     // Not every WebSocket implementation reports `close` after `error`. In browsers, the error has no message.
     on("error", ({ message }: { message?: string }) => this.#onLost(message || "the connection failed"));
     on("close", ({ code, reason }: { code: number; reason: string }) => {
-      const isRefused = code === CLOSE_NOT_LOGGED_IN;
+      const isRefused = code === CLOSE_CODE_NOT_LOGGED_IN;
       if (isRefused && (this.#wasRefused || typeof address !== "function")) this.end("refused", reason);
       else {
         this.#onLost(reason || "the connection was lost");
@@ -275,7 +275,7 @@ export class GatewayLink {
   }
 
   #onMessage(bytes: Uint8Array): void {
-    const reply = decodeEnvelope(bytes) as Reply;
+    const reply = decodeBrowserValueZeroCopy(bytes) as Reply;
     if (reply.kind === "welcome" || reply.kind === "beat") {
       this.#timeOffsetMs = reply.timeMs - performance.now();
       this.#wallOffsetMs = Date.now() - performance.now();

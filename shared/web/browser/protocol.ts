@@ -12,7 +12,7 @@ import type { FollowPosition } from "../../objects/cursor.js";
 /** The subprotocol of the WebSocket. */
 export const WEBSOCKET_SUBPROTOCOL = "drumline.1";
 /** The close code for a client that is not logged in. After every other code, the client reconnects. */
-export const CLOSE_NOT_LOGGED_IN = 4401;
+export const CLOSE_CODE_NOT_LOGGED_IN = 4401;
 /**
  * The longest timeout of a call. Hosts keep a stored answer until the call's deadline, and reject a deadline that is
  * too far ahead. So this timeout plus `LATE_ATTEMPT_GRACE_MS` must stay below the longest time for which hosts keep an
@@ -27,12 +27,12 @@ export const LATE_ATTEMPT_GRACE_MS = 30_000;
  */
 export const SUBSCRIPTION_WINDOW_BYTES = 1024 * 1024;
 /** A client reports consumed bytes in portions of at least this size. */
-export const CONSUMED_REPORT_BYTES = 64 * 1024;
+export const SUBSCRIPTION_ACK_BYTES_MIN = 64 * 1024;
 /** For the rate limit, a message counts once more for each full `COUNTED_BYTES` of its size. */
 const COUNTED_BYTES = 16 * 1024;
 
 /** A command or query of one object. */
-export interface Invocation {
+export interface ObjectMethodInvocation {
   readonly type: string;
   readonly key: string;
   readonly name: string;
@@ -43,7 +43,7 @@ export interface Invocation {
  * A request to run a command or query. `page` identifies the browser client. Together with `id`, `latestMs` and
  * `confirmed`, it becomes the call id by which the hosts recognize a retry (`CallId` in shared/objects/port.ts).
  */
-export interface CallRequest extends Invocation {
+export interface CallRequest extends ObjectMethodInvocation {
   readonly kind: "call";
   readonly id: number;
   readonly page: string;
@@ -53,13 +53,13 @@ export interface CallRequest extends Invocation {
 }
 
 /** A browser client's request to watch a query. */
-export interface WatchRequest extends Invocation {
+export interface WatchRequest extends ObjectMethodInvocation {
   readonly kind: "watch";
   readonly id: number;
 }
 
 /** A request to follow a collection. `name` is the name of the collection. */
-export interface FollowRequest extends Omit<Invocation, "args">, Readonly<FollowPosition> {
+export interface FollowRequest extends Omit<ObjectMethodInvocation, "args">, Readonly<FollowPosition> {
   readonly kind: "follow";
   readonly id: number;
 }

@@ -11,19 +11,19 @@
 import { OpError } from "../../errors.js";
 import { type FollowPosition, formatFollowCursor, rowWithCursor } from "../../objects/cursor.js";
 import type { ObjectWatch } from "../../objects/definition.js";
-import { ON_POSITION, type PositionListener } from "./internals.js";
+import { type FollowPositionEmitter, ON_FOLLOW_POSITION } from "./internals.js";
 import { type GatewayLink, jittered } from "./link.js";
 import {
   type Answer,
-  CONSUMED_REPORT_BYTES,
   type FailureReply,
   type FollowRequest,
   type FollowRowsReply,
+  SUBSCRIPTION_ACK_BYTES_MIN,
   type WatchRequest,
   type WelcomeMessage,
 } from "./protocol.js";
 import { decodeAnswerOrThrow, errorFromFailureReply, oversizedRequestError, unsupportedDateError } from "./replies.js";
-import { decodeBrowserValue, decodeEnvelope, encodeBrowserValue } from "./values.js";
+import { decodeBrowserValue, decodeBrowserValueZeroCopy, encodeBrowserValue } from "./values.js";
 
 const RETRY_MS = 1_000;
 
@@ -47,7 +47,7 @@ interface Subscription {
 }
 
 /** The open watches and `follow` loops of one browser client. It reopens them after a lost connection. */
-export class Subscriptions {
+export class BrowserSubscriptions {
   readonly #link: GatewayLink;
   readonly #nextId: () => number;
   readonly #all = new Set<Subscription>();
@@ -72,8 +72,8 @@ export class Subscriptions {
       retry: undefined,
       wake() {},
     };
-    const values = this.#read(subscription, signal, (cursor) => watch[ON_POSITION]?.(cursor));
-    const watch: ObjectWatch<unknown> & PositionListener = {
+    const values = this.#read(subscription, signal, (cursor) => watch[ON_FOLLOW_POSITION]?.(cursor));
+    const watch: ObjectWatch<unknown> & FollowPositionEmitter = {
       next: () => values.next(),
       // End the subscription first. Otherwise a generator that is waiting for a reply would handle `return` only after
       // the reply arrives.
@@ -104,7 +104,7 @@ export class Subscriptions {
       for (let last: Answer | undefined; !hasLeft(); ) {
         const reply = subscription.inbox.shift();
         if (reply?.kind === "rows") {
-          for (const [key, value] of decodeEnvelope(reply.value) as [number, Uint8Array][]) {
+          for (const [key, value] of decodeBrowserValueZeroCopy(reply.value) as [number, Uint8Array][]) {
             if (!hasLeft()) yield rowWithCursor(reply.born, key, decodeBrowserValue(value));
           }
           if (!hasLeft()) onPosition(formatFollowCursor(reply.born, reply.upTo));
@@ -200,7 +200,7 @@ export class Subscriptions {
   #take(subscription: Subscription, { id, value }: Answer | FollowRowsReply): void {
     if (id !== subscription.id) return;
     subscription.taken += value.length;
-    if (subscription.taken < CONSUMED_REPORT_BYTES) return;
+    if (subscription.taken < SUBSCRIPTION_ACK_BYTES_MIN) return;
     this.#link.acknowledge({ kind: "taken", id, bytes: subscription.taken });
     subscription.taken = 0;
   }

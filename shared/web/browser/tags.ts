@@ -11,7 +11,7 @@ export const INTEGER = 5;
 export const NEGATIVE_INTEGER = 6;
 export const TEXT = 7;
 /** Marks a string that is stored as UTF-16, because it has an unpaired surrogate and so no UTF-8 form. */
-export const TEXT_16 = 8;
+export const TEXT_UTF16 = 8;
 export const BYTES = 9;
 export const BIGINT = 10;
 export const NEGATIVE_BIGINT = 11;

@@ -38,7 +38,7 @@ export function decodeBrowserValue(bytes: Uint8Array): unknown {
  * Decodes a protocol message whose byte arrays are themselves encoded values. These byte arrays are returned as views,
  * because copying them would cost more than the rest of the decoding.
  */
-export function decodeEnvelope(bytes: Uint8Array): unknown {
+export function decodeBrowserValueZeroCopy(bytes: Uint8Array): unknown {
   return new Reader(bytes, true).value();
 }
 
@@ -95,7 +95,7 @@ class Writer {
       this.#put([TAG.TEXT]).#blob(encoder.encode(value));
       return;
     }
-    this.#put([TAG.TEXT_16]).#varint(2 * value.length);
+    this.#put([TAG.TEXT_UTF16]).#varint(2 * value.length);
     for (let i = 0; i < value.length; i++) this.#put([value.charCodeAt(i) & 0xff, value.charCodeAt(i) >> 8]);
   }
 
@@ -185,7 +185,7 @@ class Reader {
     if (tag === TAG.INTEGER) return this.#varint();
     if (tag === TAG.NEGATIVE_INTEGER) return -this.#varint();
     if (tag === TAG.TEXT) return this.#text();
-    if (tag === TAG.TEXT_16) return this.#text16();
+    if (tag === TAG.TEXT_UTF16) return this.#text16();
     if (tag === TAG.BYTES)
       return this.#makesViews ? this.#take(this.#varint()) : new Uint8Array(this.#take(this.#varint()));
     if (tag === TAG.BIGINT) return BigInt(`0x${this.#text()}`);

@@ -7,16 +7,16 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { Server } from "node:net";
 import type { Duplex } from "node:stream";
-import { createPlainEnv } from "../../env/plain-env.js";
+import { createPureJsEnv } from "../../env/plain-env.js";
 import { errorText } from "../../errors.js";
 import { invalidArgument } from "../../input/arguments.js";
 import { interceptServerPath } from "../../patches/intercept.js";
-import type { ClientScript } from "./client-file.js";
+import type { BrowserClientScript } from "./client-file.js";
 import { GatewayMonitor, type PageStats } from "./monitor.js";
 import { type AttachOptions, settingsOf } from "./options.js";
-import type { GatewayTransport } from "./route.js";
+import type { GatewayHostTransport } from "./route.js";
 
-/** The WebSocket gateway that `attachGateway` has added to one path of a server, with its browser connections. */
+/** The WebSocket gateway that `attach` has added to one path of a server, with its browser connections. */
 export interface Attachment {
   /**
    * Calls `authenticate` again now, for the connections of the user `caller` or of all users, and closes each
@@ -24,7 +24,7 @@ export interface Attachment {
    * again. Call this method after a logout, or when a user loses a permission.
    */
   recheck(caller?: string): Promise<void>;
-  /** Returns the gateway's statistics since the call of `attachGateway`, for the application's metrics. */
+  /** Returns the gateway's statistics since the call of `attach`, for the application's metrics. */
   stats(): PageStats;
   /**
    * Closes all connections and frees the path. The browser clients then try to reconnect. The HTTP server cannot finish
@@ -42,7 +42,7 @@ export type WebServer = Server | { readonly server: Server };
 export function attachGateway(
   given: WebServer,
   options: AttachOptions,
-  route: GatewayTransport,
+  route: GatewayHostTransport,
   onClose: () => void,
 ): Attachment {
   const server: unknown = given instanceof Server ? given : Object(given).server;
@@ -52,7 +52,7 @@ export function attachGateway(
     );
   }
   const settings = settingsOf(options);
-  const env = createPlainEnv();
+  const env = createPureJsEnv();
   const monitor = new GatewayMonitor(settings.logger, env);
   const stopping = new AbortController();
   const onUpgrade = (request: IncomingMessage, socket: Duplex, head: Buffer): void => {
@@ -65,7 +65,7 @@ export function attachGateway(
         monitor.warn("could not accept a browser client's connection", { error: errorText(error) });
       });
   };
-  let clientFile: Promise<ClientScript> | undefined;
+  let clientFile: Promise<BrowserClientScript> | undefined;
   const onClientRequest = (request: IncomingMessage, response: ServerResponse): void => {
     import("./client-file.js")
       .then(async ({ readClientFile, sendClientScript }) => {

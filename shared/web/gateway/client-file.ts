@@ -5,7 +5,7 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import { gzipSync } from "node:zlib";
 
 /** The browser client's bundled script, plain and compressed. */
-export interface ClientScript {
+export interface BrowserClientScript {
   readonly script: Buffer;
   readonly compressed: Buffer;
   readonly etag: string;
@@ -15,14 +15,14 @@ export interface ClientScript {
  * Reads and compresses the script. This cannot be done when the module loads, because a bundler that writes CommonJS
  * allows no top-level `await`.
  */
-export async function readClientFile(): Promise<ClientScript> {
+export async function readClientFile(): Promise<BrowserClientScript> {
   const script = await readFile(new URL("../../../browser.min.mjs", import.meta.url));
   const etag = `W/"${createHash("sha256").update(script).digest("base64url")}"`;
   return { script, compressed: gzipSync(script, { level: 9 }), etag };
 }
 
 export function sendClientScript(
-  { script, compressed, etag }: ClientScript,
+  { script, compressed, etag }: BrowserClientScript,
   { headers }: IncomingMessage,
   response: ServerResponse,
 ): void {

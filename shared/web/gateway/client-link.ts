@@ -38,7 +38,7 @@ const WINDOW_MS = 1_000;
 const MARKS_MAX = 1_024;
 
 /** Tracks whether one browser client still responds, and how many bytes are in flight to it. */
-export class ClientLinkMonitor {
+export class BrowserLinkMonitor {
   readonly #env: Pick<GatewayContext["env"], "now" | "random">;
   readonly #sendBeat: (token: number) => void;
   /**

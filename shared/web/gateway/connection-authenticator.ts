@@ -11,9 +11,9 @@ import { type WebSocket, WebSocketServer } from "ws";
 import { errorText } from "../../errors.js";
 import { parseOrigin } from "../../input/origins.js";
 import { isRefusal } from "../../objects/refusal.js";
-import { CLOSE_NOT_LOGGED_IN, WEBSOCKET_SUBPROTOCOL } from "../browser/protocol.js";
-import { BrowserConnection, CLOSE_CODES, closeSocket } from "./connection.js";
-import { CollectionFeeds } from "./feeds.js";
+import { CLOSE_CODE_NOT_LOGGED_IN, WEBSOCKET_SUBPROTOCOL } from "../browser/protocol.js";
+import { BrowserConnection, CLOSE_CODES, closeOrTerminateWebSocket } from "./connection.js";
+import { GatewayCollectionFollows } from "./feeds.js";
 import type { GatewayContext } from "./route.js";
 import { GatewayWatches } from "./watches.js";
 
@@ -30,7 +30,7 @@ type Verdict = { readonly caller: string } | "login" | "authenticate";
 /** Accepts the WebSockets of browser clients after checking origin and login, and rechecks the logins at intervals. */
 export class ConnectionAuthenticator {
   readonly #context: GatewayContext;
-  readonly #shared: { readonly feeds: CollectionFeeds; readonly watches: GatewayWatches };
+  readonly #shared: { readonly feeds: GatewayCollectionFollows; readonly watches: GatewayWatches };
   readonly #sockets: WebSocketServer;
   /** The connections of each caller, with the requests that opened them. */
   readonly #connections = new Map<string, Map<BrowserConnection, IncomingMessage>>();
@@ -44,7 +44,7 @@ export class ConnectionAuthenticator {
   constructor(context: GatewayContext, stopping: AbortSignal) {
     this.#stopping = stopping;
     this.#context = context;
-    this.#shared = { feeds: new CollectionFeeds(context), watches: new GatewayWatches(context) };
+    this.#shared = { feeds: new GatewayCollectionFollows(context), watches: new GatewayWatches(context) };
     const maxPayload = context.settings.limits.messageBytes;
     this.#sockets = new WebSocketServer({ noServer: true, maxPayload, handleProtocols: () => WEBSOCKET_SUBPROTOCOL });
     this.closed = new Promise((resolve) => this.#sockets.once("close", resolve));
@@ -112,9 +112,9 @@ export class ConnectionAuthenticator {
     const { connectionsPerCaller } = settings.limits;
     const refuse = (kind: keyof typeof monitor.stats.refused, code: number, reason: string): undefined => {
       monitor.stats.refused[kind] += 1;
-      closeSocket(webSocket, { code, reason }, env);
+      closeOrTerminateWebSocket(webSocket, { code, reason }, env);
     };
-    if (verdict === "login") return refuse(verdict, CLOSE_NOT_LOGGED_IN, "not logged in");
+    if (verdict === "login") return refuse(verdict, CLOSE_CODE_NOT_LOGGED_IN, "not logged in");
     if (verdict === "authenticate") return refuse(verdict, CLOSE_CODES.later, "the login cannot be checked");
     const { caller } = verdict;
     if ((this.#connections.get(caller)?.size ?? 0) < connectionsPerCaller) return caller;

@@ -13,7 +13,7 @@ import type { Duplex } from "node:stream";
 import type { WebSocket } from "ws";
 import { canRetryOnAnotherHost } from "../../client/hosts/retry.js";
 import { type ErrorCode, errorDetailOf, errorText, isOpError, OpError } from "../../errors.js";
-import { shardTimeOfRefusal } from "../../objects/deadline.js";
+import { shardTimeMsFromDeadlineError } from "../../objects/deadline.js";
 import type { FailureReply } from "../browser/protocol.js";
 import {
   type BrowserRequest,
@@ -23,8 +23,8 @@ import {
   type Reply,
   type WatchRequest,
 } from "../browser/protocol.js";
-import { ClientLinkMonitor } from "./client-link.js";
-import type { CollectionFeeds } from "./feeds.js";
+import { BrowserLinkMonitor } from "./client-link.js";
+import type { GatewayCollectionFollows } from "./feeds.js";
 import { encodeReplyFrame, FrameWriter } from "./frames.js";
 import type { GatewayMonitor, PageStats } from "./monitor.js";
 import { ServerSubscription } from "./outlet.js";
@@ -46,7 +46,7 @@ const BURST_SECONDS = 5;
 const ACKNOWLEDGMENT_BYTES_MAX = 256;
 
 /** Closes a connection, whether the browser answers or not. */
-export function closeSocket(
+export function closeOrTerminateWebSocket(
   webSocket: WebSocket,
   { code, reason }: { readonly code: number; readonly reason: string },
   { timers }: GatewayContext["env"],
@@ -57,7 +57,10 @@ export function closeSocket(
   webSocket.close(code, reason);
 }
 
-type ConnectionContext = GatewayContext & { readonly feeds: CollectionFeeds; readonly watches: GatewayWatches };
+type ConnectionContext = GatewayContext & {
+  readonly feeds: GatewayCollectionFollows;
+  readonly watches: GatewayWatches;
+};
 
 /** The web server's end of one browser client's WebSocket. It serves the client's requests within its limits. */
 export class BrowserConnection {
@@ -74,7 +77,7 @@ export class BrowserConnection {
   #openCalls = 0;
   /** Total size of the failure replies that are queued in the sender for watches and `follow` loops. */
   #failureBytes = 0;
-  readonly #link: ClientLinkMonitor;
+  readonly #link: BrowserLinkMonitor;
   /**
    * Queues and paces the replies. The field is set once the client has shown that it can read replies in parts. Clients
    * of version 0.3 cannot read parts, so they get each reply immediately and in one piece.
@@ -96,7 +99,7 @@ export class BrowserConnection {
     this.#socket = socket;
     this.#frames = new FrameWriter(socket, env.timers, () => webSocket.readyState === webSocket.OPEN);
     this.#allowance = new MessageTokenBucket(messagesPerSecond, BURST_SECONDS, env.now());
-    this.#link = new ClientLinkMonitor(env, (token) =>
+    this.#link = new BrowserLinkMonitor(env, (token) =>
       this.#write(encodeReplyFrame({ kind: "beat", token, timeMs: route.time() })),
     );
     setMaxListeners(0, this.signal);
@@ -173,7 +176,7 @@ export class BrowserConnection {
     if (this.signal.aborted) return;
     this.#ending.abort();
     this.#frames.flush();
-    closeSocket(this.#webSocket, { code, reason }, this.#context.env);
+    closeOrTerminateWebSocket(this.#webSocket, { code, reason }, this.#context.env);
   }
 
   /**
@@ -391,7 +394,7 @@ function failureOf(
   const { id, kind, type, key, name } = request;
   const isPublic =
     error instanceof PublicError || error.reason === "schemaMismatch" || code === "DL_ERR_OBJECT_REPLACED";
-  const timeMs = kind === "call" ? shardTimeOfRefusal(error, request) : undefined;
+  const timeMs = kind === "call" ? shardTimeMsFromDeadlineError(error, request) : undefined;
   monitor.stats.failures[code] = (monitor.stats.failures[code] ?? 0) + 1;
   if (!isPublic && timeMs === undefined && !CAUSED_BY_PAGES.includes(code)) {
     monitor.warn(`a ${kind} of a page failed with ${code}`, { caller, type, key, name, error: error.message });

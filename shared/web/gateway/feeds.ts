@@ -20,12 +20,12 @@ import { isOpError, OpError } from "../../errors.js";
 import type { FollowPosition } from "../../objects/cursor.js";
 import {
   type CollectionTail,
-  FOLLOW_PAGE_READERS_MAX,
+  FOLLOW_USERS_PER_REQUEST_MAX,
   type FollowedCollection,
   type FollowedPage,
   fetchFollowPage,
   tailQueryOf,
-  type UsersByAuthStamp,
+  type UsersByLastAuthorizedState,
 } from "../../objects/follow.js";
 import { unwrapAnswer } from "../../objects/handle.js";
 import { encodeValue } from "../../objects/value.js";
@@ -49,7 +49,7 @@ const SLOW_BROADCAST_MS = 5;
 const PAUSE_MAX_MS = 250;
 
 /** One `follow` of one browser client. `caller` is the client's user. */
-export interface FeedReader {
+export interface CollectionSubscriber {
   readonly caller: string;
   readonly position: FollowPosition;
   readonly outlet: ServerSubscription;
@@ -58,7 +58,7 @@ export interface FeedReader {
 }
 
 /** Serves `follow` requests. It keeps one feed, a read that is shared by many readers, for each followed collection. */
-export class CollectionFeeds {
+export class GatewayCollectionFollows {
   readonly #context: GatewayContext;
   readonly #feeds = new Map<string, Feed>();
 
@@ -70,7 +70,7 @@ export class CollectionFeeds {
    * Sends the rows of a collection to one reader. Resolves when the browser has unsubscribed or disconnected, or when a
    * reader with `untilRemoved` was told of the removal.
    */
-  async serve(followed: FollowedCollection, reader: FeedReader): Promise<void> {
+  async serve(followed: FollowedCollection, reader: CollectionSubscriber): Promise<void> {
     const { route, env } = this.#context;
     const { caller, position, outlet } = reader;
     const name = JSON.stringify([followed.type, followed.key, followed.collection]);
@@ -107,7 +107,11 @@ export class CollectionFeeds {
 }
 
 /** Advances the reader's position past the page, and returns the reply with these rows. */
-function advance({ position, outlet }: FeedReader, { born, upTo }: FollowedPage, value: Uint8Array): FollowRowsReply {
+function advance(
+  { position, outlet }: CollectionSubscriber,
+  { born, upTo }: FollowedPage,
+  value: Uint8Array,
+): FollowRowsReply {
   position.born ||= born;
   position.after = Math.max(position.after, upTo);
   return { kind: "rows", id: outlet.id, value, born: position.born, upTo: position.after };
@@ -116,14 +120,14 @@ function advance({ position, outlet }: FeedReader, { born, upTo }: FollowedPage,
 /** A page, and the readers for which it was requested. */
 interface Delivery {
   readonly page: FollowedPage;
-  readonly readers: readonly FeedReader[];
+  readonly readers: readonly CollectionSubscriber[];
 }
 
 function isRefused(error: unknown): boolean {
   return isOpError(error) && error.code === "DL_ERR_NOT_AUTHORIZED";
 }
 
-function namesOf(readers: readonly FeedReader[]): UsersByAuthStamp {
+function namesOf(readers: readonly CollectionSubscriber[]): UsersByLastAuthorizedState {
   const names = new Map<string, Set<string>>();
   for (const { caller, stamp = "" } of readers) names.set(stamp, (names.get(stamp) ?? new Set<string>()).add(caller));
   return new Map([...names].map(([stamp, callers]) => [stamp, [...callers]]));
@@ -141,7 +145,7 @@ class Feed implements FollowPosition {
   readonly #context: GatewayContext;
   readonly #followed: FollowedCollection;
   /** Maps each reader to the function that takes the reader out of the feed. */
-  readonly #readers = new Map<FeedReader, (error?: OpError) => void>();
+  readonly #readers = new Map<CollectionSubscriber, (error?: OpError) => void>();
   readonly #ending = new AbortController();
 
   constructor(
@@ -162,7 +166,7 @@ class Feed implements FollowPosition {
    * Adds a reader to the feed. Resolves when the reader has unsubscribed or disconnected, or must read individually
    * again. Rejects if the browser should subscribe again later.
    */
-  join(reader: FeedReader): Promise<void> {
+  join(reader: CollectionSubscriber): Promise<void> {
     const { outlet } = reader;
     return new Promise((resolve, reject) => {
       const leave = (): void => release();
@@ -232,8 +236,8 @@ class Feed implements FollowPosition {
   async #readNext(): Promise<boolean> {
     const readers = [...this.#readers.keys()];
     const isNamed = readers.some(({ stamp }) => stamp !== undefined);
-    const size = isNamed ? FOLLOW_PAGE_READERS_MAX : readers.length;
-    const groups: FeedReader[][] = [];
+    const size = isNamed ? FOLLOW_USERS_PER_REQUEST_MAX : readers.length;
+    const groups: CollectionSubscriber[][] = [];
     for (let at = 0; at < readers.length; at += size) groups.push(readers.slice(at, at + size));
     const read = await Promise.all(groups.map((group) => this.#pageFor(group, isNamed)));
     const deliveries = read.filter((delivery) => delivery !== undefined);
@@ -247,7 +251,7 @@ class Feed implements FollowPosition {
    * undefined if the host refuses the whole read. With `isNamed`, the request lists the readers' users, so that the
    * host authorizes each of them.
    */
-  async #pageFor(group: readonly FeedReader[], isNamed: boolean): Promise<Delivery | undefined> {
+  async #pageFor(group: readonly CollectionSubscriber[], isNamed: boolean): Promise<Delivery | undefined> {
     const caller = group[0]?.caller ?? "";
     const request = { ...this.#followed, after: this.after, ...(isNamed && { readers: namesOf(group) }) };
     let page: FollowedPage;
@@ -271,7 +275,7 @@ class Feed implements FollowPosition {
     return { page, readers: group };
   }
 
-  #release(readers: readonly FeedReader[]): void {
+  #release(readers: readonly CollectionSubscriber[]): void {
     for (const reader of readers) this.#readers.get(reader)?.();
   }
 

@@ -16,7 +16,7 @@ import { ConnectionAuthenticator } from "./connection-authenticator.js";
 import { GatewayMonitor } from "./monitor.js";
 import { type AttachOptions, settingsOf } from "./options.js";
 import { checkExposedToBrowsers, decodeBrowserRequest, PublicError } from "./requests.js";
-import type { CallerTransport } from "./route.js";
+import type { PerCallerHostTransport } from "./route.js";
 
 const Room = defineObject("room", {
   initial: () => ({}),
@@ -30,7 +30,7 @@ const LARGE = encodeValue(new Uint8Array(1024 * 1024), "answer");
 const NO_ARGUMENTS = encodeValue([], "arguments");
 
 const aborted = (signal: AbortSignal) => new Promise<never>((_, reject) => signal.addEventListener("abort", reject));
-const hosts: CallerTransport = {
+const hosts: PerCallerHostTransport = {
   call: async ({ name }, _, { signal }) =>
     name === "hang" ? await aborted(signal) : { value: name === "bytes" ? LARGE : encodeValue(0, "count"), index: 1 },
   page: (_, signal) => aborted(signal),

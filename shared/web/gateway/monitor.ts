@@ -3,7 +3,7 @@
  * so that no client can flood the log.
  */
 import type { Env, Logger } from "../../env/env.js";
-import { oncePerMinute } from "../../env/line-budget.js";
+import { createOncePerMinuteLogLimiter } from "../../env/line-budget.js";
 
 /**
  * The statistics of one `attach` gateway about its browser clients (pages). `pages`, `watches` and `upstreams` are
@@ -48,7 +48,7 @@ export class GatewayMonitor {
 
   constructor(logger: Pick<Logger, "warn">, { now }: Pick<Env, "now">) {
     this.#logger = logger;
-    this.#mayLog = oncePerMinute(now);
+    this.#mayLog = createOncePerMinuteLogLimiter(now);
   }
 
   /**

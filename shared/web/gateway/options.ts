@@ -3,7 +3,7 @@
 import type { IncomingMessage } from "node:http";
 import type { Logger } from "../../env/env.js";
 import { invalidArgument } from "../../input/arguments.js";
-import { ORIGIN_FORM, parseOrigin } from "../../input/origins.js";
+import { ORIGIN_FORMAT_HINT, parseOrigin } from "../../input/origins.js";
 import { checkOptionsObject } from "../../objects/collection.js";
 import { isObjectDefinition, type ObjectDefinition } from "../../objects/define.js";
 import { describeWithoutContent } from "../../objects/order.js";
@@ -138,6 +138,6 @@ function typesOf(types: unknown): GatewaySettings["types"] {
 function originOf(text: unknown): string {
   const origin = typeof text === "string" ? parseOrigin(text) : undefined;
   if (origin === undefined)
-    throw invalidArgument(`origins of attach has ${JSON.stringify(text)}, expected ${ORIGIN_FORM}`);
+    throw invalidArgument(`origins of attach has ${JSON.stringify(text)}, expected ${ORIGIN_FORMAT_HINT}`);
   return origin;
 }

@@ -4,8 +4,8 @@
  */
 import {
   type Answer,
-  CONSUMED_REPORT_BYTES,
   type FollowRowsReply,
+  SUBSCRIPTION_ACK_BYTES_MIN,
   SUBSCRIPTION_WINDOW_BYTES,
 } from "../browser/protocol.js";
 import { encodeReplyFrame } from "./frames.js";
@@ -62,7 +62,7 @@ export class ServerSubscription {
    * report.
    */
   onTaken(bytes: number): boolean {
-    if (bytes < CONSUMED_REPORT_BYTES || bytes > this.#untaken) return false;
+    if (bytes < SUBSCRIPTION_ACK_BYTES_MIN || bytes > this.#untaken) return false;
     this.#untaken -= bytes;
     this.wake();
     return true;

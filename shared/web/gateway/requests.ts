@@ -11,7 +11,7 @@ import {
   BROWSER_CALL_TIMEOUT_MAX_MS,
   type BrowserRequest,
   type FollowRequest,
-  type Invocation,
+  type ObjectMethodInvocation,
 } from "../browser/protocol.js";
 import type { GatewaySettings } from "./options.js";
 
@@ -87,7 +87,7 @@ function refuse(detail: string, code: ErrorCode = "DL_ERR_INVALID_ARGUMENT"): ne
  */
 export function checkExposedToBrowsers(
   types: GatewaySettings["types"],
-  request: (Invocation & { readonly kind: "call" | "watch" }) | FollowRequest,
+  request: (ObjectMethodInvocation & { readonly kind: "call" | "watch" }) | FollowRequest,
 ): void {
   const { type, key, name } = request;
   const definition =
@@ -101,7 +101,10 @@ export function checkExposedToBrowsers(
   }
 }
 
-function checkMethod(definition: ObjectDefinition, request: Invocation & { readonly kind: "call" | "watch" }): void {
+function checkMethod(
+  definition: ObjectDefinition,
+  request: ObjectMethodInvocation & { readonly kind: "call" | "watch" },
+): void {
   const { kind, type, name, args } = request;
   const isQuery = Object.hasOwn(definition.queries, name);
   const isCommand = Object.hasOwn(definition.commands, name) && definition.internal?.includes(name) !== true;

@@ -11,8 +11,8 @@ import { collect, pageOf, userOf, webServer } from "../../../test/kit/pages.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
 import { ShardClient } from "../../client/index.js";
-import { createBrowserUserRoute, createServerCallerRoute } from "../../client/objects/route.js";
-import { FOLLOW_PAGE_READERS_MAX } from "../../objects/follow.js";
+import { createBrowserUserRoute, createServerRouteForUser } from "../../client/objects/route.js";
+import { FOLLOW_USERS_PER_REQUEST_MAX } from "../../objects/follow.js";
 import { encodeShardOperationCall } from "../../objects/operations.js";
 
 const REFUSED = "DL_ERR_NOT_AUTHORIZED";
@@ -70,7 +70,7 @@ async function roomOf(
   const web = await webServer(t);
   const log: string[] = [];
   const logger = { warn: (fields: object) => void log.push(JSON.stringify(fields)) };
-  const limits = { watches: 2 * FOLLOW_PAGE_READERS_MAX, messagesPerSecond: 10 * FOLLOW_PAGE_READERS_MAX };
+  const limits = { watches: 2 * FOLLOW_USERS_PER_REQUEST_MAX, messagesPerSecond: 10 * FOLLOW_USERS_PER_REQUEST_MAX };
   const options = { path: "/objects", types: [Room], authenticate: userOf, logger, limits };
   const attachment = server.attach(web.server, { ...options, heartbeatMs: HANG_MS, recheckMs: 10 * HANG_MS });
   t.after(() => attachment.close());
@@ -168,7 +168,7 @@ test("while members come and go and every row changes the state, each gets exact
 test("a stream with more readers than one request may name authorizes them all", async (t) => {
   const { owner, page, follow, stats } = await roomOf(t, "large", ["ann", "bob"]);
   const ofAnn = page("ann");
-  const many = Array.from({ length: FOLLOW_PAGE_READERS_MAX }, () => follow("ann", ofAnn));
+  const many = Array.from({ length: FOLLOW_USERS_PER_REQUEST_MAX }, () => follow("ann", ofAnn));
   await reach("welcome", many);
   const [bob, last] = [follow("bob"), follow("owner")];
   await reach("welcome", [bob, last]);
@@ -209,13 +209,13 @@ test("only reads for browser clients may ask who is authorized, and for a bounde
     ["owner"],
     new Map([["", "owner"]]),
     new Map([["", [1]]]),
-    new Map([["", Array(FOLLOW_PAGE_READERS_MAX + 1).fill("owner")]]),
+    new Map([["", Array(FOLLOW_USERS_PER_REQUEST_MAX + 1).fill("owner")]]),
   ]) {
     await assert.rejects(page(request(wrong), signal), /readers of follow must be/);
   }
   const call = encodeShardOperationCall(shardId, "follow", request(both));
   await assert.rejects(shards.callObject(call, { timeoutMs: HANG_MS }), /only a web server/);
-  await assert.rejects(createServerCallerRoute("owner", shards, HANG_MS).call(call), /only a web server/);
+  await assert.rejects(createServerRouteForUser("owner", shards, HANG_MS).call(call), /only a web server/);
 });
 
 test("a web server of version 0.3 gets no shared stream, so its browser clients get only their own rows", async (t) => {

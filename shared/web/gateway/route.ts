@@ -7,21 +7,21 @@ import type { GatewayMonitor } from "./monitor.js";
 import type { GatewaySettings } from "./options.js";
 
 /** Reaches the hosts in the name of one user. */
-export interface CallerTransport extends FollowTransport {
+export interface PerCallerHostTransport extends FollowTransport {
   call(call: Message, id: CallId, limit: { timeoutMs: number; signal: AbortSignal }): Promise<ObjectAnswer>;
 }
 
 /** The gateway's access to the hosts. `as` returns a route that makes calls in the name of one user. */
-export interface GatewayTransport {
+export interface GatewayHostTransport {
   /** The time of the hosts in milliseconds since 1970. */
   time(): number;
-  as(caller: string): CallerTransport;
+  as(caller: string): PerCallerHostTransport;
 }
 
 /** What all connections of one `attach` share. */
 export interface GatewayContext {
   readonly settings: GatewaySettings;
-  readonly route: GatewayTransport;
+  readonly route: GatewayHostTransport;
   readonly monitor: GatewayMonitor;
   readonly env: Pick<Env, "now" | "timers" | "random">;
 }

@@ -5,7 +5,7 @@ import { fc } from "../../../test/kit/fast-check.js";
 import { createRealEnv } from "../../env/real-env.js";
 import { decodeValue } from "../../objects/value.js";
 import type { Reply } from "../browser/protocol.js";
-import { ClientLinkMonitor } from "./client-link.js";
+import { BrowserLinkMonitor } from "./client-link.js";
 import { encodeReplyFrame, framePayloadOf } from "./frames.js";
 import { ReplySender } from "./sender.js";
 
@@ -28,7 +28,7 @@ function linkOf(bytesPerSecond: number, roundTripMs: number) {
     onTheWay.push({ atMs: freeMs + roundTripMs, reply: decodeValue(framePayloadOf(frame)) as Reply });
   };
   const env = { now: () => nowMs, random: createRealEnv().random };
-  const link = new ClientLinkMonitor(env, (token) => write(encodeReplyFrame({ kind: "beat", token, timeMs: 0 })));
+  const link = new BrowserLinkMonitor(env, (token) => write(encodeReplyFrame({ kind: "beat", token, timeMs: 0 })));
   const sender = new ReplySender(link, { write }, { writableNeedDrain: false });
   const parts: Uint8Array[][] = [[], []];
   const arrived: Reply[] = [];
@@ -98,7 +98,7 @@ test("replies of any size arrive whole, and in the order of their lane", () => {
 });
 
 test("a client that sends a large call is not silent, unless it never reads", () => {
-  const link = new ClientLinkMonitor(createRealEnv(), () => {});
+  const link = new BrowserLinkMonitor(createRealEnv(), () => {});
   let heartbeats = 0;
   for (; link.countHeartbeat(); heartbeats++) {
     link.beat();

@@ -7,7 +7,7 @@
  * client and the server hear from each other between two heartbeats.
  */
 import type { Duplex } from "node:stream";
-import type { ClientLinkMonitor } from "./client-link.js";
+import type { BrowserLinkMonitor } from "./client-link.js";
 import { encodeReplyFrame, type FrameWriter, framePayloadOf } from "./frames.js";
 
 /** A reply that is larger than this is sent in several `Part` messages. */
@@ -25,14 +25,14 @@ interface Lane {
 
 /** Queues the replies to one browser client, and writes them as fast as the client's link delivers them. */
 export class ReplySender {
-  readonly #link: ClientLinkMonitor;
+  readonly #link: BrowserLinkMonitor;
   readonly #frames: Pick<FrameWriter, "write">;
   readonly #socket: Pick<Duplex, "writableNeedDrain">;
   readonly #answers: Lane = { id: 0, waiting: [], bytes: 0, at: 0 };
   readonly #updates: Lane = { id: 1, waiting: [], bytes: 0, at: 0 };
   #onAnswerSent: (() => void) | undefined;
 
-  constructor(link: ClientLinkMonitor, frames: Pick<FrameWriter, "write">, socket: Pick<Duplex, "writableNeedDrain">) {
+  constructor(link: BrowserLinkMonitor, frames: Pick<FrameWriter, "write">, socket: Pick<Duplex, "writableNeedDrain">) {
     this.#link = link;
     this.#frames = frames;
     this.#socket = socket;

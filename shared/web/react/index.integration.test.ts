@@ -12,7 +12,7 @@ import type { CursorRow } from "../../objects/follow.js";
 import { connect } from "../browser/index.js";
 import { type FollowResult, useConnection, useFollow, useWatch } from "./index.js";
 import { createFollowSource } from "./sources.js";
-import { getStoreSnapshot, subscribeToStore } from "./stores.js";
+import { getHookStoreSnapshot, subscribeToHookStore } from "./stores.js";
 
 const banned = new Set(["eve"]);
 const Room = defineObject("room", {
@@ -74,14 +74,14 @@ async function follow(t: TestContext, key: string, start: { after?: number; last
   let user = "ann";
   const page = pageOf(t, url, "", { WebSocket: socketsOf(() => user) });
   const sourceOf = () => createFollowSource((from) => page.follow("room", key, "messages", from), start);
-  t.after(subscribeToStore(page, "id", sourceOf, () => {}));
+  t.after(subscribeToHookStore(page, "id", sourceOf, () => {}));
   const shown = (): string => {
-    const { rows = [], error } = (getStoreSnapshot(page, "id") ?? {}) as Partial<FollowResult<CursorRow>>;
+    const { rows = [], error } = (getHookStoreSnapshot(page, "id") ?? {}) as Partial<FollowResult<CursorRow>>;
     return [...rows.map(({ value }) => value), ...(error === undefined ? [] : [error.code])].join();
   };
   return {
     attachment,
-    snapshot: () => getStoreSnapshot(page, "id"),
+    snapshot: () => getHookStoreSnapshot(page, "id"),
     room: drumline.object(Room, key),
     shows: (expected: string) => eventually(`it shows "${expected}"`, () => shown() === expected),
     logIn(name: string): void {

@@ -20,7 +20,7 @@ import {
   EMPTY_WATCH_RESULT,
   type HookDataSource,
 } from "./sources.js";
-import { getStoreSnapshot, loggedInUserOf, subscribeToStore } from "./stores.js";
+import { getHookStoreSnapshot, loggedInUserOf, subscribeToHookStore } from "./stores.js";
 
 /** What `useWatch` returns. */
 export interface WatchResult<Value> {
@@ -200,12 +200,12 @@ function useStore<Result>(target: Target | undefined, empty: Result): Result {
   // biome-ignore lint/correctness/useExhaustiveDependencies: the id says everything that `sourceOf` depends on.
   const onChange = useCallback(
     (listener: () => void) =>
-      target ? subscribeToStore(target.client, target.id, target.sourceOf, listener) : () => {},
+      target ? subscribeToHookStore(target.client, target.id, target.sourceOf, listener) : () => {},
     [target?.client, target?.id],
   );
   return useSyncExternalStore(
     onChange,
-    () => (target && (getStoreSnapshot(target.client, target.id) as Result | undefined)) ?? empty,
+    () => (target && (getHookStoreSnapshot(target.client, target.id) as Result | undefined)) ?? empty,
     () => empty,
   );
 }

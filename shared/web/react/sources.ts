@@ -1,7 +1,7 @@
 /** The data that a store of the React hooks (stores.ts) keeps for a watch, and for `follow`. */
 import type { ObjectWatch } from "../../objects/definition.js";
 import type { CursorRow, FollowOptions } from "../../objects/follow.js";
-import { ON_POSITION, type PositionListener } from "../browser/internals.js";
+import { type FollowPositionEmitter, ON_FOLLOW_POSITION } from "../browser/internals.js";
 
 /** What `useWatch` returns while it has nothing to show. */
 export const EMPTY_WATCH_RESULT = Object.freeze({ value: undefined, error: undefined });
@@ -52,8 +52,8 @@ export function createFollowSource(follow: (start: Start) => ObjectWatch<unknown
   return {
     empty: EMPTY_FOLLOW_RESULT,
     open(onAccepted) {
-      const loop: ObjectWatch<unknown> & PositionListener = follow(position);
-      loop[ON_POSITION] = (after) => {
+      const loop: ObjectWatch<unknown> & FollowPositionEmitter = follow(position);
+      loop[ON_FOLLOW_POSITION] = (after) => {
         position = { after };
         onAccepted();
       };

@@ -47,7 +47,7 @@ export function loggedInUserOf(client: BrowserClient): string | undefined {
 }
 
 /** Returns what the hooks with this id render, or undefined while there is nothing to show. */
-export function getStoreSnapshot(client: Client, id: string): object | undefined {
+export function getHookStoreSnapshot(client: Client, id: string): object | undefined {
   return client[STORES]?.byId.get(id)?.snapshot;
 }
 
@@ -55,7 +55,7 @@ export function getStoreSnapshot(client: Client, id: string): object | undefined
  * Subscribes a component to the store with this id, and creates the store if necessary. Returns the function that ends
  * the subscription.
  */
-export function subscribeToStore(
+export function subscribeToHookStore(
   client: Client,
   id: string,
   sourceOf: () => HookDataSource,

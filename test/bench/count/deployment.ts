@@ -6,7 +6,7 @@
 import { CallStreams, type CallsDuplex } from "../../../nodehost/grpc/call-streams.js";
 import { ObjectService } from "../../../nodehost/grpc/object-calls.js";
 import type { App, NodeHost } from "../../../nodehost/index.js";
-import { envOf } from "../../../nodehost/objects/host.js";
+import { hostEnvOrDefault } from "../../../nodehost/objects/host.js";
 import { objectCalls } from "../../../nodehost/objects.js";
 import type { Transport } from "../../../nodehost/transport/port.js";
 import { MESSAGE_BATCH_DELAY_MAX_MS } from "../../../nodehost/transport/tcp-transport.js";
@@ -170,5 +170,9 @@ function callStreamsOf(host: NodeHost): CallStreams {
     forwarder: { forwardTo: unused },
     isGuarded: false,
   });
-  return new CallStreams({ calls: { propose: unused, proposeBatch: unused, read: unused }, objects, env: envOf(host) });
+  return new CallStreams({
+    calls: { propose: unused, proposeBatch: unused, read: unused },
+    objects,
+    env: hostEnvOrDefault(host),
+  });
 }

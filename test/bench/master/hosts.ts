@@ -4,7 +4,7 @@
  */
 
 import { createNatsBus } from "../../../shared/bus/index.js";
-import { deriveControlTiming } from "../../../shared/config/timing.js";
+import { deriveControlPlaneTiming } from "../../../shared/config/timing.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import type { HostRequest } from "../../../shared/types/control.js";
 import type { ShardId } from "../../../shared/types/ids.js";
@@ -36,7 +36,7 @@ const HOSTS_PER_CONNECTION = 50;
 async function main(options: FeederOptions): Promise<void> {
   const { size, part, of, nats, downAfterMs } = options;
   const env = createRealEnv();
-  const { reportIntervalMs, peerEvidenceMs } = deriveControlTiming(downAfterMs);
+  const { reportIntervalMs, peerEvidenceMs } = deriveControlPlaneTiming(downAfterMs);
   const dead = new Map<number, number>();
   const shardsOf = new Map<number, ShardId[]>();
   for (let host = part; host < size.hosts; host += of) shardsOf.set(host, []);

@@ -9,7 +9,7 @@ import type { Bus } from "../../../shared/bus/port.js";
 import type { Env } from "../../../shared/env/env.js";
 import {
   type ClusterInfo,
-  HOST_REQUEST_LEVEL,
+  HOST_REQUEST_PROTOCOL_LEVEL,
   type HostRequest,
   type NodeHostInfo,
 } from "../../../shared/types/control.js";
@@ -192,7 +192,7 @@ export class SimHost {
       directoryFault: "",
       recoveredSequence: 0,
       durableSequence: 0,
-      controlLevel: HOST_REQUEST_LEVEL,
+      controlLevel: HOST_REQUEST_PROTOCOL_LEVEL,
       version: VERSION,
       featureLevel: FEATURE_LEVEL_MAX,
       load: {

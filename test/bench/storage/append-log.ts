@@ -3,7 +3,7 @@
  * callback that reports them as durable.
  */
 import { WalQueue } from "../../../nodehost/engine/common/wal-queue.js";
-import { lmdbCheckpointFactory } from "../../../nodehost/logdb/lmdb-checkpoint.js";
+import { createLmdbCheckpointFactory } from "../../../nodehost/logdb/lmdb-checkpoint.js";
 import type { WalLogDb } from "../../../nodehost/logdb/wal-logdb.js";
 import { openWalLogDb } from "../../../nodehost/logdb/wal-open.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
@@ -35,7 +35,7 @@ export class LogContestant {
       dataDir: directory,
       dataSetId: env.random.uuid(),
       env,
-      checkpointStore: lmdbCheckpointFactory(env.crc32),
+      checkpointStore: createLmdbCheckpointFactory(env.crc32),
       onFatal: (error) => {
         throw error;
       },

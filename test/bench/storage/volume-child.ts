@@ -5,7 +5,7 @@
 import { join } from "node:path";
 import type { LogDbFactory } from "../../../nodehost/api/options.js";
 import { NodeHost, noOpSession } from "../../../nodehost/index.js";
-import { lmdbCheckpointFactory } from "../../../nodehost/logdb/lmdb-checkpoint.js";
+import { createLmdbCheckpointFactory } from "../../../nodehost/logdb/lmdb-checkpoint.js";
 import type { LogDb } from "../../../nodehost/logdb/port.js";
 import { openWalLogDb } from "../../../nodehost/logdb/wal-open.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
@@ -50,7 +50,7 @@ class CountedLog {
         dataDir: join(directory, "logdb"),
         dataSetId,
         env,
-        checkpointStore: lmdbCheckpointFactory(env.crc32),
+        checkpointStore: createLmdbCheckpointFactory(env.crc32),
         onFatal,
       });
       this.#db = db;

@@ -5,9 +5,9 @@
  */
 import { createHash } from "node:crypto";
 import { createInterface } from "node:readline";
-import { dataPaths, readIdentity } from "../../../nodehost/api/index.js";
-import { KvDisk } from "../../../nodehost/apps/kv-disk/kv-disk.js";
-import { lmdbCheckpointFactory } from "../../../nodehost/logdb/lmdb-checkpoint.js";
+import { dataPathsOf, readIdentity } from "../../../nodehost/api/index.js";
+import { KvDiskStateMachine } from "../../../nodehost/apps/kv-disk/kv-disk.js";
+import { createLmdbCheckpointFactory } from "../../../nodehost/logdb/lmdb-checkpoint.js";
 import type { RecoveredReplica } from "../../../nodehost/logdb/port.js";
 import type { WalLogDb } from "../../../nodehost/logdb/wal-logdb.js";
 import { openWalLogDb } from "../../../nodehost/logdb/wal-open.js";
@@ -29,7 +29,7 @@ const env = createRealEnv();
 const files = createRealFiles();
 
 async function open(dataDir: string, walk: boolean): Promise<Opened> {
-  const paths = dataPaths({ dataDir });
+  const paths = dataPathsOf({ dataDir });
   const identity = await readIdentity(files, dataDir);
   const logDb = await openWalLogDb({
     files,
@@ -37,7 +37,7 @@ async function open(dataDir: string, walk: boolean): Promise<Opened> {
     dataDir: paths.logDb,
     dataSetId: identity?.dataSetId ?? "",
     env,
-    checkpointStore: lmdbCheckpointFactory(env.crc32, { walk }),
+    checkpointStore: createLmdbCheckpointFactory(env.crc32, { walk }),
     onFatal: (error) => process.stderr.write(`${errorText(error)}\n`),
     segmentSizes: { firstBytes: 64 * 1024, maxBytes: 64 * 1024 },
   });
@@ -95,7 +95,7 @@ async function readReplica(replica: RecoveredReplica, { logDb, paths, reported }
 
 /** Opens a kv-disk machine and digests all its pairs, by writing a snapshot. */
 async function openMachine(directory: string): Promise<Opened> {
-  const machine = new KvDisk(directory);
+  const machine = new KvDiskStateMachine(directory);
   const index = await machine.open();
   try {
     const hash = createHash("sha256");

@@ -20,7 +20,7 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import {
-  FrameHeaderCopy,
+  FrameHeaderPlacement,
   FrameKind,
   FrameParser,
   frameLayout,
@@ -81,7 +81,7 @@ export function liveRecords(
   const live: Range[] = [];
   for (let block = 0; block < parser.blockCount; block++) {
     const header = parser.header(block);
-    if (header?.part !== FrameHeaderCopy.Head || header.kind !== FrameKind.Data) continue;
+    if (header?.part !== FrameHeaderPlacement.Head || header.kind !== FrameKind.Data) continue;
     const toc = parser.toc(header) ?? [];
     if (toc.every(isRemoved)) continue;
     const from = block * 4096 + frameLayout(header.recordCount, header.bodyBytes).bodyOffset;

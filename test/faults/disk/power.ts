@@ -7,7 +7,7 @@
  */
 import type { LogUpdate } from "../../../nodehost/logdb/port.js";
 import {
-  FrameHeaderCopy,
+  FrameHeaderPlacement,
   FrameKind,
   FrameParser,
   frameLayout,
@@ -258,7 +258,7 @@ async function newestFrame({ disk, checkpoints }: Machine): Promise<{ path: stri
     const parser = new FrameParser(await readWholeFile(disk, path), { id, generation, seed }, crc32);
     for (let block = 0; block < parser.blockCount; block++) {
       const header = parser.header(block);
-      if (header?.part !== FrameHeaderCopy.Head || header.kind !== FrameKind.Data) continue;
+      if (header?.part !== FrameHeaderPlacement.Head || header.kind !== FrameKind.Data) continue;
       if (header.sequence <= newest.sequence) continue;
       const from = block * WAL_BLOCK_BYTES;
       const { bodyOffset } = frameLayout(header.recordCount, header.bodyBytes);

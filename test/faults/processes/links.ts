@@ -5,7 +5,7 @@
  */
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { FRAME_HEADER_BYTES, FrameReader } from "../../../nodehost/transport/frame.js";
-import { HANDSHAKE_BYTES_MAX, readHello } from "../../../nodehost/transport/hello.js";
+import { HANDSHAKE_FRAME_BYTES_MAX, readHello } from "../../../nodehost/transport/hello.js";
 import { ByteReader } from "../../../shared/codec/bytes.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import type { Cleanup } from "../../kit/cleanup.js";
@@ -90,7 +90,7 @@ export class Links {
       this.#join(socket, { from: this.#addresses.indexOf(hello.raftAddress), to, said: Buffer.concat(chunks) });
       return false;
     };
-    const reader = new FrameReader(this.#crc32, { onFrame }, HANDSHAKE_BYTES_MAX);
+    const reader = new FrameReader(this.#crc32, { onFrame }, HANDSHAKE_FRAME_BYTES_MAX);
     const onData = (chunk: Buffer): void => {
       chunks.push(chunk);
       reader.push(chunk);

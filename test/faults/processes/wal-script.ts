@@ -6,7 +6,7 @@
  *   node wal-script.js <directory> <seed> <appends>
  */
 import { writeSync } from "node:fs";
-import { lmdbCheckpointFactory } from "../../../nodehost/logdb/lmdb-checkpoint.js";
+import { createLmdbCheckpointFactory } from "../../../nodehost/logdb/lmdb-checkpoint.js";
 import type { LogUpdate } from "../../../nodehost/logdb/port.js";
 import type { WalLogDb } from "../../../nodehost/logdb/wal-logdb.js";
 import { openWalLogDb } from "../../../nodehost/logdb/wal-open.js";
@@ -28,7 +28,7 @@ export function openScriptLog(directory: string): Promise<WalLogDb> {
     dataDir: `${directory}/data`,
     dataSetId: "crash-sweep",
     env,
-    checkpointStore: lmdbCheckpointFactory(env.crc32, { walk: false }),
+    checkpointStore: createLmdbCheckpointFactory(env.crc32, { walk: false }),
     onFatal: (error) => {
       throw error;
     },

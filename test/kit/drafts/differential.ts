@@ -6,8 +6,13 @@
  */
 import assert from "node:assert/strict";
 import { Application } from "../../../nodehost/objects/run/application.js";
-import { CommandBatch } from "../../../nodehost/objects/run/command-batch.js";
-import { featureLevelEntry, INITIAL_FEATURE_LEVEL, LEVEL_3, LEVEL_4 } from "../../../nodehost/objects/state/entry.js";
+import { OutcomeBuilder } from "../../../nodehost/objects/run/command-batch.js";
+import {
+  encodeFeatureLevelEntry,
+  FEATURE_LEVEL_3,
+  FEATURE_LEVEL_4,
+  INITIAL_FEATURE_LEVEL,
+} from "../../../nodehost/objects/state/entry.js";
 import { ObjectMachine } from "../../../nodehost/objects/state/machine.js";
 import { AnswerKind, encodeOutcomesEntry } from "../../../nodehost/objects/state/outcome.js";
 import { readObject, writeObject } from "../../../nodehost/objects/state/stored-object.js";
@@ -29,7 +34,7 @@ const PRESENT = {
   encodeEntry: encodeOutcomesEntry,
   encodeValue,
   ObjectMachine,
-  CommandBatch,
+  CommandBatch: OutcomeBuilder,
   readObject,
   ValueReader,
   ValueWriter,
@@ -86,13 +91,13 @@ export class Differential {
   #check(seed: number): void {
     const { ObjectMachine, CommandBatch } = this.#subject;
     const random = seededRandom(seed);
-    const level = seed % 4 === 0 ? INITIAL_FEATURE_LEVEL : seed % 8 === 1 ? LEVEL_3 : LEVEL_4;
-    const exact = level >= LEVEL_3;
+    const level = seed % 4 === 0 ? INITIAL_FEATURE_LEVEL : seed % 8 === 1 ? FEATURE_LEVEL_3 : FEATURE_LEVEL_4;
+    const exact = level >= FEATURE_LEVEL_3;
     // Release 0.2 has no Dates.
-    const makesDates = this.#subject === PRESENT && level >= LEVEL_3;
+    const makesDates = this.#subject === PRESENT && level >= FEATURE_LEVEL_3;
     const machine = new ObjectMachine(1, new Map([[OBJECT.type, this.#definition]]));
-    if (exact) machine.update([{ index: 1, cmd: featureLevelEntry(level) }]);
-    this.#initial = new Command(random.int(2 ** 32), makesDates && level === LEVEL_4).initial();
+    if (exact) machine.update([{ index: 1, cmd: encodeFeatureLevelEntry(level) }]);
+    this.#initial = new Command(random.int(2 ** 32), makesDates && level === FEATURE_LEVEL_4).initial();
     const first = stored(this.#initial, exact);
     let plain = first;
     let run = new CommandBatch(machine, OBJECT, 1);
@@ -112,7 +117,7 @@ export class Differential {
   }
 
   /** Returns false if the command has failed. */
-  #onDraft(twin: Command, run: CommandBatch, { command, mustFail, mayFail }: Expected): boolean {
+  #onDraft(twin: Command, run: OutcomeBuilder, { command, mustFail, mayFail }: Expected): boolean {
     const methods = this.#application.methods(this.#definition);
     // Release 0.2 returns the map itself.
     const method = (methods instanceof Map ? methods : methods.named).get("run") ?? assert.fail();
@@ -137,7 +142,7 @@ function checkSame(found: unknown, expected: unknown, what: string, root?: strin
 }
 
 function onPlain(command: Command, state: object, level: number): Expected {
-  const exact = level >= LEVEL_3;
+  const exact = level >= FEATURE_LEVEL_3;
   // Below level 3 a hole that is filled with undefined is no change.
   const asStored = (text: string): string => (exact || UNSTORABLE.test(text) ? text : describe(stored(state, false)));
   let atRemoval: string | undefined;
@@ -160,14 +165,14 @@ function onPlain(command: Command, state: object, level: number): Expected {
     [losesAlarm, "it sets the alarm after remove()"],
     [isRemoved && asStored(text) !== atRemoval, "it changes the state after remove()"],
     [UNSTORABLE.test(text), `it leaves ${text}`],
-    [level < LEVEL_4 && DATE.test(text), "it leaves a Date below feature level 4"],
+    [level < FEATURE_LEVEL_4 && DATE.test(text), "it leaves a Date below feature level 4"],
   ] as const;
   const mustFail = reasons.find(([applies]) => applies)?.[1];
   return { command, mustFail, mayFail: command.isDoubtful || isRemoved, state: isRemoved ? undefined : state };
 }
 
 /** Applies the outcome, and returns the state as a snapshot holds it. */
-function commit(subject: Subject, machine: ObjectMachine, run: CommandBatch): unknown {
+function commit(subject: Subject, machine: ObjectMachine, run: OutcomeBuilder): unknown {
   const { encodeEntry, encodeValue, readObject, writeObject, ValueReader, ValueWriter } = subject;
   const [result] = machine.update([{ index: machine.index + 1, cmd: encodeEntry(1, [run.outcome()]) }]);
   assert.equal(result?.value, 0, "the outcome is applied");

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import type { LogUpdate, ReplicaKey } from "../../../nodehost/logdb/port.js";
 import {
   type FrameHeader,
-  FrameHeaderCopy,
+  FrameHeaderPlacement,
   FrameParser,
   frameLayout,
   segmentChecksumSeed,
@@ -18,7 +18,7 @@ import { decodeSegmentList, segmentFileName } from "../../../nodehost/logdb/wal-
 import { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
 import {
   hardStateOf,
-  makeBlock,
+  makeEntryBlock,
   SAMPLE_BOOTSTRAP_RECORD,
   seededRandomFunction,
 } from "../../../nodehost/testkit/logdb/support.js";
@@ -81,7 +81,7 @@ export class Host {
       const parser = new FrameParser(await readWholeFile(this.disk, path), { id, generation, seed }, crc32);
       for (let block = 0; block < parser.blockCount; block++) {
         const header = parser.header(block);
-        if (header?.part === FrameHeaderCopy.Head) found.push({ path, header });
+        if (header?.part === FrameHeaderPlacement.Head) found.push({ path, header });
       }
     }
     return found;
@@ -105,7 +105,7 @@ export function create(key: ReplicaKey): LogUpdate {
 }
 
 export function entry(key: ReplicaKey, index: number, bytes = 0): LogUpdate {
-  return { ...key, blocks: [makeBlock(key.shardId, index, 1, { bytes })], hardState: hardStateOf(1, index - 1) };
+  return { ...key, blocks: [makeEntryBlock(key.shardId, index, 1, { bytes })], hardState: hardStateOf(1, index - 1) };
 }
 
 /** Appends two entries for each of A, B and C, with one frame per entry. */

@@ -4,7 +4,7 @@
  */
 
 import type { RaftConfig } from "../../../nodehost/raft/types.js";
-import { type EntryBlock, EntryType, sealBlock, singleEntryBlockBody } from "../../../shared/raft/block.js";
+import { buildSingleEntryBlockBody, type EntryBlock, EntryType, sealBlock } from "../../../shared/raft/block.js";
 import type { ReplicateRespMessage, VoteMessage, VoteRespMessage } from "../../../shared/raft/message.js";
 import { type HeartbeatMessage, MessageType, type ReplicateMessage } from "../../../shared/raft/message.js";
 import type { Index, ReplicaId, Term } from "../../../shared/types/ids.js";
@@ -21,7 +21,7 @@ export interface InitialDisk {
 
 function entryOfTerm(index: Index, term: Term): EntryBlock {
   const key = { replicaId: 1, incarnation: 1, sequence: 1000 + index };
-  const body = singleEntryBlockBody(EntryType.Application, key, new TextEncoder().encode(`e${index}t${term}`));
+  const body = buildSingleEntryBlockBody(EntryType.Application, key, new TextEncoder().encode(`e${index}t${term}`));
   return sealBlock(body, { shardId: SHARD, firstIndex: index, term });
 }
 

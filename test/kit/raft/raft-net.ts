@@ -20,13 +20,13 @@ import { assert } from "../../../shared/assert.js";
 import { crc32 } from "../../../shared/codec/crc32.js";
 import {
   BlockBuilder,
+  buildSingleEntryBlockBody,
   type EntryBlock,
   EntryType,
   entriesOf,
-  singleEntryBlockBody,
 } from "../../../shared/raft/block.js";
 import { decodeConfigChange, encodeConfigChange } from "../../../shared/raft/membership-codec.js";
-import { type Message, MessageType, type SnapshotMeta, witnessSnapshot } from "../../../shared/raft/message.js";
+import { type Message, MessageType, type SnapshotMeta, toWitnessSnapshotMeta } from "../../../shared/raft/message.js";
 import type { Index, ReplicaId, Term } from "../../../shared/types/ids.js";
 import type { ConfigChangeKind, Membership } from "../../../shared/types/membership.js";
 import { checkInvariants, type Inspection } from "./invariants.js";
@@ -351,7 +351,7 @@ export class Net {
     const target = kind === "remove" ? "" : `h${replicaId}`;
     const cmd = encodeConfigChange({ kind, replicaId, target, expectedConfigChangeIndex: 0, bootstrap: false });
     const key = { replicaId: id, incarnation: 1, sequence: this.#sequence };
-    this.node(id).raft.propose(singleEntryBlockBody(EntryType.ConfigChange, key, cmd), this.nowMs);
+    this.node(id).raft.propose(buildSingleEntryBlockBody(EntryType.ConfigChange, key, cmd), this.nowMs);
   }
 
   read(id: ReplicaId): number {
@@ -400,7 +400,7 @@ export class Net {
       const newest = node.disk.snapshot;
       const target = this.nodes.get(to);
       assert(newest !== undefined, "a snapshot is asked for and there is none");
-      const snapshot = witness ? witnessSnapshot(newest) : newest;
+      const snapshot = witness ? toWitnessSnapshotMeta(newest) : newest;
       const arrives = target?.alive === true;
       if (arrives) {
         if (!witness) target.disk.arrived.set(snapshot.index, node.disk.snapshotState);

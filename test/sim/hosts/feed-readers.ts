@@ -15,7 +15,7 @@ import assert from "node:assert/strict";
 import { FEED_PAGE_LIMITS } from "../../../nodehost/objects/admin/feed-page.js";
 import { decodeFeedPosition } from "../../../nodehost/objects/admin/feed-position.js";
 import { ChangeFeedReader, type FeedKeyspaceAccess } from "../../../shared/client/objects/feed.js";
-import { decodeCursor } from "../../../shared/client/objects/feed-cursor.js";
+import { decodeFeedCursor } from "../../../shared/client/objects/feed-cursor.js";
 import { isShardSplitError } from "../../../shared/client/objects/successors.js";
 import { exportShards } from "../../../shared/client/objects/transfer.js";
 import { pause } from "../../../shared/env/env.js";
@@ -196,7 +196,8 @@ export class FeedReaders {
   }
 
   #isTrimmed(cursor: string | undefined): boolean {
-    const positions = cursor === undefined ? [] : [...decodeCursor(cursor, undefined).values()].map(decodeFeedPosition);
+    const positions =
+      cursor === undefined ? [] : [...decodeFeedCursor(cursor, undefined).values()].map(decodeFeedPosition);
     return positions.some(({ shardId, offset }) =>
       this.#objects.machines([shardId]).some(({ changeLog }) => offset < (changeLog?.start ?? 0)),
     );
@@ -204,7 +205,7 @@ export class FeedReaders {
 
   #checkBehind(cursor: string | undefined, error: Error): void {
     const logs = this.#objects.machines().flatMap(({ changeLog }) => changeLog ?? []);
-    const positions = [...decodeCursor(cursor, undefined).values()].map(decodeFeedPosition);
+    const positions = [...decodeFeedCursor(cursor, undefined).values()].map(decodeFeedPosition);
     const isBehind = positions.some(({ logId, offset }) =>
       logs.some(({ id, end }) => id === logId && end - offset > this.#bound),
     );

@@ -10,8 +10,11 @@
  * - In the end no object is held, and no ask is counted as open.
  */
 import assert from "node:assert/strict";
-import { HELD_OBJECTS_PREFIX, OPEN_ASKS_PREFIX } from "../../../nodehost/objects/state/import-rows.js";
-import { HELD_TIMER_ROW_PREFIX } from "../../../nodehost/objects/state/timer-rows.js";
+import {
+  IMPORT_HELD_OBJECT_ROW_PREFIX,
+  OPEN_ASK_COUNT_ROW_PREFIX,
+} from "../../../nodehost/objects/state/import-rows.js";
+import { IMPORT_HELD_TIMER_ROW_PREFIX } from "../../../nodehost/objects/state/timer-rows.js";
 import { isShardSplitError } from "../../../shared/client/objects/successors.js";
 import { type Env, pause } from "../../../shared/env/env.js";
 import { isOpError } from "../../../shared/errors.js";
@@ -127,8 +130,8 @@ export class ImportClients {
       );
     }
     for (const { data } of this.#objects.machines()) {
-      const left = [HELD_TIMER_ROW_PREFIX, HELD_OBJECTS_PREFIX, OPEN_ASKS_PREFIX].filter((prefix) =>
-        data.tables.rows.counts().has(prefix),
+      const left = [IMPORT_HELD_TIMER_ROW_PREFIX, IMPORT_HELD_OBJECT_ROW_PREFIX, OPEN_ASK_COUNT_ROW_PREFIX].filter(
+        (prefix) => data.tables.rows.counts().has(prefix),
       );
       assert.deepEqual(left, [], `rows are left under ${left}`);
     }

@@ -5,7 +5,7 @@
 import { Readable } from "node:stream";
 import { type ConsistentCutCalls, pinConsistentCut } from "../../../master/backup/keyspace-cut.js";
 import { rewriteSnapshotForRestore } from "../../../nodehost/backups.js";
-import type { ShardMachine } from "../../../nodehost/objects/state/machine.js";
+import type { BaseObjectMachine } from "../../../nodehost/objects/state/machine.js";
 import type { ObjectDefinition } from "../../../nodehost/objects.js";
 import type { Env } from "../../../shared/env/env.js";
 import { createShardOperationCaller } from "../../../shared/objects/operations.js";
@@ -40,8 +40,8 @@ export async function backUp(objects: SimObjects, registry: SimRegistry): Promis
     async pin(shardId) {
       const number = cluster.world.random.int(3);
       const host = cluster.host(number);
-      const machine = host.syncRead(shardId, (found: ShardMachine) => found, { timeoutMs: HOLD_MS / 3 });
-      const saved = machine.then((found) => snapshotOf(found as ShardMachine));
+      const machine = host.syncRead(shardId, (found: BaseObjectMachine) => found, { timeoutMs: HOLD_MS / 3 });
+      const saved = machine.then((found) => snapshotOf(found as BaseObjectMachine));
       return { chunks: await registry.unless(() => cluster.machine(number).host !== host, saved), close() {} };
     },
   };

@@ -1,6 +1,6 @@
 /** Calls of objects that reach a simulated host together, as those of a block do. */
 import assert from "node:assert/strict";
-import type { AttachedObjects } from "../../../nodehost/api/host-calls.js";
+import type { HostObjectRuntime } from "../../../nodehost/api/host-calls.js";
 import type { BatchCallRef, CallBatch, ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 
 interface Caller {
@@ -9,13 +9,13 @@ interface Caller {
 }
 
 export class SimBatch implements CallBatch {
-  readonly objects: AttachedObjects;
+  readonly objects: HostObjectRuntime;
   readonly shardId: number;
   readonly timeoutMs: number;
   readonly calls: ObjectCall[] = [];
   readonly #open = new Map<number, Caller>();
 
-  constructor(objects: AttachedObjects, shardId: number, timeoutMs: number) {
+  constructor(objects: HostObjectRuntime, shardId: number, timeoutMs: number) {
     this.objects = objects;
     this.shardId = shardId;
     this.timeoutMs = timeoutMs;

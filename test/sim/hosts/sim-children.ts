@@ -1,7 +1,7 @@
 /** Stands in for the agents of simulated hosts in a split: each makes its replicas of the children from its own parent. */
-import { createChildReplicas } from "../../../nodehost/agent/split-requests.js";
+import { createSplitChildReplicas } from "../../../nodehost/agent/split-requests.js";
 import { type App, isOpError, type NodeHost } from "../../../nodehost/index.js";
-import { envOf } from "../../../nodehost/objects/host.js";
+import { hostEnvOrDefault } from "../../../nodehost/objects/host.js";
 import { defined } from "../../../shared/assert.js";
 import type { NewChild } from "../../../shared/types/control.js";
 import { emptyMembership } from "../../../shared/types/membership.js";
@@ -89,9 +89,9 @@ export class SimChildren {
   async #create({ parentShardId, splitId, fate }: Birth, children: readonly NewChild[], host: NodeHost): Promise<void> {
     const app = defined(this.#apps.get(host), "the app of a host");
     if (fate === "open") {
-      const on = { host, apps: new Map([[app.name, app]]), env: envOf(host) };
+      const on = { host, apps: new Map([[app.name, app]]), env: hostEnvOrDefault(host) };
       const request = { kind: "createChildren", replicaId: 0, parentShardId, splitId, settings: SETTINGS } as const;
-      return await createChildReplicas(on, { ...request, children });
+      return await createSplitChildReplicas(on, { ...request, children });
     }
     // A host that has missed the split gets a snapshot from the leader.
     for (const { shardId, replicaId } of children.filter((child) => host.machineOf(child.shardId) === undefined)) {

@@ -4,7 +4,7 @@
  * disk kept.
  */
 
-import { dataPaths } from "../../../nodehost/api/index.js";
+import { dataPathsOf } from "../../../nodehost/api/index.js";
 import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, encodeKvText, kvApp } from "../../../nodehost/apps/index.js";
 import {
   type CallOptions,
@@ -240,7 +240,7 @@ export class SimCluster {
     return openWalLogDb({
       files: machine.disk,
       walDir: "/wal",
-      dataDir: dataPaths({ dataDir: "/data" }).logDb,
+      dataDir: dataPathsOf({ dataDir: "/data" }).logDb,
       dataSetId,
       env,
       checkpointStore: machine.checkpoints.factory,

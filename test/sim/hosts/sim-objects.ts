@@ -2,12 +2,12 @@
 
 import assert from "node:assert/strict";
 import { closeHost } from "../../../deploy/cli/process/open-nodehost.js";
-import type { AttachedObjects } from "../../../nodehost/api/host-calls.js";
+import type { HostObjectRuntime } from "../../../nodehost/api/host-calls.js";
 import { type App, isOpError, type NodeHost, OpError } from "../../../nodehost/index.js";
-import { envOf } from "../../../nodehost/objects/host.js";
+import { hostEnvOrDefault } from "../../../nodehost/objects/host.js";
 import type { ObjectPeers } from "../../../nodehost/objects/run/replica-port.js";
 import { DiskObjectMachine } from "../../../nodehost/objects/state/disk-machine.js";
-import { ObjectMachine, ShardMachine } from "../../../nodehost/objects/state/machine.js";
+import { BaseObjectMachine, ObjectMachine } from "../../../nodehost/objects/state/machine.js";
 import { TableCache } from "../../../nodehost/objects/table/slot-cache.js";
 import {
   encodeValue,
@@ -155,9 +155,9 @@ export class SimObjects {
   }
 
   /** The state machines of all running replicas of these shards. */
-  machines(shardIds = this.shardIds): ShardMachine[] {
+  machines(shardIds = this.shardIds): BaseObjectMachine[] {
     const all = this.cluster.machines.flatMap(({ host }) => shardIds.map((shardId) => host?.machineOf(shardId)));
-    return all.filter((machine) => machine instanceof ShardMachine);
+    return all.filter((machine) => machine instanceof BaseObjectMachine);
   }
 
   /** Calls until the outcome is certain, on one host after the other, always with the same id. */
@@ -184,7 +184,7 @@ export class SimObjects {
   /** The first answer of a watch of a query without arguments. */
   watchOnce(key: string, name: string, first = 0): Promise<ObjectAnswer> {
     const query = encodeWatchQuery({ type: this.#type, key, name, args: encodeValue([], "arguments") });
-    const firstOf = async (objects: AttachedObjects): Promise<ObjectAnswer | undefined> => {
+    const firstOf = async (objects: HostObjectRuntime): Promise<ObjectAnswer | undefined> => {
       for await (const { value, index } of objects.watch(this.#shardOf(key), query, { timeoutMs: ATTEMPT_MS })) {
         return decodeWatchAnswer(value, index);
       }
@@ -207,7 +207,7 @@ export class SimObjects {
     const machine = cluster.machine(number);
     const host = cluster.host(number);
     this.#stopping.add(host);
-    await closeHost(host, envOf(host), { rttMs: RTT_MS, timeoutMs: HANDOVER_MS });
+    await closeHost(host, hostEnvOrDefault(host), { rttMs: RTT_MS, timeoutMs: HANDOVER_MS });
     // It may have crashed meanwhile.
     if (machine.host !== host) return;
     machine.kill();
@@ -221,7 +221,7 @@ export class SimObjects {
 
   /** Waits until all alarms and messages have run, and compares the replicas. */
   async settle(): Promise<void> {
-    const isIdle = ({ tasks, outbox }: ShardMachine): boolean => tasks.all.size + outbox.all.size === 0;
+    const isIdle = ({ tasks, outbox }: BaseObjectMachine): boolean => tasks.all.size + outbox.all.size === 0;
     const isEven = (shardId: number): boolean => new Set(this.machines([shardId]).map(({ index }) => index)).size === 1;
     await this.cluster.world.when(
       "all alarms and messages have run",
@@ -235,7 +235,7 @@ export class SimObjects {
 
   async #start(number: number, module: Module): Promise<void> {
     const host = this.cluster.host(number);
-    const env = envOf(host);
+    const env = hostEnvOrDefault(host);
     const { wallClockMs } = this.cluster.env;
     const process = {
       env: { ...env, wallClockMs },
@@ -317,7 +317,7 @@ export class SimObjects {
   }
 
   /** The calls of one moment for one replica share a batch. Each must end at most once, or the simulation stops. */
-  #callInBatch(objects: AttachedObjects, call: ObjectCall): Promise<ObjectAnswer> {
+  #callInBatch(objects: HostObjectRuntime, call: ObjectCall): Promise<ObjectAnswer> {
     let batch = this.#batches.find((one) => one.objects === objects && one.shardId === call.shardId);
     if (batch === undefined) {
       batch = new SimBatch(objects, call.shardId, ATTEMPT_MS);

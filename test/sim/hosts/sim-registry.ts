@@ -6,7 +6,7 @@ import { isOpError, OpError } from "../../../nodehost/index.js";
 import type { ObjectPeers } from "../../../nodehost/objects/run/replica-port.js";
 import { defined } from "../../../shared/assert.js";
 import { hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../../shared/codec/slots.js";
-import { type ObjectAnswer, type ObjectCall, stripBrowserPrefix } from "../../../shared/objects/port.js";
+import { type ObjectAnswer, type ObjectCall, stripOnBehalfTypePrefix } from "../../../shared/objects/port.js";
 import { decodeWatchQuery, encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import type { WatchedValue } from "../../../shared/types/watched-value.js";
 import type { SimObjects } from "./sim-objects.js";
@@ -135,6 +135,6 @@ export function mayRepeat(error: unknown): boolean {
 
 /** As the gRPC service of a host without TLS does it, which believes only the caller of a marked call. */
 function unmarked<Call extends Omit<ObjectCall, "shardId">>(call: Call): Call {
-  const type = stripBrowserPrefix(call.type);
+  const type = stripOnBehalfTypePrefix(call.type);
   return type === undefined ? { ...call, caller: undefined } : { ...call, type };
 }

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KvMachine } from "../../../nodehost/apps/kv/kv.js";
-import { envOf } from "../../../nodehost/objects/host.js";
+import { hostEnvOrDefault } from "../../../nodehost/objects/host.js";
 import { HASH_IN_STEPS, type SteppedComputation, type StepScheduler } from "../../../shared/scheduling/sliced.js";
 import { SimCluster, type SimMachine } from "./sim-cluster.js";
 
@@ -49,7 +49,7 @@ for (const { rttMs, electionTicks, roundsMs, least } of CASES) {
     const [beganMs, endMs] = [world.nowMs, world.nowMs + ELECTION_TIMEOUTS * electionMs];
     const shares = roundsMs.map((roundMs, number) => {
       const machine = cluster.machine(number);
-      const { now, timers } = envOf(cluster.host(number));
+      const { now, timers } = hostEnvOrDefault(cluster.host(number));
       const read = holdMessages(machine);
       const round = (): void => {
         read();

@@ -1,7 +1,7 @@
 /** Commands, timers and queries that block their host for longer than an election timeout. Real engine, virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { envOf } from "../../../nodehost/objects/host.js";
+import { hostEnvOrDefault } from "../../../nodehost/objects/host.js";
 import { decodeValue, defineObject } from "../../../nodehost/objects.js";
 import { type Logger, silentLogger } from "../../../shared/env/env.js";
 import { LOG_LINES_PER_PERIOD } from "../../../shared/env/line-budget.js";
@@ -90,7 +90,7 @@ test("a slow command takes effect although its host needs a snapshot afterwards"
   objects.isolate(leader);
   for (let i = 0; i < 2 * CONFIG.snapshotEntries; i++)
     await world.until(objects.call(other, "work", [0], (leader + 1) % 3));
-  await world.when("the command has ended", () => world.nowMs >= envOf(objects.cluster.host(leader)).now());
+  await world.when("the command has ended", () => world.nowMs >= hostEnvOrDefault(objects.cluster.host(leader)).now());
   objects.cluster.network.heal();
   assert.notEqual(await world.until(call), "rejected");
   await world.run(3_000);

@@ -11,9 +11,9 @@
  */
 import assert from "node:assert/strict";
 import { isOpError } from "../../../nodehost/index.js";
-import type { ShardMachine } from "../../../nodehost/objects/state/machine.js";
+import type { BaseObjectMachine } from "../../../nodehost/objects/state/machine.js";
 import type { StoredObject } from "../../../nodehost/objects/state/stored-object.js";
-import { awaitsVersion } from "../../../nodehost/objects/state/task-store.js";
+import { isAwaitingTypeVersion } from "../../../nodehost/objects/state/task-store.js";
 import { hasErrorReason } from "../../../shared/errors.js";
 import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import { encodeValue } from "../../../shared/objects/value.js";
@@ -59,7 +59,7 @@ export class TillClients {
     await this.#pay(way === "plan" ? `plan ${++this.#tokens}` : this.#anyKey(), way);
     for (const machine of this.#objects.machines()) {
       checkIndex(machine, "unchanged", 1);
-      if ([...machine.tasks.all.values()].some(awaitsVersion)) this.#count("work waits");
+      if ([...machine.tasks.all.values()].some(isAwaitingTypeVersion)) this.#count("work waits");
     }
   }
 
@@ -162,7 +162,7 @@ export class TillClients {
 }
 
 /** The index has each till's total, in a unit that is `factor` times smaller than that of version 1. */
-function checkIndex(machine: ShardMachine, name: string, factor: number): void {
+function checkIndex(machine: BaseObjectMachine, name: string, factor: number): void {
   for (const key of machine.keys("till", undefined, 1_000)) {
     const stored = machine.find("till", key) as StoredObject & { readonly state: { readonly total: number } };
     const expected = (stored.state.total * factor) / factorOf(stored.version);

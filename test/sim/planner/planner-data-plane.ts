@@ -12,7 +12,7 @@ import type { WriteRefusal } from "../../../shared/types/capacity.js";
 import {
   type ApplyTrouble,
   type ClusterInfo,
-  HOST_REQUEST_LEVEL,
+  HOST_REQUEST_PROTOCOL_LEVEL,
   type HostAction,
   type HostRequest,
   type HostResult,
@@ -405,7 +405,7 @@ export class WorldModel {
       directoryFault: host.directoryFault,
       recoveredSequence: 0,
       durableSequence: 0,
-      controlLevel: HOST_REQUEST_LEVEL,
+      controlLevel: HOST_REQUEST_PROTOCOL_LEVEL,
       version: host.version,
       featureLevel: FEATURE_LEVEL_MAX,
       uptimeMs: this.nowMs - host.startedMs,

@@ -9,7 +9,7 @@ import { type EntryBlock, EntryType } from "../../../shared/raft/block.js";
 import type { SnapshotMeta } from "../../../shared/raft/message.js";
 import type { Index, Term } from "../../../shared/types/ids.js";
 import { emptyMembership, type Membership } from "../../../shared/types/membership.js";
-import { SERIES_REGISTER } from "../../../shared/types/session.js";
+import { SERIES_ID_OPEN_SESSION } from "../../../shared/types/session.js";
 import { DiskSide } from "./disk-side.js";
 import { type DecodedEntry, type MachineState, type SessionOutcome, witnessState } from "./machine.js";
 import { type ApplierPort, SHARD_ID, type SimNode, Violation } from "./model.js";
@@ -213,7 +213,7 @@ export class Applier implements ApplierPort {
     if (entry.type !== EntryType.Application) return undefined;
     const before = this.sessions.size;
     const verdict = session === undefined ? undefined : this.sessions.begin(session, index);
-    if (session?.seriesId === SERIES_REGISTER && before === this.#node.world.options.sessionsMax) {
+    if (session?.seriesId === SERIES_ID_OPEN_SESSION && before === this.#node.world.options.sessionsMax) {
       this.#node.world.ambush.occasion(this.#node, "atEviction");
     }
     if (verdict?.kind === "refused") return { kind: verdict.code, result: undefined };

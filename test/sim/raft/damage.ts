@@ -5,12 +5,12 @@
  */
 
 import {
-  FrameHeaderCopy,
+  FrameHeaderPlacement,
   FrameParser,
   segmentChecksumSeed,
   WAL_BLOCK_BYTES,
 } from "../../../nodehost/logdb/wal-format.js";
-import { decodeSegmentList, SEGMENTS_ROW, segmentFileName } from "../../../nodehost/logdb/wal-segments.js";
+import { decodeSegmentList, SEGMENT_LIST_ROW_KEY, segmentFileName } from "../../../nodehost/logdb/wal-segments.js";
 import type { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
 import type { Crc32 } from "../../../shared/codec/crc32.js";
 import type { SimCheckpointDisk } from "../../kit/logdb/sim-checkpoint.js";
@@ -112,13 +112,13 @@ function damageFrame(kind: Damage, target: Target, r: Prng): string | undefined 
 }
 
 function segmentsOf(device: Device): { readonly path: string; readonly length: number }[] {
-  const row = device.checkpoints.rows.get(SEGMENTS_ROW);
+  const row = device.checkpoints.rows.get(SEGMENT_LIST_ROW_KEY);
   if (row === undefined) return [];
   return decodeSegmentList(row).used.map(({ id, length }) => ({ path: `/wal/${segmentFileName(id)}`, length }));
 }
 
 function framesOf({ device, dataSetId, crc32 }: Target): Frame[] {
-  const row = device.checkpoints.rows.get(SEGMENTS_ROW);
+  const row = device.checkpoints.rows.get(SEGMENT_LIST_ROW_KEY);
   const frames: Frame[] = [];
   for (const { id, generation } of row === undefined ? [] : decodeSegmentList(row).used) {
     const path = `/wal/${segmentFileName(id)}`;
@@ -128,7 +128,7 @@ function framesOf({ device, dataSetId, crc32 }: Target): Frame[] {
     const parser = new FrameParser(bytes, { id, generation, seed }, crc32);
     for (let block = 0; block < parser.blockCount; ) {
       const header = parser.header(block);
-      const head = header?.part === FrameHeaderCopy.Head ? header : undefined;
+      const head = header?.part === FrameHeaderPlacement.Head ? header : undefined;
       if (head !== undefined) {
         const length = head.frameBlocks * WAL_BLOCK_BYTES;
         frames.push({ path, start: block * WAL_BLOCK_BYTES, length, sequence: head.sequence });

@@ -4,7 +4,7 @@
  * recovers it from a streamed snapshot, which is shrunk afterwards. The real rules of nodehost/rsm/disk-progress.ts run
  * here.
  */
-import { checkOpenedIndex, OnDiskApplyProgress } from "../../../nodehost/rsm/disk-progress.js";
+import { checkStateMachineOpenIndex, OnDiskApplyProgress } from "../../../nodehost/rsm/disk-progress.js";
 import { errorText } from "../../../shared/errors.js";
 import type { SnapshotMeta } from "../../../shared/raft/message.js";
 import type { Index } from "../../../shared/types/ids.js";
@@ -36,7 +36,7 @@ export class DiskSide {
             shrunk: state.disk.content === undefined,
           };
     try {
-      checkOpenedIndex(index, { last: disk.log.last, snapshot: beside });
+      checkStateMachineOpenIndex(index, { last: disk.log.last, snapshot: beside });
     } catch (error) {
       throw new Violation("R4", `node ${id}: ${errorText(error)}`);
     }

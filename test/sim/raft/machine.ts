@@ -11,7 +11,7 @@ import { decodeConfigChange } from "../../../shared/raft/membership-codec.js";
 import type { SnapshotMeta } from "../../../shared/raft/message.js";
 import type { Index, ReplicaId, RequestKey } from "../../../shared/types/ids.js";
 import type { ConfigChange, Membership } from "../../../shared/types/membership.js";
-import type { SessionRefusal } from "../../../shared/types/session.js";
+import type { SessionErrorCode } from "../../../shared/types/session.js";
 import type { MachineContent } from "./disk-machine.js";
 import { mix } from "./prng.js";
 
@@ -28,7 +28,7 @@ export interface DecodedEntry {
 
 /** The outcome of a session entry. */
 export interface SessionOutcome {
-  readonly kind: "applied" | "answered" | SessionRefusal;
+  readonly kind: "applied" | "answered" | SessionErrorCode;
   /** Undefined if the entry was refused. */
   readonly result: Result | undefined;
 }

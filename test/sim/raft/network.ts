@@ -9,7 +9,7 @@ import {
   type Message,
   MessageType,
   type SnapshotMeta,
-  witnessSnapshot,
+  toWitnessSnapshotMeta,
 } from "../../../shared/raft/message.js";
 import type { ReplicaId } from "../../../shared/types/ids.js";
 import type { Fault } from "./fault-counts.js";
@@ -124,7 +124,7 @@ export class Network implements NetworkPort {
         meta !== undefined && !this.#isCut(node.id, request.to) && world.node(request.to)?.core !== undefined;
       const ok = reached && !(world.faults && r.chance(world.options.dropChance));
       if (!ok || meta === undefined) node.snapshotSent(request.to, meta?.index ?? 0, false);
-      else if (request.witness) this.#install(node, request, witnessSnapshot(meta));
+      else if (request.witness) this.#install(node, request, toWitnessSnapshotMeta(meta));
       else if (world.options.onDisk) this.#stream(node, request);
       else if (world.options.wal) this.#streams.send(node, request, meta);
       else this.#install(node, request, meta);

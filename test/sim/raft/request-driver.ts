@@ -13,7 +13,7 @@ import {
   droppedRequestError,
   type RequestKind,
   RequestState,
-  timeoutError,
+  requestTimeoutError,
 } from "../../../nodehost/engine/requests/requests.js";
 import type { DroppedRequests, LeaderTransferResult, ReadState } from "../../../nodehost/raft/types.js";
 import { compress } from "../../../nodehost/rsm/index.js";
@@ -279,7 +279,7 @@ export class RequestDriver implements RequestDriverPort {
     const again = this.#reads.expire(now);
     const { request } = this.#transfer ?? {};
     if (request !== undefined && request.deadlineMs <= now) {
-      request.fail("timeout", timeoutError(request.kind, request.shardId));
+      request.fail("timeout", requestTimeoutError(request.kind, request.shardId));
       this.#transfer = undefined;
     }
     node.world.checks.deadlines(node);

@@ -4,7 +4,7 @@
  * another. With more clients than the shard keeps sessions, live sessions are evicted. R15 checks the answers.
  */
 import { EntryType } from "../../../shared/raft/block.js";
-import { SERIES_MAX, SERIES_REGISTER, SERIES_UNREGISTER } from "../../../shared/types/session.js";
+import { SERIES_ID_CLOSE_SESSION, SERIES_ID_MAX, SERIES_ID_OPEN_SESSION } from "../../../shared/types/session.js";
 import { keyNumber, type SessionOutcome } from "./machine.js";
 import type { SimNode, World } from "./model.js";
 import type { Prng } from "./prng.js";
@@ -70,8 +70,8 @@ export class SessionClients {
     if (asked === undefined || asked.client.request !== asked.request) return;
     const { client } = asked;
     if (outcome.kind === "DL_ERR_SESSION_RESULT_LOST") this.#next(client, client.seriesId);
-    else if (outcome.result === undefined || client.seriesId === SERIES_UNREGISTER) this.#leave(client);
-    else if (client.seriesId === SERIES_REGISTER) this.#next(client, outcome.result.value);
+    else if (outcome.result === undefined || client.seriesId === SERIES_ID_CLOSE_SESSION) this.#leave(client);
+    else if (client.seriesId === SERIES_ID_OPEN_SESSION) this.#next(client, outcome.result.value);
     else if (this.#random.chance(this.#world.options.sessionChurn)) this.#close(client);
     else this.#next(client, client.seriesId);
   }
@@ -93,27 +93,32 @@ export class SessionClients {
   /** Opens a session with a new id and remembers the old one, to send a late proposal under it. */
   #leave(client: Client): void {
     const { clientId, seriesId, respondedTo } = client;
-    if (seriesId <= SERIES_MAX) client.old = { clientId, seriesId, respondedTo };
+    if (seriesId <= SERIES_ID_MAX) client.old = { clientId, seriesId, respondedTo };
     this.#register(client);
   }
 
   #register(client: Client): void {
     const half = (): string => ((this.#random.next32() | 1) >>> 0).toString(16).padStart(8, "0");
-    Object.assign(client, { clientId: half() + half(), seriesId: SERIES_REGISTER, respondedTo: 0, command: NOTHING });
+    Object.assign(client, {
+      clientId: half() + half(),
+      seriesId: SERIES_ID_OPEN_SESSION,
+      respondedTo: 0,
+      command: NOTHING,
+    });
     this.#begin(client);
   }
 
   #close(client: Client): void {
-    client.seriesId = SERIES_UNREGISTER;
+    client.seriesId = SERIES_ID_CLOSE_SESSION;
     client.command = NOTHING;
     this.#begin(client);
   }
 
   #next(client: Client, answered: number): void {
     const { clientId, seriesId, respondedTo } = client;
-    if (seriesId <= SERIES_MAX) client.old = { clientId, seriesId, respondedTo };
+    if (seriesId <= SERIES_ID_MAX) client.old = { clientId, seriesId, respondedTo };
     const lag = this.#random.int(this.#world.options.sessionLag + 1);
-    client.respondedTo = seriesId === SERIES_REGISTER ? answered : Math.max(respondedTo, answered - lag);
+    client.respondedTo = seriesId === SERIES_ID_OPEN_SESSION ? answered : Math.max(respondedTo, answered - lag);
     client.seriesId = answered + 1;
     client.command = Uint8Array.of(this.#random.int(256));
     this.#begin(client);
@@ -121,7 +126,7 @@ export class SessionClients {
 
   #giveUp(client: Client): void {
     const { seriesId } = client;
-    if (seriesId <= SERIES_MAX) this.#next(client, seriesId);
+    if (seriesId <= SERIES_ID_MAX) this.#next(client, seriesId);
   }
 
   #begin(client: Client): void {

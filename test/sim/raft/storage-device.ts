@@ -3,7 +3,7 @@
  * behavior in a crash. Created once per node; it outlives every start.
  */
 
-import { decodeSegmentList, SEGMENTS_ROW } from "../../../nodehost/logdb/wal-segments.js";
+import { decodeSegmentList, SEGMENT_LIST_ROW_KEY } from "../../../nodehost/logdb/wal-segments.js";
 import { SimDisk, type SimFault, type SimOperation } from "../../../nodehost/testkit/files/sim-files.js";
 import type { Env } from "../../../shared/env/env.js";
 import { SimCheckpointDisk, type SimCheckpointFault } from "../../kit/logdb/sim-checkpoint.js";
@@ -68,7 +68,7 @@ export class StorageDevice {
 
   /** Number of segment files in use that were recycled. */
   reusedSegments(): number {
-    const row = this.checkpoints.rows.get(SEGMENTS_ROW);
+    const row = this.checkpoints.rows.get(SEGMENT_LIST_ROW_KEY);
     if (row === undefined) return 0;
     return decodeSegmentList(row).used.filter(({ generation }) => generation > 1).length;
   }

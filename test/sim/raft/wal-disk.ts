@@ -10,7 +10,7 @@ import { AsyncLogReader } from "../../../nodehost/engine/disk/entry-reader.js";
 import type { LogUpdate, RecoveredReplica, ReplicaKey } from "../../../nodehost/logdb/port.js";
 import type { WalLogDb } from "../../../nodehost/logdb/wal-logdb.js";
 import { openWalLogDb } from "../../../nodehost/logdb/wal-open.js";
-import { MIN_DURABLE_SEQUENCE_ROW, readNumberRow } from "../../../nodehost/logdb/wal-rows.js";
+import { MIN_DURABLE_SEQUENCE_ROW_KEY, readNumberRow } from "../../../nodehost/logdb/wal-rows.js";
 import type { LogReader } from "../../../nodehost/raft/types.js";
 import type { Env } from "../../../shared/env/env.js";
 import { errorText, FatalStorageError, isOpError } from "../../../shared/errors.js";
@@ -342,7 +342,7 @@ export class WalDisk extends DurableState implements NodeDisk {
         return;
       }
       files.restore(image, "wal");
-      const floor = checkpoints.rows.get(MIN_DURABLE_SEQUENCE_ROW);
+      const floor = checkpoints.rows.get(MIN_DURABLE_SEQUENCE_ROW_KEY);
       // Recovery refuses a log that ends below the floor. It cannot detect an older copy that ends above it, and then
       // finds one of these states. `+ 1`: one more append may have been in flight.
       if (floor === undefined || readNumberRow(floor) <= sequence + 1) this.#stale = states;

@@ -6,7 +6,7 @@
 import type { MasterCommand, ShardSpec } from "../../../master/db/index.js";
 import type { Master } from "../../../master/loop/index.js";
 import { placeNewShard, prepareReplicaMove, validateLeaderTransfer } from "../../../master/plan/index.js";
-import { changeShards } from "../../../shared/client/masters/index.js";
+import { updateSelectedShards } from "../../../shared/client/masters/index.js";
 import { isOpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { MASTER_SERVICE } from "../../../shared/wire/index.js";
@@ -172,7 +172,7 @@ export class AdminRequests {
 
   #changeMany(): boolean {
     const change = { fields: ["voters", "nonVotings"], voters: 3, nonVotings: this.#nonVotings() };
-    return this.#follow("changeMany", changeShards(adminOf(this.#system), { app: "kv" }, change));
+    return this.#follow("changeMany", updateSelectedShards(adminOf(this.#system), { app: "kv" }, change));
   }
 
   /** A non-voting member stands in when a voter is lost. */

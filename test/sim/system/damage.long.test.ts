@@ -1,7 +1,7 @@
 /** What hosts and masters do about state machines with damaged data, in the whole system on virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { describeTroubledReplicas, shardDetails } from "../../../master/views/shard-views.js";
+import { describeTroubledReplicas, toDetailedShardMessage } from "../../../master/views/shard-views.js";
 import { encodeKvQuery, encodeKvText } from "../../../nodehost/apps/index.js";
 import { textOf } from "./ledger.js";
 import { drawOptions, type SystemOptions } from "./options.js";
@@ -24,7 +24,7 @@ async function begun(given: Partial<SystemOptions>) {
   const leader = () => voters().find((number) => info(number)?.isLeader);
   const loop = () => system.leader()?.master.loop ?? assert.fail();
   const plan = () => loop().lastPlan ?? assert.fail();
-  const shown = () => shardDetails(loop().view() ?? assert.fail(), plan(), SHARD);
+  const shown = () => toDetailedShardMessage(loop().view() ?? assert.fail(), plan(), SHARD);
   const read = (number: number) => () => cluster.host(number).staleRead(SHARD, QUERY);
   /** Damages the replica on this host, and lets a read find that. Returns the replica's id. */
   const damage = (number: number, code = "DL_ERR_SHARD_NOT_READY"): number => {

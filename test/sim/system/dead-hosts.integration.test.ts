@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { MasterCommand } from "../../../master/db/index.js";
-import { hostList } from "../../../master/views/views.js";
+import { buildHostListReply } from "../../../master/views/views.js";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { seedsOf } from "../../kit/volume.js";
 import { drawOptions, type SystemOptions } from "./options.js";
@@ -58,7 +58,8 @@ async function afterDeath(seed: number, given: Partial<SystemOptions>) {
     },
   };
   const isRemoved = (): boolean => view()?.db.hosts.get(hostId)?.removed === true;
-  const shown = () => hostList(view() ?? assert.fail()).hosts.find((host) => host.hostId === hostId) ?? assert.fail();
+  const shown = () =>
+    buildHostListReply(view() ?? assert.fail()).hosts.find((host) => host.hostId === hostId) ?? assert.fail();
   const events = () => view()?.db.events.flatMap(({ subject, kind }) => (subject === hostId ? kind : []));
   return { run, system, world, diedMs, interruptions, isRemoved, shown, events };
 }

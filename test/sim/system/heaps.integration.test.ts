@@ -1,7 +1,7 @@
 /** The whole system with finite heaps, on virtual time. The invariant M14 holds throughout. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { capacityNotes, forecastDrain } from "../../../master/plan/index.js";
+import { buildCapacityStatus, forecastDrain } from "../../../master/plan/index.js";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { runAllSteps } from "../../../shared/scheduling/sliced.js";
 import { volume } from "../../kit/volume.js";
@@ -32,7 +32,7 @@ async function filled(options: SystemOptions, sizeOf: (shardId: number) => numbe
   };
   return {
     ...{ run, system, world, view, shardIds, membersOf, restart },
-    notes: () => runAllSteps(capacityNotes(view(), loop().lastPlan ?? assert.fail())).heap.lines.join("\n"),
+    notes: () => runAllSteps(buildCapacityStatus(view(), loop().lastPlan ?? assert.fail())).heap.lines.join("\n"),
     degraded: () => loop().lastPlan?.unhealthyShards,
     shareOf: (number: number) => {
       const heap = system.heaps.get(number) ?? assert.fail();

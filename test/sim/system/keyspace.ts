@@ -4,7 +4,7 @@
  */
 
 import { type KeyspaceRecord, listOpenSplits, slotRangesOfKeyspace } from "../../../master/db/index.js";
-import { explainGrowth } from "../../../master/plan/index.js";
+import { explainKeyspaceGrowth } from "../../../master/plan/index.js";
 import { type App, isOpError, type NodeHost } from "../../../nodehost/index.js";
 import { DiskObjectMachine } from "../../../nodehost/objects/state/disk-machine.js";
 import { TableCache } from "../../../nodehost/objects/table/slot-cache.js";
@@ -142,7 +142,7 @@ export class SimKeyspace {
   whyBusy(): string {
     const view = this.#system.leader()?.master.loop.view();
     const record = view?.db.keyspaces.get(NAME);
-    const growth = view === undefined || record === undefined ? "no master leads" : explainGrowth(view, record);
+    const growth = view === undefined || record === undefined ? "no master leads" : explainKeyspaceGrowth(view, record);
     if (growth !== "") return `V9: ${growth}`;
     return this.#isRunning || this.#open === 0 ? "" : `V9: ${this.#open} calls get no answer`;
   }

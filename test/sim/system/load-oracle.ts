@@ -9,7 +9,7 @@
  * - O4: in a lasting overload of at least three times the capacity, rejections come early.
  */
 import assert from "node:assert/strict";
-import { overloadNotes } from "../../../master/views/overload-notes.js";
+import { describeOverloadedHosts } from "../../../master/views/overload-notes.js";
 import { defined } from "../../../shared/assert.js";
 import { limitResources, type Resources } from "./load-resources.js";
 import { type CallSpec, type LoadCall, LoadRun } from "./load-run.js";
@@ -123,7 +123,7 @@ export async function playOverload(run: LoadRun, overload: Overload): Promise<st
   const notes: string[] = [];
   for (let half = 0; half < 2; half++) {
     await world.run((PHASES.lasting * timeoutMs) / 2);
-    notes.push(...overloadNotes(defined(system.leader()?.master.loop.view(), "the view of a master")));
+    notes.push(...describeOverloadedHosts(defined(system.leader()?.master.loop.view(), "the view of a master")));
   }
   const toMs = world.nowMs;
   await finish(run, overload, calls);

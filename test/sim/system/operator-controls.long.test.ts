@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { describeWaitReasons, planRestore } from "../../../master/plan/index.js";
 import { encodeKvCommand, encodeKvText } from "../../../nodehost/apps/index.js";
 import { noOpSession } from "../../../nodehost/index.js";
-import { changeShards, membersToWire } from "../../../shared/client/masters/index.js";
+import { membersAndPlacementToWire, updateSelectedShards } from "../../../shared/client/masters/index.js";
 import { readWholeFile } from "../../../shared/files/port.js";
 import { MASTER_SERVICE } from "../../../shared/wire/index.js";
 import { adminOf } from "./admin.js";
@@ -16,7 +16,7 @@ import { drawOptions, type SystemOptions } from "./options.js";
 import { BROKEN } from "./planners.js";
 import { SystemRun } from "./seeded-run.js";
 
-type Members = Parameters<typeof membersToWire>[0];
+type Members = Parameters<typeof membersAndPlacementToWire>[0];
 const CHOSEN = { place: ["balance=planner"] };
 const CALM = { hosts: 5, zones: 0, shards: 1, faults: [], goneForever: false, balance: false };
 
@@ -36,7 +36,9 @@ class Scenario extends SystemRun {
   }
 
   async changeAll(members: Members): Promise<void> {
-    await this.system.world.until(changeShards(adminOf(this.system), { app: "kv" }, membersToWire(members)));
+    await this.system.world.until(
+      updateSelectedShards(adminOf(this.system), { app: "kv" }, membersAndPlacementToWire(members)),
+    );
   }
 
   async until(what: string, holds: () => boolean): Promise<void> {

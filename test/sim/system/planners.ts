@@ -1,8 +1,8 @@
 /** Planner modules for simulated masters: careless ones, and broken ones. */
-import type { PlannerRunner } from "../../../master/api/index.js";
+import type { PlannerModuleRunner } from "../../../master/api/index.js";
 import type { Env } from "../../../shared/env/env.js";
 
-type Module = PlannerRunner["ask"];
+type Module = PlannerModuleRunner["ask"];
 
 export const BROKEN = {
   throws: () => Promise.reject(new Error("no\nidea")),

@@ -14,7 +14,7 @@ import type { DiskSpace } from "../../../shared/files/port.js";
 import { reservedFreeBytes } from "../../../shared/types/disk-state.js";
 import { MEMORY_USE, type MemoryReportingStateMachine } from "../../../shared/types/heap.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { ESTIMATE_BYTES } from "../../../shared/types/storage.js";
+import { ESTIMATE_STATE_BYTES } from "../../../shared/types/storage.js";
 import type { SimMachine } from "../hosts/sim-cluster.js";
 import type { SimHeap } from "../hosts/sim-heap.js";
 import type { HostSize, SizeOptions, SystemOptions } from "./options.js";
@@ -125,7 +125,7 @@ export class SimSizes {
       };
       store.machines.set(shardId, sizeOf);
       const use = () => ({ heapBytes: sizeOf() / DISK_PER_HEAP, gapBytes: 0, outsideBytes: 0 });
-      return Object.assign(machine, { [ESTIMATE_BYTES]: sizeOf, [MEMORY_USE]: use });
+      return Object.assign(machine, { [ESTIMATE_STATE_BYTES]: sizeOf, [MEMORY_USE]: use });
     };
     return { ...app, create };
   }

@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { listOpenSplits, type MasterView } from "../../../master/db/index.js";
+import { listOpenSplits, type MasterStateView } from "../../../master/db/index.js";
 import { MASTER_SERVICE } from "../../../shared/wire/index.js";
 import { volume } from "../../kit/volume.js";
 import { adminOf } from "./admin.js";
@@ -19,7 +19,7 @@ async function begun(seed: number): Promise<SystemRun> {
   return run;
 }
 
-function dbOf({ system }: SystemRun): MasterView | undefined {
+function dbOf({ system }: SystemRun): MasterStateView | undefined {
   return system.leader()?.master.store.view();
 }
 

@@ -4,7 +4,7 @@
  * store, network, broker and clock are simulated.
  */
 
-import { PlannerModulePoller, type PlannerRunner } from "../../../master/api/index.js";
+import { PlannerModulePoller, type PlannerModuleRunner } from "../../../master/api/index.js";
 import { type DetectorTiming, deriveDetectorTiming } from "../../../master/detect/index.js";
 import { Master, type MasterOptions } from "../../../master/loop/index.js";
 import { grpcScrubHostCalls } from "../../../master/loop/scrub.js";
@@ -68,7 +68,7 @@ export class SimSystem {
   readonly unlinkedSince = new Map<number, number>();
   brokerDownSince: number | undefined;
   /** The planner module of the masters. */
-  planner: PlannerRunner["ask"] = async () => [];
+  planner: PlannerModuleRunner["ask"] = async () => [];
   /** The objects of the hosts, if there is a keyspace. */
   objects: { appOf(number: number, env: Env): App; serve(host: NodeHost): void } | undefined;
   /** The kv app of each host. */
@@ -310,7 +310,7 @@ export class SimSystem {
     if (this.#buses.get(number)?.bus !== bus) return;
     this.masters.set(number, master);
     this.#emptyMasters.delete(number);
-    const runner: PlannerRunner = { ask: (input) => this.planner(input), stop: () => {} };
+    const runner: PlannerModuleRunner = { ask: (input) => this.planner(input), stop: () => {} };
     // Needs no cleanup: its timers end with the simulated process.
     new PlannerModulePoller(master, this.withoutPlanner.has(number) ? undefined : runner);
     this.#cameUp(number);

@@ -3,10 +3,10 @@
  * invariants, and keeps the bytes of requests so that the nemesis can deliver them again later.
  */
 import {
-  deltaSubject,
-  hostSubject,
-  reportSubject,
-  resultSubject,
+  deltaReportSubject,
+  fullReportSubject,
+  hostRequestResultSubject,
+  hostRequestSubject,
   rollCallSubject,
 } from "../../../shared/bus/subjects.js";
 import type { HostRequest, HostResult } from "../../../shared/types/control.js";
@@ -41,10 +41,10 @@ export interface TapListeners {
 
 /** Number of old requests kept for another delivery. */
 const KEPT_MAX = 200;
-const HOST_SUBJECT = hostSubject(DEPLOYMENT, "x").slice(0, -1);
+const HOST_SUBJECT = hostRequestSubject(DEPLOYMENT, "x").slice(0, -1);
 /** Subjects of reports, whose answers contain requests. */
-const REPORT_SUBJECTS: readonly string[] = [reportSubject(DEPLOYMENT), deltaSubject(DEPLOYMENT)];
-const RESULT_SUBJECT = resultSubject(DEPLOYMENT);
+const REPORT_SUBJECTS: readonly string[] = [fullReportSubject(DEPLOYMENT), deltaReportSubject(DEPLOYMENT)];
+const RESULT_SUBJECT = hostRequestResultSubject(DEPLOYMENT);
 
 function isRequest(subject: string): boolean {
   return subject.startsWith(HOST_SUBJECT) && subject !== rollCallSubject(DEPLOYMENT);

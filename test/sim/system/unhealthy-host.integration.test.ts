@@ -1,7 +1,7 @@
 /** What masters do about state machines that hang or are slow, in the whole system on virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { describeTroubledReplicas, shardDetails } from "../../../master/views/shard-views.js";
+import { describeTroubledReplicas, toDetailedShardMessage } from "../../../master/views/shard-views.js";
 import { noOpSession } from "../../../nodehost/index.js";
 import { longTest } from "../../kit/volume.js";
 import { kvPut } from "../hosts/sim-cluster.js";
@@ -24,7 +24,7 @@ async function begun(given: Partial<SystemOptions>) {
   const leader = () => voters().find((number) => system.cluster.machine(number).host?.getShardInfo(SHARD).isLeader);
   const loop = () => system.leader()?.master.loop ?? assert.fail();
   const plan = () => loop().lastPlan ?? assert.fail();
-  const shown = () => shardDetails(loop().view() ?? assert.fail(), plan(), SHARD);
+  const shown = () => toDetailedShardMessage(loop().view() ?? assert.fail(), plan(), SHARD);
   const appFaults = (number: number) => system.cluster.machine(number).appFaults;
   const write = (value: string): void => {
     const at = leader();

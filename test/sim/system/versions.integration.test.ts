@@ -9,7 +9,7 @@ import type { MasterCommand } from "../../../master/db/index.js";
 import { deriveDetectorTiming } from "../../../master/detect/index.js";
 import { Master } from "../../../master/loop/index.js";
 import { featureLevelNoteLines, type PlanView } from "../../../master/plan/index.js";
-import { hostList } from "../../../master/views/views.js";
+import { buildHostListReply } from "../../../master/views/views.js";
 import { NatsMasterClient } from "../../../nodehost/agent/nats-master-client.js";
 import type { MasterClientFactory } from "../../../nodehost/api/imaster-client.js";
 import { encodeKvCommand, encodeKvText } from "../../../nodehost/apps/index.js";
@@ -18,7 +18,7 @@ import { SimBroker } from "../../../nodehost/testkit/bus/sim-bus.js";
 import type { TransportFactory } from "../../../nodehost/transport/tcp-transport.js";
 import type { Bus } from "../../../shared/bus/port.js";
 import { silentLogger } from "../../../shared/env/env.js";
-import { FEATURE_LEVEL_MAX, PEER_LEVEL_MIN, versionOfLevel } from "../../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX, PEER_FEATURE_LEVEL_MIN, versionOfLevel } from "../../../shared/types/features.js";
 import { seedsOf } from "../../kit/volume.js";
 import { KV, SHARD, SimCluster } from "../hosts/sim-cluster.js";
 
@@ -175,7 +175,7 @@ test("the level rises with the last host, and hosts keep it without their master
   const note = `holds back feature level ${FEATURE_LEVEL_MAX}: ${INSTALL}`;
   assert.deepEqual(featureLevelNoteLines(deployment.view), [`host-2.sim:7500: ${note}`]);
   assert.deepEqual(
-    hostList(deployment.view).hosts.map(({ reason }) => reason),
+    buildHostListReply(deployment.view).hosts.map(({ reason }) => reason),
     ["", "", note],
   );
   assert.equal(deployment.warnings.filter((line) => line.includes(note)).length, 1);
@@ -206,7 +206,7 @@ test("a host outside the upgrade window gets no replicas, lets no level rise, an
   assert.equal(new Set(await deployment.write()).size, 1, "the other hosts work");
   await deployment.start(SPARE, "0.4");
   await deployment.run();
-  assert.equal(deployment.level, PEER_LEVEL_MIN);
+  assert.equal(deployment.level, PEER_FEATURE_LEVEL_MIN);
   await deployment.start(SPARE, "today");
   await deployment.run();
   assert.deepEqual([deployment.level, ...deployment.levelsOfHosts()], Array(4).fill(FEATURE_LEVEL_MAX));

@@ -7,7 +7,7 @@
  */
 import assert from "node:assert/strict";
 import { collectKeyspaceStats } from "../../../master/views/keyspace-views.js";
-import { ShardMachine } from "../../../nodehost/objects/state/machine.js";
+import { BaseObjectMachine } from "../../../nodehost/objects/state/machine.js";
 import {
   type CommandContext,
   decodeValue,
@@ -186,7 +186,7 @@ export class WrongClocks {
     for (const endMs = world.nowMs + 4 * GAP_MS; world.nowMs < endMs; await world.run(RTT_MS / 4)) {
       const { host } = hostMachines[this.#calls++ % hostMachines.length] ?? {};
       const machine = host?.machineOf(this.#shardId);
-      if (host?.objects === undefined || !(machine instanceof ShardMachine)) continue;
+      if (host?.objects === undefined || !(machine instanceof BaseObjectMachine)) continue;
       // A client takes the deadline from the shard that has refused its first one.
       const latestMs = Math.max(world.wallClockMs, machine.answers.timeMs) + 240_000;
       const id = { client: "client", number: this.#calls, latestMs, confirmed: 0 };
@@ -229,7 +229,7 @@ export class WrongClocks {
     // A stored time never goes back, so it shows every mistake since the last check.
     for (const { host, number } of hostMachines) {
       const machine = host?.machineOf(this.#shardId);
-      const aheadMs = machine instanceof ShardMachine ? machine.answers.timeMs - world.wallClockMs : 0;
+      const aheadMs = machine instanceof BaseObjectMachine ? machine.answers.timeMs - world.wallClockMs : 0;
       assert.ok(aheadMs <= SLACK_MS, `T1: the shard is ${aheadMs} ms ahead on host ${number}`);
       const toldMs = (host?.clock.learnedMs ?? 0) - world.wallClockMs;
       assert.ok(toldMs <= SLACK_MS, `T1: the masters have told host ${number} a time ${toldMs} ms ahead`);

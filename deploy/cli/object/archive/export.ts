@@ -1,7 +1,7 @@
 /** `object export --from --at`: exports the objects as of one mark of an archive, without masters or hosts. */
 
 import { basename, dirname } from "node:path";
-import type { RecordChange } from "../../../../shared/client/objects/feed.js";
+import type { FullRecordChange } from "../../../../shared/client/objects/feed.js";
 import { invalidArgument } from "../../../../shared/input/arguments.js";
 import { roundedDurationText } from "../../../../shared/text/duration.js";
 import { ArchiveExportBuilder } from "./fold.js";
@@ -34,9 +34,9 @@ export function prepareArchiveExport(
   const end = chooseMark(archive, "--at", at, note);
   const fold = new ArchiveExportBuilder(sorter);
   const types = new Set<string>();
-  const replay = (until: MarkedPosition, add: (change: RecordChange, bytes: number) => void): void =>
+  const replay = (until: MarkedPosition, add: (change: FullRecordChange, bytes: number) => void): void =>
     archive.replay(until, (line, bytes) => {
-      const change: RecordChange = JSON.parse(line.toString());
+      const change: FullRecordChange = JSON.parse(line.toString());
       types.add(change.type);
       if (change.type === (type ?? change.type)) add(change, bytes);
     });

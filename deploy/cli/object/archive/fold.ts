@@ -8,7 +8,7 @@
  * including the tags for non-JSON types.
  */
 import { crc32 } from "node:zlib";
-import type { RecordChange } from "../../../../shared/client/objects/feed.js";
+import type { FullRecordChange } from "../../../../shared/client/objects/feed.js";
 import { escapeJsonForDisplay } from "../../../../shared/codec/json-text.js";
 import { EXPORT_PAGE_LIMITS } from "../../../../shared/objects/operations.js";
 import { encodeSortableNumber, type RowKey } from "../../../../shared/objects/order.js";
@@ -44,7 +44,7 @@ export interface ArchiveExportListener {
   onAbsent(object: ObjectName): void;
 }
 
-type Present = Extract<RecordChange, { readonly removed: false }>;
+type Present = Extract<FullRecordChange, { readonly removed: false }>;
 type Head = [version: number, reset: boolean, collections: [name: string, last: number, cleared: boolean][]];
 
 /** Combines the changes in an archive into the lines of an export. The lines hold each object's state at one mark. */
@@ -57,7 +57,7 @@ export class ArchiveExportBuilder {
   }
 
   /** Adds one change. Call it for all changes up to the exported mark, in order. */
-  addChange(change: RecordChange): void {
+  addChange(change: FullRecordChange): void {
     const add = this.#entriesOf(change);
     if (change.removed) {
       add(KIND.head, "", "", "");
@@ -88,7 +88,7 @@ export class ArchiveExportBuilder {
    * change. Therefore the object's revisions are compared, because a listing does not change the revision.
    * Revisions can repeat after a restore, so a checksum of the state is compared too.
    */
-  addHistory(change: RecordChange, { isLater, isInLastBase }: ChangeRecency): void {
+  addHistory(change: FullRecordChange, { isLater, isInLastBase }: ChangeRecency): void {
     const stamp = change.removed ? "" : `${change.revision} ${crc32(ownFields(change))}`;
     // Record the deletion of a timer separately, because a timer can fire without changing the object's revision.
     const endsTimer = !change.removed && (change.timers?.deleted.length ?? 0) > 0;

@@ -8,7 +8,7 @@
  */
 import { crc32 } from "node:zlib";
 import { valueToJson } from "../../../../nodehost/objects.js";
-import type { RecordBatch, RecordChange } from "../../../../shared/client/objects/feed.js";
+import type { FullRecordChange, FullRecordChangeBatch } from "../../../../shared/client/objects/feed.js";
 import { isoOf } from "./time.js";
 
 /** The version of the archive's file format. */
@@ -81,7 +81,7 @@ export function fileName(number: number): string {
 }
 
 /** Formats a change of an object as one line of an archive, with its line feed. */
-export function changeLine({ type, ...fields }: RecordChange): string {
+export function changeLine({ type, ...fields }: FullRecordChange): string {
   return `${valueToJson({ type, ...fields })}\n`;
 }
 
@@ -91,7 +91,7 @@ export function isChange(line: Buffer): boolean {
 }
 
 /** Returns the checkpoint to write after this batch of the change feed. */
-export function checkpointOf({ cursor, mark }: RecordBatch): Checkpoint {
+export function checkpointOf({ cursor, mark }: FullRecordChangeBatch): Checkpoint {
   return { cursor, ...(mark && { mark: { from: isoOf(mark.fromMs), to: isoOf(mark.toMs) } }) };
 }
 

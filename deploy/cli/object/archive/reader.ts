@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { crc32 } from "node:zlib";
 import { isOpError, OpError, systemErrorCode } from "../../../../shared/errors.js";
 import { invalidArgument } from "../../../../shared/input/arguments.js";
-import { bytesText } from "../../../../shared/text/size-text.js";
+import { byteSizeText } from "../../../../shared/text/size-text.js";
 import type { ProgressPrinter } from "../../common/progress.js";
 import { fileLines } from "./file-lines.js";
 import {
@@ -148,7 +148,7 @@ export class ArchiveReader {
       let header: Header | undefined;
       let [offset, checksum, lines, verifiedLines, isEnded] = [0, 0, 0, 0, false];
       const progress = () =>
-        `${onChange ? "reading" : "checking"} ${base}: file ${number} of ${count}, ${bytesText(bytes)} so far`;
+        `${onChange ? "reading" : "checking"} ${base}: file ${number} of ${count}, ${byteSizeText(bytes)} so far`;
       try {
         for (const line of fileLines(file)) {
           const before = checksum;

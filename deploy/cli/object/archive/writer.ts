@@ -9,7 +9,7 @@
 import * as fs from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { crc32 } from "node:zlib";
-import type { RecordBatch } from "../../../../shared/client/objects/feed.js";
+import type { FullRecordChangeBatch } from "../../../../shared/client/objects/feed.js";
 import { isOldestBaseExpired } from "./base-times.js";
 import {
   baseName,
@@ -133,7 +133,7 @@ export class ArchiveWriter {
    * Appends a batch of the change feed. Returns false if the base directory has ended, so that the feed must start
    * again.
    */
-  add(batch: RecordBatch): boolean {
+  add(batch: FullRecordChangeBatch): boolean {
     if (this.#file === undefined) this.#checkFiles("names");
     if (this.#mustRestart) return false;
     const base = this.#base ?? this.#beginBase(batch.cursor);

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { setTimeout as pause } from "node:timers/promises";
 import type { ObjectClient } from "../../../../nodehost/objects.js";
-import { firstSlotOfRange, hashKeyToSlot } from "../../../../shared/codec/slots.js";
+import { firstSlotOfNthEqualRange, hashKeyToSlot } from "../../../../shared/codec/slots.js";
 import { isOpError } from "../../../../shared/errors.js";
 import { generator } from "../../../kit/linearizability/generate.js";
 import type { Account, Books, Order } from "./accounts.js";
@@ -20,7 +20,8 @@ const LARGE = { parts: 8, paddingBytes: 60_000 };
 export function keyIn(shard: number, prefix: string): string {
   for (let i = 0; ; i++) {
     const slot = hashKeyToSlot(`${prefix}-${i}`);
-    if (slot >= firstSlotOfRange(shard, SHARDS) && slot < firstSlotOfRange(shard + 1, SHARDS)) return `${prefix}-${i}`;
+    if (slot >= firstSlotOfNthEqualRange(shard, SHARDS) && slot < firstSlotOfNthEqualRange(shard + 1, SHARDS))
+      return `${prefix}-${i}`;
   }
 }
 

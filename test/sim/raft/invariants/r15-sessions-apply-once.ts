@@ -8,7 +8,7 @@
 import type { SessionTable } from "../../../../nodehost/rsm/sessions.js";
 import type { Result } from "../../../../nodehost/rsm/state-machine.js";
 import type { EntrySession } from "../../../../shared/raft/block.js";
-import { SERIES_REGISTER, SERIES_UNREGISTER } from "../../../../shared/types/session.js";
+import { SERIES_ID_CLOSE_SESSION, SERIES_ID_OPEN_SESSION } from "../../../../shared/types/session.js";
 import { outcomeText, type SessionOutcome } from "../machine.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 import type { SimOptions } from "../options.js";
@@ -39,15 +39,15 @@ class Model {
     const { clientId, seriesId, respondedTo } = entry;
     const found = this.#list.find((session) => session.clientId === clientId);
     if (found === undefined) {
-      if (seriesId !== SERIES_REGISTER) return "DL_ERR_SESSION_NOT_FOUND";
+      if (seriesId !== SERIES_ID_OPEN_SESSION) return "DL_ERR_SESSION_NOT_FOUND";
       this.#list.push({ clientId, registeredAt: index, respondedTo: index, answers: [] });
       this.#list = this.#list.slice(-this.#max);
       return `answered ${index}:`;
     }
     this.#list = this.#list.filter((session) => session !== found);
-    if (seriesId === SERIES_UNREGISTER) return `answered ${found.registeredAt}:`;
+    if (seriesId === SERIES_ID_CLOSE_SESSION) return `answered ${found.registeredAt}:`;
     this.#list.push(found);
-    if (seriesId === SERIES_REGISTER) return `answered ${found.registeredAt}:`;
+    if (seriesId === SERIES_ID_OPEN_SESSION) return `answered ${found.registeredAt}:`;
     found.respondedTo = Math.max(found.respondedTo, respondedTo);
     found.answers = found.answers.filter(({ series }) => series > found.respondedTo);
     if (seriesId <= found.respondedTo) return "DL_ERR_SESSION_STALE";
@@ -102,8 +102,8 @@ export function sessionsApplyOnce(world: World): Invariant {
     const text = model.step(entry, index, answer);
     expected.set(index, { outcome: text, table: model.table(onDisk) });
     if (outcome.result === undefined) ledger.sessionRefusals += 1;
-    else if (entry.seriesId === SERIES_REGISTER) ledger.sessions += 1;
-    else if (outcome.kind === "answered" && entry.seriesId !== SERIES_UNREGISTER) ledger.sessionRepeats += 1;
+    else if (entry.seriesId === SERIES_ID_OPEN_SESSION) ledger.sessions += 1;
+    else if (outcome.kind === "answered" && entry.seriesId !== SERIES_ID_CLOSE_SESSION) ledger.sessionRepeats += 1;
   };
 
   const once = (node: SimNode, entry: EntrySession, index: number): void => {

@@ -3,7 +3,7 @@
  * entries. A promotion by policy also needs the configured number of answers from that member, and must happen in time;
  * a promotion on request uses the general limit. The member is not restoring a snapshot that it has acknowledged.
  */
-import { JOINING_PROMOTION_POLICY } from "../../../../nodehost/raft/promotion.js";
+import { NEW_VOTER_PROMOTION_POLICY } from "../../../../nodehost/raft/promotion.js";
 import { MessageType } from "../../../../shared/raft/message.js";
 import type { ReplicaId, Term } from "../../../../shared/types/ids.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
@@ -31,7 +31,7 @@ export function promotionsAreEarned(world: World): Invariant {
   const mustBeEarned = (node: SimNode, id: ReplicaId, at: { index: number; byPolicy: boolean }): void => {
     const { index, byPolicy } = at;
     const lag = index - 1 - (world.node(id)?.disk.log.last ?? 0);
-    const most = byPolicy ? (policy ?? JOINING_PROMOTION_POLICY).maxLagEntries : promotionLagEntriesMax;
+    const most = byPolicy ? (policy ?? NEW_VOTER_PROMOTION_POLICY).maxLagEntries : promotionLagEntriesMax;
     const what = `leader ${node.id} promotes ${id} at ${index}`;
     if (lag > most) throw new Violation("R22", `${what}, which lags ${lag} entries, at most ${most}`);
     // The log of a member that restores begins after its snapshot.
@@ -42,7 +42,7 @@ export function promotionsAreEarned(world: World): Invariant {
       throw new Violation("R22", `${what}, which still restores snapshot ${first - 1}`);
     }
     const answers = answersOf(node).get(id) ?? 0;
-    const least = byPolicy ? (policy ?? JOINING_PROMOTION_POLICY).rounds : 1;
+    const least = byPolicy ? (policy ?? NEW_VOTER_PROMOTION_POLICY).rounds : 1;
     if (answers < least) throw new Violation("R22", `${what} after ${answers} answers, at least ${least}`);
   };
   return {

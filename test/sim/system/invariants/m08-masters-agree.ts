@@ -1,5 +1,5 @@
 /** M8: two masters that have applied the same commands hold the same state. */
-import { stateHash } from "../../../../master/db/index.js";
+import { hashMasterState } from "../../../../master/db/index.js";
 import type { Invariant, Sight } from "./invariant.js";
 
 const KEPT_MAX = 512;
@@ -15,7 +15,7 @@ export function m8({ system, fail }: Sight): Invariant {
       for (const [number, { store }] of system.masters) {
         const { applied } = store.info();
         if (applied === 0) continue;
-        const hash = stateHash(store.view());
+        const hash = hashMasterState(store.view());
         const other = hashes.get(applied) ?? hash;
         if (other !== hash) fail(`M8: master ${number} has ${hash} at ${applied}, another had ${other}`);
         hashes.set(applied, hash);
