@@ -76,7 +76,7 @@ export interface SingleProcessOptions {
   readonly needsObjects?: boolean;
 }
 
-/** Where a deployment in one process listens. An address is undefined if its port is not opened. */
+/** Where a deployment in one process listens. An undefined address means that the port is not opened. */
 export interface SingleAddresses {
   /** The host's gRPC API, for `connect`: `host:port`, or a private socket (`unix:/path`) if `ports` is not set. */
   readonly api: string;
