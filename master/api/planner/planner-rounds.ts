@@ -86,7 +86,8 @@ export class PlannerModulePoller {
     const { loop, slicer } = this.#master;
     const view = loop.view();
     const plan = loop.lastPlan;
-    // Ask the planner module only when all hosts have reported. Otherwise it would base its answer on wrong facts.
+    // Do not ask the planner module while too many host reports are missing, as during the warm-up or a large outage.
+    // The module would base its answer on wrong facts.
     if (view === undefined || plan === undefined || !view.detector.mayPlan) {
       loop.setPlannerAnswer(NOTHING);
       this.#runner?.stop();
