@@ -130,8 +130,8 @@ export class StateChangeEventBuilder {
   }
 
   /**
-   * Returns an event when one of a shard's replicas stops keeping up. Also returns an event for each damaged replica,
-   * because that replica's disk is suspect.
+   * Returns an event when one of a shard's replicas stops keeping up. Also returns an event for the shard whenever
+   * one of its replicas is newly found damaged, because that replica's disk is suspect.
    */
   #stalls({ wallClockMs: atMs, reports }: PlanView, { shards }: Plan): MasterCommand[] {
     const known = this.#troubled;

@@ -95,8 +95,8 @@ export interface MasterOptions {
    */
   readonly isAlone?: boolean;
   /**
-   * Set if this master has moved to another address. The caller confirms the move with `confirmMove`, so no operator
-   * has to review the move.
+   * Set if this master has moved to another address. The caller confirms the move with `confirmMasterAddressMove`, so
+   * no operator has to review the move.
    */
   readonly move?: MasterAddressMove | undefined;
   readonly timing: DetectorTiming;

@@ -133,7 +133,7 @@ export class DeadMasterReplacer {
   readonly #options: DeadMasterReplacerOptions;
   /** Maps a spare's address to the time at which the spare last polled. */
   readonly #askedMs = new Map<string, TimeMs>();
-  /** Maps a spare's address to the time at which this master last added or removed the spare. */
+  /** Maps the address of a spare or a dead master to the time at which this master last added or removed it. */
   readonly #triedMs = new Map<string, TimeMs>();
 
   constructor(options: DeadMasterReplacerOptions) {

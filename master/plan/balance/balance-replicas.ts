@@ -83,8 +83,8 @@ export function* balanceReplicas(
 
 /**
  * Returns why replica balancing must wait, or undefined if it may run. No replica moves while a host with members is
- * missing, because the host's return would undo the moves. That wait ends when the host counts as down. From then on,
- * the host's replicas either get replaced or cannot be replaced.
+ * missing, because the host's return would undo the moves. That wait ends when the host counts as down, because from
+ * then on the host's replicas either get replaced or cannot be replaced.
  */
 function whyNotCalm(ctx: PlanContext, isBusy: boolean): ReplicaBalancePauseReason | undefined {
   if (isBusy) return { kind: "repairs" };
