@@ -45,7 +45,10 @@ export class ShardChecker {
   readonly waiting = new Map<ShardId, WaitingShard>();
   /** The number of existing shards that are not healthy. */
   unhealthy = 0;
-  /** The number of existing shards without a known leader. */
+  /**
+   * The number of existing shards without a known leader. A shard counts only if it has had a leader before, and its
+   * leader's report is worth waiting for (`isAwaited`).
+   */
   leaderless = 0;
   readonly #ctx: PlanContext;
   readonly #unsettled: ShardId[] = [];

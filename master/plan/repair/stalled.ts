@@ -7,7 +7,7 @@
  *
  * Invariants (M12 in the simulator):
  * - A replica is replaced only if another voter does better. If a command hangs on all replicas, no replica is
- *   replaced.
+ *   replaced or restarted.
  * - A replica is removed only after its replacement has applied the entry at which the old replica's trouble began.
  * - A replica is restarted only while the other members form a quorum without it.
  */
