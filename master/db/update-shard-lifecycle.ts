@@ -3,8 +3,8 @@
  *
  * Invariants: a shard is recovered only from the membership that the operator saw. The survivor must be a member with
  * data, and must still be on the data set on which it was started. The command that starts the recovery also cancels
- * the shard's open operation. A command changes a spec only if the spec is still as the caller read it. A removed
- * shard's client key (the idempotency key of the create request) stays reserved.
+ * the shard's open operation. A command changes a spec only if nobody has changed the spec since the caller read it. A
+ * removed shard's client key (the idempotency key of the create request) stays reserved.
  */
 import type { ShardId } from "../../shared/types/ids.js";
 import { memberAddressOf, roleOf } from "../../shared/types/membership.js";

@@ -4,7 +4,7 @@
  *
  * Invariants: silence on NATS is not a failure, and neither is an announced stop or a maintenance. While many hosts
  * fail in the same way, the cause is a release, a command or the network, and moving replicas would only spread it.
- * During that time no host is marked as failing, and the failures from that time do not count against a host later.
+ * During that time no host is marked as failing. The failures from that time cannot mark a host as failing later.
  */
 import type { SilentPeer } from "../../shared/types/control.js";
 import type { HostId } from "../../shared/types/ids.js";

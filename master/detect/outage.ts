@@ -1,8 +1,9 @@
 /**
  * Limits repairs when many hosts are silent at the same time, because this master is then probably isolated, or the
- * cause is temporary. A large outage means that half of the hosts are silent, or a third if there are ten or more
- * hosts. The masters then only observe, and they repair nothing unless an operator acknowledges the loss. If a smaller
- * share of the hosts is silent, but more than 20 % and more than two hosts, only a few repairs run at a time ("brake").
+ * cause is temporary. A large outage means that at least half of the hosts are silent, or more than a third if there
+ * are ten or more hosts. The masters then only observe, and they repair nothing unless an operator acknowledges the
+ * loss. If a smaller share of the hosts is silent, but more than 20 % and more than two hosts, only a few repairs run
+ * at a time ("brake").
  *
  * Invariant: the suspension of repairs depends on the current state, and cannot outlast that state for long. The
  * suspension ends when the number of silent hosts has been below the threshold for `downMs`, because a new master would

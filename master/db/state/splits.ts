@@ -105,8 +105,8 @@ export type SplitCommand =
   /** Gives the slots to the children. */
   | { readonly kind: "publishSplit"; readonly shardId: ShardId; readonly splitId: number; readonly atMs: number }
   /**
-   * Records that the shards have carried out `publishSplit` or the abort. This means that no shard is still frozen
-   * (paused for the split).
+   * Records that the shards have carried out `publishSplit` or the abort. This means that none of these shards is
+   * still frozen (paused for the split).
    */
   | { readonly kind: "endSplit"; readonly shardId: ShardId; readonly splitId: number; readonly atMs: number }
   /**

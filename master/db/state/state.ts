@@ -67,9 +67,9 @@ export interface MasterStateView {
    */
   readonly formerSlots: ReadonlyTable<ShardId, SlotBounds>;
   /**
-   * Each time that a second keyspace is added, this field is set to the name of the keyspace that was the only one
-   * until then; "" if there is no such keyspace. The named keyspace may have been deleted since. While an ordinary
-   * keyspace has this name, that keyspace is the default (default-keyspace.ts).
+   * When a second ordinary keyspace is added, this field is set to the name of the keyspace that was the only one until
+   * then. The field is "" before that happens, and always below feature level 4. The named keyspace may have been
+   * deleted since. While an ordinary keyspace has this name, that keyspace is the default (default-keyspace.ts).
    */
   readonly lastOnlyKeyspace: string;
   /** Open operations. */
