@@ -1,8 +1,8 @@
 /**
  * Routes proposals: a leader appends them, a follower forwards them to the leader, and without a leader they are
  * dropped. A proposal is reported as dropped only if it was not appended and never will be. A leader appends a
- * forwarded proposal at most once, and appends no forwarded proposal while it transfers its leadership (P19 in
- * docs/internals/pitfalls.md).
+ * forwarded proposal at most once. While it transfers its leadership, it appends no proposal, local or forwarded
+ * (P19 in docs/internals/pitfalls.md).
  */
 import { type BlockBody, buildSingleEntryBlockBody, EntryType } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";

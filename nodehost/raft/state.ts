@@ -153,7 +153,7 @@ export class RaftState {
 
   quiesced = false;
 
-  /** This replica campaigns only if no other member wins (`avoidLeadership` in timers.ts). */
+  /** This replica campaigns only if no other member wins (`setAvoidsLeadership` in timers.ts). */
   avoidsLeadership = false;
   /**
    * The term in which the leader sent TimeoutNow, if that message arrived before this replica had applied the pending

@@ -495,7 +495,7 @@ export interface RaftCore {
   /** Gives up leadership or candidacy: the replica becomes a follower without a leader. */
   stepDown(nowMs: TimeMs): void;
   /**
-   * While `on` is true, this replica campaigns only if no other member wins an election (`avoidLeadership` in
+   * While `on` is true, this replica campaigns only if no other member wins an election (`setAvoidsLeadership` in
    * timers.ts).
    */
   avoidLeadership(on: boolean, nowMs: TimeMs): void;

@@ -1,8 +1,8 @@
 /**
  * Conformance tests for implementations of Bus. Calling `busSuite` registers the tests with node:test.
  *
- * The tests do not wait for time to pass, but for events of the bus. To make sure that a subscription is active, the
- * subscribing bus then sends a message to itself, and the test waits for that message.
+ * The tests do not wait for time to pass, but for events of the bus. To make sure that a subscription is active, a
+ * bus sends a message to itself after subscribing, and the test waits for that message.
  */
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
