@@ -73,8 +73,12 @@ export class HostFinder {
 
   /**
    * Asks each host once for its deployment, and yields the address of each host that answers with the client's
-   * deployment. The configured addresses (seeds) come first. Two special cases apply while the client has no deployment
-   * yet.
+   * deployment. The configured addresses (seeds) come first.
+   *
+   * Two special cases apply while the client has no deployment yet. If the client knows only one seed and no other
+   * host, that seed is yielded without being asked. If the answering seeds report different deployments, one deployment
+   * must have a majority among the seeds that report a deployment. Otherwise this method throws
+   * DL_ERR_DEPLOYMENT_MISMATCH.
    */
   async *candidates(): AsyncGenerator<string> {
     const seeds = this.#seeds;

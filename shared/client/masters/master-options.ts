@@ -80,7 +80,7 @@ const SWITCHES: ReadonlySet<string> = new Set([
   "failFast",
 ]);
 
-/** The minimum of each integer option. Some have a minimum of 1, because the protocol reads 0 as "not given". */
+/** The minimum values of these integer options. Some minimums are 1, because the protocol reads 0 as "not given". */
 const COUNTS: ReadonlyMap<string, number> = new Map([
   ...["nonVoters", "witnesses", "voters", "snapshotBytesPerSecond", "keep", "holdMs"].map((name) => [name, 0] as const),
   ...["copies", "copiesPerHost", "restartsPerHost", "requestsPerHost", "revision"].map((name) => [name, 1] as const),
