@@ -91,7 +91,10 @@ export interface ObserveOptions {
   readonly signal?: AbortSignal;
 }
 
-/** Counts the listeners' events since the host was opened. `observers` is the current number of observers. */
+/**
+ * `delivered` and `dropped` count the listeners' events since the host was opened. `queued` is the number of events
+ * that are waiting for the listeners now, and `observers` is the current number of observers.
+ */
 export interface EventStats {
   readonly delivered: number;
   readonly dropped: number;
