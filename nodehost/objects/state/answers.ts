@@ -186,8 +186,8 @@ export class StoredAnswers {
   }
 
   /**
-   * Stores an answer. With this call, the client also confirms that it has received earlier answers, so those answers
-   * are dropped. `type` and `key` name the object that answered.
+   * Stores an answer. With `call.confirmed`, the client may confirm that it has received earlier answers. The confirmed
+   * answers are dropped. `type` and `key` name the object that answered.
    */
   store(call: AnsweredCall, { type, key }: Pick<ObjectCall, "type" | "key">): void {
     const account = this.#account(call.caller);

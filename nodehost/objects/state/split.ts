@@ -109,9 +109,7 @@ export function acceptsMessagesFrom({ phase, shardId }: SplitState, from: ShardI
   return phase === SplitPhase.Open || (phase === SplitPhase.Draining && from === shardId);
 }
 
-/**
- * Returns the split state after a freeze, thaw or retire entry. Returns `split` itself if the entry changes nothing.
- */
+/** Returns the split state after a freeze, thaw or retire entry. Returns `split` itself if the entry is ignored. */
 export function applySplitEntry(split: SplitState, kind: number, r: ValueReader, isPaused: boolean): SplitState {
   const splitId = r.varint();
   const shardId = kind === EntryKind.Freeze ? r.varint() : 0;
