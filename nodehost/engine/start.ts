@@ -45,7 +45,10 @@ export interface ReplicaStartSpec {
    * directory of an on-disk state machine.
    */
   readonly make: ((place: MachinePlace) => Promise<StateMachineWithKind>) | undefined;
-  /** At the first start of an initial member, this lists all initial members. At any other start it is empty. */
+  /**
+   * At the first start of an initial member, this lists all initial members. A later start may repeat the same list. In
+   * all other cases the list is empty.
+   */
   readonly initialMembers: ReadonlyMap<ReplicaId, Target>;
   readonly join: boolean;
   /**

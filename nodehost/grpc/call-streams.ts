@@ -37,14 +37,14 @@ const WINDOW_BYTES = 16 * 1024 * 1024;
  * Maximum bytes in one part of the answer to a read. A large answer is split so that it does not delay other answers.
  */
 const PART_BYTES = 64 * 1024;
-/** Maximum bytes per message. */
+/** A message takes no further answers once its size exceeds this many bytes. */
 const MESSAGE_BYTES = 256 * 1024;
 /**
  * The host's window (its limit on open calls) is divided among the active streams. A stream that has had no calls for
  * this long does not count as active.
  */
 const IDLE_MS = 2_000;
-/** How long a closing host waits for its open calls to be answered. */
+/** The longest time that a closing host waits for its open calls to be answered. */
 const LEAVE_MS = 400;
 
 /** The host's end of a call stream. */

@@ -54,7 +54,8 @@ export interface HostServicesContext {
   readonly takeDeployment: Parts["takeDeployment"];
   /**
    * Resolves when no restarted replica waits for its identity check any more: the peers have answered, or could not be
-   * asked. A peer may know that this data directory is an old copy, or that a replica is in another data directory.
+   * asked. A peer may know that this data directory is an old copy, or may remember one of these replicas from another
+   * data directory.
    */
   readonly asked: () => Promise<void>;
 }
@@ -64,7 +65,10 @@ export interface HostServices {
   /** Address of the gRPC API with the port that is actually bound, "" if there is none. */
   readonly apiAddress: string;
   readonly serveLocal: GrpcService["serveLocal"];
-  /** For each shard whose replica failed to restart when the host opened, the reason for the failure. */
+  /**
+   * For each shard whose replica failed to restart when the host opened, the reason for the failure. Replicas that are
+   * no longer members of their shard are left out.
+   */
   readonly startFailures: ReadonlyMap<ShardId, string>;
   /** Sends a report to the masters now, if the host has masters. */
   report(): void;

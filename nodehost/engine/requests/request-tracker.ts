@@ -66,7 +66,7 @@ export interface RetainedRequestState {
   readonly nextSequence: number;
   /** Number of proposals that the core has dropped since the replica was started. */
   readonly droppedProposals: number;
-  /** Number of reads that the core has dropped since the replica was started. */
+  /** Number of ReadIndex batches that the core has dropped since the replica was started. */
   readonly droppedReads: number;
   /** The applied state includes every write that was acknowledged before this time. */
   readonly freshMs: TimeMs;
