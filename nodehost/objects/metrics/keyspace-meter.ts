@@ -101,8 +101,8 @@ export class KeyspaceMeter {
   readonly #options: KeyspaceMeterOptions;
   readonly #totals = new Tables(emptyTimedRunCounts);
   /**
-   * Each replica's last known keyspace. With it, the replica's final runs are still counted after a split has removed
-   * the replica from the keyspace.
+   * Each replica's last known keyspace. With it, the replica's final method runs are still counted after a split has
+   * removed the replica from the keyspace.
    */
   readonly #lastKeyspaces = new WeakMap<MeteredObjectReplica, string>();
   #slices: Slice[] = [];

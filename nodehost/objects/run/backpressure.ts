@@ -2,7 +2,8 @@
  * Backpressure between objects. Two kinds of messages do not count against the budget of a shard's inbox, so that they
  * block no other object: messages that have failed, and messages whose command waits for capacity to send. To bound the
  * memory of these messages, the shard "closes" the objects that have most of them, by listing those objects in each
- * delivery receipt. On the sending shards, a call then fails if it sends to a closed object, and a task waits.
+ * delivery receipt. On the sending shards, a call that sends to a closed object then fails, and a task that sends to a
+ * closed object waits.
  *
  * Invariant: a task never fails for lack of capacity. It waits, and the later tasks of its object wait behind it.
  */
