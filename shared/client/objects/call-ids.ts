@@ -183,9 +183,9 @@ export class CallIdAllocator {
   }
 
   /**
-   * Creates the next call id. The shard keeps the stored answer for this id until the id is passed to `close`: until
-   * then, the `confirmed` number of every new id stays below this id's number. `confirmed` tells the shard up to which
-   * number the client has finished its calls. Only `Command` calls this method.
+   * Creates the next call id. Each id tells the shard, in `confirmed`, up to which number the client has finished its
+   * calls. Until this id is passed to `close`, the `confirmed` number of every new id stays below this id's number. So
+   * later calls do not make the shard drop this id's stored answer. Only `Command` calls this method.
    */
   open(shardId: ShardId, timeoutMs: number): OpenId {
     this.#last += 1;

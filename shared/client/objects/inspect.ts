@@ -1,4 +1,4 @@
-/** An operator's view of objects: one object as it is stored, and the calls and tasks that have failed. */
+/** An operator's view of objects: one object as it is stored, and the calls, tasks and effects that have failed. */
 import { errorText } from "../../errors.js";
 import {
   type EncodedFailure,
