@@ -39,7 +39,7 @@ export interface CommandContext<State, Collections = unknown> extends QueryConte
   remove(): void;
   /**
    * Sets the object's alarm: its `alarm` function runs at this time, in milliseconds since 1970. An object has one
-   * alarm, and `undefined` clears it. To set several times, use `schedule`.
+   * alarm, and `undefined` clears it. If you need several alarms, use `schedule`.
    *
    * @example
    * ```ts

@@ -1,8 +1,8 @@
 /**
  * Where the replicas of a keyspace keep their objects. A host offers each object app under two names: the plain name
  * for shards in memory, and the name with the suffix ":disk" for shards on disk. The masters therefore place, back up
- * and repair on-disk shards like the shards of any other app. They also never choose a host whose version does not
- * support storage on disk.
+ * and repair on-disk shards like the shards of any other app. For the same reason, the masters never put an on-disk
+ * shard on a host whose version does not support storage on disk.
  */
 import { OpError } from "../errors.js";
 

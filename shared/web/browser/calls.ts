@@ -102,8 +102,8 @@ export class Calls {
       const answersBefore = this.#answers;
       const timer = setTimeout(() => {
         const { reason, welcome } = this.#link;
-        // A call may time out while it waits to be sent (or to be resent with a corrected deadline). That indicates
-        // overload only if enough other calls were answered meanwhile. In an outage, the queue stalls instead.
+        // A call may time out while it waits to be sent (or resent with a corrected deadline). That indicates overload
+        // only if enough other calls were answered meanwhile. In an outage calls time out too, but the queue stalls.
         if (call.attempts === 0 && this.#answers - answersBefore > (welcome?.openCalls ?? 0) / 2)
           this.#overload.noteRejection(timeoutMs, performance.now());
         fail(call, "DL_ERR_TIMEOUT", `${invocation.name} after ${timeoutMs} ms${reason && ` (${reason})`}`);
