@@ -81,9 +81,11 @@ export type LeaderLoopStep = (typeof LEADER_LOOP_STEPS)[number];
 /** Minimum delay of a cycle, so that changes that arrive together are handled by one cycle. */
 const GATHER_MS = 20;
 /**
- * Minimum pause after a plan, as a multiple of the time that planning took. A leader of very many shards needs the
- * pauses to read reports. The pause is at most `cycleMs`, or at most the planning time if that was longer than
- * `cycleMs`.
+ * The pause after a plan, as a multiple of the time that planning took. A leader of very many shards needs the pauses
+ * to read reports.
+ *
+ * The pause is capped at `cycleMs` or at the planning time, whichever is longer. For example, with a `cycleMs` of 1 s,
+ * plans that take 0.1 s, 0.5 s and 3 s are followed by pauses of 0.4 s, 1 s and 3 s.
  */
 const REST = 4;
 /**
@@ -205,8 +207,8 @@ export class LeaderLoop {
   }
 
   #pauseMs(): number {
-    // Run few cycles while a new leader reads the first reports, because each cycle publishes the newly registered
-    // hosts to all hosts.
+    // Pause for the full `cycleMs` while a new leader reads the first reports. Each cycle sends every host a registry
+    // update with the newly registered hosts, so fewer cycles mean fewer messages.
     if (this.#intake.isOn) return this.#options.cycleMs;
     if (this.#plansAgainSoon) return GATHER_MS;
     if (this.#isFounding()) return FOUNDING_MS;
@@ -275,7 +277,8 @@ export class LeaderLoop {
     const plan = await this.#makePlan(view);
     detector.onCoverage(plan.coverage.led, plan.coverage.shards, view.detector.connected && view.observeOnly === "");
     const { dispatcher, config, onStep, onCycle } = this.#options;
-    // If the process stalled during planning, the observations behind this plan may be outdated.
+    // Discard the plan if the process stalled during planning, and planning took longer than `memberSilentMs`. The
+    // observations behind such a plan may be outdated.
     const hasStalled = detector.gapsUntil(env.now()) !== gaps;
     if (this.fence === undefined || (hasStalled && env.now() - startMs > config.memberSilentMs)) return;
     this.#plan = plan;
@@ -375,7 +378,8 @@ export class LeaderLoop {
     this.#notInitialised = bootstrapGuard.whyNotInitialised();
     if (this.#notInitialised !== "") return;
     await store.commit({ kind: "initDeployment", deploymentId, atMs: env.wallClockMs() });
-    // No report has been answered so far, so ask the hosts to report again now.
+    // The masters answer no reports before the deployment is initialised, so the hosts are still waiting for an answer.
+    // Ask them to report again now.
     bootstrapGuard.callRoll();
   }
 

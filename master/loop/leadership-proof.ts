@@ -1,8 +1,10 @@
 /**
  * Tracks whether this master may act as the leader. It may act once it has applied everything that was committed before
- * its term. After the process has stalled, another master may lead, so this master may not act until shard 0 has
- * confirmed its leadership again. That confirmation runs on its own timer and does not wait for the next plan. With
- * very many shards a plan takes seconds, and hosts would get no reply to their reports in the meantime.
+ * its term. If its process stalls, another master may be elected in the meantime. So after a stall, this master must
+ * not act until shard 0 has confirmed its leadership again.
+ *
+ * The confirmation runs on its own timer, instead of waiting for the next cycle of the leader loop. With very many
+ * shards a cycle spends seconds on planning, and hosts get no reply to their reports until the leadership is confirmed.
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";

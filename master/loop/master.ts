@@ -84,9 +84,9 @@ export interface MasterOptions {
   readonly spares?: readonly string[] | undefined;
   readonly dataDir: string;
   /**
-   * If true, the operator confirms that the unresponsive initial masters have never run, so that a majority can start
-   * without them. If the operator is wrong, the unresponsive masters and the hosts remember the earlier run, and
-   * `MasterSplitBrainGuard` keeps the new masters from acting.
+   * Lets a majority of the initial masters start a new deployment while the other initial masters do not respond. By
+   * setting it, the operator confirms that the unresponsive masters have never run. If they did run, they and the hosts
+   * remember that earlier run, and `MasterSplitBrainGuard` keeps the newly started masters from acting.
    */
   readonly assumeNew?: boolean | undefined;
   /**
@@ -109,7 +109,10 @@ export interface MasterOptions {
   readonly listenAddress?: string;
   /** Certificates for the Raft port and for connections to hosts. Default: no encryption. */
   readonly mutualTls?: MutualTls | undefined;
-  /** "require" refuses messages without a valid signature. Only with `mutualTls`. Default "accept". */
+  /**
+   * What to do with a bus message that has no valid signature: "require" drops it, and "accept" delivers it. The option
+   * has an effect only with `mutualTls`. Default "accept".
+   */
   readonly controlSignatures?: ControlSignatures;
   readonly logger?: Logger;
   /**

@@ -1,8 +1,11 @@
 /**
- * Builds the registry that hosts and clients cache: which replica is on which host. It combines shard 0 with the
- * leaders' reports. Every host receives every message, so the registry is published in parts. Hosts that joined, moved
- * or restarted are published immediately, and so are shards with open operations. Everything else is published in
- * rotation. A small deployment fits into one part.
+ * Builds the registry that hosts and clients cache: which replica is on which host. It combines the state of shard 0
+ * with the leaders' reports.
+ *
+ * Every host receives every registry message, so sending the whole registry each time would be too expensive. It is
+ * published in parts instead:
+ * - Hosts that joined, moved or restarted are published immediately, and so are shards with open operations.
+ * - Everything else is published in rotation, one part at a time. A small deployment fits into one part.
  */
 import type { RegistryShard, RegistryView } from "../../shared/types/control.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
@@ -24,9 +27,9 @@ import type { CurrentReports } from "../detect/index.js";
 const HOSTS_PER_TURN = 64;
 const SHARDS_PER_TURN = 256;
 /**
- * Maximum number of changed shards in one immediate update (`news`). With this limit, immediate updates publish shards
- * at about the same rate as the periodic messages (`turn`). The shards of new splits are included even if they exceed
- * the limit.
+ * Maximum number of changed shards in one immediate update (`news`). At one update per second, this limit gives the
+ * same rate as the periodic messages (`turn`), which carry 256 shards every two seconds. The shards of new splits are
+ * included even if they exceed the limit.
  */
 const SHARDS_PER_NEWS = 128;
 /**
@@ -34,7 +37,10 @@ const SHARDS_PER_NEWS = 128;
  */
 const CREATING_MAX = 256;
 const SHARDS_PER_PAGE = 1_000;
-/** Maximum number of shard ids that one page scans, because most ids may belong to no existing shard. */
+/**
+ * Maximum number of shard ids that one page scans. Most ids may belong to no existing shard, so `SHARDS_PER_PAGE` alone
+ * would not limit the work for a page.
+ */
 const IDS_PER_PAGE = 10_000;
 
 /** The data from which the registry is built: the state of shard 0, and the leaders that hosts currently report. */
@@ -124,8 +130,8 @@ export class Registry {
 
   /**
    * Returns the shards of keyspaces whose records have changed, except for keyspaces that are still being created.
-   * Watching the operations is not enough: a restored keyspace appears, is renamed and replaces a deleted keyspace
-   * without any operation.
+   * `#shardNews` would miss some of these shards if it only watched the open operations. For example, no operation is
+   * opened when a restored keyspace appears, is renamed, or replaces a deleted keyspace.
    */
   #ofChangedKeyspaces(db: MasterStateView): ShardId[] {
     const now = new Set(db.keyspaces.values());

@@ -1,7 +1,7 @@
 /**
  * Detects whether a new leader of a large deployment is still reading the first full reports of its hosts. The leader
- * plans nothing for shards in that time: each plan would spend seconds on shards without reports, and delay the reports
- * further.
+ * plans nothing for shards during this phase. Each plan would spend seconds on the shards that no host has reported
+ * yet, and the unread reports would have to wait that much longer.
  *
  * Invariant: this phase lasts only while reports keep arriving, so a host that never sends a report delays planning by
  * at most `suspectMs`.

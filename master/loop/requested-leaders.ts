@@ -9,8 +9,9 @@ import type { ReportView } from "../detect/index.js";
 
 const REQUEST_MS = 30_000;
 /**
- * Minimum time for which a request is kept, even if the requested replica leads already. The planner must see each
- * request, because only then does balancing respect the operator's choice.
+ * Minimum time for which a request is kept, even if the requested replica leads already. This gives the planner time to
+ * see the request and record the operator's choice (`noteLeaderChosen`). Without that record, balancing could move the
+ * leadership away again.
  */
 const KEPT_MS_MIN = 2_000;
 

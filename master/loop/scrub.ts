@@ -242,8 +242,8 @@ export class Scrubber {
       dataMembers(shard).map((member) => this.#ask(view, shardId, { ...member, index })),
     );
     const verdict = compareStateHashes(answers);
-    // The other replicas may agree, but a shard whose application failed to compute a hash must not be reported as
-    // healthy.
+    // If the application's `getHash` failed on one replica, report the shard as unchecked instead of healthy, even if
+    // the hashes of the other replicas agree.
     const isHidden = verdict.kind === "equal" && answers.some(({ hasFailed }) => hasFailed === true);
     return { ...verdict, kind: isHidden ? "unchecked" : verdict.kind, index };
   }
@@ -266,9 +266,11 @@ export class Scrubber {
   }
 
   /**
-   * Polls one replica until it has verified its data. There is no time limit while the replica answers, because the
-   * host itself gives up if reading makes no progress. A member that cannot be reached at all gets no verdict about its
-   * data, just as it is left out of the comparison of hashes.
+   * Polls one replica until it has verified its data. There is no time limit as long as the replica answers, because
+   * its host aborts the verification if reading makes no progress.
+   *
+   * If even the first poll fails, the result has an empty `kind` and produces no finding. The comparison of hashes also
+   * leaves out a replica that cannot be reached.
    */
   async #awaitData(shardId: ShardId, { replicaId, hostId }: Member, index: Index): Promise<DataAnswer> {
     const { env, source } = this.#options;
@@ -396,7 +398,7 @@ function apiOf(view: PlanView, hostId: HostId): string | undefined {
   return new CurrentReports(view).of(hostId)?.apiAddress || undefined;
 }
 
-/** Reads state hashes from hosts over gRPC. Each call uses its own connection, because there are few of them. */
+/** Reads state hashes from hosts over gRPC. A scrub makes few calls, so each call opens its own connection. */
 export function grpcScrubHostCalls(access: ClientAccess | Access): ScrubHostCalls {
   const call = async <T>(apiAddress: string, ask: (client: HostClient) => Promise<T>): Promise<T> => {
     const client = new HostClient(apiAddress, access);

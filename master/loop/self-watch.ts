@@ -1,8 +1,12 @@
 /**
- * Detects when this master itself receives no messages: the bus is down, a probe sent to itself is lost, or the event
- * loop has stalled. The monitor informs the failure detector, so that silent hosts are not blamed. The monitor also
- * reports when the detector declares a host Down. A master switches to another NATS server if its probes do not return,
- * or if it receives reports from only one machine.
+ * Detects when this master itself receives no messages: the bus is down, a probe that it sent to itself is lost, or its
+ * event loop has stalled. The monitor tells the failure detector, which would otherwise blame the hosts for the
+ * silence.
+ *
+ * The monitor has two more tasks:
+ * - It switches this master to another NATS server if the probes do not return, or if reports arrive from only one
+ *   machine.
+ * - It calls `onDown` when the detector declares a host Down.
  */
 import type { Bus } from "../../shared/bus/port.js";
 import { NatsServerSwitcher } from "../../shared/bus/server-search.js";
@@ -37,10 +41,12 @@ const PROBE_INTERVAL_MS = 500;
  */
 const MOVE_AFTER_PROBES = 3;
 /**
- * A master that receives reports from at most one machine switches to another NATS server after this many report
- * intervals, but not before `MOVE_AFTER_MS_MIN`. If only one machine is expected to report, the master switches only if
- * no reports arrive at all. The hosts switch servers too. The wait is long enough for them to try the other servers
- * first, and to find this master before it switches.
+ * A master that receives reports from at most one machine may be on a NATS server that is cut off from the other
+ * servers. It switches to another server after this many report intervals, but not before `MOVE_AFTER_MS_MIN`. If only
+ * one machine is expected to report, the master switches only if no reports arrive at all.
+ *
+ * Hosts that cannot reach the master switch servers too. The master waits long enough for them to try the other
+ * servers, so that they can find it before it leaves its own server.
  */
 const MOVE_AFTER_INTERVALS = 6;
 const MOVE_AFTER_MS_MIN = 6_000;

@@ -1,13 +1,14 @@
 /**
  * Sends API probes to the hosts that are silent on NATS. A probe asks a host, on its API port, which replicas it runs.
  * Probes are also relayed through other hosts, because the direct link from this master may be broken. The failure
- * detector gets the results.
+ * detector gets the result of each probe.
  *
  * Invariants:
- * - An answer counts only if it has the ids of the host and of the deployment.
- * - An answer does not count as a report. It keeps the masters from declaring a quorum lost, giving up a replica or
- *   removing the host. It leads to an action only if the host stays silent on NATS for `downMs` (cut-off-leaders.ts,
- *   and `trackStranded` in member-facts.ts).
+ * - An answer counts only if it carries the expected host id and deployment id.
+ * - An answer does not count as a report. At first it only prevents actions: the masters do not declare a quorum lost,
+ *   give up a replica or remove the host. They act on an answer only if the host stays silent on NATS for `downMs`.
+ *   They may then move leaders off the host (cut-off-leaders.ts), or replace its members (`trackStranded` in
+ *   member-facts.ts).
  */
 import { Access, type ClientAccess } from "../../shared/access/index.js";
 import { ASK_MS, fetchHostIdentity, RELAY_MS } from "../../shared/client/port.js";
@@ -84,9 +85,10 @@ export class SilentHostProber {
     const nowMs = this.#options.env.now();
     for (const { hostId, state, fresh, ageMs } of view.detector.hosts.values()) {
       if (fresh) this.#last.delete(hostId);
-      // A master that has just begun to listen first waits for the regular report.
+      // A master that has just begun to listen has no fresh reports yet. Give the host one report interval to send its
+      // regular report before probing it.
       if (fresh || ageMs <= reportIntervalMs) continue;
-      // A host without members matters only if it is about to be removed.
+      // If no shard has a member on the host, an answer matters only because it prevents the host's automatic removal.
       if (!view.db.placedCounts.get(hostId) && !(state === "Down" && view.config.removeDownMs > 0)) continue;
       const last = this.#last.get(hostId);
       if (last === undefined || nowMs - last.atMs >= (last.hasAnswered ? reportIntervalMs : suspectMs)) {

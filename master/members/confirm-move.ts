@@ -1,10 +1,12 @@
 /**
- * Confirms the new lineage of shard 0 after the only master has moved to another address. A move raises the lineage, as
- * a recovery does. The masters then only observe, and change nothing, until the new lineage is confirmed. After a
- * recovery, an operator confirms the lineage. A move loses nothing, so it needs no review by an operator.
+ * Confirms the new lineage of shard 0 after the only master has moved to another address.
  *
- * Invariant: only the lineages of the move are confirmed. A recovery before or after the move still needs an operator's
- * review.
+ * Both such a move and a recovery of shard 0 raise the lineage. The masters then only observe, and change nothing,
+ * until the new lineage is confirmed. After a recovery, an operator reviews the state and confirms the lineage. A move
+ * loses no data, so this file confirms the lineage without a review.
+ *
+ * Invariant: only a rise of the lineage that the move caused is confirmed here. A recovery before or after the move
+ * still needs an operator's review.
  */
 import type { Env } from "../../shared/env/env.js";
 import { isOpError } from "../../shared/errors.js";

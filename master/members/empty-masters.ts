@@ -1,14 +1,16 @@
 /**
- * Replaces a master that has lost its disk and waits at its address with an empty directory. An address belongs to one
- * member only, so the leader records the replacement in shard 0, removes the old member, and then adds a non-voting
- * one. The new member is promoted when it has caught up (master-members.ts).
+ * Replaces a master that has lost its disk and waits at its address with an empty directory. Two members cannot share
+ * an address, so the leader must remove the old member before it adds the new, non-voting member. Before either step,
+ * the leader records the replacement in shard 0, so that the address is still known after the removal. The new member
+ * is promoted when it has caught up (master-members.ts).
  *
  * Invariants:
  * - The old member is removed only if it has been silent for `deadMs`, and the other voters have a live quorum
  *   (`planRemoveMaster`). Its vote is lost anyway, so the removal does not reduce the number of failures that the
  *   masters survive.
  * - Nothing changes while the scheduler is paused or a recovery is unconfirmed.
- * - An address that an operator has removed is not added again, because only a recorded replacement adds an address.
+ * - An address is added only if a replacement is recorded for it. So a master that an operator has removed is not added
+ *   again.
  */
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
@@ -99,8 +101,9 @@ export class EmptyMasterReplacer {
   }
 
   /**
-   * On the leader: returns the addresses of voters at which a master with an empty directory is waiting. The waiting
-   * master's request must be recent, and newer than the last message from the voter.
+   * On the leader: returns the addresses of voters at which a master with an empty directory is waiting. Its request to
+   * be replaced must be less than `WAITING_MS` old. The request must also be newer than the voter's last Raft message,
+   * because a later message shows that the voter runs with its data after all.
    */
   list(): string[] {
     const { env, store } = this.#options;

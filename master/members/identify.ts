@@ -1,10 +1,12 @@
 /**
- * Decides which replica of shard 0 a master process runs: the replica whose data is in its directory, the replica that
- * running masters have added for its address, or, if no master has ever run, its entry in the list of initial masters.
+ * Decides which replica of shard 0 a master process runs. It is one of these:
+ * - the replica whose data is in the process's directory;
+ * - the replica that the running masters have added for the process's address;
+ * - if no master has ever run, the process's entry in the list of initial masters.
  *
- * Invariants: a master with an empty directory never takes the id of a member that may have voted. Such a master never
- * creates a second shard 0 while an existing shard 0 answers. MasterSplitBrainGuard detects masters that do not answer
- * at this moment.
+ * Invariants: a master with an empty directory never takes the id of a member that may have voted. It also never
+ * creates a second shard 0 while a master of the existing shard 0 answers. If the existing masters do not answer during
+ * the start, MasterSplitBrainGuard detects them later.
  */
 import { OpError } from "../../shared/errors.js";
 import type { ReplicaId } from "../../shared/types/ids.js";
@@ -74,8 +76,8 @@ export function decideMasterStart(
     const what = `${dataDir} is the directory of master ${own}, this is ${self}`;
     throw new OpError("DL_ERR_HOST_MISMATCH", what);
   }
-  // The running masters may have replaced the member at this address by a new id, for example after it lost its votes.
-  // The old data is then deleted, and this master joins under the new id.
+  // The running masters may have replaced the member at this address by a member with a new id, for example because its
+  // directory lost the record of its Raft votes. The old data is then deleted, and this master joins under the new id.
   const replaced =
     known?.led === true && here !== undefined && here.role === "nonVoting" && !present.includes(here.replicaId);
   return replaced ? { replicaId: here.replicaId, how: "join", removed: present } : restart;
@@ -112,7 +114,8 @@ function newcomer(place: MasterStartConfig, known: ReportedMasterMembership): Ma
 
 /**
  * True if the membership is still the one that was created from `initial`. In that case this master may start as an
- * initial member on an empty directory. That is safe because the other masters would know if it had run before.
+ * initial member on an empty directory. That is safe even if it has run before and lost its disk: before its replica
+ * takes part in Raft, it asks the other masters whether they remember it (nodehost/engine/identity/identity-check.ts).
  */
 function isFirstMembership(
   { lineage, configChangeIndex, members }: ReportedMasterMembership,

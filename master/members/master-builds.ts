@@ -1,7 +1,7 @@
 /**
  * Keeps the versions that the other masters send when they connect. A connection between two masters is refused if
- * either side does not support the current feature level. A master that skipped unknown commands would permanently
- * differ from the others.
+ * either side does not support the current feature level. A master that is too old could not apply the commands of that
+ * level, and if it skipped them, its state would permanently differ from the state of the other masters.
  */
 import type { PeerBuild, PeerRules } from "../../nodehost/index.js";
 import { OpError } from "../../shared/errors.js";
@@ -12,8 +12,8 @@ export class MasterVersionGuard implements PeerRules {
   readonly #levelInForce: () => number;
   readonly #builds = new Map<string, Build>();
   /**
-   * The feature level that is being proposed, or 0. Peers that do not support this level are refused even during the
-   * proposal, so that no peer reconnects with an older version in the meantime.
+   * The feature level that is being proposed, or 0. Peers that do not support this level are refused before it is
+   * committed. Otherwise a peer could reconnect with an older version between the proposal and its commit.
    */
   #proposed = 0;
   #fault: OpError | undefined;

@@ -16,8 +16,8 @@ const ASK_MS = 10_000;
 const ASK_AGAIN_MS = 2_000;
 
 /**
- * Tracks when the certificates of all masters expire. It also collects the masters' warnings about refused files and
- * unprotected ports.
+ * Tracks when the certificates of all masters expire. It also collects the masters' warnings about certificate or token
+ * files that they have refused to use, and about unprotected API ports.
  */
 export class MasterCertificateMonitor {
   readonly #env: Env;
@@ -49,7 +49,10 @@ export class MasterCertificateMonitor {
     return this.#others.get(replicaId);
   }
 
-  /** Includes the warning of an API port in `warnings`, until the returned function is called. */
+  /**
+   * Registers an API port. `warning` returns the port's current warning, if it has one, and `warnings` includes that
+   * text. Returns a function that unregisters the port.
+   */
   addPort(warning: () => string | undefined): () => void {
     this.#ports.add(warning);
     return () => void this.#ports.delete(warning);

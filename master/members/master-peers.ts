@@ -7,8 +7,8 @@ import type { Method } from "../../shared/wire/index.js";
 import type { MasterMemberStatus } from "./master-members.js";
 
 /**
- * Timeout of a call to another master. Admin clients wait for these calls, so this timeout is shorter than the clients'
- * default timeout.
+ * Timeout of a call to another master. An admin client may be waiting for the result. This timeout is shorter than the
+ * client's default timeout, so that the client still gets a reply if another master does not respond.
  */
 const TIMEOUT_MS = 5_000;
 

@@ -1,10 +1,13 @@
 /**
  * Replaces dead masters, if the operator has configured spares (setting `spareMasters`). The leader adds a spare as a
- * non-voting member. When the spare has caught up, it is promoted (master-members.ts) and the dead master is removed.
+ * non-voting member. When the spare has caught up, it is promoted (master-members.ts) and the dead master is removed. A
+ * spare that does not join is abandoned for another spare.
  *
- * Invariants: one change at a time. A dead master is removed only when its replacement has caught up, or if there are
- * more masters than configured. If the promotion would raise the quorum, the removal comes first, for the reason given
- * in master/plan/repair/replacement.ts. A spare that does not join is abandoned for another one.
+ * Invariants:
+ * - The membership changes by one member at a time.
+ * - A dead master is removed only when its replacement has caught up, or if there are more masters than configured.
+ * - If the promotion would raise the quorum, the removal comes first. Otherwise three voters of which one is dead would
+ *   become four with a quorum of three, and shard 0 would depend on the spare (see master/plan/repair/replacement.ts).
  */
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
@@ -28,8 +31,8 @@ export const SPARE_MASTER_POLL_MS = 5_000;
 /** A spare counts as running for this long after its last poll. */
 const RUNNING_MS = 3 * SPARE_MASTER_POLL_MS;
 /**
- * A spare that does not join is abandoned. For this long afterwards, that spare gets no preference for being known to
- * run. Otherwise two broken spares would alternate quickly.
+ * Spares that are known to run are normally tried first. A spare that was abandoned because it did not join loses that
+ * preference for this long. Otherwise the leader would alternate quickly between two spares that run but cannot join.
  */
 const RETRY_MS = 120_000;
 
@@ -64,11 +67,14 @@ export interface SpareMasterState {
 
 interface Rules extends Pick<DeadMasterReplacerOptions, "spares" | "wanted" | "deadMs"> {
   /**
-   * Spares that are known to run. Spares of versions before 0.3 do not announce themselves, so they are tried one after
-   * another.
+   * Spares that are known to run, because they have polled recently. They are tried first. Spares of versions before
+   * 0.3 do not announce themselves, so they are never listed here, and the leader tries them one after another.
    */
   readonly running?: readonly string[];
-  /** The addresses of the members that this master has added to shard 0 or removed from it. */
+  /**
+   * The addresses that this master has added to shard 0 or removed from it. If no free spare is known to run, the
+   * leader prefers a spare that is not in this list.
+   */
   readonly tried?: readonly string[];
   /**
    * The member that was added to replace a master without data (empty-masters.ts). If it does not join, it is abandoned
@@ -92,8 +98,8 @@ export function nextSpareMasterStep(info: ClusterInfo, rules: Rules): SpareMaste
   const [, raftAddress] = [...nonVotings].find(([id, at]) => !joining.includes(id) && isCandidate(id, at)) ?? [];
   const failed =
     raftAddress === undefined ? undefined : { raftAddress, why: `the new master at ${raftAddress} does not answer` };
-  // A spare that failed to join stays a member until the next spare is added. If the dead master has been removed
-  // already, only that failed spare shows a new leader that a replacement is unfinished.
+  // A spare that failed to join stays a member until the next spare is added, as a sign that the replacement is
+  // unfinished. If the dead master has been removed already, a newly elected leader has no other way to know that.
   const need = dead ?? (voters.size < wanted ? failed : undefined);
   if (failed !== undefined && (need === undefined ? tried.includes(failed.raftAddress) : joining.length > 0)) {
     return { kind: "remove", ...failed };

@@ -223,7 +223,8 @@ export class MasterStore {
     if (tooOld !== undefined) return tooOld;
     const { fault, membership, applied, commit } = this.info();
     const own = membership === undefined ? undefined : new Map(membersOf(membership)).get(this.#replicaId);
-    // While the log is replayed, the membership may still contain this master's former address.
+    // While the log is replayed (`applied < commit`), the membership may still contain this master's former address. So
+    // a different address counts as a fault only after the replay.
     if (fault === "" && (own === undefined || own === this.#address || applied < commit)) return undefined;
     const who = `master ${this.#replicaId}`;
     if (fault === "") {
@@ -245,8 +246,8 @@ export class MasterStore {
 }
 
 /**
- * Returns the ids of the replicas of shard 0 that have data in the directory. Throws if the directory belongs to an
- * ordinary host, because the master would run the shards in it.
+ * Returns the ids of the replicas of shard 0 that have data in the directory. Throws if the directory has data of
+ * other shards. It then belongs to an ordinary host, and a master must not run that host's shards.
  */
 function replicasHere(host: NodeHost, directory: string): ReplicaId[] {
   const { logInfo } = host.getNodeHostInfo();
