@@ -23,7 +23,8 @@ export function* forecastDiskGrowthDuringBackup({ db, reports }: PlanView): Step
   for (const { spec, ranges } of db.keyspaces.values()) {
     if (storageOfApp(spec.app) !== "disk") continue;
     // A backup opens a reader on all shards of a keyspace at the same time, and then saves them one by one. A shard's
-    // files grow until it is saved, and on average a shard waits for half of the other shards.
+    // files grow until it is saved. On average, that takes as long as saving half of the other shards' bytes and all of
+    // its own, which is `(bytes + sizeBytes) / 2`.
     const bytes = ranges.reduce((sum, { shardId }) => sum + (loadOf(shardId)?.sizeBytes ?? 0), 0);
     for (const { shardId } of ranges) {
       const { writesPerSecond = 0, bytesPerSecond = 0, sizeBytes = 0, items = 0 } = loadOf(shardId) ?? {};

@@ -19,7 +19,10 @@ import { LARGE_SNAPSHOT_TRANSFER_BYTES, shardRepairWeight } from "./repair/trans
 import type { PlanView } from "./types.js";
 import type { BalancingExclusion, HostEvacuationReason, PlanningRestriction, ShardHoldWait } from "./waits.js";
 
-/** A repair waits at least this long for a busy host, even with a short `downAfter`. */
+/**
+ * A repair may wait for a better target host that is still busy with other snapshot transfers, until those transfers
+ * appear stalled (`areSnapshotTransfersStalled`). That takes at least this long, even if `downAfter` is shorter.
+ */
 const BUSY_WAIT_MS_MIN = 60_000;
 
 /** The inputs of one planning pass, and the decisions that the pass has made so far. */
@@ -328,7 +331,7 @@ export class PlanContext {
 
   /**
    * True if the snapshot transfers to the host appear stalled, because none has begun or ended for a long time. A
-   * repair then stops waiting for this host.
+   * repair that has been waiting for this busy host, because it would be the better target, then stops waiting for it.
    */
   areSnapshotTransfersStalled(hostId: HostId): boolean {
     const timeoutMs = Math.max(BUSY_WAIT_MS_MIN, this.view.config.timing.downMs);

@@ -82,7 +82,8 @@ export function whyMemberCannotLead(
 
 /**
  * Converts a concern (a fact that makes the member unsuitable as a leader) into the obstacle that is shown to the
- * operator. The conversion covers the rows of `LEADER_ELIGIBILITY` that forbid an admin request.
+ * operator. It handles only the concerns that forbid an operator's transfer: those with `admin: "no"` in the table
+ * `LEADER_ELIGIBILITY` (eligibility.ts).
  */
 function describeConcern(ctx: PlanContext, member: MemberFacts, concern: LeaderConcern): LeaderTransferObstacle {
   const { hostId, condition, match, trouble } = member;

@@ -75,8 +75,8 @@ export function* planMovesFromPlannerModule(
 }
 
 /**
- * Yields the possible steps for a shard. The steps are computed lazily, because merely computing a step counts it
- * against the limits of balancing.
+ * Yields the possible steps for a shard. The caller takes only the first step that is not blocked. Computing a step
+ * already counts it against the limits of balancing, so the later steps must not be computed in advance.
  */
 function* stepsOf(ctx: PlanContext, facts: ShardFactsWithLeader, wanted: ShardPlacement): Generator<Step> {
   const why = wanted.reason ? `${wanted.reason} (by the planner)` : "by the planner";
@@ -102,8 +102,8 @@ function move(ctx: PlanContext, facts: ShardFactsWithLeader, { name, members, ho
   const leaving = members.filter((m) => !hostIds.includes(m.hostId));
   const empty = hostIds.filter((hostId) => !members.some((m) => m.hostId === hostId));
   let refusal: Step;
-  // Try every pair of new host and old member, because a strict `vary` placement rule keeps members apart, for example
-  // in different zones. Such a rule may allow a new host only as a replacement for the old member in that host's zone.
+  // Try every pair of new host and old member, because a placement rule may allow only some pairs. For example,
+  // `vary=zone!` forbids two voters in one zone, so a new host in zone A can replace only the old voter in zone A.
   for (const host of empty.flatMap((hostId) => ctx.view.db.hosts.get(hostId) ?? [])) {
     for (const oldMember of leaving) {
       const obstacle = whyLater(ctx, facts, oldMember, host) ?? whyMoveForbidden(ctx, facts, oldMember, host);

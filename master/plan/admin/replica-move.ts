@@ -142,8 +142,8 @@ export function whyMoveForbidden(
 }
 
 /**
- * True if the placement rules still want the non-voting member on the new host: the move does not increase the number
- * of non-voting members that are wanted but missing.
+ * True if the non-voting member would still serve the placement rules on the new host. The rules ask for non-voting
+ * members on certain hosts, and the move must not leave more of these places unfilled than there are now.
  */
 function isWantedThere(
   ctx: PlanContext,

@@ -8,10 +8,13 @@ import type { HostCountImbalance } from "../waits.js";
 export const IMBALANCE_TOLERANCE_FRACTION = 0.05;
 
 /**
- * Returns the difference in replicas that balancing accepts between two hosts. When hot (CPU-intensive) shards are
- * moved, the same limit applies to the resulting difference in leaders. The limit is normally at least 2. Its minimum
- * is 1 if a keyspace has `--shards auto`, because such a keyspace may have only one shard per host, and a difference of
- * 2 would leave hosts idle.
+ * Returns by how many replicas two hosts may differ before balancing moves one: 5 % of the `mean` count per host,
+ * rounded up, and normally at least 2.
+ *
+ * The minimum is 1 if a keyspace has `--shards auto`. Such a keyspace may have only one shard per host, and a
+ * difference of 2 would allow one host to have two shards while another host is idle.
+ *
+ * Moves of hot (CPU-intensive) shards use the same limit for the difference in leaders that they may cause.
  */
 export function balanceToleranceOf({ view }: PlanContext, mean: number): number {
   const hasAutoShards = [...view.db.keyspaces.values()].some(({ growth }) => growth?.wanted === "auto");

@@ -75,8 +75,9 @@ export function* balanceLeaders(ctx: PlanContext): SteppedComputation<LeaderBala
   const stuck = stop === undefined ? yield* improve(round, isHot) : undefined;
   const { actions, transfers, total, isCutShort } = round;
   const transferred = new Set(transfers.map(({ shardId }) => shardId));
-  // The next round may be skipped while the inputs equal `balancedAt`. Obstacles and backoffs can end without a change
-  // of the inputs, for example when a member has caught up. So `balancedAt` stays unset until they have all ended.
+  // `balancedAt` stores the inputs of a round that had nothing to do, and later rounds are skipped while the inputs
+  // stay the same. But obstacles and backoffs can end without a change of the inputs, for example when a member has
+  // caught up. So `balancedAt` stays unset until they have all ended.
   const isWaiting = isCutShort || total.obstacles.size > 0 || receivers.length < eligible.length;
   memory.leaderBalance = {
     lastRound: transfers,
@@ -124,8 +125,8 @@ function* followRules(round: LeaderBalancingRun): SteppedComputation<void> {
 
 function explainTallies(round: LeaderBalancingRun, stop: ReturnType<typeof whyStopped>): WaitReason[] {
   const { ctx, total, groups, receivers } = round;
-  // Placement rules may keep a host with replicas from leading any shard. That is an imbalance too, so include such
-  // hosts in the counts.
+  // If placement rules keep a host from leading any shard, `total.counts` has no entry for it. A host with replicas but
+  // no leaders is an imbalance too, so add it with a count of 0.
   for (const hostId of receivers) if (ctx.replicaCount(hostId) > 0) total.counts.set(hostId, total.count(hostId));
   return [total, ...(groups.size > 1 ? groups.values() : [])]
     .flatMap(({ name, counts, tolerance, obstacles }): WaitReason[] => {

@@ -82,9 +82,11 @@ export function* balanceReplicas(
 }
 
 /**
- * Returns why replica balancing must wait, or undefined if it may run. No replica moves while a host with members is
- * missing, because the host's return would undo the moves. That wait ends when the host counts as down, because from
- * then on the host's replicas either get replaced or cannot be replaced.
+ * Returns why replica balancing must wait, or undefined if it may run.
+ *
+ * No replica moves while a host with members is missing, because the host's return would undo the moves. Balancing
+ * stops waiting for the host once it counts as down. Repair then replaces the host's replicas wherever that is
+ * possible, and further waiting would not help the replicas that cannot be replaced.
  */
 function whyNotCalm(ctx: PlanContext, isBusy: boolean): ReplicaBalancePauseReason | undefined {
   if (isBusy) return { kind: "repairs" };
@@ -119,9 +121,11 @@ function* improveSpread(
 }
 
 /**
- * Returns the shards that may be badly spread over failure domains or may break a placement rule, sorted by
- * `compareByTableOrder`. With many shards, each round checks only every n-th id, starting at an offset that depends on
- * the seed.
+ * Returns the shards that may be badly spread over failure domains or may break a placement rule. They are sorted in
+ * the iteration order of the shard table.
+ *
+ * A round checks about `PATROL_MAX` shards at most. For example, with three times as many shards it checks every third
+ * id. The first id depends on the pass's random seed, so that different rounds check different shards.
  */
 function* patrol(ctx: PlanContext): SteppedComputation<readonly ShardId[]> {
   const { shards, nextShardId } = ctx.view.db;
@@ -199,7 +203,8 @@ function moveFollowerOfHotShard(
   stuck: BlockedHotShard,
 ): PlannedAction[] {
   const moved = collectRecentMovesByShard(ctx).get(stuck.shard.shardId);
-  // The load changes only after a move has finished and the new host leads the shard, so the next move waits.
+  // Wait for a cooldown after each such move. The reported load shows the effect of a move only after the move has
+  // finished and the new host leads the shard.
   if (moved?.isCooling === true || ctx.memory.isCooling(["hotFollowerMoved"])) return [];
   const facts = shardFactsIfMovable(ctx, stuck.shard);
   if (facts === undefined) return [];

@@ -14,7 +14,8 @@ export const HOT_SHARD_CPU_PERCENT = 5;
 const IDLE_PERCENT = 0.5;
 /**
  * A shard's leadership moves to a less busy host only if the shard's CPU use is at most this fraction of the difference
- * between the two hosts. For example, between hosts at 80 % and 40 %, a shard may use at most 30 %.
+ * between the two hosts. For example, hosts at 80 % and 40 % differ by 40 points, so the shard may use at most
+ * 0.75 × 40 = 30 %. The move then leaves the hosts at 50 % and 70 %, which is closer together than before.
  */
 const GAP_SHARE_MAX = 0.75;
 
@@ -67,8 +68,8 @@ export class CpuLoadEstimates {
   }
 
   /**
-   * Checks a transfer whose only purpose is to even out the numbers of leaders. Returns true if the transfer would
-   * bring load back to a busy host.
+   * True if transferring the leadership to `to` would bring load back to a busy host, and so undo the work of
+   * hot-shards.ts. A transfer whose only purpose is to even out the numbers of leaders must be skipped in that case.
    */
   wouldUndoRelief(led: ShardLeadership, to: HostId): boolean {
     const { memory } = this.#ctx;

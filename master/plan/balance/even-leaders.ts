@@ -17,7 +17,8 @@ import type { LeaderCountsByHost, ShardLeadership } from "./leader-tally.js";
 
 /**
  * Limits the search steps in a balancing round, so that searching costs at most a few times as much as counting the
- * leaders. The limit is needed because repairs have to wait until the plan is complete.
+ * leaders. Repairs are part of the same plan, and start only when the whole plan is complete. So a long search would
+ * delay them.
  */
 const SEARCH_STEPS_MAX = { base: 200_000, perShard: 10 };
 
@@ -31,8 +32,8 @@ interface OpenEnd {
   readonly hostId: HostId;
   readonly tally: LeaderCountsByHost;
   /**
-   * If the receiving host's leader count is below this value, that host may keep the leadership, and need not pass on
-   * another leadership.
+   * Decides where the chain may end. A host whose count in `tally` is below this value may keep the leadership that it
+   * receives. Any other host must pass on the leadership of another shard.
    */
   readonly keepsBelow: number;
 }
@@ -73,7 +74,8 @@ class ChainSearch {
   readonly #queue: OpenEnd[];
   /**
    * The visited set of the search. For each tally and host, it holds the highest `keepsBelow` among the chains that
-   * have reached the host.
+   * have reached the host. A chain with a higher `keepsBelow` can end at more hosts, so only such a chain may visit the
+   * host again.
    */
   readonly #reached = new Map<LeaderCountsByHost, Map<HostId, number>>();
   /**
@@ -81,7 +83,10 @@ class ChainSearch {
    * one group: the host keeps the leadership that it receives, instead of passing on another leadership.
    */
   readonly #keepers = new Set<HostId>();
-  /** The hosts from which a chain, after reaching a keeper, has continued with a shard of another group. */
+  /**
+   * The hosts from which the search has tried to continue a chain in the other groups, after the chain had reached a
+   * keeper (see `#continueInOtherGroups`). Each host is tried only once.
+   */
   readonly #givers = new Set<HostId>();
   #lowestKeeperTotal = Number.POSITIVE_INFINITY;
 
@@ -113,9 +118,11 @@ class ChainSearch {
    * Removes from `donors` the hosts from which a search would fail too. Call it only after a search without a length
    * limit has failed.
    *
-   * Consider a host that this search has reached. It has at most as many leaders as the start host, and can reach only
-   * hosts that this search has tried already. So a search from that host is hopeless. The exception is a host to which
-   * a chain can return (`#givers`). Such a host stays in `donors`.
+   * Suppose that the failed search started at A and reached B. B has at most as many leaders as A, and every host that
+   * B can reach has been tried already. So a search that starts at B would fail too.
+   *
+   * The exception is a B that is in `#givers`. A chain that starts at such a host may return to it through another
+   * group, and so leave the total counts unchanged. Such a host stays in `donors`.
    */
   dropHopeless(donors: Set<HostId>): void {
     for (const hostId of this.#reached.get(this.#tally)?.keys() ?? []) {
@@ -141,8 +148,9 @@ class ChainSearch {
   }
 
   /**
-   * Extends the chain by a transfer to `to`. Returns undefined if no leadership can go to that host, or if an earlier
-   * chain has reached it with a `keepsBelow` that is at least as high.
+   * Extends the chain by a transfer to `to`. Returns undefined if no leadership can go to that host. It also returns
+   * undefined if an earlier chain has reached the host with an equal or higher `keepsBelow`, because that earlier chain
+   * can already end wherever this chain could.
    */
   #extend({ chain, tally, hostId, keepsBelow }: OpenEnd, to: HostId): Chain | undefined {
     const round = this.#round;
@@ -160,15 +168,18 @@ class ChainSearch {
   }
 
   /**
-   * Continues a chain of transfers that has evened out its group of shards (such as a keyspace). The chain ended at the
-   * host `keeper`, which now has one leader too many in total, counted over all groups. Either the keeper or a host
-   * with a higher total must now pass on a leadership of some group.
+   * Continues a chain that has evened out its group of shards (such as a keyspace), but would make the total counts
+   * less even: its last host, `keeper`, now has one leader too many, counted over all groups.
+   *
+   * To make up for that, one host must pass on a leadership of any group. That host can be the keeper, or a host with a
+   * higher total. In the second case the totals change as if that host had passed a leader to the keeper, so a host
+   * qualifies if such a transfer would be harmless (`harmlessBelow`).
    */
   #continueInOtherGroups(chain: Chain, keeper: HostId): void {
     const { total, groups } = this.#round;
     this.#keepers.add(keeper);
-    // Skip the other hosts if an earlier keeper had a total at least as low, because the call for that keeper has
-    // already tried all those hosts.
+    // The lower the keeper's total, the more of the other hosts qualify. So skip them if an earlier keeper had the same
+    // or a lower total: all the hosts that qualify now were queued for that keeper.
     const others = total.count(keeper) < this.#lowestKeeperTotal ? [...total.counts.keys()] : [];
     this.#lowestKeeperTotal = Math.min(this.#lowestKeeperTotal, total.count(keeper));
     for (const hostId of [keeper, ...others.filter((other) => total.count(keeper) < total.harmlessBelow(other))]) {

@@ -26,8 +26,9 @@ import { mayMoveForBalance, planReplicaMove, type ShardMoveHistory, shardFactsIf
 const TARGETS_MAX = 8;
 const SHARDS_TRIED_MAX = 64;
 /**
- * Once some move is possible, the search looks for a shard whose move also evens out the shard's group, such as its
- * keyspace (see `createBalanceGroupNamer`). The search tries this many groups, and this many shards of each group.
+ * Once the search has found a shard that can move between two hosts, it looks for a better choice: a shard whose move
+ * also evens out its balancing group, such as its keyspace (see `createBalanceGroupNamer`). It tries this many groups,
+ * and this many shards of each group.
  */
 const GROUP_TRIES = 8;
 /**
@@ -250,7 +251,10 @@ function zoneOf({ labels }: HostRecord): string | undefined {
   return labels["zone"];
 }
 
-/** Describes each host by its region, apps and labels. A label that no other host has, such as its name, is left out. */
+/**
+ * Returns a key for each host, made of its region, apps and labels. Hosts with equal keys count as having the same
+ * labels. A label that no other host has, such as the host's name, is left out, because it would make the key unique.
+ */
 function sharedLabels(hosts: readonly HostRecord[]): Map<HostRecord, string> {
   const labelsOf = ({ labels }: HostRecord): string[] => Object.entries(labels).map((label) => label.join("="));
   const uses = new Map<string, number>();

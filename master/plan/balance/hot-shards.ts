@@ -22,8 +22,9 @@ import type { ShardLeadership } from "./leader-tally.js";
 /**
  * When the leadership of a hot (CPU-intensive) shard moves, another leadership may move the other way in exchange, to
  * keep the numbers of leaders even. That other shard must have at most this fraction of the hot shard's requests.
- * Requests are compared instead of CPU use, because equal shards look hotter on a slow machine. If CPU use were
- * compared, a slow machine and a fast machine would exchange such shards forever.
+ *
+ * Requests are compared instead of CPU use. Of two equally busy shards, the shard on a slow machine always uses more
+ * CPU than the shard on a fast machine. If CPU use were compared, the two machines would swap these shards forever.
  */
 const EXCHANGE_SHARE_MAX = 0.25;
 
@@ -71,8 +72,10 @@ export function* planHotShardLeaderTransfers(
 
 /**
  * Transfers the hot shard's leadership to `to`, and returns whether it did. If the numbers of leaders would become too
- * uneven, the leadership of a shard with few requests must move the other way. Without this exchange, a host that is
- * busy with something other than its shards would lose all its leaders.
+ * uneven, the leadership of a shard with few requests must move the other way.
+ *
+ * The exchange matters for a host that is busy with something other than its shards. Such a host stays busy however
+ * many leaders it gives away, so without the exchange it would lose all of them.
  */
 function transferHotShard(round: LeaderBalancingRun, led: ShardLeadership, to: HostId): boolean {
   const { ctx, total } = round;

@@ -63,13 +63,13 @@ function recordFailure(
   const { shardId, hostId, atMs } = transfer;
   const last = backoffs.get(hostId);
   const lastMs = last === undefined ? 0 : last.untilMs - last.sinceMs;
-  // A transfer that was requested before the last backoff began does not lengthen the backoff again. Such a transfer is
-  // part of the same failure that caused the backoff.
+  // Several transfers to a host may fail together, and must count as one failure. So a transfer lengthens the backoff
+  // only if it was requested after the last backoff began.
   const isNew = last === undefined || atMs > last.sinceMs;
   const forMs = isNew ? Math.min(Math.max(retryMs, BACKOFF_FACTOR * lastMs), timing.failCoolMaxMs) : lastMs;
   if (isNew) backoffs.set(hostId, { sinceMs: ctx.nowMs, untilMs: ctx.nowMs + forMs });
-  // The fault may lie with the shard instead of the host, so the next transfer to this host uses another shard if it
-  // can.
+  // The fault may lie with the shard instead of the host. So block this shard's transfer to the host for 1.5 times the
+  // host's backoff. When the backoff ends, the next transfer to the host then uses another shard if it can.
   ctx.memory.startCooldown(["transferFailed", shardId, hostId, ctx.host(hostId)?.returnedMs], 1.5 * forMs);
 }
 

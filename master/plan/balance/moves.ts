@@ -44,9 +44,9 @@ export function collectRecentMovesByShard(ctx: PlanContext): ReadonlyMap<ShardId
   const { db, wallClockMs, config } = ctx.view;
   const moved = new Map<ShardId, { from: Set<HostId>; isCooling: boolean }>();
   /**
-   * The loop below visits the newest operations first. This set holds the hosts that lost replicas in a drain or repair
-   * later than the loop's current operation. Such a host has to be filled again, so it may also get back the shards
-   * that were once moved away from it.
+   * The hosts that have lost replicas in a drain or repair. Such a host has to be filled again, so it may also get back
+   * the shards that were moved away from it before that loss. The loop below goes from the newest operation to the
+   * oldest, so at each move this set holds only the hosts that lost replicas after the move.
    */
   const emptied = new Set<HostId | undefined>();
   for (const operation of db.history.toReversed()) {
@@ -112,9 +112,9 @@ export function mayMoveMemberTo(ctx: PlanContext, facts: ShardFacts, oldMember: 
 }
 
 /**
- * Like `mayMoveMemberTo`, but also refuses a move that puts the member on a machine with more of the shard's members,
- * including non-voting ones. Such a move is acceptable to relieve a nearly full host, but not just to even out the
- * load.
+ * Like `mayMoveMemberTo`, but also refuses the move if the member would share its new machine with more of the shard's
+ * members than it shares its current machine with. Non-voting members count too. Such a move is acceptable to relieve a
+ * nearly full host, but not just to even out the load.
  */
 export function mayMoveForBalance(
   ctx: PlanContext,
@@ -129,9 +129,10 @@ export function mayMoveForBalance(
 }
 
 /**
- * Compares the current host of a non-voting member with its new host `to`. True if `to` matches every `replica:`
- * placement group that the current host matches. Always false for a shard with a `cover` rule, which ties members to
- * their hosts.
+ * True if a non-voting member would still satisfy the same placement rules after moving from `hostId` to `to`. A
+ * `replica:` rule asks for non-voting members on hosts with certain labels, so `to` must match every such rule that the
+ * current host matches. Always false for a shard with a `cover` rule: that rule asks for a member on each matching
+ * host, which ties the members to their hosts.
  */
 function fillsSameSlots(ctx: PlanContext, spec: ShardSpec, hostId: HostId, to: HostRecord): boolean {
   const { groups, cover } = ctx.rules(spec);

@@ -3,9 +3,12 @@
  * before these hosts start to refuse writes. These moves are called "relief".
  *
  * Unlike balancing, relief does not wait until all hosts have been healthy for a while. Dead hosts do not delay relief,
- * and neither do repairs that find no host. Relief moves only replicas that free the scarce resource, and only as many
- * as are needed. A move never worsens the shard's spread over failure domains. Relief moves a shard only if all of its
- * members are live, because the shard's quorum would otherwise depend on the new member.
+ * and neither do repairs that find no host.
+ *
+ * Relief follows these rules:
+ * - It moves only replicas that free the scarce resource, and only as many as are needed.
+ * - A move never worsens the shard's spread over failure domains.
+ * - A shard moves only if all of its members are live, because its quorum would otherwise depend on the new member.
  */
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
@@ -57,8 +60,8 @@ export function* planMovesOffFullHosts(
 
 /**
  * True if the host's shortage may be temporary, so that no replica should move yet. Incoming transfers, splits and
- * snapshots briefly need more space than they keep. A host that already reports a full disk or heap cannot wait for
- * that work to finish.
+ * snapshots need extra space while they run, and release it afterwards. Always false for a host that already reports a
+ * full disk or heap, because that host cannot wait for the space to be released.
  */
 function isPassing(ctx: PlanContext, hostId: HostId, resource: HostResource): boolean {
   if (ctx.fullHosts.has(hostId)) return false;

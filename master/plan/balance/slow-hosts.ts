@@ -17,8 +17,8 @@ import type { PlanView } from "../types.js";
 type Pace = Pick<HostLoad, "diskWriteMs" | "loopDelayMs">;
 
 /**
- * The latencies that are compared. Values below `least` are not measurements: a host that has written nothing reports 0
- * for its log.
+ * The latencies by which hosts are compared. A value below `least` means "not measured", and is left out of the median.
+ * For example, a host that has written nothing to its log reports a `diskWriteMs` of 0.
  */
 const PACES: readonly { readonly of: keyof Pace; readonly least: number; readonly text: string }[] = [
   { of: "diskWriteMs", least: 1, text: "a write of its log takes" },
@@ -32,7 +32,8 @@ const FLOOR_MS = 50;
  */
 const FACTOR = 4;
 /**
- * Leaders move only if at most one in `SHARE` hosts is slow. Otherwise the remaining hosts would be overloaded next.
+ * Leaders move off slow hosts only if at most 1/`SHARE` of the hosts are slow. With more slow hosts, their leaders
+ * would overload the remaining hosts.
  */
 const SHARE = 3;
 
