@@ -182,8 +182,8 @@ export async function acknowledge(
   words: readonly string[],
   flags: HostFlags & { readonly undo?: boolean },
 ): Promise<void> {
-  // Resolve names among the silent hosts first. A new host often has the name and the address of the host that it
-  // replaces, and only a host that is not reporting can be declared lost.
+  // A name or address may match two hosts, because a new host often reuses those of the host that it replaces. Only a
+  // silent host can be declared lost, so look among the silent hosts first.
   const silent = (await admin.hosts()).filter(({ state }) => state !== "up" && state !== "removed");
   const narrowed = words.map((word) => {
     const [only, other] = silent.filter(({ labels, raftAddress }) =>

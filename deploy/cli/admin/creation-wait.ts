@@ -39,8 +39,9 @@ export function shouldWait(output: Output, { wait, dryRun }: WaitFlags): boolean
 }
 
 /**
- * Polls until every new shard has a leader, and prints what the shards are waiting for. If `readShards` omits a shard,
- * that shard counts as healthy. Rejects with DL_ERR_SHARD_NOT_FOUND if a shard is deleted meanwhile.
+ * Polls until every new shard has a leader, and prints what the shards are waiting for. `readShards` fetches the
+ * current state of the new shards, and may leave out those that are already healthy. Rejects with
+ * DL_ERR_SHARD_NOT_FOUND if a shard is deleted meanwhile.
  */
 export async function untilCreated(
   { output, admin }: Pick<Call, "output" | "admin">,

@@ -61,8 +61,8 @@ export async function replaceMaster(
     if (!dry && flags.wait === true) await untilVoter(call, next);
   } else {
     const removesFirst = await isRemovedFirst(call, old);
-    // With `removesFirst`, remove the old master right after adding the new one. The removal cannot wait until the new
-    // master has caught up: the leader then promotes the new master automatically, which would raise the quorum.
+    // The new master is added without a vote, and the leader promotes it automatically once it has caught up. With
+    // `removesFirst`, that promotion must not raise the quorum, so the old master is removed right after the addition.
     await change(call, add);
     if (removesFirst) await change(call, remove);
     if (dry && !removesFirst) {

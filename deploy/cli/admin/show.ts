@@ -50,7 +50,8 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
   const healthy = shards - shardsDegraded - shardsUnavailable;
   const known = `${healthy} healthy, ${shardsDegraded} degraded, ${shardsUnavailable} unavailable`;
   if (status.scrub !== "") output.line(`scrub      ${status.scrub}`);
-  // Only the leading master knows the state of the shards. A follower answers only if it could not reach a leader.
+  // Only the leading master knows the state of the shards. A following master forwards the status request to the
+  // leader, so the mode is "following" only if that master could not reach a leader and answered by itself.
   const unknown =
     mode === "following" ? "only the leading master knows their state" : "their state is not known without NATS";
   output.line(`shards     ${shards}: ${status.shardsUnknown === true ? unknown : known}`);

@@ -91,8 +91,9 @@ async function complete(directory: string, text: string) {
   const { entries, warnings } = manifest;
   const stored = await StoredBackup.local(directory);
   for (const { shardId, checked } of entries) {
-    // Verify each export that the master has checked, and remove any other export. An earlier attempt to export the
-    // shard's keyspace may have left an export that is inconsistent with the others.
+    // `checked` means that the master has exported the shard and found the export intact. Otherwise remove any export
+    // of the shard: it is left from an earlier attempt to export the keyspace, and may be inconsistent with the exports
+    // of the other shards.
     if (checked) await stored.verify(shardId);
     else await files.remove(path.join(directory, shardExportDirectoryName(shardId)));
   }

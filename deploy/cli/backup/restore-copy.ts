@@ -181,9 +181,12 @@ export async function checkSlotRangesRestorable({ admin }: Call, { original }: P
 }
 
 /**
- * Returns the app of the restored shards. Objects keep their storage kind (disk or memory) even if the app changes,
- * unless --storage is given or --app ends with ":disk". Shards without objects have no storage kind to change. If
- * --shard selects such a shard, --storage is an error. With --everything, --storage is ignored for such shards.
+ * Returns the app name for the restored shards. For objects, the name also selects the storage kind: disk if it ends
+ * with ":disk", and otherwise memory. Objects keep their storage kind even if --app names another app, unless --storage
+ * is given or --app ends with ":disk".
+ *
+ * A shard without objects has no storage kind to change. For such a shard, --storage is an error if the shard was
+ * selected with --shard, and is ignored otherwise, as with --everything.
  */
 function appOf(original: string, holdsObjects: boolean, { app = original, storage, shard }: RestoreCopyFlags): string {
   if (holdsObjects) return appNameForStorage(app, storage ?? (storageOfApp(original) === "disk" ? "disk" : undefined));
@@ -252,9 +255,9 @@ export async function uploadAndAwaitRestore(
 }
 
 /**
- * Returns the snapshot fields that change when a restore moves objects from memory to disk storage, or from disk to
- * memory. Returns undefined if the storage kind stays the same. Disk and memory storage have the same payload, so only
- * the snapshot's metadata changes.
+ * Returns the snapshot metadata that changes when a restore moves objects from memory to disk storage, or from disk to
+ * memory. Returns undefined if the storage kind stays the same. The snapshot's payload (the objects' data) needs no
+ * conversion, because both storage kinds use the same format.
  */
 async function movedOf({ backup, original, request, holdsObjects }: PreparedRestore, from: ShardId) {
   const storage = storageOfApp(request.app);
@@ -275,7 +278,7 @@ async function send(
   const { app } = copy.request;
   const from = original.shardIds[all.indexOf(shard)] ?? 0;
   const shardIds = new Map(original.shardIds.map((old, at) => [old, all[at]?.shardId ?? 0]));
-  // The new shard starts without past members, because the ids in the backup may be those of another deployment.
+  // Do not keep the backup's list of removed replicas, because its replica ids may be those of another deployment.
   const membership = { ...NO_MEMBERS, removed: new Set<number>() };
   const moved = await movedOf(copy, from);
   const header = { shardId, replicaId, membership, ...(moved && { disk: moved.disk }) };

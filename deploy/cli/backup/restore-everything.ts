@@ -1,7 +1,9 @@
 /**
- * `drumline restore --everything`. If the masters belong to the backup's deployment and shards are lost, it takes every
- * step needed to make those shards healthy again under their original ids. In a new deployment, or after shards were
- * deleted, it restores each keyspace and shard as a new one (a "copy"), with new shard ids but the original name.
+ * `drumline restore --everything`, which works in one of two ways:
+ * - In place, if the backup was taken from this deployment and shards are lost. The command takes every step needed to
+ *   make those shards healthy again under their original ids.
+ * - As copies, in a new deployment or after shards were deleted. Each keyspace and shard of the backup is created again
+ *   (a "copy"), with its original name but new shard ids.
  */
 
 import { checkNotSplitSinceBackup } from "../../../master/backup/index.js";
@@ -210,8 +212,9 @@ async function asCopies(restoring: Restoring): Promise<number> {
   const replaced = new Set<PreparedRestore>();
   const retryOn = isDryRun(flags) ? [] : [...NO_MASTER, ...NO_HOSTS];
   for (const copy of copies) {
-    // The dry run checks whether the restored keyspace or shard fits on the hosts. An empty keyspace may still have the
-    // wanted name, because it is deleted only later. In that case the dry run uses a random name.
+    // Check with a dry run that the copy fits on the hosts. If the copy will replace an empty keyspace of the same
+    // name, that keyspace is not deleted yet, and the masters would reject the name as taken. So the dry run then uses
+    // a random name.
     if (await isEmptyKeyspace(call, copy)) replaced.add(copy);
     const request = replaced.has(copy) ? { ...copy.request, name: `restore-${crypto.randomUUID()}` } : copy.request;
     const checkFit = () =>
@@ -235,8 +238,8 @@ async function asCopies(restoring: Restoring): Promise<number> {
     if (isInTheWay) await admin.deleteKeyspace(copy.request.name, { deleteShards: true, ...audit(flags) });
     await uploadAndAwaitRestore(call, copy, { ...audit(flags), finish: false });
   }
-  // Finish the restores only now that all of them have their data. If the command is interrupted and run again, it can
-  // continue only unfinished restores, so no restore should finish early.
+  // Finish the restores only now that all of them have their data. Otherwise, if the command were interrupted and run
+  // again, it would fail on a restore that had finished early: the masters reject that restore's name as taken.
   for (const copy of copies) {
     const { name } = copy.request;
     const shardIds = await uploadAndAwaitRestore(call, copy, { ...audit(flags), finish: true });
@@ -268,9 +271,12 @@ async function allCopies({ backup, masters, flags }: Restoring): Promise<Prepare
 }
 
 /**
- * True if an empty keyspace already has the name that the restored keyspace will get. `drumline serve` creates such a
- * keyspace at its first start. The restore may delete that keyspace if nobody has used it. Always false if the existing
- * keyspace is an unpromoted copy from a backup, or if the restored keyspace does not hold objects.
+ * True if the name of the restored keyspace is taken by an empty keyspace, which the restore may delete. This case
+ * arises because `drumline serve` creates a keyspace at its first start, and that keyspace stays empty until it is
+ * used.
+ *
+ * Always false if the existing keyspace is itself a copy from a backup that has not been promoted to an ordinary
+ * keyspace, or if the restored keyspace does not hold objects.
  */
 async function isEmptyKeyspace(call: Call, { request: { name }, holdsObjects }: PreparedRestore): Promise<boolean> {
   const existing = (await call.admin.keyspaces()).find((keyspace) => keyspace.name === name);

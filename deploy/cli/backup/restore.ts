@@ -46,7 +46,10 @@ export async function restore(call: Call, words: readonly string[], flags: Resto
   return shards.length > 0 && notNow.length === 0 ? EXIT.ok : EXIT.failed;
 }
 
-/** True if some masters lack the backup, which shows that the backup's directory is not on a shared file system. */
+/**
+ * True if the backup's directory does not appear to be on a shared file system, because some masters lack the backup or
+ * are not known to have it. Despite the function's name, more than one master may have the backup.
+ */
 async function isOnOneMaster({ admin }: Call, directory: string): Promise<boolean> {
   // If the masters cannot list the directory, the restore request will report why.
   const listed = await admin.backups.list(directory).catch(() => []);

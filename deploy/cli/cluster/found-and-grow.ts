@@ -1,12 +1,15 @@
 /**
  * The command `drumline cluster found` creates a new deployment of several machines, and `drumline cluster grow`
  * extends a single-process deployment to several machines. Both prepare the directory of the first machine, and write
- * the settings that all machines share. They contact no other machine; `drumline serve` does the rest (growth.ts).
+ * the settings that all machines share. They contact no other machine: they store a request in growth.json
+ * (growth-file.ts), which `drumline serve` then carries out (growth.ts).
  *
- * Invariants: either command may be interrupted anywhere and repeated. Before the master of a directory moves to a new
- * address, the directory is marked as part of a cluster, so that `open` refuses it. Only the first master in the
- * setting `masters` can store the pending request (growth-file.ts), so one list of masters never creates two
- * deployments.
+ * Invariants:
+ * - Either command may be interrupted anywhere and repeated.
+ * - `cluster grow` moves the existing master to a new address. Before that, it marks the directory as part of a
+ *   cluster, so that `open` refuses to run the directory as a single process again.
+ * - The request is always for the first master in the setting `masters`, and no other master can carry it out. So one
+ *   list of masters never creates two deployments.
  */
 import { existsSync, realpathSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { parseDocument } from "yaml";
@@ -54,8 +57,9 @@ interface Setup {
   /** The deployment id in the settings, if they have one. */
   readonly named: number | undefined;
   /**
-   * Called just before the irreversible step of `cluster grow`, and may reject to prevent it. No Drumline process uses
-   * the directory `data` at that time.
+   * Called just before the irreversible step of `cluster grow`, which marks the directory `data` as part of a cluster
+   * and moves its master to the address `first`. May reject to prevent that step. No Drumline process uses the
+   * directory at that time.
    */
   readonly beforeMove: (deploymentId: number) => Promise<void>;
 }
@@ -113,14 +117,14 @@ function settingsOf(flags: ClusterFlags, configPath: string | undefined): Loaded
   const listed =
     masters ?? process.env["DRUMLINE_MASTERS"] ?? (file && configFileKeys(configPath).get("masters")?.value);
   const [first] = (listed === undefined ? undefined : parseMasterList(listed)) ?? [];
-  // Set `host` to the name of the first master's machine, so that the certificate of that machine is loaded.
+  // Both commands prepare the first master's machine. Set `host` to its name, so that its certificate is loaded.
   const host = first === undefined ? undefined : machineOf(first);
   return loadConfig("serve", { flags: { ...flags, masters, host }, env: process.env, file });
 }
 
 /**
- * Adds the default port to an address that has none. A number alone is a port of this machine, as in the setting
- * `masters`.
+ * Adds the default port to an address that has none: "a" becomes "a:7400". A number alone, such as "7500", is left
+ * unchanged, because the setting `masters` reads it as a port of this machine.
  */
 function withPort(word: string): string {
   if (/^\d+$/.test(word) || parseHostPort(word) !== undefined) return word;
@@ -163,9 +167,10 @@ function checkSameId(data: string, stored: number | undefined, named: number | u
 }
 
 /**
- * Stores the request to create (found) a deployment in the directory `data`. This also works if `drumline serve` was
- * started on the directory first, and is waiting. Although `serve` then holds the directory's lock, this function needs
- * the lock only to write serve.json, and `serve` has already written that file.
+ * Stores the request to create (found) a deployment in the directory `data`.
+ *
+ * This also works if `drumline serve` is already running on the directory and waiting for the request. `serve` then
+ * holds the directory's lock, but the lock is needed only to write serve.json, which `serve` has already written.
  */
 async function found({ data, first }: Setup, deploymentId: number): Promise<void> {
   if ((await readServeFile(data)) === undefined) {
@@ -195,8 +200,8 @@ async function grow({ data, first, beforeMove }: Setup, deploymentId: number): P
   });
   try {
     const place = { dataDir: servePaths(data).master, shardId: MASTER_SHARD_ID };
-    // This call changes nothing. It is a dry run of moving the master to an address that no master has, and serves only
-    // to read the membership at the end of the log.
+    // This dry run changes nothing, and serves only to read the membership at the end of the log. Its target is a dummy
+    // address, because `shrinkToSurvivors` rejects a move to the address that the master already has.
     const { before, replicaId } = await shrinkToSurvivors({ ...place, target: "nowhere:0", dryRun: true });
     const earlier = (await readServeFile(data))?.mode === "cluster" ? await readGrowth(data) : undefined;
     const hasMoved = before.voters.get(replicaId) === first;

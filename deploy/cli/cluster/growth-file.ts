@@ -19,9 +19,11 @@ const SCHEMA = z.object({
   /** Raft address of the master that runs in this directory. */
   master: z.string(),
   /**
-   * How far the request has got. "move": the membership of shard 0 may still have the master's old address. "order":
-   * some admin requests are not accepted yet. "copy": the masters have accepted all admin requests, and are copying the
-   * data.
+   * How far the request has got. The steps are, in this order:
+   * - "move": `cluster grow` is moving the master to its new address. The membership of shard 0 may still have the old
+   *   address.
+   * - "order": the admin requests that add masters and voters (growth.ts) have not all been accepted yet.
+   * - "copy": the masters have accepted all admin requests, and are copying the data to the other machines.
    */
   step: z.enum(["move", "order", "copy"]),
   /** The lineage of shard 0 before its master moved to the new address. */

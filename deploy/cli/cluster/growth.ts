@@ -1,12 +1,15 @@
 /**
- * Carries out the request that the command `cluster found` or `cluster grow` has left in growth.json. It runs on the
- * first machine, and makes the admin calls that an operator would make. It waits until all machines are up. Adding the
- * machines one at a time would leave the shards with two voters for a while, and a shard with two voters is unavailable
- * more often than a shard with a single voter.
+ * Carries out the request that the command `cluster found` or `cluster grow` has left in growth.json. This code runs on
+ * the first machine, and makes the admin calls that an operator would make.
  *
- * Invariants: each iteration compares the deployment with the request, so the work may be interrupted anywhere. Once
- * the masters have received all admin requests, nothing more is changed, so an operator's later decisions are not
- * undone.
+ * No change is requested until all machines are up. Adding the machines one at a time would leave the shards with two
+ * voters for a while. Such a shard needs both voters for a quorum, so it is unavailable more often than a shard with a
+ * single voter.
+ *
+ * Invariants:
+ * - The work may be interrupted anywhere, because each attempt compares the deployment with growth.json again.
+ * - Once the masters have accepted all admin calls, this code only waits, so it does not undo an operator's later
+ *   decisions.
  */
 import type { MasterClient } from "../../../shared/client/index.js";
 import type { Logger } from "../../../shared/env/env.js";

@@ -47,8 +47,9 @@ export async function claimDirectory(data: string, { deploymentId, masters, mast
 }
 
 /**
- * When `serve` is killed, its children shut down gracefully, which takes a moment. Waits up to `limitMs` until they
- * have unlocked their directories, so that `serve` can be restarted immediately.
+ * Waits up to `limitMs` until the master's and the host's directories are unlocked. After `serve` is killed, its
+ * children hold these locks for a moment while they shut down gracefully. Without the wait, an immediate restart of
+ * `serve` would fail.
  */
 export async function waitForDirectoryLocks(data: string, limitMs: number): Promise<void> {
   const endMs = performance.now() + limitMs;

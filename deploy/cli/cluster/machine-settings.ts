@@ -20,8 +20,8 @@ export interface MachineSettings {
   /** The settings of the machine's first host. */
   readonly host: NodeHostConfig;
   /**
-   * Raft addresses of the masters and spare masters. `serve` also runs a NATS server on each of their machines. Empty
-   * if the setting `nats` names external servers.
+   * The Raft addresses of the masters beside which `serve` runs a NATS server. These are all masters and spare masters,
+   * or none if the setting `nats` names external servers.
    */
   readonly withNats: readonly string[];
 }
@@ -60,9 +60,11 @@ export function machineSettingsOf(config: LoadedConfig<"serve">): MachineSetting
 }
 
 /**
- * Returns the settings for the NATS servers that `serve` runs itself. With TLS, the control messages between masters
- * and hosts must be signed by default. The reason is that clients also have certificates that NATS accepts, so only
- * signatures keep clients from sending control messages to hosts.
+ * Returns the settings with which masters and hosts use the NATS servers that `serve` runs itself.
+ *
+ * With TLS, `controlSignatures` defaults to "require", so the control messages between masters and hosts must be
+ * signed. NATS also accepts the certificates of clients, so without signatures a client could send control messages to
+ * hosts.
  */
 function ownNats({ values, origins }: LoadedConfig<"serve">, masters: readonly string[]): Partial<ServeConfig> {
   const stray = OF_OTHER_NATS.find((key) => values[key] !== undefined && values[key] !== false);
@@ -82,8 +84,9 @@ function ownNats({ values, origins }: LoadedConfig<"serve">, masters: readonly s
 }
 
 /**
- * Returns the address settings of the master. Explicit addresses in the settings apply to this machine's host, not to
- * its master. The master takes only the network interface from `httpAddress`, and uses its own port.
+ * Returns the address settings of this machine's master. Settings such as `apiAddress` and `httpAddress` are meant for
+ * the machine's host, so the master derives its own addresses from `raftAddress`. It keeps only the network interface
+ * of `httpAddress`. For example, with `httpAddress` 0.0.0.0:8080 and Raft port 7400, the master uses 0.0.0.0:7402.
  */
 function portsOf({ httpAddress }: ServeConfig, raftAddress: string): Partial<MasterConfig> {
   const ports = parseHostPort(raftAddress)?.port ?? 0;

@@ -60,8 +60,9 @@ async function untilMember(
     const known = await askMasters(apiAddresses, deploymentId, access, waiting);
     const here = known?.members.find((member) => member.raftAddress === raftAddress);
     const isAdded = known?.led === true && here?.role === "nonVoting" && here.replicaId > Math.max(0, ...present);
-    // Return `known` only if it says that this master was added. Any other answer may be outdated: a master that is
-    // replaying its log may still report the address from before `cluster grow`.
+    // Return the other masters' answer (`known`) only if it says that this master was added. Any other answer may be
+    // outdated: a master that is replaying its log may still report the first master's address from before
+    // `cluster grow` changed it.
     if (isAdded || present.length > 0) return isAdded ? known : undefined;
     const growth = await readGrowth(data);
     const founds = growth?.kind === "found" && growth.step === "order" && known === undefined;
@@ -81,8 +82,8 @@ async function untilMember(
 }
 
 /**
- * Returns the addresses at which a master may be running although it does not answer. `raftAddresses` lists the masters
- * that do not answer. The function probes each master's API port, which is the Raft port plus 1.
+ * Takes the Raft addresses of masters that do not answer, and returns those at which a master may still be running. An
+ * address is ruled out only if nobody listens on its API port, which is the Raft port plus 1.
  */
 async function notVacant(raftAddresses: readonly string[]): Promise<string[]> {
   const vacant = await Promise.all(raftAddresses.map((address) => isNobodyListening(withPortOffset(address, 1))));

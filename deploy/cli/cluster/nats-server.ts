@@ -17,8 +17,9 @@ import { checkPort } from "./ports.js";
 
 const PROGRAM = "nats-server";
 /**
- * A shell command that runs the server, and stops the server when the shell's standard input closes. So the server does
- * not outlive this process, even after SIGKILL.
+ * A shell command that runs the server, and stops the server when the shell's standard input closes. That input is a
+ * pipe from this process, so it closes when this process ends, even by SIGKILL. The server therefore does not outlive
+ * this process.
  */
 const TETHER = `exec 3<&0; (read _ <&3; kill -INT $$) >/dev/null 2>&1 & exec ${PROGRAM} -c "$1"`;
 /** Interval of the check for renewed certificates. Hosts reload their certificates at the same interval. */
@@ -83,8 +84,8 @@ function configOf({ masters, own, listenHost, tls }: NatsServerOptions): object 
   const secured = files === undefined ? {} : { tls: { ...files, verify: true, timeout: TLS_TIMEOUT_S } };
   const others = masters.filter((address) => address !== own);
   const routes = others.map((address) => `nats://${withPortOffset(address, NATS_OFFSETS.routes)}`);
-  // A NATS server learns of further servers from its peers, and connects to them. Without `advertise` it would connect
-  // by IP address, and the certificates do not contain that address.
+  // NATS servers tell each other about further servers to connect to. `advertise` makes this server known by its
+  // machine's name. Otherwise its peers would connect to its IP address, which its certificate does not contain.
   const advertise = withPortOffset(own, NATS_OFFSETS.routes);
   return {
     server_name: own,

@@ -52,8 +52,8 @@ export function absentMachines(listed: readonly string[], hosts: readonly Host[]
 }
 
 /**
- * Works out whether the deployment survives the loss of a machine, and what is missing. `listed` has the Raft addresses
- * of the setting `masters`.
+ * Works out whether the deployment survives the loss of a machine, and what is missing. `listed` is the value of the
+ * setting `masters`, a list of Raft addresses.
  */
 export function assessFaultTolerance(listed: readonly string[], facts: DeploymentFacts): FaultToleranceStatus {
   const voting = facts.masters.filter(({ role, reachable }) => role === "voter" && reachable).length;
