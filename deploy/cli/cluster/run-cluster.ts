@@ -88,8 +88,8 @@ export async function runCluster(serving: ClusterServeOptions): Promise<never> {
 }
 
 /**
- * Starts and supervises child processes. Resolves when all of them are ready for the first time, and rejects if none
- * starts.
+ * Starts and supervises child processes. Resolves when all of them are ready for the first time. Rejects if every child
+ * has failed before any was ready.
  */
 function supervise({ output, lifecycle, logger, stopMs }: Machine, { name, ...children }: Children): Promise<void> {
   if (lifecycle.signal.aborted) return Promise.resolve();

@@ -7,8 +7,8 @@ const ANSWER_MS = 2_000;
 
 /**
  * True only if the machine refuses a connection to this `host:port`, which proves that nobody listens there. A
- * connection that is closed immediately counts as refused, because a proxy in front of an unused port behaves that way.
- * A container's proxy is an example.
+ * connection that is accepted and immediately closed also counts as refused. A proxy, such as the one that publishes a
+ * container's port, behaves that way if nobody listens behind it.
  */
 export function isNobodyListening(address: string): Promise<boolean> {
   const { host = "", port = 0 } = parseHostPort(address) ?? {};

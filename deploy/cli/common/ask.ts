@@ -1,4 +1,4 @@
-/** Asks the user to confirm an action, where a confirmation must not be given by accident. */
+/** Asks the user to type a confirmation, for actions that must not be confirmed by accident. */
 import { createInterface } from "node:readline/promises";
 import { OpError } from "../../../shared/errors.js";
 

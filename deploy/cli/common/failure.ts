@@ -1,6 +1,13 @@
 /**
- * Writes failures to stderr: a line with the code and a line with advice, or one JSON object with `--json`. Exit codes:
- * 0 done · 1 failed · 2 usage · 3 unreachable · 4 no answer in time, outcome unknown · 70 fatal.
+ * Writes failures to stderr: a line with the error code and a line with advice, or one JSON object with `--json`.
+ *
+ * The exit codes are:
+ * - 0: done
+ * - 1: failed
+ * - 2: usage error
+ * - 3: unreachable
+ * - 4: no answer in time, so the outcome is unknown
+ * - 70: fatal error
  */
 import { type Command, CommanderError } from "commander";
 import { escapeJsonForDisplay } from "../../../shared/codec/json-text.js";

@@ -25,7 +25,7 @@ export function createShortHostIdReplacer(hosts: readonly NamedHost[]): HostIdRe
 
 /**
  * Returns a replacer for use in sentences. It replaces a host's id only if the host has a unique name, and leaves other
- * ids in full. For example, if a host has replaced another host of the same name, its id stays.
+ * ids in full. For example, if a new host has the same name as the lost host whose place it took, both are shown by id.
  */
 export function createHostIdReplacer(hosts: readonly NamedHost[]): HostIdReplacer {
   const counts = new Map<string | undefined, number>();

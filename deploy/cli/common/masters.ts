@@ -1,6 +1,9 @@
 /**
- * Determines which masters a command asks. Priority: --master or DRUMLINE_MASTER, DRUMLINE_MASTERS, the configuration
- * file, the default address. A deployment of `serve` or `open` is also found by its data directory.
+ * Determines which masters a command asks. The first of these sources that is present is used:
+ * - the flag --master, or its variable DRUMLINE_MASTER
+ * - the setting `masters`, from DRUMLINE_MASTERS or else from the configuration file
+ * - the master's Unix socket in the data directory, for a single-process deployment of `serve` or `open`
+ * - the default address
  */
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -13,10 +16,11 @@ import { configFileKeys } from "./config-file.js";
 const DEFAULT_MASTER = "127.0.0.1:7401";
 
 /**
- * Returns the addresses of the admin APIs, in the order in which to try them. The default address is used if neither
- * `flag` nor the setting `masters` is given, and the data directory contains no master socket. In that case, `note`
- * gets a warning if a configuration file with other settings exists, because the master at the default address may
- * belong to another deployment on this machine.
+ * Returns the addresses of the masters' admin APIs, in the order in which to try them. `flag` is the value of --master.
+ *
+ * Falls back to the default address if neither `flag` nor the setting `masters` is given, and the data directory
+ * contains no master socket. The master at the default address may belong to another deployment on this machine. So if
+ * there is a configuration file with other settings, the fallback also calls `note` with a warning.
  */
 export function masterAddresses(
   flag: string | undefined,
@@ -33,8 +37,9 @@ export function masterAddresses(
 }
 
 /**
- * Parses `--master`, whose value is either a list of admin API addresses or a data directory. In contrast, the setting
- * `masters` lists Raft addresses. A master's Raft port is its admin API port minus one.
+ * Parses `--master`, whose value is either a list of admin API addresses or a data directory. Do not confuse it with
+ * the setting `masters`, which lists Raft addresses. The admin API port is the Raft port plus one, so `--master a:7401`
+ * and `masters: a:7400` name the same master.
  */
 function listedHere(flag: string, configPath: string | undefined): readonly string[] {
   const addresses = splitCommaList(flag);

@@ -59,7 +59,7 @@ export function loadSettings<Kind extends ProcessKind>(
   const sources = { env: process.env, file: readConfigFile(configPath) };
   const added: Record<string, unknown> = {};
   if (Array.isArray(label)) added["labels"] = label.join(",");
-  // Hosts started with --app-module always have the built-in apps, even if the config file lists only other apps.
+  // Add the built-in apps, so that a host with --app-module has them even if the config file lists only other apps.
   if (Array.isArray(appModule)) added["apps"] = [long["apps"] ?? DEFAULT_APPS.join(","), ...appModule].join(",");
   const loaded = loadConfig(kind, { ...sources, flags: { ...long, ...added } });
   if (kind === "master" || Object.keys(added).length === 0) return loaded;
@@ -67,8 +67,8 @@ export function loadSettings<Kind extends ProcessKind>(
 }
 
 /**
- * Adds the labels and apps from --label and --app-module (in `loaded`) to those from the other sources (in `below`). If
- * both have a label with the same key, the flag wins.
+ * Merges the labels and apps of two configurations: `loaded` was loaded with the flags --label and --app-module, and
+ * `below` without them. If both have a label with the same key, the flag wins.
  */
 function addedTo<Kind extends ProcessKind>(
   below: LoadedConfig<"nodehost" | "serve">,

@@ -15,7 +15,7 @@ export interface HostRead {
 
 /** The result of comparing the recorded outcomes of writes with the values that were read back. */
 export interface WriteCheck {
-  /** Number of acknowledged writes that are missing from the values read through at least one host. */
+  /** Number of acknowledged writes that are missing. A write counts even if only one host's read lacks it. */
   readonly lost: number;
   /**
    * Number of values that were read back but are wrong: they are duplicates, were refused, were never written, or

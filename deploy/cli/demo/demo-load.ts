@@ -14,8 +14,8 @@ import { type ShardLedger, ShardWriter, type Write, type WriterPort } from "./de
  */
 const WRITE_TIMEOUT_MS = 3_000;
 /**
- * Minimum interval between the writes of a shard. The actual interval grows with the number of shards, because the
- * hosts need CPU time for repairs, too.
+ * Minimum interval between the writes of a shard. With many shards the interval is longer (`PACE_MS_PER_SHARD` for each
+ * shard), so that the total write load leaves the hosts enough CPU time for repairs.
  */
 const PACE_MS = 20;
 const PACE_MS_PER_SHARD = 4;

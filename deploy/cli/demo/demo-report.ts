@@ -8,7 +8,7 @@ export interface DemoReport {
   readonly detectedMs: number;
   /** Time from the kill of the host until all shards have all their voters on other hosts. */
   readonly repairedMs: number;
-  /** Time from the kill of the leading master until another master leads and plans. */
+  /** Time from the kill of the leading master until another master leads and is ready to plan repairs. */
   readonly masterFailoverMs: number;
   /** Number of operations that were open when the master was killed. */
   readonly operationsAtFailover: number;
@@ -18,11 +18,11 @@ export interface DemoReport {
   readonly cleanedMs: number;
   /** Time from when a host's state machines begin to hang until none of that host's replicas is a member any more. */
   readonly hangRepairedMs: number;
-  /** Longest time without an acknowledged write after the state machines began to hang. */
+  /** Longest time that any shard had no acknowledged write, measured once a host's state machines begin to hang. */
   readonly hangWriteGapMs: number;
   /**
-   * Longest time without an acknowledged write before the state machines began to hang, over all shards. The goal is at
-   * most 3 election timeouts.
+   * Longest time that any shard had no acknowledged write. It covers only the steps before the one in which a host's
+   * state machines hang. The goal is at most 3 election timeouts.
    */
   readonly maxWriteGapMs: number;
   /**

@@ -239,8 +239,9 @@ export class DemoStory {
   }
 
   /**
-   * Waits for the operations that were open at the failover of the masters. Resolves to how many of them were finished
-   * under the same id.
+   * Waits for the operations that were open when the leading master was killed. Resolves to how many of them the next
+   * leading master has finished. They are matched by id, so an operation that was started again under a new id does not
+   * count.
    */
   async #awaitOperations({ operations }: Failover): Promise<number> {
     this.#view.phase("waiting for the operations that were open when the master was killed");
@@ -335,8 +336,9 @@ export class DemoStory {
   }
 
   /**
-   * Counts the shards that are seen fully replicated at least once. One check is not enough: balancing moves replicas
-   * to the restarted host meanwhile, and a shard has an extra member during its move.
+   * Polls the shards, and counts those that were fully replicated in at least one poll. A single poll could miss a
+   * healthy shard: balancing is moving replicas to the restarted host, and during a move a shard has an extra member,
+   * so it does not count as fully replicated.
    */
   async #countFullyReplicated(): Promise<number> {
     const seen = new Set<number>();

@@ -107,7 +107,8 @@ export class ShardWriter {
   }
 
   /**
-   * Starts the next write, unless the previous write has been waiting for less than HEDGE_MS. Must be called regularly.
+   * Starts the next write. While writes are in flight, it does so only if the latest one began at least HEDGE_MS ago,
+   * and fewer than IN_FLIGHT_MAX are in flight. Must be called regularly.
    */
   nudge(): void {
     if (this.#stopped || this.#waiting.size >= IN_FLIGHT_MAX) return;

@@ -22,8 +22,8 @@ import { isSafeUint, MASTER_SHARD_ID } from "../../../shared/types/ids.js";
 
 const DEV_FILE = "dev.json";
 /**
- * A directory counts as new if all its file names match this pattern. An interrupted first start leaves some such files
- * behind.
+ * Matches the files that a directory may contain and still count as new: hidden files, `lost+found`, and what an
+ * interrupted first start leaves behind (the lock file and a temporary copy of dev.json).
  */
 const HARMLESS = /^(\.|LOCK$|lost\+found$|dev\.json\.)/;
 /** How long to wait for the child processes of a killed `drumline dev` to exit and release their directories. */
@@ -92,8 +92,8 @@ async function untilUnused(dataDir: string): Promise<void> {
 }
 
 /**
- * Updates the master's address in shard 0, which changes whenever the ports do. Hosts need no update, because
- * memberships refer to them by host id, not by address.
+ * Updates the master's address in the membership of shard 0. That address changes whenever `drumline dev` starts on
+ * other ports. Hosts need no update, because memberships refer to them by host id, not by address.
  */
 export async function moveMaster(directory: string, port: number): Promise<void> {
   const dataDir = join(directory, "master-1");
@@ -107,8 +107,9 @@ export async function moveMaster(directory: string, port: number): Promise<void>
 }
 
 /**
- * Confirms the lineage after the master's address has changed. To the master, that change looks like a recovery, which
- * must be confirmed. Confirming loses nothing, because `drumline dev` has only this one master.
+ * Confirms the address change that `moveMaster` has made. That change raises the lineage of shard 0, so the master
+ * takes it for a recovery from a lost quorum, and waits for a confirmation. Confirming loses nothing, because
+ * `drumline dev` has only this one master.
  */
 export async function confirmMove(masters: MasterClient): Promise<void> {
   const { deploymentId, lineage } = await masters.confirmRecovery({ dryRun: true });

@@ -1,7 +1,7 @@
 /**
  * Keeps the hosts of `drumline dev` running, and restarts them with a new version of the module.
  *
- * Invariant: a host is stopped only while all others run. So if the module stops loading in the middle of a rolling
+ * Invariant: a host is stopped only while all others run. So if an edit breaks the module in the middle of a rolling
  * restart, only one host is down, and the objects stay available.
  */
 import { errorText } from "../../../shared/errors.js";

@@ -14,8 +14,9 @@ const OBJECTS = 3;
 const HOSTS = [0, STEP, 2 * STEP];
 const MASTER = 3 * STEP;
 /**
- * Offset of a port that `drumline dev` keeps bound, to mark the block of ports as taken while its processes start or
- * restart.
+ * Offset of an extra port that `drumline dev` keeps bound as a marker. The ports of the master and the hosts are free
+ * while these processes start or restart. The marker keeps another `drumline dev` from taking the same block of ports
+ * at that moment.
  */
 const MARK = MASTER + 3;
 /** Distance between the ports of two deployments. */

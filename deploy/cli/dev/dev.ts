@@ -23,7 +23,7 @@ const HOSTS = 3;
 const SHARDS = 4;
 const KEYSPACE = "main";
 const DOWN_AFTER_MS = 5_000;
-/** Timeout for a startup that hangs. It is far longer than a slow machine needs. */
+/** How long to wait for the startup, in case it hangs. The timeout is far longer than a slow machine needs. */
 const READY_LIMIT_MS = 120_000;
 /**
  * A module that cannot be loaded is tried again after this time, even if no change was seen. The module may import a
@@ -148,14 +148,15 @@ async function start(cluster: LocalCluster, app: string, stop: AbortSignal): Pro
   await cluster.startHosts(HOSTS);
   const masters = new MasterClient(cluster.masters.map(({ apiAddress }) => apiAddress));
   try {
-    // Retry, because a new master first waits in case there are hosts that it does not know yet.
+    // Retry, because a master that has just started may reject these calls while it waits for reports from hosts that
+    // it does not know yet.
     for (const endMs = performance.now() + READY_LIMIT_MS; ; await sleep(100)) {
       try {
         await confirmMove(masters);
         await masters.createKeyspace(KEYSPACE, { app, shards: SHARDS });
         break;
       } catch (error) {
-        // The data of an earlier run may already have this keyspace, which the user may have changed or recreated.
+        // The keyspace is left from an earlier run, and differs because the user has changed or recreated it. Keep it.
         if (isOpError(error) && error.code === "DL_ERR_KEYSPACE_EXISTS") break;
         if (stop.aborted || performance.now() > endMs) throw error;
       }

@@ -41,7 +41,8 @@ function fieldsOf(text: string): Fields {
  * callers: they choose the object keys, and may choose the text of an error.
  */
 function linesOfEvent({ level, time: _, msg, err, ...fields }: Fields): string[] {
-  // Drop `text` if the stack trace begins with the same text. The two differ if the error has codes or causes.
+  // The field `text` describes the error in one line. Drop it if it only repeats the first line of the stack trace. If
+  // the error has codes or causes, `text` includes them, so it differs from that line and is kept.
   if (String(Object(err).stack).startsWith(`${fields["text"]}\n`)) Reflect.deleteProperty(fields, "text");
   const isOfObject = "method" in fields || "key" in fields;
   if (level !== "error" && !(level === "warn" && isOfObject)) return [];

@@ -1,7 +1,7 @@
 /**
- * Learns from the bundler and from V8 which source files this process loads. So it does not matter whether a file is
- * reached by `import`, `require`, a `#name` or a computed path. Hooks of the module loader are not used, because they
- * would miss `require` in Node 20.
+ * Finds out which source files this process loads. The bundler (esbuild) and V8 report each file as they load it. So it
+ * does not matter whether a file is reached by `import`, `require`, a subpath import such as `#name`, or a computed
+ * path. Node's module loader hooks are not used, because they would miss `require` in Node 20.
  */
 import { subscribe } from "node:diagnostics_channel";
 import { existsSync, readFileSync, statSync } from "node:fs";

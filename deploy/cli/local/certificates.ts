@@ -1,6 +1,6 @@
 /**
- * `drumline certificates`: makes or renews the certificates of several machines and their callers in one run. It checks
- * all names first, and then runs deploy/certificates.sh for each.
+ * `drumline certificates`: makes or renews the certificates of several machines, and of the clients that call them, in
+ * one run. It checks all names first, and then runs deploy/certificates.sh for each certificate.
  */
 import { execFile } from "node:child_process";
 import { X509Certificate } from "node:crypto";
@@ -45,7 +45,8 @@ interface CertificateSpec {
   /** Further names of a machine, or the role of a client. */
   readonly more: readonly string[];
   /**
-   * True if the command line does not give `more`. A renewal then keeps the names or role of the existing certificate.
+   * True if `more` is only a default, because the command line gave no further names or role. A renewal then keeps the
+   * names or role of the existing certificate.
    */
   readonly isDefault: boolean;
 }
@@ -151,8 +152,8 @@ function existingOf(directory: string, name: string): Existing | undefined {
   try {
     certificate = new X509Certificate(readFileSync(join(directory, name, "tls.crt")));
   } catch {
-    // There is no certificate yet, or it is damaged, so there are no names and no role to keep. The user can see what
-    // the new certificate gets instead, because the command prints its names or its role.
+    // There is no certificate yet, or it is damaged, so a renewal has no names or role to keep. This needs no warning,
+    // because the command prints the names or role of each new certificate.
     return undefined;
   }
   const caller = callerForCertificate(certificate.toLegacyObject());
