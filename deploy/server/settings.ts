@@ -65,8 +65,9 @@ export const SINGLE_PROCESS_DEFAULTS = {
 export type FullSettings = SingleProcessSettings & Readonly<typeof SINGLE_PROCESS_DEFAULTS>;
 
 /**
- * Offset of each port from the setting `ports`. `api` and `http` have the same offsets as on an ordinary host. The Raft
- * port is not bound.
+ * The number to add to the setting `ports` to get each port. For example, with `ports: 7000` the API uses port 7001.
+ * `api` and `http` have the same offsets as on a host in a cluster. Offset 0 is the Raft port of such a host, which a
+ * single process does not bind.
  */
 export const SINGLE_PROCESS_PORT_OFFSETS = { api: 1, http: 2, admin: 3 } as const;
 

@@ -1,7 +1,9 @@
 /**
- * A whole deployment in one process: a master, a host, and a bus in memory between them. They are the same parts, with
- * the same files, as on several machines; every shard has one voter. This file only composes them. It installs no
- * handlers on the process and writes only to the logger, because the process may be an application's.
+ * A whole deployment in one process: a master, a host, and an in-memory message bus between them. The master and the
+ * host use the same code and the same files on disk as in a cluster. Every shard has one voter.
+ *
+ * This file only connects these parts. The process may belong to an application, so this file installs no handlers on
+ * `process`, and writes its output only to the logger.
  */
 
 import { startAdminService } from "../../master/api/index.js";
@@ -174,7 +176,8 @@ async function deploymentOf({ data, deploymentId: wanted }: FullSettings, { rand
   }
   const master = await readIdentity(createRealFiles(), paths.master);
   const host = await readIdentity(createRealFiles(), paths.host);
-  // Refuse to start a new master if host data exists, because that master would delete the replicas unknown to it.
+  // The host's data exists, but the master's data is gone. Refuse to start, because a new, empty master would not know
+  // the host's replicas, and would delete them.
   if (host !== undefined && master === undefined && file?.hadMaster !== false) {
     throw new OpError("DL_ERR_DATA_LOST", `${paths.master} is gone: put it back, or restore a backup`);
   }

@@ -88,8 +88,11 @@ function holdsSockets(folder: string): Promise<boolean> {
 }
 
 /**
- * Removes the `run` directory or link. Inside it, only the files that this module creates are removed. If the data
- * directory was copied, the link may lead to the sockets of a running process, which are left alone.
+ * Removes `run`, which is the socket directory or a link to it. No files other than the two sockets are deleted from
+ * that directory.
+ *
+ * If the data directory is a copy, its link may lead to the sockets of a process that still runs on the original. In
+ * that case only the link is removed.
  */
 async function removeRun(run: string): Promise<void> {
   const found = await lstat(run).catch(() => undefined);

@@ -33,7 +33,7 @@ export const REQUIRED_ROLE_BY_ADMIN_CALL: RoleTable<typeof MASTER_SERVICE> = {
   setShardDefaults: "operate",
   scrub: "operate",
   releaseQuarantine: "operate",
-  // The calls below either can cause data loss, or determine which masters exist.
+  // The calls below give access to backups, can cause data loss, or determine which masters exist.
   runBackup: "admin",
   listBackups: "admin",
   downloadBackup: "admin",
@@ -60,8 +60,8 @@ interface HostStateRequest {
 }
 
 /**
- * Requires the role admin for a forced removal of hosts, because the members on such a host count as lost, and the host
- * can never return. Throws DL_ERR_PERMISSION_DENIED.
+ * Throws DL_ERR_PERMISSION_DENIED if a caller without the role "admin" tries to remove hosts by force. A forced removal
+ * needs that role, because the shard members on a removed host count as lost, and the host can never return.
  */
 export function checkForcedRemovalRole(
   { wanted, force, dryRun }: HostStateRequest,

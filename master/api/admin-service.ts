@@ -1,6 +1,6 @@
 /**
- * The gRPC admin service of a master (proto/master.proto). Every master accepts all calls, and forwards a call if only
- * the leader can answer it. This file only connects each call to its implementation.
+ * The gRPC admin service of a master (proto/master.proto). Every master accepts all calls. A master that does not lead
+ * forwards the calls that only the leader can answer. This file only connects each call to its implementation.
  */
 import { Metadata, Server } from "@grpc/grpc-js";
 import { bindServer, closeServer } from "../../nodehost/index.js";

@@ -1,6 +1,7 @@
 /**
- * Asks silent hosts which replicas they run. Some admin requests give up replicas because the replicas' hosts are
- * silent. The hosts are asked before every such request.
+ * Probes silent hosts, that is, asks them on their API port which replicas they run. A recovery or restore of shards
+ * gives up the replicas on silent hosts. But a host that sends no reports may still be running, so the hosts are probed
+ * before every such admin request.
  */
 import { OpError } from "../../shared/errors.js";
 import type { ShardId } from "../../shared/types/ids.js";

@@ -18,8 +18,9 @@ import type { Master } from "../loop/index.js";
 import type { PeerAnswer } from "../members/index.js";
 
 /**
- * Masters that share a directory may report different states for one backup. The state that comes first in this list is
- * shown, because the master that reports it knows more about the backup.
+ * The states of a backup, in order of precedence. Masters that share a directory may report different states for one
+ * backup. The state that comes first here is shown, because the master that reports it knows more. For example, the
+ * master that is making a backup reports "running". The others find no manifest yet, and report "interrupted".
  */
 const STATES = ["running", "complete", "downloaded", "failed", "interrupted"];
 
@@ -59,7 +60,9 @@ function silenceText({ master, error }: PeerAnswer<unknown>): string {
 }
 
 /**
- * Lists the backups in the directory on this master, and the latest backups that this master has made since it started.
+ * Lists the backups that this master stores in the directory `given`, or in `backupDir` if `given` is "". Without
+ * `given`, the list also includes the latest backups that this master remembers making since it started, such as
+ * downloads.
  */
 export async function listOwnBackups(master: Master, backupDir: string | undefined, given: string) {
   const directory = given || (backupDir ?? "");

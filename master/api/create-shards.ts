@@ -76,8 +76,8 @@ export async function createShards(
 ): Promise<CreateShardsReply> {
   const { master, signal, env } = context;
   const first = madeWith(master.store.view(), keyOf(request.key, 1, request.count || 1));
-  // A repeated call commits nothing for existing shards. Its answer comes from this master's replica of shard 0, so
-  // that replica must catch up first.
+  // A repeated call commits nothing for the shards that already exist, and only reads them from this master's replica
+  // of shard 0. That replica may be behind, so let it catch up first.
   if (first !== undefined) await master.store.catchUp();
   const members = withShardDefaults(request, master.store.view(), first?.spec);
   const shardRequests = shardRequestsOf(request, members, settingsOf(request, context.settings));

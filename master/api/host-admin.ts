@@ -1,7 +1,9 @@
 /**
- * Operator commands for hosts: maintenance, drain, removal, acknowledged loss. Each command is first evaluated with the
- * same rules by which the masters plan repairs and moves. A command that would cost a shard its quorum, or that could
- * never finish, is refused unless it is forced. A dry run only returns the result of this evaluation.
+ * Operator commands that put hosts into maintenance, drain them, remove them, or declare them lost.
+ *
+ * The effects of each command are first evaluated, using the rules by which the masters plan repairs and moves. A
+ * command that would cost a shard its quorum, or that could never finish, is refused unless it is forced. A dry run
+ * only returns the result of this evaluation.
  */
 
 import type { Env } from "../../shared/env/env.js";

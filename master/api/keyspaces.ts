@@ -318,10 +318,12 @@ export async function deleteKeyspace(
 }
 
 /**
- * Throws DL_ERR_REJECTED if the shard must not be deleted. A shard must not be deleted if it serves a range of a
- * keyspace's hash slots, or if it is retired. A retired shard was split, and still forwards calls to its children. As
- * an exception, a retired shard may be deleted if it is unavailable, or if its split has ended and that split belongs
- * to no keyspace.
+ * Throws DL_ERR_REJECTED if the shard must not be deleted. There are two such cases:
+ * - The shard serves a range of a keyspace's hash slots.
+ * - The shard is retired: it was split, and still forwards calls to its children.
+ *
+ * A retired shard may nevertheless be deleted if it is unavailable. It may also be deleted if its split has ended and
+ * belongs to no keyspace.
  */
 export function checkNotInKeyspace(db: MasterStateView, shardId: number, isUnavailable: boolean): void {
   const split = findSplitThatRetiredShard(db, shardId);
@@ -365,10 +367,12 @@ function growthShown(view: PlanView, record: KeyspaceRecord) {
 }
 
 /**
- * Checks the existing shards from which a new keyspace is built. The keyspace assigns each shard a range of hash slots,
- * and the keys of the shard's objects must hash into that range. An object outside the range could never be called
- * again. A shard does not know its range, so a sample of its keys is checked. Resolves to a warning for each shard that
- * cannot be queried. Rejects with DL_ERR_INVALID_ARGUMENT.
+ * Checks that existing shards fit into the new keyspace that is built from them. The keyspace assigns each shard a
+ * range of hash slots, in the order of `shardIds`. Calls are routed by these ranges, so an object whose key hashes
+ * outside its shard's range could never be called again.
+ *
+ * A shard does not know which range it has served so far, so this function hashes a sample of the shard's keys. Rejects
+ * with DL_ERR_INVALID_ARGUMENT if a shard does not fit. Resolves to a warning for each shard that cannot be queried.
  */
 async function checkExistingRanges(
   { master, view: { db } }: AdminContext,

@@ -52,7 +52,8 @@ export async function setLimits({ env, master, view }: AdminContext, request: Li
   const shown = toWire(limits);
   const isNewRate = rate !== view.db.snapshotRate;
   if (!request.dryRun && (isNewRate || JSON.stringify(shown) !== JSON.stringify(toWire(before)))) {
-    // Commit the rate first, so that nothing changes if the feature level is too low for that command.
+    // `setSnapshotRate` is refused if the feature level is too low. Commit it first, so that a refusal leaves the other
+    // limits unchanged too.
     if (isNewRate) await master.store.commit({ kind: "setSnapshotRate", bytesPerSecond: rate });
     await master.store.commit({ kind: "setLimits", limits });
     const snapshots = rate === 0 ? "" : `, snapshots ${byteSizeText(rate)}/s`;

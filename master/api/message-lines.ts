@@ -6,9 +6,11 @@ import type { MasterStateView } from "../db/index.js";
 const EFFECTS = "may be lost, may arrive twice, or may have arrived although the command that sent them is undone";
 
 /**
- * Explains what happens to messages when these shards return to an earlier state. Returns one line for each affected
- * keyspace. A keyspace is affected if it contains some of these shards and may have cross-shard messages. If
- * `consistent` names a keyspace, the backup saved that keyspace's shards at the same point in time.
+ * Explains to an operator what happens to messages between objects when these shards return to an earlier state.
+ * Returns one line for each keyspace that contains some of these shards and may have cross-shard messages.
+ *
+ * `consistent` names the keyspaces whose shards the backup saved at the same point in time. If all shards of such a
+ * keyspace return, no message is lost or arrives twice.
  */
 export function describeRollbackMessageRisks(
   db: Pick<MasterStateView, "keyspaces" | "shards">,

@@ -54,11 +54,16 @@ interface NotNow {
 }
 
 /**
- * Plans the recovery, and starts it unless this is a dry run. Rejects with DL_ERR_CHANGED_MEANWHILE if the hash does
- * not match the current plan, and with DL_ERR_HOLDS_LESS if another survivor has more entries. If the request names its
- * shards, the call also rejects with DL_ERR_SHARD_NOT_FOUND, DL_ERR_SHARD_NOT_READY (it is not yet clear which members
- * are lost), DL_ERR_REJECTED (the shard has a quorum, or no data is left), DL_ERR_UNSAFE (a silent member is still
- * running) or DL_ERR_OPERATION_OPEN. Rejects with DL_ERR_HOST_NOT_FOUND if `giveUp` names an unknown host.
+ * Plans the recovery, and starts it unless this is a dry run. Rejects with:
+ * - DL_ERR_CHANGED_MEANWHILE if the request's `planHash` does not match the current plan.
+ * - DL_ERR_HOLDS_LESS if the request chooses a survivor, and another survivor has a more complete log.
+ * - DL_ERR_HOST_NOT_FOUND if `giveUp` names an unknown host.
+ *
+ * If the request names its shards, the call also rejects if one of them cannot be recovered:
+ * - DL_ERR_SHARD_NOT_FOUND or DL_ERR_OPERATION_OPEN.
+ * - DL_ERR_SHARD_NOT_READY if it is not yet clear which members are lost.
+ * - DL_ERR_REJECTED if the shard has a quorum, or if no data is left.
+ * - DL_ERR_UNSAFE if a silent member is still running.
  */
 export async function recoverShards(context: AdminContext, plan: Plan, request: RecoverRequest) {
   const { env, master } = context;
@@ -108,9 +113,11 @@ function namedChoices(choices: readonly Choice[]): ReadonlyMap<ShardId, ReplicaI
 }
 
 /**
- * True if the shard should be examined for recovery. For example, a shard is examined if it has no reported leader and
- * has members on silent hosts. If probes show that those members still run, the shard has not lost its quorum. The
- * shard is examined nevertheless, so that the operator learns why it cannot be recovered.
+ * True if the shard should be examined for recovery: it is known to have lost its quorum, or it has no reported leader
+ * and has members on silent hosts.
+ *
+ * In the second case, probes may show that those members still run, so that the shard has not lost its quorum. Such a
+ * shard is included nevertheless, so that the reply tells the operator why it cannot be recovered.
  */
 function mayBeLost(view: PlanView, { shardId, health }: ShardStatus): boolean {
   if (health === "quorumLost") return true;
@@ -172,8 +179,8 @@ function recoveryOf(view: PlanView, shardId: ShardId, givenUp: ReadonlySet<HostI
 }
 
 /**
- * Returns the silent hosts of excluded members: the members that the recoveries exclude from their shards. These hosts
- * may still be running the excluded members.
+ * A recovery excludes the lost members from their shard. Returns the silent hosts of these members. The masters cannot
+ * be sure that such a host has stopped, so it may still be running an excluded member.
  */
 function silentHosts(view: PlanView, recoveries: readonly Recovery[]): HostId[] {
   const silent = recoveries.flatMap(({ loss }) => loss.lost.filter((m) => m.silent).map((m) => m.hostId));

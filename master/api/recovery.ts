@@ -15,9 +15,11 @@ import { type AuditFields, formatAuditReason } from "./audit.js";
 import type { AdminContext } from "./host-admin.js";
 
 /**
- * Number of shard ids to skip if hosts are silent when a recovery of the masters is confirmed. The recovered shard 0
- * may not know some shards, such as those created after the backup. The silent hosts may be the only hosts that have
- * such shards. The ids of those shards must not be assigned to new shards.
+ * Number of shard ids to skip if some hosts are silent when an operator confirms a recovery of the masters.
+ *
+ * The recovered shard 0 may not know some shards, such as those created after the backup. If only silent hosts have
+ * such a shard, the masters cannot learn its id from reports either. Skipping a large range of ids keeps them from
+ * giving that id to a new shard.
  */
 const IDS_LEFT_OUT = 1_000_000;
 const LINES_MAX = 100;

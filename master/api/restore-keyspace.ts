@@ -156,9 +156,10 @@ function discardOf([first]: readonly ShardRecord[], { name, isKeyspace }: CopyRe
 }
 
 /**
- * Chooses the host of each shard's first replica. That replica receives the backup's data. The function chooses hosts
- * for all voters of the shard, which proves that all voters can be placed. Among these hosts it takes the host that has
- * the fewest first replicas so far.
+ * Chooses the host of each shard's first replica, which receives the backup's data.
+ *
+ * For each shard, the function chooses hosts for all voters, to prove that all of them can be placed. It returns only
+ * one of these hosts: the host that has got the fewest first replicas so far, so that the uploads are spread evenly.
  */
 function* firstPlaces(
   view: PlanView,
@@ -201,8 +202,9 @@ interface ResumeRequest extends AuditFields {
 }
 
 /**
- * A restored keyspace starts paused. Resumes its alarms and messages, and optionally promotes it to an ordinary
- * keyspace. Rejects with DL_ERR_KEYSPACE_NOT_FOUND, DL_ERR_KEYSPACE_EXISTS, DL_ERR_REJECTED, or the error of a shard.
+ * Resumes the alarms and messages of a restored keyspace, which are paused after the restore. Optionally also promotes
+ * the keyspace to an ordinary keyspace. Rejects with DL_ERR_KEYSPACE_NOT_FOUND, DL_ERR_KEYSPACE_EXISTS,
+ * DL_ERR_REJECTED, or the error of a shard.
  */
 export async function resumeRestoredKeyspace({ env, master, view }: AdminContext, request: ResumeRequest) {
   const { name, promoteAs } = request;

@@ -68,7 +68,8 @@ export async function restoreShards(context: AdminContext, plan: Plan, request: 
     const from = isUploaded ? uploadPlaceholderPath(shardId) : path.join(directory, `shard-${shardId}`);
     const upload = request.uploads.find((one) => one.shardId === shardId);
     try {
-      // For an upload, the caller checks for later splits, because only the caller has the backup's manifest.
+      // Refuse the backup if the shard is the parent or a child of a split that happened after the backup. The check
+      // needs the backup's manifest. With an upload, only the caller has the manifest, so the caller makes this check.
       if (!isUploaded) checkNotSplitSinceBackup(shardId, childrenIn(view.db), manifest);
       const restorePlan = planRestore(view, { shardId, from, why, hostId: upload?.hostId ?? undefined });
       const exported = isUploaded ? uploadedExport(shardId, upload, dryRun) : await readExported(shardId, from);

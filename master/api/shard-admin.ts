@@ -211,8 +211,8 @@ interface LeaderRequest extends AuditFields {
 }
 
 /**
- * Requests a leadership transfer to the given host. Resolves when the command is accepted, without waiting for the
- * transfer. Rejects with the errors of `requestLeader`.
+ * Requests a leadership transfer to the given host. Resolves when the request is accepted, without waiting for the
+ * transfer. Rejects with the errors of `validateLeaderTransfer`.
  */
 export async function moveLeader({ env, master, view }: AdminContext, request: LeaderRequest) {
   const { shardId, hostId, dryRun } = request;

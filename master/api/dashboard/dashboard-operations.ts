@@ -28,10 +28,11 @@ export function getShardOperationRows({ view, plan }: LeadingMasterState, shardI
 }
 
 /**
- * If the operation promotes an existing member, returns how many steps the dashboard hides at the start of the
- * operation. Returns 0 for any other operation. A promotion has the same list of steps as the creation of a replica,
- * but skips the steps that add and fill the replica. A step gets its `expectedCci` only when it becomes the current
- * step. So a past step whose `expectedCci` is still 0 was skipped.
+ * Returns how many steps the dashboard hides at the start of the operation: 0 unless it promotes an existing member.
+ *
+ * A promotion has the same list of steps as the creation of a replica, but skips the steps that add and fill the
+ * replica. So a skipped `join` step identifies a promotion. A step gets its `expectedCci` only when it becomes the
+ * current step, so `join` was skipped if the operation is past it and its `expectedCci` is still 0.
  */
 function skippedCopySteps({ steps, step }: Operation): number {
   const join = steps.findIndex(({ kind }) => kind === "join");

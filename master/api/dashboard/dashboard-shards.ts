@@ -1,6 +1,6 @@
 /**
- * Dashboard queries about shards: pages of rows, and single shards. A query visits each of up to 300,000 shards at most
- * once, and yields regularly so that it does not block the event loop.
+ * Dashboard queries about shards: pages of rows, and single shards. A deployment may have up to 300,000 shards. So a
+ * query visits each shard at most once, and yields regularly so that it does not block the event loop.
  */
 
 import { OpError } from "../../../shared/errors.js";

@@ -2,8 +2,11 @@
  * A planner module is the operator's own code that chooses the hosts for shards. The leading master asks the module
  * once per host report interval, and passes the answer to the leader loop, which plans and starts the moves.
  *
- * Invariants: the loop never waits for the module. An answer is valid only in the term in which it was requested, and
- * only until the module fails. Consecutive failures are recorded as a single event.
+ * Invariants:
+ * - The loop never waits for the module.
+ * - An answer is valid only in the Raft term of shard 0 in which it was requested. It is also discarded as soon as a
+ *   later call of the module fails.
+ * - Consecutive failures are recorded as a single event.
  */
 
 import {
