@@ -14,9 +14,9 @@ import type { ConsistentCutCalls, PinnedShardState } from "./keyspace-cut.js";
 /** How long to wait for the next piece of an export. */
 const EXPORT_MS = 600_000;
 /**
- * Timeout of one call, as a fraction of `holdMs`. During a backup, shards block incoming messages for at most `holdMs`.
- * Each step of the protocol in keyspace-cut.ts gets a third of `holdMs`. With a tenth per call, a step can try three
- * replicas.
+ * Timeout of one call, as a fraction of `holdMs`, the longest time for which shards block incoming messages during a
+ * backup. The three steps in keyspace-cut.ts (hold, pin, release) get a third of `holdMs` each. Three timeouts of a
+ * tenth fit into that third, so a step can try three replicas.
  */
 const ATTEMPT_SHARE = 1 / 10;
 
@@ -57,7 +57,10 @@ export class BackupHostCaller {
     return { hostId, stream: () => this.#stream(exports, shardId, 0) };
   }
 
-  /** Like `present`, but exports from the shard's replica on the host `hostId`. */
+  /**
+   * Returns a source that exports the shard's current state, as the method `present` does, but always from the replica
+   * on the host `hostId`.
+   */
   on(shardId: ShardId, hostId: HostId): ExportSource {
     const hostIds = this.#running(shardId).map((replica) => replica.hostId);
     return this.present(
@@ -138,8 +141,8 @@ export class BackupHostCaller {
 
   /**
    * Chooses the replica for an attempt. The first attempt goes to the replica with the highest applied index,
-   * preferring a follower in a tie. Later attempts cycle through the replicas by id, because an order by applied index
-   * could change with each report of a host.
+   * preferring a follower in a tie. Later attempts cycle through the replicas in the order of their ids. The order by
+   * applied index could change with each host report, so retries in that order might keep choosing the same replica.
    */
   #choose(shardId: ShardId, attempt: number, avoided: readonly HostId[] = []) {
     this.#signal.throwIfAborted();

@@ -111,9 +111,9 @@ export class BackupRunner {
     if (running !== undefined)
       throw new OpError("DL_ERR_SYSTEM_BUSY", `a backup is already in progress: ${running.id}`);
     const startedAtMs = Math.floor(context.env.wallClockMs());
-    // A backup is named after its start time, and retention sorts backups by name. A backup with a name in the future
-    // would displace newer backups. So if this master's clock is far from the deployment's time, the deployment's time
-    // is used.
+    // A backup is named after its start time, and retention keeps the backups whose names sort last. A backup that is
+    // dated in the future would therefore be kept instead of newer backups. So if this master's clock is far from the
+    // deployment's time, which is derived from the hosts' clocks, the name uses the deployment's time.
     const nowMs = this.#parts.clock.checked(startedAtMs, context.env.now());
     this.#lastMs = nowMs === this.#lastMs ? nowMs + 1 : nowMs;
     const id = backupNameAt(this.#lastMs);

@@ -2,9 +2,10 @@
  * Manages the backups in a backup directory: their names, their manifests, and the removal of old backups. The code
  * calls one stored backup a "run".
  *
- * Invariant: a backup is removed only if enough newer backups replace it. A backup that contains only shard 0 never
- * replaces a backup that has other shards. An incomplete backup replaces only another incomplete backup, and only for
- * the shards that the newer backup contains.
+ * Invariant: a backup is removed only if enough newer backups can take its place.
+ * - A backup that contains only shard 0 never takes the place of a backup that has other shards.
+ * - An incomplete backup never takes the place of a complete backup.
+ * - Incomplete backups take the place of an older incomplete backup only if newer backups contain all of its shards.
  */
 import * as path from "node:path";
 import { type Files, readWholeFile } from "../../shared/files/port.js";
@@ -246,11 +247,13 @@ export function isBackupName(name: string): boolean {
 }
 
 /**
- * Removes old backups after a complete backup, and returns their names. It keeps the newest `made.keep` complete
- * backups of the same kind (full, or masters only), and removes all older backups. As an exception, a masters-only
- * backup never causes the removal of a full backup. These rules apply both to the backups in the directory `base` and
- * to the backups on other masters (`elsewhere`). The new backup counts as the newest whatever its name is, because the
- * clock may have been set back.
+ * Removes old backups after the complete backup `made`, and returns their names. It considers the backups in the
+ * directory `base` together with the backups on other masters (`elsewhere`).
+ *
+ * It keeps the newest `made.keep` complete backups of the same kind as `made` (full, or masters only), and removes all
+ * backups that are older than those. As an exception, a masters-only backup never causes the removal of a full backup.
+ *
+ * `made` counts as the newest backup even if its name has an earlier time, because the clock may have been set back.
  */
 export async function pruneOldBackups(
   files: Files,
@@ -303,8 +306,9 @@ export async function pruneIncompleteBackups(files: Files, base: string, made: B
 }
 
 /**
- * Lists the backups in `base`, oldest first. `present` has the names of a backup's exports, and `intact` has the names
- * in `present` that the backup's manifest lists without an error.
+ * Lists the backups in `base`, oldest first. Each backup has two lists of export names, such as "shard-7":
+ * - `present`: the exports that exist in the backup's directory.
+ * - `intact`: the exports that exist, and that the manifest lists without an error.
  */
 async function runsIn(files: Files, base: string) {
   const runs: (PrunableBackup & { readonly present: readonly string[]; readonly intact: readonly string[] })[] = [];

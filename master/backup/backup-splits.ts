@@ -1,8 +1,9 @@
 /**
- * Prevents a backup and a split from overlapping. A backup's export of shard 0 records which shard serves which range
- * of hash slots. A split changes these ranges, and they must not change while the other shards are exported. Also,
- * masters that are rebuilt from a backup with an unfinished split would abort that split, although the split's new
- * ranges may have been published after the backup.
+ * Prevents a backup and a split from overlapping, for two reasons:
+ * - The backup's export of shard 0 records which shard serves which range of hash slots. If a split changed the ranges
+ *   while the other shards are exported, their exports would not match that record.
+ * - The export of shard 0 could contain an unfinished split. Masters that are rebuilt from it would abort that split,
+ *   although the split may have published its new ranges after the backup.
  */
 import { type Env, pause } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";

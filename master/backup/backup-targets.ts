@@ -95,7 +95,7 @@ export function createDirectoryTarget(
   };
 }
 
-/** Writes an export at the pace of the disk, one piece at a time. Resolves to its index. */
+/** Writes an export at the pace of the disk, one piece at a time. Resolves to the log index of the export. */
 async function collect(files: Files, exportPath: string, source: ExportSource): Promise<Index> {
   const parts = source.stream()[Symbol.asyncIterator]();
   async function* chunks(): AsyncGenerator<Uint8Array> {
@@ -110,7 +110,10 @@ async function collect(files: Files, exportPath: string, source: ExportSource): 
   }
 }
 
-/** Checks every block of a stored export, and resolves to its index. Shard 0 is also restored as a test. */
+/**
+ * Checks every block of a stored export, and resolves to the log index of the export. An export of shard 0 is also
+ * restored as a test.
+ */
 async function readBack(env: Env, files: Files, exportPath: string, shardId: ShardId): Promise<Index> {
   if (shardId === MASTER_SHARD_ID) return await verifyExportByRestoring(env, exportPath, shardId);
   const file = path.join(exportPath, EXPORT_SNAPSHOT_FILE);

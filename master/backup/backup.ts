@@ -86,7 +86,7 @@ interface Run extends BackupContext, BackupJob {
  * applies to the export of shard 0, which is repeated if it has overlapped a split.
  */
 const ATTEMPTS = 3;
-/** How long an attempt waits for a split to end, or for a replica that is saving another snapshot. */
+/** Timeout of each wait during a backup: for a split to end, or for a replica to finish saving another snapshot. */
 const BUSY_MS = 60_000;
 /** The interval between retries on a replica that is saving another snapshot. */
 const BUSY_POLL_MS = 250;
@@ -168,9 +168,11 @@ function shardsOf(db: MasterStateView, mastersOnly: boolean) {
 }
 
 /**
- * Begins the backup at its target, and exports shard 0. The returned `db` is a view of shard 0 with the same splits and
- * slot ranges as that export. But `db` may differ from the export if the time or the attempts run out while a split
- * still overlaps the export.
+ * Tells the target that the backup begins, and exports shard 0. Returns the export's entry, and `db`, a view of shard 0
+ * that has the same splits and slot ranges as the export.
+ *
+ * If a split overlaps the export, the export is repeated. After `ATTEMPTS` attempts or `BUSY_MS`, the last export is
+ * returned anyway, and `db` may then differ from it.
  */
 async function exportMasters(run: Run): Promise<{ readonly db: MasterStateView; readonly entry: BackupEntry }> {
   const { env, store, target, progress, mastersOnly } = run;
@@ -274,8 +276,8 @@ async function exportKeyspace(run: Run, keyspace: MessagingKeyspace, attempt = 1
     const entries = await exportShards(run, shardIds, cut.pins).finally(() => {
       for (const pin of cut.pins.values()) pin.close();
     });
-    // If there are no pins, the shards run a custom state machine. Each shard was then exported at its own moment, so
-    // the keyspace is not listed as consistent.
+    // No pins means that the shards have no objects, but run a custom state machine. Each shard was then exported at a
+    // different moment, so the keyspace is not listed as consistent.
     if (cut.pins.size === 0) return entries;
     if (entries.every(({ error }) => error === "")) run.consistent.push(name);
     else if (attempt < ATTEMPTS) return await exportKeyspace(run, keyspace, attempt + 1);

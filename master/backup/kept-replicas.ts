@@ -1,13 +1,14 @@
 /**
- * Saves the state of replicas that differ from the majority, before a scrub replaces them. The reason is that the
- * majority may be wrong, for example after a repair has copied the state of a diverged leader. The leading master
- * stores each replica as a backup of its shard, which `restore --as` reads:
+ * Saves the state of replicas that differ from the majority, before a scrub replaces them. The state is worth keeping
+ * because the majority may be wrong, for example after a repair has copied the state of a diverged leader. The leading
+ * master stores each replica's state as a backup of its shard, which `restore --as` reads:
  *
  *   <data directory of the master>/diverged/<time>-shard-<id>-replica-<id>/
  *
- * Invariants: a replica is quarantined (stopped, in order to be replaced) only after its state is stored and checked.
- * Only an operator deletes the state of a replica that was quarantined. Hosts only export a snapshot, as for any
- * backup, so these backups work with hosts of any version.
+ * Invariants:
+ * - A replica is quarantined (stopped, in order to be replaced) only after its backup is stored and checked.
+ * - The backup of a quarantined replica is never deleted automatically, only by an operator.
+ * - The host only has to export a snapshot, as for any other backup, so this works with hosts of any version.
  */
 import * as path from "node:path";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";

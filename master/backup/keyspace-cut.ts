@@ -8,11 +8,12 @@
  * and then the holds are released.
  *
  * Invariants:
- * - No state is pinned before all shards have committed their holds. Otherwise an already pinned sender could send a
- *   message, and another shard could still accept that message.
- * - No hold ends before all states are pinned. Otherwise a shard that is already pinned could accept a message, and the
- *   sender's pinned state would lack that message too. A hold also expires, in case this master dies. `release` reports
- *   whether the hold has expired.
+ * - No state is pinned before all shards have committed their holds. Otherwise shard A could be pinned and then send a
+ *   message, which shard B accepts before its hold. The backup would have a message that arrived but was never sent.
+ * - No hold ends before all states are pinned. Otherwise shard B could be pinned and then accept a message, which shard
+ *   A removes from its outbox before A is pinned. Neither pinned state would have the message.
+ *
+ * A hold also expires by itself, in case this master dies. `release` reports whether the hold has expired.
  */
 
 import { backoffMs } from "../../shared/backoff.js";
@@ -84,9 +85,9 @@ export async function pinConsistentCut<P extends PinnedShardState>(
   const hold = (shardId: ShardId, attempt: number) => port.hold(shardId, { id, forMs: holdMs }, attempt);
   const held = await onAll(env, shardIds, beganMs + holdMs / 3, hold);
   const ofObjects = shardIds.filter((shardId) => !hasCode(held.failed.get(shardId), "DL_ERR_INVALID_OPERATION"));
-  // A shard without objects rejects `hold` with DL_ERR_INVALID_OPERATION. If some shard did so and none accepted the
-  // hold, the keyspace's app has no objects. Then there are no messages to block, so it does not matter if a shard did
-  // not answer.
+  // A shard whose app has no objects rejects `hold` with DL_ERR_INVALID_OPERATION. If at least one shard rejected it in
+  // this way and no shard accepted it, the keyspace has no objects, and so no messages to block. In that case it does
+  // not matter whether the remaining shards have answered.
   if (held.done.size === 0 && ofObjects.length < shardIds.length) return { kind: "pinned", pins: new Map() };
   const notHeld = [...held.failed].filter(([shardId]) => ofObjects.includes(shardId));
   const toPin = notHeld.length === 0 ? ofObjects : [];

@@ -19,8 +19,8 @@ const READY_MS = 60_000;
  * reason if the export cannot be restored.
  */
 export async function verifyExportByRestoring(env: Env, from: string, shardId: ShardId): Promise<number> {
-  // A container may have no writable temporary directory. The backup's directory is used only as a fallback, because it
-  // may be on a network file system that has no locks.
+  // Fall back to the backup's directory, because a container may have no writable temporary directory. The backup's
+  // directory is not the first choice, because it may be on a network file system that has no locks.
   const scratch = await scratchIn(tmpdir()).catch(() => scratchIn(path.dirname(from)));
   try {
     const dataDir = path.join(scratch, "data");

@@ -91,8 +91,9 @@ function policy(masters: readonly MasterDashboardAddress[]): string {
 }
 
 /**
- * Matches the origins that are safe to put into the Content-Security-Policy. CSP cannot express IPv6 addresses, and
- * other characters in a host name could end the list of origins.
+ * Matches the origins that are safe to put into the Content-Security-Policy (CSP). It excludes IPv6 addresses, which
+ * CSP cannot express. It also excludes host names with special characters: a `;`, for example, would end the policy's
+ * list of origins.
  */
 const PLAIN_ORIGIN = /^http:\/\/[A-Za-z0-9._-]+:\d+$/;
 

@@ -1,10 +1,13 @@
 /**
- * All changes of shard 0 are made by these commands. Encoding: version u8, kind u8, body. The bytes stay in the Raft
- * log of shard 0, so new kinds are only appended, and a changed body needs a new version. Version 2 is used only for
- * specs and keyspaces that version 1 cannot represent.
+ * All changes of shard 0 are made by these commands.
  *
- * Commands carry their preconditions, if any (the expected step, attempt, lineage or config change index), because a
- * command from a former leading master may be committed after commands from the new leading master.
+ * A command is encoded as its format version (one byte), its kind (one byte) and its body. These bytes stay in the Raft
+ * log of shard 0, so their meaning must never change: a new kind gets the next free number, and a changed body needs a
+ * new version. Version 2 is used only for specs and keyspaces that version 1 cannot represent.
+ *
+ * A command from a former leading master may be committed after commands from the new leading master. So that such an
+ * outdated command can be recognized, commands carry their preconditions, if any: the expected step, attempt, lineage
+ * or config change index.
  */
 import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
 import { readMembership, writeMembership } from "../../shared/raft/membership-codec.js";
@@ -373,8 +376,8 @@ export function decodeMasterCommand(bytes: Uint8Array): MasterCommand {
 }
 
 /**
- * The decoder of each kind of command. Object literals are evaluated from left to right, so the order of the fields is
- * the order of the bytes.
+ * The decoder for each kind of command. Do not reorder the fields of these object literals: they are evaluated from
+ * left to right, and each field reads the next bytes.
  */
 const READERS: { readonly [K in Kind]: (r: ByteReader, version: ShardSpecEncodingVersion) => MasterCommand } = {
   initDeployment: (r) => ({ kind: "initDeployment", deploymentId: r.u64(), atMs: r.u64() }),

@@ -19,10 +19,14 @@ const ROUTINE_KINDS: ReadonlySet<string> = new Set([
   ...["shard.created", "shard.changed", "shard.deleted", "shard.hold", "shard.leader", "shard.split"],
 ]);
 
-/** The groups are checked in order. The first group with more than `keeps` events loses its oldest event. */
+/**
+ * When the event log is full, these groups are checked in order. The first group that has more than `keeps` events
+ * loses its oldest event. If no group has that many, the oldest event of the whole log is dropped.
+ */
 const GROUPS: readonly { readonly keeps: number; readonly has: (event: EventRecord) => boolean }[] = [
   { keeps: 500, has: ({ kind }) => ROUTINE_KINDS.has(kind) },
-  // A single outage can also cause a non-routine event in every shard, so all events about shards are limited too.
+  // One outage can cause a non-routine event for every shard. Limit all events about shards, routine or not, so that
+  // they cannot push out the other events.
   { keeps: 750, has: ({ subject }) => subject.startsWith("shard:") },
 ];
 

@@ -82,9 +82,9 @@ export class MasterDb {
   }
 
   /**
-   * Returns the current record of one shard. This is cheaper than `view()`. A view shares the tables' hash buckets and
-   * must not change, so after each call of `view()`, commands have to copy a bucket before they change it (see
-   * table.ts).
+   * Returns the current record of one shard. Prefer this to `view()`, which makes later commands more expensive: a view
+   * shares the tables' hash buckets and must not change, so commands then have to copy a bucket before they change it
+   * (see table.ts).
    */
   shard(shardId: ShardId): ShardRecord | undefined {
     return this.#state.shards.get(shardId);

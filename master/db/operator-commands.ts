@@ -1,8 +1,10 @@
 /**
  * The commands for admin requests: drain hosts, acknowledge the loss of hosts, pause the scheduler, cancel an
  * operation, and hold a shard. Their `reason` includes who made the request, and appears in the event log.
- * The masters also propose `acknowledgeLoss` on their own, when a host has been silent for a long time or reports
- * again. update-operator.ts applies the commands.
+ * update-operator.ts applies the commands.
+ *
+ * The masters also propose `acknowledgeLoss` on their own: to declare a host lost after a long silence, and to undo
+ * that declaration when the host reports again.
  */
 import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
@@ -97,8 +99,8 @@ type Readers = {
 };
 
 /**
- * The decoder for each kind of command. Object literals are evaluated from left to right, so the order of the fields is
- * the order of the bytes.
+ * The decoder for each kind of command. Do not reorder the fields of these object literals: they are evaluated from
+ * left to right, and each field reads the next bytes.
  */
 export const OPERATOR_COMMAND_READERS: Readers = {
   drainHosts: (r) => ({

@@ -59,8 +59,8 @@ type Readers = {
 };
 
 /**
- * The decoder for each kind of command. Object literals are evaluated from left to right, so the order of the fields is
- * the order of the bytes.
+ * The decoder for each kind of command. Do not reorder the fields of these object literals: they are evaluated from
+ * left to right, and each field reads the next bytes.
  */
 export const MASTER_RECOVERY_COMMAND_READERS: Readers = {
   adoptShards: (r) => ({

@@ -87,8 +87,8 @@ type Readers = {
 };
 
 /**
- * The decoder for each kind of command. Object literals are evaluated from left to right, so the order of the fields is
- * the order of the bytes.
+ * The decoder for each kind of command. Do not reorder the fields of these object literals: they are evaluated from
+ * left to right, and each field reads the next bytes.
  */
 export const SHARD_LIFECYCLE_COMMAND_READERS: Readers = {
   recoverShards: (r) => ({

@@ -29,7 +29,7 @@ export interface BackupScheduleProgress {
    * had a schedule.
    */
   readonly doneUntilMs: number;
-  /** True if a master has begun the backup for the next scheduled time. */
+  /** True if a master has begun the backup for the first scheduled time after `doneUntilMs`. */
   readonly isBegun: boolean;
 }
 
@@ -70,8 +70,8 @@ export function applyBackupCommand(history: BackupHistory, c: BackupCommand): Ba
     error: truncateCommandText(error),
   };
   if (backup.endedAtMs === 0) return backup.id === history.last?.id ? history : { ...history, running: backup };
-  // The backup that was recorded as running counts as the newest regardless of its start time, because the clock may
-  // have been set back.
+  // `backup` has ended. If the history has it as the running backup, it is the newest backup. Its start time is then
+  // ignored, because the clock may have been set back since the previous backup.
   const wasRunning = backup.id === history.running?.id;
   const follows = (other: BackupRecord | undefined): boolean =>
     wasRunning || other === undefined || other.startedAtMs <= backup.startedAtMs;
@@ -91,10 +91,11 @@ export function applyBackupCommand(history: BackupHistory, c: BackupCommand): Ba
 }
 
 /**
- * Returns the new value of `failedAtMs`. Alerts compare this value with the end time of the last complete backup, to
- * see which is later. The masters' clocks may differ, so the value is adjusted to keep the true order:
- * - If the last backup failed, the value is after the end of the last complete backup.
- * - Otherwise the value is not after that end.
+ * Returns the new value of `failedAtMs`. Alerts compare it with `lastComplete.endedAtMs`, to see whether the last
+ * backup has failed. The two times may come from different masters, whose clocks may differ. So the value is adjusted
+ * to keep the true order:
+ * - If the last backup failed, the value is greater than `lastComplete.endedAtMs`.
+ * - Otherwise the value is at most `lastComplete.endedAtMs`.
  */
 function failedAtOf(last: BackupRecord | undefined, lastComplete: BackupRecord | undefined, beforeMs: number): number {
   const completeAtMs = lastComplete?.endedAtMs ?? 0;
@@ -144,7 +145,7 @@ function writeBackup(w: ByteWriter, b: BackupRecord): void {
     .text(truncateCommandText(b.error));
 }
 
-/** Object literals are evaluated from left to right, so the order of the fields is the order of the bytes. */
+/** Do not reorder the fields: they are evaluated from left to right, and each field reads the next bytes. */
 function readBackup(r: ByteReader): BackupRecord {
   return {
     id: r.text(),

@@ -66,7 +66,8 @@ export type KeyspaceCommand =
       /** One id for each slot range: an existing shard that already has the range's objects, or 0 for a new shard. */
       readonly shardIds: readonly ShardId[];
       /**
-       * Lets the masters choose the number of shards from now on. Needs version 2 of the command, and feature level 4.
+       * Lets the masters choose the keyspace's number of shards after its creation. Needs feature level 4. A command
+       * with this field is encoded in format version 2 (commands.ts).
        */
       readonly isAuto?: true;
       readonly atMs: number;
@@ -206,8 +207,8 @@ type Readers = {
 };
 
 /**
- * The decoder for each kind of command. Object literals are evaluated from left to right, so the order of the fields is
- * the order of the bytes.
+ * The decoder for each kind of command. Do not reorder the fields of these object literals: they are evaluated from
+ * left to right, and each field reads the next bytes.
  */
 export const KEYSPACE_COMMAND_READERS: Readers = {
   createKeyspace: (r, version) => ({
