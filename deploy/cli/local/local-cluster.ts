@@ -31,7 +31,7 @@ export interface ClusterOptions {
   readonly hostFlags?: (host: number) => readonly string[];
   /** If true, hosts keep their ports across restarts. By default they use any free ports. */
   readonly fixedHostPorts?: boolean;
-  /** Base ports of the masters and of the hosts. Default: free ones. */
+  /** The base port of each master and each host. A process uses its base port and the next two. Default: free ports. */
   readonly ports?: { readonly masters: readonly number[]; readonly hosts: readonly number[] };
   /**
    * Options for the host processes. By default they run in `directory`, and their output goes only to their log files.
@@ -48,7 +48,7 @@ export interface Member {
   /** For example "master-1" or "host-3". */
   readonly name: string;
   readonly dataDir: string;
-  /** The base port, or 0 if the process uses any free ports. */
+  /** The first of the process's three consecutive ports, or 0 if the process uses any free ports. */
   readonly ports: number;
   process: DrumlineProcess;
   raftAddress: string;

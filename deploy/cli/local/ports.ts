@@ -62,7 +62,7 @@ function close(server: Server | undefined): Promise<unknown> {
 function firstOutgoingPort(): number {
   try {
     const first = Number(readFileSync("/proc/sys/net/ipv4/ip_local_port_range", "utf8").split(/\s/)[0]);
-    // If the ephemeral range begins too low, hardly any ports are left below it, so the range is ignored.
+    // Ports are normally chosen below the ephemeral range. If that leaves fewer than 1,000 ports, ignore the range.
     return first >= FIRST_PORT + 1_000 ? first : LAST_PORT;
   } catch {
     return LAST_PORT;

@@ -125,8 +125,8 @@ async function archive(run: Run, directory: string, keepMs: number, httpAddress:
         return writer.add(batch);
       },
     }).catch((error) => {
-      // An error of the feed leaves the open file intact. Throw the error only after the file is finished below, so
-      // that a copy of the archive includes the file.
+      // After an error of the feed, the open file is still intact. Delay the error until that file is finished below,
+      // because a copy of the archive may include only finished files.
       if (!isOpError(error)) throw error;
       failure = error;
     });

@@ -24,8 +24,9 @@ export interface CheckFlags {
 }
 
 /**
- * Runs the check, and resolves to the exit code. The checked module runs in this process. An early exit gets the exit
- * code 1, because the check would seem to have passed if the module called `process.exit(0)`.
+ * Runs the check, and resolves to the exit code. The exit code is 1 if the process exits before the check has finished.
+ * The checked module runs in this process, so it could otherwise make the check seem to pass by calling
+ * `process.exit(0)`.
  */
 export async function checkRelease(call: Call, module: string, flags: CheckFlags): Promise<number> {
   const onEarlyExit = (): void => {

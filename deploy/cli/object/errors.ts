@@ -109,8 +109,9 @@ function idOf({ dueMs: _, ...failure }: ObjectFailure): string {
 
 function mayHaveMissed(report: FailureReport, fresh: readonly ObjectFailure[]): boolean {
   const { failing, failingCount, givenUp = [], givenUpCount = 0 } = report;
-  // If a shard has too many given-up effects to list, it returns the newest for each effect name. So assume that a
-  // given-up effect was missed only if its shard has returned nothing but new given-up effects.
+  // If a shard has too many given-up effects to list, it returns only the newest ones of each effect name. If an
+  // earlier poll has seen one of them, the list probably reaches back far enough to hold all new ones. So assume that
+  // an effect was missed only if every given-up effect that a shard has returned is new.
   const isNew = ({ shardId }: ObjectFailure): boolean =>
     givenUp.every((other) => other.shardId !== shardId || fresh.includes(other));
   if (givenUpCount > givenUp.length && givenUp.some(isNew)) return true;

@@ -122,7 +122,10 @@ class SeenObjects {
   readonly #numbers: number[] = [];
   readonly #checksums: number[] = [];
 
-  /** Returns the number of an earlier line with the same type and key, but other content. */
+  /**
+   * Remembers the record of line `number`. If an earlier line has the same type and key but other content, returns the
+   * number of that line. Returns undefined if there is no such conflict.
+   */
   add(record: ObjectRecord, number: number): number | undefined {
     const slot = hashKeyToSlot(record.key);
     const places = this.#places.get(slot) ?? new Map<string, number>();

@@ -11,8 +11,9 @@ import { detectUnreadableFormat, textDecoderFor } from "../../../shared/input/in
 import { LIMITS } from "../../../shared/limits.js";
 
 /**
- * Maximum length of a line. A line holds at most an object's state, one page of its rows and one page of its timers,
- * which together are under 2 MiB. Each of those bytes takes up to 22 characters of JSON.
+ * Maximum length of a line. A line holds at most an object's state, one page of its rows and one page of its timers.
+ * Together these are under 2 MiB, which is twice `objectStateBytesMax`. Each of those bytes takes up to 22 characters
+ * of JSON: a hole in an array is stored as one byte, and exported as `{"$undefined":"hole"},`.
  */
 const LINE_CHARS_MAX = 2 * 22 * LIMITS.objectStateBytesMax;
 const FIELDS: ReadonlySet<string> = new Set(Object.values(IMPORT_RECORD_FIELDS).flat());
@@ -45,8 +46,9 @@ export async function* readObjectLines(file: string): AsyncGenerator<ObjectLine>
 }
 
 /**
- * Yields the text in pieces. Every line ends with "\n". `lineNumber` returns the number of the line that the caller has
- * reached.
+ * Yields the file's text in pieces, which need not be whole lines. All line endings are converted to "\n", and the text
+ * ends with "\n". `lineNumber` must return the number of the line that the caller has reached, so that a decoding error
+ * can name that line.
  */
 async function* textOf(file: string, lineNumber: () => number): AsyncGenerator<string> {
   let decoder: ReturnType<typeof textDecoderFor> | undefined;
@@ -93,8 +95,9 @@ function recordOf(line: string, place: string): ObjectRecord {
   if (/^\s*(\[|\{\s*$)/.test(line)) {
     throw invalidArgument(`${place} begins a list or an object of several lines, ${ONE_PER_LINE}`);
   }
-  // Replace leading whitespace by spaces, which keeps the column numbers in error messages right. The whitespace may be
-  // a byte-order mark, which JSON does not allow. Concatenation puts such marks in the middle of a file.
+  // A line may begin with a byte-order mark, even in the middle of a file if several files were concatenated. JSON does
+  // not allow that character, but `\s` matches it. Replace it and other leading whitespace by as many spaces, so that
+  // the column numbers in error messages stay right.
   const json = line.trimEnd().replace(/^\s+/, ({ length }) => " ".repeat(length));
   const fields = Object(valueFromJson(json, place));
   const { type, key, version, wakeAt, expireAt, timers, collection, rows } = fields;
@@ -116,7 +119,7 @@ function recordOf(line: string, place: string): ObjectRecord {
     if (!Number.isSafeInteger(fields[name] ?? 0)) throw invalidArgument(`${place}: ${name} must be a whole number`);
   }
   const data = {
-    // Keep `ifRevision` even if it has no value, so that the import can reject it.
+    // Keep `ifRevision` even if it is null, so that the import rejects it instead of importing without a condition.
     ...("ifRevision" in fields && { ifRevision: fields.ifRevision }),
     ...(wakeVersion !== undefined && { wakeVersion }),
     ...(wakeSeed !== undefined && { wakeSeed }),

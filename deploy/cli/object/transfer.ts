@@ -87,8 +87,8 @@ export async function exportObjects(
         );
       }
       for (const note of orphanNotes(shards, type)) call.output.note(escapeControlChars(note));
-      // By default, export each object's revision only if the keyspace has a change log. Older versions of Drumline
-      // reject that field, and it would disturb scripts that compare exports.
+      // By default, export revisions only if the keyspace has a change log. They are not always exported, because older
+      // versions of Drumline reject the field `revision`, and because it would disturb scripts that compare exports.
       const revisions = flags.revisions ?? shards.some(({ changeLog }) => changeLog !== undefined);
       await write(client.export(type, { revisions }));
     });

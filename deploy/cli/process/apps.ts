@@ -54,8 +54,9 @@ async function appOfFile(word: string, builtin: readonly string[], name?: string
     throw new OpError("DL_ERR_APP_INVALID", `${word} cannot be loaded: ${why}`, { cause: error });
   }
   const exported = exportsOf(namespace);
-  // Decide where to look for the app's name. If the named exports include `app` or an object definition, look only at
-  // the named exports, because the default export may then use its member `app` for something else.
+  // A module names its app by exporting a string as `app`. A member `app` of the default export counts only if the
+  // named exports include neither `app` nor an object definition. If they include one of these, the default export may
+  // be using `app` for something else.
   const naming = "app" in namespace || Object.values(namespace).some(isObjectDefinition) ? namespace : exported;
   const named = "app" in naming && typeof naming.app === "string" ? naming.app : undefined;
   const objects = "app" in namespace && named === undefined ? undefined : objectAppOf(exported, path, name ?? named);
@@ -129,9 +130,12 @@ function objectAppOf(namespace: object, path: string, named?: string): App | und
 }
 
 /**
- * Makes an app use this package's state machine for objects. A module may export an app that it has made with the
- * `objectApp` function from another installed copy of Drumline. The host can run only its own implementation, so this
- * function creates a state machine with the same definitions. `exported` is the app as the module exports it.
+ * Returns `app`, changed so that its objects run on the state machine from this copy of Drumline. `exported` is the app
+ * as the module exports it.
+ *
+ * The module may have made its app with the `objectApp` function of another installed copy of Drumline. The host cannot
+ * run the state machine from that other copy. So the returned app takes the object definitions out of that state
+ * machine, and creates a new state machine for them.
  */
 function withOwnObjects(app: App, exported: unknown): App {
   const marks = HOLDS_OBJECTS_MARKER in Object(exported) && { [HOLDS_OBJECTS_MARKER]: true };

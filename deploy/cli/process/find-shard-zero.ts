@@ -13,8 +13,9 @@ import { callUnary, MASTER_SERVICE } from "../../../shared/wire/index.js";
 const ASK_MS = 2_000;
 
 /**
- * What a waiting master says about itself. It sends its Raft address as `spareAddress` if it is a spare (a standby that
- * replaces a lost master), or as `emptyAddress` if it has an empty directory.
+ * The fields with which a master that waits to join shard 0 announces itself to the running masters. Both hold the
+ * waiting master's Raft address. It sets `spareAddress` if it is a spare (a standby that replaces a lost master), and
+ * `emptyAddress` if its data directory is empty.
  */
 type Waiting = Pick<drumline.v1.IStatusRequest, "spareAddress" | "emptyAddress">;
 

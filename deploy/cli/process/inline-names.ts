@@ -36,9 +36,12 @@ export function inlineNames({ code, mappings }: MappedCode): MappedCode {
 }
 
 /**
- * Updates the source map of one line. `columns` are the positions of the inlined calls, and the segments after each
- * call move by the length that inlining adds. Only the first number of a segment changes: its distance in columns from
- * the previous segment. That number is stored doubled, because the lowest bit is the sign.
+ * Returns the source map segments of one line, adjusted for the inlined calls at `columns`. Inlining makes a call
+ * longer, so the code after the call moves to the right.
+ *
+ * Only the first number of a segment needs to change. It is the distance in columns from the previous segment, and
+ * grows with each call between the two segments. A source map stores twice that distance, because it uses the lowest
+ * bit for the sign.
  */
 function shifted(segments: string, columns: readonly number[]): string {
   let column = 0;

@@ -3,9 +3,9 @@
  * setting `masters`, the masters are asked for the missing values. Without that setting, or if the masters do not
  * answer, the deployment id is requested over NATS.
  *
- * Invariant: only a new host without a deployment id waits for a master. Every other host starts immediately. Such a
- * host uses the NATS servers that the masters named most recently, or the default server. Whenever the host reaches
- * none of these servers, it asks the masters again.
+ * Invariant: only a new host without a deployment id waits for a master. A host that knows its deployment id starts
+ * immediately, with the NATS servers that the masters named most recently, or with the default server. Whenever the
+ * host reaches none of these servers, it asks the masters again.
  */
 import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

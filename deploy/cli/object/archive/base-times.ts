@@ -29,9 +29,10 @@ export function* sampleTimes(directory: string, base: string): Generator<number>
 
 /**
  * True if the first of these base directories may be deleted, because it is not needed to recover any time within the
- * last `keepMs`. A base covers the time until the next base begins. Times in the future come from a wrong clock, and
- * are ignored. If they counted, they would keep the first base from expiring. No later base could expire either,
- * because bases are deleted oldest first.
+ * last `keepMs`. A base covers the time until the next base begins.
+ *
+ * Times after `nowMs` come from a wrong clock, and are ignored. Otherwise a mark that is dated a year ahead would keep
+ * its base for that year. It would keep all later bases too, because bases are deleted oldest first.
  */
 export function isOldestBaseExpired(
   directory: string,

@@ -84,9 +84,11 @@ export class ArchiveExportBuilder {
    * changes in order. Start with the base directory (format.ts) that contains the `--changed-after` time, and end at
    * the last mark.
    *
-   * Each base begins with a listing of all objects, including unchanged ones, so a record alone does not prove a
-   * change. Therefore the object's revisions are compared, because a listing does not change the revision.
-   * Revisions can repeat after a restore, so a checksum of the state is compared too.
+   * A `change` does not prove that its object has changed, because each base begins with a listing of all objects,
+   * including unchanged ones. So the history stores a "stamp" for each `change`, and the stamps are compared later. A
+   * stamp has two parts:
+   * - The object's revision, which a listing does not change.
+   * - A checksum of the object's state, because revisions can repeat after a restore.
    */
   addHistory(change: FullRecordChange, { isLater, isInLastBase }: ChangeRecency): void {
     const stamp = change.removed ? "" : `${change.revision} ${crc32(ownFields(change))}`;
@@ -129,8 +131,8 @@ interface Part {
 }
 
 /**
- * Builds the export lines of one object from its sorted entries. Within each kind and item, the newest entry arrives
- * first.
+ * Builds the export lines of one object from its sorted entries. If several entries describe the same thing, for
+ * example the same row or timer, the newest entry arrives first.
  */
 class FoldedObject {
   readonly name: string;
@@ -199,9 +201,11 @@ class FoldedObject {
   }
 
   /**
-   * True if the object belongs in the export. With `--changed-after`, an object that was created after the given time
-   * counts as changed too. The condition after `||` detects such an object: the object has no entry from before the
-   * given time, and exists at the archive's last mark.
+   * True if the object belongs in the export.
+   *
+   * With `--changed-after`, an object that was created after that time counts as changed too. `#isWanted` can miss such
+   * an object, because its history may have no two entries that differ. So the condition after `||` checks that the
+   * object has no entry from before that time, and exists at the archive's last mark.
    */
   #isChosen(): boolean {
     return this.#isWanted || (!this.#hasEarlierStamp && Boolean(this.#lastStamp));
@@ -209,9 +213,9 @@ class FoldedObject {
 
   #addHistory(stamp: string, [isLater, isInLastBase, endsTimer]: readonly boolean[]): void {
     if (this.#hasEarlierStamp) return;
-    // Each base directory begins with a listing of all objects, so an object that is missing from the last base no
-    // longer exists. The removal must be inferred: if the object was removed between two bases, neither base records
-    // the removal.
+    // Entries arrive newest first. If the newest entry is not in the last base directory, the object no longer exists,
+    // because each base begins with a listing of all objects. This is the only sign of a removal that happened between
+    // two bases: neither base records such a removal.
     this.#lastStamp ??= isInLastBase ? stamp : "";
     this.#isWanted ||= stamp !== this.#lastStamp || Boolean(isLater && endsTimer);
     this.#hasEarlierStamp = !isLater;
@@ -252,7 +256,10 @@ class FoldedObject {
   }
 }
 
-/** Returns the JSON of the fields that every change carries in full, without the enclosing braces. */
+/**
+ * Returns the JSON of the object's state and of the other fields that every change repeats in full, unlike rows and
+ * timers. The JSON lacks the enclosing braces.
+ */
 function ownFields({ version, state, wakeAt, wakeVersion, wakeSeed, expireAt }: Present): string {
   return jsonOf({ version, state, wakeAt, wakeVersion, wakeSeed, expireAt }).slice(1, -1);
 }

@@ -11,9 +11,10 @@ import { type ArchiveReader, isArchiveDamage, isMarked, type MarkedPosition } fr
 /** A mark that is older than this counts as stale, because a running archiver writes marks more often. */
 export const STALE_MS = 10_000;
 /**
- * A base is one directory of the archive. The time span of its marks is estimated from one sampled time per file
- * (base-times.ts). If the clock has jumped, marks can lie outside the estimate by up to the time for which a file stays
- * open. So if the sampled times are out of order, this margin is added at both ends of the span.
+ * A margin for the estimate of which times a base (one directory of the archive) covers. The estimate samples only one
+ * mark per file (base-times.ts). If the clock has jumped, the other marks of a file can lie outside the estimate, by up
+ * to the time for which a file stays open. So if the sampled times are out of order, which shows such a jump, the
+ * estimate is widened by this margin at both ends.
  */
 const SAMPLE_ERROR_MS = 120_000;
 
@@ -54,9 +55,10 @@ export function findLastMark(archive: ArchiveReader): FoundMark | undefined {
 }
 
 /**
- * Finds the latest mark that is not after `timeMs`. The archiver's clock may have passed that time twice, because it
- * was set back. Then the later occurrence wins, since the corrected clock is more likely right. The exact time of a
- * mark always selects that mark. Throws if a closer mark may have been lost.
+ * Finds the latest mark that is not after `timeMs`. Throws if a closer mark may have been lost.
+ *
+ * If the archiver's clock was set back, it may have shown `timeMs` twice. The later occurrence is then preferred,
+ * since the corrected clock is more likely right. But a mark whose time is exactly `timeMs` always wins.
  */
 export function findMark(archive: ArchiveReader, timeMs: number): FoundMark | undefined {
   const candidates: Candidate[] = [];

@@ -110,9 +110,10 @@ export class ArchiveReader {
       if (mark !== undefined && mark.to < earliest) earliest = mark.to;
       yield position;
     }
-    // The next base's header, or else `LAST_MARK_FILE`, names the last mark that was written. Exactly that mark must be
-    // in this base, unless it belongs to an earlier base. A mark with a later time does not prove that the base is
-    // complete, because the clock may have been set back.
+    // `expected` is the last mark that had been written when this base ended. The next base's header names that mark,
+    // or `LAST_MARK_FILE` does if there is no next base. This base is complete if it contains exactly that mark, or if
+    // the mark belongs to an earlier base. Finding a mark with a later time is not enough: if the clock was set back,
+    // that mark may have been written before `expected`.
     const expected = this.#markAfter(base);
     if (expected === undefined || times.has(expected.to) || expected.to < earliest) return;
     const what = `the archive had a mark at ${expected.to}, but ${join(this.directory, base)} ends before it`;
@@ -120,8 +121,8 @@ export class ArchiveReader {
   }
 
   #markAfter(base: string): Mark | undefined {
-    // Skip base directories that were deleted after they were listed. A writer that resumes an archive deletes the
-    // later bases that have no checkpoint.
+    // Skip base directories that no longer exist. A writer may have deleted them since the constructor listed them:
+    // when a writer resumes an archive, it deletes the newest bases if they have no checkpoint.
     for (const later of this.bases.filter((name) => name > base && existsSync(join(this.directory, name)))) {
       for (const { header } of this.checkpoints(later)) return header.previous;
     }

@@ -161,8 +161,9 @@ export class ArchiveWriter {
   }
 
   /**
-   * Finishes the open file if it is older than `FILE.ageMs`. Call this method regularly, even if no batches arrive.
-   * Batches also stop arriving when the deployment is lost, and that is when the last file is needed most.
+   * Finishes the open file if it is older than `FILE.ageMs`, so that a copy of the archive's finished files includes
+   * it. Call this method regularly, even if no batches arrive: the silence may mean that the deployment is lost, and
+   * then the last file is needed most, for the recovery.
    */
   finishOldFile(): void {
     if (this.#file && Math.abs(this.#options.now() - this.#file.openedMs) >= FILE.ageMs) this.finishFile();
@@ -239,7 +240,8 @@ export class ArchiveWriter {
         continue;
       }
       const { header, cursor, bytes, offset, checksum } = last;
-      // Delete old bases before the first write, so that a shorter --keep helps on a full disk.
+      // Delete expired bases before the first write. If the disk is full, a restart with a shorter --keep then frees
+      // space before a write can fail.
       this.#deleteOldBases(listed !== undefined && listed.bytes <= bytes - offset);
       this.#lastMark = mark ?? header.previous;
       this.#isLastMarkUsable = mark !== undefined || header.gap === undefined;
@@ -278,7 +280,8 @@ export class ArchiveWriter {
   #beginFile(base: Base): OpenFile {
     base.header = { ...base.header, file: base.header.file + 1 };
     const path = join(this.#directory, base.header.base, fileName(base.header.file));
-    // If a crash has left this file without a checkpoint, opening the file overwrites it.
+    // The file may exist already, if an earlier writer crashed before the file's first checkpoint. Nothing in such a
+    // file is usable, so it is overwritten.
     const descriptor = fs.openSync(path + OPEN_FILE_SUFFIX, "w", 0o600);
     this.#file = { descriptor, path, openedMs: this.#options.now(), bytes: 0, checksum: 0 };
     syncDirectory(dirname(path));
