@@ -15,7 +15,10 @@ import { ESTIMATE_STATE_BYTES } from "../../shared/types/storage.js";
 import type { Replica } from "../engine/index.js";
 import type { StateMachineSizeCache } from "./machine-sizes.js";
 
-/** Length of a measurement window. It is long enough that a few requests more or less per second are not noticeable. */
+/**
+ * Length of a measurement window. Rates are averaged over the window, which is long enough that small fluctuations in
+ * the number of requests do not count as a noticeable change (see `NOTICEABLE`).
+ */
 const WINDOW_MS = 5_000;
 /**
  * A shard of objects ends its measurement window early once it has written `bytes` bytes to its log and `ms`
@@ -40,9 +43,9 @@ const NOTICEABLE = {
 const NOTICEABLE_PART = 1 / 4;
 const FIELDS = Object.keys(NOTICEABLE) as (keyof typeof NOTICEABLE)[];
 /**
- * The threshold above which a change of a shard's heap use is reported again. The masters place replicas by heap use.
- * The change must exceed both the fraction `ofShard` of the shard's last reported heap use, and the fraction `ofLimit`
- * of the heap limit.
+ * The threshold for reporting a shard's heap use again, which the masters need in order to place replicas. A change is
+ * reported only if it exceeds both `ofShard` times the shard's last reported heap use, and `ofLimit` times the heap
+ * limit.
  */
 const NOTICEABLE_HEAP = { ofShard: 1 / 16, ofLimit: 1 / 1024 };
 
@@ -152,8 +155,9 @@ export class ShardLoadMeter {
 }
 
 /**
- * Returns the bytes of log that a new member would need after the snapshot. That is 0 for an on-disk state machine with
- * a snapshot, because it sends its current state.
+ * Returns the bytes of log that a new member would need after it has received a snapshot. That is 0 for an on-disk
+ * state machine that has a snapshot, because such a state machine sends its current state instead of the older
+ * snapshot.
  */
 function logBytesOf({ rsm, snapshotter }: MeteredReplica): number {
   return rsm.onDisk && snapshotter.newest !== undefined ? 0 : snapshotter.logBytes;

@@ -1,6 +1,7 @@
 /**
- * Carries out the masters' requests during a shard split. Each request waits until its result can be reported, because
- * the shard stays paused until the masters have seen that result.
+ * Carries out the masters' requests during a shard split. A request ends only when its step has taken effect, for
+ * example when the shard's state is final after a freeze, so that the host can report that result right away. A prompt
+ * report matters, because the shard stays paused until the masters have seen the result.
  */
 import { backoffMs } from "../../shared/backoff.js";
 import { type Env, pause } from "../../shared/env/env.js";

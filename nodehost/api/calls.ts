@@ -368,8 +368,9 @@ export class Calls {
   }
 
   /**
-   * Adds the first witness to a shard with one voter, after a probe has shown that the witness's host responds. Every
-   * quorum then needs the witness, so the shard is unavailable until the witness runs.
+   * Adds the first witness to a shard with one voter. After this change every quorum needs the witness, so the shard is
+   * unavailable until the witness runs. The change is therefore proposed only after the witness's host has answered a
+   * probe.
    */
   #addFirstWitness(request: RequestState, asker: Replica, change: ConfigChange): void {
     const { replicaId, target } = change;
@@ -462,8 +463,8 @@ export class Calls {
     request.timeoutMs = timeoutMs;
     request.notifyCommit = options?.notifyCommit ?? false;
     request.isRemote = options?.isRemote === true;
-    // Shard 0 does not wait for a leader transfer: a master that has lost the leadership must not submit its commands
-    // again.
+    // A proposal that waits for a leader transfer is submitted to the new leader afterwards. Requests of shard 0 fail
+    // instead of waiting, because a master that has lost the leadership must not submit its commands again.
     request.awaitsTransfer = !request.isRemote && shardId !== 0;
     request.leaderTerm = options?.leaderTerm ?? 0;
     request.onlyDeletes = options?.onlyDeletes === true;
@@ -488,10 +489,12 @@ export async function awaitRequestCompletion(request: RequestState): Promise<{ r
 }
 
 /**
- * Returns the deadline and signal that apply while an in-process read waits in the replica's query queue. If the caller
- * has set no timeout, an accepted query waits as long as it takes, so any finite number of reads may be started
- * together. Under lasting overload the queue still cannot grow forever: once earlier reads have waited for most of the
- * default timeout, the queue refuses a new read if the expected wait is too long.
+ * Returns the deadline and signal that apply while an in-process read waits in the replica's query queue.
+ *
+ * If the caller has set no timeout, the default timeout only decides whether the queue accepts the read. An accepted
+ * read waits as long as it takes, so a caller may start any finite number of reads together. The queue still cannot
+ * grow forever under lasting overload: once earlier reads have waited for most of the default timeout, the queue
+ * refuses a new read if the expected wait is too long.
  */
 export function queryDeadlineOptions(request: RequestState, options: CallOptions | undefined): JobDeadline {
   const { deadlineMs, timeoutMs } = request;

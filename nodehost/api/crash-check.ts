@@ -1,7 +1,7 @@
 /**
  * After a crash, an on-disk replica may start without a check of its data (see nodehost/lmdb/use-mark.ts).
- * `PostCrashDataCheck` checks such replicas while they run. This check replaces a check before their start, so it runs
- * even if the periodic check (data-check.ts) is off.
+ * `PostCrashDataCheck` makes up for the skipped check while the replica runs. The skipped check is not optional, so
+ * `PostCrashDataCheck` runs even if the periodic check (data-check.ts) is off.
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import type { Replica } from "../engine/index.js";

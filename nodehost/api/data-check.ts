@@ -1,11 +1,13 @@
 /**
- * The periodic data check. Once per interval, the host verifies the data of all its replicas (data-reader.ts), in the
- * order of their shard ids. One such pass is called a round. Damage is thus found while the other replicas are healthy,
- * instead of staying hidden until the next repair transfers the data.
+ * The periodic data check. Once per interval, the host makes a pass over all its replicas, in the order of their shard
+ * ids, and verifies their data (data-reader.ts). The code calls such a pass a round. Damage is thus found while the
+ * other replicas are healthy, instead of staying hidden until the next repair transfers the data.
  *
- * Invariant: a restart of the host preserves both the position in a round and the list of suspect replicas (those that
- * were damaged or could not be read). The schedule therefore uses the wall clock. A wrong wall clock makes a round
- * early, or late by at most one interval.
+ * Invariant: a restart of the host preserves both the position in a pass and the list of suspect replicas (those that
+ * were damaged or could not be read).
+ *
+ * The schedule uses the wall clock, because the monotonic clock does not survive a restart. If the wall clock is wrong,
+ * a pass may begin early or late, but never more than one interval late.
  */
 import { type Env, type Gauge, pause } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
@@ -100,8 +102,8 @@ export class PeriodicDataCheck {
   }
 
   /**
-   * Checks the suspect replicas again, without waiting for the next pass over all replicas. This is needed because a
-   * replica forgets that it is damaged when it restarts.
+   * Checks the suspect replicas again, without waiting for the next pass over all replicas. A replica forgets that it
+   * is damaged when it restarts, so without this check it would count as healthy until that pass.
    */
   async #readSuspects(isSettled: boolean): Promise<void> {
     const { engine, env } = this.#parts;

@@ -67,8 +67,9 @@ export class ReplicaDataVerifier {
 
   /**
    * Returns the current verdict to a scrub, and starts the check at the first poll. A scrub first appends a log entry
-   * with `markState`, and `index` is the index of that entry. The data is read only once per such entry, however often
-   * the scrub polls. So only a caller that is allowed to call `markState` can cause this disk load.
+   * with `markState`, and `index` is the index of that entry. No data is read without such an entry, and the data is
+   * read only once per entry, however often the scrub polls. So polling alone cannot load the disk: that takes a caller
+   * that is allowed to call `markState`.
    */
   poll(replica: Replica, index: Index): DataCheckResult {
     const { rsm } = replica;

@@ -1,6 +1,7 @@
 /**
- * Implements the methods of an open NodeHost by delegating to the engine, the log and other components. This class holds
- * no state of shards. NodeHost depends on the host's services, which depend on this class.
+ * Implements the methods of an open NodeHost by delegating to the engine, the log and other components. `HostCalls`
+ * holds no state of shards. It is separate from its subclass NodeHost to avoid a dependency cycle: NodeHost depends on
+ * the host's services, and those services call these methods.
  */
 
 import type { MetricFamily } from "../../shared/env/env.js";
@@ -86,9 +87,9 @@ import { waitUntilReplicaReady } from "./wait-ready.js";
 import { awaitWithinTimeout, runCancellable } from "./waiting.js";
 
 /**
- * Before an export, a replica requests a read index, so that the export has all acknowledged writes. This constant is
- * the timeout of that request. It is longer than an election takes. Without a quorum the request times out, so a backup
- * takes this much longer for each such shard.
+ * Timeout of the read index that a replica requests before an export, so that the export has all acknowledged writes.
+ * The timeout is longer than an election takes. In a shard without a quorum the request times out, so each such shard
+ * delays a backup by this time.
  */
 const EXPORT_READ_MS = 3_000;
 
@@ -96,8 +97,8 @@ const EXPORT_READ_MS = 3_000;
 export interface HostObjectRuntime extends ObjectCalls {
   readonly splits?: ObjectShardSplitter;
   /**
-   * Like `call` for each call of the batch, but shared work is done once. On a failure before any call has begun,
-   * throws an OpError.
+   * Runs each call of the batch as `call` would, but does the work that the calls have in common only once. Throws an
+   * OpError if the batch fails before any call has begun.
    */
   callAll(batch: CallBatch): void;
   /** Returns the keyspace statistics for the host's next report to the masters. */
@@ -106,8 +107,8 @@ export interface HostObjectRuntime extends ObjectCalls {
   /** Reloads the object definitions. Call it after the definitions of an app have been replaced in their map. */
   redefine?(): void;
   /**
-   * Starts no more effects, and resolves when the running effects have ended. Returns undefined if no effect is
-   * running.
+   * Prevents new effects from starting, and resolves when the running effects have ended. Returns undefined if no
+   * effect is running.
    */
   finishEffects?(timeoutMs: number): Promise<void> | undefined;
   /**
@@ -116,10 +117,9 @@ export interface HostObjectRuntime extends ObjectCalls {
    */
   requeueEffects?(shardId: ShardId, replicaId: ReplicaId | undefined, timeoutMs: number): Promise<void> | undefined;
   /**
-   * Call it when the host is closing. In some shards, this host may have the last replica with the old version of the
-   * objects' code. A newer version is then waiting only for this host. This method withdraws the old version in those
-   * shards, so that the newer version can take over. Returns undefined if there is no such shard, or too little time to
-   * withdraw.
+   * Lets a newer version of the objects' code take over in the shards where this host has the last replica with the old
+   * version. In those shards the newer version is waiting only for this host, so this method withdraws the old version.
+   * Call it when the host is closing. Returns undefined if there is no such shard, or too little time to withdraw.
    */
   withdrawVersions?(timeoutMs: number, effects: Promise<void> | undefined): Promise<unknown> | undefined;
 }
@@ -365,9 +365,10 @@ export abstract class HostCalls {
 
   /**
    * Adds a voter, or promotes a non-voting member. A promotion fails with DL_ERR_NOT_CAUGHT_UP while the member does
-   * not respond or lags by more than `promotionMaxLagEntries`. If the new quorum would depend on a new voter that has
-   * not responded yet, that voter is not added directly. It joins as a non-voting member, and the leader promotes it
-   * when it has caught up (`strictReconfig`).
+   * not respond or lags by more than `promotionMaxLagEntries`.
+   *
+   * With `strictReconfig` (the default), a new voter that has not responded yet is not added directly if the new quorum
+   * would depend on it. It joins as a non-voting member, and the leader promotes it when it has caught up.
    */
   requestAddReplica(
     shardId: ShardId,
@@ -379,8 +380,8 @@ export abstract class HostCalls {
     return this.calls.change("addVoter", { shardId, replicaId, target, configChangeIndex }, options);
   }
   /**
-   * Adds a non-voting member. With `autoPromote`, which only works on the leader, `requestPromotion` follows
-   * automatically. `stats` and the log show the progress of that promotion.
+   * Adds a non-voting member. With `autoPromote`, which only works on the leader, the host calls `requestPromotion`
+   * once the member is added. `stats` and the host's log messages show the progress of that promotion.
    */
   requestAddNonVoting(
     shardId: ShardId,
@@ -412,11 +413,13 @@ export abstract class HostCalls {
     return this.calls.change("remove", { shardId, replicaId, target: "", configChangeIndex }, options);
   }
   /**
-   * Promotes a non-voting member to voter when it has caught up. Must be called on the leader. Completes with the index
-   * of the change. Rejected with DL_ERR_NOT_LEADER, DL_ERR_INVALID_TARGET, DL_ERR_SYSTEM_BUSY (already requested) or
-   * DL_ERR_INVALID_OPERATION (a master manages the shard). Aborted with DL_ERR_NOT_CAUGHT_UP after the time limit of
-   * the policy, or with DL_ERR_NOT_LEADER (outcome `unknown` if the change was appended). Cancellation or timeout of
-   * the call does not stop the promotion.
+   * Promotes a non-voting member to voter when it has caught up. Must be called on the leader. Cancellation or timeout
+   * of the call does not stop the promotion. The request can end in these ways:
+   * - It completes with the index of the membership change.
+   * - It is rejected with DL_ERR_NOT_LEADER, DL_ERR_INVALID_TARGET, DL_ERR_SYSTEM_BUSY (the promotion was already
+   *   requested) or DL_ERR_INVALID_OPERATION (a master manages the shard).
+   * - It is aborted with DL_ERR_NOT_CAUGHT_UP after `policy.timeoutMs`, or with DL_ERR_NOT_LEADER (outcome `unknown` if
+   *   the change was appended).
    */
   requestPromotion(
     shardId: ShardId,
@@ -427,11 +430,15 @@ export abstract class HostCalls {
     return this.calls.promote(shardId, replicaId, policy, options);
   }
   /**
-   * Adds a witness, which votes and stores no data. Start it on its host with `isWitness` and `join`. A witness cannot
-   * become another kind of member, and no other member can become a witness: both changes fail with DL_ERR_REJECTED.
-   * Fails with DL_ERR_UNSAFE if the members that respond would not be a quorum without the witness. A shard with one
-   * voter is an exception: the witness's host only has to answer, and the shard then pauses until the witness runs. All
-   * hosts of the shard must run version 0.2 or later.
+   * Adds a witness, which votes but stores no data. Start it on its host with `isWitness` and `join`. All hosts of the
+   * shard must run version 0.2 or later.
+   *
+   * Fails with DL_ERR_UNSAFE unless the members that respond would still be a quorum after the change, not counting the
+   * new witness. A shard with one voter can never meet that condition. For such a shard it is enough that the witness's
+   * host answers, and the shard then pauses until the witness runs.
+   *
+   * A witness cannot become another kind of member, and no other member can become a witness: both changes fail with
+   * DL_ERR_REJECTED.
    */
   requestAddWitness(
     shardId: ShardId,
@@ -443,11 +450,13 @@ export abstract class HostCalls {
     return this.calls.change("addWitness", { shardId, replicaId, target, configChangeIndex }, options);
   }
   /**
-   * Transfers leadership from the local replica to another voter. Completes when another replica leads; `leader` of the
-   * result has its id and term. Proposals and reads on any replica wait meanwhile, within their timeouts.
-   * Rejected with DL_ERR_NOT_LEADER, DL_ERR_INVALID_TARGET (not another voter) or DL_ERR_SYSTEM_BUSY (a transfer is in
-   * progress). Aborted with DL_ERR_TIMEOUT after an election timeout: the outcome is `rejected` if the target did not
-   * catch up, and `unknown` if it was already asked to campaign.
+   * Transfers leadership from the local replica to another voter. During the transfer, proposals and reads on any
+   * replica wait, within their timeouts. The request can end in these ways:
+   * - It completes when another replica leads. The result's field `leader` has that replica's id and term.
+   * - It is rejected with DL_ERR_NOT_LEADER, DL_ERR_INVALID_TARGET (the target is not another voter) or
+   *   DL_ERR_SYSTEM_BUSY (a transfer is in progress).
+   * - It is aborted with DL_ERR_TIMEOUT after an election timeout. The outcome is `rejected` if the target did not
+   *   catch up, and `unknown` if the target was already asked to campaign.
    */
   requestLeaderTransfer(shardId: ShardId, targetReplicaId: ReplicaId, options?: CallOptions): RequestState {
     return this.calls.transfer(shardId, targetReplicaId, options);
@@ -514,7 +523,8 @@ export abstract class HostCalls {
   }
 
   /**
-   * Opens a new session, or closes one after `prepareForUnregister`. Throws DL_ERR_INVALID_SESSION for other sessions.
+   * Opens a session that `newSession` has created, or closes a session on which `prepareForUnregister` was called.
+   * Throws DL_ERR_INVALID_SESSION for a session in any other state.
    */
   proposeSession(session: Session, options?: CallOptions): RequestState {
     return this.calls.proposeSession(session, options);
@@ -525,8 +535,9 @@ export abstract class HostCalls {
    * completed, rejected, dropped, timeout, terminated or aborted.
    *
    * A session allows one proposal at a time. While the outcome of that proposal is unknown, the same command may be
-   * proposed again. The method throws DL_ERR_INVALID_SESSION, whereas DL_ERR_SESSION_NOT_FOUND and DL_ERR_SESSION_STALE
-   * are reported through the request, which is then rejected.
+   * proposed again. Session errors arrive in two ways:
+   * - If the session is misused, for example for two proposals at once, this method throws DL_ERR_INVALID_SESSION.
+   * - DL_ERR_SESSION_NOT_FOUND and DL_ERR_SESSION_STALE are not thrown. The returned request is rejected with them.
    */
   propose(session: Session, command: BytesInput, options?: ProposalOptions): RequestState {
     return this.calls.propose(session, command, options);
@@ -597,12 +608,15 @@ export abstract class HostCalls {
   }
 
   /**
-   * Queries the state machine now and whenever the state changes. Read the answers with `for await`. The first value is
-   * a linearizable read. Another value follows whenever the answer changes; a slow reader only gets the newest value.
-   * Works with every kind of state machine. Bytes, strings and numbers that did not change are not repeated.
+   * Queries the state machine now and whenever the state changes. Works with every kind of state machine. Read the
+   * answers with `for await`, and leave the loop with `break` or `signal`.
    *
-   * Ends with an error if the replica stops, or has not heard from a leader for an election timeout. Then watch again,
-   * here or on another host, with `after`. Leave the loop with `break` or `signal`.
+   * The first answer is a linearizable read. Another answer follows whenever the query's result changes; a slow reader
+   * only gets the newest answer. An answer that is bytes, a string or a number is skipped if it equals the previous
+   * one.
+   *
+   * The loop ends with an error if the replica stops, or has not heard from a leader for an election timeout. Then
+   * watch again, here or on another host, and pass the `index` of your last answer as the option `after`.
    */
   watch(shardId: ShardId, query: unknown, options?: WatchOptions): AsyncIterable<WatchedValue<unknown>> {
     return this.#watches.open(shardId, copyIfBytes(query), options);
@@ -871,8 +885,9 @@ export abstract class HostCalls {
   }
 
   /**
-   * Records the address of another host. The address with the highest incarnation wins. You need this method if members
-   * are identified by host id and all their hosts change their addresses at the same time.
+   * Records the address of another host. If several addresses are reported for a host, the one with the highest
+   * incarnation wins. You need this method if members are identified by host id and all their hosts change their
+   * addresses at the same time, because then no host can reach another to tell it the new address.
    */
   learnAddress(hostId: HostId, raftAddress: string, incarnation: number): void {
     this.parts.addressBook.learn(hostId, raftAddress, incarnation);

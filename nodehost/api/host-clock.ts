@@ -3,8 +3,11 @@
  * even if the clocks of their machines do not. Without masters, the host reads the machine's wall clock when it starts,
  * and advances that time with the monotonic clock. Later jumps of the wall clock therefore have no effect.
  *
- * Invariant: in a deployment of several machines, no timeout makes a shard fall back to the clock of this machine.
- * While the masters provide no time, a shard derives it from the clocks of its voters' machines.
+ * A host may have masters that have provided no time yet. Each shard then derives a time from the clocks of its voters'
+ * machines.
+ *
+ * Invariant: in a deployment of several machines, a shard never falls back to this machine's clock alone, however long
+ * it has to wait for the masters' time or for its voters' clocks.
  */
 
 import type { Env } from "../../shared/env/env.js";

@@ -50,7 +50,7 @@ export interface MasterClientHost {
   refuseDirectory(code: string, detail: string): void;
   /** Records the address of a host from the registry. The highest incarnation wins. */
   learnAddress(hostId: string, raftAddress: string, incarnation: number): void;
-  /** Passes a part of the registry to the host, for clients that ask the host for the locations of shards. */
+  /** Passes a part of the registry to the host. The host uses it to answer clients that ask where a shard runs. */
   learnRegistry(view: RegistryView): void;
   /**
    * Sets the time on which the hosts agree, in milliseconds since 1970. The masters sent that time in reply to a

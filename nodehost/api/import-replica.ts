@@ -33,11 +33,12 @@ export interface ImportedReplica {
   readonly from: string;
   /** The replica for this host. It must be one of `members`. */
   readonly replicaId: ReplicaId;
-  /** All voters of the new membership, with their host ids or addresses. The same on every host. */
+  /** All voters of the new membership, with their host ids or addresses. Pass the same map on every host. */
   readonly members: ReadonlyMap<ReplicaId, Target>;
   /**
-   * Minimum lineage of the new membership. Needed if, after the export, a surviving replica was made the only voter to
-   * recover the shard from a lost quorum. Use that replica's lineage + 1.
+   * Minimum lineage of the new membership. The import raises the export's lineage by 1. That is not enough if the shard
+   * was recovered from a lost quorum after the export, by making a surviving replica the only voter, because that
+   * recovery has raised the lineage too. In that case, pass the surviving replica's lineage + 1.
    */
   readonly lineage?: number;
   /** Removes the shard's data on this host first. Default false: the import fails if such data exists. */

@@ -149,10 +149,11 @@ export function findSilentPeers(engine: Engine, nowMs: TimeMs, overMs: number): 
 }
 
 /**
- * Returns the silent peers for a report to the masters. Besides the peers that have been silent for `overMs`, it
- * includes those that have been silent for an election timeout, so that the masters can add up short outages. If this
- * process has stalled since it last heard from a peer, the election timeout counts from the end of the stall, because a
- * local stall is no evidence against the peer.
+ * Returns the silent peers for a report to the masters. A peer is included in two cases:
+ * - It has been silent for `overMs`.
+ * - It has been silent for an election timeout. The masters need these peers in order to add up short outages. If this
+ *   process has stalled since it last heard from the peer, the election timeout counts from the end of the stall,
+ *   because a local stall is no evidence against the peer.
  */
 export function findSilentPeersForReport(engine: Leaders, nowMs: TimeMs, overMs: number): SilentPeer[] {
   return peersOfLeaders(engine).flatMap(({ target, heardMs, timeoutMs }) => {
