@@ -4,9 +4,9 @@
  * Invariants: a reader only returns committed and durable entries, and it stops working when its replica stops, even if
  * the replica is started again.
  *
- * Once a replica has a reader, the size of its log in bytes no longer triggers snapshots, so that the reader may lag by
- * a known number of entries. But a reader does not keep entries from being compacted: a reader that falls behind gets
- * DL_ERR_OUT_OF_RANGE.
+ * A reader does not keep entries from being compacted: a reader that falls too far behind gets DL_ERR_OUT_OF_RANGE. The
+ * allowed lag should be a known number of entries, whatever their size. So once a replica has a reader, the size of its
+ * log in bytes no longer triggers snapshots.
  */
 
 import type { Env } from "../../shared/env/env.js";

@@ -35,10 +35,12 @@ export interface NodeHostOptions {
   /** UUID of the host. Default: generated at the first start and stored in `dataDir`. */
   readonly hostId?: HostId;
   /**
-   * Integer ≥ 1. The host refuses messages and data of other deployments. Default: the value stored in `dataDir`. A new
-   * directory gets the deployment id of the masters, or 1 without masters. If the masters do not answer in time, the
-   * directory has the id 1 until they do. If a replica starts before they answer, the directory keeps the id 1
-   * permanently.
+   * The id of the host's deployment, an integer ≥ 1. The host refuses messages and data of other deployments. Default:
+   * the value stored in `dataDir`.
+   *
+   * A new directory gets the deployment id of the masters, or 1 without masters. If the masters do not answer in time,
+   * the host opens with the id 1, and adopts their id when they answer. But if a replica starts before that answer, the
+   * directory keeps the id 1 permanently.
    */
   readonly deploymentId?: number;
   /** Length of a Raft tick in milliseconds, about the round trip time between hosts; 1 to 60,000. Default 50. */
@@ -118,21 +120,22 @@ export interface HostLimits {
 /** How a host connects to its masters. The options for credentials and TLS apply if `nats` names servers. */
 export interface MasterLink extends NatsAccess {
   /**
-   * URLs of NATS servers, or a `Bus`, which the caller must close. If `client` is set, this option is optional and may
-   * be any string: the host does not connect to it, and passes it to the client's methods as `url`. There is no
-   * default.
+   * URLs of NATS servers, or a `Bus`, which the caller must close. There is no default.
+   *
+   * If `client` is set, you may omit `nats` or set it to any string. The host then only passes the string to the
+   * client's methods as `url`, and does not connect to it.
    */
   readonly nats?: string | readonly string[] | Bus;
   /** Creates the client for the masters. Default: a client on NATS. */
   readonly client?: MasterClientFactory;
   /**
-   * Longest interval between reports to the masters, in milliseconds. The masters may need a shorter interval. Default
-   * 3,000.
+   * Longest interval between reports to the masters, in milliseconds. The host reports more often if this interval is
+   * too long for the masters' `downAfter`. Default 3,000.
    */
   readonly reportIntervalMs?: number;
   /**
-   * A peer is reported as silent after this many milliseconds without a response, or earlier if the masters need an
-   * earlier report. Default 60,000.
+   * The host reports a peer to the masters as silent after this many milliseconds without a response. It reports the
+   * peer earlier if this time is too long for the masters' `downAfter`. Default 60,000.
    */
   readonly peerSilenceMs?: number;
   /**

@@ -39,8 +39,8 @@ export interface Parts {
   readonly level: HostFeatureLevel;
   readonly clock: HostClock;
   /**
-   * Replaces the host's deployment id, after storing the new id durably. Defined only if the host has the default id
-   * and neither the configuration nor the masters have chosen that id.
+   * Replaces the host's deployment id, after storing the new id durably. Defined only if the id is provisional: the
+   * host has the default id merely because neither its configuration nor the masters have supplied an id.
    */
   readonly takeDeployment: ((deploymentId: number) => Promise<void>) | undefined;
   /** Permanently stops all replicas, because the data directory is an old copy or is used twice. */

@@ -24,11 +24,15 @@ const REPLICAS_PER_CHECK = 1_000;
  * thousands at once would stall the host for long enough to cause elections.
  */
 const READS_MAX = 256;
-/** The minimum time to wait for a leader, in election timeouts. An election begins within two timeouts. */
+/**
+ * The minimum time to wait for a leader, in election timeouts. An election begins within two timeouts, and the third
+ * leaves time for it to finish.
+ */
 const LEADERLESS_TIMEOUTS = 3;
 /**
- * How long the host stays unready for a problem that may be caused by a peer instead of this host. The wait is longer
- * than the usual DNS cache time of 30 s. Until their caches expire, peers may still use this host's old address.
+ * How long the host stays unready for a problem that may be caused by a peer instead of this host. For example, a peer
+ * may use this host's old address until its DNS cache expires. The wait is therefore longer than the usual DNS cache
+ * time of 30 s.
  */
 export const READINESS_PEER_WAIT_MS = 60_000;
 const NAMED_MAX = 20;
@@ -203,10 +207,11 @@ export class HostReadinessTracker {
     const states = peers.map((peer) => this.#stateOf(peer));
     const quorum = quorumSize(replica.raft.membership);
     const stopped = states.filter((state) => state === "stopped").length;
-    // Do not wait if no leader can exist. When a whole cluster starts, the stopped peers may be started only after this
-    // host is ready, so waiting would be a deadlock.
-    // At its first start, a replica may be kept out of Raft until its identity is checked (`hold`). That check may need
-    // an answer from every member, so for such a replica a single stopped peer is enough to end the wait.
+    // Do not wait if so many peers are stopped that no leader can exist. When a whole cluster starts, those peers may
+    // be started only after this host is ready, so waiting would be a deadlock.
+    //
+    // A single stopped peer can cause the same deadlock if `replica.hold` is set. At its first start, a replica may be
+    // kept out of Raft until its identity is checked, and that check may need an answer from every member.
     if (1 + peers.length - stopped < quorum || (stopped > 0 && replica.hold !== "")) return 0;
     const running = states.filter((state) => state !== "stopped" && state !== "silent").length;
     const isCutOffFromLeader = running >= quorum && peers.some((peer) => this.#isOneWay(peer));

@@ -15,8 +15,9 @@ import type { LeaderUpdate } from "../engine/index.js";
 type ReadPage = (afterShardId: ShardId) => Promise<RegistryView>;
 
 /**
- * Up to this many consecutive updates with an older revision are ignored, as they may come from a lagging master. If
- * there are more, the masters were restored from a backup, and the older revision is valid.
+ * An update whose revision is older than this host's copy of the registry may come from a lagging master, so it is
+ * ignored. But if more than this many such updates arrive in a row, the host concludes that the masters were restored
+ * from a backup, and accepts the older revision.
  */
 const OLDER_MAX = 5;
 
@@ -81,9 +82,10 @@ export class RegistryFeed {
   }
 
   /**
-   * Returns the keyspace of a shard, or "" if it has none. If the shard is unknown here, asks the masters in the
-   * background. The result for an unknown shard is undefined until this host has received the whole registry, and ""
-   * after that.
+   * Returns the keyspace of a shard, or "" if it has none.
+   *
+   * If the shard is unknown here, asks the masters in the background, and does not wait for their answer. The result is
+   * then "" if this host already has the whole registry. Otherwise it is undefined, which means "not known yet".
    */
   keyspaceOf(shardId: ShardId): string | undefined {
     const shard = this.#table.shards.get(shardId);

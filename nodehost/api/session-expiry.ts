@@ -1,11 +1,14 @@
 /**
  * Closes client sessions that were not used for `sessionTimeoutMs`. Every replica measures the ages of its sessions, so
- * the ages survive a change of leader. To close a session, the leader proposes the same entry that the client would
- * propose. Only that entry changes replicated state. So if one of the session's proposals races with the closing entry,
- * the proposal is either applied before that entry, or refused after it.
+ * the ages survive a change of leader.
  *
- * Invariant: a session is closed only after a whole timeout in which none of its proposals was applied. Ages are
- * counted in timer periods, not by the clock, so a stall of the process adds at most one period.
+ * To close a session, the leader proposes the entry with which the client itself would close it. Expiry changes
+ * replicated state only through that closing entry. So if one of the session's proposals races with the closing entry,
+ * the log order decides: the proposal is either applied before that entry, or refused after it.
+ *
+ * Invariant: a session is closed only after a whole timeout in which none of its proposals was applied. Ages grow by
+ * one each time that a periodic timer fires (see `PERIODS`), not by the clock. So however long the process stalls, the
+ * stall adds at most one timer period to an age.
  */
 
 import type { Env, TimerHandle } from "../../shared/env/env.js";

@@ -100,10 +100,12 @@ export class Session implements SessionState {
   }
 
   /**
-   * Ends the current series, which is one command with its retries. Call it when the command's answer has arrived or is
-   * no longer needed. The next proposal gets a new series. A proposal that is given up while its outcome is unknown is
-   * applied at most once, and never after the next proposal. Throws DL_ERR_INVALID_SESSION while the proposal is in
-   * flight.
+   * Ends the current series, which is one command with its retries, so that the next proposal gets a new series. Call
+   * it when the command's answer has arrived or is no longer needed. Throws DL_ERR_INVALID_SESSION while the proposal
+   * is in flight.
+   *
+   * If you call it while the command's outcome is unknown, the command may still be applied. It is then applied at most
+   * once, and never after the session's next command.
    */
   proposalCompleted(): void {
     this.#mustBe("propose");

@@ -88,7 +88,7 @@ export function toAppStateMachineSpec(app: App, config: ReplicaConfig): MachineS
 /** The state machine description for a witness, which has no state machine. */
 export const WITNESS_STATE_MACHINE_SPEC: MachineSpec = { app: "", kind: "witness", make: undefined };
 
-/** Checks the types of `initialMembers` and `config`, which callers in plain JavaScript may confuse. */
+/** Checks the types of `initialMembers` and `config`, because callers in plain JavaScript may mix up the arguments. */
 export function checkReplicaStartArgs({
   initialMembers,
   config,

@@ -1,14 +1,15 @@
 /**
- * Implements watches by running the query again whenever the state has changed. So every kind of state machine can be
- * watched, also in a worker thread, and a slow reader costs nothing.
+ * Implements watches by running the query again whenever the state has changed. This works for every kind of state
+ * machine, also in a worker thread. A slow reader costs nothing, because the query runs only when the reader asks for
+ * its next value.
  *
  * Invariants:
  * - A reader never goes back in time. The first value is a linearizable read. Later values come from the same replica,
  *   without a restart in between, so its state only moves forward.
  * - A reader does not mistake stale state for current. A replica ends its watches if it has not heard from a leader for
- *   an election timeout, or if it hears from its leader but cannot follow its log. Heartbeats do not tell how far a
- *   replica is behind. So if a replica applies no entries while its shard is active, a linearizable read checks the
- *   replica.
+ *   an election timeout, or if it hears from its leader but cannot keep up with the leader's log. Heartbeats cannot
+ *   reveal the second case, because they do not tell how far a replica is behind. So if a replica applies no entries
+ *   while its shard is active, a linearizable read checks whether the replica keeps up.
  * - A watch keeps no large answer in memory. Answers therefore do not pass through a generator: a waiting generator
  *   keeps its variables, and so would keep the last answer.
  */
@@ -30,9 +31,9 @@ import { awaitRequestCompletion, type Calls } from "./calls.js";
 /** Interval at which replicas with watches are checked for contact with their leader, and for progress. */
 const POLL_MS = 100;
 /**
- * A linearizable read checks whether a replica keeps up, and fails after this many election timeouts. The timeout is
- * long, because even a healthy replica applies no entries while its state machine saves a snapshot. The long timeout
- * does not delay the detection of a full disk, which fails the read immediately.
+ * Timeout, in election timeouts, of the linearizable read that checks whether a replica keeps up with its shard. The
+ * timeout is long, because even a healthy replica applies no entries while its state machine saves a snapshot. The long
+ * timeout does not delay the detection of a full disk, which fails the read immediately.
  */
 const CHECK_TIMEOUTS = 10;
 /**
@@ -47,13 +48,15 @@ const COSTLY_MS = 0.5;
 /**
  * A query that finds the same answer again was wasted, so its watch pauses for a multiple of the query's duration. The
  * multiple is `perWatch` times the number of watches that pause in this way, including the watch itself. For example,
- * if two other watches are pausing, a wasted query of 1 ms is followed by a pause of 27 ms. The multiple is limited to
- * `max`, so that many watches do not lag on an idle host.
+ * if two other watches are pausing, a wasted query of 1 ms is followed by a pause of 9 * 3 * 1 ms = 27 ms.
+ *
+ * The multiple is limited to `max`. Otherwise, with many watches, the pauses would grow so long that the watches lag
+ * even on an idle host.
  */
 const WASTE_PAUSE = { perWatch: 9, max: 50 };
 /**
- * Upper limit of the pause after a costly query. Without it, a process that was frozen during a query would pause the
- * watch for minutes.
+ * Upper limit of the pause after a costly query. The pause is a multiple of the query's duration. So without this
+ * limit, a query that only seemed slow, because the process was frozen meanwhile, would pause its watch for minutes.
  */
 const COST_PAUSE_MAX_MS = 10_000;
 /** For an answer that is longer than this, a watch remembers only a hash. */
@@ -67,8 +70,8 @@ export interface WatchOptions extends CallOptions {
    */
   readonly after?: Index;
   /**
-   * A wrapper around each query. If a reader's answers wait in this host's memory, the reader uses the wrapper to limit
-   * that memory.
+   * A function through which each query is run, and which counts the answer against a memory limit. A reader passes it
+   * if its answers may have to wait in this host's memory.
    * @internal
    */
   readonly lookUp?: MemoryLimitedQueryExecutor;
@@ -83,11 +86,14 @@ class Reader {
   end: OpError | "left" | undefined;
   /** Applied index at the last query. */
   seen: Index | undefined;
-  /** The time for which the last query blocked the thread. Queries that answer UNCHANGED do no work, and do not count. */
+  /**
+   * The time for which the last query blocked the thread. A query that returns `WATCH_ANSWER_UNCHANGED` does no work,
+   * and leaves this value as it was.
+   */
   costMs = 0;
   /**
    * The result of the last query. "same" means that the query computed the answer that the reader already had.
-   * "skipped" means that the query answered UNCHANGED.
+   * "skipped" means that the query computed no answer, and returned `WATCH_ANSWER_UNCHANGED`.
    */
   result: "new" | "same" | "skipped" = "new";
   /** Fingerprint of the last answer. */
@@ -150,8 +156,8 @@ interface Watched {
   /** The replica's applied index at the last poll. */
   applied: Index;
   /**
-   * The last time at which the replica was known to keep up with its shard. The end of a check by linearizable read
-   * also sets this time, whatever the result of the check.
+   * The time from which the wait for the next `#check` counts. It is set whenever the replica is seen to keep up with
+   * its shard, and also when a check ends, whatever its result.
    */
   stillMs: TimeMs;
   isChecking: boolean;
@@ -248,8 +254,8 @@ export class StateWatches {
 
   #askInTurn(replica: Replica, query: unknown, reader: Reader, lookUp: MemoryLimitedQueryExecutor): Promise<unknown> {
     const ask = (): unknown => this.#ask(replica, query, reader);
-    // Most changes of a shard concern other objects than the watched one, and the query then returns UNCHANGED at no
-    // cost. Such queries must not wait behind costly queries.
+    // Most changes of a shard concern other objects than the watched one, and the query then returns
+    // `WATCH_ANSWER_UNCHANGED` at no cost. Such queries must not wait behind costly queries.
     const wasCheap = reader.costMs <= COSTLY_MS || reader.result === "skipped";
     const queue = wasCheap ? this.#watched.get(replica)?.queue : undefined;
     return queue === undefined ? lookUp(() => this.#askInBackground(ask)) : queue.call(ask, undefined, lookUp);
@@ -291,8 +297,8 @@ export class StateWatches {
 
   #pause(reader: Reader): Promise<void> {
     const { costMs, result } = reader;
-    // A query that blocks the host for long cannot be interrupted. Without a pause after it, the host would miss its
-    // heartbeats again and again.
+    // A long query blocks the host, and cannot be interrupted. So pause after it, even if its answer was new. Otherwise
+    // the query could run back to back, and the host would miss its heartbeats again and again.
     const isPaced = result !== "skipped" && costMs > (result === "same" ? PAUSE_MS : POLL_MS);
     const factor = isPaced ? Math.min(WASTE_PAUSE.perWatch * (this.#pacedCount + 1), WASTE_PAUSE.max) : 0;
     const paused = reader.pause(
@@ -372,10 +378,14 @@ export class StateWatches {
 }
 
 /**
- * Returns how long a replica may go without applying an entry before it is checked with a linearizable read. Such a
- * read keeps the shard from quiescing (stopping its heartbeats while idle), and every member may make such a read. So
- * the time is chosen long enough that the shard can still quiesce between all these checks. If only one replica of a
- * shard has data, that replica is never checked, because its readers have no other replica to switch to.
+ * Returns how long a replica may go without applying an entry before it is checked with a linearizable read.
+ *
+ * A shard quiesces (stops its heartbeats) only after an idle period, and each such read interrupts that period. Every
+ * replica with data may make these reads. So the result allows one idle period per such replica, plus an election
+ * timeout, and the shard can still quiesce between the checks.
+ *
+ * If only one replica of a shard has data, that replica is never checked, because its readers have no other replica to
+ * switch to.
  */
 function checkAfterMs({ raft, config, electionTimeoutMs }: Replica): number {
   const copies = raft.membership.voters.size + raft.membership.nonVotings.size;

@@ -23,7 +23,7 @@ export function uploadPlaceholderPath(shardId: ShardId): string {
   return `/(uploaded)/shard-${shardId}`;
 }
 
-/** One chunk of an exported snapshot that a restore uploads to this host. */
+/** One piece of an exported snapshot that a restore uploads to this host. */
 export interface SnapshotUploadChunk {
   readonly shardId: ShardId;
   /** Position in the snapshot. 0 begins the upload again. */

@@ -10,9 +10,11 @@ const GIVE_UP_MS = 1_000;
 
 /**
  * Runs `work` with a signal that aborts at the caller's timeout or cancellation. Without `timeoutMs` there is no time
- * limit. After the abort, the work undoes what it has done (outcome `rejected`). If the work does not end within
- * GIVE_UP_MS of the abort, for example because the disk hangs, the caller no longer waits for it; the work ends later
- * without effect. Disk and state machine errors become OpErrors.
+ * limit. Disk and state machine errors become OpErrors.
+ *
+ * When the signal aborts, `work` must undo what it has done, because the caller is told the outcome `rejected`. If
+ * `work` does not end within GIVE_UP_MS of the abort, for example because the disk hangs, the caller no longer waits
+ * for it. `work` then ends later, without effect.
  */
 export async function runCancellable<T>(
   env: Env,

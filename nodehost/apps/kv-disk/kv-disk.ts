@@ -23,7 +23,9 @@ import { KvDiskTable, KvDiskTableView } from "./pair-table.js";
 const MAGIC = 0x3144564b;
 const HEAD_BYTES = 12;
 const FEED_BYTES = 64 * 1024;
-/** Size of the pairs that are written in one transaction during recovery. */
+/**
+ * While a snapshot is restored, pairs are collected up to about this many bytes, and then written in one transaction.
+ */
 const REPLACE_BYTES = 512 * 1024;
 
 /** The app `kv-disk`, which keeps its pairs in LMDB. */
@@ -198,9 +200,9 @@ export class KvDiskStateMachine implements OnDiskStateMachine {
 }
 
 /**
- * The `update` method as it is defined here. The host calls `partialUpdate` instead of `update` only while `update` is
- * still this method, and not after an application has replaced it. The method is captured when the module loads,
- * because an application may also patch the prototype.
+ * The original `update` method, by which the host detects that an application has replaced `update`. The host normally
+ * calls `partialUpdate` instead of `update`, but must not bypass such a replacement. The method is captured when the
+ * module loads, because an application may also replace it on the prototype.
  */
 const ORIGINAL_UPDATE = KvDiskStateMachine.prototype.update;
 

@@ -176,8 +176,8 @@ export class KvDiskTable implements KvReadWriter {
     const newer = merged(this.#layers);
     const added = [...newer].flatMap(([key, pair]) => (pair === null || key < first ? [] : [key])).sort();
     let next = 0;
-    // Truncate the start key, because LMDB rejects keys that are too long. The result stays the same, because no pair's
-    // key exceeds `KV_DISK_KEY_BYTES_MAX` bytes, and the truncated key keeps one byte more than that limit.
+    // Truncate the start key, because LMDB rejects keys that are too long. The truncated key is still one byte longer
+    // than any stored key can be, so it sorts before and after the same stored keys as the full key does.
     const start = toLmdbKey(first.slice(0, KV_DISK_KEY_BYTES_MAX + 1));
     for (const bytes of this.#db.getKeys({ start, end: KV_PAIR_RANGE_END_KEY })) {
       const key = fromLmdbKey(bytes);
@@ -374,8 +374,8 @@ export class KvDiskTableView {
   }
 
   /**
-   * Prefetches the LMDB file while `read` iterates over `pairs`. Between its steps, `read` must await `pass`. Each call
-   * of `pass` tells the prefetcher how far the scan has got.
+   * Runs `read`, which iterates over `pairs()`, and prefetches the LMDB file ahead of it. Between its steps, `read`
+   * must call and await `pass`, the callback that tells the prefetcher how far the iteration has got.
    */
   scan(read: (pass: () => Promise<void> | undefined) => Promise<void>): Promise<void> {
     return withReadAhead(this.#table.file, (pass) => read(() => pass(this.#scanned)));

@@ -1,8 +1,8 @@
 /**
- * Opens the LMDB of a kv-disk table, and verifies it first (nodehost/lmdb). In two cases, the pairs are also compared
- * with the stored count and hash, to detect missing pairs:
- * - The file was not closed cleanly, and its check cannot be left to the background.
- * - The table was stopped cleanly, and is so small that the comparison is quick.
+ * Opens the LMDB of a kv-disk table, and verifies it first (nodehost/lmdb). In two cases, all pairs are also read and
+ * compared with the stored count and hash, to detect missing pairs:
+ * - The table was not closed cleanly, and its check cannot be postponed to run in the background.
+ * - The table was closed cleanly, and is so small that the comparison is quick.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { RootDatabase } from "lmdb";
