@@ -72,8 +72,8 @@ async function openDeployment(
     timeoutMs,
     effectsFinishMs,
   } = options;
-  // A later `open` with `reuse` replaces the object definitions, and stores its options in `latest`. The error handlers
-  // are read from `latest`, because they are application code, like the definitions.
+  // A later `open` with `reuse` brings edited application code: it replaces the object definitions, and stores its
+  // options in `latest`. The error handlers may have been edited too, so they are always read from `latest`.
   const definitions = definitionsOf(options);
   let latest = options;
   const onError: ErrorHandler | undefined = options.onError && ((...args) => latest.onError?.(...args));

@@ -51,8 +51,9 @@ export async function untilHostKnown({ master, host, signal }: StartupContext): 
     const { hosts, featureLevel, scheduler } = master.store.view();
     const record = hosts.get(host.hostId);
     const isKnown = record?.incarnation.nonce === host.identity.incarnation.nonce;
-    // A new leading master waits for reports from hosts (its warm-up). No other host can report, so that wait can end
-    // once this host has reported. If the wait ended earlier, the master would consider the host's shards lost.
+    // A master that has just become leader waits for the hosts to report (its warm-up). This host is the only one, so
+    // end the warm-up as soon as it has reported. Ending it before that report would make the master consider the
+    // host's shards lost.
     if (isKnown && master.loop.view()?.detector.mode === "warming") {
       master.detector.endWarmUp();
       master.loop.poke();
@@ -193,8 +194,9 @@ export async function waitForMainKeyspace(starting: StartupContext): Promise<num
 }
 
 /**
- * Sets the change log size of each shard of the keyspace. Call this function only once the shards answer. Failures only
- * cause a warning, because a shard that needs an operator must not keep the others from starting.
+ * Sets the change log size of each shard of the keyspace. Call this function only once the shards answer. If a shard
+ * fails, this function only warns: one broken shard, which needs an operator, must not keep the whole deployment from
+ * starting.
  */
 export async function ensureChangeLog({ master, host, warn }: StartupContext, bound: ChangeLogBound): Promise<void> {
   const ranges = master.store.view().keyspaces.get(MAIN)?.ranges ?? [];

@@ -39,8 +39,8 @@ export interface OpenSettings {
   /** Number of effects that run concurrently. Default 1,024. */
   readonly objectsEffects?: number | undefined;
   /**
-   * Number of effects with the same type and name that run concurrently. One object gets an eighth of this number.
-   * Default 256.
+   * Maximum number of effects with the same type and name that run concurrently. The effects of a single object may use
+   * an eighth of this number. Default 256.
    */
   readonly objectsEffectsEach?: number | undefined;
   /**
@@ -77,7 +77,10 @@ export interface OpenDeploymentOptions extends OpenSettings {
    * data and hosts are added. "auto" also works for an existing directory. Default 12.
    */
   readonly shards?: number | "auto" | undefined;
-  /** Where the objects are kept, in addition to the log. The choice is fixed at the first start. Default "memory". */
+  /**
+   * Whether the objects are kept in memory or on disk. In both cases, every change is also written to the Raft log on
+   * disk. The choice is fixed at the first start. Default "memory".
+   */
   readonly storage?: ObjectStorage | undefined;
   /**
    * Keeps a log of which objects and rows have changed, for `changes`. `true` turns it on with 4 MiB for each shard. A

@@ -1,4 +1,7 @@
-/** The metrics of a server process. prom-client only measures Node itself: heap, event loop, CPU time. */
+/**
+ * The metrics of a server process. Of the built-in metrics, only those about Node itself come from prom-client: heap,
+ * event loop and CPU time.
+ */
 import { collectDefaultMetrics, Gauge, Registry } from "prom-client";
 import { PrometheusTextMetrics } from "../../shared/env/text-metrics.js";
 
@@ -27,11 +30,12 @@ export class ProcessMetrics extends PrometheusTextMetrics {
 }
 
 /**
- * Replaces a lag gauge by a new gauge that subtracts `SAMPLE_MS` from the original's value. Node records the time
- * between two samples, so an idle process would otherwise show a lag of `SAMPLE_MS`.
+ * Corrects one of prom-client's gauges for the event loop's lag. Node records the whole time between two samples, so
+ * even an idle process would show a lag of `SAMPLE_MS`. This function replaces the gauge by a new one that reads the
+ * original and subtracts `SAMPLE_MS`.
  *
- * The original gauge keeps being updated after its removal from the registry, because the `collect` of another
- * prom-client gauge sets it. The new gauge is registered last, so it is collected after that update.
+ * The original gauge stays up to date although it is no longer registered: prom-client sets it while a scrape collects
+ * another gauge, which remains registered. The new gauge is registered last, so a scrape collects it after that update.
  */
 function subtractInterval(registry: Registry, figure: string): void {
   const name = `nodejs_eventloop_lag_${figure}_seconds`;

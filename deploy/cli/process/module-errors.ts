@@ -9,7 +9,10 @@ const TRACKER = Symbol("tracker");
 
 interface Tracker {
   readonly onError: ErrorHandler;
-  /** Undefined if the module exports a whole app, whose types are not known. */
+  /**
+   * The object types whose errors `onError` gets. Undefined if the module exports a ready-made app instead of object
+   * definitions. The types are then unknown, so `onError` gets the errors of all types.
+   */
   readonly types: ReadonlySet<string> | undefined;
 }
 

@@ -1,8 +1,8 @@
 /**
  * Handles a machine whose own name resolves to a loopback address. Debian and Ubuntu map the name of a machine to
- * 127.0.1.1 in its /etc/hosts, so no other machine can reach a process that binds this name. The process cannot bind
- * only the external address either, because processes and commands on the same machine look up the name too. So it
- * binds all interfaces.
+ * 127.0.1.1 in its /etc/hosts, so no other machine can reach a process that binds this name. Binding only the external
+ * address would not work either: processes and commands on the same machine resolve the name to 127.0.1.1, and would
+ * connect there. So the process binds all interfaces.
  *
  * Invariant: a port is opened to other machines automatically only if it requires a certificate.
  */
@@ -47,10 +47,13 @@ export function loopbackWarning(host: string, address: string): string {
 }
 
 /**
- * Returns the settings, possibly with `listenHost` changed to all interfaces. The change is needed if this machine's
- * name resolves to a loopback address, and a master or NATS server is on another machine. The change is made only if it
- * is safe, that is, if the ports require a certificate. With or without the change, a name that resolves to a loopback
- * address is logged, unless the name is `localhost` or `listenHost` is already set.
+ * Returns the settings, with `listenHost` changed to all interfaces if all of these conditions hold:
+ * - This machine's name resolves to a loopback address, so other machines could not reach the process.
+ * - A master or NATS server is on another machine.
+ * - The ports require a certificate, so it is safe to open them.
+ *
+ * If the first condition holds, that is logged even if nothing is changed. This check is skipped if the name is
+ * `localhost` or `listenHost` is already set.
  */
 export async function withReachablePorts<Values extends MasterConfig | NodeHostConfig>(
   values: Values,

@@ -47,7 +47,8 @@ if (isMainThread) {
   new Worker(new URL(import.meta.url), { workerData: Number(masterPid) }).unref();
   serve(path);
 } else {
-  // This thread ends the process after its master was killed, even if the module is in an endless loop.
+  // Kill this process if the master has died, which shows as a changed parent pid. The check runs in a worker thread,
+  // so that it works even if the planner module blocks the main thread with an endless loop.
   setInterval(() => {
     if (process.ppid !== workerData) process.kill(process.pid, "SIGKILL");
   }, WATCH_MS);

@@ -94,7 +94,8 @@ export class ProcessLifecycle {
       await this.#close(shutdownTimeoutMs);
       // An IPC channel with a listener keeps the process alive.
       if (process.connected) process.disconnect();
-      // The caller needs a moment to print the error and to set the exit code.
+      // Force the exit, because the application's code may keep the process alive (see `abortStart`). Wait a moment
+      // first, so that the caller can print the error and set the exit code.
       if (this.#isStartAborted) setTimeout(() => process.exit(), EXIT_AFTER_FAILURE_MS).unref();
       throw error;
     }
@@ -105,9 +106,9 @@ export class ProcessLifecycle {
   }
 
   #listen(): Promise<void> {
-    // Only a second signal exits immediately, so signals are tracked separately from `#stop`. A signal to the whole
-    // process group may arrive after the parent has closed the IPC channel. By then `#stop` is already aborted, but the
-    // signal must still count as the first.
+    // The first signal starts a graceful shutdown, and the second exits immediately. `#stop` cannot tell which of the
+    // two a signal is, because a closed IPC channel aborts `#stop` too. For example, after a signal to the whole
+    // process group, the parent may close the channel before this process gets the signal, which is still its first.
     let hadSignal = false;
     const onSignal = (signal: keyof typeof SIGNAL_NUMBERS): void => {
       if (hadSignal) process.exit(128 + SIGNAL_NUMBERS[signal]);
@@ -117,7 +118,8 @@ export class ProcessLifecycle {
     };
     process.on("SIGTERM", onSignal);
     process.on("SIGINT", onSignal);
-    // A child must not outlive its parent, which may have ended already. `connected` is undefined without a channel.
+    // A child process must not outlive its parent, so it stops when the IPC channel closes. `connected` is false if the
+    // channel has closed already, and undefined if this process never had a channel.
     if (process.connected === false) this.#stop.abort();
     else if (process.connected) process.once("disconnect", () => this.#stop.abort());
     return new Promise((resolve) => {

@@ -6,7 +6,10 @@ import { fileURLToPath } from "node:url";
 /** The diagnostics channel that gets the path of each file just before it is bundled. */
 export const SOURCE_CHANNEL = "drumline:source";
 
-/** The folders with Drumline's compiled code. If the package is linked, these folders are outside node_modules. */
+/**
+ * The folders with Drumline's compiled code. Looking for node_modules in a path is not enough to recognize that code,
+ * because a linked package (`npm link`) lies outside node_modules.
+ */
 const OWN = ["../../../", "../../../../proto/gen/"].map((folder) => fileURLToPath(new URL(folder, import.meta.url)));
 
 /** True if the file belongs to this copy of Drumline. */

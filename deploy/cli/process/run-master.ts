@@ -103,9 +103,10 @@ export interface MasterContext {
   readonly members: readonly MasterMember[];
   readonly raftAddress: string;
   /**
-   * Resolves to the state of shard 0 as the running masters have reported it, or to undefined if there is no usable
-   * answer. `present` has the ids of the replicas of shard 0 that have data in this master's directory. An empty
-   * directory stays empty until the promise resolves.
+   * Resolves to what the running masters report about shard 0, or to undefined if there is no usable answer. `present`
+   * lists the replicas of shard 0, by id, that have data in this master's directory.
+   *
+   * If that directory is empty, nothing is written to it until the promise resolves.
    */
   readonly known: (present: readonly number[]) => Promise<ReportedMasterMembership | undefined>;
   readonly assumeNew: boolean;

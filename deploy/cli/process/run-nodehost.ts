@@ -51,9 +51,11 @@ export async function countInstances(values: NodeHostConfig): Promise<number> {
 }
 
 /**
- * Returns the number of hosts that the setting `instances` asks for. With "auto", the number depends on the machine's
- * cores and memory, but covers at least all hosts that have data in the directory. So no replica is missing after a
- * move to a machine with fewer cores. An explicit number is rejected if it is too low to cover the hosts with data.
+ * Returns the number of hosts that the setting `instances` asks for. Every host that has data in the directory must
+ * run, or its replicas would be missing:
+ * - With "auto", the number depends on the machine's cores and memory, but is raised to include all hosts with data.
+ *   That matters after the directory has moved to a machine with fewer cores.
+ * - An explicit number is rejected if it would leave out a host with data.
  */
 async function countOf({ instances, data }: NodeHostConfig): Promise<number> {
   if (instances === "auto") return await highestInstanceWithData(data, instanceCountForMachine(), readHostId);

@@ -1,4 +1,7 @@
-/** The types of deploy/launcher/start-up.cjs, for programs that do not start through the launcher. */
+/**
+ * Re-exports deploy/launcher/start-up.cjs, which sets V8's flags, with TypeScript types. The `drumline` command calls
+ * `startUp` in its launcher. Programs that are started in another way import `startUp` from here.
+ */
 import { createRequire } from "node:module";
 
 type Role = "host" | "server" | "command";

@@ -27,9 +27,9 @@ import { isOwnFile, isTypeScript, nearestFile, SOURCE_CHANNEL } from "./project-
 /** The esbuild namespace of the virtual modules that load an installed package with `require`. */
 const REQUIRED = "required";
 /**
- * The esbuild namespace of the virtual modules that wrap a CommonJS package. These wrappers are used when a file other
- * than the entry file imports such a package. A wrapper's default export is `exports.default` if a compiler has written
- * one, and otherwise `module.exports`.
+ * The esbuild namespace of the virtual modules that wrap a CommonJS package. A wrapper decides what a default import of
+ * the package gets: `exports.default` if the package was compiled from an ES module with a default export, and
+ * otherwise `module.exports`. Imports in the application's entry file do not use these wrappers.
  */
 const IMPORTED = "imported";
 /** File name of the generated module that re-exports the application's entry file. The module exists only in memory. */
@@ -62,7 +62,8 @@ function __drumlineModuleOf(filename, path) {
  */
 export async function importTypeScript(path: string): Promise<object> {
   const entry = realpathSync(path);
-  // The bundle gets the URL of its entry file, so that Node resolves computed imports from there.
+  // The bundle gets the URL of its entry file, so that Node resolves an import that esbuild could not bundle, such as
+  // `import(name)`, relative to that file.
   const url = `${pathToFileURL(entry).href}?bundle`;
   const source = await bundle(entry);
   // With source maps, stack traces show the line numbers of the source files.
@@ -83,9 +84,12 @@ export async function importTypeScript(path: string): Promise<object> {
 type NextHook = (url: string, context: object) => unknown;
 
 /**
- * Hooks of Node's loader that serve one module from memory. This function may be converted to source text and run in
- * another thread, so it must use nothing but its arguments. `resolve` keeps other hooks, such as OpenTelemetry's, from
- * changing the URL, because `load` would not recognize a changed URL.
+ * Returns hooks for Node's module loader, which serve the module `bundleUrl` from memory.
+ *
+ * This function may be converted to source text and run in another thread, so it must use nothing but its arguments.
+ *
+ * The `load` hook recognizes the module by its exact URL. The `resolve` hook therefore keeps other hooks, such as
+ * OpenTelemetry's, from changing that URL.
  */
 function hooksOf(bundleUrl: string, source: string) {
   return {
@@ -100,8 +104,9 @@ async function bundle(entry: string): Promise<string> {
   const folder = dirname(entry);
   try {
     const { outputFiles } = await build({
-      // Export the entry file as a namespace object. The bundle's own list of exports is fixed when it is built, so it
-      // would lack the names that the entry file re-exports from a package with `export *`.
+      // Export all of the entry file's exports as one object, `exported`. If the entry file re-exports a package
+      // with `export *`, the package's names are known only at run time. The object can gain them then, but the
+      // bundle's own list of exports is fixed at build time, and would lack them.
       stdin: { contents: `export * as exported from ${JSON.stringify(entry)};`, resolveDir: folder, sourcefile: FRONT },
       absWorkingDir: folder,
       outfile: "bundle.js",
@@ -110,7 +115,7 @@ async function bundle(entry: string): Promise<string> {
       format: "esm",
       platform: "node",
       target: `node${process.versions.node}`,
-      // Packages resolve as in Node, without the fields that are meant for bundlers.
+      // Resolve packages as Node does, ignoring the fields of package.json that are meant for bundlers.
       conditions: ["module-sync", "node-addons"],
       mainFields: ["main"],
       keepNames: true,
@@ -253,7 +258,8 @@ async function lacksModule(path: string, text: string): Promise<boolean> {
     tsconfigRaw: { compilerOptions: { experimentalDecorators: true } },
     // Ignore a syntax error here, because the bundler reports it with its location.
   }).catch(() => ({ code: "" }));
-  // An exported type makes the file an ES module for the bundler, but does not appear in the transformed code.
+  // `export type` and the like also count as an `export` for esbuild. Look for them in the original text, because the
+  // transform has removed them from `code`.
   const hasTypes = /\bexport\s+(type|interface|declare)\b/.test(text) && !code.includes("__drumlineFree.exports");
   const hasExport = hasTypes || /^export /m.test(code);
   return hasExport && code.includes("__drumlineFree") && !code.includes("typeof __drumlineFree");

@@ -219,7 +219,10 @@ async function changeKeyspace(call: Call, name: string, flags: ChangeFlags): Pro
   if (!output.json) output.line(`keyspace ${name} has ${pluralize(keyspace.shards.length, "shard")}`);
 }
 
-/** Without --yes this is only a dry run. The exit code is then 1, unless --dry-run was given, as for `shard delete`. */
+/**
+ * Deletes a keyspace. Without --yes it only prints the plan, and the exit code is 1, so that a script does not assume
+ * that the keyspace was deleted. With --dry-run the exit code is 0. `shard delete` has the same exit codes.
+ */
 async function deleteKeyspace({ output, admin }: Call, name: string, flags: DeleteFlags): Promise<number> {
   const dryRun = isDryRun(flags);
   const options = { deleteShards: flags.shards === true, dryRun, ...audit(flags) };

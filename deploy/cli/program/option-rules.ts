@@ -22,7 +22,10 @@ type Rule = (given: Given) => Finding | undefined;
 const refusal = (text: string): Finding => ({ text, refuses: true });
 const warning = (text: string): Finding => ({ text, refuses: false });
 
-/** A rule against the value 0, which the protocol would read as "not given". */
+/**
+ * Returns a rule that flags the value 0 for the option `name`. The wire protocol reads 0 as "not given", so the option
+ * would be ignored.
+ */
 function notZero(name: string, advice: string, finding = refusal): Rule {
   return (given) => (/^\s*0+\s*$/.test(last(given, name) ?? "") ? finding(`--${name} is 0, ${advice}`) : undefined);
 }

@@ -174,8 +174,8 @@ async function perform(program: Command, action: Action): Promise<number | undef
     const result = await action(call);
     return typeof result === "number" ? result : undefined;
   } catch (error) {
-    // Replace host ids by names only in errors from servers. Such an error is recognized by its `cause`. Other errors
-    // keep their ids, for example the error that says that an argument matches several hosts.
+    // Replace host ids by names only in errors from servers, which are recognized by their `cause`. Other errors keep
+    // their ids. For example, if an argument matches several hosts, the user needs the ids to tell them apart.
     if (isOpError(error) && error.cause !== undefined) {
       await output.learnNames(error.message);
       error.message = output.named(error.message);
