@@ -65,9 +65,9 @@ function createKeyspace(state: MasterState, c: Of<"createKeyspace">): MasterComm
     wasCreatedAuto: c.isAuto === true,
     wanted: c.isAuto ? "auto" : 0,
   } as const;
-  // Earlier versions of Drumline assume slot ranges of equal size, which may be wrong for this keyspace. Those versions
-  // cannot read the field `growth`. So setting `growth` makes those versions refuse a backup of shard 0, instead of
-  // restoring wrong ranges from it.
+  // Setting `growth` keeps earlier versions of Drumline from restoring this record from a backup of shard 0: they
+  // cannot read the field, so they refuse the backup. Otherwise they would assume slot ranges of equal size, which may
+  // be wrong for this keyspace.
   const needsGrowth = c.isAuto || shardIds.some((shardId) => state.formerSlots.has(shardId));
   state.keyspaces.set(name, needsGrowth ? { ...record, growth } : record);
   for (const shardId of shardIds) state.formerSlots.delete(shardId);
@@ -107,8 +107,9 @@ function takeAncestors(state: MasterState, keyspace: string, shardIds: readonly 
 }
 
 /**
- * True if a command to create an existing keyspace can succeed without changing anything. That is the case if the
- * command repeats the original creation, or if it asks for the keyspace's current target number of shards.
+ * Checks a `createKeyspace` command for a keyspace that exists already. Returns true if the command should succeed
+ * without changing anything: it repeats the original creation, or it asks for the number of shards that the keyspace is
+ * set to grow to (`wanted`).
  */
 function isAsWanted(
   state: MasterState,

@@ -153,8 +153,8 @@ export function finishOperation(state: MasterState, c: Finish): MasterCommandRes
 function failureAfter(shard: ShardRecord, operation: Operation, c: Finish): ShardRecord["failure"] {
   // A failed split says nothing about the members, so it is counted for the keyspace and not for the shard.
   if (operation.kind === "split") return shard.failure;
-  // A `remove` operation might just be cleaning up after a failed operation, so its success does not reset the failure
-  // count.
+  // A successful operation resets the failure count, except for `remove`: a removal might just be cleaning up after the
+  // operation that failed.
   if (c.state === "done" && operation.kind !== "remove") return undefined;
   if (c.state !== "failed") return shard.failure;
   const target = operation.steps[operation.step]?.targets[0];

@@ -32,8 +32,8 @@ function adoptShards(
   if (isReplicaId(highestShardId)) state.nextShardId = Math.max(state.nextShardId, highestShardId + 1);
   for (const { shardId, spec, membership } of entries) {
     const highest = highestReplicaId(membership);
-    // `isReplicaId` also checks shard ids, because both kinds of id have the same limit. Without this check, one wrong
-    // report with a huge id could exhaust `nextShardId`.
+    // Skip entries with huge ids. `nextShardId` is raised above every adopted id, so one wrong report could otherwise
+    // use up all shard ids. Shard ids have the same limit as replica ids, so `isReplicaId` works for both.
     if (!isReplicaId(shardId) || !isReplicaId(highest) || whyShardSpecIsInvalid(spec) !== undefined) continue;
     if (state.shards.get(shardId) !== undefined) continue;
     state.nextShardId = Math.max(state.nextShardId, shardId + 1);

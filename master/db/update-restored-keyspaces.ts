@@ -50,9 +50,9 @@ function createCopy(state: MasterState, c: Of<"createCopy">): MasterCommandResul
     firstSlot: c.firstSlots?.[at] ?? range.firstSlot,
   }));
   const record = { name, spec, ranges, createdAtMs: atMs, isCopy: true } as const;
-  // Earlier versions of Drumline assume slot ranges of equal size, which may be wrong for this keyspace. Those versions
-  // cannot read the field `growth`. So setting `growth` makes those versions refuse a backup of shard 0, instead of
-  // restoring wrong ranges from it.
+  // Setting `growth` keeps earlier versions of Drumline from restoring this record from a backup of shard 0: they
+  // cannot read the field, so they refuse the backup. Otherwise they would assume slot ranges of equal size, which may
+  // be wrong for this keyspace.
   if (isKeyspace)
     state.keyspaces.set(name, c.firstSlots === undefined ? record : { ...record, growth: keyspaceGrowthOf(record) });
   return okResult(shardIds[0]);
@@ -94,8 +94,8 @@ function finishCopy(state: MasterState, { shardId }: Of<"finishCopy">): MasterCo
   }
   const restoring = shards.filter(isShardOfUnfinishedRestore);
   for (const shard of restoring) state.putShard({ ...shard, clientKey: "" });
-  // Store a new record with the same content, because the masters' published registry detects changes by comparing
-  // object identity.
+  // The keyspace is now visible to clients, so the registry (master/loop/registry-source.ts) must publish it. The
+  // registry detects changed records by object identity, so store a new object with the same content.
   if (keyspace !== undefined) state.keyspaces.set(keyspace.name, { ...keyspace });
   return okResult(restoring.length);
 }
@@ -108,9 +108,9 @@ function promoteCopy(state: MasterState, { keyspace: old, name }: Of<"promoteCop
   if (!hasValidIdLength(name)) return refusedResult("DL_ERR_INVALID_ARGUMENT", "the keyspace needs a name");
   if (name !== old && state.keyspaces.has(name)) return refusedResult("DL_ERR_KEYSPACE_EXISTS", name);
   const { isCopy: _, ...ordinary } = record;
-  // `lastOnlyKeyspace` names the default keyspace. A restored keyspace that takes over this name must become the
-  // default, even if another keyspace was the only one for a while. So skip `recordSoleKeyspaceAsDefault` in that case,
-  // because that call would make the other keyspace the default.
+  // A restored keyspace that takes over the default keyspace's name (`lastOnlyKeyspace`) must become the default. For
+  // example, the default `a` is deleted, which leaves only `b`, and then a restored keyspace is promoted as `a`.
+  // `recordSoleKeyspaceAsDefault` would make `b` the default, so it is skipped in that case.
   if (name !== state.lastOnlyKeyspace) recordSoleKeyspaceAsDefault(state);
   state.keyspaces.delete(old);
   state.keyspaces.set(name, { ...ordinary, name, spec: { ...record.spec, name } });

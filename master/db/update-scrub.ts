@@ -1,11 +1,14 @@
 /**
  * Applies the commands that quarantine diverged replicas and release them (scrub-commands.ts).
  *
- * These invariants hold no matter which master proposed the command: only a strict minority of a shard's voters is in
- * quarantine, and the remaining members can form a quorum. A shard is quarantined at most once a day, and at most
- * `PER_DAY_MAX` shards are quarantined per day. The daily limit guards against false alarms: if the replicas of many
- * shards differ at the same time, their states are probably equal. The likely cause is that the app computes different
- * hashes on different hosts, for example during an upgrade.
+ * These invariants hold no matter which master proposed the command:
+ * - Only a strict minority of a shard's voters is in quarantine, and the remaining members can form a quorum.
+ * - A shard is quarantined at most once a day.
+ * - At most `PER_DAY_MAX` shards are quarantined per day.
+ *
+ * The last limit guards against false alarms. If a scrub finds different state hashes in many shards at the same time,
+ * the states themselves are probably equal. More likely, the app hashes the same state differently on different hosts,
+ * for example during an upgrade.
  */
 import { quorumSize, roleOf } from "../../shared/types/membership.js";
 import { type MasterCommandResult, okResult, refusedResult } from "./result.js";

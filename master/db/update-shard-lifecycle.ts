@@ -1,10 +1,14 @@
 /**
- * Applies the commands of shard-commands.ts.
+ * Applies the commands of shard-commands.ts, which recover a shard from a lost quorum, change a shard's spec, and
+ * remove the records of deleted shards.
  *
- * Invariants: a shard is recovered only from the membership that the operator saw. The survivor must be a member with
- * data, and must still be on the data set on which it was started. The command that starts the recovery also cancels
- * the shard's open operation. A command changes a spec only if nobody has changed the spec since the caller read it. A
- * removed shard's client key (the idempotency key of the create request) stays reserved.
+ * Invariants:
+ * - A shard is recovered only from the membership that the operator saw.
+ * - The survivor, from which the shard is recovered, must be a member with data. It must still be on the data set on
+ *   which it was started.
+ * - The command that starts a recovery also cancels the shard's open operation.
+ * - A command changes a spec only if nobody has changed the spec since the caller read it.
+ * - A removed shard's client key (the idempotency key of the create request) stays reserved.
  */
 import type { ShardId } from "../../shared/types/ids.js";
 import { memberAddressOf, roleOf } from "../../shared/types/membership.js";

@@ -29,8 +29,8 @@ const STEPS = (["freeze", "createChildren", "handOver"] as const).map((kind) => 
   return { kind, targets: [], expectedLineage: 0, expectedCci: 0 };
 });
 /**
- * Split ids above this limit are refused. A split id is also an operation id, so without the limit one wrong report of
- * a split could exhaust the counter of operation ids.
+ * Split ids above this limit are refused. A split id is also an operation id, so a split id that a shard reports raises
+ * `nextOperationId` above it. Without the limit, one wrong report with a huge id could use up all operation ids.
  */
 const SPLIT_ID_MAX = 2 ** 48;
 
@@ -140,9 +140,11 @@ function publish(state: MasterState, split: SplitRecord, atMs: number): MasterCo
 }
 
 /**
- * Marks a published split as done, or an aborted split as undone. The operation of an aborted split has ended already.
- * The operation of a published split may have ended too: a shard has only one open operation, so the split's operation
- * may have been ended to allow a repair of the parent.
+ * Marks a published split as done, or an aborted split as undone. Also finishes the split's operation if it is still
+ * open. The operation may have ended already, in two cases:
+ * - The split was aborted. Its operation has always ended by then.
+ * - The split was published, and its operation was ended early so that the parent could be repaired. A shard can have
+ *   only one open operation.
  */
 function end(state: MasterState, split: SplitRecord, atMs: number): MasterCommandResult {
   const { shardId, splitId, stage, children } = split;

@@ -29,8 +29,8 @@ export function findLoggedHostSilences(events: readonly EventRecord[]): Readonly
   const silences = new Map<HostId, LoggedHostSilence>();
   for (const { kind, subject: hostId, atMs } of events) {
     const state = STATE_BY_KIND.get(kind);
-    // While a host stays dead, masters older than version 0.9 write `host.unknown` and `host.disconnected` again. So
-    // neither event may restart a silence that is already known.
+    // A dead host may be logged as `host.unknown` and then as `host.disconnected` again, by masters older than version
+    // 0.9. It is still the same silence, so neither event may reset its start time.
     if (state === undefined || state === "Unknown") continue;
     const known = silences.get(hostId);
     if (state !== "Disconnected" && state !== "Down") silences.delete(hostId);

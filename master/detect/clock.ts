@@ -48,7 +48,8 @@ export class ListeningTimeClock {
   }
 
   /**
-   * Records a stall that the caller has measured. The next `advance` subtracts the stall from the time that it adds.
+   * Records a stall of the event loop that the caller has measured. The next `advance` does not count these `gapMs` as
+   * elapsed time.
    */
   exclude(gapMs: number): void {
     this.#excludeMs += Math.max(0, gapMs);

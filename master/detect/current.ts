@@ -40,7 +40,8 @@ export class CurrentReports {
   }
 
   /**
-   * Returns the shard's leader according to the current reports, whether or not the leader's membership is confirmed.
+   * Returns the shard's leader according to the current reports. The membership that this leader reports need not be
+   * recorded in shard 0 (`ShardRecord.confirmed`) yet.
    */
   leaderOf(shardId: ShardId): LeaderClaim | undefined {
     return this.#observed.reports.leaderOf(shardId, this.has);

@@ -27,8 +27,9 @@ const FORGET_MS = 60_000;
 const CLOCKS_MIN = 3;
 const WAIT_MAX_MS = 4_000;
 /**
- * Clock jumps up to this size are followed immediately. A report that arrives late looks like such a jump, because its
- * clock reading is old. Call ids depend on the deployment's time, but tolerate a jump of this size.
+ * Clock jumps up to this size are followed immediately, because they can occur without any faulty clock: a report that
+ * arrives late has an old clock reading, which looks like a small jump. Following such a jump is safe for call ids
+ * (with which shards deduplicate commands). They depend on the deployment's time, but tolerate a jump of this size.
  */
 const STEP_MS = 10_000;
 /** A clock jump of more than `STEP_MS` is followed only after it has persisted for this long. */
@@ -79,7 +80,7 @@ export class DeploymentClock {
   readonly #onStep: (step: ClockJumpEvent) => void;
   readonly #waitMaxMs: number;
   #offsetMs: number | undefined;
-  /** The largest number of machines on which the time has been based. */
+  /** The largest number of machines that any median has counted so far, including silent machines. */
   #machines = 0;
   #held: { readonly stepMs: number; readonly sinceMs: TimeMs } | undefined;
   #dueMs: TimeMs = 0;
@@ -100,7 +101,8 @@ export class DeploymentClock {
     const { clockMs = 0, timeMs = 0 } = report;
     if (clockMs <= 0) return;
     this.#firstHeardMs = Math.min(this.#firstHeardMs, nowMs);
-    // Compute the median again now, so that the reply to this report already reflects this host's vote.
+    // While few machines are known, a new host's clock may change the median. So make the next `time()` recompute the
+    // median, and the reply to this report will already include this host's clock.
     if (this.#machines < CLOCKS_MIN && !this.#clocks.has(hostId)) this.#dueMs = Math.min(this.#dueMs, nowMs);
     const agreedOffsetMs = timeMs > 0 ? timeMs - nowMs : undefined;
     const machine = machineOf(report) || hostId;
@@ -137,12 +139,12 @@ export class DeploymentClock {
       medianClockRange([...silent, ...clocks.map((clock) => ({ machine: clock.machine, offsetMs: offsetOf(clock) }))]);
     const range = count(({ machineOffsetMs }) => machineOffsetMs);
     const agreedMs = agreedOf(clocks);
-    // Adopt the time that the hosts already use. This is needed at the start, and after a long pause, in which another
-    // master may have led.
+    // Adopt the time that the hosts have received from the masters (`agreedMs`). This is needed if this master has no
+    // time yet, or has not computed it for a long while, because another master may have led meanwhile.
     if (agreedMs !== undefined && (this.#offsetMs === undefined || nowMs > this.#dueMs + FORGET_MS)) {
-      // The previous leader may have chosen that time without hearing from some machines. So vote again. A host's vote
-      // is the time that it received, or its machine's clock if it received none. Use the result if it is earlier than
-      // the previous leader's time.
+      // The previous leader may have chosen that time without hearing from some machines. So take the median again over
+      // all machines. Each host contributes the time that it received, or its machine's clock if it received none. Use
+      // this median if it is earlier than the previous leader's time.
       this.#offsetMs = Math.min(agreedMs, count((clock) => clock.agreedOffsetMs ?? clock.machineOffsetMs).toMs);
       this.#machines = Math.max(this.#machines, range.machines);
       this.#held = undefined;
@@ -151,9 +153,9 @@ export class DeploymentClock {
     if (!Number.isFinite(offsetMs)) return;
     const isOutvoted = this.#machines < CLOCKS_MIN && range.machines > this.#machines;
     this.#machines = Math.max(this.#machines, range.machines);
-    // The time seems to have jumped, but the fault may be this master's. If the hosts' clocks still agree with the time
-    // that they received from the masters, the clocks have not jumped. Instead this master's monotonic clock has
-    // stopped for a while, as on a suspended machine.
+    // `isOwnStep` is true if an apparent jump is this master's own fault. Its time is far from the time that the hosts
+    // received from the masters, but the hosts' clocks still agree with that received time. Then the hosts' clocks have
+    // not jumped. Instead this master's monotonic clock has stopped for a while, as on a suspended machine.
     const isOwnStep =
       agreedMs !== undefined && !isSmall(agreedMs - offsetMs) && isSmall(within(range, agreedMs) - agreedMs);
     const machinesMs = within(range, isOwnStep ? agreedMs : offsetMs);

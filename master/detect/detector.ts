@@ -1,16 +1,20 @@
 /**
  * FailureDetector decides which hosts are alive, and whether this master may act. It is pure: it gets events and ticks,
- * and returns a view.
+ * and returns a view. `tick` must be called at least twice per `loopLagMs`.
  *
  * Every master runs a detector, because all masters receive the reports. So a new leader knows the age of each host's
  * last report, and restarts the timeout only for hosts whose reports it may have missed. Restarting all timeouts would
  * let every change of leader delay a repair.
  *
- * Invariants: time in which this master cannot receive reports never counts as silence of a host. That covers a lost
- * connection to NATS (the "bus"), a lost probe message to itself, and a stalled event loop. A host is Down only if its
- * peers cannot reach it either. Nothing is planned during a new leader's warm-up, when missing reports would look like
- * failures. Nor is anything planned in a large outage, when so many hosts are silent that this master is probably the
- * one that is cut off. `tick` must be called at least twice per `loopLagMs`.
+ * Invariants:
+ * - Time in which this master cannot receive reports never counts as silence of a host. That is the case while its
+ *   connection to NATS (the "bus") is lost, the probe messages that it sends to itself do not come back, or its event
+ *   loop is stalled.
+ * - A silent host is Down only if its peers cannot reach it either.
+ * - Nothing is planned during a new leader's warm-up (its initial wait for reports), when missing reports would look
+ *   like failures.
+ * - Nothing is planned in a large outage, when so many hosts are silent that this master is probably the one that is
+ *   cut off.
  */
 
 import type { ErrorCode } from "../../shared/errors.js";
@@ -111,8 +115,8 @@ export class FailureDetector {
       tracked.setMaintenance(host.maintenance, this.#clock.nowMs);
       tracked.registered = host;
     }
-    // Some silent hosts were recorded as lost or removed, so they no longer count towards a large outage. Such an
-    // outage stops repairs. End the outage, so that the next tick decides again from the remaining silent hosts.
+    // Repairs stop during a large outage. Some silent hosts were just recorded as lost or removed, so they no longer
+    // count towards one. End the outage now; the next tick starts it again if too many other hosts are still silent.
     if (newlyLost) this.#outage.end();
     for (const tracked of this.#hosts.values()) {
       if (!seen.has(tracked.hostId)) tracked.registered = undefined;
@@ -130,12 +134,15 @@ export class FailureDetector {
   }
 
   /**
-   * Records how many shards have a known leader in current reports. A new leading master first waits for reports (its
-   * warm-up). Until `warmUpCapMs` has passed, the warm-up ends only when two conditions hold. First, most shards have a
-   * known leader. Second, most hosts have reported, or only one machine is missing. `endWarmUp` skips these conditions.
+   * Records that `shardsLed` of all `shards` have a known leader in current reports. This helps to decide when a new
+   * leading master's initial wait for reports (its warm-up) ends. It ends only when both of these hold, unless
+   * `warmUpCapMs` has passed or `endWarmUp` is called:
+   * - Most shards have a known leader.
+   * - Most hosts have reported, or only one machine is missing.
    *
-   * `knowsHosts` is true if the registry contains every host that may have a replica, so that the warm-up may end
-   * before `warmUpMs` has passed. It is false for masters that were restored from a backup.
+   * `knowsHosts` is true if the registry contains every host that may have a replica. Only then can the master tell who
+   * has yet to report, and end the warm-up before `warmUpMs` has passed. It is false for masters that were restored
+   * from a backup.
    */
   onCoverage(shardsLed: number, shards: number, knowsHosts = false): void {
     this.#coverage = { led: shardsLed, shards, knowsHosts };
@@ -194,9 +201,11 @@ export class FailureDetector {
   }
 
   /**
-   * Returns how long this master has been hearing from at most one machine. The method ignores the machine that
-   * reported last, and measures the time since any other machine was heard from. If the deployment has only one
-   * machine, the result is the time since the last report. Hosts that are not expected to report do not count.
+   * Returns how long this master has been hearing from at most one machine. For example, if machine A reported 1 s ago,
+   * B 20 s ago and C 30 s ago, the result is 20 s. If that lasts too long, the caller switches to another NATS server.
+   *
+   * If the deployment has only one machine, the result is the time since the last report. Hosts that are not expected
+   * to report do not count.
    */
   aloneMs(): number {
     let [latest, second] = [NO_MACHINE, NO_MACHINE];
@@ -435,10 +444,12 @@ export class FailureDetector {
     if (passedMs >= this.#timing.warmUpCapMs) return true;
     const { led, shards, knowsHosts } = this.#coverage;
     if (led < shards * KNOWN_PART) return false;
-    // Once the warm-up (a new leading master's wait for reports) has lasted long enough, a single missing machine does
-    // not prolong it. Often the missing machine is the previous leader's and has failed, so its report would never
-    // come. The machine still gets a full timeout before its replicas are replaced. With only two machines, the warm-up
-    // does wait for the missing one, because losing one of two machines is a large outage.
+    // Once the warm-up (a new leading master's wait for reports) has lasted long enough, it ends even if one machine is
+    // still missing. Often that machine ran the previous leader and has failed, so its report would never come. The
+    // machine still gets a full timeout before its replicas are replaced.
+    //
+    // The exception is a deployment of only two machines. There the warm-up does wait for the missing machine, because
+    // losing one of two is a large outage.
     const lacksOneMachine = unreported.silent <= 1 && unreported.silent < unreported.hosts / 2;
     if (passedMs >= this.#timing.warmUpMs) return areMostKnown || lacksOneMachine;
     return knowsHosts && (this.#haveAllReported(taken) || (lacksOneMachine && passedMs >= this.#timing.suspectMs));
@@ -470,8 +481,10 @@ export class FailureDetector {
   #liveness(host: TrackedHost): Liveness {
     const liveness = host.liveness(this.#clock.nowMs, () => this.#unreachableForPeers(host));
     // While the masters wait for a failed zone to return (zones.ts), its hosts do not count as down.
-    // The masters also wait when many hosts keep crashing for a common cause (failing.ts), but such hosts can still
-    // count as down. They keep coming back, so one that stays silent for `downMs` is really dead.
+    //
+    // There is no such exception for hosts that keep crashing for a common cause (`#failingAlike`), although the
+    // masters suspend repairs for them too. Those hosts come back after each crash, so one that stays silent for
+    // `downMs` is really dead.
     return liveness === "down" && this.#isZoneHeld(host) ? "disconnected" : liveness;
   }
 
@@ -496,8 +509,8 @@ export class FailureDetector {
 
   /**
    * Returns the unreachable hosts. A host is unreachable if shard leaders do not hear from it, or if every peer's
-   * attempts to connect to it fail. The connection attempts cover hosts without members, from which no leader expects
-   * messages.
+   * attempts to connect to it fail. The second test is needed for a host without members, because no leader expects
+   * messages from such a host.
    */
   #missedTargets(): ReadonlySet<Target> {
     const reporters = [...this.#hosts.values()].filter((host) => this.#fresh(host));
@@ -551,8 +564,9 @@ export class FailureDetector {
   }
 
   /**
-   * True if all these hosts have been reporting steadily for `reachMs`. Their connection failures then cannot be left
-   * over from an earlier outage or start.
+   * True if all these hosts have been reporting steadily for `reachMs`. Only then does a failing connection between
+   * them indicate a current problem. Before that, the failure may date from when one of them was down or still
+   * starting.
    */
   #isSteady(...hosts: readonly TrackedHost[]): boolean {
     return hosts.every((host) => this.#clock.nowMs - host.steadySinceMs >= this.#timing.reachMs);

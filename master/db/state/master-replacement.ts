@@ -6,14 +6,15 @@
 import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
 import type { ReplicaId } from "../../../shared/types/ids.js";
 
-/** The record that a master without data is being replaced by a new master at the same address. */
+/** The record of a replacement: a master has lost its data, and a new master at the same address takes its place. */
 export interface MasterReplacement {
   readonly raftAddress: string;
   /** The member whose data is lost. */
   readonly oldId: ReplicaId;
   /**
-   * The id for the new master: the next unused replica id at the time when the replacement began. Once a current or
-   * former member has this id, even one at another address, the replacement has nothing left to add.
+   * The id for the new master: the next unused replica id at the time when the replacement began. The replacement is
+   * over as soon as this id is used, that is, once a current or former member has it. That holds even if the id went to
+   * a master at another address.
    */
   readonly newId: ReplicaId;
   /** The lineage of shard 0 when the replacement began. A recovery of shard 0 ends the replacement. */

@@ -1,13 +1,16 @@
 /**
- * Encodes and decodes the snapshot of shard 0. A snapshot has a header, records of the form
- * `u8 section, u32 length, body`, and a final record that holds the number of records. It is written in chunks of at
- * most 64 KiB. The encoder reads an immutable view, so commands can be applied meanwhile. The decoder accepts chunks of
- * any size. The state hash relies on equal states being encoded as equal bytes. The engine protects the bytes with
- * block CRCs.
+ * Encodes and decodes the snapshot of shard 0. A snapshot consists of these parts:
+ * - a magic number and the snapshot version
+ * - records of the form `u8 section, u32 length, body`, where `section` is the kind of record (`SECTION`)
+ * - a final record that holds the number of records
  *
- * In every snapshot version, the first record (the head) begins with the revision, the deployment id and the feature
- * level. So even if a snapshot is too new for a master to read, the feature level tells that master which Drumline
- * version is needed. For this to work, a new snapshot version requires a new feature level.
+ * The encoder writes chunks of at most 64 KiB, and the decoder accepts chunks of any size. The encoder reads an
+ * immutable view, so commands can be applied meanwhile. Equal states must be encoded as equal bytes, because
+ * `hashMasterState` hashes those bytes. The engine protects the bytes with block CRCs.
+ *
+ * In every snapshot version, the first record (`SECTION.head`) begins with the revision, the deployment id and the
+ * feature level. So even if a snapshot is too new for a master to read, the feature level tells that master which
+ * Drumline version is needed. For this to work, a new snapshot version requires a new feature level.
  */
 import { ByteReader, ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
 import { hex32 } from "../../../shared/codec/mix.js";

@@ -53,9 +53,9 @@ export function publishSplit(state: MasterState, split: SplitRecord, atMs: numbe
 }
 
 /**
- * Updates the split record of a shard that is being deleted. The record is kept if the shard was retired (a split gave
- * its slots to its children), because the record tells which backups are older than the children. If the shard was not
- * retired, the record is removed.
+ * Updates the split record of a shard that is being deleted. The record is removed, unless the shard was retired, which
+ * means that a split gave its slots to its children. In that case the record is still needed to refuse restoring a
+ * child from a backup that was made before the split (`checkNotSplitSinceBackup`).
  */
 export function updateSplitOfDeletedShard(state: MasterState, shardId: ShardId): void {
   const split = findSplitThatRetiredShard(state, shardId);

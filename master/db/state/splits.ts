@@ -23,9 +23,12 @@ import type { ReplicaLocation, ShardRecord } from "./types.js";
 const STAGES = ["preparing", "published", "done", "aborted", "undone"] as const;
 
 /**
- * How far the split of a shard has got. "published" means that the two children have taken over the parent's slots.
- * "done" follows once the shards have carried out the publication. "undone" follows "aborted" once the shards have
- * carried out the abort.
+ * How far the split of a shard has got:
+ * - preparing: the split has begun, and the parent still has its slots.
+ * - published: shard 0 has given the parent's slots to the two children.
+ * - done: the shards have acted on the publication. The children accept commands, and the parent has retired.
+ * - aborted: the split was given up before its publication.
+ * - undone: the parent has acted on the abort, and accepts commands again.
  */
 export type SplitStage = (typeof STAGES)[number];
 
@@ -105,8 +108,8 @@ export type SplitCommand =
   /** Gives the slots to the children. */
   | { readonly kind: "publishSplit"; readonly shardId: ShardId; readonly splitId: number; readonly atMs: number }
   /**
-   * Records that the shards have carried out `publishSplit` or the abort. This means that none of these shards is
-   * still frozen (paused for the split).
+   * Ends a published or aborted split, once the shards have acted on that decision (see `SplitStage`). By then, none of
+   * them is still paused ("frozen") for the split.
    */
   | { readonly kind: "endSplit"; readonly shardId: ShardId; readonly splitId: number; readonly atMs: number }
   /**

@@ -165,8 +165,8 @@ export type OperationKind =
   | "recover"
   | "split";
 /**
- * The kinds of steps that operations consist of. `goOnAlone` makes the survivor of a lost quorum continue alone.
- * `freeze`, `createChildren` and `handOver` are the steps of a split.
+ * The kinds of steps that operations consist of. `goOnAlone` recovers a shard that has lost its quorum: one surviving
+ * replica continues without the other members. `freeze`, `createChildren` and `handOver` are the steps of a split.
  */
 export type OperationStepKind =
   | "create"
