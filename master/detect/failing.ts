@@ -2,9 +2,11 @@
  * Judges hosts by their crashes and outages (failure-history.ts). A host that keeps crashing, freezing or losing its
  * links is failing: it gets no leaders, and its replicas are replaced.
  *
- * Invariants: silence on NATS is not a failure, and neither is an announced stop or a maintenance. While many hosts
- * fail in the same way, the cause is a release, a command or the network, and moving replicas would only spread it.
- * During that time no host is marked as failing. The failures from that time cannot mark a host as failing later.
+ * Invariants:
+ * - Silence on NATS is not a failure, and neither is an announced stop or a maintenance.
+ * - While many hosts fail in the same way, no host is marked as failing. The cause is then a release, a command or the
+ *   network, and moving replicas would only spread the problem.
+ * - Failures from such a period cannot mark a host as failing later.
  */
 import type { SilentPeer } from "../../shared/types/control.js";
 import type { HostId } from "../../shared/types/ids.js";
@@ -22,18 +24,21 @@ export function recordUnreachable(reporter: TrackedHost, target: TrackedHost, pe
   // working then, and only its replica is not running.
   if (peer.unreachable !== true && hasReported) return;
   target.missedBy.set(reporter.hostId, nowMs);
-  // Ignore an avoided reporter's complaints about healthy hosts. A host is avoided if it gets no replicas because of
-  // its failures. Such a reporter may still have a broken link, and be unable to reach other hosts. Once its replicas
-  // have left, no leader on another host notices the broken link.
+  // Ignore complaints about a healthy target if the reporter is avoided, which means that it gets no replicas because
+  // of its own failures. The reporter may still have a broken link. But once its replicas have been moved away, no
+  // leader on another host complains about the reporter, so `isWorse` would blame the healthy target.
   if (hasReported && reporter.isAvoided(nowMs) && !target.isAvoided(nowMs) && target.isolation === "") return;
   if (!isWorse(reporter, target, nowMs)) target.failureHistory.recordUnreachable(fromMs, nowMs, target.reportedMs);
 }
 
 /**
  * True if the reporter, and not the target, is to blame. When a link is broken, each end reports the other as
- * unreachable. The end that more hosts complain about is at fault. In a tie the same end is always blamed, so that one
- * broken link costs only one host. A reporter that is known to be cut off is to blame even if nobody complains about
- * it, because such a host complains about everybody. That rule does not apply if the target is cut off or failing too.
+ * unreachable. These rules decide, in this order:
+ * - If the reporter is known to be isolated or failing, and the target is neither, the reporter is to blame. That holds
+ *   even if nobody complains about the reporter, because a host that is cut off complains about everybody.
+ * - If the target does not complain about the reporter, the target is to blame.
+ * - Otherwise the end that more hosts complain about is to blame.
+ * - In a tie the end with the higher host id is to blame, so that one broken link marks only one host as failing.
  */
 function isWorse(reporter: TrackedHost, target: TrackedHost, nowMs: number): boolean {
   const isSuspect = (host: TrackedHost): boolean => host.fails(nowMs) || host.isolation !== "";
@@ -71,8 +76,8 @@ export function updateFailingHosts(
   // mark no host as failing: they may be about to crash again.
   const crashed = members.filter(({ failureHistory }) => nowMs - failureHistory.lastCrashMs <= timing.steadyMs);
   if (areMany(hosts, crashed)) return [];
-  // An isolated host complains that healthy peers are unreachable. Its complaints were recorded before its isolation
-  // was known. These complaints alone must not mark a peer as failing.
+  // An isolated host reports its healthy peers as unreachable. Until its isolation is detected, these complaints are
+  // recorded as outages of the peers. So do not mark a host as failing if only isolated hosts complain about it.
   const isolated = new Set(troubled.filter(({ isolation }) => isolation !== "").map(({ hostId }) => hostId));
   for (const host of troubled.filter(({ failureHistory }) => failureHistory.isFailing(nowMs))) {
     const reportedBy = isolated.has(host.hostId) || crashed.includes(host) ? [] : host.reportedBy(nowMs);

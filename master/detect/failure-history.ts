@@ -8,8 +8,8 @@ import type { DetectorTiming } from "./timing.js";
 /** This many crashes within `failureWindowMs` count as a crash loop. */
 const CRASHES_MIN = 3;
 /**
- * A single outage must not mark a host as failing. So the rule for repeated outages leaves out the host's longest
- * outage, and requires the remaining outages to add up to this fraction of `downMs`.
+ * A single outage must not be enough to count as repeated outages. So `isFailing` leaves out the host's longest outage,
+ * and requires the remaining outages to add up to this fraction of `downMs`. A single outage has a separate rule there.
  */
 const REPEATED_PART = 1 / 4;
 /** The history keeps at most this many crashes and this many outages. That is enough to mark a host as failing. */
@@ -49,7 +49,10 @@ export class HostFailureHistory {
   #absences: Absence[] = [];
   /** Failures before this time do not count against this host. */
   #excusedUntilMs = Number.NEGATIVE_INFINITY;
-  /** The start of the current series of crashes, which is the first crash after a window without crashes. */
+  /**
+   * The start of the current series of crashes. A crash starts a new series if the host has had no other crash within
+   * `failureWindowMs`.
+   */
   #crashingSinceMs = 0;
 
   constructor(timing: DetectorTiming) {
@@ -101,8 +104,9 @@ export class HostFailureHistory {
   }
 
   /**
-   * Records a report that arrives `sinceMs` after the previous one. If the host is unreachable for its peers at this
-   * time, the outage's `reportingMs` grows by the smaller of `sinceMs` and `suspectMs`.
+   * Records a report that arrives `sinceMs` after the previous one. If the host's peers cannot reach it at this time,
+   * the report shows that the host is running during the outage. So `sinceMs` is added to the outage's `reportingMs`,
+   * but at most `suspectMs`, because a longer gap between reports means that the host was silent.
    */
   noteReport(sinceMs: number, nowMs: number): void {
     const { suspectMs } = this.#timing;
@@ -143,8 +147,8 @@ export class HostFailureHistory {
 
   /**
    * True if the host has kept crashing for `downMs`, or has been unreachable for its peers for a total of `downMs`.
-   * `downMs` is how long the masters wait for a dead host. A single outage counts only if the host kept reporting
-   * during the outage.
+   * That is as long as the masters wait before they replace a dead host's replicas. A single outage is enough only if
+   * the host kept reporting to the masters during it, which shows that the host is cut off and not simply dead.
    */
   isFailing(nowMs: number): boolean {
     const { downMs, failureWindowMs, steadyMs } = this.#timing;

@@ -18,7 +18,10 @@ export interface HostStateTraits {
   readonly allowsBalancing: boolean;
   /** The state normally ends within seconds, so a placement waits for the host instead of giving up. */
   readonly isTransient: boolean;
-  /** The host cannot take a replica now, but may come back with its data. A new shard may assign a voter to it. */
+  /**
+   * The host cannot take a replica now, but may come back with its data. If too few hosts are up, a new shard may still
+   * be given a voter on this host.
+   */
   readonly mayReturn: boolean;
   /** The metric `hosts_away` counts the host. */
   readonly countsAsAway: boolean;

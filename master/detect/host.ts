@@ -66,9 +66,9 @@ export class TrackedHost {
   /** The effective time at which the host became Disconnected; undefined while it reports. */
   silentSinceMs: number | undefined;
   /**
-   * True if the host has reported, and has not been found silent since. The flag survives a restart of the silence
-   * timeout, unless the host had already been silent for more than `disconnectedMs`. In that case the detector clears
-   * the flag just before it calls `restartTtl`.
+   * True if the host has reported, and has not been found silent since. Unlike `heard`, this flag is not cleared by
+   * `restartTtl`. The detector clears it just before that call, but only if the host has been silent for more than
+   * `disconnectedMs`.
    */
   reporting = false;
   /**
@@ -164,9 +164,10 @@ export class TrackedHost {
     if (this.dataSetId === undefined || this.incarnation === undefined) return ACCEPTED;
     if (this.dataSetId !== info.dataSetId) {
       if (known?.dataSetId !== info.dataSetId) return ACCEPTED;
-      // The report has the registered data set A, but this master last heard data set B. If B is newer and not
-      // registered yet, this report is from the old disk, and is stale. If B is older, another master registered A
-      // while this master was away, and the report is valid.
+      // This report has the registered data set A, but the last report that this master accepted had data set B.
+      // - If B is one of the host's past data sets, another master registered A while this master was away. The report
+      //   is valid.
+      // - Otherwise B is newer than A, and is not registered yet. The report is from the old disk, and is stale.
       const overtaken = known.pastDataSets.includes(this.dataSetId);
       return overtaken ? ACCEPTED : stale(`data set ${this.dataSetId} was heard since`);
     }
@@ -243,8 +244,9 @@ export class TrackedHost {
     // After an announced stop, the host's peers need a moment to reconnect, which must not count as an outage.
     if (this.stopping) this.expectedFromMs = nowMs + this.#timing.suspectMs;
     else if (!restarted) this.failureHistory.noteReport(nowMs - this.reportedMs, nowMs);
-    // A restart without an announced stop is a crash, unless the host is in maintenance or its timeout was restarted.
-    // For example, this master may have missed the announcement because it could not receive reports for a while.
+    // A restart without an announced stop is a crash, unless the host is in maintenance. Nor is it a crash if the
+    // host's timeout was restarted since its last report (`heard` is false), for example because this master could not
+    // receive reports for a while. The host may then have announced its stop without this master hearing it.
     else if (this.heard && !this.inMaintenance) this.failureHistory.recordCrash(this.reportedMs, nowMs);
   }
 
@@ -268,9 +270,9 @@ export class TrackedHost {
   }
 
   /**
-   * True if the host has been isolated from its peers for `downMs`. The reports of leaders are not enough to detect
-   * that: if the host's link works in one direction, it is possible that no leader ever reports the host as
-   * unreachable.
+   * True if the host has been isolated from its peers for `downMs`. This check is needed in addition to the shard
+   * leaders' reports of unreachable hosts: if the host's link works in one direction, it is possible that no leader
+   * ever reports the host.
    */
   isCutOff(nowMs: number): boolean {
     return this.#isolation !== "" && !this.inMaintenance && nowMs - this.#isolatedSinceMs >= this.#timing.downMs;

@@ -77,8 +77,8 @@ function isolatedHosts(attempts: readonly PeerConnectionAttempt[]): ReadonlyMap<
   const isolated = new Set<HostId>();
   const tally = (hostId: HostId): Tally => tallyOf(hostId, byHost.get(hostId) ?? [], isolated);
   const most = Math.max(...[...byHost.keys()].map((hostId) => failuresOf(tally(hostId))));
-  // Excluding an isolated host only reduces the failures of others, so it is enough to visit each failure count once,
-  // from the highest down.
+  // Judge the hosts in descending order of their failure counts. Marking a host as isolated can only lower the counts
+  // of its peers. A peer whose count drops is judged in a later round, so a single pass is enough.
   for (let failures = most; failures > 0; failures--) {
     const hosts = [...byHost.keys()].filter(
       (hostId) => !isolated.has(hostId) && failuresOf(tally(hostId)) === failures,

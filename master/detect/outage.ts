@@ -1,13 +1,14 @@
 /**
  * Limits repairs when many hosts are silent at the same time, because this master is then probably isolated, or the
- * cause is temporary. A large outage means that at least half of the hosts are silent, or more than a third if there
- * are ten or more hosts. The masters then only observe, and they repair nothing unless an operator acknowledges the
- * loss. If a smaller share of the hosts is silent, but more than 20 % and more than two hosts, only a few repairs run
- * at a time ("brake").
+ * cause is temporary. There are two levels:
+ * - "observe", in a large outage: at least half of the hosts are silent, or more than a third if there are ten or more
+ *   hosts. The masters repair nothing unless an operator acknowledges the loss.
+ * - "brake": fewer hosts are silent, but still more than 20 % and more than two hosts. Only a few repairs run at a
+ *   time.
  *
- * Invariant: the suspension of repairs depends on the current state, and cannot outlast that state for long. The
- * suspension ends when the number of silent hosts has been below the threshold for `downMs`, because a new master would
- * not suspend repairs then either. The suspension ends sooner if 90 % of the hosts are back.
+ * Invariant: the suspension of repairs depends on how many hosts are silent now, so it cannot outlast a large outage
+ * for long. The suspension ends when that number has been below the threshold for `downMs`, because a newly started
+ * master would see no large outage then either. The suspension ends sooner if 90 % of the hosts are back.
  */
 import type { DetectorTiming } from "./timing.js";
 
@@ -15,7 +16,8 @@ import type { DetectorTiming } from "./timing.js";
 export interface OutageMachineCounts {
   /**
    * The registered hosts that are expected to report. This excludes hosts that are removed or in maintenance. It also
-   * excludes a silent host if it has no members, became silent long before, or is acknowledged as lost.
+   * excludes a silent host if it has no members, has already been silent for a long time
+   * (`DetectorHostView.longSilent`), or is acknowledged as lost.
    */
   readonly hosts: number;
   /** How many of these hosts are silent (Disconnected or Down). */
@@ -65,11 +67,13 @@ export class OutageRepairLimiter {
     const observe = isWidespreadFailure(counts);
     if (observe) this.#largeAtMs = nowMs;
     if (this.#hostsBefore !== undefined) {
-      // Compare with the total number of hosts before the outage, or with the current total if that is smaller. The
-      // total may shrink as hosts stop being expected, and grow as new hosts replace silent ones.
+      // The hosts are back if 90 % of them are no longer silent. Take the 90 % of the total at the start of the outage
+      // or of the current total, whichever is smaller. The total shrinks as hosts stop being expected, and grows as new
+      // hosts replace silent ones, and neither change should keep the outage from ending.
       const areBack = hosts - silent >= Math.min(this.#hostsBefore, hosts) * BACK_PART;
-      // Once enough hosts have returned, a later host failure is an ordinary failure, and must not wait for an
-      // operator. So `wereBack` keeps counting the hosts as back, unless the failure is widespread again.
+      // The hosts must stay back for `outageExitMs` before the outage ends. If another host fails during that wait, it
+      // is an ordinary failure, whose repair must not have to wait for an operator. So `wereBack` lets the wait
+      // continue, unless the failure is widespread again.
       const wereBack = this.#backSinceMs !== undefined;
       return this.#whileObserving(areBack || ((areReplaced || wereBack) && !observe), nowMs);
     }

@@ -37,10 +37,12 @@ export interface ReplicaObservation {
 export type HostLevelReport = Omit<NodeHostInfo, "clusterInfo" | "logInfo" | "logInfoIncluded">;
 
 /**
- * The parts of a host's stored report that must be requested again. These parts do not match the host's checksums after
- * a delta (a partial report with the changes). The running replicas are grouped by shard into buckets, and each bucket
- * has one checksum. The master requests either some `buckets` or everything (`all`). For example, it requests
- * everything if the list of stored replicas differs.
+ * The parts of a host's report that the master must request again, because its stored copy does not match the checksums
+ * in a delta (a partial report with the changes).
+ *
+ * The running replicas are grouped by shard into buckets, and each bucket has one checksum. The master requests either
+ * the `buckets` that differ, or everything (`all`). For example, it requests everything if the list of replicas that
+ * have data on the host differs.
  */
 export interface ReportChecksumMismatch {
   readonly buckets: readonly number[];
@@ -141,9 +143,11 @@ export class ReportStore implements ReportView {
   readonly #known: (shardId: ShardId) => ReportedShardFields | undefined;
 
   /**
-   * `takeChanged` reports a shard as changed if its leader has not heard from a member for longer than
-   * `reportIntervalMs`. `known` looks up a shard's record in shard 0. The lookup only serves to save memory: where a
-   * report equals the record, the store keeps the record's objects instead of the report's.
+   * `reportIntervalMs` is the threshold for a silent member: if a shard's leader has not heard from a member for longer
+   * than this, `takeChanged` includes the shard even if its report is otherwise unchanged.
+   *
+   * `known` looks up a shard's record in shard 0. The lookup only serves to save memory: where a report equals the
+   * record, the store keeps the record's objects instead of the report's.
    */
   constructor(
     reportIntervalMs: number,

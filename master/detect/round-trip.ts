@@ -9,7 +9,7 @@ const PERIOD_REPORTS = 60;
 
 /** The measured round-trip time of the link between two hosts, and the state of the current measurement period. */
 export interface RoundTripEstimate {
-  /** The shortest round trip in the last complete period and in the current one; 0 during the first period. */
+  /** The shortest round trip since the start of the last complete period; 0 until the first period is complete. */
   readonly roundTripMicros: number;
   /** The number of measurements in the current period. */
   readonly reports: number;

@@ -69,10 +69,11 @@ export interface DetectorHostView {
    */
   readonly unheard: boolean;
   /**
-   * True if the host has been silent for longer than `outageWindowMs`. During a large outage, in which many hosts are
-   * silent together, the flag cannot change from false to true. A flag that was true before the outage stays true. A
-   * report from the host resets the flag. The flag is false while the masters wait for the host's failed zone to return
-   * (zones.ts).
+   * True if the host has been silent for longer than `outageWindowMs`. A report from the host resets the flag. There
+   * are two exceptions:
+   * - During a large outage, in which many hosts are silent together, no host becomes long silent. A host that was long
+   *   silent before the outage stays so.
+   * - The flag is false while the masters wait for the host's failed zone to return (zones.ts).
    */
   readonly longSilent: boolean;
   /**

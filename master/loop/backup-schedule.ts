@@ -122,8 +122,8 @@ export class BackupScheduler {
     if (isMissed && !this.#canMakeUp(view, nowMs)) return;
     await this.#save(isBegun ? { doneUntilMs: nowMs, isBegun: false } : { doneUntilMs, isBegun: true });
     if (isMissed) this.#env.logger.info({ dueAtMs }, "a scheduled backup was missed, and is made now");
-    // If an operator has started a backup during the write above, restore the previous record. The next poll waits for
-    // that backup.
+    // An operator may have started a backup while `#save` was running. The scheduled backup cannot start then, so undo
+    // that save. A later poll starts the scheduled backup once the operator's backup has ended.
     if (backups.isBusy) return await this.#save({ doneUntilMs, isBegun });
     await this.#backUp();
     const endMs = this.#nowMs();

@@ -1,17 +1,19 @@
 /**
- * Protects a deployment against two sets of masters. It returns a reason, shown to operators, while these masters must
- * not act. That is the case in these situations:
+ * Protects a deployment against two sets of masters. While these masters must not act, the guard returns a reason,
+ * which is shown to operators. That is the case in these situations:
  *
- * - The deployment is not initialised. Before the first leader commits the deployment id, it asks on the bus for other
- *   masters, and asks all hosts to report (the "roll call"). If another master leads this deployment, or a host has
- *   accepted a master before, this is a second bootstrap, and it is refused. The leader proceeds when hosts have
- *   reported that they never accepted a master, and nobody has objected within ANSWER_MS. Without any host, it waits
- *   for `listenMs`.
- * - A host objects after the leader has proceeded, but within `listenMs`: the host was reconnecting, or its version
- *   does not support the roll call.
- * - A host has accepted a master with a higher fencing token (lineage, term): there is another set of masters, or shard
- *   0 was restored from an older state.
+ * - The deployment is not initialised yet, and the check below has not passed.
+ * - After the check has passed, but within `listenMs` of its start, a host reports that it has accepted other masters.
+ *   It missed the roll call because it was reconnecting, or because its version does not support the roll call.
+ * - A host has accepted a master with a higher fencing token (lineage, term): there is another set of masters, or
+ *   shard 0 was restored from an older state.
  * - Shard 0 was rebuilt with a new membership (`drumline master recover`), and no operator has confirmed its state yet.
+ *
+ * The first leader makes the check before it commits the deployment id. It asks on the bus for other masters, and asks
+ * all hosts to report (the "roll call"). If another master leads this deployment, or a host has accepted a master
+ * before, this is a second bootstrap, and it is refused. The check passes when hosts have reported that they never
+ * accepted a master, and ANSWER_MS has gone by without a sign of other masters. If no host reports, the leader waits
+ * for `listenMs` instead.
  */
 import type { Bus, BusSubscription } from "../../shared/bus/port.js";
 import {

@@ -80,8 +80,10 @@ function nextOf(expression: string, afterMs: number): number {
 }
 
 /**
- * Returns the instants at which the local minute `reading` begins. If daylight saving repeats the minute, the second
- * instant is included only if `isRepeated`. If daylight saving skips the minute, returns the instant of the change.
+ * Returns the instants at which the local minute `reading` (see `readingAt`) begins. Normally there is one. Daylight
+ * saving makes two exceptions:
+ * - If the minute occurs twice, the result has both instants if `isRepeated` is true, and otherwise only the first.
+ * - If the minute is skipped, the result is the instant of the clock change.
  */
 function timesOf(reading: number, isRepeated: boolean): number[] {
   const byOffsetAt = (ms: number): number => reading - (readingAt(ms) - ms);

@@ -1,8 +1,10 @@
 /**
- * Transfers the leadership to the next master if the leading master is cut off from the hosts. A leader repairs nothing
- * if it receives no reports. The same is true if its link keeps failing, because each failure restarts the timeout
- * after which a host counts as down. In both cases, Raft would let that master lead forever. If no master receives
- * reports, the leadership rotates slowly, which costs nothing because no master could act.
+ * Transfers the leadership to the next master if the leading master is cut off from the hosts. Such a leader repairs
+ * nothing, either because it receives no reports, or because its NATS connection keeps failing and each failure
+ * restarts the timeout after which a host counts as down. Raft does not notice either problem, and would let that
+ * master lead forever.
+ *
+ * If no master receives reports, the leadership rotates slowly. That does no harm, because no master could act anyway.
  */
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";

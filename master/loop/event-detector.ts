@@ -111,9 +111,11 @@ export class StateChangeEventBuilder {
 
   /**
    * Returns commands that record hosts as lost if they have been silent for a long time. The record is needed because
-   * restarted masters do not know how long a host has been silent: after a power cut they would wait for it in vain.
-   * Each outage is recorded only once, so that the record does not come back after an operator has undone it. Hosts
-   * without members are skipped, because their silence never counts towards a large outage.
+   * restarted masters do not know how long a host has been silent. After a power cut, they would count a long-dead host
+   * as part of the outage, and wait for it in vain.
+   *
+   * Each silence of a host is recorded only once, so that the record does not come back after an operator has undone
+   * it. Hosts without members are skipped, because their silence never counts towards a large outage.
    */
   #losses({ db, detector, observeOnly, wallClockMs: atMs }: PlanView): MasterCommand[] {
     if (!detector.mayPlan || observeOnly !== "") return [];
@@ -130,8 +132,9 @@ export class StateChangeEventBuilder {
   }
 
   /**
-   * Returns an event when one of a shard's replicas stops keeping up. Also returns an event for the shard whenever
-   * one of its replicas is newly found damaged, because that replica's disk is suspect.
+   * Returns events for shards with a new problem: `shard.stalled` when a replica stops keeping up, and `shard.damaged`
+   * when a replica is found damaged. Each further damaged replica of the shard causes another event, because that
+   * replica's disk is suspect too.
    */
   #stalls({ wallClockMs: atMs, reports }: PlanView, { shards }: Plan): MasterCommand[] {
     const known = this.#troubled;

@@ -115,9 +115,11 @@ export class MasterBusReceiver {
   }
 
   /**
-   * Returns the highest feature level that is safe for unreported hosts. A host is unreported if this master has deltas
-   * (partial reports) from it, but no full report. The level is limited if an unreported host of an older version was
-   * heard in the last `withinMs`.
+   * Returns the highest feature level to which the deployment may be raised, as far as unreported hosts are concerned.
+   * A host is unreported if this master has deltas (partial reports) from it, but no full report.
+   *
+   * If an unreported host of an older version was heard in the last `withinMs`, the result is the last level that does
+   * not need the support of all hosts. Otherwise it is `FEATURE_LEVEL_MAX`.
    */
   levelOfUnreportedHosts(withinMs: number): number {
     return this.#options.env.now() - this.#olderUnreportedMs < withinMs
@@ -221,7 +223,8 @@ export class MasterBusReceiver {
 
   /**
    * Processes a delta, which is a partial report. A delta does not count as a sign of life until this master has a full
-   * report of the host. If the delta did count, the replicas that it omits would look lost.
+   * report of the host. Otherwise the host would count as reporting while most of its replicas are unknown to this
+   * master, and those replicas would look lost.
    */
   // biome-ignore lint/correctness/useYield: one step
   *#delta(message: BusMessage): SteppedComputation<void> {
