@@ -5,9 +5,11 @@ import type { HostId } from "../../shared/types/ids.js";
 import type { PlanView } from "./types.js";
 
 /**
- * Maps each silent host that has no members to the host that now reports from the same Raft address. Both Disconnected
- * and Down hosts count as silent. Disconnected must count because no shard leader tries to reach a host without
- * members, so a new leading master may never find that host Down.
+ * Maps each silent host that has no members to the host that now reports from the same Raft address.
+ *
+ * Both Disconnected and Down hosts count as silent. A host normally becomes Down only when a peer, such as a shard
+ * leader, confirms that it cannot reach the host. But no shard leader tries to reach a host without members, so under a
+ * new leading master such a host may stay Disconnected forever.
  */
 export function findReplacementHosts({ db, detector }: Pick<PlanView, "db" | "detector">): ReadonlyMap<HostId, HostId> {
   const reporting = new Map<string, HostId>();

@@ -25,9 +25,11 @@ import type { WaitReason } from "./waits.js";
  */
 const ALWAYS_CHECKED_MAX = 64;
 /**
- * A waiting shard becomes due for another check after a fixed time. This is the maximum number of checks per pass whose
- * only reason is that the shard is due. The due shards take turns. Without this limit, a slow pass would make all
- * waiting shards due, which would make the next pass slow too.
+ * The maximum number of routine rechecks per pass. A waiting shard is due for such a recheck a fixed time after its
+ * last check, even if nothing has changed. If more shards are due, they take turns.
+ *
+ * Without this limit, all waiting shards would become due during a slow pass, and rechecking them would make the next
+ * pass slow too.
  */
 const RECHECKS_MAX = 128;
 /**
@@ -135,9 +137,11 @@ export class ShardChecker {
 }
 
 /**
- * True if it is worth waiting for a report from the shard's leader. Waiting is pointless in two cases. In the first
- * case, the shard needs its silent hosts for a quorum, and those hosts are all on one machine. In the second case,
- * every member's host has been removed, or declared lost by an operator.
+ * True if it is worth waiting for a report from the shard's leader. A new leading master waits for such reports during
+ * its warm-up. Waiting is pointless in two cases:
+ * - The shard has no quorum without its silent hosts, and those hosts are all on one machine. The shard cannot have a
+ *   leader while that machine is away, and a single missing machine must not prolong the warm-up.
+ * - Every member's host has been removed, or declared lost by an operator.
  */
 function isAwaited({ view }: PlanContext, shard: ShardRecord): boolean {
   if (shard.confirmed !== undefined && needsSilentMachine(view, shard.confirmed)) return false;

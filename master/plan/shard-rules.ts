@@ -44,8 +44,9 @@ export interface ShardCheckResult {
   readonly continues: readonly PlannedAction[];
   readonly zombies: readonly PlannedAction[];
   /**
-   * Holds two kinds of action. One kind moves leaders off hosts that are taken out of use or keep failing. The other
-   * kind stops quarantined replicas.
+   * Holds two kinds of action:
+   * - Moving leaders off hosts that are taken out of use or keep failing.
+   * - Stopping quarantined replicas, which are replicas whose state differs from the majority's (repair/quarantine.ts).
    */
   readonly leaderMoves: readonly PlannedAction[];
   readonly wantedOperation: WantedOperation | undefined;
@@ -136,9 +137,11 @@ function passMembers(ctx: PlanContext, shard: ShardRecord): ShardCheckResult {
 }
 
 /**
- * True if at least one member's host has not reported, and this master is still waiting for reports after becoming the
- * leader or reconnecting to NATS. After a cold start, this is true for all shards. Such shards get only a minimal check
- * (`passUnreported`), because computing their full status would delay the processing of reports.
+ * True if the shard gets only a minimal check (`passUnreported`), because both of these conditions hold:
+ * - This master has just become the leader or reconnected to NATS, and is still waiting for reports.
+ * - The host of at least one member has not reported yet.
+ *
+ * After a cold start, this is true for all shards. Computing their full status would delay the processing of reports.
  */
 function isUnreported({ view }: PlanContext, { confirmed }: ShardRecord): boolean {
   const { mode, mayRestart } = view.detector;
@@ -246,7 +249,8 @@ function continuesWhileHeld({ kind, steps }: Operation, facts: ShardFacts | unde
 
 /**
  * True if a replica is being moved, and the leader has applied a membership change that shard 0 has not recorded yet.
- * The shard's health is then judged by the leader's membership, which shows that the shard is as healthy as before.
+ * The caller then judges the shard's health by the leader's newer membership. By the outdated membership in shard 0,
+ * the shard would seem degraded, although it is as healthy as before the change.
  */
 function isRecordingMove(facts: ShardFacts | undefined): facts is ShardFacts & { readonly toConfirm: Membership } {
   return facts?.toConfirm !== undefined && facts.operation?.kind === "move";
@@ -258,7 +262,10 @@ function leaderWait({ quorum, awaitedHostId }: ShardAssessment): WaitReason {
   return { kind: "leaderReport", hostId: awaitedHostId };
 }
 
-/** True if the shard serves no requests. A shard whose health is "inconsistent" is available if it has a leader. */
+/**
+ * True if the shard serves no requests. The health "inconsistent" alone does not mean that: such a shard still serves
+ * if it has a leader.
+ */
 function isUnavailable(health: ShardHealth, facts: ShardFacts): boolean {
   return health === "quorumLost" || facts.verdict.leader === "lost" || isLeaderStalled(facts);
 }
@@ -311,16 +318,17 @@ function findViolatedRules(ctx: PlanContext, facts: ShardFacts | undefined): rea
 }
 
 /**
- * Returns a `WaitReason` (an explanation for the status) for each member that is not live and is not being replaced.
- * Only the shard's status shows these members.
+ * Returns a `WaitReason` (an explanation for the status) for each member that is not live and is not being replaced. No
+ * operation replaces such a member, so only the shard's status shows it to an operator.
  */
 function notLive(facts: ShardFacts | undefined): readonly WaitReason[] {
   if (facts === undefined) return NO_WAITS;
   const waits: WaitReason[] = [];
   for (const m of facts.members) {
     if (m.live || m.trouble !== undefined || (m.lost && m.role !== "witness")) continue;
-    // A member is "unconfirmed" if its host reports it as running, but no leader confirms that. Until a membership
-    // change is recorded in shard 0, no leader confirms any member, so "unconfirmed" is no problem during that time.
+    // A member is "unconfirmed" if its host reports it as running, but no leader confirms that. While shard 0 has yet
+    // to record a membership change (`toConfirm`), the planner does not use the leader's report to confirm members. All
+    // running members are then "unconfirmed", which is not worth showing.
     if (m.condition === "unconfirmed" && facts.toConfirm !== undefined) continue;
     // Likewise, "unconfirmed" is no problem while the leader's reports are missing.
     if (m.condition === "unconfirmed" && m.waiting === "" && facts.verdict.awaitedHostId !== undefined) continue;

@@ -30,7 +30,10 @@ export interface PlanConfig {
    * (repair/progress.ts).
    */
   readonly progressMs: number;
-  /** A catch-up fails if its position does not change at all for this long, even if no other host is free. */
+  /**
+   * A new member's catch-up fails if the member receives no further entries or snapshot bytes for this long. Unlike
+   * `progressMs`, this limit applies even if no other host could take the replica.
+   */
   readonly catchUpStallMs: number;
   readonly requestTtlMs: number;
   /** Maximum number of concurrent leadership transfers in the deployment. */
@@ -129,9 +132,11 @@ export interface PlanView {
   /** For each shard, the replica that an operator has requested as the shard's leader. Default: none. */
   readonly requestedLeaders?: ReadonlyMap<ShardId, ReplicaId> | undefined;
   /**
-   * For each shard in recovery, the hosts whose replicas are still running, but are abandoned by an operator's choice.
-   * Only the master that received the operator's request knows these hosts, so the next leading master cancels such a
-   * recovery. Default: none.
+   * For each shard in recovery, the hosts that the operator has chosen to abandon although their replicas still run.
+   * Default: none.
+   *
+   * Only the master that received the operator's request knows this choice. If another master becomes the leader, it
+   * finds members that still run, and therefore cancels the recovery.
    */
   readonly givenUp?: ReadonlyMap<ShardId, ReadonlySet<HostId>> | undefined;
   readonly planner?: PlannerModuleResult | undefined;
@@ -141,12 +146,16 @@ export interface PlanView {
    */
   readonly crowded?: ReadonlyMap<ShardId, string> | undefined;
   /**
-   * The size of a jump of the hosts' clocks, if the time that objects see has not followed that jump yet. Default 0.
+   * When the hosts' clocks make a large jump, the time that objects see does not follow immediately
+   * (detect/deployment-clock.ts). This is the size of the jump that has not been followed yet. Default 0.
    */
   readonly clockStepMs?: number | undefined;
   /** True while this master is making a backup, during which no split may begin. Default false. */
   readonly isBackingUp?: boolean | undefined;
-  /** Used for timestamps that people read, and for the end of maintenance. */
+  /**
+   * The wall-clock time. It is used for timestamps that people read, and for deadlines such as the end of a host's
+   * maintenance.
+   */
   readonly wallClockMs: number;
 }
 
@@ -203,9 +212,15 @@ export interface ShardStatus {
   readonly margin: number;
   /** Describes what the planner is doing for the shard; empty if nothing. */
   readonly doing: string;
-  /** The reasons why the planner does not take steps that may be wanted, with explanatory notes (findings). */
+  /**
+   * The reasons why the planner does not take steps that may be wanted. The list also contains notes that only explain
+   * the shard's condition and delay nothing (`Finding` in waits.ts).
+   */
   readonly waits: readonly WaitReason[];
-  /** One line for each replica that is stalled, slow or stuck. They are part of `waits`, too. */
+  /**
+   * One line for each replica that has trouble applying entries: it is stalled, slow or stuck (see `ApplyTrouble`). The
+   * lines are part of `waits`, too.
+   */
   readonly troubles?: readonly string[];
   /** Why the shard refuses writes (see `ShardAssessment.refusal`). It is part of `waits`, too. */
   readonly refusal?: string;
@@ -274,9 +289,11 @@ export interface Plan {
    */
   readonly waiting?: ReadonlyMap<ShardId, WaitingShard>;
   /**
+   * Tells a new leading master whether it has heard from enough shard leaders to end its warm-up. Both numbers are
+   * passed to `FailureDetector.onCoverage`.
+   *
    * `shards` is the number of existing shards. A shard counts towards `led` if a current report shows its leader, or if
-   * its leader's report is not worth waiting for (shard-checks.ts). Both numbers are passed to
-   * `FailureDetector.onCoverage`.
+   * its leader's report is not worth waiting for (shard-checks.ts).
    */
   readonly coverage: { readonly led: number; readonly shards: number };
   readonly memory: PlanMemory;

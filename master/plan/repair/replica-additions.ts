@@ -25,7 +25,10 @@ interface Stream extends SnapshotTransferProgress {
   readonly to: HostId;
 }
 
-/** The speed of a finished transfer. The measured duration includes the other steps of the transfer's operation. */
+/**
+ * The speed of a finished transfer. `tookMs` is the duration of the whole operation that added the replica, so it
+ * includes the steps before and after the transfer.
+ */
 interface Sample {
   readonly to: HostId;
   readonly tookMs: number;

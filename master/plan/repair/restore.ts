@@ -2,13 +2,15 @@
  * Restores a shard after all its members have lost their data. One host creates a replica from an exported snapshot,
  * and that replica is the only member of the next lineage. Normal repair then adds the other members.
  *
- * Invariants: the host and the replica id are committed before the first request, so a new master cannot restore the
- * shard a second time. No request is sent while a member with data may exist. A paused scheduler or a large outage does
- * not stop a restore, just as it does not stop a recovery (`recover`).
+ * Invariants:
+ * - The chosen host and replica id are committed to shard 0 before the first request. So a new leading master continues
+ *   the same restore, and cannot restore the shard a second time.
+ * - No request is sent while a member with data may exist.
+ * - A paused scheduler or a large outage does not stop a restore, just as it does not stop a recovery (`recover`).
  *
- * A restore is recorded as a `makeUp` operation whose only step is `goOnAlone`. Masters of every version can store such
- * an operation. The operation's reason begins with the directory of the export (`STABLE_ERROR_PHRASES.restoreFrom`,
- * `restoreSourceOf`).
+ * A restore has no operation kind of its own. It is recorded as an operation of the kind `makeUp` whose only step is
+ * `goOnAlone`, because masters of every version can store such an operation. The operation's `reason` begins with the
+ * directory of the export (`STABLE_ERROR_PHRASES.restoreFrom`, `restoreSourceOf`).
  */
 import { isAbandonedRestoreFailure, restoreSourceOf, STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
 import { OpError } from "../../../shared/errors.js";
@@ -152,8 +154,8 @@ export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: 
     );
   }
   if (loss.allLost === undefined) return operationResultWithWaits(doing, { kind: "lossUnproven", evidence: loss.text });
-  // An earlier, abandoned restore may have created its replica after all, and that replica's host may return. Skip one
-  // lineage number per failure, so that the old and the new replica never share a lineage.
+  // An earlier, abandoned restore may have created its replica after all, in the next lineage, and that replica's host
+  // may return. The old and the new replica must never share a lineage, so skip one lineage number per failed restore.
   const { failure } = facts.shard;
   const skipped = failure !== undefined && isAbandonedRestoreFailure(failure.reason) ? failure.count : 0;
   return planCurrentStepRequest({ ctx, facts, operation, doing }, hostId, replicaId, {

@@ -1,13 +1,15 @@
 /**
  * Handles replicas that run but do not apply entries in time, or have damaged data (`ApplyTrouble`). Such a replica
  * still votes and stores entries, so it counts towards the quorum and can be the survivor in a recovery. The replica
- * never gets the leadership. After `downAfter` it has to leave the shard, like a replica on a draining host: its
- * replacement is added and promoted first. A damaged replica has to leave immediately, and is removed first if no other
- * host is free (`canRemoveFirst` in repair.ts).
+ * never gets the leadership.
+ *
+ * After `downAfter` the replica has to leave the shard, like a replica on a draining host: its replacement is added and
+ * promoted first. A damaged replica has to leave immediately. If no other host is free, the damaged replica is removed
+ * before a replacement is added (`canRemoveFirst` in repair.ts).
  *
  * Invariants (M12 in the simulator):
- * - A replica is replaced only if another voter does better. If a command hangs on all replicas, no replica is
- *   replaced or restarted.
+ * - A replica is replaced only if another voter does better, for example by applying the entry at which this replica
+ *   stalls. If a command hangs on all replicas, no replica is replaced or restarted.
  * - A replica is removed only after its replacement has applied the entry at which the old replica's trouble began.
  * - A replica is restarted only while the other members form a quorum without it.
  */
@@ -35,9 +37,13 @@ export function describeApplyTroubles(facts: ShardFacts | undefined): string[] {
 }
 
 /**
- * Returns a `WaitReason` (an explanation for the status) about members whose `trouble` is set. The `WaitReason` tells
- * the operator after how long such a member has to leave the shard. The result is empty if there is no such member. A
- * member is ignored if it is "stuck", if it keeps serving despite damaged data, or if it already has to leave.
+ * If a member has trouble applying entries, returns a `WaitReason` (an explanation for the status) that tells the
+ * operator the grace period, after which the member has to leave the shard. Otherwise the result is empty.
+ *
+ * These members are ignored, because no grace period applies to them:
+ * - A "stuck" member, which makes no progress but is not known to be at fault.
+ * - A member that keeps serving despite damaged data.
+ * - A member that already has to leave.
  */
 export function explainReplacementGracePeriod(ctx: PlanContext, facts: ShardFacts | undefined): readonly WaitReason[] {
   const isWaitedFor = facts?.members.some(

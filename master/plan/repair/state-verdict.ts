@@ -1,9 +1,11 @@
 /**
  * Compares the state hashes of a shard's replicas at one log index.
  *
- * Invariant: a replica is called diverged only if a majority of the shard's voters, and a majority of all replicas that
- * answered, agree on a hash that differs from this replica's hash. Without such a majority, either the state machine is
- * not deterministic or a log entry is poisoned. Replacing a replica would then only copy the damage.
+ * Invariant: a replica is called diverged only if its hash differs from a hash that has two majorities: a majority of
+ * the shard's voters, and a majority of all replicas that answered.
+ *
+ * If no hash has both majorities, either the state machine is not deterministic, or a log entry is bad ("poisoned").
+ * Replacing a replica would then only copy the damage.
  */
 import type { ReplicaId } from "../../../shared/types/ids.js";
 

@@ -34,8 +34,8 @@ export function checkStepTimeout(
   // A member that had caught up may lag again or be cut off, while its host continues to report.
   if (progress !== undefined && ctx.nowMs - progress.notLiveSinceMs >= catchUpStallMs)
     return { state: "canceled", note: `the new replica ${replicaId} is down or has not caught up` };
-  // The timeout above starts again whenever the member is live for a moment. A move is optional, so it also has a limit
-  // on the total time.
+  // The timeout above starts again whenever the member is live for a moment, so it may never fire for a member that
+  // comes and goes. A move is optional, so it is also given up if the promotion takes too long in total.
   const isPromoting = kind === "move" && stepKind === "promote" && role !== "voter";
   if (isPromoting && ctx.memory.shard(shardId).hasLasted("promoting", 2 * progressMs, operationId))
     return { state: "failed", note: "the new replica does not stay live long enough to be promoted" };

@@ -230,8 +230,10 @@ function statusOf(ctx: PlanContext, facts: ShardFacts, member: MemberFacts): Mem
 }
 
 /**
- * Refines the status of a lost member with what the other members know, and with the result of the API probe. In that
- * probe, the masters call the API port of the member's silent host, both directly and through other hosts.
+ * Checks whether a member that seems lost still runs, and returns its updated status. There are two sources of
+ * evidence:
+ * - The API probe: the masters call the API port of the member's silent host, both directly and through other hosts.
+ * - The other members, which may still follow this member as their leader.
  */
 function withProbeResult(ctx: PlanContext, shard: ShardRecord, status: MemberStatus): MemberStatus {
   const { member, lost } = status;
@@ -250,9 +252,11 @@ function withProbeResult(ctx: PlanContext, shard: ShardRecord, status: MemberSta
 }
 
 /**
- * For a member whose host has not answered the masters' probe, returns a warning if a reporting host still has a
- * connection to the member's host. The warning covers reporting hosts before version 0.4: they cannot relay the probe,
- * but do report their connections.
+ * Returns a warning if another host reports a connection to the member's host, and otherwise "". It is called when the
+ * member's host has not answered the masters' probe.
+ *
+ * The masters also send their probe through other hosts, but a host before version 0.4 cannot relay it. Such a host
+ * does report its connections, so a connection may be the only sign that the member still runs.
  */
 function contactText(ctx: PlanContext, { hostId }: MemberFacts): string {
   for (const { hostId: peer, contacts } of ctx.current.all()) {

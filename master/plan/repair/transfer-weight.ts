@@ -3,9 +3,9 @@
  * Repairing a small shard is mostly waiting for reports and commits, so counting it like a large shard would leave the
  * hosts idle.
  *
- * Invariant: small shards whose weights add up to 1 have about `LARGE_SNAPSHOT_TRANSFER_BYTES` in total, so the limits
- * also bound the bytes in flight. If the shards' snapshots and logs are equally large, the total is at most twice
- * `LARGE_SNAPSHOT_TRANSFER_BYTES`.
+ * Invariant: the limits also bound the bytes in flight, because a small shard's weight grows with its size. Small
+ * shards whose weights add up to 1 have about `LARGE_SNAPSHOT_TRANSFER_BYTES` in total. The weight counts only the
+ * larger of a shard's snapshot and log. So if the two are equally large, the total can be up to twice as high.
  */
 import type { ShardId } from "../../../shared/types/ids.js";
 import { DEFAULT_MASTER_LIMITS, type MasterLimits } from "../../db/index.js";

@@ -39,9 +39,10 @@ import {
 } from "./pause.js";
 
 /**
- * The weight (a size in bytes, see `effectiveSplitBytes` in pause.ts) at which a shard is split automatically. This
- * threshold is well below 64 MiB, because a reported size may be too low by a quarter. The margin ensures that the
- * split happens before the shard really reaches 64 MiB.
+ * The weight (a size in bytes, see `effectiveSplitBytes` in pause.ts) at which a shard is split automatically.
+ *
+ * The split must happen before the shard really reaches `LARGE_BYTES` (64 MiB), where operators get a warning. A
+ * reported size may be too low by a quarter, so this threshold is about three quarters of `LARGE_BYTES`.
  */
 export const AUTO_SPLIT_BYTES = 50_000_000;
 /**
@@ -170,10 +171,11 @@ function densityOf({ weight, slots }: Part): number {
 }
 
 /**
- * Returns an obstacle if the shard is large only because of a few large objects, which a split would not divide. To
- * decide, this function estimates how much of the shard consists of ordinary objects. Keys are spread evenly over the
- * slots (the hash buckets that shards own), so the estimate is the other shards' median size per slot, times this
- * shard's number of slots.
+ * Returns an obstacle if the shard is large only because of a few large objects, which a split would not divide.
+ *
+ * Keys are spread evenly over the slots (the hash buckets that shards own). So the other shards show how large this
+ * shard would be with ordinary objects alone: their median size per slot, times this shard's number of slots. If that
+ * estimate is below half of `AUTO_SPLIT_BYTES`, the rest of the size is attributed to a few large objects.
  */
 function whyNotForSize(part: Part, byDensity: readonly Part[]): SplitObstacle | undefined {
   const others = byDensity.filter((other) => other !== part);

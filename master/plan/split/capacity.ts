@@ -19,8 +19,8 @@ import { DISK_RESOURCE, HEAP_RESOURCE } from "../placement/resources.js";
  */
 const DISK_FACTOR: Readonly<Record<ObjectStorage, number>> = { memory: 1, disk: 2 };
 /**
- * An upper bound of heap bytes per encoded byte. Many small values use twenty times their encoded size on the heap,
- * whereas long strings use no more than their size.
+ * An upper bound of heap bytes per encoded byte. The real ratio depends on the data. A state that consists of many
+ * small values uses twenty times its encoded size on the heap, whereas long strings use no more than their size.
  */
 const HEAP_FACTOR_MAX = 32;
 /** A safety factor, because this shard's objects may use more heap per encoded byte than the host's other objects. */
@@ -32,8 +32,8 @@ const UNEVEN_FACTOR = 2;
 const MIRROR_FACTOR = 2;
 /**
  * A split copies some stored answers to both children (`copiedBytes`). Those answers may use this fraction of the free
- * heap. The fraction is half of the host's budget for stored answers. The margin is needed because the host's shards
- * refuse commands above that budget.
+ * heap. A host's budget for stored answers is a quarter of its available heap, and its shards refuse commands above
+ * that budget. To leave a margin, splits may use only half of the budget.
  */
 const COPIED_SHARE = 1 / 8;
 

@@ -209,9 +209,11 @@ function missingReplicas({ view: { reports } }: PlanContext, { children }: Split
 }
 
 /**
- * Builds the requests that create the children's replicas on one host. A single request creates both children from the
- * parent's data, except on a witness. Each replica id is assigned to one data set, and must never start on another. So
- * a replica is left out if its host now has another data set.
+ * Builds the requests that create the children's replicas on one host. A single request creates both replicas from the
+ * parent's data. A witness has no data, so a witness's host gets one `joinWitness` request per child instead.
+ *
+ * Each replica id is assigned to one data set, and must never start on another. So a replica is left out if its host
+ * now has another data set.
  */
 function createRequests(running: Running, hostId: HostId): (PlannedAction | undefined)[] {
   const { ctx, shard, split, doing: text } = running;
