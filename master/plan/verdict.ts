@@ -7,8 +7,8 @@
  * block reports for much longer. Two other sources then show what is running: the masters' probes of the hosts' API
  * ports, and the members that still report.
  *
- * Invariant: a presumed leader or quorum has only two effects. The shard is not shown as failed, and a replica is not
- * abandoned. No action relies on a host that does not report.
+ * Invariant: no action relies on a host that does not report. So a presumed leader or quorum has only two effects: the
+ * shard is not shown as failed, and a replica that is presumed to run is not abandoned, for example by a recovery.
  */
 import type { WriteRefusal } from "../../shared/types/capacity.js";
 import type { ClusterInfo } from "../../shared/types/control.js";
@@ -106,7 +106,8 @@ function refusalOf(ctx: PlanContext, { shard, members, quorum }: Evidence, leade
   if (refusal?.cause === "log") return `the log of its leader's host ${leaderHostId} is full`;
   if (refusal?.cause === "disk") return `the disk of its leader's host ${leaderHostId} is full`;
   if (refusal !== undefined) {
-    // A peer does not tell the leader which of its limits it has reached, so check the peer's own report.
+    // If a peer (`peerId`) is the full host, the leader does not know which of the peer's limits was reached. So look
+    // for the cause in the peer's own report.
     const cause = refusal.peerId !== "" && refusalOn(refusal.peerId)?.cause === "memory" ? "memory" : refusal.cause;
     return `the ${cause} of host ${refusal.peerId || leaderHostId} is full`;
   }
@@ -117,9 +118,9 @@ function refusalOf(ctx: PlanContext, { shard, members, quorum }: Evidence, leade
 }
 
 /**
- * Infers whether a replica refuses writes when its host runs an older version. Such a host reports only whether its
- * disk or heap is full. With these versions, a `kv` or in-memory object shard refuses all writes except deletions if
- * any member other than a witness has a full heap.
+ * Infers whether a replica refuses writes, for a host whose version is too old to report refusals (`NO_REFUSALS`). Such
+ * a host reports only whether its disk or heap is full. In those versions, a `kv` or in-memory object shard refuses all
+ * writes except deletions if any member other than a witness has a full heap.
  */
 function guessedRefusal(
   { fullHosts }: PlanContext,
@@ -135,9 +136,8 @@ function guessedRefusal(
 }
 
 /**
- * True if a current report shows a leader. Also true if a leader is only presumed, without a current report from its
- * host that shows it (`unheardLeader`). This check is cheaper than assessing the shard's quorum, writes and spread as
- * well.
+ * True if a current report shows a leader, or if a leader is presumed to run although no current report from its host
+ * shows it (`unheardLeader`). This check is cheaper than the full `assessShard`.
  */
 export function hasKnownOrPresumedLeader(ctx: PlanContext, shard: ShardRecord): boolean {
   return (ctx.current.leaderOf(shard.shardId) ?? unheardLeader(ctx, shard)) !== undefined;
@@ -186,12 +186,12 @@ function unheardLeader(ctx: PlanContext, shard: ShardRecord): HostId | undefined
 }
 
 /**
- * Returns the host of a newly elected leader, when that host's last report is too old to show the replica as the
- * leader. The evidence is that the member with the highest term follows this leader.
+ * Returns the host of a newly elected leader whose own last report is too old to show it as the leader. The evidence is
+ * that a member with the highest term follows this leader.
  *
- * A report can also be sent in the middle of a leader transfer: the old leader already has the next term, but knows no
- * leader yet. The old leader still counts as the leader while another member reports it as the leader, unless the old
- * leader reports that it is waiting for votes.
+ * This function also covers a report from the middle of a leader transfer. The old leader then reports the next term,
+ * but no leader yet. The old leader's host is returned as long as another member still reports following it, unless the
+ * old leader reports that it is waiting for votes.
  */
 function newLeader(ctx: PlanContext, { shardId, confirmed }: ShardRecord): HostId | undefined {
   const rows = ctx.current.replicasOf(shardId).flatMap(({ info }) => (info?.fault === "" && !info.pending ? info : []));
@@ -205,10 +205,11 @@ function newLeader(ctx: PlanContext, { shardId, confirmed }: ShardRecord): HostI
 }
 
 /**
- * Presumes that the last reported leader still leads although its host's reports are missing, and returns that host.
- * Returns undefined if a reporting member has stopped following the leader. While the host is being probed, only a
- * member with a later term counts as evidence against the leader, because a member that cannot reach its leader may
- * itself be cut off.
+ * If the reports from the host of the last known leader are missing, presumes that this leader still leads, and returns
+ * its host. Returns undefined if a reporting member contradicts that in one of two ways:
+ * - The member has a later term.
+ * - The member has the same term, but no longer follows the leader. This is ignored while the leader's host is being
+ *   probed, because the member may be the one that is cut off.
  */
 function lastLeader(ctx: PlanContext, shardId: ShardId): HostId | undefined {
   const mayRun = (id: HostId): boolean => ctx.current.has(id) || ctx.host(id)?.unheard === true || isAsked(ctx, id);
@@ -224,7 +225,7 @@ function lastLeader(ctx: PlanContext, shardId: ShardId): HostId | undefined {
 
 /**
  * True while the API port of a recently silent host is being probed. A new leading master also probes hosts that have
- * long been silent, but those probes do not count.
+ * been silent for longer than `downMs`. The result is false for those hosts.
  */
 function isAsked(ctx: PlanContext, hostId: HostId): boolean {
   const host = ctx.host(hostId);
@@ -256,9 +257,11 @@ function quorumOf(ctx: PlanContext, { leader, shard, members, quorum }: Evidence
     if (replicaFromApiProbe(ctx, shard, member) !== undefined) return true;
     const progress = leader?.info.progress.find(({ replicaId }) => replicaId === member.replicaId);
     if (progress !== undefined) return progress.silentMs <= ctx.view.config.memberSilentMs;
-    // Count a member whose report is overdue only if the shard has a leader: an overdue report together with a missing
-    // leader is evidence that the member has failed. The exception is liveness "unknown". This master's own connection
-    // was then interrupted, so the overdue report is no such evidence.
+    // A member whose report is overdue counts only if the shard has a leader. If the leader is missing too, the two
+    // facts together are evidence that the member has failed.
+    //
+    // The exception is a host whose liveness is "unknown". In that case this master's own connection was interrupted,
+    // which explains the overdue report, so the member counts even without a leader.
     const host = ctx.host(member.hostId);
     return host?.unheard === true && (isLed || host.liveness === "unknown");
   });

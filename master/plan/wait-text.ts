@@ -236,7 +236,10 @@ export function describeHostShortage({ placed, voters, waits }: HostShortage): s
   return `${placed} of ${pluralize(voters, "voter")} placed; ${describeWaitReasons(waits)}`;
 }
 
-/** Describes why hosts cannot take a replica. Each text follows a host count ("3 not admitted") or "HOST is". */
+/**
+ * Describes why hosts cannot take a replica. Each text is used in two ways: after a number of hosts ("3 not admitted"),
+ * and after a host id and "is" ("host-2 is not admitted").
+ */
 const hostObstacleText = renderer<HostPlacementObstacle>({
   taken: "already hold a replica or its data",
   notAdmitted: "not admitted",

@@ -31,7 +31,10 @@ export type PlanningRestriction = DetectorModeReason | Case<"observeOnly" | "pau
 
 type PlannerWait =
   | PlanningRestriction
-  /** Repairs are queued behind a limit. `max` is the limit that applies now, and `usualMax` is the configured limit. */
+  /**
+   * Repairs are queued behind a limit on concurrent repairs. `usualMax` is the configured limit. `max` is the limit
+   * that applies now, which can be lower during an outage.
+   */
   | Case<
       "backlog",
       {
@@ -57,9 +60,9 @@ export type KeyspaceGrowthWait = Case<"growth", { keyspace: string; reason: stri
 /** The reason for waiting when an operator has suspended the automatic changes to a shard (`shard hold`). */
 export type ShardHoldWait = Case<"held", { reason: string }>;
 /**
- * A wait because a membership change would endanger the quorum. If a repair cannot open an operation for this reason,
- * `blocked` says what that operation would do. In all other cases `blocked` is undefined, for example for a step of an
- * open operation.
+ * A wait because a membership change would endanger the quorum. `blocked` is set only if this keeps a repair from
+ * opening an operation, and says whether that operation would add a member or remove one. Otherwise `blocked` is
+ * undefined, for example when a step of an already open operation waits.
  */
 export type QuorumGuardWait = Case<
   "quorumGuard",
@@ -264,9 +267,10 @@ export type SplitObstacle =
   | Case<"lowRoom", { shardId: ShardId; hostId: HostId; resource: HostResourceName }>
   | Case<"hostSplitting", { shardId: ShardId; hostId: HostId }>
   /**
-   * The split would pause the shard for so long that an operator must consent. For `longPause`, the operator repeats
-   * the request with `--allow-pause`. `oversized` is for a keyspace with `--shards auto`, where no operator has
-   * requested the split: the operator splits the shard manually.
+   * The split would pause the shard for so long that an operator must consent. The two kinds differ in who wants the
+   * split:
+   * - `longPause`: an operator has requested it, and consents by repeating the request with `--allow-pause`.
+   * - `oversized`: `--shards auto` wants it. There is no request to repeat, so an operator splits the shard manually.
    */
   | Case<"longPause" | "oversized", { shardId: ShardId; pauseMs: number }>
   | Case<"restrained", { restraints: readonly PlanningRestriction[] }>

@@ -160,9 +160,11 @@ function* problemsOf(figures: Omit<KeyspaceObjectStats, "problems">, clockStepMs
 }
 
 /**
- * Describes a shard whose time is `ms` ahead of the hosts' clocks, and what to do about it. `clockStepMs` is a forward
- * jump of the clocks that the masters have not followed yet. Once the masters follow the jump, the shard is ahead by
- * `clockStepMs` less.
+ * Describes a shard whose time is `ms` ahead of the hosts' clocks, and what to do about it.
+ *
+ * `clockStepMs` is a forward jump of the clocks that the masters have not followed yet. That part of the difference
+ * disappears once they follow the jump. For example, if `ms` is 10 minutes and `clockStepMs` is 8 minutes, the shard
+ * will then be only 2 minutes ahead.
  */
 export function describeShardTimeAheadOfHosts(
   { shardId, ms }: { readonly shardId: number; readonly ms: number },

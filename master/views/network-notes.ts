@@ -1,7 +1,7 @@
 /**
- * Produces the notes in `status` about the network. The notes name hosts whose round-trip time is too long for the Raft
- * tick (`rttMs`), which determines the election timeout. The notes also name hosts whose reports reach the masters, but
- * whose shards' Raft messages do not arrive.
+ * Produces the notes in `status` about the network. The notes name two kinds of host:
+ * - Hosts whose round-trip time is too long for the Raft tick (`rttMs`), which determines the election timeout.
+ * - Hosts whose reports reach the masters, although Raft messages between them and other hosts are lost.
  */
 import type { DetectorHostView } from "../detect/index.js";
 

@@ -47,7 +47,8 @@ interface ShardFilter {
 
 const SHARDS_PER_PAGE = 500;
 /**
- * The maximum number of shard ids that are scanned for one page. So a page can be empty without being the last page.
+ * The maximum number of shard ids that are scanned for one page. If none of these ids belongs to a shard that matches
+ * the filter, the page is empty although more pages may follow.
  */
 const IDS_PER_PAGE = 10_000;
 
@@ -119,8 +120,8 @@ export function* countShardsByState(view: PlanView, plan: Plan): SteppedComputat
 }
 
 /**
- * Counts the shards that are not deleted. A shard that was split is "retired": its two new shards have its objects. A
- * retired shard is counted only if it is unhealthy.
+ * Counts the shards that are not deleted. A "retired" shard, which was split and has handed its objects to two new
+ * shards, is counted only if it is unhealthy.
  */
 export function countShardsShownInStatus(db: PlanView["db"], plan: Plan | undefined): number {
   const retired = [...db.splits.values()].filter(({ shardId }) => {
@@ -220,7 +221,10 @@ function stateOfMembers(shard: ShardRecord, status: ShardStatus | undefined): St
   return { state: "healthy", reason: "" };
 }
 
-/** State of a shard of a keyspace. The shard may not be created yet (id 0), or its record may be gone. */
+/**
+ * Returns the state of a keyspace's shard, even if the shard has no record. A `shardId` of 0 means that the shard is
+ * not created yet. Any other shard without a record counts as deleted.
+ */
 export function keyspaceShardStateWithReason({ view, plan }: LeadingMasterState, shardId: ShardId): StateText {
   const shard = view.db.shards.get(shardId);
   if (shard !== undefined) return shardStateWithReason(view, shard, plannedOf(plan, shardId));

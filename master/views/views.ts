@@ -110,7 +110,8 @@ export function buildMasterStatusReply(
 const FIRST_START = "if those have never run, start a majority of the masters with --assume-new";
 /**
  * The `--assume-new` hint is shown only after the master has run for this long. Masters never start at exactly the same
- * moment, and the flag skips a safety check, so a normal start must not suggest it.
+ * moment, so even in a normal start a master waits briefly for the others. The hint must not appear then, because the
+ * flag skips a safety check.
  */
 const FIRST_START_HINT_MS = 30_000;
 

@@ -28,9 +28,10 @@ export interface HostAgentOptions {
 }
 
 /**
- * Time between reports while a new replica has no leader yet. This faster rate lasts at most one report interval after
- * the last call of `poke`. For example, a request of the masters causes such a call. The faster rate also applies while
- * the host is connecting to a new peer.
+ * The shorter time between reports that applies in two cases:
+ * - A new replica has no leader yet. This case lasts at most one regular report interval after the last call of `poke`,
+ *   which is called, for example, when a request of the masters arrives.
+ * - The host is connecting to a new peer.
  */
 const STARTING_MS = 200;
 /**
@@ -164,8 +165,8 @@ export class HostAgent {
 
   /**
    * Reports again soon while the masters wait for one of two events: the first leader of a new shard, or the result of
-   * connecting to a new peer. No request of the masters finishes with either event, so no request triggers an early
-   * report at that moment.
+   * connecting to a new peer. The host reports early after each successful request of the masters, but neither event
+   * is the end of a request. So the masters might otherwise have to wait for the next regular report.
    */
   #reportAgainIfStarting({ clusterInfo, contacts = [] }: NodeHostInfo): void {
     const { env, reportIntervalMs } = this.#options;
@@ -179,8 +180,8 @@ export class HostAgent {
 
   /**
    * Polls the snapshot transfers of this host, and sends a report when a transfer ends. The masters take the next step
-   * of a repair, and start the next transfer, when both sender and receiver have reported the end. No request of the
-   * masters triggers a report at that moment.
+   * of a repair, and start the next transfer, when both sender and receiver have reported the end. A finished request
+   * of the masters triggers an early report, but no request finishes when a transfer ends, so this host has to poll.
    */
   #watchTransfers({ clusterInfo }: NodeHostInfo): void {
     const { env, rowOf, reportIntervalMs } = this.#options;

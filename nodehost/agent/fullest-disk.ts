@@ -8,7 +8,8 @@ import type { DataPlace } from "../datadir/data-paths.js";
 /** The disk space that a host reports: that of its data disk or of its log disk, whichever has fewer free bytes. */
 export interface ReportedDiskSpace extends DiskSpace {
   /**
-   * The space of the data disk, which stores received snapshots. Set only if the other fields describe the log disk.
+   * Set only if the log disk has fewer free bytes, so that the other fields describe the log disk. This field then
+   * gives the space of the data disk, where received snapshots are stored.
    */
   readonly data?: DiskSpace;
 }

@@ -19,11 +19,14 @@ export type ProposalLatencySource = () => { readonly count: number; readonly sum
 const SAMPLE_MS = 500;
 /** Weight of the newest sample in the moving averages. A change shows after about ten samples. */
 const WEIGHT = 0.1;
-/** The measured latency is discarded after this many consecutive samples without a write. */
+/**
+ * The average log write time is discarded after this many consecutive samples without a log write. Likewise, the
+ * average proposal latency is discarded after this many samples without a timed proposal.
+ */
 const FORGET_SAMPLES = 120;
 /**
- * Minimum time over which `writesPerSecond` is measured. Shorter intervals are inaccurate. Without this minimum, they
- * would occur when an extra report is requested between two regular reports.
+ * Minimum time over which `writesPerSecond` is measured, because a rate over a shorter time is inaccurate. The rate is
+ * requested for each report, and an extra report can follow a regular report very closely.
  */
 const RATE_MS_MIN = 1_000;
 

@@ -13,7 +13,10 @@ interface Mark {
   readonly isFirst: boolean;
 }
 
-/** Measures for how long each member has been behind its leader on this host, by comparing successive reports. */
+/**
+ * Measures for how long each member has been behind its leader, in the shards whose leaders are on this host. It does
+ * so by comparing successive reports.
+ */
 export class ReplicationLagTracker {
   /**
    * For each member, the commit index and time from which its lag is counted. The key consists of shard, term and

@@ -54,9 +54,10 @@ export interface NatsMasterClientOptions {
 
 /**
  * After this many reports without a reply, the host asks the leading master whether it needs a full report instead of
- * only the changes. The answer may arrive at any later time, and the host sends a full report only if the answer is
- * yes. The host asks first, because the replies may be missing due to an overload of the masters. Overloaded masters
- * must not get a full report from every host.
+ * only the changes. The host sends a full report only if the answer is yes, however late that answer arrives.
+ *
+ * The host does not simply send a full report, because the replies may be missing due to an overload of the masters. A
+ * full report from every host would make that overload worse.
  */
 const ASK_AFTER_FAILURES = 4;
 
@@ -105,8 +106,8 @@ export class NatsMasterClient implements IMasterClient {
       this.#enqueue(decodeHostRequest(message.payload));
       options.onPushed();
     };
-    // A roll call asks all hosts to report now. It means that the masters will never answer the last report, so stop
-    // waiting for that reply.
+    // The leading master sends a roll call when it initialises a new deployment, to ask all hosts to report now. The
+    // masters answer no reports before they are initialised, so stop waiting for the reply to the last report.
     const onRollCall = (): void => {
       this.#waiting.abort();
       this.#waiting = new AbortController();
@@ -138,7 +139,7 @@ export class NatsMasterClient implements IMasterClient {
     const search = new NatsServerSwitcher(bus, env, "the masters");
     const timer = env.timers.every(SILENCE_TICK_MS, () => {
       // The masters' silence is measured while the bus is connected. It is also measured while the NATS server refuses
-      // a subscription, because switching to another server may help then.
+      // a subscription, because switching to another server may help then. At all other times it is reset to 0.
       const { connected, lostSubscription } = bus.status();
       this.#silentMs = connected || lostSubscription !== undefined ? this.#silentMs + SILENCE_TICK_MS : 0;
       search.poll(this.#silentMs, Math.max(MOVE_AFTER_MS_MIN, MOVE_AFTER_INTERVALS * this.#intervalMs));

@@ -4,8 +4,10 @@
  *
  * A row is skipped if only its log indexes have changed, its load is the same, and all members respond and are nearly
  * caught up. So idle or healthy replicas cost nothing, lagging members are always reported, and silent members are
- * reported periodically. The shards are also divided into 64 buckets, and each delta contains all rows of one bucket,
- * in rotation. So no index that the masters know is older than 64 reports.
+ * reported periodically.
+ *
+ * Skipped rows are refreshed in rotation: the shards are divided into 64 buckets, and each delta contains all rows of
+ * one bucket. So the log indexes that the masters know are at most 64 reports old.
  */
 import type { ClusterInfo, HostDelta, LogInfo, NodeHostInfo } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
@@ -18,10 +20,11 @@ import {
 } from "../../shared/types/report-sums.js";
 
 /**
- * How often a member that stays silent is reported again. At first, the member is reported whenever its silence has
- * grown by `intervals` report intervals. That is less than the time between two regular reports. Once the member has
- * been silent for `longIntervals` report intervals, the masters no longer count it as live. It is then enough to report
- * whenever the silence has grown by the fraction `longShare`, for example from 40 s to 50 s.
+ * How often a row is sent again while one of its members stays silent:
+ * - At first, whenever the silence has grown by `intervals` report intervals. That is less than the time between two
+ *   regular reports.
+ * - After a silence of `longIntervals` report intervals, the masters no longer count the member as live. It is then
+ *   enough to send the row whenever the silence has grown by the fraction `longShare`, for example from 40 s to 50 s.
  */
 const SILENCE_STEP = { intervals: 0.8, longIntervals: 4, longShare: 1 / 4 };
 
@@ -151,16 +154,19 @@ export class ReportDeltaBuilder {
   }
 
   /**
-   * True if the row need not be sent again. A small growth in the silence of an already silent member is ignored.
-   * During a repair the host reports many times per second, and the rows of the shards that await repair differ only in
-   * that silence. Sending all of them each time would make the masters' work grow with the backlog.
+   * True if the row need not be sent again.
+   *
+   * A member that was already silent and has only been silent a little longer is no change (`SILENCE_STEP`). During a
+   * repair the host reports many times per second, and the rows of the shards that await repair differ only in such a
+   * silence. Sending all of those rows each time would make the masters' work grow with the backlog.
    */
   #isUnchanged(was: ClusterInfo, row: ClusterInfo): boolean {
     if (isEquivalentReplicaStatus(was, row, this.#heardMs)) return true;
     const isStillSilent = (at: number): boolean => {
       const [before, now] = [was.progress[at], row.progress[at]];
       if (before === undefined || now?.replicaId !== before.replicaId || now.match !== before.match) return false;
-      // A member that receives a snapshot may be silent, and the bytes sent are its only sign of progress.
+      // A member may be silent while it receives a snapshot. The bytes sent are then its only sign of progress, so a
+      // change in them must be reported.
       if (now.copy?.sentBytes !== before.copy?.sentBytes) return false;
       const addedMs = now.silentMs - before.silentMs;
       const isLong = before.silentMs >= SILENCE_STEP.longIntervals * this.#heardMs;

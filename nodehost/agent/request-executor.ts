@@ -215,9 +215,9 @@ export class MasterRequestExecutor {
       const known = [...apps.keys()].join(", ");
       throw new OpError("DL_ERR_APP_UNKNOWN", `app ${action.app}, this host has ${known}`);
     }
-    // The masters assign each replica id once, and the request is addressed to this very data directory (its `fence`).
-    // So the replica is certainly new, and need not ask the other members whether its id was used before (see
-    // IdentityCheck).
+    // The masters assign each replica id only once, and the request's `fence` ensures that it is meant for this data
+    // directory. The directory does not have the replica, so the replica is certainly new (`assumeNew`). It need not
+    // ask the other members whether its id was used before (see IdentityCheck).
     const config: ReplicaConfig = { shardId, replicaId, ...settings, managed: true, assumeNew: true };
     if (initial.size === 0) host.capacity.heap.expect(shardId, replicaId);
     await host.startApp(initial, initial.size === 0, app, config);
@@ -239,8 +239,9 @@ export class MasterRequestExecutor {
   }
 
   /**
-   * Imports an exported snapshot as the only voter of a shard, and starts the replica. Repeating the request resumes an
-   * interrupted restore, because the replica is stored durably before it starts.
+   * Imports an exported snapshot to create a replica that is its shard's only voter, and starts that replica. The
+   * imported replica is stored durably before it starts. So if the restore is interrupted after the import, a repeated
+   * request finds the replica and resumes from there.
    */
   async #restore(shardId: ShardId, action: Extract<HostAction, { readonly kind: "restore" }>): Promise<void> {
     const { host, apps, identity } = this.#options;
