@@ -26,8 +26,8 @@ export function planDeadHostRemovals(ctx: PlanContext): PlannedAction[] {
   const inOperations = hostsInOperations(ctx.view);
   const liveZones = new Set(ctx.hosts.filter(({ hostId }) => ctx.current.has(hostId)).map(zoneOf));
   const reason = `down without replicas for ${exactDurationText(removeDownMs)} (removeDownAfter)`;
-  // Keep a host while its whole zone is silent. A zone outage can last longer than the repair of its replicas, and its
-  // hosts still return with the zone.
+  // Keep a host while its whole zone is silent. During a long zone outage, repairs move all replicas to other zones.
+  // The zone's hosts are then down and empty, but they will still return when the outage ends.
   return dead
     .filter((host) => !inOperations.has(host.hostId) && (zoneOf(host) === "" || liveZones.has(zoneOf(host))))
     .filter(({ hostId }) => ctx.memory.host(hostId).hasLasted("removable", removeDownMs))
@@ -56,8 +56,8 @@ function isDeadAndEmpty(ctx: PlanContext, { hostId, removed }: HostRecord): bool
  */
 function isOrdinaryTime({ view, restraints, hosts }: PlanContext): boolean {
   if (restraints.length > 0 || view.masterLineage > view.db.confirmedLineage) return false;
-  // Any maintenance counts, because an operator who switches off several machines may have forgotten to put one of them
-  // into maintenance.
+  // The maintenance of any host blocks the removal of all hosts. An operator who switches off several machines may have
+  // forgotten to put one of them into maintenance, and that host would look dead.
   return !hosts.some(({ removed, maintenanceUntilMs }) => !removed && maintenanceUntilMs > view.wallClockMs);
 }
 

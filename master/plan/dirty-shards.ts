@@ -1,20 +1,24 @@
 /**
  * Tracks which shards the planner must check again. Nearly all shards match their spec, and keep matching it until one
  * of their inputs changes: the shard record, a report about a replica, or the state of a host that has a replica. So
- * each pass checks only the changed shards, the shards that the last plan left unsettled (`Plan.open`), and some of the
- * others in rotation. A shard can be unsettled without needing an action, for example while it waits for a leader. For
- * the shards in `Plan.waiting`, shard-checks.ts decides when they are checked again. A new leading master checks all
- * shards.
+ * each pass checks only:
+ * - the shards whose inputs have changed;
+ * - the shards that the last plan marked for another check (`Plan.open`). Such a shard does not always need an action:
+ *   it may be waiting for a leader, for example;
+ * - some of the other shards, in rotation.
  *
- * Invariant: a shard is skipped only if plan() has checked the shard after its inputs last changed, and found it idle
- * or merely waiting.
+ * The shards for which the planner can do nothing but wait (`Plan.waiting`) are handled separately: shard-checks.ts
+ * decides when they are checked again. A new leading master checks all shards.
+ *
+ * Invariant: a shard is skipped only if a planning pass has checked the shard after its inputs last changed, and found
+ * it idle or merely waiting.
  */
 import type { DataSetId, HostId, ShardId } from "../../shared/types/ids.js";
 import { changedKeys, compareByTableOrder, type HostRecord, type MasterStateView } from "../db/index.js";
 import { CurrentReports, HOST_STATE_TRAITS, type HostState } from "../detect/index.js";
 import type { Plan, PlanView } from "./types.js";
 
-/** Number of shards per cycle that are checked in rotation, in case a change was missed. */
+/** The number of shards that each planning pass checks in rotation, in case a change was missed. */
 const SWEEP = 200;
 /**
  * The list of shards to check is limited to `FEW` entries or 1/`PART` of all shards, whichever is larger. If the list

@@ -122,9 +122,11 @@ export function isPreferredLeaderHost(ctx: PlanContext, spec: ShardSpec, hostId:
 }
 
 /**
- * True if the host should warm up before it gets leaders. A newly started (cold) process is a slow leader, so it waits
- * if other hosts are warm. A host that was restarted cleanly does not wait, because in a rolling restart the last warm
- * host would otherwise have to lead everything.
+ * True if the host should warm up before it gets leaders. A newly started (cold) process is a slow leader, because V8
+ * has not optimized its code yet. So a cold host waits, provided that some other host is warm.
+ *
+ * A host that was restarted cleanly does not wait. Otherwise a rolling restart would move all leaders to the last host
+ * that has not been restarted yet.
  */
 function isNew(ctx: PlanContext, hostId: HostId): boolean {
   const { returnedMs, crashedMs } = ctx.host(hostId) ?? {};

@@ -74,8 +74,8 @@ export function* forecastDrain(
       found.blocked.push({ shardId, text: why });
       continue;
     }
-    // A shard with a temporary obstacle (`passing`) can change later. So also check that the members of such a shard
-    // can be placed.
+    // A temporary obstacle (`passing`) only delays the drain of this shard. So look for new hosts for its members
+    // anyway: if there are none, the forecast must report that instead of the delay.
     const held = { shard, members: facts?.members ?? shard.bootstrap };
     const voting =
       facts === undefined ? shard.bootstrap.map(({ hostId }) => hostId) : remainingVotingMemberHosts(facts);
@@ -115,7 +115,10 @@ function whyFixed(facts: ShardFacts): string | undefined {
 interface Placing {
   readonly ctx: PlanContext;
   readonly held: ShardWithMembers;
-  /** The hosts of the voters and witnesses that are not lost. A repair spreads a new member away from these hosts. */
+  /**
+   * The hosts of the voters and witnesses that are not lost. A repair prefers to put a new member on a host that shares
+   * no machine, zone or region with them.
+   */
   readonly voting: readonly HostId[];
   readonly found: Found;
 }
@@ -130,8 +133,9 @@ function placeAll({ ctx, held, voting, found }: Placing, moving: readonly Moving
   for (const { role, hostId, replicaId } of moving) {
     const request = { role, shardId, spec, taken, staying, avoid: "", limited: false, waitsForBetterSpread: true };
     const placement = placeReplica(ctx, request);
-    // A possible lack of space only delays a drain. So if no host was found, try again with the limits of the command
-    // `shard move` (`mark: "admin"`). The drain is refused only if that command would be refused as well.
+    // If no host was found, try again with the more generous capacity limits of the command `shard move`
+    // (`mark: "admin"`). If that finds a host, space is tight but may be enough, so the member only counts as delayed.
+    // A lack of space refuses the drain only if it would refuse `shard move` as well.
     const manual = "place" in placement ? placement : placeReplica(ctx, { ...request, mark: "admin" });
     if ("place" in manual && ctx.capacity.isAbove(manual.place.hostId, DISK_RESOURCE, "relief"))
       found.short.add(manual.place.hostId);

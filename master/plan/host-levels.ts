@@ -1,12 +1,14 @@
 /**
  * Determines how high the feature level may rise, given the versions of the hosts. From FIRST_LEVEL_NEEDING_ALL_HOSTS
- * on, a level must be supported by the hosts as well as the masters. For example, a host of version 0.2 skips the
- * entries of object shards that it does not understand, and could then become the leader with a stale state.
+ * on, a level must be supported by the hosts as well as the masters. Otherwise a host of version 0.2, for example,
+ * would receive log entries of object shards that it does not understand. It would skip those entries, and could then
+ * become the leader with a stale state.
  *
- * Invariants: the level never rises above the level of any host that has a member or may get one. A silent host with
- * members counts as old, because it may return with any version. A host gets no replicas if it is below the current
- * level, or too old to work with this version (outside the upgrade window). The reports of such a host are still
- * accepted, so that the host is not mistaken for a dead host.
+ * Invariants:
+ * - The level never rises above what a host supports, if that host has a member or may get one.
+ * - A silent host with members counts as running an old version, because it may return with any version.
+ * - A host gets no replicas if it does not support the current level, or if it is too old to work with this version
+ *   (outside the upgrade window). Its reports are still accepted, so that it is not mistaken for a dead host.
  */
 import {
   FEATURE_LEVEL_MAX,

@@ -45,8 +45,9 @@ function maintenanceEnds(ctx: PlanContext): PlannedAction[] {
 }
 
 /**
- * Plans the command that clears the "lost" flag of hosts that report again. Outage detection ignores a silent host that
- * has this flag. So if the flag stayed set, the host's next silence would not count.
+ * Plans the command that clears the "lost" flag (`acknowledgedAtMs`) of hosts that report again. Outage detection
+ * ignores a silent host that has been declared lost. So if the flag stayed set and the host fell silent again, that
+ * silence would not count towards an outage.
  */
 function returns(ctx: PlanContext): PlannedAction[] {
   const { db, wallClockMs: atMs } = ctx.view;

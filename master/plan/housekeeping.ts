@@ -89,9 +89,9 @@ export function buildHousekeepingRequestAction(
   const name = `${key}.${shard.shardId}.${replicaId}.${incarnation}`;
   const sinceMs = ctx.memory.requestedSince(shard.shardId, `${name}.${hostId}`);
   const attempt = 1 + Math.floor((ctx.nowMs - sinceMs) / (ctx.view.config.retryMs * 8));
-  // A host executes each request id only once. So the id includes the term, to distinguish this request from another
-  // master's attempts. The id also includes the start time, to distinguish this request from an earlier one with the
-  // same purpose.
+  // A host executes each request id only once, so different requests need different ids. The term of shard 0
+  // distinguishes this request from another master's attempts. `sinceMs`, the time at which this request was first
+  // planned, distinguishes it from an earlier request with the same purpose.
   const requestId = `${name}.${ctx.view.masterTerm}.${Math.floor(sinceMs)}.${attempt}`;
   return buildHostRequestAction(ctx, {
     hostId,
@@ -144,8 +144,9 @@ function isHoldOver(ctx: PlanContext, shard: ShardRecord, { hostId, replicaId }:
   const { db, config, wallClockMs } = ctx.view;
   const { zombieHoldMs } = config.timing;
   if (ctx.memory.member(shard.shardId, replicaId).hasLasted(`zombieOn:${hostId}`, zombieHoldMs)) return true;
-  // A failing host never reports for `zombieHoldMs` without a break, so the timer above would never expire, and the
-  // host would load the replica again at each start. For such a host, measure the time from the shard's last operation.
+  // The timer above restarts whenever the host stops reporting. On a host that keeps failing it would therefore never
+  // reach `zombieHoldMs`. The data would stay, and the host would load the replica again at each start. So for such a
+  // host, measure the time since the shard's last operation instead.
   if (ctx.host(hostId)?.fails !== true || shard.operationId !== 0) return false;
   const last = db.history.findLast(({ shardId }) => shardId === shard.shardId);
   return last === undefined || wallClockMs - last.updatedAtMs >= zombieHoldMs;

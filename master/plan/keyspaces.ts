@@ -1,6 +1,7 @@
 /**
- * Creates the shards that keyspaces lack. Each command names its slot range, so repeating the command creates no
- * duplicate. A keyspace therefore becomes complete even if its creation is interrupted.
+ * Creates the shards that keyspaces lack. Keys are hashed to slots, and each shard of a keyspace owns one range of
+ * slots. The command that creates a shard names that range, so repeating the command creates no duplicate. A keyspace
+ * therefore becomes complete even if its creation is interrupted.
  */
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import type { PlanContext } from "./context.js";

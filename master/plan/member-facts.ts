@@ -156,7 +156,9 @@ export function mayRemoveBeforeReplacement(member: MemberFacts): boolean {
 
 // Step 1: the condition
 
-/** Creates the member's facts with its condition. Later steps decide some fields, which start with neutral values. */
+/**
+ * Creates the member's facts and sets its condition. The fields that steps 2 and 3 decide start as false or undefined.
+ */
 function describeCondition(scope: MemberFactsInput, evidence: MemberEvidence, role: Role): DraftFacts {
   const { replicaId, hostId, isLeader, info, seenByLeader } = evidence;
   const condition = conditionOf(scope, evidence);
@@ -203,7 +205,8 @@ function conditionOnSilentHost(ctx: PlanContext, { hostId, seenByLeader }: Membe
   const host = ctx.host(hostId);
   if (host?.state === "Removed" || ctx.view.db.hosts.get(hostId)?.removed === true) return "removed";
   if (host?.state === "Maintenance") return "maintenance";
-  // A host that is Down may still serve some shards. So a member is down only if its own leader cannot reach it.
+  // A host can count as Down while some of its replicas still reach their leaders. So a member is "down" only if the
+  // leader of its own shard cannot reach it either.
   const isUnreachable = seenByLeader !== undefined && seenByLeader.silentMs >= ctx.view.config.timing.peerEvidenceMs;
   return host?.liveness === "down" && isUnreachable ? "down" : "silent";
 }
@@ -259,10 +262,10 @@ function isCaughtUp(
   isNonVoter: boolean,
 ): boolean {
   if (leader === undefined || seenByLeader === undefined || seenByLeader.match === 0) return false;
-  // `behindMs` is set if the member has been missing committed entries for unusually long, or if it started with an
-  // empty log and still lacks entries that were committed then. A new member can be only a few entries behind and still
-  // need a long time, if those entries are large and its link is slow. Promoting the member before it has those entries
-  // would delay commits.
+  // A new member can be only a few entries behind and still need a long time, if those entries are large and its link
+  // is slow. Promoting it before it has those entries would delay commits. So it is not caught up while the leader
+  // reports `behindMs` for it. The leader does so if a member has been missing committed entries for unusually long, or
+  // if a member started with an empty log and still lacks entries that were already committed at its start.
   if (isNew && isNonVoter && seenByLeader.behindMs !== undefined) return false;
   return seenByLeader.match + ctx.view.config.catchUpEntries >= leader.info.commit;
 }
@@ -315,13 +318,14 @@ function findEviction(
 }
 
 /**
- * True if the member must be replaced because it lags. That means that the member has failed for a long time to catch
- * up with the entries that its leader had committed, and that no snapshot will let it catch up soon enough. The
- * member's host is then marked as unhealthy. If an operation is adding the member, repair/bad-target.ts judges the
- * member instead.
+ * True if the member must be replaced because it lags: it has failed for a long time to catch up with the entries that
+ * its leader had committed, and no snapshot transfer will bring it up to date soon enough. This function then also
+ * records that the member's host has had an unhealthy replica.
+ *
+ * A member that an operation is still adding is not judged here, but in repair/bad-target.ts.
  *
  * Once the result is true, it stays true while the shard has an operation. Otherwise a member that catches up for a
- * moment would cancel its own replacement, and the next replacement would begin from the start.
+ * moment would cancel its own replacement, and the next replacement would have to start from scratch.
  */
 function trackLag(
   { ctx, shard }: MemberFactsInput,
@@ -341,9 +345,11 @@ function trackLag(
 
 /**
  * True if the member is stranded: its host runs without a connection to NATS, and the leader has long been unable to
- * reach the member. Such a host never counts as Down, and cannot be told to start the replica, so no other rule would
- * repair the shard. The condition must last for `downMs`, because a starting host also answers on its API port before
- * it reports.
+ * reach the member. No other rule would repair such a shard: the host never counts as Down, because it still answers
+ * its peers, and without NATS it cannot be told to start the replica.
+ *
+ * The condition must last for `downMs`, because a host that is merely starting looks the same: it answers on its API
+ * port before it reports.
  */
 function trackStranded(ctx: PlanContext, { hostId, seenByLeader }: MemberEvidence): boolean {
   if (ctx.host(hostId)?.apiProbe?.kind !== "answered" || ctx.view.detector.failingAlike !== undefined) return false;
@@ -359,17 +365,17 @@ function trackApplyTrouble(
 ): boolean {
   if (info === undefined) return false;
   const { kind, servesOn } = trouble;
-  // Damaged data does not heal, so there is no grace period. The exception is `servesOn`: a damaged replica still
-  // serves if no other voter is healthy. A leader with `servesOn` cannot send a snapshot to a replacement, so all
-  // members stay while the shard has such a leader.
+  // Damaged data does not heal, so the replica is replaced without a grace period. The exception is a damaged replica
+  // that keeps serving because no other voter is healthy (`servesOn`): that replica stays. If it is the leader, the
+  // other damaged members stay too, because such a leader cannot send a snapshot to their replacements.
   if (kind === "damaged") return servesOn !== true && leader?.info.trouble?.servesOn !== true;
   const timers = ctx.memory.member(info.shardId, info.replicaId);
-  // A stuck replica counts as at fault only while the leader's report shows that the leader has applied the entry (see
-  // `troubleOf`). Each membership change causes a planning pass without that report. Keep the timer running through
-  // such a pass, or the timer would restart from zero.
+  // `troubleOf` turns "stuck" into "stalled" only while the leader's report shows that the leader has applied the
+  // entry. Each membership change causes a planning pass without that report, in which a stalled replica appears as
+  // merely "stuck" again. Keep its timer running through such a pass, or the timer would restart from zero.
   if (kind === "stuck" && leader === undefined) timers.keep("troubled");
-  // Do not replace a stuck member here, or a slow member that is not a voter. Do not replace a slow leader either: if
-  // the load of leading makes it slow, the next leader would be just as slow.
+  // Do not replace a "stuck" member here, because it is not known to be at fault. A slow member is replaced only if it
+  // is a voter and does not lead. If the load of leading makes a leader slow, the next leader would be just as slow.
   if (kind === "stuck" || (kind === "slow" && (info.isLeader || info.role !== "voter"))) return false;
   // Do not replace a slow member during an overload. Some replica is then always the slowest, and copying the shard to
   // a replacement would only add to the load.
@@ -391,8 +397,8 @@ function trackLoss({ ctx, shard }: MemberFactsInput, { replicaId, condition }: M
     case "diverged":
       return true;
     case "absent":
-      // The host's report may be older than the start of the replica. So the data counts as lost only if it stays
-      // absent.
+      // The host may have sent its last report before the replica was started. So the data counts as lost only if it
+      // stays absent.
       return ctx.memory.member(shard.shardId, replicaId).hasLasted("absent", ctx.view.config.timing.suspectMs);
     default:
       return false;

@@ -13,7 +13,13 @@ import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { HostResourceName } from "./placement/resources.js";
 import { NO_WAITS, type WaitReason } from "./waits.js";
 
-/** Why the planner transfers a shard's leadership before it takes the next step. */
+/**
+ * Why the planner transfers a shard's leadership before it takes the next step:
+ * - beforeRemoval: the leader is about to be removed.
+ * - beforeCopy: a large snapshot is about to be sent, and the leader's host is slow or taken out of use.
+ * - otherSender: members do not get their data from this leader, so another leader should send it.
+ * - diverged: the leader's state differs from the majority's.
+ */
 export type PreStepLeaderTransferReason = "beforeRemoval" | "beforeCopy" | "otherSender" | "diverged";
 
 type ClusterTimer = "calm" | "loadUneven";
@@ -51,7 +57,10 @@ type MemberTimer =
   | ZombieTimer;
 type MemberCooldown = "restarted" | "chosenToLead" | "hotShardMoved";
 
-/** What the operator's custom planner module has moved away from a host: a shard's replica, or its leadership. */
+/**
+ * A cooldown that starts when the operator's custom planner module moves a shard's replica or its leadership off a
+ * host. Until the cooldown expires, the module cannot move that replica or leadership back.
+ */
 type DepartureCooldown = "replica" | "leader";
 
 /**
@@ -83,8 +92,8 @@ export interface CatchUpProgress {
   /** When the position last changed, in either direction. */
   readonly movedMs: number;
   /**
-   * True if the member's progress is judged. False while the member keeps up, or while so many hosts fail that no
-   * single member is at fault.
+   * True if a lack of progress counts against the member. False while the member keeps up with its leader. Also false
+   * while so many hosts fail that no single member is at fault.
    */
   readonly isMeasured: boolean;
   /** The highest number of snapshot bytes sent so far. */
@@ -299,7 +308,8 @@ export class PlanMemoryBuilder {
     const last = this.#last.shards.get(shardId);
     const added = this.#shards.get(shardId);
     if (last === undefined) return;
-    // A skipped shard may still have new timers, because balancing and admin requests also evaluate it. Merge them.
+    // Balancing and admin requests may have run timers for this shard in this pass, although its check was skipped.
+    // Merge those timers with the old record.
     this.#shards.set(
       shardId,
       added === undefined

@@ -1,10 +1,12 @@
 /**
  * Decides whether a host has the capacity for a replica. Repairs, drains, balancing, moves off nearly full hosts,
- * splits, admin requests and `status` all use this class. Snapshot transfers that are planned or in flight count with
- * their full size, even if a report already includes a part of them.
+ * splits, admin requests and `status` all use `HostCapacityTracker`.
  *
- * A host that does not report a resource counts as having enough of it. If a shard's size is unknown, every host may be
- * the target of its repair, because the host itself aborts a transfer that does not fit.
+ * - A snapshot transfer that is planned or in flight counts with its full size, even if the usage in the target host's
+ *   report already includes the part that has arrived.
+ * - A host that does not report a resource counts as having enough of it.
+ * - If a shard's size is unknown, a repair of that shard may choose any host, because the host itself aborts a transfer
+ *   that does not fit.
  */
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { LeaderClaim, ReportView } from "../../detect/index.js";
@@ -33,7 +35,7 @@ export interface ResourceShortage {
 interface Account {
   readonly resource: HostResource;
   readonly gauge: HostResourceUsage;
-  /** The total bytes that the planned and in-flight transfers need after they have finished. */
+  /** The total bytes that the incoming replicas will use once their planned and in-flight transfers have finished. */
   restBytes: number;
   /** The total bytes that the planned and in-flight transfers need at their peak. */
   peakBytes: number;
@@ -120,8 +122,8 @@ export class HostCapacityTracker {
   }
 
   /**
-   * True if the host's use of the resource would still exceed the threshold `mark` after freeing `freedBytes`. A host
-   * that refuses writes counts as above every threshold until it frees something.
+   * True if the host's use of the resource would still exceed the threshold `mark` after freeing `freedBytes`. If the
+   * host refuses writes because the resource is full, and `freedBytes` is 0, the result is true for every threshold.
    */
   isAbove(hostId: HostId, resource: HostResource, mark: CapacityThresholdName, freedBytes = 0): boolean {
     const gauge = this.#accountOf(hostId, resource)?.gauge;

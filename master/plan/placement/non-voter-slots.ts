@@ -61,9 +61,9 @@ function slotsOf(ctx: PlanContext, shard: ShardRecord, m: Membership): NonVoterS
 }
 
 /**
- * True if a `cover` rule (a non-voting member on every matching host) applies to the host. The rule applies only to
- * hosts that are in use. A host that joins or returns is covered from then on. A host that has not reported to this
- * master yet is still covered, and so keeps its members, because it may only be slow to start.
+ * True if a `cover` rule (a non-voting member on every matching host) may apply to the host. Such a rule applies only
+ * to hosts that are in use, so it begins to apply when a host joins or returns. A host that has not reported to this
+ * master yet still counts as in use, because it may only be slow to start. That host therefore keeps its members.
  */
 function isCoverable(ctx: PlanContext, host: HostRecord, app: string): boolean {
   const liveness = ctx.host(host.hostId)?.liveness;
