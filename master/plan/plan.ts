@@ -1,7 +1,7 @@
 /**
- * plan(view, nowMs, seed) decides what the master should do now, and explains what it does not do. It is a pure
- * function. It is level-triggered: it looks at the current state and not at past events, so a lost action is simply
- * planned again.
+ * `runPlanningPass` decides what the master should do now, and explains what it does not do. It is a pure function.
+ * It is level-triggered: it looks at the current state and not at past events, so a lost action is simply planned
+ * again.
  *
  * The actions are planned in this order:
  * 1. Update the host registry and the confirmed memberships.
@@ -100,8 +100,8 @@ export function* runPlanningPassInSteps(view: PlanView, nowMs: number, seed: num
   if (view.planner?.problem) notDone.push(ofPlanner({ kind: "moduleFailed", problem: view.planner.problem }));
   const followed = replicaIds(view).length > 0 ? [] : yield* planMovesFromPlannerModule(ctx, statuses);
   const leaders = yield* balanceLeaders(ctx);
-  // A repair delays balancing only while it is running, or is queued behind a concurrency limit. A repair that
-  // finds no host, or that waits for its next attempt, cannot advance anyway.
+  // Replica balancing waits for repairs that are running or are queued behind a concurrency limit. It does not wait for
+  // a repair that finds no host or that awaits its next attempt, because such a repair cannot advance anyway.
   const isRepairing = ctx.repairsOpen + backlog.inAll + backlog.perHost > 0;
   const moves = yield* balanceReplicas(ctx, isRepairing || isSplitting(view, opened), leaders.stuck);
   notDone.push(...[...ctx.memory.leaderBalance.waits, ...ctx.memory.replicaWaits].map(ofPlanner));

@@ -48,7 +48,7 @@ export interface PlacementRequest {
    * that takes. It is set while the member to replace is still live and healthy, as in a drain.
    */
   readonly waitsForBetterSpread?: boolean;
-  /** True if the shard lacks a healthy member. A host that has only just stopped failing is then accepted too. */
+  /** True if the shard is short of healthy members. A host that has only just stopped failing is then accepted too. */
   readonly isUrgent?: boolean;
   /** The capacity threshold up to which the replica may fill its host. Default: "repair". */
   readonly mark?: CapacityThresholdName | "none";
@@ -61,7 +61,7 @@ export interface PlacementFailure {
   readonly temporary: boolean;
   /** The hosts that the replica waits for, because they are at their limit of incoming transfers. */
   readonly busyHosts?: readonly HostId[];
-  /** Each resource in this list was too scarce on some otherwise suitable host, so that the host was rejected. */
+  /** The resources (disk, heap) whose shortage ruled out at least one host that was otherwise suitable. */
   readonly lacks?: readonly HostResourceName[];
 }
 
@@ -127,8 +127,11 @@ function isWorthWaiting(ctx: PlanContext, request: PlacementRequest, busy: HostR
 }
 
 /**
- * Returns how strongly the host is avoided, from 0 (not at all) to 3. The highest value is for the host on which this
- * shard's last operation has just failed.
+ * Returns how strongly the host is avoided:
+ * - 3: this shard's last operation has just failed on the host (`avoid`).
+ * - 2: adding a replica of any shard to the host has recently failed.
+ * - 1: the host has recently failed, or has recently had an unhealthy replica.
+ * - 0: the host is not avoided.
  */
 function aversionTo(ctx: PlanContext, { avoid }: PlacementRequest, { hostId }: HostRecord): number {
   return hostId === avoid ? 3 : ctx.additions.badTargets.has(hostId) ? 2 : Number(ctx.isAvoided(hostId));
@@ -222,9 +225,11 @@ function isExpectedBack(
 }
 
 /**
- * True if the host is at its limit of incoming repairs. Large shards have a lower limit. Transfers to a host share its
- * bandwidth, so running more large transfers concurrently would not finish them sooner. The transfers would all finish
- * together, and restoring their snapshots would stall the host's clients.
+ * True if the host is at its limit of incoming repairs.
+ *
+ * Large shards have a lower limit, because more concurrent large transfers would only do harm. They share the host's
+ * bandwidth, so they would not finish sooner. They would also all finish together, and restoring that many snapshots at
+ * the same time would stall the host's clients.
  */
 export function isAtIncomingRepairLimit(
   ctx: PlanContext,
@@ -316,8 +321,10 @@ export function compareLexicographically(a: readonly number[], b: readonly numbe
 }
 
 /**
- * Ranks a host by what it shares with the members that stay: first the placement rules in their order, then machine,
- * zone and region. Lower is better.
+ * Returns a list of costs that says how badly a replica on this host would be placed, given the members that stay.
+ * Compare two such lists with `compareLexicographically`; lower is better. For a voter, the costs of the placement
+ * rules come first: the voter filters, then each `vary` rule in order. The last cost is for shared machines, zones and
+ * regions.
  */
 export function computeColocationCosts(
   ctx: PlanContext,

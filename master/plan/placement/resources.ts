@@ -3,8 +3,9 @@
  * where the thresholds (`CapacityThresholdName`) are, and how much a replica needs. capacity.ts does the arithmetic for
  * all resources.
  *
- * Invariant: `balance` < `relief` < `repair`. So an optional move never fills a host so far that replicas must be moved
- * off it, and a replica that was moved off a nearly full host does not move back.
+ * Invariant: the thresholds are ordered `balance` < `relief` < `repair`. An optional move fills a host only up to
+ * `balance`, and replicas are moved off a host only above `relief`. So an optional move never forces another move, and
+ * a replica that was moved off a nearly full host does not move back.
  */
 import type { ClusterInfo, HostLoad } from "../../../shared/types/control.js";
 import { reservedFreeBytes } from "../../../shared/types/disk-state.js";
@@ -30,8 +31,8 @@ export interface HostResourceUsage {
   /** Shards use at most this much of `usedBytes`. */
   readonly dataBytes: number;
   /**
-   * The bytes that any replica frees when it leaves, in addition to its own size. For a disk, this is an equal share of
-   * the host's `diskUsedBytes`; for the heap it is 0.
+   * The bytes that any replica frees when it leaves, in addition to its own size. For a disk, this is the size of the
+   * host's log (`diskUsedBytes`) divided by the number of replicas on the host. For the heap it is 0.
    */
   readonly overheadBytes: number;
   /** True if the host refuses writes because it has run out of the resource. */
@@ -68,8 +69,9 @@ export const UNKNOWN_RESOURCE_NEED: ReplicaResourceNeed = { restBytes: 0, peakBy
 
 const DISK_SHARES = { balance: 0.75, relief: 0.9, repair: 0.95, admin: Number.POSITIVE_INFINITY };
 /**
- * The maximum size of a host's log. A repair normally leaves a share of the target's disk free (`DISK_SHARES`), but
- * never has to leave more than this many bytes free, however large the disk is.
+ * The maximum size of a host's log, and the most free space that a repair has to leave on the target's disk. A repair
+ * normally leaves 5 % of the disk's limit free (`DISK_SHARES`). On a large disk it may fill more: with a limit of 100
+ * GiB, it has to leave 1 GiB and not 5 GiB.
  */
 const LOG_BYTES_MAX = 2 ** 30;
 
@@ -91,9 +93,9 @@ export const DISK_RESOURCE: HostResource = {
   bytesAt: (mark, { limitBytes }) =>
     Math.max(DISK_SHARES[mark] * limitBytes, mark === "repair" ? limitBytes - LOG_BYTES_MAX : 0),
   needOf({ load }) {
-    // At the peak, a replica needs twice its size. An on-disk shard (no `heapBytes`) briefly holds both the received
-    // snapshot and its state, and afterwards needs only half of the peak. An in-memory shard always keeps two
-    // snapshots.
+    // At the peak, a replica needs twice the shard's size. A replica of an on-disk shard (no `heapBytes`) briefly holds
+    // both the received snapshot and its state, and afterwards only the state. A replica of an in-memory shard always
+    // keeps two snapshots on disk, so its need stays at the peak.
     const peakBytes = 2 * (load?.sizeBytes ?? 0);
     return { restBytes: load?.heapBytes === undefined ? peakBytes / 2 : peakBytes, peakBytes };
   },
@@ -114,9 +116,10 @@ const HEAP_MARKS = { balance: nearlyFull, relief: relieved, repair: planned, adm
  */
 const HEAP_ERROR = 9 / 8;
 /**
- * Hosts before 0.6 keep objects as trees of JavaScript values, and later ones keep them encoded. So a replica needs
- * more heap when it is transferred from a newer host to an older one. A tree is estimated as `factor` × (encoded size +
- * `itemBytes`). `itemBytes` is added so that a tiny object does not appear to cost nothing.
+ * Hosts before 0.6 keep objects as trees of JavaScript values, and later hosts keep them encoded, which is smaller. So
+ * a replica needs more heap when it is transferred from a newer host to an older one. The heap size of one object as a
+ * tree is estimated as `factor` × (encoded size + `itemBytes`). `itemBytes` is added so that a tiny object does not
+ * appear to cost nothing.
  */
 const TREES = { versions: /^0\.[0-5](\.|$)/, factor: 4, itemBytes: 80 };
 
@@ -130,8 +133,8 @@ export const HEAP_RESOURCE: HostResource = {
     return { usedBytes, limitBytes, dataBytes: heapDataBytes ?? usedBytes, overheadBytes: 0, isFull, warning };
   },
   bytesAt(mark, { limitBytes, dataBytes }, addedBytes) {
-    // A host whose heap is mostly used by its own application, and not by shards, never refuses writes. For such a
-    // host, the only threshold that matters is running out of memory.
+    // If the shards use only a small part of the heap limit, then the application is what fills the heap, and the host
+    // never refuses writes. Running out of memory is then the only risk, so every threshold is set to `exhausted`.
     const isMinor = dataBytes + addedBytes < HEAP_USE_THRESHOLDS.data * limitBytes;
     return (isMinor ? HEAP_USE_THRESHOLDS.exhausted : HEAP_MARKS[mark]) * limitBytes;
   },

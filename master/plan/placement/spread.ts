@@ -1,8 +1,10 @@
 /**
- * Tracks the shards whose voters are not spread as well as they could be. In such a shard, too many voters share a
- * machine, a zone, or a value of a `vary` rule's label: the hosts in use would allow a better spread. For example,
- * three voters run in two zones although three zones are available. A host counts as in use if it is admitted, is
- * neither draining nor removed, has the shard's app, and matches the shard's region and voter filters.
+ * Tracks the shards whose voters are not spread as well as they could be. In such a shard, more voters share a machine,
+ * a zone, or a value of a `vary` rule's label than is necessary with the hosts in use. For example, three voters run in
+ * two zones although three zones are available.
+ *
+ * A host counts as in use if it is admitted, is neither draining nor removed, has the shard's app, and matches the
+ * shard's region and voter filters.
  *
  * The result depends only on the state of shard 0. So a shard is checked only when its record or the host records
  * change, and an unchanged shard costs nothing.

@@ -35,10 +35,13 @@ export function hostsCrashedByShard(ctx: PlanContext, { shard, voters }: ShardFa
 }
 
 /**
- * True if the crashes seem to have followed the shard to the target of this transfer: the target entered a crash loop
- * during or soon after the transfer, or the target died before its replica had caught up. A host that dies later says
- * nothing about the shard, because preemptible cloud machines die one after another anyway. A transfer that never began
- * cannot have caused a crash.
+ * True if the crashes seem to have followed the shard to the target host of this transfer. That is the case if the
+ * target:
+ * - entered a crash loop during or soon after the transfer, or
+ * - died before its replica had caught up. A death after the catch-up says nothing about the shard, because preemptible
+ *   cloud machines die one after another anyway.
+ *
+ * A transfer that never began cannot have caused a crash.
  */
 function isFollowed(ctx: PlanContext, { operation, to, ageMs, endedMs }: ReplicaAddition): boolean {
   const host = ctx.host(to);
@@ -48,7 +51,8 @@ function isFollowed(ctx: PlanContext, { operation, to, ageMs, endedMs }: Replica
   const hasCaughtUp =
     operation.state === "done" || operation.step > operation.steps.findIndex(({ kind }) => kind === "catchUp");
   if (host.state === "Down" && !hasCaughtUp) failedMs.push(host.ageMs);
-  // The time of a failure is taken from the host's last report before the failure, so that time can be up to one report
-  // interval too early. Allow for this error in the comparison with the start of the transfer.
+  // `sinceMs`, `ageMs` and `endedMs` are the times since the failure, the start of the transfer and its end. A failure
+  // is dated by the host's last report before it, so it can appear up to one report interval too early. So a failure
+  // also counts if it appears to precede the start of the transfer by at most that interval.
   return failedMs.some((sinceMs) => sinceMs <= ageMs + reportIntervalMs && sinceMs >= endedMs - downMs);
 }

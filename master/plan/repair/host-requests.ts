@@ -74,7 +74,8 @@ export function whyTargetHostLost(ctx: PlanContext, { hostId, dataSetId }: Repli
   if (record === undefined || record.removed) return "the new host is removed";
   if (record.dataSetId !== dataSetId) return "the new host lost its data set";
   if (host?.state === "Refused") return "the new host cannot use its directory";
-  // The host had no replica of this shard, so no leader can confirm that it is unreachable. Missing reports are enough.
+  // A member counts as down only if its leader cannot reach it either. But the new host had no replica of this shard,
+  // so no leader can confirm that. Here it is therefore enough that the host has stopped reporting.
   const isSilent = host === undefined || (!host.fresh && host.ageMs > ctx.view.config.timing.downMs);
   return isSilent ? "the new host is silent" : undefined;
 }

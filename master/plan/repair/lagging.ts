@@ -53,9 +53,11 @@ export function recordBrokenLinks(ctx: PlanContext, { leader, voters }: ShardFac
 }
 
 /**
- * Returns the hosts to name in `status`. Each host maps to the peers to which it has recently had a broken link. The
- * fault may be at the leader's end of a link as well as at the member's end: even a host that receives nothing may be a
- * leader. So the host with the most broken links is named first, and its peers are not named again for the same links.
+ * Returns the hosts to name in `status`. Each host maps to the peers to which it has recently had a broken link.
+ *
+ * A broken link does not show which of its two hosts is at fault. It may be the leader's host as well as the member's,
+ * because even a host that receives nothing may be a leader. So the host with the most broken links is named first, and
+ * its peers are not named again for the same links. For example, if A has broken links to B and C, only A is named.
  */
 export function hostsWithBrokenLinks(ctx: PlanContext): ReadonlyMap<HostId, readonly HostId[]> {
   const peers = new Map<HostId, Set<HostId>>();

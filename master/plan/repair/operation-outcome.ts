@@ -13,12 +13,12 @@ export interface OperationPassResult {
   readonly waiting: readonly WaitReason[];
 }
 
-/** The outcome for a shard whose operation has nothing to do and nothing to wait for in this pass. */
+/** The result for a shard whose operation has nothing to do and nothing to wait for in this pass. */
 export const IDLE_OPERATION_RESULT: OperationPassResult = { actions: [], doing: "", waiting: NO_WAITS };
 
 /**
- * Returns an outcome with one action. `action` is undefined if a request to a host could not be built. The outcome then
- * says that the operation waits because the host is at its limit of concurrent requests.
+ * Returns a result with one action. Callers pass undefined as `action` if a request to a host could not be built. The
+ * result then has no action, and says that the operation waits because the host is at its limit of concurrent requests.
  */
 export function operationResultWithAction(action: PlannedAction | undefined, doing: string): OperationPassResult {
   if (action === undefined) return { actions: [], doing, waiting: [{ kind: "requestLimit" }] };

@@ -82,8 +82,8 @@ export function continueOperation(ctx: PlanContext, facts: ShardFacts, operation
   if (facts.leader === undefined) return operationResultWithWaits(running.doing, { kind: "noLeader", at: "operation" });
   const end = whyEnd(running);
   const at = { lineage: m.lineage, cci: m.configChangeIndex };
-  // Shard 0 records a failure against the replica of the current step. Here the current step removes the old replica,
-  // but the new replica is at fault. To blame the new replica, advance to the next step before failing.
+  // When an operation fails, shard 0 blames the replica that the current step targets. Here that step removes the old
+  // replica, but the new replica is at fault. So first advance to the next step, which targets the new replica.
   if (end?.state === "failed" && current.kind === "remove" && operation.steps[operation.step + 1] !== undefined) {
     const step = operation.step + 1;
     const failure = buildFinishOperationAction(ctx, { ...operation, step }, end.state, end.note);
@@ -196,10 +196,14 @@ function whyEnd(running: RunningOperation): OperationEnd | undefined {
 }
 
 /**
- * Cancels the operation if another voter or witness is lost, so that the lost member can be dealt with first: a shard
- * has one operation at a time, and only the replacement of a lost voter is urgent. The next operation reuses the data
- * that was already transferred. An operation is not canceled if it replaces a lost voter itself, or if it has already
- * removed its old voter or added its witness.
+ * Cancels the operation if another voter or witness is lost. A shard has one operation at a time, and only the
+ * replacement of a lost voter is urgent, so the lost member must come first. The next operation reuses the data that
+ * was already transferred.
+ *
+ * The operation continues nevertheless if:
+ * - it replaces a lost voter itself,
+ * - it has already removed its old voter, and the promotion will not raise the quorum, or
+ * - it has already added its witness.
  */
 function cancelForLostVoter(
   facts: ShardFacts,
@@ -291,8 +295,8 @@ function whyEndAfterPromotion(
     return { state: "canceled", note: "the shard no longer has a surplus voter" };
   const added = memberOf(facts, newMember);
   if (added === undefined || added.live) return undefined;
-  // In a move or drain the old replica is live all the time, so a new replica that is briefly slow is no reason to
-  // cancel.
+  // The old replica is live, and the new one is not. If the old replica was lost and has returned, keep it and cancel.
+  // But in a move or drain the old replica is live all along, so wait for a new replica that may only be briefly slow.
   const mayRecover = !added.lost && !isMemberVoteUnreliable(added) && whyTargetHostLost(ctx, newMember) === undefined;
   if ((operation.kind === "move" || old.eviction !== undefined) && mayRecover)
     return checkStepTimeout(ctx, operation, added);

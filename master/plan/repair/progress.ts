@@ -3,9 +3,10 @@
  * Every rule that asks whether a member has stopped advancing reads this record: the step timeouts, the search for a
  * better target host, and the notes in `status`.
  *
- * Invariants: a new leader sends the data from the beginning, so a change of leader restarts the measurement. Loading a
- * snapshot counts as progress for as long as a slow disk would need. The target host is not blamed if a transfer waits
- * for its sender, or is slow because of the sender.
+ * Invariants:
+ * - A change of leader restarts the measurement, because the new leader sends the data from the beginning.
+ * - A member that is loading a snapshot does not count as stalled during the time that a slow disk would need for that.
+ * - The target host is not blamed if a transfer waits for its sender, or is slow because of the sender.
  */
 
 import type { MemberProgress } from "../../../shared/types/control.js";
@@ -21,8 +22,9 @@ import { shardRepairWeight } from "./transfer-weight.js";
 /** A transfer counts as slow if transfers to other hosts are faster by this factor. */
 const FAR = 10;
 /**
- * Each failed operation of the shard multiplies `FAR` by this factor. If the cause is not the target, but for example
- * the shard itself, every target is slow. The growing factor then brings the search for a faster target to an end.
+ * Each failed operation of the shard multiplies `FAR` by this factor. So after one failure, a transfer counts as slow
+ * only if others are 40 times faster, and after two failures only if they are 160 times faster. This ends the search
+ * for a faster target when every target is slow, for example because the shard itself is the cause.
  */
 const GROWTH = 4;
 /**
@@ -68,7 +70,8 @@ export function trackCatchUpProgress(ctx: PlanContext, follower: TrackedFollower
   const sentBytes = copy?.sentBytes ?? 0;
   const gap = match === 0 ? Number.MAX_SAFE_INTEGER : commit - match;
   const isMeasured = !keepsUp(ctx, follower, reported) && ctx.view.detector.failingAlike === undefined;
-  // If a member falls behind, do not compare it with the best position that it had while it was still keeping up.
+  // Progress means improving on the member's best values so far. Forget the values from the time when it still kept up:
+  // a member that has fallen behind cannot improve on those, so it would appear stalled even while it catches up.
   const best = isMeasured && last?.isMeasured === true ? last : undefined;
   const furthestBytes = Math.max(sentBytes, best?.furthestBytes ?? 0);
   const smallestGap = Math.min(gap, best?.smallestGap ?? gap);
@@ -109,8 +112,8 @@ export function trackCatchUpProgress(ctx: PlanContext, follower: TrackedFollower
 
 /**
  * Keeps the member's progress record during a short time in which no leader reports. Otherwise a leader whose reports
- * are sometimes lost would restart the measurement each time. After a longer gap the record is dropped, because the
- * member may have had nothing to receive.
+ * are sometimes lost would restart the measurement each time. After a longer gap the record is dropped: the shard may
+ * really have had no leader, and the member is not to blame for a time in which it had nothing to receive.
  */
 export function retainCatchUpProgress(ctx: PlanContext, shardId: ShardId, replicaId: ReplicaId): void {
   const record = ctx.memory.lastProgress(shardId, replicaId);
@@ -141,15 +144,15 @@ function keepsUp(
   // member by time. The leader reports `behindMs` if the member has been behind for unusually long, or if the member
   // had acknowledged no entries when its lag began.
   if (step === undefined) return reported.behindMs === undefined;
-  // A member that follows the leader closely is fine even if its position seems unchanged, because that position is
-  // reported only occasionally.
+  // A new member keeps up if it is nearly caught up and has loaded its data. Its match index may seem unchanged then,
+  // but that is no stall, because the index is reported only occasionally.
   return isMemberNearlyCaughtUp(leader.info, reported) && !isLoading;
 }
 
 /**
- * True if the member's position is expected to change. False while the position stays the same for a known reason, for
- * example while the member restores a snapshot. A restore reports no progress. Waiting for the restore is safe, because
- * the member reports a fault if the restore fails.
+ * True if the member's position (its match index and the snapshot bytes sent to it) is expected to change. False while
+ * the position stays the same for a known reason. For example, a member reports no progress while it restores a
+ * snapshot. Waiting for the restore is safe, because the member reports a fault if the restore fails.
  */
 function canMove(ctx: PlanContext, { hostId, isLoading, step }: TrackedFollower): boolean {
   if (step !== undefined) return !isLoading && ctx.current.has(hostId);
@@ -168,8 +171,8 @@ export function checkProgress(
   const limitMs = ctx.view.config.progressMs;
   const loadMs = isLoading ? (1_000 * sizeBytes) / ASSUMED_BYTES_PER_SECOND : 0;
   // Bytes count as sent when they enter the socket buffers, so the count does not advance while the buffers drain. If
-  // the sender has little bandwidth, every target then appears stalled. So, once bytes have been sent, each failed
-  // operation of the shard doubles the timeout.
+  // the sender has little bandwidth, draining can outlast the timeout, and every target would appear stalled. So, once
+  // bytes have been sent, the timeout is doubled for each failed operation of the shard.
   const timeoutMs = limitMs * (furthestBytes > 0 ? 2 ** (shard.failure?.count ?? 0) : 1) + loadMs;
   const forMs = ctx.nowMs - Math.max(gainedMs, excusedMs);
   if (forMs >= timeoutMs) return { kind: "stalled", forMs };
@@ -198,8 +201,8 @@ function isQueued(ctx: PlanContext, { shard, leader, hostId }: TrackedFollower):
 
 /**
  * True if the shard is small, and its transfer may be queued behind other small transfers to the same host. Hundreds of
- * small transfers can be queued, and each finishes too quickly to appear in reports. So the queue counts as moving for
- * as long as some of these transfers complete.
+ * small transfers can be queued, but `isQueued` cannot see them, because each finishes too quickly to appear in
+ * reports. So this function assumes a moving queue for as long as transfers to the host keep completing.
  */
 function isBehindSmallCopies(ctx: PlanContext, { shard, hostId }: TrackedFollower): boolean {
   const sinceDoneMs = ctx.additions.lastDoneMs.get(hostId) ?? Number.POSITIVE_INFINITY;
@@ -230,8 +233,9 @@ function speedTo(ctx: PlanContext, hostId: HostId): number {
 }
 
 /**
- * Returns the best speed of transfers to other hosts. A short transfer gives only a lower bound of a host's speed, so
- * `ASSUMED_BYTES_PER_SECOND` also counts as one of the speeds until a long transfer has been measured.
+ * Returns the best speed of transfers to other hosts, in bytes per second. A short transfer gives only a lower bound of
+ * a host's speed. So until a long transfer has been measured, the other hosts are assumed to reach at least
+ * `ASSUMED_BYTES_PER_SECOND`.
  */
 function speedElsewhere(ctx: PlanContext, hostId: HostId): number {
   const samples = ctx.additions.samples.filter(({ to }) => to !== hostId);

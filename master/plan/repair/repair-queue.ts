@@ -66,7 +66,11 @@ export function* openQueuedOperations(
   return actions;
 }
 
-/** True if the shard is still blocked by the obstacle from its last check. */
+/**
+ * True if the shard's operation still cannot be opened, so that the shard need not be checked again in this pass. That
+ * is so if the deployment is at its limit of repairs, or if the last check found no host and none of the hosts that
+ * were busy then has become free. A shard that waits for a limit is counted in `backlog`.
+ */
 function staysQueued(
   ctx: PlanContext,
   shardId: ShardId,

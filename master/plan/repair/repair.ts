@@ -189,9 +189,13 @@ function evictionText(eviction: EvictionReason): string {
 }
 
 /**
- * Chooses the surplus voter to remove. These criteria apply in order, each breaking the ties of the one before: the
- * voter is not live; is unhealthy; is not the leader; improves the spread most by leaving; is on the host with the most
- * replicas; is the oldest.
+ * Chooses the surplus voter to remove. Each of these criteria breaks the ties of the one before. Prefer the voter:
+ * 1. that is not live;
+ * 2. that is unhealthy;
+ * 3. that is not the leader;
+ * 4. whose removal improves the spread over machines, zones and regions the most;
+ * 5. whose host has the most replicas;
+ * 6. that is the oldest.
  */
 function extraVoter(ctx: PlanContext, facts: ShardFacts): MemberFacts | undefined {
   const rank = (m: MemberFacts): readonly number[] => {
@@ -252,8 +256,9 @@ function checkCanAdd(ctx: PlanContext, facts: ShardFacts, kind: OperationKind): 
 function reuseNonVoter(ctx: PlanContext, facts: ShardFacts, need: Need): BuiltOperation | undefined {
   if (roleOf(need) !== "voter") return undefined;
   const { oldMember } = need;
-  // If the spec asks for a non-voting member, promoting that member means adding another one afterwards. The extra work
-  // is worth it only in an emergency.
+  // Promoting a surplus non-voting member costs nothing. But a non-voting member that the spec asks for must be
+  // replaced after its promotion. That extra work is worth it only in an emergency, when the old voter is lost or
+  // unreliable.
   const needsQuickReplacement = oldMember !== undefined && (oldMember.lost || isMemberVoteUnreliable(oldMember));
   const reused =
     findReusableNonVoter(facts) ?? (needsQuickReplacement ? chooseNonVoterToPromote(ctx, facts, oldMember) : undefined);
@@ -324,9 +329,9 @@ function buildRemoval(facts: ShardFacts, member: MemberFacts): BuiltOperation {
 }
 
 /**
- * Chooses a host for the new replica. Each `replica:` placement rule asks for a group of non-voting members on certain
- * hosts. For a non-voting member, this function tries each missing member in turn, so that one group without suitable
- * hosts does not block the other groups.
+ * Chooses a host for the new replica. A shard can lack several non-voting members that need different hosts, because
+ * each `replica:` placement rule asks for a group of members on certain hosts. This function places the first missing
+ * member for which it finds a host, so that one group without suitable hosts does not block the other groups.
  */
 function placeFirst(ctx: PlanContext, facts: ShardFacts, request: PlacementRequest): PlacementResult {
   const slots = request.role === "nonVoting" ? facts.nonVoterSlots.missing : [];
@@ -345,11 +350,12 @@ function surplusOf({ nonVoterSlots, nonVotings }: ShardFacts): readonly MemberFa
 }
 
 /**
- * True if the old voter may be removed before its replacement is added. If no other host is left, this early removal
- * lets the voter's own host take the new replica (two members never share a host). The early removal is allowed if the
- * voter's host is alive but the voter's data is gone, because such a voter can never help to form a quorum again. The
- * early removal is also allowed if the voter must leave because its data is damaged. A voter on a silent host stays,
- * because it may return with its data.
+ * True if the old voter may be removed before its replacement is added. Two members never share a host, so if no other
+ * host is left, only this early removal lets the voter's own host take the new replica. It is allowed in two cases:
+ * - The voter's host is alive but the voter's data is gone. Such a voter can never help to form a quorum again.
+ * - The voter must leave because its data is damaged.
+ *
+ * A voter on a silent host stays, because it may return with its data.
  */
 function canRemoveFirst(facts: ShardFacts, oldMember: MemberFacts): boolean {
   if (!mayRemoveBeforeReplacement(oldMember)) return false;

@@ -2,14 +2,15 @@
  * Orders the last two steps of a replacement: the promotion of the new member, and the removal of the old one.
  *
  * Invariant (M9 in the simulator): while a lost voter is replaced, no step makes the shard vulnerable to failures that
- * it would have survived before that step. With an odd number of voters and witnesses, a promotion raises the quorum.
- * For example, three voters of which one is lost would become four with a quorum of three, and the shard would depend
- * on the new member. So the lost voter is removed first, which never raises the quorum. With an even number of voters
- * and witnesses, the promotion does not change the quorum, so the promotion comes first. The promotion also comes first
- * if the old voter is running, because the shard would be weaker without that voter.
+ * it would have survived before that step. This gives the following order:
+ * - If the old voter is running, the promotion comes first, because the shard would be weaker without that voter.
+ * - If the old voter is lost and the number of voters and witnesses is odd, the removal comes first. A removal never
+ *   raises the quorum, but the promotion would. For example, three voters of which one is lost would become four with a
+ *   quorum of three, and the shard would depend on the new member.
+ * - If that number is even, the promotion comes first, because it does not change the quorum.
  *
- * The order is decided again in every pass, whatever the order of the recorded steps. The old voter may die or return
- * during the transfer, and masters of versions 0.1 and 0.2 always record the promotion first.
+ * The order is decided again in every pass, whatever the order of the recorded steps. There are two reasons: the old
+ * voter may die or return during the transfer, and masters of versions 0.1 and 0.2 always record the promotion first.
  */
 import { OpError } from "../../../shared/errors.js";
 import {
@@ -62,9 +63,12 @@ export function chooseReplacementStep(
 }
 
 /**
- * True if the old voter contributes nothing to the quorum; undefined if that is not known yet. The voter has to leave
- * anyway, so there is no need to wait until its host is Down. Instead the leader's report decides, once the leader has
- * had enough time to notice and report that the voter is silent.
+ * True if the old voter contributes nothing to the quorum, so that it can be removed before the promotion. Undefined if
+ * that is not known yet.
+ *
+ * The voter has to leave anyway, so there is no need to wait until its host is Down. It is enough that the leader
+ * reports the voter as silent. That report is trusted only once the leader has had enough time to notice and report a
+ * silence.
  */
 function isGone(ctx: PlanContext, { shard, leader }: ShardFacts, old: MemberFacts): boolean | undefined {
   if (old.lost) return true;
