@@ -31,9 +31,9 @@ const START_BYTES = MIB / 2;
 /** With less free space than this, the log cannot allocate even its smallest segment file. */
 const STARVED_BYTES = 1.5 * MIB;
 /**
- * Writes resume when this much space is free in addition to the reserve. On a nearly full disk the log uses short
- * segment files, and the log's size goes up and down by less than this value. So the host does not flap between full
- * and not full.
+ * After the disk was full, writes resume only when this much space is free in addition to the reserve. This margin
+ * keeps the host from flapping between full and not full as the log grows and shrinks. It is enough because, on a
+ * nearly full disk, the log uses short segment files, and so its size varies by less than the margin.
  */
 const RESUME_BYTES = 4 * MIB;
 const PIECE_BYTES = 256 * 1024;
@@ -159,7 +159,8 @@ export class DiskReserve {
 
   /**
    * Halves the reserve file when the log needs space. Only half is released at a time, because another program may
-   * immediately take whatever becomes free. A file below START_BYTES is grown instead.
+   * immediately take whatever becomes free. If the file is smaller than `START_BYTES`, this method tries to grow it
+   * instead, because the next start needs that much space.
    */
   async #releaseHalf(freeBytes: number): Promise<void> {
     const bytes = this.#fileBytes;

@@ -35,7 +35,10 @@ export interface HostIdentity {
   readonly incarnation: Incarnation;
 }
 
-/** The feature levels that are stored in host.json. A level below FIRST_LEVEL_NEEDING_ALL_HOSTS is stored as 0. */
+/**
+ * The feature levels that are stored in host.json. Only levels from FIRST_LEVEL_NEEDING_ALL_HOSTS on are recorded, so 0
+ * stands for any lower level.
+ */
 export interface StoredLevels {
   /**
    * The directory may hold data of this feature level. Drumline versions that do not support the level refuse to open
@@ -99,8 +102,8 @@ export async function lockDirectory(dataDir: string): Promise<DirectoryLock> {
 }
 
 /**
- * Describes the lock holder as "process … since …". Drumline 0.1 stores that text in the lock file, instead of the
- * process id.
+ * Describes the lock holder as "process … since …". The lock file normally contains only a process id. If the holder
+ * runs Drumline 0.1, the file contains the whole description, which is returned as it is.
  */
 async function holderOf(handle: fs.FileHandle): Promise<string> {
   const text = (await handle.readFile("utf8")).trim();

@@ -14,8 +14,9 @@ import type { Hello, Transport } from "../transport/port.js";
 /** If the earlier address does not answer for this long, the host has moved. This time exceeds the connect timeout. */
 const MOVED_MS = 3_000;
 /**
- * If the connection to the earlier address is still open this long after the first message, the earlier process is
- * alive. A connection to a dead process breaks sooner, because the message is not acknowledged in time.
+ * The check probes the earlier address by sending messages to it. If the connection is still open this long after the
+ * first probe, the earlier process is alive. A connection to a dead process breaks sooner, because the probe is not
+ * acknowledged within the transport's `ackTimeoutMs`.
  */
 const ALIVE_MS = 6_000;
 /** Maximum number of new processes that are checked at the same time. If there are more, all checks start again. */

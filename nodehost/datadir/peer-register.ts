@@ -1,16 +1,20 @@
 /**
- * Durable knowledge about other hosts. For each data directory (data set), the register stores the newest incarnation
- * and the highest log sequence that the data set has acknowledged. For each replica, it stores the data set from which
- * the replica first sent a message. These records detect directories that were restored from an older copy, are used by
- * two processes, or replace a lost one. Replicas in such a directory must not vote.
+ * Durable records about other hosts. They detect a data directory (data set) that was restored from an older copy, is
+ * used by two processes, or replaces a lost directory. Replicas in such a directory must not vote.
  *
- * Invariant: a peer's incarnation and a replica's data set are durable before their messages are used. The acknowledged
- * sequence may be up to `LIMITS.peerSequenceLagMs` old; docs/reference/guarantees.md describes the consequence. Rows of
- * the file `peers` (row-file.ts):
+ * - For each data set, the register stores the newest incarnation, and how far the data set's write-ahead log is known
+ *   to be durable: the highest sequence number that its host has acknowledged.
+ * - For each replica, the register stores the data set from which the replica first sent a message.
+ *
+ * Invariant: a peer's incarnation and a replica's data set are durable before their messages are used. The sequence
+ * number is only written periodically, so the stored value may be out of date by up to `LIMITS.peerSequenceLagMs`;
+ * docs/reference/guarantees.md describes the consequence.
+ *
+ * Keys and values of the rows in the file `peers` (row-file.ts):
  *   host <dataSetId>           JSON: hostId, counter, nonce, raftAddress, sequence
  *   replica <shard> <replica>  <dataSetId> <lineage>
- *   unproven <shard> <replica> a replica of this host that may not take part yet (identity-check.ts)
- *   refused                    JSON: code, detail. Peers have refused this directory; permanent
+ *   unproven <shard> <replica> no value. This local replica may not take part in Raft yet (identity-check.ts)
+ *   refused                    JSON: code, detail. Peers have permanently refused this directory
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText, isErrorCode, OpError } from "../../shared/errors.js";
@@ -50,7 +54,7 @@ interface Known {
   sequence: number;
   /** The write in flight that makes `counter` and `nonce` durable. Undefined once the write has ended. */
   saving: Promise<void> | undefined;
-  /** After the write `saving` has ended, this says whether it succeeded. A failed write must be repeated. */
+  /** True once `counter` and `nonce` are durable. It stays false if their write fails; `settled` then writes again. */
   saved: boolean;
 }
 
@@ -94,10 +98,12 @@ export class DurablePeerRecordStore implements PeerRecordStore {
   // Peers.
 
   /**
-   * Checks whether a peer may be accepted. Throws DL_ERR_DEPLOYMENT_MISMATCH, DL_ERR_HOST_MISMATCH, DL_ERR_HOST_CLONED
-   * or DL_ERR_DATA_STALE. An accepted incarnation becomes the newest one, and its messages may be used once `settled`
-   * returns undefined. The callback `examine` is called before a later incarnation replaces an earlier one. It throws
-   * if the earlier one may still be running.
+   * Accepts the handshake of a peer, or throws DL_ERR_DEPLOYMENT_MISMATCH, DL_ERR_HOST_MISMATCH, DL_ERR_HOST_CLONED or
+   * DL_ERR_DATA_STALE. An accepted incarnation is recorded as the peer's newest one. Its messages may be used only once
+   * that record is durable, that is, once `settled` returns undefined.
+   *
+   * Before a later incarnation replaces an earlier one, this method passes the earlier one to `examine`. That callback
+   * must throw if the earlier incarnation may still be running.
    */
   check(hello: Hello, examine: (earlier: EarlierIncarnation) => void = () => {}): void {
     const { hostId, incarnation, deploymentId, dataSetId } = hello;
@@ -296,7 +302,7 @@ export class DurablePeerRecordStore implements PeerRecordStore {
   }
 }
 
-/** Throws the refusal that is recorded in the directory, if any: its data is outdated or copied. */
+/** If the directory records that peers have refused it as outdated or copied, throws the recorded error. */
 export async function throwIfDirectoryRefused(place: Omit<DurableStringMapOptions, "name">): Promise<void> {
   const value = (await DurableStringMap.read({ ...place, name: PEERS_FILE })).get(REFUSED);
   const refusal = value === undefined ? undefined : readRefusal(value);

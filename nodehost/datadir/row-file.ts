@@ -3,10 +3,15 @@
  * Each change is appended and synced; changes that arrive during a write go into the next write.
  *
  * Each write appends one line: the CRC as 8 hexadecimal digits, a space, and a JSON array of [key, value] pairs, where
- * null removes the key. Invariant: a line is written only when the previous one is durable. So only the last line can
- * be incomplete, and an incomplete last line is dropped. A bad line before a good one is damage (DL_ERR_LOGDB_CORRUPT).
- * The whole file is rewritten in three cases: at open, when most of it is obsolete, and after a failed write. Data
- * appended after a failed write could not be trusted.
+ * a null value removes the key.
+ *
+ * Invariant: a line is written only when the previous one is durable. So only the last line can be incomplete, and an
+ * incomplete last line is dropped. A bad line before a good one is damage (DL_ERR_LOGDB_CORRUPT).
+ *
+ * The whole file is rewritten in three cases:
+ * - when it is opened;
+ * - when most of it is obsolete;
+ * - after a failed write, because data that is appended behind a failed write could not be trusted.
  */
 import * as path from "node:path";
 import type { Crc32 } from "../../shared/codec/crc32.js";

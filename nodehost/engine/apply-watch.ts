@@ -210,8 +210,8 @@ export class ApplyProgressMonitor {
         : "serves no more calls, and only votes";
       this.#ports.logger.warn({ shardId, replicaId }, `the damaged replica ${what}`);
     } else if (isHalted) {
-      // The state machine may have halted since the replica stopped serving calls. Calling `setTrouble` again fails the
-      // requests of remote callers that still wait for the state machine.
+      // The replica may have stopped serving calls first, and its state machine may have halted only later. Call
+      // `setTrouble` again, which fails the requests of remote callers that still wait for the state machine.
       replica.setTrouble(trouble);
     }
     if (servesOn || raft.role !== "leader" || nowMs < open.nextHandOverMs) return;
@@ -251,7 +251,7 @@ export class ApplyProgressMonitor {
     const { transport } = this.#ports;
     for (const [to, target] of replica.raft.membership.voters) {
       if (to === replica.replicaId) continue;
-      // Followers may have no connection with each other yet. `beat` opens one, for the next query.
+      // Two followers may have no connection yet. Skip such a voter, and let `beat` connect to it for the next query.
       if (transport.peerAt?.(target) === undefined) transport.beat(target);
       else transport.send(target, { ...header(replica, to), type: HostMessageType.ApplyQuery });
     }

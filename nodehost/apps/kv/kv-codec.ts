@@ -2,16 +2,28 @@
  * Encoding of the commands, queries and answers of the key-value apps. Clients use it too, so it must not import
  * node:*.
  *
- *   command  u8 op, u16 key length, key, then: put, append: value · delete: nothing ·
- *            compareAndSet: u8 1 if an expected value follows, u32 its length, it; then the new value
- *   query    u8 op, then: get: key · count: prefix ("" = all keys, cheap) · hash: nothing ·
- *            list: u8 1 if values are wanted, u32 limit, u16 prefix length, prefix, first key
- *   answer   u8 1 if found, then the value (get), u64 (count), text (hash) or a page (list)
- *   page     u8 1 if there are more keys, u8 1 if it has values, then per pair: u16 key length, key, and with values
- *            u32 value length, value
+ * A command is: u8 op, u16 key length, key. The rest depends on the op:
+ *   put, append    value
+ *   delete         nothing
+ *   compareAndSet  u8 flag (1 if there is an expected value), u32 expected length, expected value, new value
  *
- * The decoders of commands and queries never throw: they return undefined for invalid bytes. The state machine answers
- * such bytes with a result.
+ * A query is: u8 op. The rest depends on the op:
+ *   get            key
+ *   count          prefix (an empty prefix counts all keys, which is cheap)
+ *   hash           nothing
+ *   list           u8 flag (1 if values are wanted), u32 limit, u16 prefix length, prefix, first key
+ *
+ * An answer is: u8 flag (1 if found). The rest depends on the op of the query:
+ *   get            value
+ *   count          u64 number of keys
+ *   hash           the hash as text
+ *   list           a page
+ *
+ * A page is: u8 flag (1 if there are more keys), u8 flag (1 if the page has values), and then the pairs. Each pair is:
+ * u16 key length, key, and, if the page has values, u32 value length, value.
+ *
+ * The decoders of commands and queries never throw: they return undefined for invalid bytes. The state machine does not
+ * throw for such bytes either: it answers a command with the status `Malformed`, and a query with "not found".
  */
 import { ByteReader, ByteWriter, putU64 } from "../../../shared/codec/bytes.js";
 

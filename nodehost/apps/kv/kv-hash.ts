@@ -2,9 +2,9 @@
  * A hash of a key-value state that does not depend on the order of the pairs. An update costs time only for the pairs
  * that it touches.
  *
- * Each pair has two 32-bit running hashes (the "lanes"), which are fed byte by byte, so an append to a value feeds only
- * the new bytes. The state's hash is the sum of the mixed lanes of all pairs. The hash is not cryptographic: it detects
- * replicas that differ, but does not detect forgery.
+ * Each pair has two 32-bit running hashes, which are fed byte by byte, so an append to a value feeds only the new
+ * bytes. To get the state's hash, the running hashes of each pair are scrambled with `mix32`, and then summed over all
+ * pairs. The hash is not cryptographic: it detects replicas that differ, but does not detect forgery.
  */
 import { hex32, mix32 } from "../../../shared/codec/mix.js";
 

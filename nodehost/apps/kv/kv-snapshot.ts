@@ -92,7 +92,10 @@ class Slice {
     this.#length += PAIR_HEADER_BYTES;
   }
 
-  /** Adds characters as bytes. Returns a promise only if they do not fit into the buffer. */
+  /**
+   * Appends the string, one byte per character. If the string does not fit into the buffer, this method has to write to
+   * the sink, and returns a promise that the caller must await. Otherwise it returns undefined.
+   */
   text(text: string): Promise<void> | undefined {
     if (text.length > this.#bytes.length - PAIR_HEADER_BYTES - this.#length) return this.#long(text);
     this.#length += this.#bytes.write(text, this.#length, "latin1");

@@ -159,8 +159,8 @@ export class KvStoreView {
   *pairs(): Generator<KvPair | undefined> {
     let left = this.count;
     for (const [key, pair] of this.#live) {
-      // The iterator also returns keys that were added meanwhile, so stop when all unchanged pairs have been returned.
-      // The remaining pairs have changed, and come from `#kept` below.
+      // Stop once all the pairs that are left to return are in `#kept`; the loop below returns those. Do not iterate to
+      // the end of `#live`, because its iterator also visits keys that were added after the view was opened.
       if (left === this.#keptPairs) break;
       if (this.#kept.has(key)) {
         yield undefined;

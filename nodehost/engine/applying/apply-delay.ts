@@ -34,8 +34,8 @@ export class ApplyDelayMeter {
   #bucketMs = 0;
   #lastLateDelayMs = 0;
   /**
-   * Set if the timed entry was applied, and later entries were left waiting. Those later entries are not timed until
-   * the next commit.
+   * The time at which the timed entry was applied, if later entries were still waiting then. Timing starts again only
+   * at the next commit, so `peakDelayMs` counts the wait of those later entries from this time.
    */
   #leftWaitingMs: TimeMs | undefined;
 
@@ -86,10 +86,14 @@ export class ApplyDelayMeter {
   }
 
   /**
-   * Like `delayMs`, but at least the delay of a recent late entry. Other voters compare themselves with this value.
-   * Storage that buffers writes alternates between stalls and quick entries, at different moments on each replica. If
-   * the averages were compared, a stalled leader would transfer its leadership to an equally slow voter that just
-   * happens to be between two stalls. For the same reason, the result includes the wait of entries that are not timed.
+   * The delay that this replica reports to other voters, which compare it with their own delays. It is the highest of:
+   * - `delayMs`;
+   * - the delay of the last late entry, if that entry is recent (see `PEAK_MS`);
+   * - the wait of entries that are not being timed (see `#leftWaitingMs`).
+   *
+   * An average alone would mislead. Storage that buffers writes alternates between stalls and quick entries, at
+   * different moments on each replica. A stalled leader would then transfer its leadership to an equally slow voter
+   * that just happens to be between two stalls.
    */
   peakDelayMs(nowMs: TimeMs): number {
     const isRecent = nowMs - this.lastLateMs < PEAK_MS + this.#lastLateDelayMs;

@@ -11,15 +11,19 @@ import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
 import type { StateMachineCorruption } from "../../rsm/index.js";
 import { VOTER_APPLY_PROGRESS_TTL_MS, type VoterApplyProgress } from "./diagnosis.js";
 
-/** Tracks the healthy voters on behalf of one damaged replica. All times exclude stalls of this process. */
+/**
+ * Tracks the healthy voters that could take over from one damaged replica. All times come from a clock that stops while
+ * the whole process is blocked (`#runningMs` in apply-watch.ts).
+ */
 export class HealthyVoterTracker {
   readonly #openedMs: TimeMs;
   readonly #healthy = new Map<ReplicaId, { readonly mayLead: boolean; readonly atMs: TimeMs }>();
   /** This replica's applied index at the last poll. */
   #applied: Index;
   /**
-   * This replica's applied index at the poll before the last one. Other voters are compared with this older value,
-   * because a follower is always a little behind its leader.
+   * This replica's applied index at the poll before the last one. Another voter counts as keeping up if it has applied
+   * this index. The newest index would be too strict a test, because even a healthy follower is always a little behind
+   * its leader.
    */
   #appliedBefore: Index;
 

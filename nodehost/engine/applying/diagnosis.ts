@@ -19,8 +19,9 @@ import { APPLY_LATE_AFTER_MS } from "./apply-delay.js";
  */
 export const APPLY_STALLED_AFTER_MS = 2_000;
 /**
- * A replica is "stuck" if committed entries wait to be applied and it makes no progress for this long. The exception is
- * a replica that counts as "stalled" because another voter is ahead.
+ * A replica is "stuck" if it has committed entries to apply, but makes no progress for this long. This needs no
+ * evidence from other voters. If the replica also counts as "stalled", because another voter is ahead, then "stalled"
+ * takes precedence.
  */
 const STUCK_MS = 5_000;
 /**
@@ -47,7 +48,8 @@ export interface VoterApplyProgress {
 export interface ApplyMeasurements {
   readonly applied: Index;
   /**
-   * Index of the last entry in the running update or prefetch. If neither is running, this is the index of the next
+   * Index of the last entry in the batch that the state machine is working on. The state machine is either applying
+   * that batch, or prefetching the data for it from disk. If there is no such batch, this is the index of the next
    * entry to apply.
    */
   readonly lastIndex: Index;
@@ -66,7 +68,10 @@ export interface ApplyMeasurements {
   readonly sinceLateMs: number;
 }
 
-/** Classifies one replica as stalled, stuck, slow or healthy. All times exclude stalls of this process. */
+/**
+ * Classifies one replica as stalled, stuck, slow or healthy. The `nowMs` arguments come from a clock that stops while
+ * the whole process is blocked (`#runningMs` in apply-watch.ts).
+ */
 export class ApplyDiagnosis {
   kind: ApplyTrouble["kind"] | undefined;
   /** True if the other voters must be asked for their progress. */
@@ -117,9 +122,11 @@ export class ApplyDiagnosis {
   }
 
   /**
-   * True if the replica often applies late and another voter is much faster. A follower that is not holding back
-   * proposals (`isHoldingBack`) is assumed to keep no caller waiting, so it counts as slow only once its delay reaches
-   * `APPLY_STALLED_AFTER_MS`.
+   * True if the replica often applies entries late, and another voter is much faster.
+   *
+   * A follower is assumed to keep no caller waiting, unless proposals are waiting to enter its log (`isHoldingBack`).
+   * Without such proposals, a follower is therefore allowed a longer delay: it counts as slow only once its delay
+   * reaches `APPLY_STALLED_AFTER_MS`.
    */
   #becomesSlow({ isOftenLate, isLeader, isHoldingBack, isSnapshotting, delayMs }: ApplyMeasurements): boolean {
     if (
@@ -128,7 +135,8 @@ export class ApplyDiagnosis {
       delayMs < (isLeader || isHoldingBack ? APPLY_LATE_AFTER_MS : APPLY_STALLED_AFTER_MS)
     )
       return false;
-    // The answers are one poll old. If a long batch has begun since then, an equally slow voter would look much faster.
+    // The voters' delays are one poll old, so use this replica's delay from that poll if it was lower. Otherwise, if a
+    // long batch has begun since that poll, an equally slow voter would look much faster than this replica.
     const comparedMs = Math.min(delayMs, this.#askedDelayMs);
     return this.#someVoter((voter) => SLOW_FACTOR * voter.delayMs <= comparedMs && (voter.mayLead || !isLeader));
   }

@@ -1,7 +1,7 @@
 /**
- * Tracks the voters that should lead instead of a replica that is not ready. A replica is not ready if its data is not
- * checked yet after a crash. It is also not ready while its host is still starting other replicas, so that no client
- * can reach it.
+ * Tracks the voters that should lead instead of a replica that is not ready. A replica is not ready in two cases:
+ * - Its data is not checked yet after a crash.
+ * - Its host is still starting other replicas. Clients cannot reach the host during that time.
  *
  * Invariant: the replica avoids the leadership only while a voter that is ready has recently answered. After a crash of
  * all hosts there is no such voter, so the election is not delayed.
@@ -16,8 +16,9 @@ export class WillingSuccessorTracker {
   /** This replica's applied index at the last poll. */
   #applied: Index;
   /**
-   * This replica's applied index at the poll before the last one. Other voters are compared with this older value,
-   * because a follower is always a little behind its leader.
+   * This replica's applied index at the poll before the last one. Another voter counts as keeping up if it has applied
+   * this index. The newest index would be too strict a test, because even a healthy follower is always a little behind
+   * its leader.
    */
   #appliedBefore: Index;
 

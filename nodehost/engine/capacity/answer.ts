@@ -1,26 +1,28 @@
 /**
  * One table that says whether a replica may write, for each shortage of its host. The monitors in this folder only
- * measure. The same answer decides about proposals, calls of objects, leader handovers, entries from other leaders, and
- * reports.
+ * measure the shortages. The table gives one `Answer` per replica, and that answer governs proposals, calls of objects,
+ * leader handovers, entries from leaders on other hosts, and reports.
  *
- * If several shortages apply, the strictest row decides, and among equally strict rows the first row decides. There is
- * one exception. If another shortage limits objects to deletions, objects may delete regardless of the log's length,
- * because deleting is what ends that shortage.
+ * If several shortages apply, the strictest row decides, and among equally strict rows the first row decides.
+ *
+ * There is one exception: for objects, the rows with the cause "log" are ignored if any other row applies. For example,
+ * if the heap is full and the log is too long, objects may still delete, because deleting is what frees the heap.
  */
 import type { AcceptedWriteKinds, WriteRefusalCause } from "../../../shared/types/capacity.js";
 
 /**
- * Who makes a write. "objects" are replicated objects, which can tell deletions from other writes even on a full disk.
- * All other entries count as "others".
+ * Who makes a write; selects a column of `CAPACITY_SHORTAGE_POLICIES`. "objects" are replicated objects. They have
+ * their own column because they can tell deletions from other writes even on a full disk. All other entries count as
+ * "others".
  */
 export type WriterKind = "objects" | "others";
 
 /**
  * Whether a leader that is short of disk space transfers its leadership:
- * - "atOnce": it looks for a voter with free space whenever it has something to write, and a replica with this shortage
- *   accepts no leadership transfer.
- * - "paced": like "atOnce", but only after a write was refused, and with pauses during which deletions can be
- *   committed.
+ * - "atOnce": whenever the leader has something to write, it looks for a voter with free space to take over. A replica
+ *   with this shortage also refuses to take over from another leader.
+ * - "paced": like "atOnce", but the leader starts only after it has refused a write. It pauses between its attempts, so
+ *   that deletions can be committed.
  */
 export type HandoverPolicy = "never" | "atOnce" | "paced";
 
@@ -46,15 +48,16 @@ export const CAPACITY_SHORTAGE_POLICIES = {
   overfillsLog:     row(["log",    "nothing",   "nothing",   "never",  false]),
   // The disk of the log has space only for terms and votes.
   logFull:          row(["disk",   "nothing",   "nothing",   "atOnce", false]),
-  // The next two rows apply if the limit is reached on any member with data. They apply only to Drumline's own
-  // in-memory state machines.
+  // The heap, or the process memory, is full on the host of any member that stores the shard's data. These two rows
+  // apply only to Drumline's built-in in-memory state machines.
   heapFull:         row(["heap",   "deletions", "deletions", "never",  true]),
   memoryFull:       row(["memory", "deletions", "deletions", "never",  true]),
   // The log has space only for the entries in flight.
   logShort:         row(["disk",   "deletions", "nothing",   "atOnce", true]),
-  // The host is using its disk reserve, and either the reserve is low or the state machine's file has no free pages.
+  // The host is using its disk reserve. In addition, either little of the reserve is left, or the state machine's file
+  // has no free pages, so that writes could make the file grow.
   onReserve:        row(["disk",   "deletions", "all",       "paced",  true]),
-  // The replica fills the log, because the disk has no space for its snapshot.
+  // The replica keeps more than its share of the log, and cannot compact: the disk has no space for its snapshot.
   snapshotRefused:  row(["disk",   "deletions", "nothing",   "atOnce", true]),
   // The log is long although few of its bytes are still needed: compaction does not keep up.
   logCrowded:       row(["log",    "nothing",   "nothing",   "never",  true]),

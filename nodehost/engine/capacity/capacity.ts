@@ -42,9 +42,11 @@ import { InFlightWriteBudget } from "./write-budget.js";
  */
 const HANDOVER_PAUSE = 5;
 /**
- * A follower drops incoming entries if the disk of its log has space only for terms and votes, or if it keeps far more
- * than its share of a long log. It still accepts the message that begins a leader's term, if the entries in it are at
- * most this large. The reason is that nothing can be committed or read without the first entry of the term.
+ * A follower that is dropping incoming entries still accepts the message that begins a leader's term, if the entries in
+ * that message are at most this large. Without the first entry of the term, nothing could be committed or read.
+ *
+ * A follower drops entries in two cases: the disk of its log has space only for terms and votes (`logFull`), or the
+ * follower keeps far more than its share of a long log (`overfillsLog`).
  */
 const FIRST_ENTRY_BYTES_MAX = 4096;
 
@@ -209,8 +211,8 @@ export class CapacityGuard {
   }
 
   /**
-   * Drops an incoming message if its replica does not accept the message's entries because of a shortage. The sending
-   * leaders treat such messages as lost, and send them again.
+   * Returns the incoming messages that may be delivered. A message with entries is dropped if a shortage keeps the
+   * receiving replica from taking entries. The leader treats a dropped message as lost, and sends it again.
    */
   admit(messages: readonly WireMessage[]): readonly WireMessage[] {
     const { wal, replicas } = this.#parts;
@@ -290,7 +292,10 @@ function addsData(replica: CapacityGuardReplica, commands: readonly Uint8Array[]
   return commands.some((command) => machine[IS_DELETE_ONLY_COMMAND]?.(command) === false);
 }
 
-/** True if the message carries log entries, unless it only begins a leader's term (see `FIRST_ENTRY_BYTES_MAX`). */
+/**
+ * True if the message carries log entries, and so may be dropped during a shortage. False for a small message that
+ * begins a leader's term, which is always accepted (see `FIRST_ENTRY_BYTES_MAX`).
+ */
 function bringsEntries(message: WireMessage): boolean {
   if (message.type !== MessageType.Replicate) return false;
   const [first] = message.blocks;
