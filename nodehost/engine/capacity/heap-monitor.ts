@@ -45,11 +45,14 @@ const PAUSE_MS_PER_MIB = 5;
 const IDLE_PAUSES = 20;
 const TELL_MS = 1_000;
 /**
- * A peer's heap still counts as full for this long after the peer last said so. That covers a restart of the peer, but
- * keeps a dead peer from blocking writes.
+ * A peer's heap counts as full for this long after the peer last reported it as full. This is long enough to cover a
+ * restart of the peer. The report must expire, because otherwise a dead peer would block writes forever.
  */
 const PEER_FULL_MS = 15_000;
-/** A new replica is abandoned only if the heap has grown by this share of its limit since the replica started. */
+/**
+ * A new replica is blamed for a full heap, and abandoned, only if the heap has grown by this share of its limit since
+ * the replica started.
+ */
 const GROWTH_SHARE = 1 / 32;
 /** The warning is logged again only after the heap use has fallen this far below the warning threshold. */
 const WARNING_GAP = 0.05;
@@ -59,16 +62,19 @@ const WARNING_GAP = 0.05;
  */
 const DENSITY = { assumed: 2, max: 16 };
 /**
- * Limits for the caches of decoded objects, as fractions of the heap limit. The caches may fill the heap up to `upTo`.
- * While the heap is not full, the caches may always use the fraction `least`.
+ * Limits for the caches of decoded objects, as fractions of the heap limit. The caches may grow until they and all
+ * other live data together reach `upTo`. Even if the other data leaves less than that, the caches may use `least`, as
+ * long as the heap is not full.
  */
 const DECODED = { upTo: 0.6, least: 1 / 32 };
 
 /**
- * Limits for writes in flight. The free heap is what remains until the heap counts as full. The writes may use the
- * fraction `share` of the free heap, but at least the fraction `least` of the whole heap. The rest of the free heap is
- * for the entries of leaders on other hosts, and for values that need more heap than their encoded size. Once the
- * estimated heap use reaches the fraction `heldFrom`, all writes wait for the next garbage collection.
+ * Limits for writes in flight. The "free heap" is what remains until the heap counts as full.
+ * - `share`: the writes may use this fraction of the free heap. The rest is for the entries of leaders on other hosts,
+ *   and for values that need more heap than their encoded size.
+ * - `least`: however small the free heap is, the writes may use this fraction of the heap limit.
+ * - `heldFrom`: once the estimated heap use reaches this fraction of the heap limit, all writes wait for the next
+ *   garbage collection.
  */
 const IN_FLIGHT = { share: 1 / 8, least: 1 / 128, heldFrom: 0.87 };
 
@@ -274,9 +280,9 @@ export class HeapMonitor {
   #giveUpForHeap(isFull: boolean): boolean {
     const isExhausted = this.#liveBytes >= HEAP_USE_THRESHOLDS.exhausted * this.limitBytes;
     return this.#giveUpNewest("heap", (replica, { liveBytesBefore }) => {
-      // `replica` is undefined while the new replica is still starting. It may then be restoring a backup, so it is
-      // abandoned only if the heap is exhausted, which is a higher threshold than full. A restore must be able to fill
-      // the heap as far as it was filled when the backup was made.
+      // A running replica can be abandoned once the heap is full. One that is still starting (`replica` is undefined)
+      // is abandoned only at the higher threshold `exhausted`. It may be restoring a backup, and a restore must be able
+      // to fill the heap as far as it was filled when the backup was made.
       if (!isExhausted && (!isFull || replica === undefined)) return false;
       return this.#liveBytes - liveBytesBefore >= GROWTH_SHARE * this.limitBytes;
     });
@@ -474,8 +480,8 @@ export class HeapMonitor {
     );
     const boundOf = (cache: DecodedObjectCache): number =>
       Math.min(cache.boundBytes ?? this.limitBytes, this.limitBytes);
-    // Divide `bytes` evenly among the caches. They are visited in the order of their own limits, so that the share that
-    // a cache cannot use goes to the caches with higher limits.
+    // Divide `bytes` evenly among the caches, but give none more than its own bound (`boundOf`). Start with the lowest
+    // bound, so that whatever a cache cannot use is divided among the remaining caches.
     for (const [at, cache] of [...this.#caches].sort((a, b) => boundOf(a) - boundOf(b)).entries()) {
       cache.bytesMax = Math.min(boundOf(cache), bytes / (this.#caches.size - at));
       bytes -= cache.bytesMax;

@@ -24,13 +24,16 @@ export type UnsequencedProposal = Omit<QueuedProposal, "firstSequence">;
  */
 export type ProposalDelayReason = "memory" | "backlog" | "stall";
 
-/** Submits a proposal, or returns the error or obstacle that prevents it. */
+/**
+ * Tries to submit a proposal. Returns undefined on success, an error if the proposal is rejected, or the reason why the
+ * proposal must keep waiting.
+ */
 type Submit = (proposal: UnsequencedProposal, nowMs: TimeMs) => OpError | ProposalDelayReason | undefined;
 
 /**
- * Maximum size of the proposals that wait for the log (`backlog` or `stall`). This maximum is larger than the usual
- * limit of the queue. While proposals wait for the log, admission control keeps the log short (common/log-window.ts),
- * so the waiting proposals may use the memory that the log does not need.
+ * Maximum total size of the waiting proposals while they wait for the log (`backlog` or `stall`). Proposals that wait
+ * for `memory` get only `LIMITS.proposalQueueBytesMax`. More is allowed here because admission control keeps the log
+ * short meanwhile (common/log-window.ts), so the waiting proposals may use the memory that the log does not need.
  */
 const BACKLOG_BYTES_MAX = 3 * LIMITS.proposalQueueBytesMax;
 
@@ -89,7 +92,8 @@ export class DelayedProposals {
       const { request } = proposal;
       const arrivedMs = request.deadlineMs - request.timeoutMs;
       const isLate = this.#obstacle === "backlog" && this.#wait.isTooLate(arrivedMs, request.deadlineMs, nowMs);
-      // Without this sample, a queue that is not served at all would have no estimate, and reject nothing on arrival.
+      // Tell the load shedder how long this proposal waited, although it was not served. Otherwise, if no proposal is
+      // served at all, the shedder would have no estimate of the wait, and would reject no new proposal on arrival.
       if (isLate) this.#wait.onServed(0, nowMs - arrivedMs, nowMs);
       const verdict = isLate ? this.#overloadError(request, nowMs) : this.#submit(proposal, nowMs);
       if (typeof verdict === "string") {

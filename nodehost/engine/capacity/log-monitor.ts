@@ -133,8 +133,9 @@ export class LogSizeMonitor {
   }
 
   /**
-   * Returns the running replicas that use more than their fair share of `segments` log segments. The result is empty if
-   * that many segments can hold all the entries that the replicas still need.
+   * Divides the space of `segments` log segments fairly among the replicas, and returns the running replicas that use
+   * more than their share. The result is empty if that many segments can hold all the entries that the replicas still
+   * need.
    */
   #above(use: LogDiskUsage | undefined, segments: number): ReadonlySet<CapacityGuardReplica> {
     const above = new Set<CapacityGuardReplica>();
@@ -202,12 +203,12 @@ export class LogSizeMonitor {
 }
 
 /**
- * Divides the space of a host's log among its replicas by max-min fairness: a replica that needs little space is never
- * limited because of other replicas that need much. Every size is capped at a common limit. Returns the highest limit
- * at which the capped sizes fit into the budget, or Infinity if the sizes fit uncapped. Only replicas above the limit
- * have to free space.
+ * Divides the space of a host's log (`budget`) among its replicas, which currently use `sizes`. Returns the cap: the
+ * most that each replica may keep so that the total fits into the budget, or Infinity if the sizes already fit. Only
+ * replicas above the cap have to free space. This is max-min fairness: a replica that needs little space is never
+ * limited because of other replicas that need much.
  *
- * For example, the sizes 10, 50 and 90 with a budget of 100 give a limit of 45.
+ * For example, the sizes 10, 50 and 90 with a budget of 100 give a cap of 45, because 10 + 45 + 45 = 100.
  */
 export function computeMaxMinFairCap(sizes: readonly number[], budget: number): number {
   const ascending = Float64Array.from(sizes).sort();

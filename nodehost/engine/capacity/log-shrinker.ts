@@ -69,8 +69,9 @@ export class LogShrinker {
     const isRequested = this.#isRequested && diskBytes > SEGMENTS_MIN * REQUESTED_BYTES;
     this.#isRequested = false;
     const isTight = diskBytes > logRoomBytes && diskBytes > SEGMENTS_MIN * segmentBytes;
-    // While the host is using its disk reserve (space set aside for a full disk), even a short log is compacted. Data
-    // that was deleted from an in-memory state machine frees disk space only with the next snapshot.
+    // While the host is using its disk reserve (space set aside for a full disk), shrink even a log that is already
+    // small. Shrinking takes snapshots, and data that was deleted from an in-memory state machine frees disk space only
+    // with the next snapshot.
     const isShort = isTight || this.#isOnReserve;
     const sequence = logDb.durableSequence();
     const hasChanged = sequence !== this.#last.sequence || logRoomBytes > this.#last.roomBytes + SEGMENT_BYTES_MIN;
@@ -85,8 +86,9 @@ export class LogShrinker {
     const errors: unknown[] = [];
     const note = (error: unknown): void => void errors.push(error);
     this.#isRunning = true;
-    // If the current segment file is too long, `shrink` switches the log to a new, short one. Call `shrink` before the
-    // snapshots as well as after them, so that their log records go to a segment file that is kept.
+    // If the current segment file is too long, `shrink` switches the log to a new, short one. Switch before taking the
+    // snapshots, so that the log records them in a segment file that is kept. The second `shrink` then removes the
+    // files that the snapshots have made unnecessary.
     await logDb.shrink?.(segmentBytes).catch(note);
     for (const holder of [...(logDb.use?.().holders() ?? [])])
       if (holder.liveBytes > 0) await this.#relieve(holder)?.catch(note);

@@ -20,8 +20,8 @@ const MARGIN_BYTES = 4 * 1024 * 1024;
 export class SnapshotSpaceGuard {
   readonly #giveUp: (replica: CapacityGuardReplica, error: OpError) => void;
   /**
-   * Bytes that each transfer has yet to write. An on-disk state machine writes its state once more when it restores the
-   * snapshot.
+   * Bytes that each transfer has yet to write to disk. For an on-disk state machine this includes the size of the
+   * snapshot a second time, because restoring the snapshot writes the state to disk again.
    */
   readonly #owedBytes = new Map<CapacityGuardReplica, number>();
   /** Free space above the disk reserve at the last poll of the disk, minus the bytes received since. */

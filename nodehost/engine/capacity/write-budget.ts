@@ -2,9 +2,12 @@
  * Bounds the bytes of the writes in flight on a host: proposed, but not applied yet. Such writes reach the heap before
  * any measurement can refuse them, so without a bound a burst of large writes would crash the process.
  *
- * A replica may start a write while its own bytes in flight are fewer than the free bytes of the budget. So as the
- * budget fills up, the replicas with the most bytes in flight have to wait first. Small writes of a replica that has
- * little in flight are accepted until twice the budget is used.
+ * A replica may start a write while its own bytes in flight are fewer than the free bytes of the budget. For example,
+ * if 10 MiB of the budget are free, a replica with 20 MiB in flight must wait, but one with 5 MiB may write. So as the
+ * budget fills up, the replicas with the most bytes in flight have to wait first.
+ *
+ * Small writes are an exception: if the replica has little in flight, they are accepted until the host's writes in
+ * flight reach twice the budget.
  */
 import { SMALL_WRITE_BYTES_MAX } from "../../../shared/types/capacity.js";
 import type { RequestState } from "../requests/requests.js";

@@ -44,8 +44,8 @@ export type FullReplicaConfig = Required<Omit<ReplicaConfig, "autoPromote">> & {
 type MaybeFull = ReplicaConfig & Pick<FullReplicaConfig, "givenDefaults">;
 
 /**
- * True if the user specified the setting. For an unspecified setting, snapshots and compaction may depend on the size
- * of the log in bytes, rather than on the setting's number of entries.
+ * True if the user specified the snapshot setting. Both settings are numbers of entries. If the user did not specify
+ * one, snapshots and compaction may go by the size of the log in bytes, rather than by the default number of entries.
  */
 export function isSnapshotSettingUserSpecified(
   config: Pick<MaybeFull, SnapshotSetting | "givenDefaults">,
@@ -181,8 +181,8 @@ function checkField(name: string, value: unknown, min: number, expected: string)
  * Returns the default idle time after which a shard quiesces, that is, stops its heartbeats and timers.
  *
  * After a write, the leader normally skips heartbeats for a third of an election timeout (raft/replication.ts). By
- * default, a shard without `leaseRead` quiesces before that time ends, so the periodic liveness messages between hosts
- * replace its heartbeats.
+ * default, a shard without `leaseRead` quiesces before that pause ends, so its heartbeats do not resume while it is
+ * idle. The periodic liveness messages between hosts take their place.
  */
 function defaultQuiesceTicks({ electionTicks = 10, heartbeatTicks = 1, leaseRead }: ReplicaConfig): number {
   if (leaseRead === true) return Math.ceil(electionTicks / 2);

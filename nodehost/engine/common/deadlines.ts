@@ -17,21 +17,26 @@ export const NO_DEADLINE_SLOT = -1;
 export interface ItemWithDeadline {
   /** Infinity means that the item has no deadline until it is armed again. */
   readonly deadlineMs: TimeMs;
-  /** The slot in which the wheel has placed this item; UNARMED at first. Only the wheel changes this field. */
+  /**
+   * The slot in which the wheel has placed this item; `NO_DEADLINE_SLOT` at first. Only the wheel changes this field.
+   */
   armedSlot: number;
 }
 
 /**
- * A timer wheel. Slot n holds the items that may be due in [n, n + 1) ticks. Entries are lazy: if a deadline moves
- * later, its entry stays where it is, and the item is armed again when that slot is checked. If a deadline moves
- * earlier, the item gets a new entry; the old one stays behind, and `armedSlot` shows that it is outdated. A deadline
- * that keeps moving, as on a follower that gets heartbeats, therefore costs one check per deadline and not one per
- * move.
+ * A timer wheel. Slot n holds the items that may be due during tick n. When a deadline changes, the item is not removed
+ * from its slot:
+ * - If the deadline moves later, nothing happens until that slot is checked. The item is then armed again.
+ * - If the deadline moves earlier, the item is also added to the earlier slot. The old slot skips the item, because
+ *   `armedSlot` no longer matches.
+ *
+ * For example, a follower's deadline moves later with every heartbeat. That costs a check only when the item's slot
+ * comes up, and not one check per heartbeat.
  */
 export class DeadlineWheel<T extends ItemWithDeadline> {
   readonly #tickMs: number;
   readonly #slots: T[][] = Array.from({ length: SLOTS }, () => []);
-  /** The slot to check next. It can be checked several times during its tick. */
+  /** The slot to check next. The cursor stays on a slot until its tick is over, so `take` may check it repeatedly. */
   #cursor: number;
 
   constructor(tickMs: number, nowMs: TimeMs) {

@@ -34,8 +34,11 @@ export interface ReplicaLifeEvent extends ReplicaEvent {
 }
 
 /**
- * The replica stopped working without being asked to stop: it was removed, superseded, refused, or fenced after a
- * failure.
+ * The replica stopped working without being asked to stop, for one of these reasons:
+ * - It was removed from its shard.
+ * - It was superseded: the shard's membership was rewritten without it.
+ * - It was refused, because its data directory was refused or its data is lost.
+ * - It was fenced after a failure.
  */
 export interface ReplicaFaultedEvent extends ReplicaEvent {
   readonly type: "replicaFaulted";

@@ -4,7 +4,8 @@
  * if the cost is high. The duration of one large append cannot tell a slow flush from a low bandwidth, but two appends
  * of different sizes can.
  *
- * For example, if 100 kB take 400 ms and 300 kB take 500 ms, then 100 kB cost 50 ms, and the fixed cost is 350 ms.
+ * For example, an append of 100 kB takes 400 ms, and one of 300 kB takes 500 ms. The extra 200 kB took 100 ms, which is
+ * 50 ms per 100 kB. So the fixed cost is 400 - 50 = 350 ms.
  */
 
 /** The log pads every append to whole blocks, so an append of this size costs as much as an empty one. */
@@ -25,8 +26,8 @@ export class AppendFixedCostEstimator {
   onAppend(bytes: number, tookMs: number): void {
     const guessMs = this.#guessMs(bytes, tookMs);
     const [oldest, older, last] = this.#guessesMs;
-    // An append that allows no guess must not displace earlier guesses. It only shows that the cost is at most
-    // `tookMs`.
+    // If this append gives no guess of the fixed cost, keep the three earlier guesses. But cap them at `tookMs`,
+    // because the fixed cost cannot exceed the duration of a whole append.
     this.#guessesMs =
       guessMs === undefined
         ? [Math.min(oldest, tookMs), Math.min(older, tookMs), Math.min(last, tookMs)]
@@ -39,7 +40,10 @@ export class AppendFixedCostEstimator {
     this.#lastTookMs = tookMs;
   }
 
-  /** Returns undefined if this append cannot be compared with the previous one. */
+  /**
+   * Guesses the fixed cost from this append and the previous one; a small append is enough by itself. Returns undefined
+   * if the two appends cannot be compared.
+   */
   #guessMs(bytes: number, tookMs: number): number | undefined {
     if (bytes <= SMALL_BYTES) return tookMs;
     const isComparable = Math.max(bytes, this.#lastBytes) > SIZE_RATIO_MIN * Math.min(bytes, this.#lastBytes);

@@ -2,8 +2,14 @@
  * Admission control for the log, similar to a congestion window: it limits the time that commands spend in the log. A
  * command cannot be taken out of the log, so a backlog must wait in front of the log, where commands can still be
  * rejected without effect. The only signal is the latency of entries, whatever its cause: the disk, a link, or the
- * state machine. Each replica has a window that covers the time from proposal to answer. Each host has another window
- * for the writes to its log, and all shards of the host share that window.
+ * state machine.
+ *
+ * In this file, an entry is "in the log" only until it is finished. What that means depends on the window:
+ * - Each replica has a window that covers the time from proposal to answer.
+ * - Each host has a window that covers the write to its log on disk. All shards of the host share that window.
+ *
+ * The *limit* is the total size of unfinished entries up to which a window admits a command. *Limiting* means that the
+ * window enforces the limit, so that further commands wait.
  *
  * A long delay can come from queueing or from a fixed latency, such as a slow flush. Delaying commands helps only
  * against a queue; with a fixed latency it would just cost throughput. So the window tracks the *base delay*: the time
@@ -55,21 +61,24 @@ const QUEUE_FACTOR = 4;
 const PIPELINE_FACTOR = 2.5;
 /**
  * If each batch has a fixed cost, such as a flush, the log may hold enough commands to keep it busy for this multiple
- * of that fixed cost. The limit then costs only 5 % of the throughput.
+ * of that fixed cost. For example, with a fixed cost of 10 ms it may hold 400 ms of work. Batches can then be so large
+ * that limiting costs only 5 % of the throughput.
  */
 const BATCHING_FACTOR = 40;
 /**
- * When the log has a queue, the limit for a command is capped. The cap is the amount that the log is expected to
- * process within this fraction of the caller's remaining time. The rest of that time is a margin for errors in the
- * estimate.
+ * When the log has a queue, the limit is at most what the log is expected to process within this fraction of the
+ * caller's remaining time. For example, for a command with 1 s left, the limit is at most 900 ms of work. The rest of
+ * the time is a margin for errors in the estimate.
  */
 const SAFE_SHARE = 0.9;
 /**
- * During a burst, the limit for a command grows while the command waits, by up to this factor at its deadline.
- * - A host multiplies its usual limit. Entries from leaders on other hosts enter the host's log without admission, and
- *   would otherwise keep that log full.
- * - A replica multiplies the command's size, so that its log can hold several such commands. Otherwise a base delay that
- *   is out of date could keep the log at one or two commands, and the measured throughput would never rise.
+ * During a burst, the longer a command has waited, the higher its limit, up to the cap of `SAFE_SHARE`. For this, each
+ * command has a multiplier that rises from 1 at its arrival to this factor at its deadline.
+ * - In a host's window, the multiplier applies to the usual limit. Entries from leaders on other hosts enter the host's
+ *   log without admission, and would otherwise keep that log too full for the command.
+ * - In a replica's window, the limit is raised to the multiplier times the command's size, so that the log can hold
+ *   several such commands. Otherwise a base delay that is out of date could keep the log at one or two commands, and
+ *   the measured throughput would never rise.
  */
 const AGING_FACTOR = { host: 24, replica: 8 };
 /**
@@ -88,7 +97,10 @@ const GROWTH_MAX = 3;
  * only in bursts.
  */
 const MEAN_MS = 4_000;
-/** A queue keeps the throughput at its maximum. If the throughput falls by this factor, the delay is not caused by queueing. */
+/**
+ * If the throughput falls by this factor, the longer delay is not caused by queueing, because a log with a queue works
+ * at its maximum throughput. That delay may then become the new base delay (see `#drop`).
+ */
 const THROUGHPUT_DROP = 4;
 
 type WindowOwner = keyof typeof TARGET_MS;
@@ -134,8 +146,9 @@ export class LogAdmissionWindow {
   /** The highest throughput since its last drop. */
   #bestPerMs = Number.MIN_VALUE;
   /**
-   * The last drop of the throughput. The drop's delay becomes the base delay only if a batch that entered afterwards
-   * confirms that delay. The reason is storage that buffers writes: its first stall also looks like a higher latency.
+   * When the throughput last fell by `THROUGHPUT_DROP`, and the delay that was measured then. That delay may be a new,
+   * higher base delay. But it may also be just the first stall of storage that buffers writes. So it becomes the base
+   * delay only if a batch that entered after the drop confirms it.
    */
   #drop: { readonly atMs: TimeMs; readonly delayMs: number } | undefined;
   /**
@@ -167,7 +180,7 @@ export class LogAdmissionWindow {
     return this.#measuredMs >= NOTICEABLE_MS;
   }
 
-  /** True if nothing has left the log for much longer than a full log needs. */
+  /** True if no batch has left the log for much longer than the log last needed to process its contents. */
   isStalled(nowMs: TimeMs): boolean {
     return nowMs - this.#progressMs > GROWTH_MAX * Math.max(PERIOD_MS / 2, this.#measuredMs);
   }
@@ -194,8 +207,8 @@ export class LogAdmissionWindow {
     const { timeoutMs, deadlineMs } = call;
     const isOverloaded = nowMs < this.#overloadEndMs;
     const delayMs = this.#delayMs(nowMs);
-    // If the flushes explain the delay, a shorter log would not be faster. Then only an overload is limited, and only in
-    // how fast the log may grow.
+    // If slow flushes alone explain the delay, holding commands back would not shorten it. So admit every command,
+    // except under overload. Even then, limit only how fast the log's contents may grow (`GROWTH_MAX`).
     const isFlushBound =
       this.#flush.ms >= NOTICEABLE_MS && Math.max(delayMs, this.#lastDelayMs) < FLUSHES_MAX * this.#flush.ms;
     if (isFlushBound && !isOverloaded) return true;
@@ -204,7 +217,8 @@ export class LogAdmissionWindow {
     const fits = this.#size + this.#reserved + Math.min(size, limit / 2) <= limit;
     if (fits) this.#urgentMs = Math.min(this.#urgentMs, deadlineMs);
     if (fits || this.isEmpty || this.#needsProbe(nowMs)) return true;
-    // One command at a time would leave the leader idle while its followers apply an expensive command.
+    // Admit a second command of a similar size, even beyond the limit. With only one command in the log at a time, the
+    // leader would be idle while its followers apply an expensive command.
     if (!isOverloaded && this.#owner === "replica" && this.#holdsOneLike(size)) return true;
     // Keep limiting for a while: once commands are waiting, one moment with a short delay must not let all of them in.
     this.#limitsUntilMs = nowMs + PERIOD_MS;
@@ -303,22 +317,24 @@ export class LogAdmissionWindow {
     // overload, the log would be far too long by the time that its oldest entry is late.
     const contentsMs = this.#size / this.#bestPerMs;
     if (delayMs >= QUEUE_FACTOR * this.#baseMs && contentsMs >= timeoutMs / 2) return true;
-    // If the contents need the whole timeout, less evidence is enough: on a shard that has been overloaded since its
-    // first command, the base delay itself contains a queue. An entry can wait for two more flushes than the base delay
-    // shows, and that is no queue.
+    // If the log's contents need the whole timeout to process, a smaller multiple of the base delay is enough evidence.
+    // The base delay may be too high: if a shard has been overloaded since its first command, it was measured with a
+    // queue. Subtract two flushes first, because even without a queue an entry can take two flushes longer than the
+    // base delay.
     if (delayMs - 2 * this.#flush.ms >= PIPELINE_FACTOR * this.#baseMs && contentsMs >= timeoutMs) return true;
     const toleratedMs = Math.max(QUEUE_FACTOR * this.#baseMs, Math.min(QUEUE_MS, TIMEOUT_SHARE * timeoutMs));
     return delayMs >= Math.min(timeoutMs, toleratedMs);
   }
 
   /**
-   * The fixed cost of a batch: the base delay minus the time for the entries themselves. Batching does not save the
-   * time for the entries.
+   * The fixed cost of a batch, which is the part of the delay that larger batches save. It is the base delay minus the
+   * time needed to process the entries themselves.
    */
   #perBatchMs(): number {
     const fixedMs = this.#baseMs - this.#baseSize / this.#bestPerMs;
-    // A synchronous `update` blocks the event loop, and so makes flushes appear slow. The measured flush time is
-    // therefore used only until much larger batches have shown what batching really saves.
+    // The measured flush time can be too high, because a state machine's synchronous `update` blocks the event loop and
+    // so makes flushes appear slow. Use the flush time as a lower bound only until `fixedMs` is reliable. That takes a
+    // measurement with much larger batches than the one that gave the base delay.
     const isKnown = this.#baseMs >= this.#flush.ms && this.#measuredSize >= QUEUE_FACTOR * this.#baseSize;
     return isKnown ? fixedMs : Math.max(this.#flush.ms, fixedMs);
   }
@@ -351,8 +367,8 @@ export class LogAdmissionWindow {
   #measure(batch: Batch, doneSize: number, nowMs: TimeMs): void {
     const { ahead, beganMs } = batch;
     const busyMs = nowMs - this.#progressMs;
-    // Without a queue, the throughput shows how much callers send, and not how much the log can process. Such a period
-    // must not lower the mean for a later burst.
+    // Without a queue, the throughput shows how much callers send, and not how much the log can process. So start the
+    // mean afresh in that case. Otherwise a quiet period would lower the mean, and with it the limit for a later burst.
     const wasLight = !this.#isLimiting(nowMs) && this.#lastDelayMs < PIPELINE_FACTOR * this.#baseMs;
     const kept = wasLight ? 0 : MEAN_MS / (MEAN_MS + busyMs);
     this.#meanSize = kept * this.#meanSize + doneSize;
@@ -364,7 +380,7 @@ export class LogAdmissionWindow {
     const perMs = ahead / this.#measuredMs;
     const hasDropped = THROUGHPUT_DROP * perMs < this.#bestPerMs;
     if (hasDropped || perMs > this.#bestPerMs) this.#bestPerMs = perMs;
-    // The window of a host covers only the disk, whose fixed latency is known.
+    // A host's window covers only the write to disk, so its base delay is simply the fixed cost of a flush.
     if (this.#owner === "host") this.#setBase(this.#flush.ms, 0);
     else this.#measureBase(batch, nowMs, hasDropped);
   }
@@ -381,7 +397,7 @@ export class LogAdmissionWindow {
     if (delayMs < this.#baseMs) this.#setBase(delayMs, ahead);
     else if (QUEUE_FACTOR * this.#baseMs < Math.min(flushMs, delayMs)) {
       this.#setBase(Math.min(delayMs, 2 * flushMs), ahead);
-      // The flushes have become much slower, so the delay that began the limiting was not a queue.
+      // Stop limiting: the delay that started it came from flushes that have become much slower, not from a queue.
       this.#limitsUntilMs = Number.NEGATIVE_INFINITY;
     }
   }

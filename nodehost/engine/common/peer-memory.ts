@@ -2,13 +2,13 @@
 import type { ErrorCode } from "../../../shared/errors.js";
 import type { DataSetId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 
-/** The data directory of a replica on another host. A replica never moves to another directory. */
+/** The data directory of a replica on another host. Within one lineage, a replica never moves to another directory. */
 export interface ReplicaDataDirRecord {
   readonly dataSetId: DataSetId;
   /**
-   * Lineage of the replica's membership when this record was made. Only a forced membership can place the replica on
-   * another directory. Such a membership comes from an import or a recovery from a lost quorum, and has a higher
-   * lineage.
+   * The shard's lineage, as given in the replica's membership when this record was made. The replica may appear on
+   * another directory only with a higher lineage. That happens when an import, or a recovery from a lost quorum, forces
+   * a new membership on the shard.
    */
   readonly lineage: number;
   /** True once this record is durable. The replica's messages are accepted only then. */

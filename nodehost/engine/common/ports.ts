@@ -120,6 +120,9 @@ export interface ReplicaPorts {
   /** Resolves after `forMs` milliseconds. */
   readonly wait: (forMs: TimeMs) => Promise<void>;
   send(target: Target, message: WireMessage, mayWait?: boolean): void;
-  /** Runs a snapshot job as soon as the host's budget allows it. `cost` is one of LIMITS.snapshotSaveCost. */
+  /**
+   * Runs a snapshot job as soon as it fits into the host's budget for concurrent saves (`LIMITS.snapshotSavesBudget`).
+   * `cost` is how much of that budget the job uses: one of the values in `LIMITS.snapshotSaveCost`.
+   */
   snapshotJob(job: () => Promise<void>, cost: number): void;
 }

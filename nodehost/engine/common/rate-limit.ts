@@ -1,7 +1,9 @@
 /**
  * Limits how fast a host sends, receives or restores snapshots, so that a replica that catches up does not take disk,
- * network and CPU time from the shards that serve requests. Invariant: in any period that begins while the limiter is
- * idle, the bytes that pass exceed what the rate allows by at most one chunk.
+ * network and CPU time from the shards that serve requests.
+ *
+ * Invariant: counted from any moment at which the limiter is idle, the bytes that pass are at most the rate times the
+ * elapsed time, plus one chunk.
  */
 import { type Env, pause } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
