@@ -98,7 +98,10 @@ function boundOf(options: ObjectCallsOptions, name: "effectsMax" | "effectsEachM
   throw invalidArgument(`${name} is ${String(bound)}, expected a whole number from 1`);
 }
 
-/** Returns `env` with a logger that somebody reads: the fallback logger, unless the application has passed its own. */
+/**
+ * Returns `env` with a logger whose errors are visible. If the application has passed no logger, this is the fallback
+ * logger, which prints to stderr.
+ */
 function withReadLogger(env: Env): Env {
   return isDefaultLogger(env.logger) ? { ...env, logger: createFallbackLogger(() => env.now()) } : env;
 }
@@ -313,8 +316,9 @@ class HostObjects implements ObjectCalls {
 
   #portOf(shardId: ShardId, machine: BaseObjectMachine): ReplicaPort {
     const host = this.#host;
-    // Treat every call as if a remote client had sent it: it fails instead of waiting for a stalled replica or a leader
-    // transfer. Every caller of an object, including this host's gateway, can fail over to another replica.
+    // Treat every call as if a remote client had sent it, so that it fails instead of waiting for a stalled replica or
+    // a leader transfer. Waiting is unnecessary, because every caller of an object, including this host's gateway, can
+    // fail over to another replica.
     const isRemote = true;
     const isThis = (running: BaseObjectMachine): void => {
       if (running !== machine) throw new OpError("DL_ERR_SHARD_NOT_READY", "the replica was started again");

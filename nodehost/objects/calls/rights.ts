@@ -48,7 +48,10 @@ export class ObjectAuthorizer {
    */
   readonly #stateReaders = new Set<ObjectDefinition>();
   readonly #tags = new WeakMap<object, { readonly definition: ObjectDefinition; readonly tag: string }>();
-  /** A placeholder context that detects whether `authorize` reads the state before the state is available. */
+  /**
+   * The context that `authorize` gets while the state is not available yet. Reading its state throws, which reveals
+   * that `authorize` needs the state.
+   */
   readonly #probe: AuthorizeContext<PlainObjectOrArray>;
   #probes = 0;
 

@@ -50,8 +50,8 @@ export class SplitCallForwarder {
     const state = shardLifecycleStateOf(machine);
     this.#frozenSinceMs = state === "frozen" ? (this.#frozenSinceMs ?? env.now()) : undefined;
     this.#waits.end(NEXT_STATE);
-    // The result of this lookup is not needed: it only makes the host connect to the shard registry. That must happen
-    // now, because the registry lists the keyspace of a parent shard only until the split.
+    // The result of this lookup is not needed: it only makes the host connect to the shard registry. The host must
+    // learn this shard's keyspace now, because after the split the registry no longer lists a keyspace for the parent.
     if (state === "frozen" || state === "retired") peers.shardOf(shardId, "");
     // A retired shard has passed its objects to its children, so compact now. The last snapshot and the log still
     // contain the objects, and too few entries will follow to trigger a compaction.
@@ -134,9 +134,12 @@ export class SplitCallForwarder {
     if (caller === "") throw shardWasSplitError(this.#replica.shardId);
     const plain = { type, key, name, args, id, caller, needsSchema };
     if (needsAuthorize) return { ...plain, type: ON_BEHALF_TYPE_PREFIX + type };
-    // Without TLS, a host trusts the caller's name only in a call with `ON_BEHALF_TYPE_PREFIX`. So a call that has a
-    // caller gets that prefix where possible. A watch that needs schemas can have the prefix only if it comes from a
-    // browser client, which is handled above. Any other such watch has got its caller's name from a certificate.
+    // Without TLS, the child's host trusts the caller's name only in a call with `ON_BEHALF_TYPE_PREFIX`. So a call
+    // that has a caller gets that prefix where possible, and `isFromServer` to avoid the checks for browser clients.
+    //
+    // A watch cannot encode both `isFromServer` and `needsSchema`, so a watch that needs schemas gets no prefix here.
+    // It still keeps its caller: either it comes from a browser client and was handled above, or its caller's name
+    // comes from a certificate, which means that TLS is in use.
     const hasForm = !(isWatch && needsSchema === true) && (!isShardOperationCall(call) || name === "follow");
     const isMarked = caller !== undefined && hasForm;
     return isMarked ? { ...plain, type: ON_BEHALF_TYPE_PREFIX + type, isFromServer: true } : plain;

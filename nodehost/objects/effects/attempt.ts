@@ -99,8 +99,8 @@ export class RunningEffectAttempt implements EffectAttemptScope {
 
   mark(): void {
     this.#parts.mark(this.task);
-    // Outside the synchronous call of `run`, `mark` is called in only two cases: the watchdog finds the event loop
-    // blocked, or the process exits from within the effect.
+    // Outside the synchronous call of `run`, `mark` is called only if the watchdog finds the event loop blocked, or if
+    // the process exits from within the effect. So such a call is taken to mean that this attempt blocks the loop.
     if (!this.#isInCall) this.#parts.onBlocks(this);
   }
 
@@ -293,9 +293,11 @@ export function reportFailedAttempt(
 }
 
 /**
- * Gives up an effect that has failed permanently and has no `failed` handler. Returns the failure, which goes into the
- * effect's report in the shard's log. Below feature level 4, the log cannot hold that failure, so this host remembers
- * the effect instead, and the result is undefined.
+ * Gives up an effect that has failed permanently and has no `failed` handler. Returns the failure, which the caller
+ * writes to the shard's log in its report of the attempt.
+ *
+ * Below feature level 4, the log cannot hold that failure. This function then records the effect on this host instead,
+ * and returns undefined.
  */
 export function giveUpEffect(
   replica: ReplicaPort,

@@ -1,10 +1,12 @@
 /**
- * Encodes an effect's result or refusal. The work has already happened, so an awkward result must not lose it: a class
- * instance is stored as its `toJSON`, or else as its enumerable data properties.
+ * Encodes an effect's result or refusal. The effect has already done its work, so its result should be kept even if it
+ * is not plain data: a class instance is stored as its `toJSON`, or else as its enumerable data properties.
  *
- * Invariants: a value that a state can hold is stored unchanged. A value that cannot be data, such as a stream, causes
- * an error that names its path, and never becomes an empty object. If an instance refers to an API client or a request,
- * those are not stored, because they hold credentials.
+ * Invariants:
+ * - A value that a state can hold is stored unchanged.
+ * - A value that cannot be data, such as a stream, causes an error that names its path, and never becomes an empty
+ *   object.
+ * - If an instance refers to an API client or a request, those are not stored, because they hold credentials.
  */
 import { types } from "node:util";
 import type { OpError } from "../../../shared/errors.js";
@@ -201,8 +203,9 @@ function liveKindOf(value: object): string | undefined {
   // A page of an API listing is async-iterable too, but already contains its items.
   if (has(value, Symbol.asyncIterator) && !dataOf(value).some(([, item]) => Array.isArray(item))) return "a stream";
   const tag = Reflect.get(value, Symbol.toStringTag);
-  // A `Request` counts as a stream, and also holds credentials. A `Response` whose body was read is allowed, because
-  // every page of results from OpenAI's SDK contains such a response.
+  // A `Request` counts as a stream, and also holds credentials. A `Response` counts as a stream only while it has an
+  // unread body. Otherwise no page of results from OpenAI's SDK could be stored, because each page contains the
+  // `Response` from which it was read.
   const isUnread = tag === "Response" && Reflect.get(value, "body") !== null && Reflect.get(value, "bodyUsed") !== true;
   return isUnread || tag === "Request" || tag === "Blob" || tag === "File" ? "a stream" : undefined;
 }

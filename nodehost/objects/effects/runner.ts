@@ -65,8 +65,8 @@ const BEAT_MS = 500;
 /** The longest sleep until the next effect is due. It is short, because the host's time may be corrected meanwhile. */
 const SLEEP_MAX_MS = 1_000;
 /**
- * An entry takes no further report once its reports have reached this size. Each report counts as `REPORT_BYTES` plus
- * its completion or error.
+ * The size at which a log entry is full: any further reports (of how attempts have ended) wait for the next entry. A
+ * report's size is estimated as `REPORT_BYTES` plus the size of the effect's result or error.
  */
 const ENTRY_BYTES = 512 * 1024;
 const REPORT_BYTES = 100;
@@ -100,8 +100,8 @@ export interface EffectRunnerDeps extends Pick<EffectAttemptDeps, "application" 
   readonly crashGuard: TaskCrashGuard;
   readonly counters: Pick<MethodCounters, "count">;
   /**
-   * Returns the due effects that run before all others. They belong to expired objects for which calls are waiting.
-   * Such an object is removed only after these effects have run (tasks/expirer.ts).
+   * Returns the due effects that must start before all others. They belong to expired objects that are being called.
+   * Those calls wait for the object's removal, which in turn waits for these effects (tasks/expirer.ts).
    */
   called(): Iterable<EffectTask>;
 }
@@ -178,8 +178,9 @@ export class EffectRunner {
   }
 
   /**
-   * When the longest-waiting effect became due. Infinite unless due effects wait here, for example for a concurrency
-   * slot, or because too many results have piled up.
+   * The due time of the effect that has waited longest to start, or infinity if no due effect waits on this replica. A
+   * due effect may wait for a concurrency slot, for example, or because too many results of earlier effects are still
+   * unprocessed.
    */
   get oldestDueMs(): number {
     return this.#queue?.oldestDueMs ?? Number.POSITIVE_INFINITY;
@@ -202,8 +203,8 @@ export class EffectRunner {
     const attempt = this.#attempts.get(id);
     if (attempt !== undefined) this.#check(attempt);
     this.#heardMs.delete(id);
-    // The task that is gone may have been the result of an effect. If effects were held back because too many results
-    // had piled up, they can start now.
+    // An effect's result is stored as a task until it is processed, and effects are held back while too many results
+    // are unprocessed. If the task that is gone was such a result, waiting effects may be able to start now.
     if (this.#queue?.isWaiting === true) this.job.wake();
   }
 
@@ -264,10 +265,12 @@ export class EffectRunner {
   }
 
   /**
-   * Saves the requeues that could not be committed, so that the next start sends them. A requeue is a report that says
-   * that a planned stop has interrupted an attempt. An unreported result is too large to save, so its attempt is
-   * requeued too. An unreported failure is not saved, because it counts as a failed attempt whether or not it is
-   * reported.
+   * Saves the requeues that could not be committed, so that the next start sends them. A requeue is a report that a
+   * planned stop has interrupted an attempt.
+   *
+   * Other uncommitted reports are handled as follows:
+   * - A result is too large to save, so a requeue is saved in its place, unless the effect has `attempts: 1`.
+   * - A failure is not saved, because the attempt counts as failed whether or not it is reported.
    */
   #keepUnsent(): void {
     const { shardId, machine } = this.#replica;
@@ -290,8 +293,8 @@ export class EffectRunner {
     const items = await unsent.of(shardId);
     if (items.length > 0) {
       await this.#replica.readPoint(INTERNAL_REQUEST_OPTIONS);
-      // Compare the effect's id (`label`) too, because a shard that was restored from a backup may have given the
-      // task's id to another effect.
+      // The task id alone is not enough: a shard that was restored from a backup may have given that id to another
+      // effect. So also compare `label`, which holds the effect's own id.
       const reports = items
         .filter(([, , id, , label]) => this.#isForwarding || this.#stored(id)?.label === label)
         .map(([, requeuedBy, id, attempt]) => ({ id, attempt, requeuedBy }));
@@ -355,8 +358,9 @@ export class EffectRunner {
 
   #abandonAll(): void {
     for (const attempt of [...this.#holding]) {
-      // This replica has lost contact with its shard. If this host is stopping, requeue the attempt instead of dropping
-      // it: the other hosts may have been stopped together with this one, which would explain the lost contact.
+      // This replica has lost contact with its shard. If this host is stopping, the other hosts may have been stopped
+      // together with it. The lost contact is then part of a planned stop, so requeue the attempt instead of dropping
+      // it.
       if (this.#host.isFinishing) this.#stop(attempt);
       else this.#drop(attempt, LOST_CONTACT);
     }
@@ -412,9 +416,9 @@ export class EffectRunner {
     const queue = this.#currentQueue();
     this.#endSilentAttempts();
     const now = shardTime(this.#replica);
-    // Start effects only if all waiting reports (of how earlier attempts have ended) fit into one entry. The memory
-    // budget for effects counts unprocessed results only once they are in the log, so it does not limit the results
-    // that pile up here.
+    // Start effects only if all uncommitted reports (of how earlier attempts have ended) fit into one entry. These
+    // reports hold the effects' results, and the memory budget for effects counts a result only once it is in the log.
+    // Without this check, results could pile up in `#reports` unnoticed by that budget.
     if (this.#nextReports().length === this.#reports.length) {
       const turns = this.#turns;
       for (const task of this.#parts.called()) {
@@ -444,12 +448,12 @@ export class EffectRunner {
     const removed = new Map<number, boolean>();
     for (const [id, heardMs] of this.#heardMs) {
       const task = this.#stored(id);
-      // Skip this replica's own attempts while it stops. The claim of such an attempt may be applied before the report
-      // that requeues it, so the attempt can appear here although it is already dealt with.
+      // While this replica stops, skip its own attempts, because `#stop` has already dealt with them. Such an attempt
+      // can still appear in `#heardMs` if its claim is applied before the report that requeues it.
       if (task === undefined || (isStopping && task.runner === machine.replicaId)) continue;
-      // If this attempt's replica is removed, the replica was moved on purpose, so the attempt is requeued instead of
-      // failed. The removal cannot be due to a dead host: the masters remove a dead host's replica only long after its
-      // lease has ended, when its attempts have already failed.
+      // If the attempt's replica was removed from the shard, it was moved on purpose, so requeue the attempt instead of
+      // failing it. The masters also remove the replicas of a dead host, but only long after the lease has ended. By
+      // then the dead host's attempts have already failed, so they never get here.
       const wasRemoved = removed.get(task.runner) ?? this.#replica.wasRemoved(task.runner);
       removed.set(task.runner, wasRemoved);
       if (
@@ -468,8 +472,9 @@ export class EffectRunner {
   #stop(attempt: RunningEffectAttempt): void {
     const { replicaId: runner, level } = this.#replica.machine;
     const hasBegun = attempt.state === "running";
-    // Below the feature level that has "requeues", `#stopped` can only report a failure. Report none for an attempt
-    // that has not begun: its claim may not be in the log, so another replica may have got this attempt.
+    // If the shard's feature level lacks "requeues", `#stopped` reports a failure instead of a requeue. That is unsafe
+    // for an attempt that has not begun: its claim may not be in the log, so another replica may have claimed the same
+    // attempt number, and the report would fail that replica's attempt.
     if (hasBegun || shardSupports(level, "requeues"))
       this.#stopped(attempt.task, { attempt: attempt.number, runner, hasBegun });
     if (!hasBegun) this.#drop(attempt, STOPS);
@@ -510,8 +515,8 @@ export class EffectRunner {
     const { env, machine } = this.#replica;
     if (this.#attempts.has(task.id)) return;
     const { runner } = task;
-    // The attempt is claimed, but this process does not know it. If the claim names this replica, the attempt died with
-    // an earlier process, so treat its lease as expired.
+    // If `runner` is not 0, that replica has claimed an attempt, and this process is not running the attempt. If the
+    // claim names this replica, the attempt died with an earlier process, so treat its lease as expired.
     if (runner !== 0) this.#heardMs.set(task.id, runner === machine.replicaId ? Number.NEGATIVE_INFINITY : env.now());
     else {
       this.#heardMs.delete(task.id);
@@ -666,8 +671,8 @@ export class EffectRunner {
     const failed = { task, attempt, answer };
     const givenUp = hasReturned || isWanted ? undefined : giveUpEffect(this.#replica, failures, failed, completion);
     this.#reports.push({ id: task.id, attempt, completion: isWanted ? completion : undefined, givenUp });
-    // Report the attempt as failed if its outcome is unknown, or if it was refused and the effect has no `failed`
-    // handler. A refusal that `failed` handles is an answer, not an error.
+    // Pass the attempt to the application's `onError` if its outcome is unknown, or if it ended with a refusal and the
+    // effect has no `failed` handler. A refusal that `failed` handles is an answer, not an error.
     if (completion.kind === EffectOrAskResultKind.Unknown || !(hasReturned || isWanted))
       reportFailedAttempt(failures, failed, true);
     if (completion.kind === EffectOrAskResultKind.Unknown)

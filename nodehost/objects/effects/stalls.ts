@@ -3,8 +3,9 @@
  * and extends the lease. The lease is how long the host of an attempt may be silent (effect-host.ts).
  *
  * An effect is known to block if the synchronous call of its `run` takes long, or if the watchdog interrupts it. If no
- * effect is known to block, the process may only have been paused. The lease is then extended only if the stall hits an
- * attempt that is already a retry.
+ * effect is known to block, the process may merely have been paused, which is no reason to extend the lease. Such a
+ * stall extends the lease only if a running attempt is a retry, because the same kind of stall may have ended the
+ * previous attempt.
  */
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";

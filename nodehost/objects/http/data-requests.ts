@@ -25,7 +25,10 @@ import type { ObjectCall } from "../../../shared/objects/port.js";
 import { decodeValue } from "../../../shared/objects/value.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 
-/** One answer to `find` may be as long as the JSON of the largest answer of a query. */
+/**
+ * The maximum length of the JSON answer to `find`. It matches the longest JSON that a query can return: the factor
+ * allows for JSON needing several characters per encoded byte.
+ */
 const FOUND_CHARS_MAX = 8 * LIMITS.objectQueryBytesMax;
 
 /** The id of the event that ends a stream with `untilRemoved`. */
@@ -94,8 +97,9 @@ export interface FollowStreamClient {
 }
 
 /**
- * Yields the rows of a followed collection as server-sent events. If the reader has set `untilRemoved` and the object
- * is gone, it yields nothing and does not call `onTail`.
+ * Yields the rows of a followed collection as server-sent events. It calls `reader.onTail` once a host has accepted the
+ * request. If the reader has set `untilRemoved` and the object is already gone, it yields nothing and does not call
+ * `onTail`.
  */
 export async function* streamFollowedRowsAsEvents(
   route: KeyspaceCallRoute,
@@ -113,8 +117,8 @@ export async function* streamFollowedRowsAsEvents(
   const followed = { type: call.type, key: call.key, collection: call.name };
   const transport = createFollowTransport(route, async () => reader.shardId());
   if (position.last !== undefined) {
-    // Send the starting position first. Without it, a reader that reconnects before the first row would count `last`
-    // from a later end of the collection, and miss rows.
+    // `last` counts back from the current end of the collection, so send the resulting position first, as an event id.
+    // A reader that reconnects before the first row would otherwise count back from a newer end, and miss rows.
     await fetchFollowPage(transport, followed, position, signal);
     yield { index: formatFollowCursor(position.born, position.after) };
   }

@@ -6,15 +6,19 @@
  * the shard's calls. The ordinary load shedding then rejects the excess early. Only answered calls count, so an outage
  * does not change the timeout.
  *
- * Invariant: a caller may send a command and close the connection on purpose. So a disconnect cancels a call only while
- * its shard rejects calls for overload, and only if the caller had waited for the answer.
+ * Invariant: a disconnect cancels a call only while its shard rejects calls for overload, and only if the caller waited
+ * at least `SLOW_MS` before it disconnected. The reason is that a caller may send a command and close the connection on
+ * purpose, and still expect the command to run.
  */
 import { BacklogError } from "../../../shared/client/hosts/call-stream.js";
 import { hasErrorReason, isOpError } from "../../../shared/errors.js";
 import type { OverloadMeter } from "../../../shared/scheduling/overload-meter.js";
 import type { ShardId, TimeMs } from "../../../shared/types/ids.js";
 
-/** A call that takes this long is slow. A caller that leaves sooner did not want the answer. */
+/**
+ * A call that takes this long is slow. A caller that disconnects sooner has not timed out: it is assumed not to have
+ * wanted the answer.
+ */
 const SLOW_MS = 250;
 /** A shard is forgotten when it has had no slow call and no rejection for this long. */
 const FORGET_MS = 5_000;
