@@ -2,8 +2,9 @@
  * The clocks of other hosts, as reported in their handshakes. A shard uses them while its host has no time from the
  * masters.
  *
- * A host's time advances with its monotonic clock, so one reading per connection is enough. The reading was taken
- * before it arrived, so a peer's time is never overestimated. The reading stays valid after the peer has disconnected.
+ * A host's time advances with its monotonic clock, so one reading per connection is enough. The reading stays valid
+ * after the peer has disconnected. A peer's time is never overestimated: the reading is treated as current when it
+ * arrives, although the peer's clock has advanced while the handshake was in transit.
  */
 import { type HostClockOffset, medianClockRange } from "../../shared/clock-votes.js";
 import { machineOf } from "../../shared/input/host-port.js";
@@ -43,7 +44,10 @@ export class PeerClocks {
     this.onConnected(raftAddress, hostId);
   }
 
-  /** Records the host behind a target, which may differ from the address that the peer reports in its handshake. */
+  /**
+   * Records which host answers at `target`, the host id or address by which a member is addressed. The target may
+   * differ from the address that the host reports in its handshake.
+   */
   onConnected(target: Target, hostId: HostId): void {
     this.#hostIds.set(target, hostId);
     this.#changes += 1;

@@ -72,7 +72,10 @@ export class PeerFeatureLevels {
     return this.#levels.get(target);
   }
 
-  /** Records the level for a target, which may differ from the address that the peer reports in its handshake. */
+  /**
+   * Records the peer's feature level under `target`, the host id or address by which this host connected to the peer.
+   * `check` alone is not enough, because the peer may report a different address in its handshake.
+   */
   onConnected(target: Target, { build }: HelloWithBuild): void {
     this.#levels.set(target, (build ?? BUILD_IF_UNREPORTED).featureLevel);
   }

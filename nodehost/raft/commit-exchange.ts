@@ -21,8 +21,9 @@ export function exchangeCommitIndex(s: RaftState): void {
 }
 
 /**
- * Sends the commit index and the term of the entry at that index. The receiver can trust this pair in any term, because
- * two logs that contain the same entry are identical up to that entry.
+ * Sends the commit index and the term of the entry at that index. If the receiver has an entry with that index and
+ * term, it can commit up to that entry, whatever its current term is. The reason is that two logs that contain the same
+ * entry are identical up to that entry.
  */
 function tellCommit(s: RaftState, to: ReplicaId): void {
   const { shardId, id: from, term, lineage } = s;

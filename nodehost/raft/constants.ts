@@ -28,7 +28,7 @@ export const ISOLATED_HEARTBEAT_ELECTION_TIMEOUTS = 3;
 export const SNAPSHOT_SEND_ELECTION_TIMEOUTS_MAX = 600;
 
 /**
- * A replica that avoids leadership waits this many extra election timeouts before it campaigns. That is enough for two
- * or three campaigns of other members.
+ * A replica that should lead only as a last resort (`RaftState.avoidsLeadership`) waits this many extra election
+ * timeouts before it campaigns. That is enough for two or three campaigns of other members.
  */
 export const AVOID_LEADERSHIP_ELECTION_TIMEOUTS = 4;

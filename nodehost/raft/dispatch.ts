@@ -209,12 +209,12 @@ function passesTermRule(s: RaftState, m: Message): boolean {
   if (m.type === MessageType.PreVoteResp && m.granted) return true;
   const isLate = isCampaign(s) && (m.type === MessageType.PreVoteResp || m.type === MessageType.VoteResp);
   becomeFollower(s, m.term, 0);
-  // ProposeRefused with a higher term comes from a former leader, so expect a new leader soon. This replica cannot
-  // count on learning that from the successor's vote request: the request can arrive after the refusal, and a
-  // non-voting member gets none at all.
+  // ProposeRefused with a higher term comes from a former leader, so expect a new leader soon. This replica cannot rely
+  // on the successor's vote request to announce the change of leader: that request can arrive after the refusal, and a
+  // non-voting member gets no vote request at all.
   if (m.type === MessageType.ProposeRefused) expectNewLeaderAfterTransfer(s);
-  // The campaign was answered with a newer term, so retry it soon. Do this only with pre-vote, because then the
-  // campaign itself does not raise the term.
+  // This replica's campaign was answered with a newer term, so retry it soon. Do this only with pre-vote: a pre-vote
+  // leaves the term unchanged, whereas without pre-vote every quick retry would raise the term again.
   if (isLate && s.config.preVote) scheduleCampaignRetry(s);
   return true;
 }

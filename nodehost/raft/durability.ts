@@ -1,7 +1,7 @@
 /**
- * Decides what must be written, and what can be sent once it is durable. Votes and acknowledgements are never stored as
- * messages: they are derived from the durable state after `persisted` (P07–P10 in docs/internals/pitfalls.md; R9 and
- * R10 in test/sim/raft/invariants).
+ * Decides what must be written, and what can be sent once it is durable. A vote or acknowledgement is never built in
+ * advance and held back as a message. It is built from the durable state, after the log store has confirmed the write
+ * through `RaftCore.persisted` (P07–P10 in docs/internals/pitfalls.md; R9 and R10 in test/sim/raft/invariants).
  */
 import type { EntryBlock } from "../../shared/raft/block.js";
 import { isVoteDurable, sendPendingVote, tallyVotes } from "./election.js";

@@ -1,5 +1,6 @@
 /**
- * Handles the leader's messages on a follower. Contradictory messages are counted and ignored.
+ * Handles the leader's messages on a follower. A message that no correct leader can send, such as one that conflicts
+ * with a committed entry, is counted as contradictory and ignored.
  *
  * Invariants (P numbers refer to docs/internals/pitfalls.md, and R numbers to test/sim/raft/invariants):
  * - The commit index never passes `verified`, the last index known to match this leader's log (P02, R8).

@@ -17,7 +17,10 @@ import { highestValueReachedByQuorum } from "./quorum.js";
 import { send } from "./send.js";
 import type { RaftState } from "./state.js";
 
-/** Safety margin: the clocks of both members may be truncated to whole milliseconds. */
+/**
+ * Safety margin that the leader subtracts from each lease. The leader's clock and the voter's clock may each be
+ * truncated to whole milliseconds, which makes up to 1 ms of error per clock.
+ */
 const CLOCK_GRAIN_MS = 2;
 const NEVER = Number.NEGATIVE_INFINITY;
 

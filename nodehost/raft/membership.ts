@@ -1,8 +1,9 @@
 /**
- * Tracks the applied membership, and rejects messages from removed replicas (P15 and P58 in docs/internals/pitfalls.md)
- * and from outdated lineages. These messages are rejected before their term is examined. Their sender gets a
- * RemovedNotice or a Superseded message, which says that the sender is no longer a member. Membership changes take
- * effect when they are applied.
+ * Tracks the shard's membership. A membership change takes effect when it is applied.
+ *
+ * Also rejects messages from removed replicas (P15 and P58 in docs/internals/pitfalls.md) and from outdated lineages,
+ * before their term is examined. Their sender gets a RemovedNotice or a Superseded message, which says that the sender
+ * is no longer a member.
  */
 
 import {
@@ -106,10 +107,12 @@ export function rejectIfSenderRemoved(s: RaftState, m: Message): boolean {
 }
 
 /**
- * True if the sender's membership has a lower lineage. There is an exception while this replica is joining, and has not
- * yet applied the entry that adds it. It may then be replaying a log from before a membership was forced on the shard,
- * for example by a recovery from a lost quorum or by the import of a snapshot. So it rejects no sender, and adopts the
- * sender's lineage if that is higher.
+ * True if the message must be ignored, because its sender has a lower lineage than this replica.
+ *
+ * There is an exception while this replica is joining, and has not yet applied the entry that adds it. Its own lineage
+ * may then be outdated, because it may be replaying entries from before the lineage rose. (The lineage rises when a
+ * membership is forced on the shard, for example by a recovery from a lost quorum or by the import of a snapshot.) So a
+ * joining replica rejects no sender, and adopts the sender's lineage if that is higher.
  */
 export function rejectIfLineageOutdated(s: RaftState, m: Message): boolean {
   if (m.lineage === s.lineage) return false;

@@ -15,10 +15,14 @@ import type { RaftState } from "./state.js";
 const RELEASE_RATIO = 0.7;
 
 /**
- * True if the leader must refuse client proposals. The caller must store the result in `memoryLimited`, because a
- * leader that is refusing proposals uses a lower threshold (`RELEASE_RATIO`). The report of a voter expires after an
- * election timeout, so that a member that fell silent cannot block the shard. Non-voting members do not count, because
- * they can catch up from disk or with a snapshot.
+ * True if the leader must refuse client proposals, because its own memory use, or the use that a voter has reported, is
+ * above the limit.
+ *
+ * The caller must store the result in `memoryLimited`, which the next call reads: once a leader refuses proposals, it
+ * continues until memory use has fallen to a lower threshold (`RELEASE_RATIO`).
+ *
+ * A voter's report expires after an election timeout, so that a member that fell silent cannot block the shard.
+ * Non-voting members do not count, because they can catch up from disk or with a snapshot.
  */
 export function isOverLogMemoryLimit(s: RaftState): boolean {
   const { maxInMemLogBytes: max } = s.config;

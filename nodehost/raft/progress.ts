@@ -78,8 +78,9 @@ export class Progress {
   /** The next output must contain a Replicate for this peer, even without entries. */
   emptyDue = false;
   /**
-   * If true, the leader may send one extra empty Replicate, so that a restarted peer can check that its log matches.
-   * Each heartbeat response sets this flag again.
+   * Allows the leader to send one extra empty Replicate, with which a restarted peer can check that its log matches.
+   * The leader clears this flag when it decides to send that message, and each heartbeat response sets it again. So the
+   * peer gets at most one such message per heartbeat response.
    */
   verifyCredit = false;
   /** Time of the last Replicate or heartbeat to this peer. */

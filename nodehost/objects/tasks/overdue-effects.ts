@@ -1,16 +1,20 @@
 /**
- * Tracks the effects that an expired object's removal (its expiry) waits for, and for how long. These are the effects
- * of the object's overdue timers and alarm, and the effects that have waited for a host with the type version that they
- * need.
+ * Tracks the effects that an expired object's removal (its expiry) waits for, and for how long. For example, after
+ * downtime both a timer and the later expiry of its object are overdue. The timer runs first and starts an effect, and
+ * the object must stay until that effect has had a chance to run.
  *
- * Each of these effects gets its first attempt, however long it waits for a slot in which to run. Retries have a
+ * The expiry waits for two kinds of effects, both called overdue effects:
+ * - effects that the object's overdue timers or overdue alarm have started;
+ * - effects that had to wait for a host that has the version of the object type that they need.
+ *
+ * Each overdue effect gets its first attempt, however long it waits for a slot in which to run. Retries have a
  * deadline, which is `timeoutMs` after the first attempt began. The same deadline applies to the follow-up effects that
- * the `done` and `failed` handlers start.
+ * the `done` and `failed` handlers start. Each replica measures this time itself, from when it first sees the effect as
+ * the runner, so the previous runner's downtime does not count.
  *
- * Any runner can identify these effects from the log, because their ids are above the id of the expiry's task
- * (expirer.ts). The exception is an effect that was started before the expiry became a task: only the runner that ran
- * the timer knows about that effect. Each replica measures the time itself, from when it first sees the effect as the
- * runner, so the previous runner's downtime does not count.
+ * Any runner can identify overdue effects from the log: the expiry becomes a task before the timers run (expirer.ts),
+ * so the effects get higher task ids than the expiry. The exception is an effect that was started before the expiry
+ * became a task. Only the runner that ran the timer knows about that effect.
  */
 import { LIMITS } from "../../../shared/limits.js";
 import type { EffectCallOrigin } from "../../../shared/objects/message.js";
@@ -20,7 +24,10 @@ import { EXPIRY_TIMER_LABEL, effectNameOfTask, isEffect, isEffectOrResult } from
 import type { EffectTask, Task } from "../state/task-store.js";
 
 interface Wait {
-  /** The unfinished effects that the timers have started, by task id, and whether each has begun. */
+  /**
+   * The unfinished effects that the object's timers have created, by task id. The value is true once the effect's first
+   * attempt has begun.
+   */
   readonly effects: Map<number, boolean>;
   /** The deadline for retries and follow-up effects, on the monotonic clock. */
   endMs: number;
@@ -60,8 +67,9 @@ export class EffectsBlockingExpiry {
   }
 
   /**
-   * Must be called when an effect or its result is gone. If the object has expired, its deadline keeps running for the
-   * follow-up effects, which the effect's `done` or `failed` handler may start.
+   * Must be called when the task of an effect, or of its result, is gone. If the object has expired, its deadline is
+   * kept even when no effect is left. The effect's `done` or `failed` handler may still start follow-up effects, and
+   * the same deadline applies to them.
    */
   onGone({ id, incarnation }: Pick<EffectTask, "id" | "incarnation">, hasExpired: boolean): void {
     const effects = this.#waits.get(incarnation)?.effects;
@@ -110,8 +118,8 @@ export class EffectsBlockingExpiry {
   }
 
   /**
-   * Returns those of the object's tasks (`owned`) for which the expiry waits until its deadline. They are effects, and
-   * the results of effects.
+   * Returns the effects and effect results that the object's expiry waits for until its deadline. They are selected
+   * from `owned`, the object's tasks.
    */
   unfinished(expiry: ExpiryTimer, owned: readonly Task[]): Task[] {
     const { incarnation } = expiry;

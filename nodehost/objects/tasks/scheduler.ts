@@ -1,10 +1,12 @@
 /**
- * The task scheduler: hands due alarms, messages, timers and effect results to the executor, on the runner. One batch
- * of tasks (a "slice") is applied before the next begins, so messages keep their order and calls are not starved.
+ * The task scheduler, which works on the runner: it hands due alarms, messages, timers and effect results to the
+ * executor in batches (called "slices" in the code). Each batch is applied before the next begins, so messages keep
+ * their order and calls are not starved.
  *
- * Two groups of tasks share each batch, so that a backlog in one group does not hold up the other group. Timers and
- * alarms form one group, and messages, replies and results form the other. The tasks of an expired object go to the
- * `ObjectExpirer`, and its messages wait.
+ * Each batch is filled from two queues, so that a backlog in one queue does not hold up the other. One queue has the
+ * timers and alarms, and the other has the messages, replies and effect results.
+ *
+ * When an object has expired, the `ObjectExpirer` takes over its tasks, and messages to that object wait.
  */
 
 import type { Delay } from "../../../shared/objects/operations.js";
@@ -127,8 +129,8 @@ export class TaskScheduler {
   async #step(): Promise<number | undefined> {
     const { election, crashGuard, waiting, expirer } = this.#parts;
     const { machine, env } = this.#replica;
-    // Checking "message" covers all kinds of tasks: they share these queues, so a paused, frozen or retired shard
-    // stops them together.
+    // The shard's state is checked only for "message", but the result applies to all kinds of tasks. They share these
+    // queues, so a paused, frozen or retired shard stops them together.
     if (!election.isRunner || !canRunInShardState("message", machine)) return void this.reset();
     if (crashGuard.isReporting) return undefined;
     this.#replica.checkReadable();
@@ -162,8 +164,10 @@ export class TaskScheduler {
   }
 
   /**
-   * Turns due timers into tasks, but only when they are due before every timer, alarm and expiry that is already
-   * queued. So even if many timers are due together, they never fill the memory.
+   * Fires due timers. A timer is stored as a row, and firing turns it into a task in memory. Timers are fired only when
+   * they are due before every timer, alarm and expiry that is already queued. Each `Fire` entry fires only the
+   * earliest timers. So even if many timers are due together, they never fill the memory: the later timers remain rows
+   * until the earlier tasks have left the queue.
    */
   #fire({ timed }: Heaps, now: number): Promise<unknown> | undefined {
     const named = this.#parts.expirer.fire(now);
@@ -213,8 +217,8 @@ export class TaskScheduler {
    */
   #takeDue({ timed, arrived }: Heaps, now: number, count: number): Task[] {
     const { all } = this.#replica.machine.tasks;
-    // Take no timed tasks while the `ObjectExpirer` has a large backlog, so that it gets newly expired objects only as
-    // fast as it processes them.
+    // The `timed` queue holds the expiries, which go to the `ObjectExpirer`. Take nothing from that queue while the
+    // expirer has a large backlog, so that it gets newly expired objects only as fast as it processes them.
     const timedMs = this.#parts.expirer.backlog > SLICE_TASKS ? -1 : Math.min(now, this.#timerMs);
     const due: Task[] = [];
     for (let ofTimed = 0, ofArrived = 0; ofTimed + ofArrived < count; ) {
@@ -245,8 +249,9 @@ export class TaskScheduler {
     // Drop an alarm that an import has suspended. When the import releases the alarm, a new task is created for it.
     if (machine.data.imports.held(task)?.alarmId === task.id) return true;
     const stored = mayHaveDueTimers(machine, now) ? machine.find(task.type, task.key) : undefined;
-    // If a newer version has written the object, drop its due expiry and the timers that are due after that expiry.
-    // They are not lost, because the queues are rebuilt when another version runs.
+    // If a newer version of the application has written the object, drop its due expiry and the timers that are due
+    // after that expiry. They leave only the queue, and are not lost: the queues are rebuilt from the state machine
+    // when another version runs.
     if (expirer.isSuspended(task, stored, now)) return true;
     if (!expirer.has(task) && !expirer.hasExpired(stored, now)) return waiting.joins(task);
     if (conditionBlocks("expired", activityOfTask(task))) {
@@ -290,8 +295,8 @@ interface Slice {
   /** The due tasks that were taken from the queues. */
   readonly due: readonly Task[];
   /**
-   * The tasks of expired objects that the `ObjectExpirer` has chosen. They are still in a queue, or parked in the
-   * `ObjectExpirer`.
+   * The tasks that `ObjectExpirer.take` has chosen for this batch, all of which belong to expired objects. Unlike the
+   * tasks in `due`, they were not removed from their place: each is still in a queue, or parked in the `ObjectExpirer`.
    */
   readonly ofExpired: readonly Task[];
   readonly now: number;

@@ -1,10 +1,11 @@
 /**
  * Keeps a shard's time running while it is ahead of the hosts' time, as happens after wrong clocks are corrected. The
- * time cannot go back. If the shard's time stopped until the hosts caught up, no alarm would run and no answer would
+ * shard's time cannot go back. If it stopped until the hosts caught up, no alarm would run and no stored answer would
  * expire. So the shard's time advances a little slower than real time, and the hosts catch up gradually.
  *
- * Invariant: the clock continues only from committed times. So it forgets the time of a host that was briefly wrong,
- * and each command sees a time at or after that of all earlier commands, whichever host ran them.
+ * Invariant: the clock continues only from times that were committed to the log. This has two consequences:
+ * - If a host's clock is briefly too far ahead, and no entry commits that time, the shard's clock forgets it.
+ * - Each command sees a time at or after that of all earlier commands, whichever host ran them.
  */
 
 import { SHARD_CLOCK_RATE_AHEAD_OF_HOSTS } from "../../../shared/types/object-reports.js";
@@ -16,7 +17,7 @@ import { encodeOutcomesEntry } from "../state/outcome.js";
 
 /**
  * While a shard's time is ahead of the hosts, the runner commits that time at this interval. Queries and the next
- * runner know only the committed time.
+ * runner know only the committed time, so without these commits they would not see the shard's time advance.
  */
 const COMMIT_MS = 1_000;
 /** Interval at which the runner of an idle shard checks whether the hosts' time has gone back. */

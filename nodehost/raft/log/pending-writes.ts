@@ -29,7 +29,10 @@ export class PendingWrites {
     this.#writes = pushOrCreate(this.#writes, write);
   }
 
-  /** Call this when the entries above `index` were removed from the log: no pending write counts for them anymore. */
+  /**
+   * Call this when the entries above `index` were removed from the log. A pending write that completes later then marks
+   * entries as durable only up to `index`.
+   */
   lowerTo(index: Index): void {
     for (const write of this.#writes) if (write.lastIndex > index) write.lastIndex = index;
   }

@@ -171,10 +171,13 @@ export class RaftLog {
   }
 
   /**
-   * Appends a leader's blocks. The entry before the first block must be in both logs. Matching entries stay. The first
-   * local entry with a different term is removed, together with all later entries. Returns "contradiction" without any
-   * change if a difference is at or below `verified` (the last index known to match this leader's log), or if the
-   * blocks do not fit the committed entries.
+   * Appends a leader's blocks. The entry before the first block must be in both logs. Local entries that match the
+   * leader's entries stay. The first local entry with a different term is removed, together with all later entries.
+   *
+   * Returns "contradiction", and changes nothing, in these cases:
+   * - The logs differ at a committed entry, or at or below `verified` (the last index known to match this leader's
+   *   log).
+   * - The first new entry has a lower term than the entry before it.
    */
   appendFrom(blocks: readonly EntryBlock[], verified: Index): AppendResult {
     for (const [i, block] of blocks.entries()) {
@@ -237,8 +240,9 @@ export class RaftLog {
   }
 
   /**
-   * Only one membership change can be pending at a time, so all but the last one in the log are committed. Raises the
-   * commit index accordingly; returns true if it changed.
+   * Commits the log up to its second-to-last membership change, and returns true if the commit index rose. This is safe
+   * because only one membership change can be pending at a time: a leader appends a change only after the previous
+   * change is committed.
    */
   commitEarlierConfigs(): boolean {
     const earlier = this.#configs.at(-2);
