@@ -39,10 +39,14 @@ function isIdle(s: RaftState): boolean {
 
 /**
  * Quiesces an idle shard if possible, which stops its heartbeats and election timers. Returns whether it did. `hostOf`
- * describes the host of each member. Each member must be in one of two states: (a) it is in contact, has the whole log,
- * and runs on a host that monitors this host; or (b) both the member and its host are silent. A silent member on a live
- * host prevents quiescence: the member would miss the Quiesce message, and nobody would notice when the member starts
- * later.
+ * returns the liveness of a member's host.
+ *
+ * Each of the other members must be in one of two states:
+ * - It is in contact, has the whole log, and runs on a host that monitors this host.
+ * - Both the member and its host are silent.
+ *
+ * So a silent member on a live host, such as a replica that has not started yet, prevents quiescence. The member would
+ * miss the Quiesce message, and nobody would notice when it starts later.
  */
 export function quiesceIfPossible(s: RaftState, hostOf: (member: ReplicaId) => MemberHostLiveness): boolean {
   if (!isQuiesceDue(s)) return false;
@@ -94,10 +98,12 @@ export function endsQuiescence(s: RaftState, m: Message): boolean {
 }
 
 /**
- * Ends quiescence. Called when the engine suspects that a member's host has failed, and on any input except a late
- * response. A leader sends heartbeats immediately and gives its peers time to answer; any other member restarts its
- * election timer with a full timeout. Reads need no special rule, because the leader then confirms them with a
- * heartbeat round in its term.
+ * Ends quiescence. A leader sends heartbeats immediately and gives its peers time to answer; any other member restarts
+ * its election timer with a full timeout.
+ *
+ * Called when the engine suspects that a member's host has failed, and on any input except a late response to a message
+ * from before the quiescence (see `endsQuiescence`). A read needs no special rule: it wakes the leader, which then
+ * confirms its leadership with a heartbeat round in its term, as for any other read.
  */
 export function wake(s: RaftState): void {
   if (!s.quiesced) return;

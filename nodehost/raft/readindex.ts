@@ -15,7 +15,7 @@ import type { ReadRequest } from "./read-queue.js";
 import { dropRead, send } from "./send.js";
 import type { RaftState } from "./state.js";
 
-/** Requests a read index for a client of this replica. A witness has no state to read. */
+/** Requests a read index for a client of this replica. A witness drops the request, because it has no state to read. */
 export function requestReadIndex(s: RaftState, key: RequestKey): void {
   if (s.config.witness) {
     dropRead(s, key, "witness");

@@ -35,7 +35,10 @@ export function toSafeConfigChange(s: RaftState, change: ConfigChange): ConfigCh
   return { ...change, kind: "addNonVoting", bootstrap: true };
 }
 
-/** True if `change` gives a sole voter its first witness, which every quorum then needs. */
+/**
+ * True if `change` adds the first witness to a shard that has only one voter. The quorum is then two of two, so the
+ * shard cannot commit without that witness.
+ */
 export function isFirstWitness(membership: Membership, change: ConfigChange): boolean {
   const isSole = membership.voters.size + membership.witnesses.size === 1;
   return change.kind === "addWitness" && isSole && isAddition(membership, change);
@@ -54,9 +57,9 @@ export function wouldLoseQuorum(s: RaftState, change: ConfigChange): boolean {
 }
 
 /**
- * True if `change` is a valid addition of a voter or witness, or a valid promotion of a non-voting member. An invalid
- * addition or promotion is refused when it is applied. The result can be predicted here because no other change is
- * pending, so `change` will be applied to the current membership.
+ * True if `change` is a valid addition of a voter or witness, or a valid promotion of a non-voting member. The actual
+ * check happens when the change is applied, and refuses an invalid change. This function can predict that check because
+ * no other change is pending, so `change` will be applied to the current membership.
  */
 function isAddition(membership: Membership, change: ConfigChange): boolean {
   const { kind, replicaId, expectedConfigChangeIndex: expected } = change;

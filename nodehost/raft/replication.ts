@@ -110,9 +110,10 @@ function sendEmpty(s: RaftState, peer: Progress): void {
 /**
  * Sends a Replicate with `blocks`.
  *
- * Some empty messages (`emptyDue`) ask for an acknowledgement, for example because an earlier acknowledgement was lost.
- * But a member does not answer a message that only advances its commit index. So such an empty message must not carry a
- * higher commit index than the preceding heartbeat, which carries `min(peer.match, commit)`.
+ * If `emptyDue` is set and there are no blocks, the purpose of the message is to get an acknowledgement, for example
+ * because an earlier acknowledgement was lost. Such a message must not advance the peer's commit index, because a peer
+ * does not answer a message that only advances its commit index. So it carries `min(peer.match, commit)`, the same
+ * commit index as the preceding heartbeat.
  */
 function sendBlocks(s: RaftState, peer: Progress, prevTerm: Term, blocks: readonly EntryBlock[]): void {
   const { shardId, id: from, term, lineage } = s;
@@ -209,17 +210,17 @@ export function sendDueHeartbeats(s: RaftState): void {
 }
 
 /**
- * True if the peer needs no heartbeat now. While a peer receives entries and answers, any message serves as a
- * heartbeat, and one message per third of an election timeout is enough. Heartbeats are never skipped while a ReadIndex
- * round, a promotion or a memory limit needs the responses.
+ * True if the peer needs no heartbeat now. While the peer is receiving entries and acknowledging them, any message
+ * serves as a heartbeat, and one message per third of an election timeout is enough. Heartbeats are never skipped while
+ * a ReadIndex round, a promotion or a memory limit needs the heartbeat responses.
  */
 function isInTouch(s: RaftState, peer: Progress): boolean {
   if (peer.state !== "replicate" || s.reads.openRound !== 0) return false;
   if (s.config.maxInMemLogBytes !== 0 || isPromoting(s) || seemsLost(s, peer)) return false;
   const { electionTimeoutMs: timeoutMs, heartbeatIntervalMs } = s.config;
   if (peer.entriesSentMs <= s.nowMs - timeoutMs || peer.lastContactMs <= s.nowMs - timeoutMs / 2) return false;
-  // Skip the heartbeat only if the next tick, which is the next opportunity to send one, still comes within a third of
-  // an election timeout after the last message.
+  // The peer must get a message within a third of an election timeout after the last one. Skip this heartbeat only if
+  // the next opportunity to send one, the next tick, is early enough for that.
   return s.nowMs + heartbeatIntervalMs - peer.lastSentMs < timeoutMs / 3;
 }
 

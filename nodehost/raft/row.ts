@@ -2,8 +2,11 @@
  * Packs the Raft state of a quiesced replica into one flat object, a `PackedRaftState`, which needs less memory than
  * `RaftState` with its log and queues.
  *
- * Invariant R33 (test/sim/raft/invariants/): packing changes no behaviour. Each field of `RaftState` is either stored
- * in the packed state, or has its initial value whenever `canPackRaftState` is true, or is a time that `wake` resets.
+ * Invariant R33 (test/sim/raft/invariants/): packing changes no behaviour. So one of the following holds for each field
+ * of `RaftState`:
+ * - It is stored in the packed state.
+ * - It need not be stored, because it has its initial value whenever `canPackRaftState` is true.
+ * - It need not be stored, because it is a time that `wake` resets.
  */
 import { EMPTY_LIST } from "../../shared/lazy-list.js";
 import type { LazyMap } from "../../shared/lazy-map.js";

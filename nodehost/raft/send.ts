@@ -43,7 +43,10 @@ export function sendDeferredMessages(s: RaftState): void {
   s.out.messages = [...s.out.messages, ...waiting];
 }
 
-/** Discards the messages that waited for a term to become durable, when that term has ended first. */
+/**
+ * Discards the messages that were waiting for their term to become durable. Called when a new term begins, which makes
+ * these messages outdated.
+ */
 export function dropDeferredMessages(s: RaftState): void {
   if (s.out.waiting.length === 0) return;
   const waiting = s.out.waiting;

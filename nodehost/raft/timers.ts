@@ -82,10 +82,12 @@ export function applyTunableConfig(s: RaftState, config: TunableRaftConfig): voi
 }
 
 /**
- * Extends election timeouts and contact times by the time during which this process could not read its messages. On a
- * host that is starved of CPU time, messages can wait longer than an election timeout. The followers on that host would
- * then campaign, and the leaders on it step down, before they have read the responses. Leases and heartbeats are not
- * extended.
+ * Extends election timeouts and contact times by the time during which this process could not read its messages. Leases
+ * and heartbeats are not extended.
+ *
+ * On a host that is starved of CPU time, messages can wait unread for longer than an election timeout. Without the
+ * extension, the host's followers would campaign and its leaders would step down, although their peers' messages have
+ * already arrived.
  */
 export function extendTimeoutsAfterStall(s: RaftState): void {
   const lostMs = s.lostMs();

@@ -49,7 +49,7 @@ export function isTimeoutNowDue(s: RaftState): boolean {
 
 /**
  * Sends TimeoutNow to the target of the transfer once `isTimeoutNowDue`. The leader must then use no read lease for the
- * rest of its term.
+ * rest of its term, because the message can arrive at any time and get the target elected before the lease expires.
  */
 export function sendTimeoutNowIfDue(s: RaftState): void {
   if (s.transfer === undefined || !isTimeoutNowDue(s)) return;
@@ -102,8 +102,8 @@ function abort(s: RaftState, transfer: PendingLeaderTransfer, reason: LeaderTran
 }
 
 /**
- * Discards the unsent TimeoutNow messages of an aborted transfer. The leader's log can now grow again, so the target
- * might campaign without the newest entries.
+ * Discards the unsent TimeoutNow messages of an aborted transfer. The leader's log can now grow again, so if these
+ * messages were still sent, the target might campaign without the newest entries.
  */
 function withdraw(s: RaftState): void {
   const { out } = s;

@@ -147,21 +147,21 @@ export interface RaftDeps {
   readonly crc32: Crc32;
   readonly nowMs: TimeMs;
   /**
-   * Total time during which this process could not read its messages. It never decreases; see
-   * `extendTimeoutsAfterStall` in timers.ts. Default: 0.
+   * Returns the total time during which this process was stalled and could not read its messages. The value never
+   * decreases. The core extends its timeouts by that time (`extendTimeoutsAfterStall` in timers.ts). Default: 0.
    */
   readonly lostMs?: () => number;
 }
 
 /**
- * State that must become durable, in the order of the fields. The engine merges the updates of many replicas into one
- * append.
+ * State that must become durable, in this order: `hardState`, `snapshot`, `blocks`. The engine merges the updates of
+ * many replicas into one append.
  */
 export interface RaftUpdate {
   readonly hardState: HardState;
   /** A snapshot received from the leader: the log starts again after it. */
   readonly snapshot?: { readonly meta: SnapshotMeta; readonly reset: boolean };
-  /** Writing a block at index i removes all older entries with indexes ≥ i. */
+  /** Writing a block that starts at index i removes all previously written entries with indexes ≥ i. */
   readonly blocks: readonly EntryBlock[];
   /** The number to pass to `persisted` once this update is durable. Increases by one per update. */
   readonly sequence: number;
@@ -192,8 +192,8 @@ export interface SnapshotSendRequest {
   readonly to: ReplicaId;
   readonly term: Term;
   /**
-   * The follower is a witness: send no data, only the result of `toWitnessSnapshotMeta` for the newest snapshot's
-   * metadata.
+   * True if the follower is a witness. It must get no data, only the newest snapshot's metadata, converted with
+   * `toWitnessSnapshotMeta`.
    */
   readonly witness: boolean;
 }
@@ -277,7 +277,8 @@ export interface RaftOutput {
  * - `heard`: it was heard from during that time, but does not monitor this host.
  * - `silent`: it was not heard from during that time, or the member's host is not known.
  *
- * The end of a stall of this process counts as hearing from every known host.
+ * This process can receive nothing while it is stalled. So when a stall ends, every known host counts as just heard
+ * from.
  */
 export type MemberHostLiveness = "watching" | "heard" | "silent";
 
@@ -442,8 +443,9 @@ export interface RaftCore {
   /**
    * Call this when the state machine has processed the membership change at `index`, whether it has accepted or refused
    * it. `membership` is the resulting membership.
-   * From `change` the core learns whether a new non-voting member is meant to become a voter, so that it can promote
-   * that member if it leads later. Without `change` such members stay non-voting.
+   *
+   * `change` tells the core whether a new non-voting member is meant to become a voter. This replica can then promote
+   * that member, even if it becomes the leader only later. If `change` is omitted, such members stay non-voting.
    */
   configChangeApplied(index: Index, membership: Membership, change?: ConfigChange): void;
   /** The state machine has restored the snapshot of `RaftOutput.restore`. */

@@ -1,9 +1,11 @@
 /**
  * Committed blocks that wait for the state machine, and a cursor within the first of them. The checksum of a block is
- * verified when its first entry is read. That completes the end-to-end check that began at the leader.
+ * verified when its first entry is read. The leader computed that checksum, so the check covers the block's whole path
+ * from the leader to the state machine.
  *
- * Invariant: entries come out once, in index order, and never from a block with a wrong checksum. Blocks must be
- * contiguous: entries that are already queued are skipped, and a gap is a bug in the caller.
+ * Invariant: entries come out once, in index order, and never from a block with a wrong checksum. A new block may
+ * overlap the entries that were already queued, and the repeated entries are skipped. A gap before a new block is a bug
+ * in the caller.
  */
 import { AssertionError, assert } from "../../shared/assert.js";
 import { u32At } from "../../shared/codec/bytes.js";

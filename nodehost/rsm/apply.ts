@@ -75,8 +75,9 @@ export class Applier {
   #entryCostMs = 0;
 
   /**
-   * `halts` is called when an update finds damaged data. The callback returns true to halt the state machine, and false
-   * to fail the state machine.
+   * `halts` is called when an update finds damaged data. If it returns true, the state machine is only halted: it
+   * applies no more entries, but its replica still stores entries and votes. If it returns false, the state machine
+   * fails permanently (MachineFailure).
    */
   constructor(options: RsmOptions, halts: (damage: OpError) => boolean) {
     this.#halts = halts;
@@ -195,8 +196,9 @@ export class Applier {
   }
 
   /**
-   * Asks an on-disk state machine to load the data that the next entries need. The prefetch counts as an update in
-   * flight, but leaves the entries in the queue, so that they are later applied within a time budget.
+   * Asks an on-disk state machine to load the data that the next entries need. While the prefetch runs, it counts as an
+   * update in flight (`updating`). It applies nothing: the entries stay in the queue, so that they are later applied
+   * within a time budget.
    */
   #prefetch({ index }: Entry): Promise<void> | undefined {
     const { kind, machine } = this.#options.machine;
@@ -228,8 +230,11 @@ export class Applier {
   }
 
   /**
-   * Fails the replica because its state machine's data comes from another log. The evidence is the index at which the
-   * state machine was opened or recovered: in this log, the entry at that index is never passed to a state machine.
+   * Fails the replica because its on-disk state machine was built from another log.
+   *
+   * When the state machine is opened or recovered, it reports the index of the last entry that it contains. In this
+   * log, the entry at that index is one that is never passed to a state machine, such as a no-op. So the state machine
+   * cannot have received the entry from this log.
    */
   #failForOtherLog(index: Index): MachineFailure {
     return this.fail(index, `the machine was opened at ${index}, which is no entry for it: it is not of this log`);
@@ -274,10 +279,12 @@ export class Applier {
   /**
    * Takes consecutive application entries that are likely to fit into the time budget. It takes at least one entry.
    *
-   * A batch must have the same effect as applying its entries one by one, because replicas cut their batches
-   * differently. With an in-memory state machine, a large result can evict the session of the next entry, so an entry
-   * with a session is a batch of its own. With an on-disk state machine, results evict no sessions, so entries of
-   * different sessions cannot affect each other.
+   * Replicas cut their batches differently, so a batch must have the same effect as applying its entries one by one.
+   * That restricts entries that have a session:
+   * - With an in-memory state machine, such an entry is a batch of its own. Storing its result, if that is large, can
+   *   evict the next entry's session, and the next entry must then be refused.
+   * - With an on-disk state machine, results evict no sessions. Entries of different sessions cannot affect each other,
+   *   and may share a batch.
    */
   #takeBatch(deadline: TimeMs): readonly Entry[] {
     const affordable = (deadline - this.#options.now()) / Math.max(this.#entryCostMs, 1e-6);
@@ -354,7 +361,8 @@ export class Applier {
       const entry = defined(entries[i], "an entry per result");
       const result = defined(results[i], "a result per entry");
       if (entry.session !== undefined) {
-        // `begin` ran only for the first entry. For the others it runs now: a partial update might not apply them.
+        // `#applyCommand` has called `sessions.begin` only for the first entry of the batch. For the later entries the
+        // call had to wait until now, because a partial update might have stopped before them.
         if (i > 0) this.sessions.begin(entry.session, entry.index);
         this.sessions.record(entry.session, result);
       }
@@ -390,8 +398,8 @@ export class Applier {
   }
 
   /**
-   * Advances past an entry that has no effect. If this replica proposed the entry as a barrier, reports the entry as
-   * applied.
+   * Advances past an entry that has no effect. If this replica proposed the entry, reports it as applied. That
+   * completes a barrier: a no-op that is proposed to learn when all earlier entries are applied.
    */
   #skip(entry: Entry): void {
     this.#advance(entry);
@@ -432,7 +440,8 @@ export class Applier {
 }
 
 /**
- * Turns a synchronous exception into a rejection, because `isDiskFullError`, which examines the error, is asynchronous.
+ * Runs `call`, and turns a synchronous exception into a rejection. The error then takes the asynchronous path
+ * (`#awaitUpdate`), which can await `isDiskFullError` to examine it.
  */
 function attempt<T>(call: () => T): T | Promise<never> {
   try {
