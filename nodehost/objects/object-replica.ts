@@ -199,8 +199,8 @@ export class ObjectReplica {
   }
 
   /**
-   * Before a planned stop, withdraws this replica's announcement of its object type versions. It does so if this
-   * replica is the last one with the old versions. See `RunnerElection.withdraw`.
+   * Call this before a planned stop. If this is the last replica with the old versions of the object types, it
+   * withdraws its announcement of those versions, so that the new versions take over. See `RunnerElection.withdraw`.
    */
   withdraw(effects: Promise<void> | undefined): Promise<void> | undefined {
     return this.#parts.election.withdraw(effects);

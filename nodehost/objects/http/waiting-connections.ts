@@ -53,7 +53,8 @@ export class ClientWaitLimiter {
       this.#held.delete(connection);
       return;
     }
-    // An upload counts as waiting from its first byte, however long the connection was idle before.
+    // Move the connection to the end of `#waiting`, so that an upload's wait counts from its first byte. Otherwise an
+    // upload on a connection that had long been idle would be the first to be closed.
     if (before === 0 && this.#waiting.delete(connection)) this.#waiting.add(connection);
     this.#held.set(connection, before + bytes);
     for (const longest of this.#held.keys()) {

@@ -2,8 +2,8 @@
  * Adds up the counts of a host's replicas by keyspace, for the host's reports and metrics. It does no work until a
  * report or the metrics are requested.
  *
- * Invariant: whatever the application does, each table has at most `OBJECT_STATS_ROWS_MAX` rows, and one more per
- * keyspace.
+ * Invariant: whatever the application does, each table of counts has at most `OBJECT_STATS_ROWS_MAX` rows for
+ * individual methods. The counts of all further methods go into one extra row per keyspace.
  */
 import type { ShardId } from "../../../shared/types/ids.js";
 import {

@@ -156,9 +156,10 @@ export class ObjectShardMeter {
   }
 
   /**
-   * Returns how long the oldest task has been overdue. The task's due time alone would exaggerate the delay: an alarm
-   * may be set in the past, and a message gets the time of its shard's last command. So the result is capped at how
-   * long this replica has been seeing overdue tasks.
+   * Returns how long the oldest task has been overdue. The task's due time alone would exaggerate the delay, because a
+   * task can be overdue as soon as it is created: an alarm may be set in the past, and a message gets the time of its
+   * shard's last command, which may be long ago. So the result is capped at how long this replica has been seeing
+   * overdue tasks.
    */
   #waitingMs(): number {
     const { machine, env } = this.#replica;

@@ -475,10 +475,12 @@ function inheritedKeys(): readonly string[] {
 }
 
 /**
- * Removes the properties that were added to `Object.prototype`, and returns the name of one of them. This undoes
- * prototype pollution: a key supplied by a caller can reach the prototype through an object in a Map, or through
- * `constructor`. That can happen even if the application made a dictionary (an object without a prototype), because
- * version 0.2 stored dictionaries with a prototype.
+ * Undoes prototype pollution: removes the properties that were added to `Object.prototype`, and returns the name of one
+ * of them.
+ *
+ * Pollution can happen when a method uses a caller's string as a property key. The key can reach the prototype through
+ * an object in a Map, or through `constructor`. Even an object that the application created without a prototype is at
+ * risk, because version 0.2 stored such objects with a prototype.
  */
 function restorePrototype(before: readonly string[]): string | undefined {
   let added: string | undefined;
@@ -534,7 +536,8 @@ export function initialOrMigratedStateOf(
 ): PlainObjectOrArray {
   const { name, version, initial, migrate } = definition;
   const exact = supportsExactValues(level);
-  // Skip the strict check for the initial state: if it would fail that check, `defineObject` has already warned.
+  // `strict` rejects a state with parts that encoding would lose, such as a getter. It is off for the initial state,
+  // because `defineObject` has already warned about such parts.
   if (stored === undefined) return copyStateAsStored(initial(), `${name}: the initial state`, { exact, strict: false });
   if (stored.version === version || migrate === undefined) return stored.state;
   const copy = copyValue(stored.state);

@@ -45,7 +45,8 @@ export function messageSenderKindOf(task: Task, sentBytes: number): number {
 
 /**
  * Picks the objects and types that receive the largest share of `messages`, so that they can be closed to new messages.
- * `stops` is the highest `MessageSenderKind` that these targets then refuse.
+ * The picked targets refuse every `MessageSenderKind` up to and including `stops`. For example, with `GrowingTask` they
+ * refuse the messages of callers and of growing tasks.
  */
 export function pickOverloadedTargets(
   messages: Iterable<Message>,
@@ -88,7 +89,7 @@ export function overloadedTargetReason(
 /** A callback that returns the reason why a task must wait, or undefined once it can run. */
 export type BackpressureCheck = () => string | undefined;
 
-/** The tasks that wait for capacity to send, by object. Only the runner has such tasks. */
+/** The tasks that wait because they cannot send their messages yet, by object. Only the runner has such tasks. */
 export class BackpressuredTasks {
   readonly #objects = new Map<string, { readonly tasks: Task[]; readonly backpressure: BackpressureCheck }>();
   #bytes = 0;

@@ -43,8 +43,8 @@ const NOTHING = new Uint8Array(0);
  */
 const DELAY = { belowMs: 1e11, fromNowMs: 1e12 };
 /**
- * Encoding stops at this size, before it costs much memory. This does not affect a state that is within its size limit,
- * because the encoded changes of such a state are smaller.
+ * Encoding stops at this size, so that an oversized value cannot use much memory. A state within its size limit is
+ * never affected, because its encoded changes stay below this size.
  */
 export const ENCODER_BYTES_MAX = 8 * LIMITS.objectStateBytesMax;
 
@@ -108,9 +108,11 @@ function idsOf(running: MethodRun): TaskIdGenerator {
 }
 
 /**
- * Returns the provenance of a new task for an object of this type: the type's current version, and a seed. The new task
- * uses the seed for the ids of the tasks that it creates in turn. The seed is derived from `name`, which says how the
- * task is created, for example `"schedule", label`. Without `name`, the task gets no seed.
+ * Returns what a new task for an object of this type records about its origin: the type's current version, and a seed.
+ * When the new task runs, it derives the ids of the tasks that it creates from that seed (work-ids.ts).
+ *
+ * The seed depends on `name`, which says how the task is created. For example, a timer passes "schedule" and its label.
+ * Without `name`, the task gets no seed.
  */
 function provenanceOf(running: MethodRun, type: string, ...name: readonly string[]): TaskProvenance | undefined {
   const { level, definitions } = running.subject.machine;
@@ -278,7 +280,10 @@ function cancelOf(running: MethodRun): (effect: unknown) => void {
   };
 }
 
-/** The `cancel` of all types without effects. It is shared, so that their commands need not allocate a closure. */
+/**
+ * The context's `cancel` function for an object type that defines no effects. All such types share this function, so
+ * that their commands need not allocate a closure.
+ */
 function cancelNothing(effect: unknown): never {
   throw new Mistake(`cancel: this type has no effect "${thrownValueText(effect)}", add it to effects`);
 }
@@ -345,8 +350,10 @@ function addTaskChange(
 
 /**
  * True if an overdue timer of an expired object sets a new timer for a time before the expiry. The new timer then keeps
- * its time in the past instead of being moved to now. The reason is that the new timer would have run before the expiry
- * if the overdue timer had run on time.
+ * its time in the past instead of being moved to now, so that it still runs before the expiry.
+ *
+ * For example, a timer was due at 10:00 and the object expired at 10:30, but the shard was down until 11:00. The timer
+ * now runs and sets a new timer for 10:15. Without the downtime, the new timer would have run before the expiry too.
  */
 function isBeforeExpiry({ invocation, subject }: MethodRun, timeMs: number): boolean {
   const isTimer = invocation.kind === TaskKind.Timer || invocation.kind === TaskKind.Alarm;
@@ -362,8 +369,8 @@ function charge({ method, result }: MethodRun, bytes: number): void {
 }
 
 /**
- * Called by `what`, a context function that leads to a later timer, reply or effect result. Throws unless the object
- * can receive that timer, reply or result.
+ * Throws unless the object can later receive a timer, a reply or an effect's result. `what` names the context function
+ * that would cause one, such as `schedule`, `ask` or `start`.
  */
 function checkAwaits({ method, subject, draft, result }: MethodRun, what: string): void {
   draft.checkOpen();

@@ -21,10 +21,12 @@ import { isAwaitedVersionAvailable } from "./gate.js";
 import { commitEntry, INTERNAL_REQUEST_OPTIONS, type ReplicaPort, shardTime } from "./replica-port.js";
 
 /**
- * A task that crashes hosts is stopped. Once a method has `STOPPED_OF_OBJECT` stopped tasks on one object, its other
- * tasks on that object fail without running. Once the method has `STOPPED_OF_METHOD` stopped tasks in the whole shard,
- * all its tasks in the shard fail without running. Otherwise each of those tasks could crash two more hosts before it
- * is stopped too.
+ * A task that crashes hosts is stopped, but that can take two crashes. So a faulty method with many tasks could cause
+ * two crashes for each task. These limits prevent that:
+ * - Once a method has `STOPPED_OF_OBJECT` stopped tasks on one object, its other tasks on that object fail without
+ *   running.
+ * - Once a method has `STOPPED_OF_METHOD` stopped tasks in the whole shard, all its tasks in the shard fail without
+ *   running.
  */
 const STOPPED_OF_OBJECT = 2;
 const STOPPED_OF_METHOD = 5;
@@ -62,9 +64,9 @@ export class TaskCrashGuard {
   }
 
   /**
-   * Returns the task with its effective due time on this host. If the task has waited for a type version, and this host
-   * has that version, the task runs first. If the task was stopped for crashing a host, and its code has changed since,
-   * the task runs now.
+   * Returns the task with the due time that applies on this host. That differs from the stored due time in two cases:
+   * - The task has waited for a newer version of its type, and this host has that version. It runs before all others.
+   * - The task was stopped for crashing a host, and its code has changed since. It is due now.
    */
   scheduled<Given extends Task>(task: Given): Given {
     if (isAwaitedVersionAvailable(this.#replica.machine, task)) return { ...task, dueMs: 0 };

@@ -33,11 +33,13 @@ export function indexSourceChecksumsOf({ indexes = {} }: ObjectDefinition, { nam
 }
 
 /**
- * Returns the versions that a replica announces: the type versions, and the index versions under keys of the form
- * "type/index". A replica with older versions becomes the runner (runner-election.ts).
+ * Returns the versions that a replica announces in the log: the type versions, and the index versions under keys of the
+ * form "type/index". If the replicas announce different versions, a replica with the older versions becomes the runner
+ * (runner-election.ts).
  *
- * Index versions are included to support a rolling restart that changes only an index. The replicas with the old code
- * then keep running the commands during the restart, so the shard switches to the new code only once.
+ * Index versions are included so that this also holds in a rolling restart that changes only an index. A replica with
+ * the old code then keeps running the commands during the restart, so the shard switches to the new code only once,
+ * instead of whenever its leader changes.
  */
 export function typeAndIndexVersionsOf(definitions: BaseObjectMachine["definitions"]): TypeVersions {
   const versions = new Map<string, number>();

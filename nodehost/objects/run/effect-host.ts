@@ -57,7 +57,8 @@ export class EffectLimiter {
   /** The shards that wait for a slot, ordered so that the shard that most recently got one comes last. */
   readonly #waiters = new Set<Waiter>();
   /**
-   * For each effect with a `concurrency` limit: the value of `#turn` when each shard last got a slot for that effect.
+   * For each effect with a `concurrency` limit, records when each shard last got a slot for that effect. The "time" is
+   * the value of the counter `#turn`, so the shard with the lowest value has gone longest without a slot.
    */
   readonly #turns = new Map<string, WeakMap<Waiter, number>>();
   #turn = 0;

@@ -94,7 +94,8 @@ export type MethodCall = ObjectCall &
   EffectCallMessage & {
     /**
      * Called just before a command runs, to check `authorize`. If the guard returns an error, the call fails
-     * immediately, although the guard may have seen uncommitted state.
+     * immediately, without waiting for a commit. The guard may have seen uncommitted state, so calls/calls.ts confirms
+     * the refusal with a linearizable read before the client gets it.
      */
     readonly guard?: ((subject: Pick<MethodTarget, "state">) => OpError | undefined) | undefined;
   };
@@ -187,7 +188,7 @@ export class CommandExecutor {
   readonly #wait: QueueLoadShedder;
   /**
    * The tasks of the current `runTasks` call that must wait for capacity, and the tasks queued behind them. A task
-   * waits for capacity either to send its messages or to write on this host.
+   * waits if it cannot send its messages yet, or if this host has no capacity for its write.
    */
   #blocked = new Map<Task, BackpressureCheck>();
   /**
@@ -216,8 +217,9 @@ export class CommandExecutor {
   /** The start time of the next run. It is taken from the end of the previous run, which saves reading the clock. */
   #clockMs = 0;
   /**
-   * After a slow run, proposed calls do not time out before this time. Otherwise their callers would retry, and the
-   * slow commands would run again.
+   * Calls whose outcomes are already proposed do not time out before this time. It is set after a slow run, which may
+   * have used up the calls' timeouts. If the calls timed out, their callers would retry, and the slow commands would
+   * run again.
    */
   #graceEndMs = 0;
   /** Which writes the host has capacity for, read once at the start of each time slice. */
@@ -304,7 +306,8 @@ export class CommandExecutor {
         errors.push(error);
         answer();
       };
-      // All tasks share one deadline, so that a message cannot run after an earlier one has timed out.
+      // All tasks share one deadline. With separate deadlines, a message could time out while a later message still
+      // runs, which would break their order.
       const arrival = this.arrival({ answer, fail }, INTERNAL_REQUEST_OPTIONS);
       for (const task of tasks) this.#enqueue(this.#queueOf(task), task, arrival, 0);
       if (tasks.length === 0) resolve();
@@ -549,8 +552,8 @@ export class CommandExecutor {
   }
 
   /**
-   * True if the command or task must wait because its object has expired. The task scheduler has already checked all
-   * tasks, but an object may expire between that check and the run of its message.
+   * True if the command or task must wait because its object has expired. Tasks are checked here although the task
+   * scheduler has already checked them, because an object may expire between that check and the run of a message.
    */
   #hasExpiredFor(work: Command | Task, { stored, now }: OutcomeBuilder): boolean {
     const { expiry } = this.#parts;
@@ -610,8 +613,8 @@ export class CommandExecutor {
 
   #shortage({ call, id, binding }: Command, now: number): OpError | undefined {
     const { machine, budgets, capacity } = this.#replica;
-    // Refuse before running the command. Otherwise its retries would keep running, and take CPU time from the snapshot
-    // that has to free space in the log.
+    // If the host accepts no writes, refuse the command without running it. Otherwise each of its retries would run in
+    // vain, and take CPU time from the snapshot that has to free space in the log.
     if (this.#accepts === "nothing") return capacity.refuse();
     const { answers, level } = machine;
     const bound = shardSupports(level, "boundAnswers") ? binding : undefined;
@@ -627,8 +630,8 @@ export class CommandExecutor {
   }
 
   #runCommand({ call, id, method, binding }: Command, batch: OutcomeBuilder, pending: Pending): Answer | undefined {
-    // The call comes from an effect whose object has since been removed. This answer is not stored, so that a later
-    // object with the same key can use the same idempotency key.
+    // An effect is calling its own object, which has since been removed. Do not store this answer: if the object is
+    // created again, a call with the same idempotency key must run, instead of getting the stored error.
     if (call.origin !== undefined && call.origin.incarnation !== batch.incarnation) return REMOVED;
     const refusal = call.guard?.(batch);
     if (refusal !== undefined) return void this.#settle(pending, refusal);
