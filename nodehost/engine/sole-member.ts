@@ -17,7 +17,10 @@ import type { ReplicaPorts } from "./common/ports.js";
 import { appendDurably } from "./start.js";
 import { readMembershipAtLogEnd } from "./stopped-membership.js";
 
-/** The master's request is valid only if the replica's log is in this state. */
+/**
+ * The state in which a master saw the replica's log when it requested the recovery. The request is valid only if the
+ * log is still in this state.
+ */
 export interface ExpectedLog {
   readonly lineage: number;
   readonly logEnd: LogEnd;

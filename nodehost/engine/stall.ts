@@ -16,10 +16,12 @@ const STALL_TICKS = 2;
 const ROUND_TICKS = 2;
 
 /**
- * The longest time that a host may go without sending or answering heartbeats. It is the election timeout minus two
- * margins. The first margin is `ROUND_TICKS`: a busy peer checks its timeouts before it reads the messages of its
- * latest event loop iteration, so the peer counts that iteration as silence too. The second margin is one tick for the
- * network, and for iterations of varying length.
+ * Returns the longest time that a host may go without sending or answering heartbeats. It is the election timeout minus
+ * two margins:
+ * - `ROUND_TICKS`, for a busy peer. The peer checks its timeouts before it reads the messages that arrived during its
+ *   latest event loop iteration. A heartbeat can therefore wait unread for one iteration, which the peer counts as up
+ *   to `ROUND_TICKS` of silence.
+ * - One tick, for the network and for iterations of varying length.
  */
 export function computeHeartbeatGapMaxMs(electionTicks: number, tickMs: number): number {
   return (electionTicks - ROUND_TICKS - 1) * tickMs;

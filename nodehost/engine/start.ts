@@ -91,8 +91,8 @@ export async function startReplica(
 }
 
 /**
- * Returns the text for an error that will always prevent this replica from starting, so that the replica is reported
- * and replaced. Returns "" for other errors.
+ * Returns a description of `error` if it will prevent every start of this replica, and "" otherwise. The engine reports
+ * that description to the masters, so that they replace the replica.
  */
 export function describePermanentStartFailure(error: unknown): string {
   if (isOpError(error) && error.code === "DL_ERR_HEAP_FULL") return errorText(error);
@@ -108,8 +108,11 @@ interface Prepared {
 
 /**
  * Checks the kind of start (initial member, join or restart) against the bootstrap record on disk, or writes the record
- * if there is none. An initial member may need the other members to confirm its first start (see identity-check.ts).
- * That need is recorded durably before the bootstrap record is written.
+ * if there is none.
+ *
+ * An initial member that looks new may have run before, on a data directory that is lost. Unless `assumeNew` is set,
+ * the other members must therefore confirm that it is new (see identity-check.ts). The replica is durably marked as
+ * "unproven" for that purpose, before the bootstrap record is written.
  */
 async function prepareRecord(spec: ReplicaStartSpec, ports: ReplicaPorts): Promise<Prepared> {
   const key = { shardId: spec.config.shardId, replicaId: spec.config.replicaId };

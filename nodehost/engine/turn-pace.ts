@@ -84,8 +84,9 @@ export class EngineTurnPacer {
 
   #run(): void {
     this.#next = undefined;
-    // A wait that has timed out suspends waiting for a few ticks. Check `#waitedLong` only now, after all input was
-    // handled: the end of the append may have been part of that input, and `appended` has then cleared the flag.
+    // If the wait for the append timed out, the turns of the next few ticks do not wait. Decide that here, and not in
+    // the timer's callback: the append may have finished in time, with the event loop yet to handle its completion. By
+    // now all such input is handled, and `appended` has cleared `#waitedLong` in that case.
     if (this.#waitedLong) this.#hurryTicks = HURRY_TICKS;
     this.#waitedLong = false;
     if (this.#stopped) return;

@@ -10,8 +10,8 @@ import type { WalQueue } from "./common/wal-queue.js";
 import type { Replica } from "./replica.js";
 
 /**
- * Replicas are processed in groups of this size, whose state stays in the CPU caches from their first phase to their
- * last.
+ * A turn processes its replicas in groups of this size. A group is small enough that its replicas stay in the CPU
+ * caches from the first phase of the turn to the last.
  */
 const GROUP_REPLICAS = 128;
 
@@ -69,8 +69,8 @@ export function runEngineTurn<R extends EngineTurnReplica>(
   for (let from = 0; from === 0 || from < ready.length; from += GROUP_REPLICAS) {
     const group = ready.slice(from, from + GROUP_REPLICAS);
     for (const replica of group) replica.scheduled = false;
-    // Pass the start time of the turn: no message is read during a turn, so its duration must not count as silence of
-    // the peers.
+    // Pass the turn's start time, not the current time. No message is read during a turn, so the time since its start
+    // must not count as time in which the peers were silent.
     for (const replica of group) replica.step(startMs);
     for (const replica of group) replica.emit();
     context.transport.flush();
@@ -97,9 +97,10 @@ export function runEngineTurn<R extends EngineTurnReplica>(
 }
 
 /**
- * Records how long a replica spent applying entries, logs it if that was slow, and returns the current time. The apply
- * budget is checked between two updates, so a time far above the budget can only come from a single slow update. That
- * is why the log message names `update` as the slow method.
+ * Records how long a replica spent applying entries, logs it if that was slow, and returns the current time.
+ *
+ * The log message blames the state machine's `update` method. The replica checks its time budget between calls of
+ * `update`, so only a single slow call can take it far over the budget.
  */
 function endOfApply(replica: EngineTurnReplica, startMs: TimeMs, { now, slowCalls }: EngineTurnContext): TimeMs {
   const { shardId } = replica;

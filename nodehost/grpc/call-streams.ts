@@ -31,7 +31,10 @@ import type { ObjectService } from "./object-calls.js";
 import type { RoutedShardCalls } from "./routed-calls.js";
 import { ShardWaitTracker } from "./shard-waits.js";
 
-/** Maximum size of the open commands and queries of a stream. It must exceed the largest command. */
+/**
+ * Maximum total size of the commands and queries that one stream has open, that is, not yet answered. It must exceed
+ * the size of the largest command.
+ */
 const WINDOW_BYTES = 16 * 1024 * 1024;
 /**
  * Maximum bytes in one part of the answer to a read. A large answer is split so that it does not delay other answers.
@@ -59,9 +62,11 @@ export interface CallStreamsOptions {
   /** Memory limits of the gRPC server. */
   readonly limits?: Pick<GrpcServerLimiter, "of">;
   /**
-   * Measures the time that calls spend in application code. Expensive calls lower the minimum of the window (the limit
-   * on open calls). The meter also counts the calls that clients have rejected on their own side under overload. The
-   * clients report those calls to this host.
+   * The meter has two uses:
+   * - It measures the time that calls spend in application code. If calls are expensive, the host lowers the minimum of
+   *   its window (the limit on open calls).
+   * - It counts the calls that clients have rejected on their own side under overload, instead of sending them. The
+   *   clients report the number of such calls to this host.
    */
   readonly meter?: OverloadMeter;
   /** Tells which shards have calls that are queued for time on the event loop. */
@@ -173,9 +178,9 @@ class CallStream implements CallBlockStream {
   #open = 0;
   #lastId = 0;
   /**
-   * The limit on open calls that this stream enforces, normally the window that was last sent to the client. The limit
-   * does not shrink while the open calls exceed half of the new window, because the client may have sent them under the
-   * larger window.
+   * The window (limit on open calls) that `#admit` checks new calls against. It is normally the window that was last
+   * sent to the client. When that window shrinks, this field keeps its larger value until the open calls are down to
+   * half of the new window, because the client may have sent those calls before it learned of the change.
    */
   #granted = 0;
   #isScheduled = false;
@@ -404,9 +409,9 @@ class CallStream implements CallBlockStream {
 
   #send(answers: OutgoingAnswer[], takesBlocks = false, waits: OutgoingCallsReply["waits"] = null): void {
     const windowCalls = this.#share();
-    // If the window (limit on open calls) is below the usual minimum, the client is told the small window. The enforced
-    // limit, however, is the stream's share of the usual minimum, because the window can shrink abruptly while a burst
-    // of calls is already in flight.
+    // Expensive calls can shrink the host's window (limit on open calls) below OPEN_CALLS_LIMIT_MIN, and do so
+    // abruptly, while a client's burst of calls is already in flight. So the client is told its share of the small
+    // window, but this stream still admits its larger share of OPEN_CALLS_LIMIT_MIN, so as not to reject that burst.
     const enforced = Math.ceil(windowCalls * Math.max(1, OPEN_CALLS_LIMIT_MIN / this.#window.calls));
     this.#granted = 2 * this.#open > enforced ? Math.max(this.#granted, enforced) : enforced;
     const reply = { answers, windowCalls, windowBytes: WINDOW_BYTES, takesBlocks, waits };

@@ -22,8 +22,9 @@ export class CallStartScheduler {
   readonly #soon: (call: () => void) => void;
   readonly #waiting: CallBatchStarter[] = [];
   /**
-   * Time spent on starting calls. It is reset only after it reaches CALL_START_BUDGET_MS. Resetting it in every event
-   * loop iteration would need a timer each time.
+   * Time spent on starting calls since the last reset. The reset happens only after this time has reached
+   * CALL_START_BUDGET_MS, so the time may add up over several event loop iterations. That avoids setting a timer in
+   * every iteration just for the reset.
    */
   #spentMs = 0;
 

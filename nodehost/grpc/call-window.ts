@@ -2,13 +2,17 @@
  * Limits the number of open calls of all call streams together to what the host can answer in a short time. More calls
  * would only wait, and waiting calls take memory and CPU time from the others.
  *
- * This limit, the window, follows Little's law: calls answered per millisecond × (latency + waiting time). The formula
- * uses the shortest measured latency, which is the latency of network and disk alone. It doubles that latency, because
- * a single shard may use only half of a window.
+ * This limit, the window, follows Little's law (open calls = throughput × time per call):
  *
- * The host cannot measure the round trip to its clients, so the window has a generous minimum. If calls are expensive,
- * that minimum would admit seconds of work. The minimum is then lowered to the number of calls whose application code
- * runs for `WORK_MS` in total.
+ *     window = calls answered per millisecond × (2 × shortest latency + WAIT_MS)
+ *
+ * The shortest measured latency is the latency of network and disk alone, and `WAIT_MS` is the time that a call may
+ * spend in queues. The latency is doubled because a client lets one shard use only half of a window, and that half must
+ * be enough to keep the shard busy.
+ *
+ * A call also occupies the window while it travels between client and host. The host cannot measure that round trip, so
+ * the window has a generous minimum. If calls are expensive, that minimum would admit seconds of work. The minimum is
+ * then lowered to the number of calls whose application code runs for `WORK_MS` in total.
  */
 import type { TimeMs } from "../../shared/types/ids.js";
 
@@ -29,8 +33,9 @@ const EXPENSIVE_CALLS_MIN = 64;
  */
 const BUSY_SHARE = 0.25;
 /**
- * The minimum window falls only if this many measurements agree that calls are expensive. A single measurement can
- * mislead, because a call often runs in one measurement and is answered in the next.
+ * The minimum window falls only if this many measurements in a row find that calls are expensive. A single measurement
+ * can mislead, because it divides the time in application code by the number of answers. A call often runs in one
+ * measurement and is answered in the next, so the first measurement has the call's time but not its answer.
  */
 const EXPENSIVE_MEASUREMENTS = 4;
 const CALLS_MAX = 65_536;

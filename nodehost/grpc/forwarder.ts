@@ -3,8 +3,9 @@
  * so that clients need no routing. The masters' registry says which hosts have one. Without the registry, the caller
  * gets this host's own error.
  *
- * A call of an object is forwarded only to the host that the caller names. An object's command can crash the host that
- * runs it, and the caller counts how many hosts a command may have crashed. So the caller must choose each host itself.
+ * A call of an object is different: it is forwarded only to the host that the caller names. An object's command can
+ * crash the host that runs it, so trying one host after another could crash them all. To prevent that, the caller
+ * counts how many hosts its command may have crashed, which requires that it chooses each host itself.
  *
  * Invariants:
  * - A call is forwarded by one host only: a forwarded call has FORWARDED_METADATA_KEY, and is never forwarded again.
@@ -95,9 +96,9 @@ export class CallForwarder {
   }
 
   /**
-   * Tries `call` on one host of the shard after another, starting with the leader's host, until a host accepts it.
-   * `call` gets the remaining time as `timeoutMs`. Rethrows this host's refusal if other hosts would refuse the call
-   * too, or if no other host is known.
+   * Forwards a call that this host has refused with the error `refused.refusal`. Tries `call` on one host of the shard
+   * after another, starting with the leader's host, until a host accepts it. `call` gets the remaining time as
+   * `timeoutMs`. Rethrows `refused.refusal` if other hosts would refuse the call too, or if no other host is known.
    */
   async forward<T>(refused: CallToForward, call: (link: HostCallSender, timeoutMs: number) => Promise<T>): Promise<T> {
     const { shardId, refusal, metadata, signal } = refused;
@@ -219,7 +220,10 @@ export class CallForwarder {
   }
 }
 
-/** True if the refusal is caused by the local replica, or by its absence, and a retry here would not help. */
+/**
+ * True if the refused call is worth forwarding: the cause is specific to this host, and a retry on this host would not
+ * help. For example, the host has no replica of the shard, or its replica is a witness.
+ */
 function isLocalRefusal(refusal: unknown): boolean {
   if (!isOpError(refusal) || !canRetryOnAnotherHost(refusal)) return false;
   return !refusal.retryable || refusal.code === "DL_ERR_WITNESS" || refusal.code === "DL_ERR_DISK_FULL";

@@ -124,9 +124,11 @@ export class ObjectService {
   }
 
   /**
-   * Starts a block (a batch) of object calls, or throws. No further role check is needed. A single call may need a
-   * higher role if its type is empty (a built-in operation) or has `ON_BEHALF_TYPE_PREFIX`. In a block, such a type
-   * gets no special treatment, and is simply an unknown object type.
+   * Starts a block (a batch) of object calls, or throws.
+   *
+   * Unlike `call`, this method does not check for a role above "data". Only two kinds of call can need such a role:
+   * built-in operations, whose type is empty, and calls whose type has `ON_BEHALF_TYPE_PREFIX`. A block cannot make
+   * either kind of call, because it treats these types like any unknown object type.
    */
   callAll(request: OutgoingCallBlock, block: ReceivedCallBlock, metadata: Metadata): void {
     const shardId = request.shardId ?? 0;
@@ -252,7 +254,10 @@ export function throwUnlessObjectShard(host: Pick<HostCalls, "machineOf">, shard
   throw new OpError("DL_ERR_INVALID_OPERATION", `shard ${shardId} holds no objects`);
 }
 
-/** Throws DL_ERR_INVALID_OPERATION if the shard holds objects, because a raw proposal could set any state. */
+/**
+ * Throws DL_ERR_INVALID_OPERATION if the shard holds objects. Such a shard must not accept a client's raw proposal,
+ * which would bypass the objects' commands and could set any state.
+ */
 export function throwIfObjectShard(host: Pick<HostCalls, "machineOf">, shardId: number): void {
   if (!holdsObjects(host, shardId)) return;
   throw new OpError("DL_ERR_INVALID_OPERATION", `shard ${shardId} holds objects: call their commands`);

@@ -30,8 +30,8 @@ export function createBackupPinHandlers(host: HostCalls): PinHandlers {
   };
   return {
     async *pinState({ shardId, timeoutMs }, { signal }) {
-      // Only shards of objects can be pinned. A pin is a prepared snapshot that may coexist with an ordinary snapshot.
-      // A custom state machine is not required to support two prepared snapshots at a time.
+      // Only shards of objects can be pinned. A pin is a prepared snapshot, and an ordinary snapshot may be prepared
+      // while the pin exists. The objects' state machine supports two at a time, but a custom one need not.
       throwUnlessObjectShard(host, shardId);
       await pins.get(shardId)?.close();
       const pin = await host.pinState(shardId, toRemoteCallOptions(timeoutMs, { signal }));

@@ -26,7 +26,10 @@ export class ShardWaitTracker {
       this.#slowest.set(shardId, { latencyMs, answeredMs: nowMs });
   }
 
-  /** Returns the current wait of each of these shards. Shards whose calls have no reason to wait are omitted. */
+  /**
+   * Returns how long the calls of each of these shards currently wait. A shard is omitted if none of its calls is
+   * queued for the event loop, and none of its recent answers was slow.
+   */
   report(shardIds: readonly ShardId[], nowMs: TimeMs): { shardId: ShardId; waitMs: number }[] {
     return [...new Set(shardIds)].flatMap((shardId) => {
       // A shard whose calls are queued for the event loop may answer nothing for seconds, but is certain to be served.

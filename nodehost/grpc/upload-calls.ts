@@ -2,9 +2,10 @@
  * The gRPC methods with which a restore uploads an export to this host, and starts the first replica of the restored
  * shard from that export.
  *
- * Invariant: a replica id is started from an export only once. So the export may be imported only into the data set
- * (data directory) that the masters chose, and not after the replica's data was removed. A second start would make the
- * replica the only voter of a shard that has continued without it.
+ * Invariant: a replica id is started from an export only once. The import makes the replica the only voter of its
+ * shard, which would be wrong a second time, when the shard has continued without that replica. So the import is
+ * refused unless this host has the data set (data directory) that the masters chose. It is also refused once the
+ * replica's data has been removed from this host.
  */
 import { OpError } from "../../shared/errors.js";
 import { HOLDS_OBJECTS_MARKER } from "../../shared/objects/port.js";

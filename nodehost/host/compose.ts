@@ -212,9 +212,9 @@ function withMetrics({ env, logger, metrics }: NodeHostOptions, own: PrometheusT
 }
 
 /**
- * Creates the log directory for a new host, before the host's identity is first written. If there is an identity but no
- * log directory, throws DL_ERR_DATA_LOST: the log was removed, and with it all votes of this host. The host could then
- * vote twice in a term (P49 in docs/internals/pitfalls.md).
+ * Creates the log directory for a new host, before the host's identity is first written. Because of that order, an
+ * identity without a log directory means that the log was removed, and this function throws DL_ERR_DATA_LOST. The log
+ * held all votes of this host, so without it the host could vote twice in a term (P49 in docs/internals/pitfalls.md).
  */
 async function checkLogDirectory(files: Files, dataDir: string): Promise<void> {
   const directory = dataPathsOf({ dataDir }).logDb;

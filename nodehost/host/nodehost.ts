@@ -110,8 +110,8 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
   }
 
   /**
-   * The implementations of `objectCalls` and `serveObjects`. The entry point `drumline/objects` gets them from the
-   * host, and does not load them itself.
+   * The implementations of `objectCalls` and `serveObjects`. The entry point `drumline/objects` gets them from the host
+   * instead of importing them, so that a program without a host does not load this code.
    * @internal
    */
   get objectCode(): { readonly objectCalls: typeof objectCalls; readonly serveObjects: typeof serveObjects } {
@@ -124,10 +124,12 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
   }
 
   /**
-   * The check behind `/readyz` of `drumline nodehost`. The host is ready when every replica with data here runs and has
-   * caught up once, so that a rolling restart may stop the next host. Returns "" if the host is ready, and otherwise
-   * one line for each reason. The host begins to check at the first call, so poll this method. A host that was ready
-   * stays ready until it closes, or until its data directory is refused.
+   * The check behind `/readyz` of `drumline nodehost`. Returns "" if the host is ready, and otherwise one line for each
+   * reason. The host begins to check at the first call, so poll this method.
+   *
+   * The host is ready when every replica with data here runs and has caught up once. A rolling restart may then stop
+   * the next host. A host that was ready stays ready until it closes, or until its peers or masters refuse its data
+   * directory, for example as an outdated copy.
    */
   whyNotReady(): string {
     const { closed, refusal } = this.parts.engine;
