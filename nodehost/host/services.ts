@@ -53,9 +53,9 @@ export interface HostServicesContext {
   readonly contacts: PeerConnectivityCheck;
   readonly takeDeployment: Parts["takeDeployment"];
   /**
-   * Resolves when no restarted replica waits for its identity check any more: the peers have answered, or could not be
-   * asked. A peer may know that this data directory is an old copy, or may remember one of these replicas from another
-   * data directory.
+   * Resolves when every restarted replica has finished waiting for its identity check: its peers have answered, or
+   * could not be asked. The check asks the peers whether this host's data is out of date. For example, a peer may know
+   * that this data directory is an old copy, or that one of these replicas has run on another one.
    */
   readonly asked: () => Promise<void>;
 }
@@ -143,8 +143,8 @@ export async function startHostServices(context: HostServicesContext): Promise<H
 }
 
 /**
- * Indexes the apps by name. An app that runs objects is also registered under a second name. A keyspace uses that
- * second name if its objects are stored on disk.
+ * Indexes the apps by name. An app that runs objects is registered a second time as `<name>:disk`, with an on-disk
+ * state machine. A keyspace uses that second name if its objects are stored on disk.
  */
 function appsByName(given: readonly App[]): Map<string, App> {
   const apps = new Map(given.map((app) => [app.name, app]));
@@ -193,9 +193,11 @@ async function restartAll(context: HostServicesContext, apps: ReadonlyMap<string
 }
 
 /**
- * Handles a master's refusal of this host. Refusing the data directory stops its replicas permanently. So the directory
- * is refused only if it is outdated or copied, or if this host was removed. Even a removed host keeps running as long
- * as it has a replica, because that replica's shard may need it.
+ * Handles a master's refusal of this host. Calling `refuse` stops the replicas of the data directory permanently, so
+ * this function only logs a warning, except in two cases:
+ * - The data directory is outdated or copied.
+ * - This host was removed, and has no replica left. A removed host that still has a replica keeps running, because that
+ *   replica's shard may need it.
  */
 function refuseDirectory({ env, refuse, host }: HostServicesContext, code: string, detail: string): void {
   if (code === "DL_ERR_DATA_STALE" || code === "DL_ERR_HOST_CLONED") {
@@ -347,7 +349,7 @@ async function startAgent(context: HostServicesContext, link: MasterLink, rest: 
     get reportIntervalMs() {
       return pace.reportIntervalMs;
     },
-    // A custom master client may never call `learnTime`, so stop waiting for the time once a report is answered.
+    // A custom client may never call `learnTime`, so shards stop waiting for the masters' time at the first answer.
     ...(link.client !== undefined && { onAnswered: () => host.clock.expectNoTime() }),
     rowOf: (shardId) => {
       const replica = context.engine.replica(shardId);

@@ -22,10 +22,12 @@ export interface Instance {
   /** Number of instances on this machine. */
   readonly count: number;
   /**
-   * Opens the NodeHost of this instance. `options` are those of the first instance. Each further instance gets its own
-   * directories, below the `instances` folder in `dataDir` and in `walDir`. Its ports are 10 higher than the previous
-   * instance's ports. The label `machine` defaults to the host name in `raftAddress`. From instance 2 on, the instance
-   * number is appended to the label `name`, if there is one.
+   * Opens the NodeHost of this instance. Pass the `options` of instance 1, whichever instance this is. They are
+   * adjusted as follows:
+   * - From instance 2 on, the data is in a subdirectory of `dataDir` and of `walDir`, such as `instances/2`.
+   * - Each instance's ports are 10 higher than the previous instance's ports.
+   * - The label `machine` defaults to the host name in `raftAddress`.
+   * - From instance 2 on, the instance number is appended to the label `name`, if there is one.
    *
    * Rejects as `NodeHost.open` does. Also rejects with DL_ERR_INVALID_CONFIG if `options` have a `hostId`, or if an
    * instance with a number above `count` has data in `dataDir`.

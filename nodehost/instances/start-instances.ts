@@ -24,7 +24,10 @@ export interface InstancesOptions {
    * returns something with a method `close`, usually the NodeHost that `instance.openHost` opens.
    */
   readonly module: URL;
-  /** Number of instances, at least 1. "auto" (default): one for each core, or one fewer with three or more cores. */
+  /**
+   * Number of instances, at least 1. "auto" (default) starts one instance per core, but leaves one core free on a
+   * machine with three or more cores. For example, 2 cores get 2 instances, and 8 cores get 7.
+   */
   readonly count?: number | "auto";
   /** Logs restarts. Default: no log. Errors of `start` go to stderr. */
   readonly logger?: Logger;

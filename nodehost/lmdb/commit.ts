@@ -20,8 +20,8 @@ import type { InUseMarkerFile } from "./use-mark.js";
 const PROBE_BYTES = 16 * 1024 * 1024;
 const PROBE_STEP_BYTES = 1024 * 1024;
 /**
- * A commit that fails on a full disk has used up all free space. If this many bytes can be written later, space was
- * freed.
+ * Size of the test file that shows whether a full disk has free space again. The commit that failed on the full disk
+ * used up all free space, so if even this small file can be written, space has been freed since.
  */
 const FREED_BYTES_MIN = 64 * 1024;
 

@@ -24,8 +24,8 @@ const META_BYTES = 256;
  */
 const LARGE_BYTES = 16 * 1024;
 /**
- * After a large value has been read, this many further reads are expected to find a large value too. These reads
- * therefore use the B-tree search.
+ * After a large value has been read, this many further reads are expected to find a large value too. Only such reads
+ * use `LargeValueLoader`, because its B-tree search is wasted on a small value.
  */
 const READS_AFTER_LARGE = 64;
 

@@ -5,8 +5,10 @@
  *
  * LMDB does not reuse a page that an open reader may need, so a long transaction would make the file grow. Invariant:
  * after each batch, a transaction that is more than `COMMITS_MAX` commits old is closed, and a new transaction
- * continues at the next key. Only the check after a crash keeps its transaction however old it gets, because that check
- * must compare the totals.
+ * continues at the next key.
+ *
+ * The only exception is the check after a crash, which keeps its transaction however old it gets. That check must
+ * compare the records with the stored totals (their count and checksum), which match only within one transaction.
  */
 import { accessSync, constants, writeSync } from "node:fs";
 import { setPriority } from "node:os";
@@ -41,7 +43,8 @@ const UNCOPIED = {
 
 /**
  * A request to the child process to check the LMDB in `directory`, sent as one line of JSON on its stdin. With
- * `isWhole`, the child reads everything in one transaction, so that the totals can be compared.
+ * `isWhole`, the child reads all records in one transaction, so that it can compare them with the count and checksum
+ * that are stored in the LMDB.
  */
 export interface LmdbCheckRequest {
   readonly directory: string;

@@ -1,8 +1,11 @@
 /**
- * Opens the LMDB of a state machine. LMDB survives a crash, but damaged pages may have caused the crash. If the in-use
- * marker (use-mark.ts) shows that such a cause is possible, a child process first reads all pages (walk.ts), so that
- * damage becomes an error instead of a restart loop. After any other crash, the host checks the file while it is in
- * use. A file that consists mostly of free pages is rewritten (rewrite.ts).
+ * Opens the LMDB of a state machine, and checks it if the previous process crashed. A crash does not damage an LMDB,
+ * but damaged pages may have been the cause of the crash. The in-use marker (use-mark.ts) decides when the check runs:
+ * - If damage may have caused the crash, a child process reads all pages before the file is opened (walk.ts). Damage
+ *   then becomes an error instead of a restart loop.
+ * - After any other crash, the host checks the file while it is in use.
+ *
+ * A file that consists mostly of free pages is also rewritten (rewrite.ts).
  */
 
 import { channel } from "node:diagnostics_channel";
@@ -46,9 +49,9 @@ export interface CheckedLmdb {
   /** Size of the file when it was opened. */
   readonly bytes: number;
   /**
-   * True if the file was not closed cleanly, and its check cannot be left to the background. A child process has then
-   * already read its pages. Before using the file, the caller should also compare the content with its stored
-   * checksums.
+   * True if the file was not closed cleanly, and had to be checked before it was opened instead of in the background. A
+   * child process has then already read its pages, but has not verified their content. So before using the file, the
+   * caller should compare the content with its stored checksums.
    */
   readonly isUnclean: boolean;
   /** The path to pass to `withReadAhead`. This field and the other optional members are absent on a simulated disk. */

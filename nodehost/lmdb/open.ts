@@ -20,7 +20,10 @@ const BLOCK_BYTES = 512;
 
 const { EACCES, EAGAIN, EDQUOT, EINTR, EIO, EMFILE, ENFILE, ENOENT, ENOLCK, ENOMEM, ENOSPC, EPERM, EROFS } =
   constants.errno;
-/** lmdb reports system errors by number. EINVAL is omitted, because damaged data can cause it too. */
+/**
+ * The error numbers that point to the operating system and not to a file's content. lmdb reports system errors by
+ * number instead of by name. EINVAL is omitted, because damaged data can cause it too.
+ */
 const SYSTEM_ERRNOS: readonly unknown[] = [
   EACCES,
   EAGAIN,

@@ -15,8 +15,9 @@ import { availableMemoryBytes } from "../../shared/env/heap.js";
  */
 const SAMPLE_MS = 10;
 /**
- * If the previous sample is older than this, the absence of page faults says nothing about the page cache. The files
- * are then assumed not to be cached.
+ * If the previous sample is older than this, the files may have been idle. Idle files cause no page faults even if they
+ * were evicted, so the absence of faults says nothing about the page cache. The files are then assumed not to be
+ * cached.
  */
 const PAUSE_MS = 10_000;
 /**
@@ -25,17 +26,17 @@ const PAUSE_MS = 10_000;
  */
 const READS_PER_FAULT = 32;
 /**
- * Thresholds for `#debt`, a score that rises with page faults and falls with reads. Prefetching is on above `cold`, and
- * `max` is the score's upper limit. A few stray page faults do not turn prefetching on, and about 2,000 reads without a
- * fault turn it off.
+ * Thresholds for the score `#debt`. Each page fault adds `READS_PER_FAULT` to the score, and each read subtracts 1.
+ * Prefetching is on while the score is above `cold`, so up to four stray page faults do not turn it on. The score
+ * never exceeds `max` (2,048), so about 2,000 reads without a fault always turn prefetching off.
  */
 const DEBT = { cold: 4 * READS_PER_FAULT, max: 64 * READS_PER_FAULT };
 /** The files are loaded only if they take at most this share of the available memory. */
 const MEMORY_SHARE = 1 / 2;
 /**
- * Files that were evicted from the page cache are loaded again only after enough page faults: one per this many bytes
- * of their total size, which is 16 faults per MiB. This limits the reloading if other processes keep taking the page
- * cache.
+ * Files that were evicted from the page cache are loaded again only after enough page faults since the last load. The
+ * required number of faults is the files' total size divided by this constant: for example, 1,600 faults for 100 MiB.
+ * This limits the reloading if other processes keep taking the page cache.
  */
 const RELOAD_BYTES_PER_FAULT = 64 * 1024;
 const CHUNK_BYTES = 1024 * 1024;

@@ -38,16 +38,16 @@ class ReadAhead {
   readonly #closed = new AbortController();
   #next: Promise<number> | undefined;
   /**
-   * The number of loaded records, not counting the newest window (group of pages). A scan that reaches `#safe` waits
-   * for the next window.
+   * The number of records in all loaded windows (groups of pages) except the newest. Once the scan has read this many
+   * records, it has entered the newest window, and `pass` makes it wait until another window is loaded.
    */
   #safe = 0;
   /** The number of records that have been loaded. */
   #read = 0;
 
   /**
-   * No page may be reused during the scan. So either the scan must have a read transaction, or the file must have no
-   * writer.
+   * The caller must ensure that LMDB reuses no page during the scan, because the read-ahead follows page numbers that
+   * it has read earlier. So either the scan must have a read transaction, or the file must have no writer.
    */
   constructor(file: string) {
     this.#windows = readPagesInWindows(file, WINDOW_BYTES, this.#closed.signal);
@@ -81,13 +81,13 @@ class ReadAhead {
 }
 
 /**
- * Runs `scan` while the file's pages are loaded ahead of it. `scan` must read all records, starting with the first.
- * Before each further step, it must await `pass` with the number of records that it has read. `file` is undefined on a
- * simulated disk.
+ * Runs `scan` while the file's pages are loaded ahead of it. `scan` must read all records in steps, starting with the
+ * first record. Between two steps it must await `pass(records)`, where `records` is the number of records that it has
+ * read so far. `file` is undefined on a simulated disk.
  *
- * Each file read of the read-ahead waits for an iteration of the event loop, and on a busy host that wait takes longer
- * than scanning cached pages. So nothing is read ahead until `isNeeded` first returns true. The scan then waits while
- * the read-ahead catches up from the first record.
+ * Reading ahead can slow down the scan of a cached file: each read of the file waits for an iteration of the event
+ * loop, and on a busy host that wait takes longer than scanning the cached pages. So nothing is read ahead until
+ * `isNeeded` first returns true. The scan then waits while the read-ahead catches up from the first record.
  */
 export async function withReadAhead(
   file: string | undefined,

@@ -66,7 +66,10 @@ export function lmdbPageUsageOf(db: Db): { readonly bytes: number; readonly used
   return { bytes: pageSize * (lastPageNumber + 1), usedBytes: pageSize * used };
 }
 
-/** Returns the size of the pages that hold records. The file can be far larger, for example after a slow backup. */
+/**
+ * Returns the size of the pages that hold records. The file can be far larger, because LMDB never shortens it. For
+ * example, a slow backup keeps a read transaction open, so LMDB cannot reuse pages and extends the file instead.
+ */
 export function lmdbUsedBytesOf(db: Db): number {
   return tryPagesOf(db)?.usedBytes ?? 0;
 }

@@ -2,13 +2,16 @@
  * The marker file `in-use` exists while the LMDB beside it is open, so the next start can detect a crash. The marker's
  * length in bytes tells whether damaged pages may have caused the crash:
  *
- * - Length 0: damaged pages may have caused the crash, so the next start checks the LMDB before opening it. Versions
- *   before 0.7 always check first, whatever the length.
- * - Length 1: the next start opens the LMDB immediately, and checks it in the background.
+ * - Length 0: damaged pages may have caused the crash, so the next start checks the LMDB before opening it.
+ * - Length 1: the next start opens the LMDB immediately, and checks it in the background. Versions before 0.7 ignore
+ *   the length, and always check first.
  *
- * Invariant: the length is 0 until the check after a crash has passed. The length is also 0 during the first commit:
- * only a commit reads the list of free pages, so damage in that list shows only during a commit. So if damage crashes
- * one start, the next start finds that damage.
+ * Invariant: if damage crashes one start, the next start finds that damage. To ensure this, the length is 0 in two
+ * periods:
+ *
+ * - After a crash, until the check of the LMDB has passed.
+ * - During the first commit after the LMDB is opened. Only a commit reads the list of free pages, so damage in that
+ *   list does not show any earlier.
  */
 import { statSync, truncateSync } from "node:fs";
 import { open, rm } from "node:fs/promises";
@@ -17,9 +20,11 @@ import { join } from "node:path";
 /** The marker file that exists while an LMDB is open, and so tells the next start whether there was a crash. */
 export class InUseMarkerFile {
   /**
-   * The state in which the previous process left the marker. "closed" means that there is no marker, and so no crash.
-   * "suspect" means that damaged pages may have caused a crash. "trusted" means that the LMDB may be opened before it
-   * is checked. The state is "trusted" after any other crash, or after a clean stop while a check was still due.
+   * The state in which the previous process left the marker:
+   * - "closed": there is no marker, so there was no crash.
+   * - "suspect" (length 0): there was a crash, and damaged pages may have caused it.
+   * - "trusted" (length 1): the LMDB needs a check, but may be opened first. Either there was a crash that is not
+   *   attributed to damage, or the process stopped cleanly while a check was still due.
    */
   readonly found: "closed" | "suspect" | "trusted";
   readonly #directory: string;

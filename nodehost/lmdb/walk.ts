@@ -1,10 +1,12 @@
 /**
  * Tests in a child process whether an LMDB environment can be read and written. This test is called a walk. LMDB maps
- * its file into memory and follows the offsets in its pages, so damaged pages crash the process that uses them. The
- * child (walk-main.ts) reads all data of a temporary copy, and commits to the copy a few times, because only write
- * transactions read the list of free pages. If the file is too large to copy (LIMITS.lmdbCopyBytesMax), or no copy can
- * be made, the child uses the original and aborts its change. Run the walk before opening an environment: damage then
- * becomes an error, instead of a host that crashes at every start.
+ * its file into memory and follows the offsets in its pages, so damaged pages crash the process that uses them. Run the
+ * walk before opening an environment: damage then becomes an error, instead of a host that crashes at every start.
+ *
+ * The child (walk-main.ts) must write as well as read, because only write transactions read the list of free pages. So
+ * it works on a temporary copy: it reads all data, and commits a few times. If the file is too large to copy
+ * (LIMITS.lmdbCopyBytesMax), or no copy can be made, the child uses the original, and aborts its write transaction
+ * instead of committing it.
  *
  * Invariant: only the child's own verdict, or its crash while it uses the pages, counts as damage. A check that could
  * not run is no evidence of damage.

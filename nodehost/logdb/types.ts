@@ -2,9 +2,11 @@
 import type { ReplicaKey } from "./port.js";
 
 /**
- * How much the log can still accept while the disk is full. "ample": everything. "short": the host refuses new
- * proposals, except deletions by replicated objects, so that terms, votes and entries in flight still fit. "none": the
- * host refuses all new proposals, and also entries from leaders on other hosts.
+ * How much the log can still accept while the disk is full:
+ * - "ample": everything.
+ * - "short": the remaining space is kept for terms, votes and entries in flight. The host refuses new proposals, except
+ *   deletions by replicated objects.
+ * - "none": the host refuses all new proposals, and also entries from leaders on other hosts.
  */
 export type LogSpaceState = "ample" | "short" | "none";
 

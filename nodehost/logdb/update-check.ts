@@ -28,8 +28,10 @@ export interface TermLookup {
 
 /**
  * Validates one update against the replica's state in `plan`, and throws an OpError if the update does not fit that
- * state. A valid update is applied to `plan`. Returns the term of the entry at `compactTo`, or 0 if nothing is
- * compacted. The replay of the log needs that term.
+ * state. A valid update is applied to `plan`.
+ *
+ * Returns the term of the entry at `compactTo`, or 0 if nothing is compacted. The caller stores that term with the
+ * update, because the entry itself may be gone when the log is replayed.
  */
 export function checkAndProjectLogUpdate(
   plan: ProjectedLogState,

@@ -43,7 +43,7 @@ export interface WalReplicaRegistry {
 
 /**
  * Validates and encodes the updates of one append. Throws an OpError if an update is refused; nothing has changed then.
- * Each call must pass a different `serial`.
+ * Each call must pass a different `serial`, by which `planOf` recognizes validation state from an earlier append.
  */
 export function prepareAppend(
   updates: readonly LogUpdate[],
@@ -141,9 +141,9 @@ function writeParts(frame: FrameBuilder, { replicas, encoded }: Parts, place: Fr
     const replica = replicas[i] as WalReplica;
     frame.record(replica, replica.lastSequence, part.bytes);
     writeUpdate(frame, part, placed);
-    // Each record names the frame that holds the same replica's previous record, so that recovery can detect a lost
-    // record. Update the sequence right away: the replica's next record must name this frame, even if that record is
-    // also in this frame.
+    // Each record stores the sequence number of the frame that holds the replica's previous record, so that recovery
+    // can detect a lost record. Update `lastSequence` now, and not when the frame is durable: this same frame may hold
+    // another record of the replica, and that record must already store this frame's number.
     replica.lastSequence = sequence;
   }
   return ranges;
