@@ -42,9 +42,11 @@ function row([paused, frozen, retired, expired, tooNew, full]: Cells): Readonly<
 }
 
 /**
- * The verdict for each activity and condition. A retired shard (the parent of a finished split) refuses requests that
- * cover many objects, because the sender would mistake a partial result for the whole. Queries wait while a shard is
- * frozen for a split, because a child may have accepted commands already.
+ * The verdict for each activity and condition. Two verdicts need an explanation:
+ * - A retired shard (the parent of a finished split) refuses requests that cover many objects. Those objects are now
+ *   spread over its children, and the sender would mistake one child's result for the whole.
+ * - Queries wait while a shard is frozen for a split. A child may have accepted commands already, so the frozen shard's
+ *   state may be stale.
  */
 // biome-ignore format: the columns are aligned
 export const ACTIVITY_VERDICTS = {
@@ -153,11 +155,13 @@ export function checkObjectNotTooNew(
 }
 
 /**
- * Returns the reason why the task must wait for a newer version of its type, or undefined if it may run. An effect does
- * not read its object, so only the version of the task matters for it.
+ * Returns the reason why the task must wait for a newer version of its type, or undefined if it may run. A task waits
+ * if a newer version has stored the task or written its object. For an effect, only the version that stored the task
+ * matters, because an effect does not read its object.
  *
- * A task that waits is recorded as failed, so that it is listed and no longer counts against the inbox budget. The task
- * is not retried periodically, so messages keep their order. It runs immediately on a host that has the version.
+ * A task that waits is recorded as failed, so that it is listed and no longer counts against the inbox budget. Unlike
+ * other failed tasks, it is not retried periodically, because retries could reorder the waiting messages. It runs
+ * immediately on a host that has the version.
  */
 export function taskTooNewReason(
   { definitions }: Pick<BaseObjectMachine, "definitions">,

@@ -1,8 +1,11 @@
 /**
  * Lowers the memory budgets of a host's shards when their stored answers, messages and effects would not fit into the
- * host's heap together. Each of these kinds of data gets a share of the otherwise unused heap. Shards may take from
- * that share freely until it is used up. From then on, each shard's budget is proportional to what it already uses. So
- * a shard is as full, relative to its budget, as its host is. A full shard refuses its largest users first.
+ * host's heap together.
+ *
+ * For each of these kinds of data, the host has a budget, which is a share of the otherwise unused heap. Shards may
+ * take from the host's budget freely until it is used up. From then on, each shard's budget is proportional to what the
+ * shard already uses. For example, on a host that is at 120% of its budget, the shards are at 120% of theirs (but see
+ * `slope`). A shard that is above its budget refuses its largest users first, such as the object with the most effects.
  *
  * Invariant: these budgets affect only the runner's decisions, such as whether to accept new commands, messages and
  * effects. Applying an entry never depends on them, because replicas have different heaps.
@@ -25,9 +28,11 @@ interface Kind {
   /** The host's budget, as a fraction of the free heap. */
   readonly share: number;
   /**
-   * A shard refuses all work only at two or three times its budget, which would not fit into the heap if `share` is
-   * large. So once a host exceeds its budget, its shards get full `slope` times as fast as the host. For example, with
-   * 3, a host at 150% of its budget puts its shards at 250% of theirs. Default: 1.
+   * How many times faster than the host its shards fill up, once the host exceeds its budget. For example, with a slope
+   * of 3, a host at 150% of its budget puts its shards at 250% of theirs. Default: 1.
+   *
+   * A kind with a large `share` needs a higher slope. A shard refuses all work only at two or three times its budget,
+   * and two or three times a large share would not fit into the heap.
    */
   readonly slope?: number;
   /** What counts against the budget of the shard. */
@@ -69,8 +74,8 @@ const KINDS: Readonly<Record<ShardBudgetName, Kind>> = {
   },
   effects: {
     bytesMax: LIMITS.shardEffectsBytesMax,
-    // New effects are refused entirely at 1.5 times the host's budget. Even if all effects fail at that point, their
-    // shortened errors still fit into the heap.
+    // With this slope, a host at 1.5 times its budget puts its shards at 2.5 times theirs, where they refuse all new
+    // effects. Even if all effects fail at that point, their shortened errors still fit into the heap.
     share: 0.45,
     slope: 3,
     bytes: ({ tasks }) => tasks.effectBudget.bytes,
@@ -89,7 +94,10 @@ const SHARE_MIN = 1 / 64;
  * Thus it still accepts some requests while another shard fills the host.
  */
 const EVEN_SHARE_MIN = 1 / 4;
-/** An effect takes up to this many times its counted size in the heap, so proposed effects are charged that much. */
+/**
+ * In the heap, an effect takes up to this many times the size that counts against its shard's budget. So the host
+ * multiplies the size of proposed effects, which are not applied yet, by this factor.
+ */
 const PROPOSED_FACTOR = 3;
 /** How long the sums are cached, because adding up all shards for each command would cost too much. */
 const SUMS_MS = 20;
@@ -101,7 +109,7 @@ export function heapBytesOf(machine: Holder, kind: ShardBudgetName): number {
 
 /** One shard's memory budgets. For each kind of data (`ShardBudgetName`), a budget limits how much the shard keeps. */
 export interface ShardMemoryBudgets {
-  /** The shard's current budget for this kind, in the shard's counted bytes, which exclude heap overhead. */
+  /** The shard's current budget for this kind. It limits the size of the data itself, without heap overhead. */
   bytesMax(kind: ShardBudgetName): number;
   /** The fraction of the host's budget for this kind that is in use; 0 if this shard uses none of it. */
   hostFullness(kind: ShardBudgetName): number;
@@ -136,7 +144,8 @@ export class HeapBudgets {
    */
   readonly #machines = new Set<Holder>();
   /**
-   * The heap that is available to each kind: what was free at the last garbage collection, plus what that kind used.
+   * For each kind of data, the heap that it could fill: the free heap at the last garbage collection, plus the bytes
+   * that this kind was already using then.
    */
   readonly #availableBytes: Sums;
   #sums: Sums | undefined;
@@ -150,8 +159,9 @@ export class HeapBudgets {
     this.#collections = heap.onCollected((liveBytes) => {
       // Do not count the cache of decoded objects, because it shrinks when the memory is needed.
       const neededBytes = liveBytes - this.#cacheBytes();
-      // The heap that everything else needs is the total minus this kind's bytes. Clamp it at 0, because counted bytes
-      // may lie outside the heap, as large arguments do.
+      // A kind may use the heap that all other data leaves free. The size of the other data is `neededBytes` minus the
+      // kind's own bytes. That difference can be negative, because some of the kind's bytes, such as large arguments,
+      // may lie outside the heap. So clamp it at 0.
       const available = (kind: ShardBudgetName): number => usable - Math.max(0, neededBytes - this.#sum(kind));
       Object.assign(this.#availableBytes, byKind(available));
     });

@@ -68,7 +68,10 @@ export interface MethodTarget {
   state(definition: ObjectDefinition): PlainObjectOrArray;
   /** Returns the object's rows, after discarding the uncommitted changes of an earlier run. */
   rows(): CollectionRowsDraft;
-  /** Says why there is no capacity for effects of this size; undefined if there is. */
+  /**
+   * Returns the reason why the memory budget does not let the run start `effect`, or undefined if it does. `bytes` is
+   * the total size of the effects that this run has started, including `effect`.
+   */
   startBlockReason?(effect: Effect, bytes: number, isTask: boolean): string | undefined;
 }
 

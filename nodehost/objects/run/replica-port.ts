@@ -88,8 +88,8 @@ export interface ReplicaPort {
   keyspace?(): string | undefined;
   readonly capacity: ShardWriteAdmission;
   /**
-   * Proposes an entry, and calls `settled` with the result. Set `onlyDeletes` if the replica accepts only deletions,
-   * and the entry is known to add no data.
+   * Proposes an entry, and calls `settled` with the result. A replica that is short of space may accept only deletions.
+   * Set `onlyDeletes` to get an entry accepted in that case, but only if the entry is known to add no data.
    */
   propose(entry: Uint8Array, timeoutMs: number, settled: (result: RequestResult) => void, onlyDeletes?: boolean): void;
   /**
@@ -102,8 +102,9 @@ export interface ReplicaPort {
   /** Resolves when the next step of background work may run. Undefined without a host. */
   nextStep?(): Promise<void> | undefined;
   /**
-   * Rejects with the error that a caller should get when this host lacks the requested type or method. The default is
-   * to reject with `error`.
+   * Called with the `error` for a type or method that this host lacks. Rejects with the error that the caller should
+   * get: for example a retryable one if another host has the method, as during a rolling deployment. The default is to
+   * reject with `error` itself.
    */
   explainUnknown?(error: OpError): Promise<never>;
   /**

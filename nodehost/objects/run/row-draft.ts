@@ -167,8 +167,8 @@ export class CollectionRowsDraft {
   }
 
   /**
-   * Yields the stored keys in a range. It reads pages of growing size, because an unknown number of the rows may be
-   * deleted.
+   * Yields the stored keys in a range, including the keys of rows that this draft has deleted. The caller skips those,
+   * so it is not known how many keys it needs. Each page is therefore twice as large as the one before.
    */
   *#storedKeys(id: number | undefined, range: KeyRange, firstCount: number): Generator<string> {
     for (let rest = range, count = firstCount; id !== undefined; count *= 2) {

@@ -27,8 +27,11 @@ import { commitEntry, INTERNAL_REQUEST_OPTIONS, type ReplicaPort, reachableFeatu
 const ROUND_MS = 1_000;
 /**
  * The leader checks once per `ROUND_MS` whether a replica has repeated the announcement of its type versions. After
- * this many checks without a new announcement, the leader drops those versions, and newer code may migrate states.
- * Checks are counted instead of time, so that a stalled leader or a lost quorum does not end the chance to roll back.
+ * this many checks without a repetition, the leader removes the announcement. Newer code may then migrate states, which
+ * ends the chance to roll back.
+ *
+ * The limit is a number of checks, and not a time. Otherwise it could run out while the leader is stalled or the quorum
+ * is lost, when even a healthy replica cannot get its announcement through.
  */
 const MISSED_ROUNDS_MAX = 5;
 const TIME_POLL_MS = 50;
@@ -97,8 +100,8 @@ export class RunnerElection {
     const preferred = others
       .filter(([, other]) => takesPrecedence(other.versions, this.#own, written))
       .map(([id]) => id);
-    // A closing host may be about to be rolled back, so it must not take over as the runner and migrate states. It
-    // therefore keeps its last `#preferred`, instead of emptying that list.
+    // A closing host may be about to be rolled back, so it must not take over as the runner and migrate states. An
+    // empty `#preferred` would let it take over, so a closing host keeps the last list that was not empty.
     if (preferred.length > 0 || !this.#isClosing) this.#preferred = preferred;
     this.#standsInFor = others
       .filter(([, other]) => takesPrecedence(this.#own, other.versions, written))
@@ -128,8 +131,8 @@ export class RunnerElection {
   }
 
   get isRunner(): boolean {
-    // Fast path for followers, which read `isRunner` after each entry with tasks. The error that `check` throws would
-    // cost more than applying that entry.
+    // Fast path for followers, which read `isRunner` after each entry with tasks. On a follower `check` would throw,
+    // and creating that error costs more than applying the entry.
     if (this.#standsInFor.length === 0 && this.#replica.leader()?.leaderId !== this.#replica.machine.replicaId)
       return false;
     try {
@@ -169,8 +172,9 @@ export class RunnerElection {
 
   #isLastOld(): boolean {
     const { announced, replicaId } = this.#replica.machine;
-    // Ignore removed replicas, whose announcements of type versions can linger. If a replica was replaced during the
-    // rollout of a new version, its announcement stays for as long as a replica with the old version leads.
+    // Ignore removed replicas, whose announcements of type versions can linger, because the leader removes only those
+    // that `#awaited` lists. For example, if a replica was replaced during the rollout of a new version, its
+    // announcement stays for as long as a replica with the old version leads.
     const others = [...announced.keys()].filter(
       (id) => id !== replicaId && !isInheritedReplicaId(id) && !this.#replica.wasRemoved(id),
     );

@@ -18,8 +18,8 @@ import type { ReplicaPort } from "./replica-port.js";
 const KEEP_MS = 60_000;
 const PAUSE_MS = 20;
 /**
- * Transient errors during an election. The timeout is among them, because a proposal ends with a timeout if a snapshot
- * from the new leader overtakes it.
+ * The errors that an election can cause, after which the proposal is retried. DL_ERR_TIMEOUT is among them: if this
+ * replica catches up from the new leader's snapshot instead of applying the entry, the proposal ends with a timeout.
  */
 const TRANSIENT_CODES: readonly ErrorCode[] = [
   "DL_ERR_DROPPED",
@@ -46,8 +46,9 @@ export function proposeAcrossTerms(
   const { env } = replica;
   const endMs = env.now() + KEEP_MS;
   /**
-   * The result of an attempt that may have been applied. This result is reported instead of a later refusal or stale
-   * outcome, because those would wrongly suggest that nothing was applied.
+   * The result of an attempt that may have been applied. A later attempt may be refused, or its outcomes may be
+   * rejected as stale precisely because this attempt was applied. Reporting that would wrongly suggest that nothing was
+   * applied, so this result is reported instead.
    */
   let uncertain: RequestResult | undefined;
   const onResult = (result: RequestResult): void => {

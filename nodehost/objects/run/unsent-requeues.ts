@@ -1,6 +1,8 @@
 /**
- * A host that stops requeues its interrupted effect attempts through the log. That fails if their shard has no quorum,
- * as when all hosts are stopped together. This module saves those attempts in a file, and the next start reports them.
+ * When a host stops, it interrupts its running effect attempts, and requeues them through the log so that they do not
+ * count as failed. That is impossible if their shard has no quorum, as when all hosts are stopped together. This module
+ * then saves the attempts in a file, and the host requeues them after its next start.
+ *
  * The file is only a hint. Without the file, the attempts count as failed, like the attempts of a crashed host. An item
  * in the file takes effect only if the shard still has exactly the attempt that the item names.
  *
@@ -28,8 +30,8 @@ export type InterruptedAttempt = readonly [
 ];
 
 /**
- * Keeps in a file the effect attempts that a stopping host could not requeue through the log, so that the next start
- * can report them.
+ * A file with the effect attempts that a stopping host could not requeue through the log. The host requeues them after
+ * its next start.
  */
 export class InterruptedAttemptsFile {
   readonly #files: Files;

@@ -96,8 +96,8 @@ export class CollectionWarnings {
   }
 
   /**
-   * Logs a warning once, with its call site. The stack is read only for a new warning, because a mistake may be in
-   * every call.
+   * Logs a warning once, with its call site. The same mistake may recur in every call, so the stack is captured only
+   * the first time.
    */
   #warn({ method, name }: CollectionWarningContext, mistake: string, callee: Callee): void {
     const text = `${method.what}: ${name}.${mistake}`;
@@ -109,10 +109,11 @@ export class CollectionWarnings {
 }
 
 /**
- * Checks whether a bound of `list` fits the collection's keys. Returns false if the bound seems to have the wrong type.
- * There are three cases: the bound is a string and the collection has only number keys; the bound is a number and the
- * collection has only string keys; or `after` or `before` (`isBound`) is a string of digits and the listed keys include
- * numbers.
+ * Checks whether a bound of `list` (`after`, `before` or `prefix`) fits the collection's keys. `isBound` is true for
+ * `after` and `before`, and false for `prefix`. Returns false if the bound seems to have the wrong type:
+ * - the bound is a string, and the collection has only number keys;
+ * - the bound is a number, and the collection has only string keys; or
+ * - `after` or `before` is a string of digits, such as "42", and the listed keys include numbers.
  */
 function fitsKeys(
   { rows, name }: CollectionWarningContext,

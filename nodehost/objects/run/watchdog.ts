@@ -1,13 +1,14 @@
 /**
  * Kills the process if a command or query does not return. Such a call blocks the event loop, so the host could not
  * even say that it hangs. Another thread watches shared memory (watchdog-thread.ts), writes the command's name to
- * stderr and kills the process, so that other hosts take over. A call is not recorded in any log, so it does not run
- * again after a restart. Alarms and messages do run again, so the thread also records their hang in the crash marker
- * (crash-marker.ts).
+ * stderr and kills the process, so that other hosts take over.
  *
- * An effect may block after any of its `await`s, and nothing marks the point at which it resumes. So while effects run,
- * the event loop sends heartbeats. If the heartbeats stop, the thread interrupts the process and lets effect-scope.ts
- * name the effect.
+ * A call that hangs is not recorded in any log, so it does not run again after a restart. Alarms and messages do run
+ * again, so the thread also records their hang in the crash marker, a file that the next start reads (crash-marker.ts).
+ *
+ * Effects need another mechanism. An effect may block after any of its `await`s, and nothing marks the point at which
+ * it resumes. So while effects run, the event loop sends heartbeats to the thread. If the heartbeats stop, the thread
+ * interrupts the main thread, where effect-scope.ts finds out which effect is blocking.
  */
 import { Worker } from "node:worker_threads";
 import { checkWatchdogCanInterrupt } from "../../../shared/patches/interrupt.js";

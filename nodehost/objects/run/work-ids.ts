@@ -1,8 +1,11 @@
 /**
- * Generates the ids of effects, and the seeds of timers, alarms and messages. When a call creates these ids and seeds,
- * they are random. When a task creates them, they derive from the task's seed. So if a timer fires again after a
- * restore from a backup, it starts effects with the same ids as the first time. That also holds for effects that it
- * starts indirectly, however many timers, messages and effects lie in between.
+ * Generates the ids of effects, and the seeds of timers, alarms and messages. A seed is a string that is stored with a
+ * task, and from which the task later derives the ids and seeds that it creates. A call has no seed, so the ids and
+ * seeds that it creates are random.
+ *
+ * Because of its seed, a timer that fires again after a restore from a backup starts effects with the same ids as the
+ * first time. That also holds for effects that it starts indirectly, however many timers, messages and effects lie in
+ * between.
  *
  * The input of the hash must never change, because a backup of one release may be restored under another.
  */

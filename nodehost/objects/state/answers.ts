@@ -24,10 +24,9 @@ export const ANSWER_SWEEP_INTERVAL_MS = 10_000;
 /** The memory that a stored answer uses in addition to its value. */
 const ANSWER_BYTES = 200;
 /**
- * The threshold that distinguishes calls with an idempotency key from other calls, by their deadline (`latestMs`). A
- * client's first call is treated as having a key if its deadline is more than `KEYED_MS` ahead. This threshold lies
- * between the two kinds of deadline: clients that confirm their answers choose at most 270 s, and an Idempotency-Key
- * needs 300 s.
+ * Calls with an idempotency key are recognized by their distant deadline (`latestMs`): a client's first call is treated
+ * as having a key if its deadline is more than `KEYED_MS` ahead. An ordinary client, which confirms its answers, sets a
+ * deadline at most 270 s ahead, and a call with an Idempotency-Key needs 300 s. This threshold lies between the two.
  */
 const KEYED_MS = 285_000;
 /** Truncates a call's fingerprint to 30 bits, because V8 stores such a number without an allocation. */
@@ -229,7 +228,10 @@ export class StoredAnswers {
     if (client.object !== "") this.#keyedBytes += bytes;
   }
 
-  /** Sets the time of a restored state. Expired answers stay, so that the state equals that of other replicas. */
+  /**
+   * Sets the time of a state that was restored from a snapshot. Unlike `advance`, it does not remove expired answers,
+   * because the other replicas still have them until their next sweep, and all states must be equal.
+   */
   startAt(timeMs: number): void {
     this.#timeMs = timeMs;
   }
@@ -304,10 +306,12 @@ function placeOf(number: number, answers: readonly AnsweredCall[]): number {
 }
 
 /**
- * Writes one client in the format that `restore` reads. First comes the text name. From version 2 on, a client that is
- * bound to a caller then has u8 1, text caller and text object, and an unbound client has u8 0. Then come varint
- * confirmed, varint latest time and the varint count of answers. Each answer has varint number, varint latest time,
- * varint fingerprint (only if bound), varint log index, and the answer itself (outcome.ts).
+ * Writes one client and its answers, in the format that `restore` reads. The fields are, in order:
+ * - text name
+ * - from version 2 on: u8 1, text caller and text object if the client is bound to a caller, and otherwise u8 0
+ * - varint confirmed, varint `latestMs`, varint count of answers
+ * - for each answer: varint number, varint `latestMs`, varint fingerprint (only if the client is bound), varint log
+ *   index, and the answer itself (outcome.ts)
  */
 export function writeClientAnswers(w: ValueWriter, client: ClientAnswersSnapshot, version: number): void {
   const { name, caller, object, confirmed, latestMs, answers } = client;

@@ -1,11 +1,15 @@
 /**
- * The log entries of an import, from feature level 8 on (docs/internals/imports.md).
+ * The log entries of an import, from feature level 8 on (docs/internals/imports.md). There are three kinds of entries,
+ * and a `rule` is part of an `import` entry:
  *
- *   import    failure (given-up.ts); varint count, each a rule; bytes of an entry with outcomes (outcome.ts). Each outcome
- *             has the rule at its position. One further outcome may carry the call, whose answer becomes the results
- *   rule      u8 1 if the object keeps its work, varint missing pages + 1 (0: not held), varint timer count + 1 (0: any)
+ *   import    failure (given-up.ts); varint count, each a rule; bytes of an entry with outcomes (outcome.ts)
+ *   rule      u8 1 if `keepsWork`, varint `missingPages` + 1 (0: the timers are not suspended), varint `timerCount` + 1
+ *             (0: any count)
  *   release   varint count, each a text type and a text key
  *   progress  text id, text progress (import-rows.ts)
+ *
+ * In an `import` entry, the first rule belongs to the first outcome, and so on. One further outcome, without a rule,
+ * may carry the import call itself. The results of the other outcomes are stored as the answer to that call.
  *
  * Invariants: an object is written, and its timers are suspended (held), in one step. Each page of timers is applied
  * once.
@@ -142,9 +146,11 @@ function importOne(
 }
 
 /**
- * Replaces an object's state, rows and timers, but keeps its incarnation, the id to which its tasks belong. If the
- * outcome leaves a due timer or the alarm unchanged, the task for that timer or alarm is kept instead of being created
- * again. So the task keeps its count of failures, and an expiry still waits for the effects of overdue timers.
+ * Replaces an object's state, rows and timers, but keeps its incarnation, the id to which its tasks belong.
+ *
+ * If the outcome leaves a due timer or the alarm unchanged, the task for that timer or alarm is kept instead of being
+ * created again. So the task keeps its count of failures, and also its id. The id matters for an expiry: it waits for
+ * the effects of overdue timers, and recognizes them because their ids are above its own (expirer.ts).
  */
 function update(
   state: TaskApplyContext,
@@ -187,10 +193,12 @@ function hold(state: TaskApplyContext, outcome: DecodedOutcome, alarmId: number,
 }
 
 /**
- * Applies a release entry, which resumes the timers, alarms and expiries that an import has suspended. Once
- * `RELEASED_TIMERS` timers are released, the function does not start on another object, so it may cover only the first
- * objects of the entry. Normally all tasks of an object are released in one step, so that they run in time order. Only
- * an object with very many timers needs several entries, which release the earliest timers first.
+ * Applies a release entry, which resumes the timers, alarms and expiries that an import has suspended.
+ *
+ * Normally all tasks of an object are released in one step, so that they run in time order. But `RELEASED_TIMERS`
+ * limits the work of one entry in two ways:
+ * - Once that many timers are released in total, the remaining objects of the entry stay suspended.
+ * - An object with very many timers needs several entries, which release its earliest timers first.
  */
 export function applyReleaseTimers(state: TaskApplyContext, r: ValueReader): void {
   const { data, tasks, listener } = state;
