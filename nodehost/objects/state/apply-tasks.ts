@@ -78,9 +78,11 @@ function incarnationOf({ data }: TaskApplyContext, { type, key }: Named): number
 }
 
 /**
- * Derives the provenance for a task that was stored without one. A provenance consists of the type version under which
- * a task was stored, and a seed for the ids that the task generates (provenance.ts). The task is assumed to have the
- * version that its object had at the upgrade to feature level 4. Old messages get no seed.
+ * Derives the provenance for a task that was stored without one, below feature level 4. A provenance (provenance.ts)
+ * has two parts:
+ * - The type version under which the task was stored. It is assumed to be the version that the task's object had at the
+ *   upgrade to feature level 4.
+ * - A seed for the ids that the task generates. Only timers and alarms get one here, and messages do not.
  */
 export function deriveLegacyProvenance(
   task: NewTask,
@@ -174,9 +176,11 @@ export function fireDueTimers(parts: TaskApplyContext, timeMs: number): void {
 }
 
 /**
- * Retries, stops or drops tasks, and removes objects, at the request of an operator or a restarted host. An object gets
- * a failure if it waits for a dropped effect, or for the reply to a dropped message (an ask). Returns the number of
- * tasks that were not found.
+ * Retries, stops or drops tasks, and removes objects, at the request of an operator or a restarted host. Returns the
+ * number of tasks that were not found.
+ *
+ * An object that waits for a dropped task is notified: a dropped effect gets a failure as its result, and a dropped ask
+ * (a message that expects a reply) gets a failure as its reply.
  */
 export function applyTaskRepair(
   parts: TaskApplyContext,
@@ -223,8 +227,8 @@ function applyClaim({ tasks, timeMs }: TaskApplyContext, { id, attempt }: Effect
   if (task?.kind !== TaskKind.Effect) return;
   if (attempt === task.attempts && task.runner === runner) tasks.renew(task);
   else if (attempt === task.attempts + 1 && task.runner === 0) {
-    // An effect that was stopped has the due time `NEVER_MS`. It is claimed again once its code is corrected, so move
-    // its due time back to the present.
+    // A stopped effect is due in the far future (`STOPPED_TASK_DUE_MS`). It is claimed again once its code is
+    // corrected, so move its due time back to the present.
     tasks.replace(task, { attempts: attempt, runner, dueMs: Math.min(task.dueMs, timeMs) });
   }
 }

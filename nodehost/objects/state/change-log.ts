@@ -2,22 +2,25 @@
  * The change log of a shard: which objects, rows and timers have changed, without their values
  * (docs/internals/change-log.md). It is a stream of items, and a position in it is a byte offset.
  *
- * The newest items (the "tail") are kept in the log's head, which is part of the snapshot header. So most Raft entries
- * touch no table. Older items are in segments, each of which is a row in the table of rows.
+ * The stream is stored in two places:
+ * - The newest items (the "tail") stay in memory, so most Raft entries touch no table. A snapshot has them in its
+ *   header, as part of the `ChangeLogHead`.
+ * - Older items are in segments, each of which is a row in the table of rows.
  *
- * In these formats, "entry" is the Raft entry that turns the change log on, and "bound" is the log's size limit:
+ * In the formats below, "entry" is the Raft entry that turns the change log on, "head" is the `ChangeLogHead`, and
+ * "bound" is the change log's size limit. An arrow separates a row's key from its value.
  *
- *   entry    varint bound in bytes (0 turns the log off), varint time, text that differs each time
- *   head     varints: id, log index of its entry, bound, first offset, time of that offset, offset of the tail,
+ *   entry    varint bound in bytes (0 turns the log off), varint time, text nonce that differs each time
+ *   head     varints: id, Raft index of the entry, bound, first offset, time of that offset, offset of the tail,
  *            checksum; then the bytes of the tail
- *   segment  under the prefix `changes`: "c", log index of the entry, offset of its end, time → items
- *   item     u8 kind; for a checksum a u32; otherwise text type and text key, and for all kinds but state also a text
+ *   segment  under the prefix `changes`: "c", Raft index of the entry, offset of the segment's end, time → items
+ *   item     u8 kind; for `Checksum` a u32; otherwise text type and text key, and for all kinds but `State` also a text
  *            name, a varint count and texts of keys
  *
  * Invariants:
  * - No item spans two segments.
- * - The items of each Raft entry begin with the checksum of all logged entries before it. So two change logs with the
- *   same checksum at an offset have the same history up to that offset.
+ * - The items that a Raft entry adds begin with a checksum of all earlier Raft entries that have added items. So two
+ *   change logs with the same checksum at an offset have the same history up to that offset.
  * - A segment is trimmed only if the log has grown by more than the bound since the end of that segment.
  */
 import { crc32 } from "node:zlib";
@@ -188,8 +191,8 @@ export class ChangeLog {
   checksumAt(offset: number): number | undefined {
     if (offset >= this.end) return offset === this.end ? this.checksum : undefined;
     const { r, start } = this.#segmentAt(offset);
-    // A reader's offset may come from another history of the log, for example from before a restore. It may then point
-    // into the middle of an item, so walk from the start of the segment.
+    // A reader's offset may date from when the log had different items, for example from before a restore. It may then
+    // point into the middle of an item. To detect that, walk item by item from the start of the segment.
     while (start + r.offset < offset) readItem(r, start);
     return start + r.offset === offset && r.u8() === ChangeLogItemKind.Checksum ? readChecksum(r) : undefined;
   }
@@ -221,7 +224,7 @@ export class ChangeLog {
     return { r: new ValueReader(bytes), start: decodeSortableNumber(key, this.keyStart.length) - bytes.length };
   }
 
-  /** Adds as many items as the keys need, and one item even if there are no keys. */
+  /** Adds the keys in items of at most `ITEM_KEYS_MAX` keys each. If there are no keys, it still adds one item. */
   #addKeys(kind: number, object: ObjectName, name: string, given: readonly string[]): void {
     const keys = given.length > 1 ? [...new Set(given)] : given;
     for (let at = 0; at === 0 || at < keys.length; at += ITEM_KEYS_MAX) {
@@ -267,8 +270,8 @@ export class ChangeLog {
 }
 
 /**
- * Writes a checksum as four bytes. With a varint, the offsets of later items would depend on the checksum's value, and
- * not only on what has changed.
+ * Writes a checksum as exactly four bytes. A varint's length varies with its value, so the offsets of later items would
+ * depend on the checksum, and not only on what has changed.
  */
 function writeChecksum(w: ValueWriter, checksum: number): void {
   for (let shift = 0; shift < 32; shift += 8) w.u8((checksum >>> shift) & 0xff);

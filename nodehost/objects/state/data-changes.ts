@@ -1,23 +1,32 @@
 /**
- * Changes of collections and indexes in the log: the data of an outcome (outcome.ts), and six kinds of entries.
+ * How the log encodes changes to collections and indexes.
  *
- *   data        u8 flags (1: the object first loses its collections, 2: indexed has versions); varint count, each a collection; indexed
- *   collection  text name, u8 1 if it first loses its rows, varint last key of append, text id of staged rows that it
- *               takes ("": none), varint number of their parts; rows
- *   rows        varint count, each a text key (order.ts) and the bytes of the value; no bytes delete the row
+ * An outcome (outcome.ts) has its changes in a `data` block, which is made of the three blocks that follow it here:
+ *
+ *   data        u8 flags (1: the object's collections are removed first, 2: `indexed` has versions); varint count,
+ *               each a `collection`; `indexed`
+ *   collection  text name; u8 1 if its rows are removed first; varint last key of `append`; text id of the staged rows
+ *               that replace its rows ("": none), varint number of their parts; `rows`
+ *   rows        varint count, each a text key (order.ts) and the bytes of the value. An empty value deletes the row
  *   indexed     varint version of the definition (0: it has no indexes); varint count, each a text name and a text
- *               value (order.ts; "": the object is not in this index); with flag 2 a varint version for each (0: it
- *               is a plain function). Flag 2 needs level 4. So does a value that consists of "!" followed by the
- *               reason why the index value could not be calculated
- *   fill        text type, varint version, varint count and texts of the names; varint id of the indexes (0: the entry
- *               only declares them), text first key of the page, text first key of the next page ("": none); varint
- *               count, each a text key, varint revision, text of the failure, varint count and texts of the values
- *   stage       varint time, text id, varint number of the part from 0; rows
- *   sweep       varint count, texts with the ids of staged rows to discard. It also removes a slice of the garbage
+ *               value (order.ts; "": the object is not in this index); with flag 2, a varint version for each index
+ *               (0: the index is a plain function, without an explicit version)
+ *
+ * A value in `indexed` may also be "!", followed by the reason why the index value could not be calculated. Such a
+ * value needs feature level 4, and so does flag 2.
+ *
+ * There are also six kinds of entries:
+ *
+ *   fill        text type, varint version, varint count and texts of the index names; varint id of the indexes (0: the
+ *               entry only declares them), text first key of the page, text first key of the next page ("": none);
+ *               varint count, each a text key, varint revision, text of the failure, varint count and texts of the
+ *               values
+ *   stage       varint time, text id, varint number of the part from 0; `rows`
+ *   sweep       varint count, texts with the ids of staged rows to discard. It also removes some unreferenced rows
  *   declare     text type, varint version; varint count, each a text name, varint version and varint checksum
- *   indexPage   text type; varint count and texts of the starts of the indexes; u8 1 if the fill advances, and then
- *               the first keys of this page and the next as in fill; varint count, each a text key, varint revision,
- *               varint count and texts of the values
+ *   indexPage   text type; varint count and texts of the indexes' key prefixes; u8 1 if the index build advances, and
+ *               then the first keys of this page and the next as in `fill`; varint count, each a text key, varint
+ *               revision, varint count and texts of the values
  *   recount     text type
  */
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
@@ -76,7 +85,7 @@ export interface IndexBuildPage {
   readonly starts: readonly string[];
   /**
    * The key range by which this page advances the index build. Absent if the build is already past the objects of this
-   * page.
+   * page, as when the page retries objects whose index values could not be calculated.
    */
   readonly step?: Pick<LegacyIndexBuildPage, "from" | "next"> | undefined;
   readonly objects: readonly Omit<IndexBuildObject, "error">[];

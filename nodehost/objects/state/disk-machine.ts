@@ -53,8 +53,9 @@ import {
  */
 const FULLNESS = { writes: 1, waits: 2 };
 /**
- * Each LMDB commit compares all tasks and stored answers with their copy on disk. So a commit is not worthwhile until
- * the unwritten changes reach this fraction of the size of those tasks and answers.
+ * Each LMDB commit has a fixed cost, however little has changed: it compares all tasks and stored answers with their
+ * copy on disk. So a commit is not worthwhile until the unwritten changes reach this fraction of the size of those
+ * tasks and answers (`workBytes`).
  */
 const WORK_SHARE = 1 / 2;
 
@@ -336,10 +337,11 @@ export class DiskObjectMachine extends BaseObjectMachine implements OnDiskStateM
   }
 
   /**
-   * Reopens the file of a retired shard (the parent of a finished split) to shrink it. LMDB never shortens a file, but
-   * when the store opens a file that is mostly free, it rewrites that file. A retired shard reads nothing from its
-   * file, so the shard keeps running during the rewrite. The rewritten file has only a few pages, so the rewrite need
-   * not queue behind the rewrites of other shards.
+   * Shrinks the file of a retired shard (the parent of a finished split) by closing and reopening it. LMDB never
+   * shortens a file, but when the store opens a file that is mostly free, it rewrites that file.
+   *
+   * The shard keeps running during the rewrite, because a retired shard reads nothing from its file. The rewritten file
+   * has only a few pages, so the rewrite is quick, and need not queue behind the rewrites of other shards.
    */
   async #replaceFile(old: DiskStore): Promise<void> {
     this.#mirror = undefined;

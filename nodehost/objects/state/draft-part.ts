@@ -38,9 +38,11 @@ export interface DraftNodeOwner {
 const LENGTH_MAX = LIMITS.objectStateBytesMax;
 
 /**
- * Properties that make a proxy printable. `util.inspect` reads the proxy's target without calling the handler, and
- * calls the target's custom inspect function with the proxy. `console.dir` calls no such function, so it prints the
- * `note` property instead.
+ * Properties for the proxies' targets that make a proxy printable. Node prints a proxy's target without calling the
+ * handler, and the targets here contain none of the state's data.
+ * - `util.inspect` calls the target's custom inspect function with the proxy as `this`, so that function can return the
+ *   real content.
+ * - `console.dir` calls no such function, so it prints the `note` property instead.
  */
 const PRINTED = {
   note: { configurable: true, enumerable: true, value: "a proxy: print it with console.log, or print copyValue(it)" },

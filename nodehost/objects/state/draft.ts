@@ -55,8 +55,8 @@ interface Copy {
 }
 
 /**
- * A Date that read-only code has received as part of its copy of `parent[key]`. `timeMs` is the Date's original time,
- * which is compared later to detect a change.
+ * A Date that was handed to read-only code. It is the code's copy of `parent[key]`, or is nested in that copy. `timeMs`
+ * is the Date's original time, which `checkDates` compares later to detect a change.
  */
 interface ReadDate {
   readonly date: Date;

@@ -17,9 +17,12 @@ const LARGE_BYTES = 1024 * 1024;
  * fraction of the budget.
  */
 const EFFECT_SHARE = 1 / 4;
-/** No further attempt starts for an object whose unprocessed results exceed this size. */
+/**
+ * An object's effects start no further attempts while their results exceed this size in total. A result counts until
+ * its `done` or `failed` handler has run.
+ */
 const OBJECT_RESULTS_BYTES = 8 * 1024 * 1024;
-/** No further attempt starts for an effect name whose unprocessed results exceed this size. */
+/** Like `OBJECT_RESULTS_BYTES`, but for all of the shard's effects that have the same type and name. */
 const EFFECT_RESULTS_BYTES = 64 * 1024 * 1024;
 /**
  * Tasks get higher limits than callers, so that an effect's `done` handler can still start the next effect while

@@ -167,9 +167,9 @@ export function encodeBackupHoldEntry(hold: BackupHold): Uint8Array {
 }
 
 /**
- * Builds the entry that rewinds the number of the last message received from shard `fromShardId`. The number changes
- * from `last` to `lower`. A sender that was restored from a backup needs this rewind, because the receiver would ignore
- * its messages up to `last`.
+ * Builds the entry that lowers the number of the last message received from shard `fromShardId`, from `last` to
+ * `lower`. A receiver ignores messages up to that number as duplicates. A sender that was restored from a backup uses
+ * such numbers again for new messages, so without this rewind those messages would be ignored.
  */
 export function encodeRewindReceivedNumberEntry(fromShardId: number, last: number, lower: number): Uint8Array {
   return beginEntry(EntryKind.Rewind).varint(fromShardId).varint(last).varint(lower).finish();

@@ -1,8 +1,8 @@
 /**
- * Finds the objects whose expiry is due, and fires their timers ahead of a backlog.
+ * Finds the objects whose expiry is due, and fires their timers ahead of the shard's backlog of other due timers. The
+ * `fireNamed` log entry does that: it turns the named timers into tasks if they are due at the entry's time.
  *
- *   fireNamed  varint time; varint count, each a varint incarnation and the text name of a timer. The named timers that
- *              are due at that time become tasks
+ *   fireNamed  varint time; varint count, each a varint incarnation id (stored-object.ts) and the text name of a timer
  */
 import type { Message } from "../../../shared/objects/message.js";
 import type { ValueReader } from "../../../shared/objects/value.js";
@@ -45,8 +45,8 @@ export function mayHaveDueTimers({ data, tasks }: Expiries, now: number): boolea
 }
 
 /**
- * Returns the object's expiry if it is due, otherwise undefined. A keyspace that `restore --as` creates is paused
- * until an operator resumes it. Nothing expires meanwhile, because such a keyspace exists to be read.
+ * Returns the object's expiry if it is due, otherwise undefined. No expiry is due while the keyspace is paused:
+ * `restore --as` creates a keyspace to be read, and keeps it paused until an operator resumes it.
  */
 export function dueExpiryOf(machine: Expiries, stored: StoredObject | undefined, now: number): ExpiryTimer | undefined {
   const incarnation = stored?.refs?.incarnation ?? 0;

@@ -3,10 +3,12 @@
  * import replaces its object. These effects never run again. They are kept for operators, even when their object is
  * removed. They are part of the shard's replicated state, from feature level 4 on.
  *
- *   frame    varint number, varint task, message (entry.ts), text id of the effect, varint attempts, failure
- *   failure  varint time, text reason, text of the error as in a task
- *   forget   varint count, tasks
- *   replace  failure, bytes of an entry with outcomes
+ * In these formats, a `frame` is one effect in a snapshot, and `forget` and `replace` are log entries:
+ *
+ *   frame    varint number, varint task id, message (entry.ts), text id of the effect, varint attempts, `failure`
+ *   failure  varint time, text reason, text of the error in the form in which a task stores it
+ *   forget   varint count, task ids
+ *   replace  `failure`, bytes of an entry with outcomes
  */
 import { LIMITS } from "../../../shared/limits.js";
 import { type Message, readObjectMessage, writeObjectMessage } from "../../../shared/objects/message.js";
@@ -112,10 +114,11 @@ export class GivenUpEffects {
   }
 
   /**
-   * Removes the oldest effect of the heaviest group (effects are grouped by object type and effect name), so that a
-   * flood of effects with one name evicts no effects with other names. If several groups are equally heavy, the oldest
-   * of their effects is removed. The order of the groups must not decide, because it differs on a replica that has
-   * restored a snapshot.
+   * Removes the oldest effect of the largest group, as measured by `weigh`. Effects are grouped by object type and
+   * effect name, so that a flood of effects with one name evicts no effects with other names.
+   *
+   * If several groups are equally large, the oldest of their effects is removed. The order of `#groups` must not break
+   * the tie, because that order differs on a replica that has restored a snapshot.
    */
   #evict(weigh: (group: { readonly all: ReadonlySet<GivenUpEffect>; readonly bytes: number }) => number): void {
     let victim = { weight: 0, number: 0, id: 0 };

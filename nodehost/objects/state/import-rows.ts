@@ -1,10 +1,12 @@
 /**
- * What a shard stores for imports, from feature level 8 on (docs/internals/imports.md). The names below are prefixes in
- * the table of rows. The numbers that these rows store are written in decimal digits:
- *
- *   heldObjects  type, space, key → task id of the held alarm (0: none), space, number of missing pages of timers
- *   imports      checksum of an import's first object, space, key of that object → the progress that the client has noted
- *   asks         incarnation → number of its asks whose replies have not arrived
+ * What a shard stores for imports, from feature level 8 on (docs/internals/imports.md). The rows are in the table of
+ * rows, under three prefixes. The numbers that these rows store are written in decimal digits.
+ * - `heldObjects` has the objects whose timers are suspended ("held"). The key is "TYPE KEY". The value is the task id
+ *   of the held alarm (0: none) and the number of missing pages of timers, separated by a space.
+ * - `imports` has the progress that an import's client has recorded. The key is "CHECKSUM KEY", made of the checksum
+ *   and the key of the import's first object.
+ * - `asks` has the number of an object's asks (messages that expect a reply) whose replies have not arrived. The key is
+ *   the object's incarnation id (stored-object.ts).
  */
 import { encodeSortableNumber, successorKey } from "../../../shared/objects/order.js";
 import type { Table } from "../table/port.js";

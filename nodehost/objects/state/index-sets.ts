@@ -1,17 +1,17 @@
 /**
  * The indexes of a shard from feature level 4 on. Each index is kept, built ("filled") and dropped independently. The
- * indexes are part of the replicated state, under the following prefixes of the table of rows (shard-data.ts). The
- * "start" of an index is the common prefix of its keys.
+ * indexes are part of the replicated state, under the following prefixes of the table of rows (shard-data.ts). An arrow
+ * separates a row's key from its value, and `start` is the common prefix of one index's keys.
  *
  *   indexSets  type → IndexSet
- *   entries    start of an index, value, object key → nothing
- *              start of an index, "!", object key → why the object is left out
+ *   entries    start, index value, object key → nothing
+ *              start, "!", object key → why the object's index value could not be calculated
  *
  * Invariants:
- * - An outcome declares the indexes of the code that ran. So every object that changes gets its entries in the same
- *   step, and all other objects get their entries from the fill.
+ * - An outcome declares the indexes of the code that produced it, and carries the object's values for them. So an
+ *   object that changes gets its index entries in the same step. All other objects get theirs from the build.
  * - An index keeps its entries for as long as its name and version are declared.
- * - The start of an index is never used again for another index.
+ * - The `start` of an index is never used again for another index.
  */
 import { encodeSortableNumber, rangeWithPrefix } from "../../../shared/objects/order.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
@@ -37,7 +37,8 @@ export interface StoredIndex {
   readonly next: string | undefined;
   /**
    * True if `find` may use the index. During a build this is false, with one exception: an index that was converted
-   * from feature level 3 stays usable during its rebuild. That rebuild finds the objects that the index has left out.
+   * from feature level 3 stays usable during its rebuild (`adopt`). Such an index keeps its entries, and is rebuilt
+   * only to list the objects whose index value could not be calculated.
    */
   readonly isReady: boolean;
   /** The number of objects that the index build has processed. */
@@ -134,8 +135,8 @@ export class IndexSets {
   }
 
   /**
-   * Updates an object's index entries, and returns the new entries that replace `old`. `values` are in the order of the
-   * declared indexes, and an undefined value keeps its entry as it is.
+   * Updates an object's index entries. `old` are its current entries, and the result replaces them. `values` has one
+   * value for each declared index, in the same order. If a value is undefined, the entry in that index stays unchanged.
    */
   index(
     { type, key }: StoredObject,
@@ -166,8 +167,9 @@ export class IndexSets {
   }
 
   /**
-   * Applies one page of an index build, or of a retry for objects that were left out. If an object has changed since
-   * the page was read, the object is skipped, because that change has already indexed it.
+   * Applies one page of index values. The page comes either from an index build, or from a retry of objects whose
+   * values could not be calculated. If an object has changed since the page was read, the object is skipped, because
+   * that change has already indexed it.
    */
   fill({ type, starts, step, objects }: IndexBuildPage): void {
     const indexes = this.#sets.get(type)?.indexes ?? [];

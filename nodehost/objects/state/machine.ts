@@ -2,10 +2,12 @@
  * The state machine of an object shard: its objects with their rows (shard-data.ts), the answers of recent calls, and
  * its tasks (apply-tasks.ts). It applies entries (entry.ts) and never runs code of the application.
  *
- * Invariants: an outcome "fits", and is applied, only if its object still has the revision on which the commands ran,
- * none of the outcome's calls has an answer already, and all of the outcome's tasks exist. A revision is the log index
- * of an object's last change, so an object that was removed and made again never repeats a revision from before its
- * removal. States are never changed in place.
+ * Invariants:
+ * - An outcome is applied only if it "fits": its object still has the revision on which the commands ran, none of its
+ *   calls has an answer already, and all of its tasks still exist.
+ * - An object's revision is the log index of its last change. So an object that was removed and created again never
+ *   repeats a revision from before its removal.
+ * - States are never changed in place.
  */
 
 import { crc32 } from "node:zlib";
@@ -141,10 +143,10 @@ interface EntryRule {
   readonly needs?: ShardFeature;
   /**
    * Whether a shard that is frozen for a split (split.ts) applies the entry. Default: never.
-   * - "all": always. Such an entry either leaves the state that a child inherits unchanged, or seals the shard. Sealing
-   *   makes the inherited state final.
-   * - "own": only while the shard is emptying its outbox, and only if the entry belongs to a delivery of messages from
-   *   the shard to itself.
+   * - "all": always. Such an entry either does not change the state that the children inherit, or it seals the shard,
+   *   which makes that state final.
+   * - "own": only if the entry belongs to a delivery of messages that the shard has sent to itself, and only while the
+   *   shard is still emptying its outbox.
    */
   readonly frozen?: "all" | "own";
   /**
@@ -192,9 +194,10 @@ export interface MachineListener extends TaskListener {
  */
 const WORK_HEAP_BYTES = 300;
 /**
- * Estimates the cost of replaying the log, in bytes. `outcomeBytes` is added for each outcome. `coldBytes` is added too
- * if the outcome's object had to be decoded or created, because that makes an outcome ten times slower to apply. Higher
- * values would cause more snapshots, and so shorten restarts.
+ * Weights for estimating the cost of replaying the log, which decides when the next snapshot is taken. The cost is in
+ * bytes: the size of the entries, plus `outcomeBytes` for each outcome. `coldBytes` is added too if the outcome's
+ * object had to be decoded or created, because that makes an outcome ten times slower to apply. Higher values would
+ * cause more snapshots, and so shorten restarts.
  */
 const REPLAY = { outcomeBytes: 64, coldBytes: 1_024 };
 
@@ -543,9 +546,11 @@ export abstract class BaseObjectMachine {
   }
 
   /**
-   * Clears a retired shard (the parent of a finished split), but keeps its last message number. The response to a
-   * message delivery may still arrive. If the number were reset, the `OutboxSender` would conclude from that response
-   * that the shard was restored from a backup. It would then rewind the receiving shard's message number.
+   * Clears a retired shard (the parent of a finished split), but keeps the number of the last message that it has sent.
+   *
+   * The response to a message delivery may still arrive, with the last number that the receiver has seen. If this
+   * shard's number were reset, the receiver's number would be higher. The `OutboxSender` would conclude that this shard
+   * was restored from a backup, and would wrongly rewind the receiver's number.
    */
   #dropObjects(): void {
     const { lastNumber } = this.#outbox;
@@ -646,9 +651,9 @@ export abstract class BaseObjectMachine {
     const before = this.find(type, key);
     if ((before?.revision ?? 0) !== revision) return false;
     for (const call of calls) {
-      // From the feature "boundAnswers" on, answers are stored under their caller. A call that was proposed just before
-      // the feature level rose has no caller, so it cannot find such an answer. Reject the outcome, so that the command
-      // runs again.
+      // From the feature "boundAnswers" on, answers are stored under their caller. An outcome that was proposed just
+      // before the feature level rose names no caller, so the check below could miss that its call already has an
+      // answer. Reject the outcome, so that the command runs again.
       if (call.caller === undefined && shardSupports(this.#level, "boundAnswers")) return false;
       if (this.#answers.find(call, call.caller) !== undefined) return false;
     }
@@ -712,8 +717,8 @@ export abstract class BaseObjectMachine {
   }
 
   /**
-   * Throws if a read has hit corrupt data since the `damagedReads` counter had the given value. The thrown error is the
-   * error of the last such read.
+   * Checks whether a series of reads has hit corrupt data. The argument is the value that `damagedReads` had before
+   * those reads. If the counter has risen since, this throws the error of the last read that hit corrupt data.
    */
   throwIfDamaged(_damagedReads: number): void {}
 
