@@ -1,7 +1,8 @@
 /**
- * Moves all leaderships away from a host, each to its best caught-up voter, so that clients wait for a round trip and
- * not for an election. A leader that cannot be moved in time steps down. Until the drain ends, the replicas of this
- * host avoid leadership (`avoidLeadership` in nodehost/raft/timers.ts).
+ * Moves all leaderships away from a host. Each shard's leadership is transferred to its best caught-up voter, so that
+ * clients wait only for a round trip instead of an election. If a transfer does not succeed in time, the leader steps
+ * down. Until the drain ends, the replicas of this host avoid leadership (`setAvoidsLeadership` in
+ * nodehost/raft/timers.ts).
  */
 import type { ShardId, TimeMs } from "../../shared/types/ids.js";
 import { type HostRestartSource, LeadershipTargetRanker, shardActivityOf } from "./leader-spread.js";

@@ -75,8 +75,8 @@ export class Engine {
   /** Replicas whose data cannot be used. They are reported, so that a master can replace them. */
   readonly #broken = new Map<ShardId, UnstartableReplica>();
   /**
-   * Replicas that the host has stopped in order to start them again. If a caller stops such a replica, it is removed
-   * from this map.
+   * Replicas that the host has stopped in order to start them again. If a caller stops such a replica in the meantime,
+   * `stopReplica` removes it from this map, which cancels the restart.
    */
   readonly restarts = new Map<ShardId, Restart>();
   readonly capacity: CapacityGuard;
@@ -280,8 +280,8 @@ export class Engine {
   }
 
   /**
-   * Stops a new replica whose data does not fit. Stopping immediately frees the replica's heap or ends its snapshot
-   * transfer. The masters learn of the fault, and remove the member and its data.
+   * Stops a new replica whose data does not fit on this host. The replica is stopped immediately, because that frees
+   * its heap or ends its snapshot transfer. The masters learn of the fault, and remove the member and its data.
    */
   async #giveUp({ shardId, replicaId, app }: CapacityGuardReplica, error: OpError): Promise<void> {
     this.#broken.set(shardId, { shardId, replicaId, app, fault: error.message });
@@ -489,7 +489,9 @@ export class Engine {
 
   /**
    * Resolves when every restarted replica has asked its peers about this data directory, or could not reach them. A
-   * peer may know that the directory is an old copy, or know the replica on another directory.
+   * peer refuses the directory if it knows that the directory is an old copy, and refuses a replica that it knows on
+   * another directory. The host waits for this promise before its first report to the masters, which must mention such
+   * a refusal.
    */
   whenAsked(): Promise<void> {
     return this.#peers.whenAsked();

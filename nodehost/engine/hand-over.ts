@@ -24,8 +24,9 @@ export interface HandoverReplica {
 }
 
 /**
- * A reason other than a full disk for transferring a leadership. The old leader can still store entries in that case,
- * so the other members need not form a quorum without it.
+ * A reason other than a full disk for transferring a leadership. With a full disk, a transfer requires that the other
+ * members form a quorum without the old leader. With such a cause that is not required, because the old leader can
+ * still store entries.
  */
 export interface HandoverCause {
   lasts(): boolean;
@@ -67,10 +68,12 @@ export class LeadershipHandovers {
   }
 
   /**
-   * Starts trying to transfer the replica's leadership; does nothing unless it leads. Without a `cause`, the reason is
-   * that the replica has no disk space for its writes. In that case only a client call or an append triggers this
-   * method, so idle shards keep their leaders and stay quiesced. That is intended: elections in the idle shards would
-   * use up the last disk space, which the log reserves for terms and votes.
+   * Starts trying to transfer the replica's leadership; does nothing unless it leads. Omit `cause` if the reason is
+   * that the replica has no disk space for its writes.
+   *
+   * On a full disk, this method is called only when the shard gets a client call or appends to the log. Idle shards
+   * therefore keep their leaders and stay quiesced. That is intended: elections in the idle shards would use up the
+   * last disk space, which the log reserves for terms and votes.
    */
   begin(replica: HandoverReplica, cause?: HandoverCause): void {
     const { raft, electionTimeoutMs } = replica;

@@ -39,8 +39,9 @@ export class HeartbeatFastPath {
   }
 
   /**
-   * Passes a heartbeat, its response, or an accompanying lease or memory message directly to the Raft core. Returns
-   * false if the message must instead be queued for the engine's next turn.
+   * Passes a heartbeat or its response directly to the Raft core, and likewise the messages that accompany them:
+   * LeaseAsk, LeaseGrant and MemoryReport. Returns false if the message must instead be queued for the engine's next
+   * turn.
    */
   take(replica: Replica, message: Message, nowMs: TimeMs): boolean {
     if (!isBeat(message) || replica.scheduled || replica.raft.quiesced) return false;

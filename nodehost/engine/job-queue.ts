@@ -11,7 +11,10 @@ interface Job {
   readonly cost: number;
 }
 
-/** Runs asynchronous jobs in order, as many at a time as their costs fit into a budget. */
+/**
+ * Runs asynchronous jobs in order. Each job has a cost, and jobs run concurrently as long as their total cost fits into
+ * a budget.
+ */
 export class JobQueue {
   readonly #budget: number;
   readonly #now: () => TimeMs;

@@ -59,8 +59,9 @@ export class LeadershipTargetRanker {
         this.add(shardActivityOf(replica), host);
       }
     }
-    // A host that has not restarted and still leads no shard is probably kept free of leaders, because it is slow,
-    // drained or in a distant zone. It counts as an average host, so that it does not attract all the leaders.
+    // A host that leads no shard, although it has not restarted recently, is probably kept free of leaders on purpose:
+    // it may be slow, drained or in a distant zone. With a count of 0 it would attract all the leaders, so it is given
+    // the average count instead.
     const restarted = restarts.restartedSince(nowMs - RESTART_WINDOW_MS);
     for (const counts of Object.values(this.#leaders)) {
       const average = [...counts.values()].reduce((sum, count) => sum + count, 0) / Math.max(1, leading.size);

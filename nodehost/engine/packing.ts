@@ -15,8 +15,9 @@ const POLL_MS = 1_000;
 export class IdleReplicaPacker {
   #polledMs: TimeMs = Number.NEGATIVE_INFINITY;
   /**
-   * The value of `steps` (how often the engine has processed any replica) at the last scan. Set only if that scan found
-   * all replicas in their compact form. While `steps` is unchanged, the host counts as idle, so scans are skipped.
+   * Lets an idle host skip its scans. If the last scan found every replica packed, this is the value that `steps` had
+   * then; otherwise it is undefined. `steps` counts how often the engine has processed any replica, so while it stays
+   * the same, the host counts as idle.
    */
   #doneAtSteps: number | undefined;
 

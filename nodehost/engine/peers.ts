@@ -70,9 +70,11 @@ export class PeerVerifier {
   }
 
   /**
-   * Introduces the replica to the member `added`, which may not know the replica's data directory yet. `added` is the
-   * subject of a membership change of any kind, and is skipped if it is no longer a member. If a snapshot replaced the
-   * whole membership, `added` is undefined and the replica is introduced to all members.
+   * After a membership change, tells the member `added` on which data directory the replica runs, because that member
+   * may not know it yet.
+   *
+   * Despite its name, `added` is the member that any kind of change refers to. If the change removed that member,
+   * nothing is sent. If a snapshot replaced the whole membership, `added` is undefined and all members are told.
    */
   membersChanged(replica: Replica, added: ReplicaId | undefined): void {
     this.#beat.changed();
@@ -92,8 +94,9 @@ export class PeerVerifier {
   }
 
   /**
-   * Flushes the transport, but not before the current incoming frame is handled. A starting peer asks about thousands
-   * of shards, and the answers to one frame then share one write to the socket.
+   * Flushes the transport. While an incoming frame is being handled, the flush is deferred until the end of that frame,
+   * so that all answers to the frame share one write to the socket. This matters when a starting peer sends identity
+   * queries for thousands of shards.
    */
   #flush(): void {
     this.#isFlushDue = this.#isInFrame;

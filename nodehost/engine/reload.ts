@@ -1,7 +1,9 @@
 /**
- * Changes a running replica's settings for snapshots, for the check of membership changes, and for the Raft protocol.
- * The replica's ids and its kind of member are fixed. With `leaseRead` the election settings are fixed as well, because
- * the leader relies on read leases that were granted under the current values.
+ * Changes the settings of a running replica. `RELOADABLE` lists those that can change: they concern snapshots, the
+ * checks on membership changes, and the Raft protocol.
+ *
+ * The replica's ids and its kind (voter, non-voting member or witness) are fixed. With `leaseRead` the election
+ * settings are fixed as well, because the leader relies on read leases that were granted under the current values.
  */
 import { OpError } from "../../shared/errors.js";
 import type { ReplicaConfig } from "../../shared/types/replica-config.js";

@@ -52,9 +52,11 @@ import { type SnapshotRestoreListener, SnapshotRestorer } from "./snapshots/snap
 import { Snapshotter } from "./snapshots/snapshotter.js";
 
 /**
- * A caller with `notifyCommit` waits only for the commit, and not for `update`. Its proposals are therefore admitted
- * even if the state machine is slow. Once this many commands are unapplied, the caller's proposals are delayed like any
- * other proposals. This delay bounds the backlog of the state machine.
+ * The number of unapplied commands from which proposals with `notifyCommit` wait for the state machine, too. This wait
+ * bounds the backlog of the state machine.
+ *
+ * Below this number, such proposals are admitted even if the state machine is slow, because their callers wait only for
+ * the commit, and not for `update`.
  */
 const UNAPPLIED_COMMANDS_FREE = 1024;
 
@@ -320,8 +322,8 @@ export class Replica
   }
 
   /**
-   * Sets whether this replica avoids leadership because it is not ready to lead while another voter is ready. See
-   * applying/unready-case.ts.
+   * Makes this replica avoid leadership while `isOn` is true. Used while this replica is not ready to lead but another
+   * voter is, for example while this host is still starting its replicas. See applying/unready-case.ts.
    */
   deferToReady(isOn: boolean): void {
     if (isOn === this.#defersToReady || !this.working) return;
@@ -389,8 +391,8 @@ export class Replica
       checkWitnessProposal(this.config, type) ??
       tracker.refusal(commands) ??
       capacity.check(this, request, type, commands) ??
-      // Membership changes are exempt from the queue limits: a repair must not wait for a burst of writes, and at most
-      // one membership change is in the log.
+      // Membership changes are exempt from the queue limits, because a repair must not wait for a burst of writes. They
+      // cannot flood the log, which holds at most one pending membership change.
       (type === EntryType.ConfigChange ? undefined : tracker.limitRefusal(commands));
     if (refusal !== undefined) return refusal;
     // If earlier proposals are waiting, queue this proposal behind them, so that commands and barriers keep their
@@ -417,25 +419,31 @@ export class Replica
    */
   fitsInLog(call: CallDeadline, count: number, bytes: number, nowMs: TimeMs): boolean {
     const { window } = this.#tracker();
-    // A new leader of an overloaded shard inherits a backlog, which its window would mistake for the base delay.
+    // The admission window learns the normal latency (its base delay) from the first commands that it times. A new
+    // leader of an overloaded shard inherits a backlog, whose delay would pass for normal. So if entries are already
+    // applied late, tell the window that the log has a queue.
     if (!window.isMeasured && this.applyDelay?.isOftenLate(nowMs) === true) window.expectQueue(nowMs);
     if (!window.hasCapacity(call, admissionBytesOf(count, bytes), nowMs)) return this.#needsNoWindow(nowMs);
-    // All shards share the host's log. For a shard with nothing in flight, the limit of that log is doubled, so that
-    // this shard can overtake the shards that have filled the log.
+    // Now check the host's log, which all shards share. A shard with nothing in flight may fill that log to twice the
+    // usual limit, so that it can overtake the busy shards that have filled the log.
     return this.#ports.wal.window.hasCapacity(call, bytes, nowMs, window.isEmpty ? 2 : 1) || this.#needsNoWindow(nowMs);
   }
 
-  /** Makes `fitsInLog` count commands that will enter the log in the engine's next pass. */
+  /**
+   * Reserves log capacity for commands that are admitted, but enter the log only in the engine's next turn. Until then,
+   * `fitsInLog` counts them as if they were already in the log.
+   */
   reserveLog(count: number, bytes: number): void {
     this.#tracker().window.reserve(admissionBytesOf(count, bytes));
     this.#ports.wal.window.reserve(bytes);
   }
 
   /**
-   * True if proposals are exempt from the log's admission control. The masters' own shard is exempt, because it must
-   * work under any load. A shard without a leader is exempt too, because the core drops its proposals immediately. A
-   * shard is not exempt during a leadership transfer: proposals then wait for the new leader, and a whole backlog would
-   * enter the new leader's log together.
+   * True if proposals are exempt from the log's admission control. There are two such cases:
+   * - This is shard 0, the masters' own shard, which must work under any load.
+   * - The shard has no leader, so the core drops the proposals immediately. This case excludes a leadership transfer.
+   *   During a transfer, proposals wait for the new leader instead of being dropped, so without admission control a
+   *   whole backlog would enter the new leader's log together.
    */
   #needsNoWindow(nowMs: TimeMs): boolean {
     return this.shardId === 0 || (this.raft.leaderId === 0 && !this.raft.isChangingLeader(nowMs));
@@ -516,10 +524,11 @@ export class Replica
   }
 
   /**
-   * True if the request must be rejected because the state machine is damaged or stalled. During a stall only remote
-   * callers are rejected, because they can try another host. Callers in this process wait, because the stall may end.
-   * Entries that never reach the state machine are accepted even if its data is damaged, unless the state machine has
-   * halted.
+   * True if the request must be rejected because the state machine is damaged or stalled.
+   * - Damaged (`yields`): commands and reads are rejected. Entries that never reach the state machine, such as
+   *   membership changes, are rejected only if the state machine has also halted.
+   * - Stalled: only remote callers are rejected, because they can try another host. Callers in this process wait,
+   *   because the stall may end.
    */
   #isTurnedAway({ isRemote }: RequestState, type: EntryType = EntryType.Application): boolean {
     if (this.yields) return type === EntryType.Application || this.rsm.isHalted === true;
@@ -636,8 +645,9 @@ export class Replica
   }
 
   /**
-   * Reports the duration of `apply` to the overload meter, as time that application code spent on this host's calls.
-   * The duration counts only while the replica has pending proposals of its own.
+   * Reports the duration of `apply` to the overload meter, which adds up the time that application code spends on this
+   * host's calls. If the replica has no pending proposals, none of the applied entries belongs to a pending call on
+   * this host, so the duration is not counted.
    */
   chargeApply(tookMs: number): void {
     if (this.openProposals > 0) this.#ports.slicer.calls.meter.addApplying(tookMs);
@@ -686,8 +696,8 @@ export class Replica
   // Shutdown and faults.
 
   /**
-   * Stops this replica after a failure of its own, or because it must not take part in its shard (`code`). The host
-   * keeps running.
+   * Stops this replica because it has failed, or because it must not take part in its shard. `code` says which: the
+   * default stands for a failure. The host keeps running.
    */
   fence(why: string, code: ErrorCode = "DL_ERR_REPLICA_FENCED"): void {
     this.#removalGrace?.end();
@@ -721,8 +731,8 @@ export class Replica
   #endAs(fault: string, code: ErrorCode): void {
     this.fault = fault;
     this.#faultCode = code;
-    // Fail the reads separately, as rejected: a read has no effect, and after an unknown outcome clients would not ask
-    // another replica.
+    // Fail the reads first, with the outcome `rejected`, which is accurate because a read has no effect. `#failAll`
+    // would give them the outcome `unknown`, and then their clients would not ask another replica.
     this.#requests?.reads.failAll("terminated", this.whyNotWorking());
     this.#failAll(new OpError(code, `${this.#name}: ${fault}`, { outcome: "unknown" }));
     this.snapshotter.cancel();
@@ -742,8 +752,8 @@ export class Replica
   onFailed(error: unknown): void {
     if (error instanceof MachineLost) return;
     const isOfMachine = error instanceof MachineFailure;
-    // Send the remaining output first: the peers have to apply this entry, too, and may not know yet that it is
-    // committed.
+    // The state machine failed on a committed entry. Send the remaining output before fencing this replica: the peers
+    // have to apply that entry, too, and may not know yet that it is committed.
     if (isOfMachine) this.emit();
     this.fence(isOfMachine ? `${error.errorHash} at index ${error.index}: ${error.message}` : errorText(error));
   }
@@ -794,8 +804,8 @@ export class Replica
   #persist(update: RaftUpdate): void {
     const { hardState, blocks, snapshot } = update;
     const parts = { shardId: this.shardId, replicaId: this.replicaId, hardState, blocks };
-    // A leader without disk space transfers its leadership. It does not refuse the proposals that followers forward, so
-    // these would fill its memory if it kept leading.
+    // A leader without disk space must transfer its leadership. It keeps accepting the proposals that followers
+    // forward, but cannot write them, so they would fill its memory.
     if (this.raft.role === "leader" && this.#ports.capacity.answerOf(this).handover === "atOnce")
       this.#ports.handovers.begin(this);
     if (snapshot !== undefined) this.snapshotter.installing(snapshot.meta);
@@ -849,8 +859,9 @@ export class Replica
 }
 
 /**
- * Checking the capacity for each of many small commands would cost a tenth of the peak throughput. So if a command finds
- * ample capacity, the commands that join it in the queue within this time skip those checks.
+ * For how long further commands skip the capacity checks, after one command has found ample capacity
+ * (`#hasAmpleCapacity`). Only commands that join the same proposal queue skip them. With many small commands, checking
+ * each one would cost a tenth of the peak throughput.
  */
 const AMPLE_MS = 1;
 
@@ -896,8 +907,9 @@ class Routes {
 
   send(membership: Membership, messages: readonly Message[]): void {
     for (const message of messages) {
-      // A joining replica replays memberships from before a recovery from a lost quorum. The recovery may have moved
-      // the leader to another host. So with such an old membership, prefer the host that sent the peer's messages.
+      // A joining replica replays old memberships, which may predate a recovery from a lost quorum (their lineage is
+      // lower). That recovery may have moved the leader to another host, so the address in such a membership may be
+      // wrong. Prefer the host from which the peer's messages arrived.
       const moved = message.lineage > membership.lineage ? this.#strangers?.get(message.to) : undefined;
       const target = moved ?? memberAddressOf(membership, message.to) ?? this.#strangers?.get(message.to);
       const isNotice = message.type === MessageType.Replicate && message.blocks.length === 0;

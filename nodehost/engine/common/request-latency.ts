@@ -3,7 +3,8 @@
  * from when the Raft core gets them until they are answered. This costs two comparisons per answer, and nothing while
  * there are no requests. The histograms cover the whole host.
  *
- * Requests are answered in order, so the answer to a later request means that the sample was dropped or lost.
+ * Requests are answered in order. So if a later request is answered while the timed request is still open, the timed
+ * request was dropped or lost, and its measurement is discarded.
  */
 
 import type { Env, Histogram, Metrics } from "../../../shared/env/env.js";
@@ -20,7 +21,10 @@ export interface LatencyMeters {
   readonly sendSnapshot: Histogram;
 }
 
-/** Creates the latency histograms of a host. Every sampled proposal latency is also reported to `clients`. */
+/**
+ * Creates the latency histograms of a host. `clients` is an additional observer of every sampled proposal latency. The
+ * engine uses it to measure how much snapshot transfers slow down the clients' writes.
+ */
 export function createLatencyMeters(metrics: Metrics, clients?: Histogram): LatencyMeters {
   const propose = metrics.histogram(
     "drumline_propose_ms",

@@ -1,7 +1,9 @@
 /**
- * Limits how many snapshots a host sends at a time, and queues the other transfers. The transport rejects a transfer
- * beyond its limit, and Raft retries only after an election timeout. Without a queue, hundreds of small repairs would
- * mostly fail and wait.
+ * Limits how many snapshots a host sends at a time, and queues the other transfers.
+ *
+ * The transport has such a limit too, but it rejects the excess transfers, and Raft retries them only after an election
+ * timeout. So without this queue, when hundreds of small shards are repaired together, most of their transfers would
+ * fail and then wait for that timeout.
  */
 import { pause, type Timers } from "../../../shared/env/env.js";
 import { isOpError } from "../../../shared/errors.js";

@@ -93,9 +93,9 @@ class Waiting implements ReplicaKey {
 class Batch {
   readonly list: Waiting[] = [];
   /**
-   * Once this batch is durable, all entries up to this queue position (`WalQueue.#position`) are written. The position
-   * is then passed to the log's admission control (`LogAdmissionWindow.leave`). 0 if the batch contains only some of
-   * the waiting updates.
+   * The value of `WalQueue.#position` when this batch was taken from the queue. Once the batch is durable, this value
+   * tells the log's admission control (`LogAdmissionWindow.leave`) that all entries queued until then are written. It
+   * stays 0 if the batch left some waiting updates behind, because not all of those entries are written then.
    */
   position = 0;
   /** The size of the entries. Set by `cut`. */
@@ -176,10 +176,10 @@ export function mergeLogUpdates(earlier: LogUpdate, next: LogUpdate): LogUpdate 
   if (next.remove === true) return next;
   if (earlier.remove === true) return undefined;
   const { snapshot } = next;
-  // Do not merge if both have a snapshot and only `earlier` resets the log. A snapshot with `reset` makes the log begin
-  // again after that snapshot, before the record's entries are appended. A merged record has only one snapshot, the
-  // later one, so the reset would apply to the later snapshot. It would then cut off those entries of `earlier` that
-  // the later snapshot covers.
+  // Do not merge if both have a snapshot and only `earlier` resets the log. A reset makes the log begin again after the
+  // record's snapshot, before the record's entries are appended, and a merged record has only the later snapshot. For
+  // example, `earlier` resets the log to snapshot 10 and appends entries 11 to 20, and `next` records snapshot 15. A
+  // merged record would reset the log to snapshot 15, and so cut off entries 11 to 15.
   if (snapshot?.reset === false && earlier.snapshot?.reset === true) return undefined;
   const from = next.blocks?.[0]?.first ?? Number.POSITIVE_INFINITY;
   // `next` overwrites entries that the earlier snapshot covers. Raft never does this, because a snapshot contains only
@@ -261,7 +261,10 @@ export class WalQueue {
     return this.#diskFull ? "none" : (this.#logDb.room?.() ?? "ample");
   }
 
-  /** Queues an update. `durable` is called when it is durable. Nothing is written before `start`. */
+  /**
+   * Queues an update, and calls `durable` once the update is durable. This method writes nothing: call `start` to begin
+   * an append.
+   */
   add(update: LogUpdate, durable: () => void, options: WalQueueAddOptions = NO_OPTIONS): void {
     if (this.#failure !== undefined) {
       options.failed?.(this.#failure.error);

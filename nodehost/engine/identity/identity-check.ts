@@ -1,8 +1,11 @@
 /**
  * Asks the other members whether they knew a starting replica on another data directory (IdentityQuery, see
- * peer-data-dirs.ts). The replica may have voted before, on a directory that is lost or is newer than its current
- * directory. If such a vote is possible, the replica must not vote, campaign or acknowledge anything before the others
- * have answered. Whenever the answer "known" arrives, the replica stops with DL_ERR_DATA_LOST.
+ * peer-data-dirs.ts).
+ *
+ * The replica may have cast a vote that its current directory does not record: its earlier directory may be lost, or
+ * the current directory may be an old copy. If such a vote is possible, the replica must not vote, campaign or
+ * acknowledge anything before the others have answered. If a member answers "known" (on another directory), at any
+ * time, the replica stops with DL_ERR_DATA_LOST.
  */
 
 import { backoffMs } from "../../../shared/backoff.js";
@@ -40,17 +43,22 @@ export interface IdentityCheckedReplica {
 /**
  * How a replica starts. This determines which answers the replica waits for before it takes part in Raft:
  * - unproven: an initial member starts on a directory that has no data for it. The replica may have run before and
- *   voted, on a disk that is lost (P49 in docs/internals/pitfalls.md). It waits, also across restarts, until n − q + 1
- *   of the other initial members (n voters, quorum q) have answered that they never knew it. With three voters, that is
- *   both others. Any quorum that the replica was part of includes one of these members, and that member is then active:
- *   it has voted or acknowledged something. If any answering member is active, all other members must answer too,
- *   because the member that counted the replica's vote or acknowledgement is among them and remembers it. The only
- *   member of a shard needs no answers. A replica also needs no answers if it starts with `assumeNew`, or if the
- *   masters create it with a request that is fenced to this data directory.
+ *   voted, on a disk that is lost (P49 in docs/internals/pitfalls.md). It waits, also across restarts, until enough of
+ *   the other initial members have answered that they never knew it (see below).
  * - again: the replica restarts from its data on this host. It waits until every member has answered or could not be
  *   reached, for an election timeout at most. If a peer knows that this directory is an old copy, the peer refuses the
  *   connection during that wait, and then the whole directory is refused (Engine.refuseDirectory).
  * - free: the replica takes part immediately. The other members only learn its data directory.
+ *
+ * An unproven replica needs n − q + 1 answers, for n voters and a quorum of q. With three voters, both others must
+ * answer. The number is chosen so that any quorum that the replica was once part of includes an answering member. Each
+ * answer also says whether its sender is *active*, that is, has voted or acknowledged something:
+ * - If no answering member is active, the replica was never part of a quorum, and these answers are enough.
+ * - If any answering member is active, all other members must answer too. One of them may have counted the replica's
+ *   vote or acknowledgement, and then remembers the replica.
+ *
+ * The only member of a shard needs no answers. Neither does a replica that starts with `assumeNew`, or that the masters
+ * create with a request that is valid only for this data directory.
  */
 export type IdentityCheckKind = "unproven" | "again" | "free";
 

@@ -1,7 +1,9 @@
 /**
- * Remembers the data directory of each replica on other hosts. A replica's votes and acknowledgements are stored in
- * that directory, so they count only as long as the replica keeps it. All messages pass through here: if the sender is
- * known, this costs one look-up and no allocation.
+ * Remembers the data directory of each replica on other hosts. A replica stores its votes and acknowledgements in that
+ * directory. On any other directory it would have forgotten them, so they count only as long as the replica keeps its
+ * directory.
+ *
+ * All messages pass through here: if the sender is known, this costs one look-up and no allocation.
  */
 import { errorText, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -18,7 +20,10 @@ import type { LogDb, RecoveredReplica } from "../../logdb/port.js";
 import type { Hello, SnapshotHeader } from "../../transport/port.js";
 import type { ReplicaPorts } from "../common/ports.js";
 
-/** Minimum time between two notices to the same replica. A notice says that it is known on another data directory. */
+/**
+ * When a replica's messages are dropped because it is known on another data directory, the replica gets a notice that
+ * says so. This is the minimum time between two notices to the same replica.
+ */
 const NOTICE_INTERVAL_MS = 1_000;
 const NOTICES_MAX = 4_096;
 
@@ -38,12 +43,12 @@ export interface PeerDataDirGuardOptions {
 }
 
 /**
- * The rules for messages from other hosts:
- * - The first message of a replica waits until its directory is durably recorded here.
- * - Messages of a known replica from another directory are dropped, and the sender learns why (P49 and P58 in
- *   docs/internals/pitfalls.md).
- * - A replica that has only sent an IdentityQuery is recorded, too, so that every member knows its directory, not only
- *   the leader.
+ * Checks that each replica on another host keeps sending from the same data directory. The rules:
+ * - A replica's first message is delivered only after this host has durably recorded the replica's directory.
+ * - If a recorded replica sends from a different directory, its messages are dropped, and it is told why (P49 and P58
+ *   in docs/internals/pitfalls.md).
+ * - An IdentityQuery also causes its sender's directory to be recorded. Otherwise only the leader would know a
+ *   follower's directory, because followers do not normally send to each other.
  */
 export class PeerDataDirGuard {
   readonly #options: PeerDataDirGuardOptions;
@@ -203,8 +208,8 @@ function shardsOf(logDb: LogDb): Set<ShardId> {
 }
 
 /**
- * True if nothing has happened since the replica's first start as an initial member: no vote, no later term, and no
- * entries except for the initial members.
+ * True if nothing has happened since the replica's first start as an initial member. It has not voted, its term is at
+ * most 1, and its log has only the entries that add the initial members, one per voter.
  */
 function isPristine({ bootstrap, hardState, snapshot, last }: RecoveredReplica): boolean {
   const { term, vote } = hardState;

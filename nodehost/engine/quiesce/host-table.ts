@@ -34,8 +34,9 @@ export interface QuiescedPeriod {
   /** The hosts that list the replica in their `led` or `followed` set. It is removed from these sets when it wakes. */
   hosts: readonly WatchedHost[];
   /**
-   * The targets of the members that were silent when the shard quiesced. The replica is registered with these targets,
-   * and is removed from them when it wakes.
+   * The targets (host ids or addresses) of the members that were silent when the shard quiesced. Each target lists the
+   * replica in its `left` set, so that the replica is woken when that host returns. The replica is removed from these
+   * sets when it wakes.
    */
   links: readonly MemberTarget[];
   /** Time at which packing.ts first saw the replica quiesced. */
@@ -92,8 +93,11 @@ export class WatchedHost {
   /** The quiesced shards that the two hosts share and whose leader is on the other host. */
   readonly followed = new QuiescedShardSet<WatchedReplica>();
   /**
-   * For each group of shards, the last time at which the other host's hashes matched this host's own list, `followed`.
-   * The other host periodically sends these hashes, in a digest of the quiesced shards that it leads.
+   * When the other host last confirmed that the shards in `followed` are still quiesced.
+   *
+   * That host periodically sends a digest of the quiesced shards that it leads. The digest divides the shards into
+   * groups, and has hashes for each group. This array has one time per group: the last time at which the group's hashes
+   * matched those of `followed`.
    */
   readonly rightMs = new Float64Array(QUIESCENT_DIGEST_GROUP_COUNT).fill(Number.NEGATIVE_INFINITY);
 
@@ -153,8 +157,8 @@ export class WatchedHostTable {
   }
 
   /**
-   * Updates the counts of `target` when a replica here gains (`members` is 1) or loses (-1) a member at that target.
-   * `wanting` is true if that replica may quiesce.
+   * Counts the replicas on this host whose shards have a member at `target`. Pass 1 as `members` to add a replica to
+   * the count, and -1 to remove it. `wanting` is true if that replica may quiesce.
    */
   count(target: Target, members: 1 | -1, wanting: boolean): void {
     let link = this.#links.get(target);

@@ -29,9 +29,8 @@ import { quiescentDigestGroupOf } from "./quiesced-shards.js";
 const PULSES_PER_TIMEOUT = 5;
 const NO_SUMS = new Uint32Array(2 * QUIESCENT_DIGEST_GROUP_COUNT);
 /**
- * Hosts monitor each other with pulses, which are periodic liveness messages. This message is the answer to a pulse
- * from a host to which this host sends no pulses. The message says that this host is alive, and knows of no quiesced
- * shard that the two hosts share.
+ * The answer to a pulse (a periodic liveness message between hosts) that is sent if this host does not itself send
+ * pulses to the sender. It says that this host is alive, and knows of no quiesced shard that the two hosts share.
  */
 const UNWATCHED: HostPulse = { kind: "stale", rows: [] };
 
@@ -42,21 +41,24 @@ interface Wake {
 }
 
 /**
+ * Wakes quiesced shards when something happens to a host that has one of their members.
+ *
  * Hosts that share shards send each other a pulse every fifth of an election timeout. A pulse is a sign of life, and
- * carries a digest of quiesced shards: those that the sender leads and that have a member on the receiver. The
+ * carries a digest (hashes) of the quiesced shards that the sender leads and that have a member on the receiver. The
  * following events wake quiesced shards:
  * - silence: nothing arrived from a host for an election timeout. Shards led by that host hold an election; shards led
  *   here send heartbeats.
- * - restart: a host has a new incarnation, or another host has taken its place. Same effect as silence, but without the
- *   wait.
+ * - restart: a host has a new incarnation, or another host has taken its place. The shards wake as after silence, but
+ *   without waiting for the election timeout.
  * - difference: the digest does not match the receiver's quiesced shards. The two hosts exchange the records of the
  *   shards that differ, and only those shards wake.
- * - return: a host is back, and shards on this host quiesced while it was away.
+ * - return: a host is back. The shards on this host that quiesced while it was away wake.
  *
- * A host that sends no pulses of its own answers those that it receives (`UNWATCHED`). Otherwise nobody would notice a
- * member that has yet to start, or that does not know the other members yet.
+ * A host may send no pulses because its member of a shard has yet to start, or does not know the other members yet.
+ * Such a host still answers the pulses that it receives (`UNWATCHED`), and the answer wakes the shard. Otherwise nobody
+ * would notice that member.
  *
- * A pulse costs the same for any number of shards, and an idle shard costs nothing. Wake-ups are queued, and each pass
+ * A pulse costs the same for any number of shards, and an idle shard costs nothing. Wake-ups are queued, and each turn
  * of the engine handles a limited number of them.
  */
 export class QuiescenceHostWatch {

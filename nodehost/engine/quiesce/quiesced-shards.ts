@@ -105,10 +105,11 @@ export class QuiescedShardSet<T> {
   }
 
   /**
-   * Compares this set with the other host's list `rows`. Returns the replicas (owners) whose records are missing from
-   * `rows`, or have another term, leader or member in `rows`. The list is the reply to the digest numbered `sequence`,
-   * and has only the groups in the bit mask `groups`. So shards in other groups are ignored, and so are shards that
-   * quiesced after that digest.
+   * Returns the replicas (owners) in this set that the other host does not list as quiesced: their record is missing
+   * from `rows`, or has another term, leader or member there. The caller wakes these replicas.
+   *
+   * `rows` is the other host's reply to the digest numbered `sequence`. The reply covers only the groups of shards in
+   * the bit mask `groups`. So shards in other groups are ignored, and so are shards that quiesced after that digest.
    */
   missingFrom(rows: readonly QuiescentShardRow[], groups: number, sequence: number): T[] {
     const theirs = new Map(rows.map((row) => [row.shardId, row]));
