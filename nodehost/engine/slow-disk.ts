@@ -46,21 +46,23 @@ export interface SlowDiskMonitorReplica {
 }
 
 /**
- * Detects that this host's log disk is slow, and transfers its leaderships to other hosts.
+ * Detects that this host's log disk is slow, and transfers its leaderships to other hosts. The disk is slow if an
+ * append takes longer than `#slowAfterMs`. If a transfer does not succeed within an election timeout, the leader steps
+ * down.
  *
- * The target of a transfer must be a host with a faster disk. The hosts are compared when the slow append has run for
- * half the tolerated time. A host qualifies if it has by then acknowledged most of the entries that are not yet durable
- * here. If all disks are equally slow, no host is known to be faster, and the leaders stay: their heartbeats need no
- * disk, and each transfer would only cost an election. If a transfer does not succeed within an election timeout, the
- * leader steps down.
+ * The target of a transfer must be a host with a faster disk. The hosts are compared when the append has run for half
+ * of `#slowAfterMs`. A host is faster if it has by then acknowledged most of the entries that are not yet durable here.
  *
- * The comparison of the hosts can mislead: on a shared disk, a peer may have finished its write just before the disk
- * stalled for all hosts. So only a few leaderships move at first. The remaining leaderships follow if one of these
- * shards elects a leader while the append is still pending here. Votes must be durable, so such an election proves that
- * the other disks work.
+ * This comparison can mislead: on a shared disk, a peer may have finished its write just before the disk stalled for
+ * all hosts. So only a few leaderships move at first. The remaining leaderships follow if one of these shards elects a
+ * leader while the append is still pending here. Votes must be durable, so such an election proves that the other disks
+ * work.
  *
- * A leader also stays while the other members are not a quorum, as with two voters. Every commit needs the slow disk
- * then, and so does the vote for a successor. With a transfer, the shard would only lose its leader.
+ * A leader stays on the slow disk in two cases:
+ * - No host is known to be faster, as when all disks are equally slow. The leader's heartbeats need no disk, so it can
+ *   keep leading, and a transfer would only cost an election.
+ * - The other members are not a quorum, as with two voters. Every commit needs the slow disk then, and so does the vote
+ *   for a successor. With a transfer, the shard would only lose its leader.
  */
 export class SlowDiskMonitor {
   readonly #ports: SlowDiskMonitorPorts;
@@ -70,9 +72,9 @@ export class SlowDiskMonitor {
   #slowAfterMs = Number.POSITIVE_INFINITY;
   #checkedMs: TimeMs = 0;
   /**
-   * How long the current append has been running, counting at most one tick per check. The limit keeps the disk from
-   * being blamed for a busy event loop, which learns late that a write has finished. An example is a cold start with
-   * thousands of shards.
+   * How long the current append has been running. Each check adds at most one tick (`rttMs`), even if more time has
+   * passed. The reason is that a busy event loop learns late that a write has finished, and the disk must not be blamed
+   * for that delay. An example is a cold start with thousands of shards.
    */
   #waitedMs = 0;
   /** The replicas that began a leadership transfer during the current append. */
@@ -130,9 +132,9 @@ export class SlowDiskMonitor {
       return [];
     }
     const all = [...replicas];
-    // `#faster` is normally determined once, when the append has run for half of `#slowAfterMs`. If this process was
-    // stalled and missed that moment, no host is known to be faster. If the append hangs, any host that is ahead at a
-    // later check will do.
+    // Decide which hosts are faster. Normally this is done once, when the append has run for half of `#slowAfterMs`. If
+    // this process was stalled and missed that moment, no host counts as faster. Once the append hangs, the decision is
+    // repeated at every check, and a host counts as faster if it is ahead by any amount.
     const hangs = ageMs > HANG_FACTOR * this.#slowAfterMs;
     if (hangs) this.#faster = hostsAhead(all, 0);
     else this.#faster ??= ageMs <= this.#slowAfterMs ? hostsAhead(all, 1 / 2) : new Set();
@@ -148,9 +150,11 @@ export class SlowDiskMonitor {
   }
 
   /**
-   * Returns how long some peer's disk has stayed far ahead of this disk, minus `BACKLOG.afterMs`. The caller treats
-   * this time like the age of one long append. This substitute is needed while commands are held back before they enter
-   * the log, because the real appends are then too short to reveal a slow disk.
+   * Returns a substitute for the age of an append. It is needed while commands are held back before they enter the log,
+   * because the real appends are then too short to reveal a slow disk.
+   *
+   * The substitute is the time for which some peer's disk has stayed far ahead of this disk, minus the grace period
+   * `BACKLOG.afterMs`. The caller treats it like the age of one long append.
    */
   #backlogAgeMs(replicas: Iterable<SlowDiskMonitorReplica>, nowMs: TimeMs): number {
     const { sinceMs = nowMs, hosts: before } = this.#outrun ?? {};

@@ -26,7 +26,8 @@ export interface IncomingSnapshot {
  * by an on-disk state machine, the transfer must start again, because the sender no longer has the state from which the
  * stream was made.
  *
- * A complete file that the Raft core does not install is removed with the next snapshot, or at the next start.
+ * The Raft core may decide not to install a completely received snapshot. Its file then stays on disk until the
+ * replica's next snapshot or next start.
  */
 export async function receiveIncomingSnapshot(
   replica: Replica | undefined,

@@ -1,7 +1,9 @@
 /**
- * Reads a shard's log through one of its replicas, for audits and to feed other systems. The result contains,
- * unchanged, all entries that are committed and durable on this replica. Entries are not kept for readers: after a
- * compaction the result says where the log begins.
+ * Reads a shard's log through one of its replicas, for audits and to feed other systems. All entries that are committed
+ * and durable on this replica can be read, and they are returned unchanged.
+ *
+ * Compaction does not wait for readers. If the requested entries are already removed, the result says where the log now
+ * begins.
  */
 
 import { isOpError, OpError } from "../../../shared/errors.js";

@@ -30,9 +30,9 @@ export class PendingProposals {
   /** If a request asked for a commit notification, all its commands have sequence numbers below this number. */
   #notifyBefore = 0;
   /**
-   * Sequence number of the last applied command whose request has `awaitsTransfer`, which means that the request keeps
-   * waiting during a leadership transfer. An earlier command must not be submitted again after a leadership transfer,
-   * because it would be applied out of order.
+   * Sequence number of the last applied command whose request has `awaitsTransfer`. Such requests are submitted again
+   * after a leadership transfer, and must keep their order. So a command with a lower number than this must not be
+   * submitted again: it would be applied after a command that was proposed later.
    */
   lastOrdered = 0;
 

@@ -18,12 +18,18 @@ export interface LostProposalRange {
 }
 
 /**
- * Detects lost proposals. A proposal is appended in the term in which it was passed to the Raft core, or never
- * (raft/proposals.ts), and terms never decrease along a log. Once this replica applies an entry of a later term, all
- * earlier proposals without a result are therefore in no log and never will be.
+ * Detects lost proposals, based on two facts:
+ * - A proposal is appended either in the term in which it was passed to the Raft core, or never (raft/proposals.ts).
+ * - Terms never decrease along a log.
+ *
+ * For example, once this replica applies an entry of term 6, no entry of term 5 can follow. So the proposals of term 5
+ * that have no result yet are in no log and never will be.
  */
 export class LostProposalDetector {
-  /** Proposals below this sequence are resolved, or can no longer be resolved. */
+  /**
+   * Proposals below this sequence number are no longer tracked. They were applied or reported as lost, or a snapshot
+   * has made their outcome unknown (see `skipped`).
+   */
   #from: number;
   /** The terms whose proposals may still be pending, oldest first. There is nearly always just one term. */
   #terms: readonly Handed[] = EMPTY_LIST;

@@ -231,8 +231,8 @@ export class RequestTracker implements RetainedRequestState {
     const { size } = this.proposals;
     const isQueueFull = this.queue.bytes + (this.#waiting?.bytes ?? 0) >= LIMITS.proposalQueueBytesMax;
     if (!isQueueFull && size + commands.length <= LIMITS.pendingRequestsMax) return undefined;
-    // Rejections by a stalled or slow replica do not count as overload, because the masters must replace that replica.
-    // If its host reported an overload, the masters would excuse the replica's slowness.
+    // Report the rejection as overload only if the replica is healthy. The masters must replace a stalled or slow
+    // replica, but if its host reported an overload, they would blame the slowness on the load instead.
     if (this.#owner.trouble === undefined) this.#meter.addRejected(this.#owner.shardId, commands.length, "host");
     return new OpError("DL_ERR_SYSTEM_BUSY", isQueueFull ? "the queue is full" : `${size} requests are open`);
   }
@@ -299,7 +299,11 @@ export class RequestTracker implements RetainedRequestState {
     this.#waiting.add(proposal, sequence, count);
   }
 
-  /** True if a new proposal would run into a leader transfer, or could overtake a proposal that will be submitted again. */
+  /**
+   * True if a new proposal must wait before it goes to the core. That is the case during a leadership transfer. It is
+   * also the case while a proposal from an earlier term may still be submitted again, because the new proposal could
+   * overtake it.
+   */
   #mustWait(nowMs: TimeMs): boolean {
     const { raft } = this.#owner;
     if (raft.isChangingLeader(nowMs)) return true;
@@ -325,8 +329,9 @@ export class RequestTracker implements RetainedRequestState {
       // earlier proposal would reverse their order, so it must fail. The order matters if the later proposal is a
       // barrier: no earlier proposal may be applied after a barrier.
       const isOvertaken = sequence < this.proposals.lastOrdered;
-      // If only the last commands of a batch are waiting, they may be submitted only if the batch's first commands are
-      // known to be applied. That is unknown after a snapshot has replaced their entries (see `skipped`).
+      // A batch can be split: its first commands went to the core, and only its last commands are waiting. The last
+      // commands may be submitted only if the first ones are known to be applied. That is unknown after a snapshot has
+      // replaced their entries, in which case `skipped` has cleared `resubmittable`.
       const mayHaveGap = count < request.count && request.resubmittable === undefined;
       if (isOvertaken || mayHaveGap) request.drop(count, droppedRequestError("leaderChanged"));
       else if (raft.leaderId === 0) this.#dropLeaderless(request, count);
@@ -350,8 +355,8 @@ export class RequestTracker implements RetainedRequestState {
     // Wait while the leader, on another host, may still be transferring its leadership. A follower is not told when its
     // leader abandons a transfer, but no transfer outlasts an election timeout, so the wait ends then.
     if (this.#remoteTransfer?.term === raft.term && nowMs < this.#remoteTransfer.endMs) return false;
-    // To keep the order, wait for the proposals in flight. They may still be dropped and submitted again, and some of
-    // them are older than the waiting ones.
+    // Wait until the proposals that the core already has are resolved. Some of them are older than the waiting ones. If
+    // such a proposal is dropped, it must be submitted again ahead of the waiting ones, to keep the order.
     return !this.proposals.hasResubmittable;
   }
 
@@ -459,8 +464,9 @@ export class RequestTracker implements RetainedRequestState {
       reads.drop(firstKey.sequence, error, isLeaderChange);
       if (isLeaderChange && reads.queued > 0) this.#areReadsWaiting = true;
     } else if (reason === "transferring" || reason === "leaderChanged") {
-      // A refusal can arrive after the next leader is known. Only the refusal of a proposal from the current term shows
-      // that the current leader is transferring its leadership.
+      // A leader refuses forwarded proposals while it transfers its leadership. But its refusal can arrive after the
+      // next leader is known, so it says something about the current leader only if the proposal is from the current
+      // term.
       const term = this.#handed.termOf(firstKey.sequence);
       if (term === this.#owner.raft.term && this.#owner.raft.role !== "leader")
         this.#remoteTransfer = { term, endMs: nowMs + this.#owner.electionTimeoutMs };

@@ -54,9 +54,10 @@ export interface QueuedProposal {
 }
 
 /**
- * Creates the `QueuedProposal` of every new request. An object literal would be slower: proposals live until they are
- * applied, so V8 would start to allocate them in the old generation. From there, the proposals keep their commands
- * alive until the next full garbage collection.
+ * The `QueuedProposal` of every new request. It is a class because an object literal would be slower. Proposals live
+ * until they are applied, and when the objects from a literal live that long, V8 starts to allocate them directly in
+ * the old generation. There, even a finished proposal keeps its commands in memory until the next full garbage
+ * collection.
  */
 export class NewProposal implements QueuedProposal {
   readonly request: RequestState;
@@ -107,8 +108,8 @@ export class RequestState {
   /** @internal Holds the proposal while the request is pending, if the proposal may have to be submitted again. */
   resubmittable: QueuedProposal | undefined;
   /**
-   * @internal True if the caller has made sure that the command adds no data beyond a little bookkeeping. See
-   * `ProposalOptions`.
+   * @internal True if the caller has made sure that the command adds no data beyond a little bookkeeping. The command
+   * is then allowed even while the replica accepts only deletions. See `ProposalOptions`.
    */
   onlyDeletes = false;
   /**

@@ -3,8 +3,9 @@
  * Without these entries a receiver would need another snapshot, and a shard under steady writes might never be
  * repaired.
  *
- * Invariant: the log is kept for a receiver while its snapshot is sent, and afterwards as long as its lag shrinks,
- * until it has caught up. The owner calls `clear` before the retained entries would make the log refuse a write.
+ * Invariant: the entries are kept while the snapshot is sent. Afterwards they are kept until the receiver has caught
+ * up, but only as long as its lag keeps shrinking. They must never make the log refuse a write: before that happens,
+ * the sending replica calls `clear`.
  */
 import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
 import type { RaftStatus } from "../../raft/types.js";

@@ -21,7 +21,7 @@ import { SnapshotLogRetention } from "./log-pins.js";
 
 /**
  * The longest pause, in election timeouts, before sending again to a receiver that had no disk space. The pause is
- * limited because it also delays the receiver's recovery.
+ * limited because a receiver that has space again must still wait for the pause to end.
  */
 const DISK_FULL_TIMEOUTS_MAX = 8;
 

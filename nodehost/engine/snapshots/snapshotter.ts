@@ -52,9 +52,10 @@ export class Snapshotter {
   /** The value of `#replayBytes` at which `#isLogLong` next compares the size of the log with the size of the state. */
   #compareAtBytes: number = LIMITS.snapshotLogBytesMin;
   /**
-   * Set when the application first reads the log (requests/log-query.ts, api/log-reader.ts). The allowed lag of such a
-   * reader is measured in entries. So once this flag is set, snapshots and compaction count only entries, and ignore
-   * the log's size in bytes. The exception is `relieve`, which still compacts the log when the host needs the space.
+   * Set when the application first reads the log (requests/log-query.ts, api/log-reader.ts). From then on, snapshots
+   * and compaction are scheduled only by the number of entries, and ignore the log's size in bytes. The reason is that
+   * a reader may lag by a certain number of entries, and a limit in bytes could remove those entries earlier. The
+   * exception is `relieve`, which still compacts the log when the host needs the space.
    */
   hasLogReader = false;
   /** Index of the last snapshot that a leader sent and this replica refused for lack of disk space. */
@@ -104,7 +105,7 @@ export class Snapshotter {
     if (this.#replica.rsm.onDisk) this.#syncTimer ??= this.#syncLater();
     this.#outbox?.pins.review();
     // Take no snapshot while one is being sent. A new snapshot could free no entries, because the receiver still needs
-    // them. And a second new snapshot would remove the file that is being sent.
+    // them. Also, only two snapshots are kept, so a second new snapshot would remove the file that is being sent.
     if (this.#saving || this.#outbox?.pins.isSending === true) return;
     if (index < this.#nextAt && !this.#isLogLong()) return;
     this.#nextAt = this.#schedule(index);
@@ -116,9 +117,11 @@ export class Snapshotter {
   }
 
   /**
-   * True if replaying the log since the last snapshot would take longer than loading the state (Raft thesis, 5.1.2). An
-   * entry count such as `snapshotEntries` does not bound the replay time, because an entry may have many commands or
-   * one large command. If the user has set `snapshotEntries`, only that setting applies.
+   * True if a snapshot is due because replaying the log since the last snapshot would take longer than loading the
+   * state (Raft thesis, 5.1.2).
+   *
+   * This check complements `snapshotEntries`. A number of entries does not bound the replay time, because an entry may
+   * have many commands or one large command. If the user has set `snapshotEntries` explicitly, this check is off.
    */
   #isLogLong(): boolean {
     const bytes = this.#replayBytes();
@@ -152,8 +155,8 @@ export class Snapshotter {
   }
 
   /**
-   * Restarts the count of log bytes since the last snapshot. Returns the mean replay cost of an entry since the last
-   * call, in bytes.
+   * Marks the point at which a snapshot is begun or restored; the log's growth is measured from this mark. Returns the
+   * mean replay cost per entry between the previous mark and this one, in bytes (see `#replayBytes`).
    */
   #mark(): number {
     const [bytes, index] = [this.#replayBytes(), this.#replica.rsm.applied];
@@ -352,11 +355,13 @@ export class Snapshotter {
   }
 
   /**
-   * Returns how many of the entries that this snapshot covers stay in the log. By default the number is
-   * `compactionOverhead`, but it is also bounded by the entries' size in bytes. A member that is further behind than
-   * this bound gets the snapshot, which is cheaper than replaying the entries. The bound does not apply if the user has
-   * set `compactionOverhead`, if the replica has a log reader, or if `entryBytes` is 0, as it is for custom state
-   * machines.
+   * Returns how many of the entries that this snapshot covers stay in the log. `entryBytes` is the mean replay cost of
+   * an entry.
+   *
+   * By default the number is `compactionOverhead`, but it is lowered if that many entries would exceed half of
+   * `#logBytesMax`. A member that lags by more than the kept entries gets the snapshot, which is cheaper than replaying
+   * so many bytes. The number is not lowered if the user has set `compactionOverhead`, if the replica has a log reader,
+   * or if `entryBytes` is 0, as it is for custom state machines.
    */
   #overheadOf(options: SnapshotOptions, entryBytes: number): number {
     const { config } = this.#replica;
