@@ -250,7 +250,8 @@ export class FrameParser {
   }
 
   /**
-   * The header at the beginning of a block, if it is valid, belongs to this use of the segment, and fits its position.
+   * Returns the frame header at the start of the segment's 4 KiB block number `block`. Returns undefined if the header
+   * is invalid, is left over from an earlier use of the file, or was written for another position.
    */
   header(block: number): FrameHeader | undefined {
     const view = this.#view;
@@ -283,7 +284,10 @@ export class FrameParser {
     return known && own && placed && whole ? header : undefined;
   }
 
-  /** The frame's table of contents, from the head or else from the trailer; undefined if both are damaged. */
+  /**
+   * Returns the frame's table of contents: the copy at the frame's start or, if that is damaged, the copy in the
+   * trailer. Returns undefined if both copies are damaged.
+   */
   toc(header: FrameHeader): readonly FrameTocEntry[] | undefined {
     const start = header.startBlock * WAL_BLOCK_BYTES;
     const { trailerOffset } = frameLayout(header.recordCount, header.bodyBytes);

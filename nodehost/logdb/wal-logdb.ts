@@ -387,8 +387,9 @@ export class WalLogDbImpl implements WalLogDb {
   }
 
   /**
-   * Returns the checkpoint store rows that record the removed replicas and the last durable sequence. So far, these
-   * facts are recorded only in the log's frames, so the rows must be durable before old frames are released.
+   * Returns rows for the checkpoint store that record the removed replicas and the last durable sequence. Until these
+   * rows are committed, only the log's frames hold that information. So the rows must be durable before old frames are
+   * released.
    */
   #takeRows(): { key: string; value: Uint8Array }[] {
     const value = encodeNumberRow(this.#writer.sequence);
@@ -430,7 +431,7 @@ export class WalLogDbImpl implements WalLogDb {
 
   async #close(): Promise<void> {
     const relocated = this.#relocator.stop();
-    // After a fatal failure, a read of the relocator may never settle, so do not wait for the relocator then.
+    // Do not wait for the relocator after a fatal failure: it may be stuck in a disk read that never settles.
     if (this.#fatal === undefined) await relocated;
     await this.#becomeIdle();
     if (this.#fatal === undefined && !this.#writer.sealed) this.#seal();
@@ -439,7 +440,7 @@ export class WalLogDbImpl implements WalLogDb {
       try {
         await this.#start.segments.commit(this.#takeRows());
       } catch (error) {
-        // A full disk is harmless here: recovery finds the same information in the log's frames.
+        // A full disk is harmless here: the rows only repeat what recovery can also read from the log's frames.
         if (isOpError(error)) this.#env.logger.warn({ error: errorText(error) }, "no room for rows at close");
         else this.#fail(error);
       }

@@ -2,10 +2,14 @@
  * Replays the frames (writes of the log) that wal-scan.ts finds, and decides for each replica whether its log is
  * complete.
  *
- * Each record names the frame that holds the same replica's previous record. If the named frame is not the replica's
- * last replayed frame, a record is missing, and the replica is "broken". If frames of unknown content are lost, every
- * replica is "unproven" until a later record or checkpoint shows that it lost nothing. A later checkpoint frame repairs
- * a replica if the replica's lost records precede the checkpoint and are not needed any more.
+ * Each record points back to the frame that holds the same replica's previous record. Replay has two kinds of doubt:
+ * - A replica is "broken" if one of its records is missing. For example, its record in frame 9 points back to frame 7,
+ *   but its last replayed record was in frame 5.
+ * - If frames of unknown content are lost, every replica is "unproven" until a later record or checkpoint shows that it
+ *   lost nothing.
+ *
+ * A later checkpoint frame repairs a replica if the replica's lost records precede the checkpoint and are not needed
+ * any more.
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
 import type { ReplicaKey } from "./port.js";
@@ -54,8 +58,8 @@ export class WalReplay {
   /** Removed replicas whose removal is so far recorded only in frames, and not yet in the checkpoint store. */
   readonly removedNow: ReplicaKey[] = [];
   /**
-   * Set while lost frames may have contained some replica's only record, so that the replica may be missing from
-   * `table`. The string describes those frames.
+   * Set if a whole replica may be missing from `table`, because its only record may have been in lost frames. The
+   * string describes those frames. A later checkpoint frame clears it, because a checkpoint lists all replicas.
    */
   incomplete: string | undefined;
   readonly #doubts = new Map<WalReplica, Doubt>();
@@ -203,8 +207,8 @@ export class WalReplay {
     }
     for (const replica of [...this.table.values()]) {
       if (listed.has(replica)) continue;
-      // The checkpoint does not list this replica. A replica leaves the log only by removal, so if its records are in
-      // doubt, a lost frame must have removed it.
+      // The checkpoint does not list this replica, and only a removal takes a replica out of the log. If the replica
+      // may have lost records, its removal must have been in a lost frame. Otherwise the replica is broken.
       if (this.#doubts.get(replica) !== undefined) this.#remove(replica);
       else this.#doubt(replica).broken = `the checkpoint in frame ${frame.sequence} does not know it`;
     }

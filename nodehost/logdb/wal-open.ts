@@ -142,8 +142,8 @@ function typed(error: unknown): Error {
 }
 
 /**
- * Checks that both directories belong to this data set and to each other. Marks new directories as belonging to this
- * data set.
+ * Checks that `walDir` and `dataDir` belong to this data set and to each other. If both are new, it marks them as
+ * belonging to this data set.
  */
 async function checkDirectories(opening: Opening, rows: ReadonlyMap<string, Uint8Array>): Promise<void> {
   const { files, walDir, dataDir, dataSetId } = opening.options;

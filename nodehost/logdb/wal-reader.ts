@@ -1,6 +1,6 @@
 /**
- * Reads blocks from the segments. Ranges that are close to each other in a segment are fetched with one read. Every
- * block's form, checksum, shard, term and range are verified before it is returned.
+ * Reads blocks of entries from the segments. Blocks that are close to each other in a segment are fetched with one
+ * read. Every block's format, checksum, shard, term and index range are verified before it is returned.
  */
 
 import { MalformedError } from "../../shared/codec/bytes.js";
@@ -116,7 +116,7 @@ async function readSpan(
   } catch (cause) {
     if (span.some((range) => !replica.log.holds(range))) throw new MovedError();
     const what = `${describeReplicaKey(replica)}: ${head.segment.fileName} cannot be read at offset ${head.offset}`;
-    // A device error may be temporary and says nothing about the file's content.
+    // Do not report a device error as corruption: it may be temporary, and says nothing about the file's content.
     const code = isSystemError(cause) ? "DL_ERR_STORAGE_FAILED" : "DL_ERR_LOGDB_CORRUPT";
     throw new OpError(code, what, { cause });
   }

@@ -1,17 +1,22 @@
 /**
  * Moves live blocks (those whose entries are still in a replica's log) out of the oldest segment, so that its file can
  * be reused. Moving starts when there are too many segments. By then the engine has asked the replicas with entries in
- * that segment to take snapshots, so the remaining blocks belong to busy, stopped or idle replicas. The blocks are
- * appended to the log itself. A second store for them would need its own ordering and recovery. Appending is also
- * cheap: an idle block is written again only once each time the log cycles through its segments.
+ * that segment to take snapshots, so the remaining blocks belong to busy, stopped or idle replicas.
  *
- * Moving must free space, or a log full of live blocks would rewrite itself forever. So the oldest segments must
- * contain enough dropped entries, and the bytes moved are limited by the bytes written. A segment may also be moved
- * once just to pack its blocks more densely.
+ * A block is moved by appending it to the log again, because a second store for such blocks would need its own ordering
+ * and recovery. Appending is also cheap: an idle block is written again only once each time the log cycles through its
+ * segments.
  *
- * Invariants: a block is moved unchanged, together with its range of live entries at the time when its record is
- * written. The block's old position stays valid until the new position is durable. One record is in flight at a time. A
- * block with a wrong checksum stays where it is, and reads report it.
+ * Moving must free space, or a log full of live blocks would rewrite itself forever. So blocks are moved only if the
+ * oldest segments contain enough dropped entries (see `GAIN_PART`). New dropped entries come only from new appends, so
+ * the bytes moved are limited by the bytes written. A segment may also be moved once just to pack its blocks more
+ * densely.
+ *
+ * Invariants:
+ * - A block is moved unchanged. Its record says which of its entries are live at the time when the record is written.
+ * - The block's old position stays valid until the new position is durable.
+ * - One record is in flight at a time.
+ * - A block with a wrong checksum stays where it is, and reads report it.
  */
 
 import { MalformedError } from "../../shared/codec/bytes.js";
@@ -29,9 +34,9 @@ import type { WalBlockLocation, WalReplica, WalReplicaTable, WalSegment } from "
 /** Maximum size of the blocks in one record. */
 const CHUNK_BYTES_MAX = 1024 * 1024;
 /**
- * Blocks are moved once the log has more than `above` segments (see `WalBlockRelocatorPorts`). Moves are not
- * rate-limited if the log exceeds that threshold by more than this many segments and the moves free enough space
- * (`HURRY_GAIN_PART`).
+ * The log counts as "far too long" if it has more than `above + HURRY_SEGMENTS` segments, where `above` is the
+ * threshold at which moving starts (see `WalBlockRelocatorPorts`). Moves are then not rate-limited, provided that they
+ * free enough space (`HURRY_GAIN_PART`).
  */
 const HURRY_SEGMENTS = 2;
 /**
@@ -44,7 +49,7 @@ const PROGRESS_PART = 1 / 16;
  * that segment's blocks are moved without delay.
  */
 const REST_PART = 1 / 8;
-/** Blocks are moved only if that frees at least this fraction of their segments. */
+/** Blocks are moved out of the oldest segments only if that frees at least this fraction of those segments' size. */
 const GAIN_PART = 1 / 5;
 /**
  * If the log is far too long (`HURRY_SEGMENTS`), appends may be waiting for space. Moves are then not rate-limited,
@@ -182,8 +187,9 @@ export class WalBlockRelocator {
   }
 
   /**
-   * Records when the live bytes of each segment last changed noticeably (see `PROGRESS_PART`). It covers all segments,
-   * not only the oldest, because they shrink together.
+   * Records when the live bytes of each segment last changed noticeably (see `PROGRESS_PART`). It tracks all segments,
+   * not only the oldest, because they shrink together. So when the next segment becomes the oldest, its wait for
+   * `delayMs` need not start from zero.
    */
   #recordLiveBytes(): void {
     const { env, used } = this.#ports;
@@ -199,7 +205,10 @@ export class WalBlockRelocator {
     for (const segment of this.#seen.keys()) if (!used.includes(segment)) this.#seen.delete(segment);
   }
 
-  /** True if the log is far too long, so that appends may be waiting for space. */
+  /**
+   * True if the log is far too long (`HURRY_SEGMENTS`) and moving frees enough space (`HURRY_GAIN_PART`). Appends may
+   * then be waiting for that space, so moves are not rate-limited.
+   */
   get #isHurried(): boolean {
     return this.#ports.used.length > this.#ports.above + HURRY_SEGMENTS && this.#gains(HURRY_GAIN_PART);
   }
@@ -301,10 +310,11 @@ export class WalBlockRelocator {
 }
 
 /**
- * Returns the bytes of a segment that become free if its live blocks (those still in a replica's log) are moved.
- * Normally that is everything except the live bytes, including the padding of the segment's frames. But a segment may
- * mostly contain blocks that were already moved once. These are densely packed, so moving them again saves no padding.
- * For such a segment, only the bytes of dropped entries count.
+ * Returns how many bytes are gained by moving a segment's live blocks (those still in a replica's log) elsewhere.
+ *
+ * Normally the gain is the segment's length minus its live bytes. That includes the padding of the segment's frames,
+ * because moving packs the blocks densely. But if the segment mostly contains blocks that were already moved once,
+ * moving them again saves no padding. For such a segment, only the bytes of dropped entries count.
  */
 export function reclaimableBytes({ length, placedBytes, movedBytes, liveBytes }: WalSegment): number {
   const isPacked = movedBytes * 2 >= length;

@@ -2,10 +2,13 @@
  * Finds the frames of the WAL in order, distinguishes a torn write at the end from lost data, and passes the frames to
  * `WalReplay`.
  *
- * Only one write is in flight at a time. So only the frame that follows the last good frame can be torn. Call its
- * sequence N. Any trace of a sequence above N proves that frame N was durable. Frame N is then lost, not torn. A listed
- * segment that is missing or short always means lost data. A frame is good if its header, one of its tables of contents
- * and its body have valid checksums; a damaged trailer alone does not matter.
+ * A frame is good if its header, its body and one of the two copies of its table of contents have valid checksums. A
+ * damaged trailer alone does not matter.
+ *
+ * A frame is written only after the previous frame is durable, so only the frame after the last good frame can be torn.
+ * For example, suppose that frame 7 is good and frame 8 is not. Frame 8 may be a torn write. But any trace of frame 9
+ * or later proves that frame 8 was durable, so frame 8 is then lost data. A listed segment that is missing or short
+ * always means lost data.
  */
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import {
@@ -165,8 +168,8 @@ export class WalScanner {
   }
 
   /**
-   * Call it when a good frame with this sequence is found. Frames are written one at a time, so every frame between
-   * this frame and the previous good frame was durable once, and is reported as lost.
+   * Call it when a good frame with this sequence is found. Reports the frames between the previous good frame and this
+   * one as lost. They cannot be torn writes, because this frame was written only after they were durable.
    */
   #closeGap(sequence: number, where: string): void {
     const gap = this.#gap ?? (sequence === this.#last + 1 ? undefined : this.#openGap(`frames before ${where}`));
@@ -177,8 +180,8 @@ export class WalScanner {
   }
 
   /**
-   * True if every frame in the gap has been identified by its header. In that case a segment that is missing within the
-   * gap cannot have held any frames.
+   * True if the scan has found a readable header for every sequence between the last good frame and `sequence`. All
+   * frames of the gap are then accounted for, so a segment file that is missing within the gap cannot have held any.
    */
   #exact(gap: Gap, sequence: number): boolean {
     return this.#started && gap.named.size === sequence - 1 - this.#last;

@@ -24,8 +24,9 @@ import type { IoDeadlineWatchdog } from "./wal-watch.js";
  */
 const ZERO_PIECE_BYTES = 32 * 1024;
 /**
- * Minimum size of a zero-fill step. Segments are zero-filled in steps, each of which ends with a sync. If appends are
- * about to run out of space, the steps grow, so that fewer syncs are needed and the segment is ready in time.
+ * Minimum size of a zero-fill step. The next segment is filled with zeros in steps, each of which ends with a sync. If
+ * the current segment is almost full, the steps grow, so that fewer syncs are needed and the next segment is ready in
+ * time.
  */
 const ZERO_STEP_BYTES_MIN = 1024 * 1024;
 /**

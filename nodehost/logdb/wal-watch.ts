@@ -81,8 +81,8 @@ export class IoDeadlineWatchdog {
   }
 
   /**
-   * Advances and returns `#ranMs`. The step is capped, because the process may have been suspended since the last
-   * reading.
+   * Adds the time since the last reading to `#ranMs`, and returns the sum. It adds at most one check interval, because
+   * a longer gap may mean that the process was suspended, and that time must not count towards a deadline.
    */
   #clock(): number {
     const nowMs = this.#env.now();
@@ -93,7 +93,8 @@ export class IoDeadlineWatchdog {
 
   #arm(remainingMs: number): void {
     this.#armed = true;
-    // Round up: a clock with a resolution of 1 ms would not advance during a delay of a fraction of a millisecond.
+    // Round up to whole milliseconds. After a delay below 1 ms, a clock with a resolution of 1 ms may show the same
+    // time, and the check would then only schedule the same delay again.
     const delayMs = Math.ceil(Math.min(remainingMs, this.#deadlineMs / CHECKS_PER_DEADLINE));
     this.#env.timers.after(delayMs, () => this.#env.timers.soon(() => this.#check()));
   }

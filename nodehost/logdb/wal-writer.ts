@@ -15,8 +15,9 @@ import type { SegmentSet } from "./wal-segments.js";
 import type { IoDeadlineWatchdog } from "./wal-watch.js";
 
 /**
- * Reserved space at the end of each segment. An append that has new entries may not use it. The reserve lets other
- * appends, such as compactions and relocations of existing entries, still fit and free space.
+ * Maximum size of the reserve at the end of each segment. Only appends without new entries, such as compactions and
+ * relocations of existing entries, may use the reserve. Those appends free disk space, so they must still fit when new
+ * entries have filled the rest of the segment.
  */
 const RESERVE_BYTES_MAX = 256 * 1024;
 /**
@@ -128,7 +129,7 @@ export class WalWriter {
     this.#stopped = true;
   }
 
-  /** Size of the append's frame. DL_ERR_PAYLOAD_TOO_BIG if it exceeds the maximum size of a frame. */
+  /** Returns the size of the append's frame. Throws DL_ERR_PAYLOAD_TOO_BIG if it exceeds `FRAME_BYTES_MAX`. */
   frameBytes(append: PreparedAppend): number {
     const { totalBytes } = frameLayout(append.recordCount, append.bodyBytes);
     if (totalBytes > FRAME_BYTES_MAX) throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", `an append of ${totalBytes} bytes`);
@@ -180,7 +181,8 @@ export class WalWriter {
   }
 
   /**
-   * Continues in a new segment of about this length, if that saves disk space. On DL_ERR_DISK_FULL nothing has changed.
+   * Switches to a new segment that is about `bytes` long, if that saves disk space. If it rejects with
+   * DL_ERR_DISK_FULL, nothing has changed.
    */
   async shorten(bytes: number): Promise<void> {
     const checkpoint = prepareCheckpoint(this.#table);

@@ -54,8 +54,8 @@ const LENGTH_BYTES = 4;
 const HEAD_BYTES_MAX = 16 * 1024 * 1024;
 
 /**
- * True if this payload begins like the snapshot of an object shard. The content has to be inspected, because a backup
- * records only the name of a shard's app.
+ * True if this payload begins like the snapshot of an object shard. The content has to be inspected: a backup records
+ * only the name of a shard's app, and the name does not tell whether that app holds objects.
  */
 export async function isObjectSnapshot(payload: Chunks): Promise<boolean> {
   try {
@@ -66,7 +66,7 @@ export async function isObjectSnapshot(payload: Chunks): Promise<boolean> {
   return false;
 }
 
-/** The log index of the last entry in this payload. Throws MalformedError. */
+/** Returns the index of the last log entry that this snapshot reflects. Throws MalformedError. */
 export async function readSnapshotLogIndex(payload: Chunks): Promise<number> {
   for await (const head of rewriteSnapshotForRestore(payload, new Map())) {
     return readSnapshotHead(new ValueReader(head.subarray(LENGTH_BYTES))).index;
@@ -180,10 +180,12 @@ export async function readSnapshotInventory(payload: Chunks): Promise<SnapshotIn
 }
 
 /**
- * Yields the records of a snapshot's objects in batches. Each object's rows come just before the object. A snapshot
- * stores alarms and rows after the objects, so `readSnapshotInventory` must run first, and the rows need a separate
- * pass. Rows beyond 64 MiB are spooled to a temporary file, which is in `spareDirectory` if the temporary directory
- * cannot be written.
+ * Yields the export records of a snapshot's objects in batches. Each object's rows come just before the object.
+ *
+ * In the snapshot, however, alarms and rows come after all objects, so they must be read in advance. The caller reads
+ * the alarms with `readSnapshotInventory`, and passes the result as `work`. This function reads the rows in a separate
+ * pass. Rows beyond 64 MiB are spooled to a temporary file, which is in `spareDirectory` if the system's temporary
+ * directory cannot be written.
  */
 export function readSnapshotObjects(
   payload: () => Chunks,

@@ -29,7 +29,10 @@ interface Tally {
   readonly type: string;
   all: number;
   kept: number;
-  /** The number of kept objects by version, for versions from 2 on. */
+  /**
+   * The number of kept objects by type version. Version 1 is not counted: the counts tell older code how many objects
+   * are too new for it, and no code is older than version 1.
+   */
   readonly versions: Map<number, number>;
 }
 
@@ -45,11 +48,17 @@ export class SplitChildDataFilter {
   readonly #foreign = new Map<number, number>();
   readonly #types = new Map<string, Tally>();
   readonly #indexSets = new Map<string, IndexSet>();
-  /** The number of the child's objects whose index value could not be calculated, by the index's key prefix. */
+  /** Maps an index's key prefix to the number of the child's objects for which the index function has failed. */
   readonly #leftOut = new Map<string, number>();
-  /** The tally for the previous frame's type. Most frames repeat the type, which saves decoding a string. */
+  /**
+   * The tally for the previous object's type. The next object usually has the same type, so its type name can be
+   * compared in place instead of being decoded.
+   */
   #last: Tally | undefined;
-  /** The previous frame's prefix. Most frames repeat the prefix, which saves decoding a string. */
+  /**
+   * The previous row's prefix. The next row usually has the same prefix, so that prefix can be compared in place
+   * instead of being decoded.
+   */
   #prefix = "";
 
   constructor(has: (slot: number) => boolean) {
@@ -103,8 +112,8 @@ export class SplitChildDataFilter {
       case IMPORT_HELD_OBJECT_ROW_PREFIX:
       case IMPORT_PROGRESS_ROW_PREFIX:
         return this.#has(hashKeyToSlot(objectKeyOfRowKey(key)));
-      // An import uploads some rows in advance. These rows do not name their object, so both children get them. The
-      // child that does not get the object later discards them as abandoned.
+      // "staged" rows are uploaded by an import ahead of their object. They do not name that object, so both children
+      // get them. The child without the object eventually discards them as abandoned.
       case "staged":
       case "garbage":
       case "counters":

@@ -1,8 +1,8 @@
 /**
  * Checks one stored object, row or task against the definitions of a module. No command and no effect runs.
  *
- * Invariant: every failure comes from the same function that a host would call for that item. Warnings are for mistakes
- * that a host would not notice.
+ * Invariant: every reported failure is one that a host would hit too, because it comes from the same function that a
+ * host calls for that item. Mistakes that a host would not notice are reported as warnings.
  */
 import { isDeepStrictEqual } from "node:util";
 import { MalformedError } from "../../../shared/codec/bytes.js";
@@ -81,13 +81,14 @@ export class StoredDataChecker {
   readonly #definitions: ReadonlyMap<string, ObjectDefinition>;
   readonly #methods: ReadonlyMap<string, Methods>;
   /**
-   * For each type, the current shard's indexes that are completely built and that the module would keep instead of
-   * rebuilding.
+   * The stored indexes of the shard being checked that the new release would keep instead of rebuilding, by type.
+   * Indexes that are not completely built yet are left out.
    */
   readonly keptIndexes = new Map<string, readonly StoredIndex[]>();
   /**
-   * For each type's states, and for each collection's rows: the first old version that was seen. A version is old if it
-   * is lower than the module's version.
+   * The stored version of the first outdated value that the checks have met. There is one entry for the states of each
+   * type, and one for the rows of each collection. A value is outdated if its version is lower than the module's
+   * version.
    */
   readonly #firstVersions = new Map<string, number>();
   readonly #now: () => number;
@@ -144,8 +145,10 @@ export class StoredDataChecker {
   }
 
   /**
-   * Migrates the value, and checks the migration. A second run must give the same result. Also, migrating that result
-   * to the following version, `to + 1`, must leave it unchanged, or the next release would convert it again.
+   * Migrates `old` from version `from` to version `to`, and warns unless the migration has these properties:
+   * - A second run gives the same result.
+   * - Migrating the result from `to` to `to + 1` leaves it unchanged. Otherwise the next release would convert the
+   *   already converted value again.
    */
   #migrate<Value>(
     place: StoredItemRef,
@@ -159,9 +162,9 @@ export class StoredDataChecker {
     try {
       if (!isDeepStrictEqual(convert(old, from, to), value)) this.#warn(place, "unstable");
       else if (!isDeepStrictEqual(convert(value, to, to + 1), value)) this.#warn(place, "repeated");
-      // The migration has dropped data, which may be intended. To find out, migrate `old` again as if it had the
-      // current version. A `migrate` with one step per version, or one that checks `from`, then leaves `old` as it is.
-      // If `migrate` drops the data even then, it ignores the version.
+      // If the migration has dropped data, that may be intended. To find out, migrate `old` again as if it already had
+      // version `to`. A correct `migrate` (one step per version, or one that checks `from`) then leaves `old` as it is.
+      // If the data is dropped again, `migrate` ignores the version, and gets a warning.
       else if (drops(old, value) && isDeepStrictEqual(convert(old, to, to + 1), value)) this.#warn(place, "drops");
     } catch {
       // Ignore an error in these extra runs. A `migrate` that throws corrupts nothing, and the error is reported when
@@ -171,7 +174,7 @@ export class StoredDataChecker {
   }
 
   /**
-   * Returns the first old version that was seen for this type's states or this collection's rows. If there is none yet,
+   * Returns the entry of `#firstVersions` for this type's states or this collection's rows. If there is no entry yet,
    * it records `version` and returns undefined.
    */
   #firstVersion({ type, name }: StoredItemRef, version: number): number | undefined {
@@ -239,8 +242,8 @@ export class StoredDataChecker {
   }
 
   /**
-   * Checks a stored effect. Invalid arguments are only a warning, because hosts do not validate the arguments again
-   * when the effect runs. Hosts validate them only in `start`, and store what the schemas return.
+   * Checks a stored effect. Arguments that fail the new schemas are only a warning, because a host would still run the
+   * effect. Hosts validate the arguments only once, when a command calls `start`, and store what the schemas return.
    */
   #effect(place: StoredItemRef, task: EffectTask, definition: ObjectDefinition | undefined): void {
     const { effects = {} } = definition ?? {};
@@ -289,8 +292,8 @@ function drops(old: unknown, next: unknown): boolean {
 }
 
 /**
- * True unless the value is empty. An example of an empty value is the "" that a `migrate` produces with `old.name ??
- * ""` if `old` has no field `name`.
+ * True unless the value is empty. For example, a `migrate` that computes `old.name ?? ""` produces the empty value ""
+ * if `old` has no field `name`.
  */
 function isFilled(value: unknown): boolean {
   if (Array.isArray(value) || isPlain(value)) return Object.keys(value).length > 0;
