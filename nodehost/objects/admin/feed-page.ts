@@ -1,11 +1,13 @@
 /**
- * Collects one page of the change feed. The change log's items only say what has changed, so the page gets the current
- * values of whatever the items refer to. After these values come the next objects of the initial listing. That listing
- * gives a new reader the existing objects.
+ * Collects one page of the change feed, from two sources:
+ * - The change log. Its items only say what has changed, so the page looks up the current values for each item.
+ * - Then the initial listing, which gives a new reader all existing objects over a series of pages.
  *
- * Invariants: a page is built in one synchronous step, so all its values belong to one log index. Each page makes
- * progress. An item is delivered even if the listing has not reached its object, because a reader that has gone back to
- * an older cursor may already have that object.
+ * Invariants:
+ * - A page is built in one synchronous step, so all its values belong to one log index.
+ * - Each page makes progress.
+ * - A change is delivered even if the listing has not reached its object yet. The reader may have that object already:
+ *   it may have listed further, and then gone back to an older cursor.
  */
 import { hashKeyToSlot } from "../../../shared/codec/slots.js";
 import type { ChangesRequest } from "../../../shared/objects/changes.js";
@@ -47,8 +49,8 @@ import {
 /** A page ends when it reaches any of these limits, so that it blocks the event loop for only a few milliseconds. */
 export const FEED_PAGE_LIMITS = { objects: 500, keys: 2_000, bytes: FEED_PAGE_BYTES, logBytes: 256 * 1024 } as const;
 /**
- * The part name of an object's timers. An object's "parts" are its collections and its timers. A collection's part name
- * is the collection's name, and no collection can have the name that the timers use.
+ * An object's data is delivered in "parts": one for each collection, named after that collection, and one for the
+ * timers. This is the name of the timers' part. No collection can have this name.
  */
 const TIMERS = "";
 const SCANNED_KEYS = 256;
@@ -87,10 +89,11 @@ export class FeedPageBuilder {
   }
 
   /**
-   * Adds as many items of the reader's backlog as fit. A lagging reader scans ahead in the change log, and collects
-   * items without their values. These items are its backlog. Returns how far the delivery got, or undefined if the
-   * backlog is now delivered completely. In the result, `count` is the number of whole items, and `afterKey` is the
-   * position within the next item.
+   * Adds the current values for as many items of the reader's backlog as fit. The backlog consists of the items that a
+   * lagging reader has collected, without their values, by scanning ahead in the change log.
+   *
+   * Returns undefined if the backlog is now delivered completely. Otherwise it returns how far the delivery got:
+   * `count` is the number of completely delivered items, and `afterKey` is the position within the next item.
    */
   addBacklog({ items, restOffset, end }: BacklogPart): FeedBacklogAnswerFields["delivered"] {
     for (const [count, item] of items.entries()) {
@@ -151,9 +154,9 @@ export class FeedPageBuilder {
   }
 
   /**
-   * True if the page has no space for more collection rows or timers. Until then, the page accepts rows and timers of
-   * the objects that it already has, even if `#isFull` is true. Otherwise another page would have to repeat the states
-   * of those objects.
+   * True if the page has no space for more collection rows or timers. A page can be `#isFull` before that. It then
+   * takes no new objects, but still takes rows and timers of the objects that it already has. Leaving those to another
+   * page would make that page repeat the objects' states.
    */
   get #isFullOfRows(): boolean {
     return this.#keys >= FEED_PAGE_LIMITS.keys || this.#rowBytes >= this.#bytesMax;
@@ -190,7 +193,8 @@ export class FeedPageBuilder {
     let last = from.part === undefined ? from : this.#addObject(from);
     const types = [...this.#machine.counts().keys()].filter((type) => type >= from.type && this.#wantsType(type));
     for (const type of types.sort()) {
-      // Ask for one key more than fits. If the loop then runs to its end, it has seen all objects of the type.
+      // Ask for one more key than a page can hold. If the type has more objects than fit, the loop then returns early.
+      // So a loop that runs to its end has seen all objects of the type.
       for (const key of this.#machine.keys(
         type,
         type === from.type ? from.key : undefined,
@@ -308,7 +312,8 @@ export class FeedPageBuilder {
       const { set, deleted } = setAndDeleted(rows);
       const change = { name, cleared, set, deleted: deleted.map(decodeRowKey) };
       const last = collectionMetadataOf(stored, name)?.last;
-      // With `asRecords`, omit a collection that no longer exists, because the record's `reset` removes it.
+      // With `asRecords`, omit a collection that no longer exists. The reader removes that collection anyway when it
+      // gets a change of this object with `reset` set.
       return asRecords ? (last === undefined ? [] : { ...change, last }) : change;
     });
     const change = { type, key, revision, removed: false, version, state, collections } as const;

@@ -1,11 +1,13 @@
 /**
  * The position of a reader of the change feed in one shard. Clients keep these bytes in their cursors, and only hosts
- * read them.
+ * read them. The encoding has these fields of `FeedPosition`, in this order:
  *
- *   position  varints: id of the log, shard, its lineage, its number of slots, offset, distance to the end of the log,
- *             checksum at that end; key; u8 1 if the listing is not complete, and then text type, text key, key of the
- *             part and key of the row
- *   key       u8 1 and a text, or u8 0
+ *   varints          `logId`, `shardId`, `lineage`, `slots`, `offset`, `seen - offset`, `checksum`
+ *   optional string  `afterKey`
+ *   u8               1 if the initial listing is not complete, otherwise 0
+ *
+ * After a 1 come the fields of `listing`: the strings `type` and `key`, and the optional strings `part` and `afterKey`.
+ * An optional string is a u8 1 followed by the string, or a u8 0 if it is absent.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { OpError } from "../../../shared/errors.js";
@@ -101,8 +103,8 @@ export function checkFeedPosition(
   const gap = (reason: string): OpError => new OpError("DL_ERR_CURSOR_EXPIRED", reason);
   if (position.logId !== log.id) throw gap("it belongs to another keyspace, or the change log was turned off since");
   const restored = `shard ${shardId} was restored or recovered since, or is a copy`;
-  // A position from another shard is valid only in the child of a split, which covers fewer hash slots and starts at
-  // lineage 0.
+  // A position from another shard is valid only if this shard is a child from a split of that shard. A child covers
+  // fewer hash slots than its parent, and starts at lineage 0.
   const continues =
     position.shardId === shardId ? lineage === position.lineage : lineage === 0 && slots < position.slots;
   if (!continues) throw gap(restored);

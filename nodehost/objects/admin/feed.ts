@@ -79,8 +79,9 @@ export async function readChangeFeedPage(
   checkFeedPosition(inLog, logOf(replica), source);
   if (scanFrom !== undefined) {
     const log = logOf(replica);
-    // Encode the position again, although it has not advanced. The position then has the change log's current checksum,
-    // so the next request notices if the scanned items belong to another history of the shard.
+    // The position has not advanced, but encode it again, so that it gets the change log's current checksum. That
+    // checksum covers the scanned items. If the shard is then restored to a history without these items, the next
+    // request detects the mismatch.
     return {
       changes: [],
       position: encodeFeedPosition(log, source, from),
@@ -89,8 +90,8 @@ export async function readChangeFeedPage(
     };
   }
   await Promise.all(prefetch(replica, backlog?.items ?? wantedItems(logOf(replica), page, from.offset)));
-  // Only the initial listing of all objects waits here to let calls run first. If a reader of the change log waited
-  // too, it would fall behind under load, and the log would drop items that the reader still needs.
+  // Let other calls run first, but only during the initial listing of all objects. A reader that only follows the
+  // change log must not wait: it would fall behind under load, and the log would drop items that it still needs.
   if (from.listing !== undefined) await replica.nextStep?.();
   replica.checkReadable();
   checkCanStillRunInShardState("shardOperation", machine);
@@ -151,9 +152,11 @@ function oldestUndelivered(
 }
 
 /**
- * Watches the change log: yields the byte 0 while there are no changes after `position`, and then the byte 1. The
- * caller needs no access role, because the watch reveals nothing: a caller that does not know the log's checksum always
- * gets 1.
+ * Tells an idle reader when to ask for the next page: yields the byte 0 while the change log has no changes after
+ * `position`, and then the byte 1.
+ *
+ * The caller needs no access role, because the watch reveals nothing to an outsider. It yields 0 only if `position`
+ * contains the log's current checksum, so a caller that does not know that checksum always gets 1.
  */
 export function watchChangeLogEnd(replica: ReplicaPort, position: Uint8Array, options: ObjectWatchOptions) {
   const { shardId, offset, checksum } = decodeFeedPosition(position);

@@ -14,9 +14,11 @@ const TEXT_CHARS_MAX = 500;
 export type StoredItemKind = "object" | "row" | "alarm" | "timer" | "message" | "reply" | "effect" | "result";
 
 /**
- * Why a stored item has a problem. `missing`: the application's module lacks the name that the item refers to. `newer`:
- * a newer version has stored the item. `hangs`: a function did not return. `unstable` and the values listed after it
- * are mistakes that no host would detect: see data-checks.ts.
+ * Why a stored item has a problem:
+ * - `missing`: the application's module lacks the name that the item refers to.
+ * - `newer`: a newer version has stored the item.
+ * - `hangs`: a function did not return.
+ * - `unstable`, `repeated`, `drops`, `stale`, `unconverted`: mistakes that no host would detect (see data-checks.ts).
  */
 export type StoredItemProblemCause =
   | "missing"

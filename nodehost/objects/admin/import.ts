@@ -64,7 +64,10 @@ import { exportedRevisionOf } from "./revision.js";
 import { parseImportedCollections } from "./row-transfer.js";
 import { parseImportedAlarmProvenance, parseImportedTimers } from "./timer-transfer.js";
 
-/** No object has this revision, so an outcome with it is always rejected. */
+/**
+ * No object has this revision. An outcome is applied only if its object has the revision that the outcome expects, so
+ * an outcome that expects this one is always rejected.
+ */
 const NO_REVISION = Number.MAX_SAFE_INTEGER;
 /**
  * The maximum number of attempts for a page of timers. A page is rejected if a command changes its object concurrently.
@@ -152,8 +155,8 @@ export async function importRecords(page: ImportPage, request: Request): Promise
   const { replica, machine, options } = request;
   const { records, replace, mode } = page;
   await demandLevelFor(page, request);
-  // The outcomes read the objects' revisions, and the rules must describe the same state of those objects. So do not
-  // await between these two lines.
+  // Do not await between the next two lines. Both read the stored objects (an outcome records its object's revision),
+  // and each rule must describe the same state of the object as its outcome.
   const outcomes = records.map((record) => outcomeOf(request, record, replace));
   const rules = mode && outcomes.map((outcome, at) => ruleOf(replica, outcome, records[at], mode));
   const result = await importPage(outcomes, rules, request, records.some(hasIfRevision));
@@ -175,16 +178,16 @@ function ruleOf(
   const { alarmMs, taskChanges = [] } = outcome;
   const isHeld = (dueMs: unknown): boolean =>
     typeof dueMs === "number" && (mode.holdsAll || dueMs <= shardTime(replica));
-  // Unless `mode.holdsAll` is set, only ordinary timers count, and not the object's expiry. An overdue expiry alone is
-  // no reason to suspend the object's timers: an expiry sends no message, so it cannot harm other objects.
+  // An overdue timer or alarm suspends all of the object's timers. An overdue expiry alone does not: an expiry sends no
+  // message, so it cannot harm other objects. So ignore the expiry, unless `mode.holdsAll` asks to suspend everything.
   const timers = taskChanges.filter(({ kind }) => mode.holdsAll || kind === TaskKind.Timer);
   return missingPages > 0 || isHeld(alarmMs) || timers.some(({ dueMs }) => isHeld(dueMs)) ? { missingPages } : {};
 }
 
 /**
- * Commits one page, and resolves to an `ImportPageResult`. With a call id, the entry also stores an answer, so that a
- * retried page overwrites nothing. A retry that overtakes the first attempt is harmless, because each outcome checks
- * its object's revision.
+ * Commits one page, and resolves to an `ImportPageResult`. If the call has an id, the log entry also stores the call's
+ * answer, so that a retry gets that answer and overwrites nothing. A retry may also arrive before the first attempt is
+ * applied. That is harmless, because each outcome is applied only if its object still has the expected revision.
  */
 async function importPage(
   outcomes: readonly Outcome[],
@@ -229,9 +232,10 @@ async function importPage(
   }
   if (hasCondition) {
     if (fitting.length === 0) return 0;
-    // Store the answer together with the object, not in the separate `marker` outcome, which only carries the answer.
-    // Suppose that a command changed the object first. Then only the object's outcome would be rejected, and the answer
-    // in `marker` would wrongly tell a retry that the record was written.
+    // Put the answer into the object's own outcome, so that both are applied or rejected together. The separate
+    // `marker` outcome, which carries only the answer, would not do. If a command changed the object first, the
+    // object's outcome would be rejected but `marker` applied, and a retry would wrongly be told that the record was
+    // written.
     const result = await commitImport(
       encodeOutcomesEntry(
         timeMs,
@@ -343,9 +347,11 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
 
 /**
  * Builds the rows and index values of an imported object. They replace all of the object's previous rows and index
- * values. If an index function fails, the record is normally rejected. The exception is a record with a version: it
- * comes from an export, and the function may already have failed on the object in the exported keyspace. Such an object
- * is imported, and left out of the index again.
+ * values.
+ *
+ * If an index function fails, the record is rejected, unless it has a `version` field. A record with that field comes
+ * from an export, and the function may already have failed on the same object in the exported keyspace. So the object
+ * is imported, and left out of the index as it was there.
  */
 function dataOf(
   { replica: { machine }, application }: Request,

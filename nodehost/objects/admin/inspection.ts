@@ -93,8 +93,8 @@ export function listFailingTasks(shard: Shard, { type, key, name }: TaskSelectio
 }
 
 /**
- * Lists the effects that were given up (state/given-up.ts), for `status`. It omits their details, because a caller
- * needs only the role `operate` to read the status.
+ * Lists the effects that were given up (state/given-up.ts), for `status`. The list omits details such as the effects'
+ * arguments, because the status is open to callers that have only the role `operate`.
  */
 export function givenUpEffectsStatus(shard: Shard): Pick<ObjectShardStatus, "givenUp" | "givenUpCount"> {
   const all = selectGivenUpEffects(shard, {});

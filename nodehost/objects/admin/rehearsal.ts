@@ -2,9 +2,9 @@
  * Rehearses a release: checks the stored data of object shards against new code, by streaming their snapshots through
  * data-checks.ts without a host.
  *
- * Invariant: memory does not grow with the data. In a snapshot, the rows and timers come after all objects. Each row or
- * timer identifies its owner (an object) only by number. So one pass remembers as many owners as fit into a budget, and
- * a larger shard takes more passes.
+ * Invariant: memory does not grow with the data. A row or timer identifies its owner (an object) only by a number, and
+ * comes after all objects in a snapshot. To check rows and timers, a pass over the snapshot must therefore remember
+ * their owners. Each pass remembers only as many owners as fit into a budget, so a larger shard takes more passes.
  */
 import { createContext, Script } from "node:vm";
 import { LIMITS } from "../../../shared/limits.js";
@@ -26,8 +26,8 @@ const OWNERS_BYTES = 64 * 1024 * 1024;
 /** The memory that each owner needs besides its strings. */
 const OWNER_BYTES = 200;
 /**
- * Checks run in batches of this duration. A whole batch shares one `node:vm` timeout, because each timeout starts a
- * thread.
+ * The checks run in batches that each take about this long. A whole batch shares one `node:vm` timeout, because each
+ * timeout starts a thread.
  */
 const SLICE_MS = 100;
 const NOT_STORED = { id: 0, dueMs: 0, failures: 0, error: "" };
@@ -131,7 +131,10 @@ export class ReleaseDataCheck {
     }
   }
 
-  /** Reads the indexes in a separate pass, because a snapshot stores them after the objects. */
+  /**
+   * Reads the stored indexes in a pass of their own. The checks of the objects need them, but a snapshot stores them
+   * after the objects.
+   */
   async #readIndexes(payload: AsyncIterable<Uint8Array>): Promise<void> {
     this.#checks.keptIndexes.clear();
     await readSnapshotSections(payload, {
@@ -187,8 +190,8 @@ export class ReleaseDataCheck {
   }
 
   /**
-   * Runs the pending checks with a time limit, because a function that does not return would crash a host. Only
-   * `node:vm` can interrupt such a function.
+   * Runs the pending checks with a time limit, so that an application function that never returns is reported. On a
+   * host, such a function would cause a crash. The checks run inside `node:vm`, because nothing else can interrupt it.
    */
   #runWaiting(): void {
     const { now, limitMs = LIMITS.objectCommandMs } = this.#options;

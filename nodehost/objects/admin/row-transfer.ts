@@ -76,8 +76,10 @@ export function readRowPageForExport(
 }
 
 /**
- * Returns a page of rows. A row carries its version only if that differs from `version`. A client before 0.4 passes no
- * `version`, and would lose the versions of all rows. So its request fails if `migrate` must still convert a row.
+ * Returns a page of rows. A row includes its own type version only if that differs from the argument `version`.
+ *
+ * A client older than Drumline 0.4 passes no `version`, and would lose the versions of all rows. Without its version, a
+ * row could not be migrated later. So such a client's request fails if `migrate` must still convert a row.
  */
 function pageOfRows(
   { data, definitions }: BaseObjectMachine,
@@ -128,8 +130,8 @@ export async function stageImportedRows(
   if (fields["rowVersion"] !== undefined) checkedVersion(definition, fields["rowVersion"], name, level);
   if (rows.length === 0) return fields["rowVersion"] === undefined ? undefined : true;
   const [id, part] = [String(fields["id"]), checkWholeNumber(fields["part"], "part")];
-  // This time may be used even before the host has synchronized its clock with the masters, because the cleanup of
-  // abandoned rows measures their age with the same clock.
+  // There is no need to wait until the host has synchronized its clock with the masters. This timestamp tells the
+  // cleanup of abandoned rows how old they are, and the cleanup reads the same clock.
   const timeMs = shardTime(replica);
   await commitEntry(replica, encodeStageRowsEntry({ timeMs, id, part, rows }), timeoutMs);
   return undefined;

@@ -140,9 +140,9 @@ const HANDLERS: {
   follow: { work: "follow", answer: (request, { reads, call, options }) => reads.follow(request, call, options) },
   exists: { work: "query", answer: (object, { reads, call, options }) => reads.exists(object, call, options) },
   expire: { work: "objectOperation", run: (object, { expiry, options }) => expiry.serve(object, options) },
-  // A delivery is classed as "control", which the gate (run/gate.ts) never blocks. The inbox makes its own check
-  // instead, because a shard that is frozen for a split still accepts the messages that it has sent to itself, as long
-  // as it is draining its outbox.
+  // A delivery of messages is classed as "control", which the gate (run/gate.ts) never blocks. The inbox decides
+  // instead, because the rule depends on the sender: while a shard that is frozen for a split drains its outbox, it
+  // still accepts the messages that it has sent to itself.
   deliver: { work: "control", answer: async (entry, request) => answerOf(await request.inbox.deliver(entry), request) },
   attempts: { work: "control", run: handleInheritedAttempts },
   status: {
@@ -239,8 +239,8 @@ function lookUp(name: string): { spec: ShardOperationSpec; handler: Handler<unkn
 }
 
 /**
- * Returns an operation's row in the table of run/gate.ts. An unknown operation never waits, so that its sender gets the
- * error immediately.
+ * Returns the activity under which the gate (run/gate.ts) decides when this operation may run. An unknown operation
+ * counts as "control", which never waits, so that its sender gets the error immediately.
  */
 export function activityOfShardOperation(name: string): ActivityKind {
   return lookUp(name)?.handler.work ?? "control";
@@ -383,8 +383,8 @@ function prefetchNext({ data }: BaseObjectMachine, type: string, keys: readonly 
 }
 
 /**
- * On a busy host or a slow disk, a page is cut short after this time. Otherwise it could take longer than the client's
- * timeout, and so could every retry.
+ * An export page is cut short after this time. On a busy host or a slow disk, a full page could take longer than the
+ * client's timeout, and every retry would then time out as well.
  */
 const EXPORT_PAGE_MS = 500;
 

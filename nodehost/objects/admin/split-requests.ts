@@ -45,8 +45,8 @@ export async function freezeForSplit(
 }
 
 /**
- * Ends the freeze of a split, so that the shard serves calls. Does nothing if the shard is retired or knows a later
- * split.
+ * Unfreezes a shard that was frozen for a split, so that it serves calls. Does nothing if the shard is retired (its
+ * children have taken over), or has already seen a higher split id.
  */
 export async function unfreezeShard({ splitId }: SplitStepRequest, { replica, options }: Request): Promise<undefined> {
   const { machine } = replica;
@@ -73,8 +73,8 @@ function refusal(what: string): OpError {
 }
 
 /**
- * Returns the hooks with which the host reports the splits of its object shards to the masters, and derives a child
- * shard's snapshot from its parent's snapshot.
+ * Returns the host's hooks for splits. With them, the host reports each object shard's split state to the masters, and
+ * derives a child shard's snapshot from its parent's snapshot.
  */
 export function createSplitHooks(
   host: Pick<HostCalls, "machineOf" | "slicer">,

@@ -2,13 +2,15 @@
  * Creates the first snapshot of a split's child from the snapshot of its parent, in one pass and without a host. The
  * parent must be sealed, so that whatever a child inherits no longer changes.
  *
- * A child gets what belongs to the objects in its hash slots, and a copy of all that belongs to no object: the answers
- * of clients, counters, the last message number of each sender, staged rows and garbage. In other words, it omits only
- * what is known to belong to its sibling.
+ * A child gets everything except what is known to belong to its sibling. So it gets the data of the objects in its own
+ * hash slots, and a copy of all data that belongs to no object: clients' stored answers, counters, the last message
+ * number of each sender, rows that an import has uploaded ahead ("staged"), and rows that wait for removal ("garbage").
  *
- * Invariants: apart from the order of objects and rows, the result does not depend on the replica, or on the entries
- * that the replica has applied since the seal. Memory holds one chunk, and one bit for each collection and incarnation
- * of the sibling.
+ * Invariants:
+ * - Every replica of the parent produces the same result, apart from the order of objects and rows, no matter which
+ *   entries it has applied since the seal.
+ * - Memory holds only one chunk of the snapshot, and one bit for each id that belongs to the sibling. These are the ids
+ *   of collections, and the incarnations of objects (the ids under which their timers are stored).
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { hashKeyToSlot } from "../../../shared/codec/slots.js";
@@ -118,8 +120,8 @@ class ChildSnapshot {
   }
 
   /**
-   * Copies a frame if it belongs to the child. There are many objects and rows, so this allocates nothing for most of
-   * them.
+   * Copies a frame (one item of a snapshot section) if it belongs to the child. This runs for every object and row, so
+   * it avoids allocating memory for most of them.
    */
   onFrame(section: SnapshotSection, bytes: Buffer, start: number, end: number): void {
     if (section !== SNAPSHOT_SECTIONS[this.#section]) this.enter(SNAPSHOT_SECTIONS.indexOf(section));

@@ -77,8 +77,9 @@ async function forget(replica: ReplicaPort, request: RetryDropOrRemoveRequest, t
 }
 
 /**
- * Drops the tasks that the pages have missed. The pages cover only the ids that existed when the request began. A task
- * gets a new id whenever it fails, so the pages miss the tasks that have failed since the request began.
+ * Drops the tasks that the request's earlier pages have missed. Those pages cover only the task ids that existed when
+ * the request began, but a task gets a new id whenever it fails. So a task that fails during the request can escape
+ * them.
  */
 async function dropRenumbered(
   replica: ReplicaPort,
@@ -111,8 +112,8 @@ function pageOf(
 }
 
 /**
- * Commits the repair of these tasks and objects. Returns the number of tasks that were dropped or scheduled for a
- * retry.
+ * Commits a log entry that retries or drops `tasks`, and removes the objects with these `keys`. Returns the number of
+ * tasks that were dropped or scheduled for a retry.
  */
 async function change(
   replica: ReplicaPort,

@@ -44,9 +44,9 @@ export function exportedDueTimeOf(task: Task): number {
 }
 
 /**
- * Encodes a timer. The timer's provenance (the version of its object's type, and the seed for ids) is included only if
- * `owner`, the timer's object, is given. The provenance fields are optional because clients of version 0.3 would write
- * them into export files, and then refuse those files.
+ * Encodes a timer. Pass `owner`, the timer's object, to include the timer's provenance: the version of its object's
+ * type, and the seed for ids. Omit `owner` for clients of Drumline 0.3. They would write the provenance fields into
+ * export files, and then refuse to read those files.
  */
 export function toEncodedTimer({ label, dueMs, name, args, provenance }: Timer, owner?: StoredObject): EncodedTimer {
   const timer = { name: label, time: dueMs, command: name, args };

@@ -32,8 +32,10 @@ export interface AdmittedCall<Given extends Call = Call> extends BatchCallRef {
   readonly method: Method;
   /**
    * True if the call needs no further authorization. False if `authorize` must still be called, on the state that the
-   * call uses. That happens in two cases. Either `authorize` declares the state parameter or reads the state. Or the
-   * call retries a command that was already applied, and `authorize` did not allow the retry.
+   * call uses. That happens in two cases:
+   * - `authorize` declares the state parameter, or reads the state.
+   * - `authorize` did not allow the call, but the call retries a command that was already applied. Admission must not
+   *   reject such a retry, because the command has taken effect.
    */
   readonly isDecided: boolean;
 }
@@ -193,8 +195,8 @@ export class CallAdmission {
 }
 
 /**
- * Refuses a browser client's call if the type has no `authorize` on this host. The web server has checked only its own
- * copy of the definition, which may be newer.
+ * Refuses a browser client's call if the type has no `authorize` on this host. The web server makes this check too, but
+ * only on its own copy of the definition. That copy may be newer, and have an `authorize` that this host still lacks.
  */
 function demandAuthorize({ name, authorize }: ObjectDefinition): void {
   if (authorize === undefined)

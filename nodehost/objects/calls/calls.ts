@@ -4,15 +4,18 @@
  *
  *   #enter     asks run/gate.ts: the batch runs, waits for the end of a split, or goes to the shard's children
  *   #admitAll  checks each call (admission.ts), and reads its object from disk if that is necessary
- *   #commands  go to the executor, after one check that this replica is the runner
- *   #queries   are answered here (reads.ts), after one linearizable read barrier
+ *   #commands  passes commands to the executor, after one check that this replica is the runner
+ *   #queries   answers queries on this replica (reads.ts), after one linearizable read barrier
  *
- * `authorize`, commands and queries are application code, so each runs in time slices of its own queue
- * (shard-queue.ts).
+ * `authorize`, commands and queries are application code, so they run in time slices. Each of the three has its own
+ * queue (shard-queue.ts).
  *
- * Invariants: each call ends exactly once, by `answer`, `fail`, `failAll` or `lookUp` of its batch, and no call waits
- * for another call of the batch. A call that need not wait costs no promise of its own. Each code path that waits is a
- * separate method, because V8 allocates the variables of a closure even if its branch is not taken.
+ * Invariants: each call ends exactly once, when `answer`, `fail`, `failAll` or `lookUp` is called on its batch. No call
+ * waits for another call of the batch.
+ *
+ * A call that need not wait allocates no promise of its own. Each code path that waits is a separate method, because
+ * such a path creates closures. V8 allocates the variables that a closure captures even if the branch with that closure
+ * is not taken, so calls that do not wait would pay for them too.
  */
 
 import { OpError } from "../../../shared/errors.js";
@@ -43,8 +46,9 @@ import { UnknownMethod } from "./rollout.js";
 import type { SplitCallForwarder } from "./split-calls.js";
 
 /**
- * The maximum number of times that a command runs if its `authorize` reads the state. The command runs again only if
- * the caller's rights have changed, so reaching this limit means that `authorize` is inconsistent.
+ * The maximum number of attempts for a command whose `authorize` reads the state (see `#executeGuarded`). A command is
+ * tried again if `authorize` denied it, but then allows it on the committed state. That should happen only if the
+ * caller's rights have just changed, so reaching this limit means that `authorize` is inconsistent.
  */
 const ROUNDS_MAX = 10;
 
@@ -149,8 +153,9 @@ export class Calls {
     const operation = batch instanceof SingleCall && isShardOperationCall(batch.calls[0]) ? batch.calls[0] : undefined;
     // An effect wraps its call of an object in the operation `inside`.
     const callsObjects = operation === undefined || operation.name === "inside";
-    // Treat every object call as a command here. The call's method is not looked up yet, because after a split a child
-    // shard may have methods that this host lacks.
+    // Ask the gate as if every object call were a command. Telling commands from queries needs the call's method, which
+    // must not be looked up yet: after a split, the call goes to a child shard, which may have methods that this host
+    // lacks.
     const work = callsObjects ? "command" : activityOfShardOperation(operation.name);
     const verdict = activityVerdictOf(work, this.#replica.machine);
     if (verdict === "runs") {
@@ -173,8 +178,8 @@ export class Calls {
   async #forward(call: ObjectCall, options: CallOptions, mayOperate: boolean): Promise<ObjectAnswer> {
     const { admission, splitCalls } = this.#parts;
     if (!isShardOperationCall(call)) return await splitCalls.forward(call, call.key, options);
-    // Without `mayOperate`, the sender's role was not checked. Do not forward such a call: the child shard would run it
-    // as an operation sent by this host.
+    // `mayOperate` is false if the operation came inside a batch, where nobody has checked the sender's role. Do not
+    // forward such a call: the child shard would run it as an operation sent by this host.
     if (!mayOperate) return await this.#refuseUnknown(admission.unknownType(call.type, call.name));
     const { key }: { key?: unknown } = Object(findShardOperationSpec(call.name)?.parse(call.args));
     if (typeof key !== "string") throw frozenOrRetiredShardError(this.#replica);
@@ -282,10 +287,12 @@ export class Calls {
 
   /**
    * Executes a command whose `authorize` uses the state. The executor calls `authorize` on the state that the command
-   * would get. An approval is committed with the command's outcome. A denial writes nothing, so nothing proves that the
-   * denial was based on the current state. An earlier command in the same log entry may never be committed. Or this
-   * replica may be a deposed leader, which does not know of a newer command that has granted the caller access. So a
-   * denial reaches the caller only if a linearizable read confirms it. Otherwise the command runs again.
+   * would get. An approval is committed with the command's outcome. A denial writes nothing, so nothing proves that it
+   * was based on the current state. That state could be wrong in two ways:
+   * - It includes the changes of an earlier command in the same log entry, which may never be committed.
+   * - This replica is a deposed leader, and has missed a newer command that granted the caller access.
+   *
+   * So a denial reaches the caller only if a linearizable read confirms it. Otherwise the command runs again.
    */
   #executeGuarded(admitted: Accepted, batch: Batch, arrival: BatchArrival, options: CallOptions): void {
     const { admission, executor, reads } = this.#parts;
@@ -375,7 +382,10 @@ function failAll(batch: Batch, calls: readonly BatchCallRef[], error: unknown): 
   else for (const { position } of calls) batch.fail(position, error);
 }
 
-/** Fails the whole batch in one step if possible, because during an election every call is refused many times. */
+/**
+ * Fails the whole batch in one step if possible. This must be cheap, because during an election every call is refused
+ * and retried many times.
+ */
 function failBatch(batch: Batch, error: unknown): void {
   if (batch.failAll !== undefined) batch.failAll(error);
   else for (const position of batch.calls.keys()) batch.fail(position, error);

@@ -37,7 +37,10 @@ import {
 } from "../state/stored-object.js";
 
 const PAGE_ROWS = 1_000;
-/** How many objects are scanned in a single read if some objects may be filtered out. No page of `find` is larger. */
+/**
+ * How many objects a single read scans if some objects may be filtered out. This number must be at least as large as
+ * the largest page of `find`.
+ */
 const SCANNED = 1_000;
 
 /** Throws DL_ERR_INVALID_ARGUMENT unless clients may follow this collection. */
@@ -97,11 +100,11 @@ function rowReader(
 }
 
 /**
- * Returns the key that precedes the last `count` rows with integer keys. Only rows with integer keys count, because
- * `follow` delivers only those.
+ * Returns the key after which `follow` must start in order to deliver the last `count` rows. For example, with the keys
+ * 1 to 10 and a `count` of 3, it returns 7. Only rows with integer keys count, because `follow` delivers only those.
  *
- * Rows with fractional keys, such as 1.5, are skipped, but only a bounded number of them. So if a collection has more
- * fractional keys at its end than that bound, it yields fewer than `count` rows.
+ * The search skips at most `FOLLOW_LAST_ROWS_MAX` rows with fractional keys, such as 1.5. If a collection has more of
+ * them at its end, `follow` gets fewer than `count` rows.
  */
 function keyBeforeLast(
   data: Pick<ShardData, "rowKeys">,
@@ -235,14 +238,16 @@ function answered(place: string, answerOf: (key: string) => ObjectAnswer): Found
 
 /**
  * Returns the index for `find`, or undefined if the shard has no objects of the type. Throws if the index is not built
- * yet. During an upgrade, this function uses the shard's stored indexes rather than the indexes in this host's code,
- * because commands keep the stored indexes up to date.
+ * yet.
+ *
+ * During an upgrade, the indexes that the shard has stored may differ from those that this host's code declares. This
+ * function uses the stored indexes, because those are the ones that commands keep up to date.
  */
 function filledIndex(machine: BaseObjectMachine, definition: ObjectDefinition, name: string): StoredIndex | undefined {
   const { name: type, indexes = {} } = definition;
   const stored = machine.data.indexesOf(type).find((index) => index.name === name);
-  // Ignore a stored index if no replica has its code. Such an index exists right after a restart with other code, until
-  // the runner has dropped its old values.
+  // Ignore a stored index that no replica's code defines in this version. That happens right after a restart with
+  // different code, until the runner has dropped the index's old values.
   const isStale =
     stored !== undefined &&
     shardSupports(machine.level, "indexVersions") &&

@@ -2,9 +2,11 @@
  * Serves the two reads of `follow` to the callers that `authorize` allows. One read returns a page of rows, and the
  * other returns the end of a collection.
  *
- * Invariant: a web server reads a page once for many users (shared/web/gateway/feeds.ts). If `authorize` uses the
- * object's state to decide who may follow, each page tells the web server which users must not get it. For that, the
- * web server must list its users in the request. A web server that is too old to list them gets no shared stream.
+ * A web server reads each page of rows once, and shares it among many users (shared/web/gateway/feeds.ts).
+ *
+ * Invariant: if `authorize` uses the object's state to decide who may follow, each shared page says which users must
+ * not get it. For that, the web server must list its users in the request. A web server that is too old to list them is
+ * refused a shared stream.
  */
 
 import { OpError } from "../../../shared/errors.js";
@@ -90,8 +92,9 @@ export class FollowRequestHandler {
   }
 
   /**
-   * Throws unless the caller is allowed. Returns the state's tag (`ObjectAuthorizer.tagOf`) if the request comes from a
-   * web server and the verdict may change with the state.
+   * Throws unless the caller is allowed. If the request comes from a web server and the verdict may change with the
+   * object's state, it returns a tag that identifies this state (`ObjectAuthorizer.tagOf`). The tag lets the web server
+   * detect a change of the state.
    */
   #authorize(machine: BaseObjectMachine): string | undefined {
     if (this.#isAdmitted && !this.#rights.usesState(this.#definition)) return undefined;

@@ -9,8 +9,8 @@ import { objectIdOf } from "../state/task-store.js";
 /** The length of one period in which each object's query time is added up. */
 const PERIOD_MS = 1_000;
 /**
- * An object becomes hot once its queries have taken this long within one period, and stays hot until the next period
- * ends.
+ * An object becomes hot once its queries have taken this long within one period. It stays hot for the rest of that
+ * period and for the whole following period.
  */
 const HOT_MS = 50;
 /**

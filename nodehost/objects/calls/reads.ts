@@ -53,8 +53,8 @@ import type { SplitCallForwarder } from "./split-calls.js";
 type Values = AsyncIterable<WatchedValue<unknown>>;
 
 /**
- * A page of `find` or `follow` ends after application code has run for this long. That is longer than a normal time
- * slice, because each further page costs a round trip.
+ * A page of `find` or `follow` ends after application code has run for this long. The limit is longer than a normal
+ * time slice, because shorter pages mean more pages, and each page costs a round trip.
  */
 const PAGE_MS = 25;
 
@@ -166,9 +166,10 @@ export class ObjectReads {
   }
 
   /**
-   * Returns a predicate that tells which objects of a type a listing must skip. A listing skips expired objects. It
-   * skips an object that a newer version wrote only if `work` is "find" and no replica has the code of that version. If
-   * a replica has that code, the client gets the page from that replica instead.
+   * Returns a predicate that tells which objects of a type a listing must skip:
+   * - Expired objects.
+   * - If `work` is "find", also objects that were written by a version so new that no replica has its code. If another
+   *   replica has that code, the object is not skipped, and the client gets the page from that replica instead.
    */
   leftOut(work: "keys" | "find", type: string): OmitKeyPredicate {
     const { machine } = this.#replica;
@@ -308,8 +309,9 @@ export class ObjectReads {
     const object = { type, key };
     let seen: number | undefined;
     return this.#replica.watch((machine) => {
-      // Send nothing while the shard is frozen for a split. The watch continues on a child shard, and the value would
-      // have a log index that the child has not reached.
+      // Send nothing while the shard is frozen for a split. After the split, the watch continues on a child shard,
+      // which starts at the log index at which this shard was sealed. A value sent now could have a later index, which
+      // the child has not reached.
       if (activityVerdictOf("watch", machine) === "waits") return WATCH_ANSWER_UNCHANGED;
       // After a split this throws, and the client opens the watch again, on the child shard if it knows the child.
       checkCanStillRunInShardState("watch", machine);
