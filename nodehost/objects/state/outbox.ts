@@ -22,7 +22,10 @@ import { taskSizeBytes } from "./task-store.js";
 /** A message in the outbox, with the number by which its receiver detects a duplicate. */
 export type SentMessage = Envelope & { readonly number: number };
 
-/** Message numbers are derived from the time, so that a shard that was restored from a backup never reuses a number. */
+/**
+ * Message numbers are derived from the time, so that a shard that was restored from a backup never reuses a number. A
+ * new message gets the time in milliseconds multiplied by this factor, or the last number plus 1 if that is higher.
+ */
 const NUMBERS_PER_MS = 1000;
 
 /** The messages that a shard's objects have sent, kept until the receiving shards have stored them. */

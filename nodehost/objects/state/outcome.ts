@@ -1,25 +1,27 @@
 /**
  * The log entry with the outcomes of commands that have run: answers, changes of the states, alarms and messages.
  *
+ * There are five kinds of this entry, and each includes the fields of the kinds before it: `Outcomes`, `BoundOutcomes`,
+ * `DataOutcomes`, `TaskOutcomes`, `AlarmOutcomes`. The encoding is:
+ *
  *   outcomes varint time, varint count, each an outcome
  *   outcome  text type, text key, varint revision, varint version
  *            varint count, calls
  *            varint count, tasks
  *            varint count, sent messages (entry.ts); from `TaskOutcomes` on they are envelopes (task.ts)
- *            varint alarm (0: as it is, 1: none, otherwise its time + 2)
+ *            varint alarm (0: unchanged, 1: cleared, otherwise its time + 2)
  *            from `DataOutcomes` on: data (data-changes.ts)
  *            from `TaskOutcomes` on: changes of tasks (task-changes.ts)
  *            in `AlarmOutcomes`: u8 1 and the provenance of the alarm (provenance.ts), or u8 0
  *            state
  *   task     varint id, varint time of the next run (0: done), text of the failure
- *   call     text client ("": the same as before), varint number, varint latest time, varint confirmed; answer
- *   bound    a call from `BoundOutcomes` on. A client that is not "" is followed by text caller and u8 1 if it is
- *            keyed; then comes a varint fingerprint (answers.ts), and the rest of the call
+ *   call     text client ("": the client of the previous call)
+ *            from `BoundOutcomes` on, unless the client is "": text caller, u8 (1 if the call has an idempotency key)
+ *            from `BoundOutcomes` on: varint fingerprint (answers.ts)
+ *            varints `number`, `latestMs` and `confirmed` of the `CallId`
+ *            answer
  *   answer   u8 kind, text code, bytes of the value
  *   state    u8 StateChangeKind, varint size, bytes: consecutive changes (draft.ts), or the whole state (value.ts)
- *
- * Each kind of entry includes the fields of the kinds before it: `Outcomes`, `BoundOutcomes`, `DataOutcomes`,
- * `TaskOutcomes`, `AlarmOutcomes`.
  */
 import { wrongArgumentsErrorFields } from "../../../shared/codec/older-peers.js";
 import { OpError } from "../../../shared/errors.js";
@@ -70,7 +72,7 @@ export interface CallIdAndAnswer {
   readonly binding?: AnswerCallerBinding | undefined;
 }
 
-/** The outcomes of consecutive commands on one object. They apply together or not at all. */
+/** The combined outcome of consecutive commands on one object. Their changes apply together or not at all. */
 export interface Outcome {
   readonly type: string;
   readonly key: string;
@@ -100,7 +102,7 @@ export interface Outcome {
   readonly bytes: readonly Uint8Array[];
 }
 
-/** The sender of a call. An entry stores it once for consecutive calls. */
+/** Who sent a call. If consecutive calls in a log entry have the same sender, the entry stores the sender once. */
 type Source = Pick<AnsweredCall, "client" | "caller" | "isKeyed">;
 
 /**
@@ -111,7 +113,8 @@ type Source = Pick<AnsweredCall, "client" | "caller" | "isKeyed">;
 export class AnsweredCall implements CallId {
   readonly client: string;
   /**
-   * The caller to which the answer belongs. Undefined for an answer of feature level 2, which every caller can find.
+   * The caller to which the answer belongs: only a retry by this caller finds the answer. Undefined if the answer was
+   * stored at feature level 2. Every caller can find such an answer.
    */
   readonly caller: string | undefined;
   readonly isKeyed: boolean;
@@ -302,9 +305,11 @@ export interface AnswerCallerBinding {
   readonly caller: string;
   readonly fingerprint: number;
   /**
-   * True for a call that is treated as having an idempotency key, judging by its deadline (`KEYED_MS` in answers.ts).
-   * An answer is normally kept until its client confirms it. But the client of a keyed call never confirms the answer,
-   * so the answer is kept for minutes.
+   * True if the call is treated as having an idempotency key. This is inferred from a long deadline (`KEYED_MS` in
+   * answers.ts).
+   *
+   * An answer is normally kept until its client confirms that it has received the answer. A client that uses an
+   * idempotency key never confirms, so its answer is kept for minutes.
    */
   readonly isKeyed: boolean;
 }

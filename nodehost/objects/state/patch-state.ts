@@ -74,9 +74,9 @@ class Patch {
     this.#old.seek(start);
     this.#skipValue();
     if (op === Op.Set) {
-      // Decode and encode the value instead of copying its bytes, because a `Proxy` within the value may have listed
-      // integer keys in another order than a decoded object has. The result must match, byte for byte, that of a
-      // replica which decodes the state.
+      // Decode the new value and encode it again, instead of copying its bytes. The result must match, byte for byte,
+      // what a replica gets by decoding the state, and a copy may not: a decoded object lists its integer keys in
+      // ascending order, but a `Proxy` within the original value may have listed them in another order.
       const value = encodeWith(this.#changes.value(), "state", EXACT_ENCODING);
       this.#result += this.#encoded.slice(this.#copied, start) + latin1Of(value);
       this.#copied = this.#old.offset;

@@ -10,16 +10,17 @@
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 
 /**
- * Where a stored task comes from: the version that its object type had when the task was stored, and the seed of its
- * ids.
+ * Where a stored task comes from: the version that its object type had when the task was stored, and the seed from
+ * which the task derives ids for the work that it creates, such as effects.
  */
 export interface TaskProvenance {
   /** The version that the receiving object type had when the task was stored. 0 if that is not known. */
   readonly version: number;
   /**
    * The seed for the work that this task creates (run/work-ids.ts). It determines the ids of the task's effects, and
-   * the seeds of its timers, alarms and messages. If the seed is "", those ids and seeds are random. The exception is
-   * an effect's `done` or `failed` handler, which ignores this field and uses the effect's id as its seed.
+   * the seeds of its timers, alarms and messages. If the seed is "", those ids and seeds are random.
+   *
+   * A task that runs an effect's `done` or `failed` handler ignores this field, and uses the effect's id as its seed.
    */
   readonly seed: string;
 }

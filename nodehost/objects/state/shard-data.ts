@@ -1,22 +1,24 @@
 /**
  * The objects, collections and indexes of a shard, as entries of its two tables. Part of the replicated state.
  *
- * The table of objects has one prefix for each type. The table of rows has these prefixes:
+ * The table of objects has one prefix for each type. For the table of rows, each line below shows a prefix, and then
+ * the key → value of its rows, or the file that describes them:
  *
- *   rows     number of a collection, row key → value, perhaps with its version (stored-object.ts)
- *   entries  number of a type's indexes, one character for the position of the index, value, object key → nothing
+ *   rows     collection id, row key → value, perhaps with its version (stored-object.ts)
+ *   entries  index id, one character for the position of the index, indexed value, object key → nothing. At feature
+ *            level 3, all indexes of a type share one id
  *   indexes  type → LegacyIndexState, at feature level 3. From level 4 on, see index-sets.ts
  *   staged   id → StagedImportRows: rows that an import has sent ahead of their object
- *   garbage  number, or start of an index → the prefix in which the keys with this beginning wait to be removed
+ *   garbage  the common start of keys that wait to be removed, such as a collection id → the prefix of those keys
  *   timers, due, held: timer-rows.ts
  *   heldObjects, imports, asks: import-rows.ts
  *   changes: change-log.ts
  *   versions, census: version-counts.ts
- *   counters "ids" → the last number given out
+ *   counters "ids" → the last id given out
  *
  * Invariants:
- * - A number is never used again once it has identified a collection, an index, a type's indexes, or an object's
- *   incarnation. So rows that wait to be removed are invisible.
+ * - An id is never used again once it has identified a collection, an index, a type's indexes, or an object's
+ *   incarnation. So no reader finds the rows that wait to be removed: their keys begin with an id that is out of use.
  * - While a type has indexes, every object that changes gets its index entries in the same step. The other objects get
  *   their index entries from the index build (the "fill").
  * - At level 3, if an outcome names indexes that differ from the stored ones, the build of all indexes of its type
@@ -70,9 +72,9 @@ import { ObjectCountsByVersion } from "./version-counts.js";
  */
 const SWEPT_ROWS = 2048;
 /**
- * A discarded collection is removed immediately if it has at most this many rows. A larger collection becomes garbage.
- * The same number limits how many timers of a removed object are deleted immediately. All replicas must apply an entry
- * alike, so this limit must never change.
+ * A discarded collection is removed immediately if it has at most this many rows. A larger collection is marked as
+ * garbage, and later sweeps remove its rows. The same number limits how many timers of a removed object are deleted
+ * immediately. All replicas must apply an entry alike, so this limit must never change.
  */
 const ROWS_REMOVED_INLINE = 16;
 /** The key range of an index's real values. It excludes the markers of objects whose value could not be calculated. */
@@ -109,7 +111,7 @@ export interface LegacyIndexState extends IndexDeclaration {
    * index value was invalid.
    */
   readonly failed: number;
-  /** The first error for which the build has left an object out. */
+  /** The error of the first object that the index build has left out. */
   readonly error: string;
 }
 
@@ -117,8 +119,8 @@ export interface LegacyIndexState extends IndexDeclaration {
 type Rows = Pick<CollectionMetadata, "id" | "size" | "last">;
 
 /**
- * The rows that an import has uploaded for one collection, before it writes the collection's object. `parts` counts the
- * log entries that have carried these rows so far.
+ * The rows that an import has uploaded for one collection, before it writes the object that owns the collection. The
+ * rows arrive in parts, one per log entry, and `parts` counts the parts so far.
  */
 export interface StagedImportRows extends Rows {
   readonly parts: number;
@@ -129,8 +131,8 @@ export interface StagedImportRows extends Rows {
 /** The callbacks through which `ShardData` informs its state machine of changes. */
 export interface ShardDataListener {
   /**
-   * Called when a version has declared its indexes, at feature level 3 only. Code with a lower version can no longer
-   * write objects of the type.
+   * Called when a new list of indexes is declared for an object type, at feature level 3 only. `version` is the type
+   * version that declares the list. Code with a lower version can no longer write objects of the type.
    */
   onDeclared(type: string, version: number): void;
   /** Called when there are indexes to build, or rows to remove now or later. */
@@ -258,9 +260,10 @@ export class ShardData {
 
   /**
    * True if an outcome may change an object of the type. `version` is the version of the code that produced the
-   * outcome. There are two cases in which the result is false. First, the shard is at feature level 3, and a newer
-   * version has declared the type's indexes. Second, the outcome refers to uploaded ("staged") rows, and its number of
-   * parts differs from the number that the shard has.
+   * outcome. The result is false in two cases:
+   * - The shard is at feature level 3, and a newer version has declared the type's indexes.
+   * - The outcome uses rows that an import has uploaded in parts ("staged" rows), but the shard does not have exactly
+   *   as many parts as the outcome expects.
    */
   fits(type: string, version: number, data: CollectionAndIndexChanges | undefined): boolean {
     if (data === undefined && this.#indexes.size === 0) return true;

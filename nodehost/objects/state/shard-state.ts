@@ -1,6 +1,6 @@
 /**
- * The states of a shard. A shard's state is replicated, and only log entries change it. run/gate.ts says what may run
- * in each state.
+ * The lifecycle states of a shard. The lifecycle state is replicated, and only log entries change it. run/gate.ts says
+ * what may run in each state, and split.ts describes the phases of a frozen shard (born, draining and sealed).
  *
  *   copy of a backup                          child of a split
  *          │                                         │
@@ -10,9 +10,11 @@
  *                                  thaw
  *
  * A shard that is created from a backup (`restore --as`) is paused until an operator resumes it, because the original
- * shard may have run the same tasks already. The pause is stored in the map of received message numbers, under shard 0,
- * which never sends. That way the pause fits into the snapshots of every version, and a `rewind` entry that lowers
- * shard 0's number ends the pause. The phases of a frozen shard are in split.ts.
+ * shard may have run the same tasks already.
+ *
+ * The pause has no field of its own, so that it fits into the snapshots of every version. It is stored in the map that
+ * holds the last message number received from each shard. Shard 0 never sends messages, so its number is free to serve
+ * as a flag: 1 means paused. A `rewind` entry, which lowers such a number, ends the pause by setting it to 0.
  */
 import { MASTER_SHARD_ID } from "../../../shared/types/ids.js";
 import { encodeRewindReceivedNumberEntry } from "./entry.js";

@@ -1,23 +1,34 @@
 /**
- * The snapshot of an object shard: frames of u32 length and content. The first frame is the head; each further one
- * holds one object (stored-object.ts), client (answers.ts), task (task-store.ts), sent message (outbox.ts), row or
- * effect that was given up (given-up.ts), in this order. The objects are in no particular order, and neither are the
- * rows, so the snapshots of equal replicas may differ.
+ * The snapshot of an object shard. It is a sequence of frames, each a u32 length followed by the content.
  *
- *   head    u8 version (1 to 6); varints: log index, time, last task id, last message number; varint count, each a
- *           varint sending shard and its last number; written versions (entry.ts); varint count, each a varint replica,
- *           varint log index and its versions; from version 2 varint feature level, varint count and holds (holds.ts),
- *           varint count and suspects (entry.ts); varints: numbers of objects, clients, tasks and sent messages,
- *           from version 3 of rows, and from version 4 of effects that were given up; in version 6 the head of its change
- *           log (change-log.ts); from version 5 the state of its last split (split.ts), if it has had one
+ * The first frame is the head. Six sections follow in this order, with one frame for each item: objects
+ * (stored-object.ts), clients with their stored answers (answers.ts), tasks (task-store.ts), sent messages (outbox.ts),
+ * rows, and effects that were given up (given-up.ts). The objects are in no particular order, and neither are the rows,
+ * so the snapshots of equal replicas may differ.
+ *
+ *   head    u8 format version (1 to 6)
+ *           varints: log index, time, last task id, last message number
+ *           varint count, each a varint sending shard and the last message number received from it
+ *           the highest version that has written each object type (entry.ts)
+ *           varint count, each a varint replica, a varint log index and the type versions that the replica announced
+ *           from format 2: varint feature level; varint count, backup holds (holds.ts); varint count, tasks that are
+ *             suspected of a crash (entry.ts)
+ *           varints: the frame counts of objects, clients, tasks and sent messages
+ *           from format 3: varint frame count of rows
+ *           from format 4: varint frame count of effects that were given up
+ *           in format 6: the shard's `ChangeLogHead` (change-log.ts)
+ *           from format 5: the state of the shard's last split (split.ts), if it has had one
  *   row     text prefix, text key, bytes of the value (shard-data.ts)
  *
- * A shard writes version 2 from feature level 3 on, and version 3 once it has had a collection or an index. It writes
- * version 4 while it lists effects that were given up, and version 5 once it has taken part in a split. It writes
- * version 6 while its change log is on.
+ * A shard writes the highest format whose condition holds:
+ * - 2 from feature level 3 on
+ * - 3 once it has had a collection or an index
+ * - 4 while it lists effects that were given up
+ * - 5 once it has taken part in a split
+ * - 6 while its change log is on
  *
- * After a split, a child's first snapshot is written before the number of frames in each part is known. Its head has
- * `UNKNOWN_FRAME_COUNT` for each part, and an empty frame ends each part.
+ * After a split, a child's first snapshot is written before the number of frames in each section is known. Its head has
+ * `UNKNOWN_FRAME_COUNT` for each section, and an empty frame ends each section.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
@@ -44,7 +55,8 @@ import { type Task, writeTask } from "./task-store.js";
 
 const HEAD_BYTES = 4;
 /**
- * The size of one piece of a snapshot. This many bytes of small objects take less than a millisecond to write or read.
+ * A snapshot is processed in pieces of this size. A piece that holds small objects takes less than a millisecond to
+ * write or read.
  */
 export const SNAPSHOT_PIECE_BYTES = 16 * 1024;
 
@@ -60,7 +72,7 @@ export const UNKNOWN_FRAME_COUNT = { length: Number.MAX_SAFE_INTEGER } as const;
 /** A frame of length 0. It ends a section whose number of frames is `UNKNOWN_FRAME_COUNT`. */
 export const EMPTY_FRAME: Uint8Array = new Uint8Array(HEAD_BYTES);
 
-/** The header of a snapshot: the counters and other small fields of a shard's state. */
+/** The head of a snapshot, which is its first frame: the counters and other small fields of a shard's state. */
 export interface SnapshotHead {
   readonly index: number;
   readonly timeMs: number;
@@ -126,7 +138,7 @@ export async function writeSnapshot(view: SnapshotStateView, sink: SnapshotSink,
   await flush();
 }
 
-/** The head, with the number of frames in each of the other parts. */
+/** A snapshot's head, with the number of frames in each section that follows it. */
 export type SnapshotHeadWithCounts = SnapshotHead & Readonly<Record<SnapshotSection, { readonly length: number }>>;
 
 /** Returns the snapshot format version with which this state is written. */
@@ -159,7 +171,7 @@ export function writeSnapshotHead(w: ValueWriter, view: SnapshotHeadWithCounts):
   return view.split.splitId > 0 ? writeSplitState(w, view.split) : w;
 }
 
-/** Reads a snapshot's header, including the number of frames in each section. */
+/** Reads a snapshot's head, including the number of frames in each section. */
 export function readSnapshotHead(r: ValueReader): SnapshotHeadWithCounts {
   const version = r.u8();
   if (version < 1 || version > 6) throw new MalformedError(`unknown version ${version} of a snapshot of objects`);
@@ -211,8 +223,8 @@ type ReadFrame = (bytes: Buffer, start: number, end: number) => void;
 export type BulkSnapshotFrameReaders = Omit<SnapshotFrameReaders, "object"> & { readonly objectFrame: ReadFrame };
 
 /**
- * Reads a snapshot, passes each frame to its reader in `parts`, and returns the header. Throws MalformedError if the
- * stream is not a complete snapshot.
+ * Reads a snapshot, passes each frame to its reader in `parts`, and returns the snapshot's head. Throws MalformedError
+ * if the stream is not a complete snapshot.
  */
 export async function readSnapshot(
   source: SnapshotSource,

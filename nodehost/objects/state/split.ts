@@ -1,17 +1,22 @@
 /**
- * The state of a shard during a split (docs/internals/splitting.md). Part of its replicated state, from level 4 on.
- * The parent is frozen, so that calls wait, and is sealed once its outbox is empty. It is then either retired, which
- * hands its objects to the two children, or thawed, which lets it serve calls again.
+ * The state of a shard during a split (docs/internals/splitting.md). Part of its replicated state, from feature level 4
+ * on. The parent is first frozen, so that calls wait, and is sealed once its outbox is empty. It is then either
+ * retired, which hands its objects to the two children, or thawed, which lets it serve calls again.
  *
- *   freeze  varint split, varint id of the shard
- *   thaw    varint split
- *   retire  varint split, children
- *   state   varint split, u8 phase, varint id of the shard, varint sealed index, announcements, children; if it
- *           is sealed, and was so at level 5 or higher, varint that level
- *   children  varint count, each a varint shard and a varint first slot
+ * The encodings of the three log entries, and of the state in a snapshot:
  *
- * Invariants: only an entry ends a freeze, never a timer. From the seal on, the state that a child inherits does not
- * change. The split id never goes back, so a request that arrives late changes nothing. A retired shard stays retired.
+ *   freeze    varint split id, varint shard id
+ *   thaw      varint split id
+ *   retire    varint split id, children
+ *   state     varint split id, u8 phase, varint shard id, varint sealed index, announced type versions, children;
+ *             varint `sealedLevel`, only if the shard is sealed and that feature level is 5 or higher
+ *   children  varint count, each a varint shard id and a varint first hash slot of the child's keys
+ *
+ * Invariants:
+ * - Only a log entry ends a freeze, never a timer.
+ * - Once the shard is sealed, the state that a child inherits does not change.
+ * - The split id never decreases, so a late request from an earlier split changes nothing.
+ * - A retired shard stays retired.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { hashKeyToSlot } from "../../../shared/codec/slots.js";
@@ -58,13 +63,13 @@ export interface SplitState {
    */
   readonly sealedIndex: number;
   /**
-   * The type versions that the replicas had announced at the sealed index. This is a copy, because the live
-   * announcements, which choose the runner, keep changing.
+   * The type versions that the replicas had announced at `sealedIndex`, which the children inherit. This is a copy,
+   * because the live announcements keep changing after the seal: they are used to choose the runner.
    */
   readonly announced: VersionAnnouncements;
   /**
-   * The shard's feature level at `sealedIndex`, valid while the shard is sealed. It is stored separately, because the
-   * current level may rise while the shard's hosts create the children.
+   * The shard's feature level at `sealedIndex`, which the children inherit. Valid while the shard is sealed. It is
+   * stored apart from the shard's current level, because that level may rise while the hosts create the children.
    */
   readonly sealedLevel: number;
   readonly children: readonly ChildShard[];
@@ -80,7 +85,11 @@ export const NEVER_SPLIT: SplitState = {
   children: [],
 };
 
-/** The result of an entry that a shard has refused because it is frozen for a split. The entry has changed nothing. */
+/**
+ * The result of an entry that a shard has refused because it is frozen for a split. The entry has changed nothing.
+ * Values up to `OUTCOMES_PER_ENTRY_MAX` count rejected outcomes, and the next value means a malformed entry
+ * (machine.ts).
+ */
 export const REFUSED_BY_FROZEN_SHARD_RESULT: Result = { value: OUTCOMES_PER_ENTRY_MAX + 2 };
 
 /**
@@ -145,9 +154,11 @@ export function childShardForKey({ children }: SplitState, key: string): ShardId
 }
 
 /**
- * Converts an inherited replica id to the id that the child of a split stores. The stored id cannot be mistaken for the
- * id of one of the child's own replicas. The child inherits claims (which replica runs an effect) and announcements of
- * type versions, and these name replicas of its parent or of an earlier ancestor.
+ * Converts the id of a replica of a split's parent, or of an earlier ancestor, to the id that the child shard stores
+ * for that replica. The result cannot be mistaken for the id of one of the child's own replicas.
+ *
+ * Such ids occur in the records that the child inherits: claims (which replica runs an effect) and announcements of
+ * type versions.
  */
 export function toInheritedReplicaId(replicaId: number): number {
   return replicaId === 0 || isInheritedReplicaId(replicaId) ? replicaId : INHERITED_RUNNER + replicaId;

@@ -1,10 +1,13 @@
 /**
- * One object in its table and in a snapshot.
+ * The encoding of one object, in its table and in a snapshot.
  *
- *   object  text type, text key, body
- *   body    varint revision, varint version, varint size, state; if it has refs: varint count, each a text name
- *           and varints id, born, size and last; varint count, each the text of an index entry; varint incarnation
- *           unless it is 0 and nothing follows; varint base version unless it is 0
+ *   object      text type, text key, body
+ *   body        varint revision, varint version, varint size, state; then refs, if the object has any
+ *   refs        varint count, collections
+ *               varint count, each the text of an index entry
+ *               varint incarnation, left out if it is 0 and no base version follows
+ *               varint base version, left out if it is 0
+ *   collection  text name; varints `id`, `born`, `size` and `last` (see `CollectionMetadata`)
  */
 import { crc32 } from "node:zlib";
 import { MalformedError } from "../../../shared/codec/bytes.js";
@@ -28,9 +31,9 @@ type Head = Pick<StoredObject, "type" | "key" | "revision" | "version" | "size">
 /**
  * One object at one revision. Never changed, apart from the cached hash and the form of its state (encoded or decoded).
  *
- * This is a class, because V8 pretenures object literals. Once most objects from one literal have survived a garbage
- * collection, as happens when many objects are loaded, V8 creates all later ones in the old generation. Each revision
- * would then keep its state alive until a full collection.
+ * This is a class, because V8 "pretenures" object literals: once most objects from one literal have survived a garbage
+ * collection, V8 creates all later ones directly in the old generation. Loading many objects would trigger that. Each
+ * revision would then keep its state alive until a full collection, even after a newer revision has replaced it.
  */
 export class StoredObject {
   readonly type: string;
@@ -72,10 +75,16 @@ function readerOf(encoded: string): ValueReader {
   return new ValueReader(Buffer.from(encoded, "latin1"));
 }
 
-/** References to the rows of an object, so that a replica can remove them without the application. */
+/**
+ * References to the rows that belong to an object. With them, a replica can remove those rows without running the
+ * application's code.
+ */
 export interface ObjectRowRefs {
   readonly collections: readonly CollectionMetadata[];
-  /** The keys of the object's index entries. The object's own key, which ends each of these keys, is left out. */
+  /**
+   * The keys of the object's index entries. In the table of rows, each such key ends with the object's key. That suffix
+   * is left out here.
+   */
   readonly entries: readonly string[];
   /**
    * The id under which the object's timers, effects and replies are stored; 0 until it needs one. An object that is
@@ -83,8 +92,9 @@ export interface ObjectRowRefs {
    */
   readonly incarnation: number;
   /**
-   * See `fallbackTypeVersionOf`. The value 0 stands for the object's current version. The field stays 0 until the
-   * object's version changes at feature level 4 or later.
+   * The type version to assume for the object's rows and tasks that store no version themselves (see
+   * `fallbackTypeVersionOf`). The value 0 stands for the object's current version. The field stays 0 until the object's
+   * version changes at feature level 4 or later.
    */
   readonly baseVersion: number;
 }
@@ -219,7 +229,7 @@ function readHead(r: ValueReader): CollectionMetadata {
   return { name: r.text(), id: r.varint(), born: r.varint(), size: r.varint(), last: r.varint() };
 }
 
-/** The heap size of a `StoredObject` itself: a header of three words, and its fields. */
+/** The heap size of a `StoredObject` itself: three words of V8 header and eight fields, at 8 bytes each. */
 const STORED_BYTES = 88;
 
 /**
@@ -265,9 +275,11 @@ export function bytesOfRow(value: string): Uint8Array {
 }
 
 /**
- * If a row stores the type version that wrote it, the row begins with this character. Most rows store no version,
- * because they have their object's base version (`fallbackTypeVersionOf`). From feature level 4 on, a row with any
- * other version begins with U+00FF, the version in decimal digits, and a space. No encoded value begins like that.
+ * Marks a row that stores the type version that wrote it. Such a row begins with this character, the version in decimal
+ * digits, and a space. No encoded value begins like that.
+ *
+ * Most rows store no version, because they have their object's base version (`fallbackTypeVersionOf`). From feature
+ * level 4 on, a row with any other version gets the mark.
  */
 const MARK = "\u00ff";
 

@@ -2,16 +2,20 @@
  * Encodes timers and effects for the log: the task changes in an outcome (outcome.ts), and two kinds of log entries,
  * `fire` and `effects`.
  *
- *   changes  varint count, each a u8 kind (task.ts), possibly provenance, text label, varint time (0: cancels
- *            the timer, otherwise its time + 1), text name of the task, bytes of the arguments. From feature level 4
- *            on, kind 8 cancels the effects whose task has this name
+ *   changes  varint count, each: u8 kind (task.ts), possibly provenance, text label, varint time (0: cancels the timer,
+ *            otherwise its time + 1), text name of the task, bytes of the arguments
+ *            From feature level 4 on, kind 8 (`CANCEL_EFFECTS`) cancels the effects whose task has this name
  *   fire     varint time. The earliest timers that are due at this time become tasks
  *   effects  varint replica; varint count, claims; varint count, reports; from feature level 4 on possibly a stall
- *   stall    varint milliseconds, varint time until which this stall extends the lease of effect attempts
- *   claim    varint task, varint number of the attempt. Repeating it says that the attempt still runs
- *   report   as a claim, then u8 0: the effect has ended, and nothing takes its completion · u8 1: completion
- *            (task.ts) · u8 2: varint time of the next attempt, text of the failure · from feature level 4 on u8 3:
- *            varint replica, whose attempt is requeued · u8 4: the effect is given up; failure (given-up.ts)
+ *   stall    varint milliseconds, varint time until which this stall extends the lease (see `EventLoopStall`)
+ *   claim    varint task id, varint number of the attempt. A replica claims an effect attempt before it runs the
+ *            attempt, and repeats the claim to say that the attempt still runs
+ *   report   the fields of a claim, and then one of these forms, which say how the attempt has ended:
+ *            - u8 0: the effect has ended, and no handler takes its result
+ *            - u8 1, completion (task.ts): the effect has ended with this result
+ *            - u8 2, varint time of the next attempt, text of the failure: the effect is retried
+ *            - u8 3, varint replica: that replica's attempt is requeued (from feature level 4 on)
+ *            - u8 4, failure (given-up.ts): the effect is given up (from feature level 4 on)
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { DATE_MAX_MS } from "../../../shared/objects/define.js";
@@ -65,8 +69,9 @@ export interface EffectAttemptReport extends EffectAttemptClaim {
 }
 
 /**
- * A period of `ms` in which a host's event loop was blocked while it ran effect attempts. Up to the time `untilMs`, the
- * lease of effect attempts is made longer to allow for such a stall.
+ * Reports that a host's event loop was blocked for `ms` while the host ran effect attempts. An attempt has a lease: it
+ * is given up if its host stays silent for too long. A blocked host is silent too, so up to the time `untilMs`, the
+ * lease is made longer to allow for such a stall.
  */
 export interface EventLoopStall {
   readonly ms: number;
@@ -74,8 +79,8 @@ export interface EventLoopStall {
 }
 
 /**
- * The content of an `Effects` log entry: the attempts that a replica claims, and the results of attempts that have
- * ended.
+ * The content of an `Effects` log entry. With `claims`, a replica says which effect attempts it runs. With `reports`,
+ * it says how attempts have ended.
  */
 export interface EffectAttemptBatch {
   readonly replicaId: number;
@@ -111,7 +116,10 @@ export function readTaskChange(r: ValueReader): TaskChange {
   return { kind, label, dueMs, name, args: new Uint8Array(r.blob()), provenance };
 }
 
-/** Builds a `Fire` log entry. Of the timers that are due at `timeMs`, the entry turns the earliest into tasks. */
+/**
+ * Builds a `Fire` log entry, which turns the timers that are due at `timeMs` into tasks. One entry fires only a limited
+ * number of timers, the earliest first.
+ */
 export function encodeFireTimersEntry(timeMs: number): Uint8Array {
   return beginEntry(EntryKind.Fire).varint(timeMs).finish();
 }

@@ -59,7 +59,10 @@ export interface FailingMethod extends Pick<Message, "type" | "name"> {
  * value is the highest time that a Date can hold.
  */
 export const STOPPED_TASK_DUE_MS = 8.64e15;
-/** The special due time of a task that waits until a host has the type version that the task needs (run/gate.ts). */
+/**
+ * The special due time of a task that waits until a host has the type version that the task needs (run/gate.ts). The
+ * value `STOPPED_TASK_DUE_MS - 1` is not free for this: it is the cap on the due time after a `RetryAfter`.
+ */
 export const AWAITS_TYPE_VERSION_DUE_MS = STOPPED_TASK_DUE_MS - 2;
 const NOTHING = new Uint8Array(0);
 /** Memory of a message besides its key and arguments. */
@@ -68,8 +71,8 @@ const MESSAGE_BYTES = 300;
 /** Observes the tasks of the local replica. */
 export interface TaskListener {
   /**
-   * Called for a new task, and when an effect has changed. Also called when a replica repeats its claim of an effect,
-   * which says that its attempt still runs.
+   * Called for a new task, and when an effect has changed. Also called for the heartbeat of a running effect attempt. A
+   * replica claims an attempt in the log before running it, and repeats that claim as the heartbeat.
    */
   onTask(task: Task): void;
   /** Called when an effect or its result is gone. */
@@ -128,7 +131,7 @@ export class TaskStore {
     return this.#timers.size;
   }
 
-  /** The number of effects, including those whose `done` or `failed` has not run yet. */
+  /** The number of effects, including those that have ended but whose `done` or `failed` handler has not run yet. */
   get effects(): number {
     return this.#effects;
   }
@@ -202,8 +205,8 @@ export class TaskStore {
   }
 
   /**
-   * Handles a repeated claim, with which a replica says that its attempt of an effect still runs. Only the listener is
-   * notified, and no state changes.
+   * Handles the heartbeat of a running effect attempt, which a replica sends by repeating its claim of that attempt in
+   * the log. Only the listener is notified, and no state changes.
    */
   renew(task: Task): void {
     this.#listener?.onTask(task);
@@ -249,7 +252,7 @@ export class TaskStore {
     this.#track(task, 1);
   }
 
-  /** Adds the task to the other maps and sums, or removes it from them. */
+  /** Keeps the lookup maps and the totals in step with `#tasks`. `change` is 1 to add the task, and -1 to remove it. */
   #track(task: Task, change: 1 | -1): void {
     switch (task.kind) {
       case TaskKind.Message:

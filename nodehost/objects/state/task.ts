@@ -1,15 +1,17 @@
 /**
  * The eight kinds of tasks, and their encoding. A task is work that an object must do without a caller.
  *
- *   extension   u8 kind, possibly provenance, varint incarnation, text label, then the fields of its kind:
- *               ask: text type and text key of the asker, and with provenance its varint version · reply, result:
- *               completion · effect: varint attempts, varint runner, and from feature level 4 on varint uncounted
- *               attempts, unless that is 0
- *   completion  u8 kind, text code, bytes of the value
- *   envelope    message (entry.ts), then an extension, or u8 0 for a plain message
+ * Every task has the fields of a message (entry.ts). The fields that depend on its kind form its "extension":
  *
- * The extension of a plain message or an alarm ends with its provenance. A plain message or an alarm without provenance
- * has no extension. The other kinds of tasks need feature level 3.
+ *   extension   u8 kind, possibly provenance (provenance.ts), varint incarnation, text label, and then by kind:
+ *               - ask: text type and text key of the asker; if there is a provenance, varint version of the asker
+ *               - reply, result: completion
+ *               - effect: varint attempts, varint runner; from feature level 4 on, varint uncounted attempts unless 0
+ *   completion  u8 kind, text code, bytes of the value. It says how an effect or an ask has ended
+ *   envelope    a task that one object sends to another: message, then an extension, or u8 0 for a plain message
+ *
+ * For a plain message or an alarm, the extension has only the kind and the provenance. If such a task has no
+ * provenance, it has no extension. All other kinds of tasks need feature level 3.
  */
 import { assertNever } from "../../../shared/assert.js";
 import { MalformedError } from "../../../shared/codec/bytes.js";
@@ -28,7 +30,10 @@ type Kind = typeof TaskKind;
 export const ALARM_TASK_NAME = "";
 /** The name of the task that removes an expired object. */
 export const EXPIRY_TASK_NAME = "expireAt";
-/** The label of the timer for the `EXPIRY_TASK_NAME` task. `schedule` refuses this label. */
+/**
+ * The label that identifies an object's expiry timer, which fires the task `EXPIRY_TASK_NAME`. An application cannot
+ * use this label for a timer of its own: `schedule` refuses it.
+ */
 export const EXPIRY_TIMER_LABEL = "";
 /**
  * The error code that the application receives when an operator drops either an effect or an ask (a message that
@@ -81,7 +86,7 @@ interface Extended<Of> extends Work {
 
 /** A message whose sender expects a reply. `label` is the name of the sender's command that will receive the reply. */
 export interface Ask extends Extended<Kind["Ask"]> {
-  /** The object that sent the ask. Its `version` becomes the version in the reply's provenance. */
+  /** The object that sent the ask. `version` is that object's type version, and goes into the reply's provenance. */
   readonly asker: Pick<Message, "type" | "key"> & { readonly version?: number | undefined };
 }
 
@@ -103,8 +108,8 @@ export interface Effect extends Extended<Kind["Effect"]> {
   /** The id of the replica that has claimed the current attempt, or 0 if no attempt is running. */
   readonly runner: number;
   /**
-   * The number of attempts that a planned stop has requeued, and that therefore do not count. Undefined if there are
-   * none.
+   * The number of attempts that do not count, because a planned stop interrupted them and they were requeued. Undefined
+   * if there are none.
    */
   readonly uncounted?: number | undefined;
 }
@@ -121,8 +126,9 @@ export type Envelope = PlainMessage | Ask | Reply;
 export type NewTask = Envelope | Alarm | Timer | Expiry | Effect | Result;
 
 /**
- * The fields that only some kinds of tasks have, all in one type. `taskOf` (task-store.ts) copies all of these fields
- * for every kind except plain messages and alarms, so that those other kinds share one hidden class in V8.
+ * One type with the kind-specific fields of all kinds of tasks, each field optional. Unless a task is a plain message
+ * or an alarm, `taskOf` (task-store.ts) gives it all of these fields, even those that its kind does not use. All such
+ * tasks then share one hidden class in V8.
  */
 export type FlatTaskFields = Message & Partial<Omit<Ask, "kind"> & Omit<Reply, "kind"> & Omit<Effect, "kind">>;
 
@@ -158,7 +164,7 @@ export function isEffectOrResult<Given extends NewTask>(task: Given): task is Ex
   return task.kind === TaskKind.Effect || task.kind === TaskKind.Result;
 }
 
-/** Builds the completion for an effect that may or may not have happened. */
+/** Builds the result of an effect that may or may not have happened. */
 export function createUnknownEffectResult(code: string, text: string): EffectOrAskResult {
   return { kind: EffectOrAskResultKind.Unknown, code, value: encodeValue(text, "an error") };
 }
@@ -182,7 +188,7 @@ export function createReplyTask(ask: Ask, answer: EffectOrAskResult): Reply {
   };
 }
 
-/** Builds the task that passes an effect's completion to its `done` or `failed` handler. */
+/** Builds the task that passes an effect's result (`completion`) to the effect's `done` or `failed` handler. */
 export function createEffectResultTask(effect: Effect, completion: EffectOrAskResult): Result {
   const { type, key, args, provenance, incarnation, label } = effect;
   const name = `${effectNameOfTask(effect)}.${completion.kind === EffectOrAskResultKind.Returned ? "done" : "failed"}`;
@@ -200,8 +206,8 @@ export function readEffectOrAskResult(r: ValueReader): EffectOrAskResult {
 }
 
 /**
- * Writes the fields that are specific to a task's kind. Writes nothing for a plain message or an alarm without
- * provenance, so that their frames keep the format of Drumline 0.2.
+ * Writes the fields that are specific to a task's kind. If the task is a plain message or an alarm, and has no
+ * provenance, this writes nothing, so that the task's frame keeps the format of Drumline 0.2.
  */
 export function writeTaskKindFields(w: ValueWriter, task: NewTask): ValueWriter {
   const { provenance } = task;

@@ -25,7 +25,10 @@ import { bytesOfRow, latin1Of } from "./stored-object.js";
 
 /** The prefix of the timers in the table of rows. The top of this file describes the rows of each prefix. */
 export const TIMER_ROW_PREFIX = "timers";
-/** The prefix of the rows for timers that an import holds back. They take the place of the rows under `due`. */
+/**
+ * The prefix of the rows for timers that an import has suspended ("held"). A held timer has a row under this prefix
+ * instead of its row under `due`, so it does not fire.
+ */
 export const IMPORT_HELD_TIMER_ROW_PREFIX = "held";
 
 /** A command that runs later. The timer of `expireAt` has the label `EXPIRY_TIMER_LABEL`. */
@@ -70,8 +73,9 @@ export class TimerRows {
   }
 
   /**
-   * True if a timer is due. It reads the table only if two things hold: the cached earliest time has passed, and that
-   * time may be inexact, for example because the earliest timer was removed.
+   * True if a timer is due. This usually needs no table read, because `#earliestMs` caches a lower bound for the first
+   * due time. The table is read only if that time has passed and may be inexact, for example because the earliest timer
+   * was removed.
    */
   hasDue(now: number): boolean {
     return this.#earliestMs <= now && this.firstDueMs <= now;
