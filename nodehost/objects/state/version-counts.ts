@@ -1,10 +1,15 @@
 /**
- * Counts the objects of each type by the version that last wrote them, from feature level 4 on. With these counts,
- * older code can tell immediately how many objects it must refuse. Part of the replicated state, in these prefixes of
- * the table of rows (shard-data.ts):
+ * Counts the objects of each type by the version that last wrote them, from feature level 4 on. Code refuses an object
+ * that a newer version has written, so these counts tell older code immediately how many objects it must refuse.
+ * Version 1 is not counted, because no code is older than that.
  *
- *   versions  type, " ", version → the number in decimal digits. No code is older than version 1, which is not counted
- *   census    type → the first key that is not counted yet, for objects from before level 4
+ * Objects from before level 4 are added to the counts by a "recount", which goes through a type's objects in key order.
+ *
+ * The counts are part of the replicated state. Each line below shows a prefix in the table of rows (shard-data.ts), and
+ * then the key → value of its rows:
+ *
+ *   versions  type, " ", version → the number of objects, in decimal digits
+ *   census    type → the first object key that the recount has not counted yet
  *
  * Invariant: while a type is being recounted, its counts cover exactly the objects before its `census` key. Otherwise
  * they cover all its objects.

@@ -1,7 +1,7 @@
 /**
- * The tables of one replica in one LMDB. Their changes are committed in the background, in one transaction with the
- * summary record in table 0. That record is a value (value.ts) with the version of this layout, whether the store is
- * complete, and the totals of each table.
+ * The tables of one replica in one LMDB. Their changes are committed in the background. Each commit also writes the
+ * summary record in table 0, in the same transaction. The summary is an encoded value (value.ts) that holds the version
+ * of this layout, whether the store is complete, and the totals of each table.
  *
  * Invariant: LMDB holds the tables as they were at one call of `write`, unless the summary says that they are not
  * complete. In that case a snapshot was being restored, and the next start drops everything.
@@ -34,8 +34,8 @@ const SUMMARY = encodeRecordName(0, "", "");
 /** The number of records that are checked before yielding to the event loop. */
 const CHECKED_RECORDS = 2_000;
 /**
- * Free pages that are reserved for deletions, in bytes and as a share of the file. Even a deletion needs free pages,
- * because a commit copies each page that it changes.
+ * The free pages that are reserved for deletions: `bytes`, or `share` of the file if that is more. Even a deletion
+ * needs free pages, because a commit copies each page that it changes.
  */
 const KEPT_FREE = { bytes: 2 * 1024 * 1024, share: 1 / 8 };
 /**
@@ -90,8 +90,8 @@ export class DiskStore {
   }
 
   /**
-   * Opens the store, and verifies all records only if the file is marked as unclean. Rejects with DL_ERR_LOGDB_CORRUPT,
-   * DL_ERR_VERSION or DL_ERR_DISK_FULL.
+   * Opens the store. If the file is marked as unclean, as it may be after a crash, all records are verified first.
+   * Otherwise that check is skipped. Rejects with DL_ERR_LOGDB_CORRUPT, DL_ERR_VERSION or DL_ERR_DISK_FULL.
    */
   static open(
     directory: string,

@@ -3,8 +3,9 @@
  * Clean slots are in the cache. A value is encoded only when it is committed, so an object that changes often costs no
  * more than in an in-memory table.
  *
- * Invariant: a changed slot stays in memory until a transaction with its current value is durable. So it does not
- * matter whether a read of LMDB sees a transaction in flight.
+ * Invariant: a changed slot stays in memory until a transaction with its current value is durable. Until then, the
+ * key's value comes from the slot and not from LMDB. So it does not matter whether a read of LMDB sees a transaction in
+ * flight.
  */
 
 import type { KeyRange } from "../../../shared/objects/order.js";
@@ -18,12 +19,12 @@ import { type TableCache, TableCacheEntry } from "./slot-cache.js";
 /** Memory of a slot besides its key and value. */
 const SLOT_BYTES = 300;
 /**
- * The memory that a change is assumed to take besides its value. The value's size is only estimated, because measuring
- * the value at every change would be too expensive.
+ * The memory that a changed key is assumed to take, not counting its value. A rough estimate of the value's size is
+ * added to this, because measuring the value at every change would be too expensive.
  */
 const CHANGE_BYTES = 400;
 
-/** The number of keys under each prefix of a table, and the sum of its hashes. */
+/** The number of keys under each prefix of a table, and the sum of the hashes of all the table's entries. */
 export interface DiskTableTotals {
   readonly counts: Map<string, number>;
   readonly sum: number;
@@ -266,8 +267,9 @@ export class DiskTable<Value> implements Table<Value> {
           this.#changedBytes += slot.changeBytes;
           continue;
         }
-        // The slot has the written value again, but it may have been hashed while it temporarily had another value. If
-        // so, `totals` hashes it again. That must happen now, because `totals` looks only at the slots in `#changed`.
+        // The slot's value is the one that was written. But during the commit, the value may have changed from A to B,
+        // been hashed, and changed back to A. Then `totals` must hash A again, and must do so now: it looks only at the
+        // slots in `#changed`, which this slot is about to leave.
         if (slot.hashed !== value) this.totals();
         this.#changed.delete(slot);
         if (slot.isAdded) slot.prefix.added.delete(slot.key);

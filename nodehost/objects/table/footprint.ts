@@ -2,8 +2,8 @@
 import { heapPageGapBytesPerValue, type MemoryUse } from "../../../shared/types/heap.js";
 
 /**
- * The heap overhead of an entry besides its value and the characters of its key: its slots in the map and the sorted
- * keys.
+ * The heap overhead of a table entry, besides its value and the characters of its key. It is the space that the entry
+ * takes in the table's `Map` and in its sorted list of keys.
  */
 const ENTRY_HEAP_BYTES = 80;
 /**

@@ -18,7 +18,8 @@ const WORD = 8;
 /** Header of a string, a bigint or a backing store. */
 const HEADER = 16;
 /**
- * Estimated bytes for a number that is not a small integer. V8 boxes it in 16 bytes, except in some arrays of numbers.
+ * Estimated bytes for a number that is not a small integer. V8 usually boxes such a number in 16 bytes, but needs no
+ * box in some arrays of numbers, so the estimate is a little lower.
  */
 const BOX = 12;
 const ARRAY = 32;
@@ -63,8 +64,10 @@ interface Tally {
 
 /**
  * Estimates the memory that values keep alive, not counting the pointers to them. Each value must be a tree, as
- * `decodeValue` returns it. Objects share the names of their fields, so each name counts only once. The set `names`
- * remembers the names that were counted: pass the same set for values that are kept together. That set stays small.
+ * `decodeValue` returns it.
+ *
+ * V8 stores a field name once for all objects that have the field, so each name counts only once. `names` remembers the
+ * names that were counted, so pass the same set for values that are kept together. This function keeps the set small.
  */
 export function estimateMemoryUse(values: readonly unknown[], names: Set<string>): MemoryUse {
   const tally = { names, gapBytes: 0, outsideBytes: 0 };

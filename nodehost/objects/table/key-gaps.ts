@@ -1,9 +1,13 @@
 /**
- * Lets a scan skip deleted keys. Keys cannot be removed from a sorted source immediately, so a reader hides them. A
- * scan remembers each run of hidden keys as a gap, and later scans continue after the gap. Without gaps, repeatedly
- * taking and deleting the first key would take quadratic time.
+ * Lets a scan skip deleted keys. A sorted source of keys, such as LMDB, keeps a deleted key for a while, so the reader
+ * must filter it out: the key is "hidden". A scan remembers each run of consecutive hidden keys as a "gap", and later
+ * scans jump over the gap.
  *
- * Invariants: gaps do not overlap. The owner calls `reveal` or `clear` when a key in a gap must be found in the source.
+ * Without gaps, repeatedly taking and deleting the first key would take quadratic time, because each scan would read
+ * all the deleted keys again.
+ *
+ * Invariants: gaps do not overlap. Scans jump over the keys in a gap, so when such a key must be found in the source
+ * again, the owner calls `reveal` or `clear`.
  */
 import { type KeyRange, SortedKeys } from "../../../shared/sorted-keys.js";
 

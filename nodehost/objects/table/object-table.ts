@@ -1,14 +1,15 @@
 /**
- * A table in memory whose values are stored encoded, as strings with one character per byte. A tree of JavaScript
- * values takes several times as much heap, and every garbage collection has to visit each of its parts. So a value is
- * decoded only when it is used, and stays decoded while it is in a `TableCache`. It is encoded again when the cache
- * evicts it, or for a view. Small values are packed into shared strings, called pages (pages.ts).
+ * A table in memory whose values are stored encoded, as strings with one character per byte. A decoded value, which is
+ * a tree of JavaScript values, takes several times as much heap, and every garbage collection has to visit each of its
+ * parts. So a value is decoded only when it is used, and stays decoded while it is in a `TableCache`. It is encoded
+ * again when the cache evicts it, or when a view of the table is read. Small values are packed into shared strings,
+ * called pages (pages.ts).
  *
  * The form that a value has outside the cache is its "stored" form. That is normally the encoding. If encoding would
  * save almost no heap, as with a Uint8Array or a long string, the stored form is the tree.
  *
- * Invariants: no reader can tell a value's stored form. `footprint` counts each value in its stored form, and the
- * cache counts the additional memory.
+ * Invariants: a reader gets the same value regardless of its stored form. `footprint` counts the memory of each value
+ * in its stored form. The cache counts only the extra memory that a value takes while it is cached.
  */
 
 import type { StepScheduler } from "../../../shared/scheduling/sliced.js";
@@ -24,20 +25,22 @@ const STEP_BYTES = 64 * 1024;
 /** The heap of a `Slot` itself. */
 const SLOT_BYTES = 150;
 /**
- * A value whose encoding has at most this size is always stored encoded, without measuring its decoded form. The
- * decoded form cannot be much smaller than such an encoding.
+ * A value whose encoding has at most this size is always stored encoded, without measuring its decoded form. Measuring
+ * would not pay off: for so small a value, the decoded form cannot be much smaller than the encoding.
  */
 const SMALL_BYTES = 256;
 /**
- * An uncached value stays decoded, as a tree, unless the tree is at least this many times as large as its encoding. A
- * smaller saving is not worth encoding the value: as long as a view of the table still holds the old form, both forms
- * are in memory, which doubles the value's memory.
+ * Outside the cache, a value is stored encoded only if its decoded tree is at least this many times as large as its
+ * encoding. Otherwise the value stays decoded. A smaller saving is not worth the risk: if a view of the table still
+ * holds the tree when the value is encoded, both forms are in memory, which doubles the value's memory.
  */
 const TREE_RATIO_MAX = 1 + 1 / 64;
 /**
- * Decides when a changed value is measured again, because measuring at every change would cost more than the change. At
- * first, a value is measured again when its changes add up to `share` of its size. If a measurement finds that the size
- * has stayed within `share`, this allowance doubles, up to `sizes` times the value's size.
+ * Decides when the memory of a changed value is measured again. Measuring at every change would cost more than the
+ * change itself, so the cheap estimate `sizeOf` may first drift by an allowance.
+ *
+ * At first, the allowance is `share` of the value's size. It doubles whenever a measurement finds that the size has
+ * moved by less than `share`, up to `sizes` times the value's size. It is never below `leastBytes`.
  */
 const REMEASURE = { share: 1 / 8, sizes: 4, leastBytes: 256 };
 
@@ -78,7 +81,8 @@ class Prefix<Value> {
   readonly footprints: MemoryFootprintTotals;
   readonly pages = new PackedSortedMap();
   /**
-   * The values that are cached, or too large for a page. A `Slot` here overrides the entry for its key in the pages.
+   * The values that are cached, or too large for a page. If a key has both a `Slot` here and an entry in the pages, the
+   * slot has the current value.
    */
   readonly items = new Map<string, Item<Value>>();
   /** The keys that have no entry in the pages. */
@@ -162,9 +166,11 @@ class Slot<Value> extends TableCacheEntry {
   }
 
   /**
-   * If the value is small enough, writes it into its page and returns true. Writing now is cheaper than at the eviction
-   * from the cache: most values change only once before they are evicted, and their page is still in the CPU cache now.
-   * `size` is the result of `sizeOf` for the value.
+   * If the value is small enough, writes it into its page and returns true. `size` is the result of `sizeOf` for the
+   * value.
+   *
+   * Writing now is cheaper than writing when the cache evicts the value, because the page is still in the CPU cache.
+   * The early write is rarely wasted, because most values change only once before they are evicted.
    */
   writeThrough(size: number): boolean {
     const { prefix, key, value } = this;
@@ -242,8 +248,8 @@ export class MemoryObjectTable<Value> implements Table<Value> {
     const slot = new Slot(found, key, this.#kind.decode(found.name, key, bytes), item === undefined);
     found.items.set(key, slot);
     slot.body = item ?? "";
-    // The footprint already includes the encoded string. `count` subtracts `stored` before it adds the new size, so
-    // setting `stored` first keeps the string from being counted twice.
+    // The footprint already includes the encoded string. `slot.count` replaces `slot.stored` in the footprint with the
+    // size that it is given. So set `slot.stored` first, or the string would be counted twice.
     slot.stored = bytes.length;
     slot.count(bytes.length);
     this.#cache.add(slot, SLOT_BYTES + estimateDecodedHeapBytes(bytes.length));
@@ -300,8 +306,8 @@ export class MemoryObjectTable<Value> implements Table<Value> {
   delete(prefix: string, key: string): boolean {
     const found = this.#prefixes.get(prefix);
     if (found === undefined || !this.#remove(found, key)) return false;
-    // Drop the empty prefix. A replica restored from a snapshot would not have the prefix, and both replicas must keep
-    // their prefixes in the same order.
+    // Drop the empty prefix, because all replicas must list their prefixes in the same order. A replica restored from a
+    // snapshot would lack this prefix, and would list it last if a key is added under it again.
     if (found.count === 0) this.#prefixes.delete(prefix);
     return true;
   }

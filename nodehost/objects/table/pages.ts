@@ -1,14 +1,18 @@
 /**
- * Small values by key, packed into sorted strings with one character per byte. A Map would hold two strings for each
- * value, so every garbage collection would visit them and every load would have to hash them. A page has several
- * values, and is an ordinary part of the heap. Changing a value replaces the value's page.
+ * A sorted map for small values. It packs several entries into each "page": a string with one character per byte, in
+ * the ordinary heap. Changing a value replaces the value's page.
+ *
+ * A `Map` would instead hold two strings for each entry, the key and the value. Every garbage collection would visit
+ * these strings, and loading the entries would require hashing every key.
  *
  *   page   entries in the order of their names, at least one
  *   entry  name, 0, u16 length of the value, value
- *   name   the key; each UTF-16 code unit that is not printable ASCII is written as three other characters
+ *   name   the escaped key: each UTF-16 code unit that is not printable ASCII is written as three other characters
  *
- * Invariants: names sort as their keys do, and have no 0. So pages sort as their first keys do. A page is made from bytes,
- * because V8 keeps the whole source of a sliced string alive, and may give a joined string two bytes per character.
+ * Invariants:
+ * - Names sort as their keys do, and contain no 0. So pages, compared as strings, sort as their first keys do.
+ * - A page is always created from bytes, never by slicing or joining strings. V8 keeps the whole source of a sliced
+ *   string alive, and may give a joined string two bytes per character.
  */
 import { type KeyRange, SortedKeys } from "../../../shared/sorted-keys.js";
 
@@ -17,9 +21,12 @@ import { type KeyRange, SortedKeys } from "../../../shared/sorted-keys.js";
  */
 const PAGE_BYTES = 1_024;
 const ENTRY_BYTES_MAX = PAGE_BYTES / 2;
-/** The bytes between a name and its value: the 0 and the length. */
+/** The number of bytes between an entry's name and its value: the 0 that ends the name, and the u16 value length. */
 const HEAD_BYTES = 3;
-/** V8 copies a slice that is shorter than this. A longer slice would keep its whole page alive. */
+/**
+ * V8 copies a string slice that is shorter than this. A longer slice only points into its source, so a key that is
+ * sliced from a page would keep the whole page alive.
+ */
 const SLICED_CHARS = 13;
 const ESCAPED = /[^ -~]/g;
 const ESCAPE = /[^ -~]{3}/g;
@@ -144,8 +151,10 @@ export class PackedSortedMap {
 
   /**
    * Returns the page that contains the name, or the page into which the name would be inserted; an empty string if
-   * there are no pages. The search key is the name plus the character 1. If a page begins with the name, its next
-   * character is 0, so that page still sorts before the search key.
+   * there are no pages.
+   *
+   * Pages are compared as whole strings. A page that begins with the name "a" reads "a\0…", which sorts after "a", so a
+   * search for the last page up to "a" would miss it. The search therefore uses "a\u0001".
    */
   #pageOf(name: string): string {
     this.#endAppending();
@@ -186,8 +195,8 @@ function isPrintable(text: string): boolean {
 }
 
 /**
- * Escapes a code unit as three characters. The first character sorts on the same side of the printable ASCII range as
- * the code unit does.
+ * Escapes a code unit as three characters, in a way that keeps the sort order. The first character sorts below
+ * printable ASCII if the code unit does, and above printable ASCII otherwise.
  */
 function escapeUnit(character: string): string {
   const unit = character.charCodeAt(0);
@@ -211,7 +220,7 @@ function writeEntry(buffer: Buffer, at: number, name: string, value: Uint8Array)
   return head + HEAD_BYTES + value.length;
 }
 
-/** The end of the name of the entry that begins at `at`. */
+/** Returns the offset of the 0 that ends an entry's name. The entry begins at the offset `at`. */
 function headOf(page: string, at: number): number {
   let head = at;
   while (page.charCodeAt(head) !== 0) head += 1;

@@ -1,9 +1,9 @@
 /**
  * An ordered table, in which the state machine of an object shard keeps values of one kind. Each key belongs to a named
- * prefix. The keys under one prefix are ordered as JavaScript compares strings. table.integration.test.ts is the test
- * suite of this port.
+ * prefix. The keys under one prefix are ordered as JavaScript compares strings. table.integration.test.ts tests the
+ * implementations of this interface.
  *
- * Invariant: values are never changed in place, so a view may share them with its table.
+ * Invariant: values are never changed in place, so a point-in-time view of a table may share the table's values.
  */
 import type { KeyRange } from "../../../shared/objects/order.js";
 import type { StepScheduler } from "../../../shared/scheduling/sliced.js";

@@ -1,11 +1,16 @@
 /**
- * The entries of a table as records of LMDB. An entry's name is the encoding of its table, prefix and key. Names sort
- * as their keys do in JavaScript. A name may be too long for an LMDB key, so a long name is stored under its first
- * bytes and a digest, and the value holds the full name.
+ * Stores the entries of a table as LMDB records. An entry's "name" is the encoding of its table number, prefix and key.
+ * Names sort as the entries' keys do in JavaScript.
  *
- *   name   u8 table, prefix, 0xfe, key; each UTF-16 code unit is written as UTF-8 writes a character
- *   key    the name; or its first NAME_BYTES bytes, and 16 bytes of its SHA-256
- *   value  u32 CRC of the key and the rest, i32 hash of the entry; for a long name u32 length and the name; the body
+ * The name normally serves as the LMDB key. A name that is too long for that is stored under its first bytes plus a
+ * digest, and the LMDB value then holds the full name.
+ *
+ *   name        u8 table, prefix, 0xfe, key; each UTF-16 code unit is written as UTF-8 writes a character
+ *   LMDB key    the name; or for a long name, its first NAME_BYTES bytes and 16 bytes of its SHA-256
+ *   LMDB value  u32 CRC of the LMDB key and of the rest of this value
+ *               i32 hash of the entry
+ *               for a long name: u32 length, the name
+ *               the body, which is the entry's encoded value
  *
  * Invariant: damaged data is never returned. It is reported as DL_ERR_LOGDB_CORRUPT, through `CorruptionHandler`.
  */
@@ -31,8 +36,9 @@ const SEPARATOR = 0xfe;
 const HIGHEST = 0xff;
 const APPEND = { append: true } as const;
 /**
- * The smallest record that is written in LMDB's append mode. Appending costs a promise per record, and for smaller
- * records it would save less than 7 % of each page.
+ * The smallest record that is written in LMDB's append mode. Append mode fills each page, whereas a normal insert
+ * leaves space for one more record. For smaller records, appending saves less than 7 % of each page, which is not worth
+ * the promise that each append allocates.
  */
 const APPENDED_BYTES_MIN = 256;
 
@@ -173,8 +179,8 @@ export class LmdbRecordStore {
     if (isHighest) this.#highest = key;
     const { db } = this.#lmdb;
     if (isHighest && key.length + value.length >= APPENDED_BYTES_MIN) {
-      // `put` takes the options of `putSync`, although its type does not say so. With them it returns a promise of its
-      // own, which a failed commit rejects. Ignore that rejection, because the batch reports the same failure.
+      // `put` accepts the same options as `putSync`, although its type does not say so. When given options, it returns
+      // a separate promise, which rejects if the commit fails. Ignore that, because the batch reports the same failure.
       Promise.resolve(Reflect.apply(db.put, db, [key, value, APPEND])).catch(() => {});
     } else void db.put(key, value);
   }

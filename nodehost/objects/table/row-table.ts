@@ -53,8 +53,8 @@ export class MemoryRowTable implements Table<string> {
     this.#count(prefix, key, value, -1);
     found.rows.delete(key);
     found.order.delete(key);
-    // Drop the empty prefix. A replica restored from a snapshot would not have the prefix, and both replicas must keep
-    // their prefixes in the same order.
+    // Drop the empty prefix, because all replicas must list their prefixes in the same order. A replica restored from a
+    // snapshot would lack this prefix, and would list it last if a key is added under it again.
     if (found.rows.size === 0) this.#prefixes.delete(prefix);
     return true;
   }

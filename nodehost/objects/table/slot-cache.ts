@@ -1,13 +1,16 @@
 /**
- * A cache of decoded values for all tables, with one memory budget.
+ * A cache of decoded values for all tables, with one memory budget. Each entry, or "slot", is in one of two queues: the
+ * main cache, or a short trial queue.
  *
- * - While the cache has free space, it keeps new values, and later evicts those that were not used recently (CLOCK).
- * - Once it is full, a new value is "on trial": it stays long enough for the command that needs it, and only a few such
- *   values are then kept (bimodal insertion).
- * - If the cache has many values, a small new value is also on trial, unless its key was used recently.
+ * - While the cache has free space, new values enter the main cache. It later evicts those that were not used recently
+ *   (the CLOCK algorithm).
+ * - Once the cache is full, a new value enters the trial queue. It stays there long enough for the command that needs
+ *   it, and only a few such values then move to the main cache (bimodal insertion).
+ * - If the main cache has many values (`MANY_SLOTS`), a small new value enters the trial queue even while there is free
+ *   space, unless its key was used recently.
  *
- * So a scan or an import leaves the hot values in the cache and takes little memory, and under random access most
- * values die in V8's young generation.
+ * So a scan or an import does not evict the hot values, and takes little memory. Under random access, most values are
+ * evicted while they are still in V8's young generation, where they are cheap to collect.
  *
  * Invariant: the slot that was added last stays at least until the next one is added, regardless of the budget.
  */
@@ -21,8 +24,8 @@ const KEPT_SLOTS_MAX = 128 * 1024;
 /** Once the main cache has this many entries, it admits a small value only if its key is used repeatedly. */
 const MANY_SLOTS = 8 * 1024;
 /**
- * The size in bytes of the bitmap that remembers recently seen keys. Each key sets one bit, chosen by its hash. The
- * bitmap is also cleared after this many keys.
+ * This number has two uses for the bitmap of recently seen keys, in which each key sets one bit chosen by its hash. It
+ * is the bitmap's size in bytes, and the number of keys after which the bitmap is cleared.
  */
 const RECENT_KEYS = 2 * KEPT_SLOTS_MAX;
 /** Limits of the trial queue, where new entries stay on probation: its length, and its share of the memory budget. */
@@ -37,11 +40,12 @@ const HOT_USES = 8;
 /** An entry of at least this size is costly to decode, so one use is enough to move it to the main cache. */
 const LARGE_BYTES = 16 * 1024;
 /**
- * Used to pick the entries that survive the trial queue of a full cache. The multiples of this ratio are spread evenly
- * modulo 1, so the choice cannot fall into step with an application that accesses its keys in a cycle.
+ * When the cache is full, the multiples of this ratio pick which entries move from the trial queue to the main cache.
+ * Modulo 1, these multiples are spread evenly and have no period. A fixed rule such as "every 16th entry" could pick
+ * the same keys each time if an application accesses its keys in a cycle.
  */
 const GOLDEN_RATIO = (Math.sqrt(5) - 1) / 2;
-/** `tidy` visits every slot once in this many calls, and evicts at most this many bytes per call. */
+/** One pass of `tidy` over all slots is spread over `calls` calls. Each call evicts at most `bytes`. */
 const TIDY = { calls: 600, bytes: 8 * 1024 * 1024 };
 
 /** A cache entry ("slot") for one key of a table. It holds the decoded value, or records that the key is absent. */
@@ -118,9 +122,11 @@ export class TableCache {
   }
 
   /**
-   * Adds a slot to the main cache, or to the trial queue for new entries. In the trial queue, the slot's size counts as
-   * `roughBytes` instead of `weigh()`. `wasKept` means that the slot was in the main cache before, and only left it to
-   * be changed.
+   * Adds a slot to the main cache, or to the trial queue for new entries.
+   *
+   * `roughBytes` is a cheap estimate of the slot's size, which the trial queue uses instead of the costly `weigh()`.
+   * `wasKept` means that the slot was in the main cache before, and only left it to be changed. Such a slot returns
+   * directly to the main cache.
    */
   add(slot: TableCacheEntry, roughBytes: number, wasKept = false): void {
     const trial = this.#trial;

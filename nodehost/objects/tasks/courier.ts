@@ -41,8 +41,9 @@ const MAP_POLL_MS = 100;
  */
 const TASK_FACTOR = 1.5;
 /**
- * Like `TASK_FACTOR`, but for replies. This factor is higher, so that some capacity is available to replies but not to
- * asks (messages that expect a reply). So two shards that ask each other can keep answering.
+ * Like `TASK_FACTOR`, but for replies. This factor is higher, so a queue that is too full for more asks (messages that
+ * expect a reply) still accepts replies. Two shards that fill their queues with asks to each other can therefore still
+ * answer those asks.
  */
 const REPLY_FACTOR = 2;
 /**
@@ -51,8 +52,8 @@ const REPLY_FACTOR = 2;
  */
 const SMALL_SHARE = 1 / 256;
 /**
- * A target shard's queue counts as backlogged once its oldest message has waited this long, because its newest message
- * is then expected to wait as long.
+ * A target shard's queue counts as backlogged once its oldest message has waited this long. That wait serves as the
+ * estimate of how long the queue needs to deliver its newest message, and so to drain.
  */
 const BACKLOG_MS = 1_000;
 
@@ -109,9 +110,10 @@ export class OutboxSender {
     const budget = Math.min(LIMITS.objectMessagesBytesMax, outboxMax) * factor;
     const asker = message.kind === TaskKind.Ask ? message.asker : undefined;
     // Refuse an ask (a message that expects a reply) if the asking object is itself overloaded. Replies are never held
-    // back, so an object that cannot keep up with them must not ask for more. If a task sends the ask, only the
-    // object's failed messages count as overload. Its waiting messages do not, because they may be waiting for this
-    // very task.
+    // back, so an object that cannot keep up with its replies must not ask for more.
+    //
+    // If a task sends the ask, the object counts as overloaded only if too many of its incoming messages have failed.
+    // Incoming messages that merely wait do not count, because they may be waiting for this very task to finish.
     const closed =
       asker &&
       this.#inbox
@@ -220,14 +222,15 @@ export class OutboxSender {
     if (batch.length === 0) return PROBE_MS;
     if (await this.#wasNeverSent(last)) {
       // The target has seen a higher message number than this shard has ever sent. So this shard was restored from a
-      // backup, and the target has ignored the batch. Rewind the target's number, but only to `inherited`, the last
-      // number from before this replica became the runner: the target got the messages up to there before the restore.
+      // backup, and the target has ignored the batch as a duplicate. Rewind the target's number, so that it accepts the
+      // batch next time. Go back only to `inherited`, the last number from before this replica became the runner,
+      // because the target got the messages up to that number before the restore.
       await this.#deliver(link.target, encodeRewindReceivedNumberEntry(shardId, last, inherited));
       return 0;
     }
-    // The target's last message number is still below the end of this batch, so keep the batch and send it again. This
-    // happens if the target has ignored the batch, and a rewind that was requested before the last `reset` has then
-    // lowered the target's message number.
+    // The target's last message number is below the end of this batch, so the target has not stored the whole batch.
+    // Keep the batch and send it again. This happens if the target first ignores the batch as a duplicate, and a
+    // delayed rewind, requested before the last `reset`, then lowers the target's number before the target answers.
     if (last !== 0 && last < (batch.at(-1)?.number ?? 0)) return 0;
     await commitEntry(this.#replica, encodeMessagesDeliveredEntry(batch));
     link.queue.splice(0, batch.length);

@@ -2,18 +2,18 @@
  * Removes the objects whose expiry is due. It takes over all tasks of such an object from the task scheduler, and runs
  * them in this order:
  *
- * 1. The expiry and the object's earlier timers are turned into tasks, ahead of any backlog.
- * 2. These timers and the alarm run. The effects that they start get task ids above the expiry's id. These ids let a
- *    later runner recognize the effects too.
+ * 1. The expiry and the object's earlier timers are turned into tasks ("fired"), ahead of the shard's other due timers.
+ *    Below feature level 4 this step is skipped, and they wait their turn among those other timers.
+ * 2. These timers and the alarm run. The effects that they start get higher task ids than the expiry's task. So if
+ *    another replica becomes the runner, it can recognize these effects by their ids.
  * 3. The expiry waits for these effects (overdue-effects.ts), and then runs.
  *
- * Each decision is made from the current state of the state machine, so a timer or effect may move the expiry, and the
- * runner may change. Below feature level 4 there is no step 1, and the timers become tasks when the backlog reaches
- * them.
+ * Each decision is made from the current state of the state machine. It is therefore safe for a timer or effect to move
+ * the expiry, and for the runner to change, between any two steps.
  *
- * If a newer version has written an object, the object does not expire on this host. The reason is that its tasks that
- * wait for the newer version may move the expiry. When the newer version is deployed again, those tasks are overdue, as
- * after downtime.
+ * If a newer version of the code has written an object, the object does not expire on this host. Some of its tasks may
+ * be waiting for that version, and may move the expiry when they run. Once the newer version is deployed again, those
+ * tasks run as overdue tasks, as they would after downtime.
  *
  * If an import has suspended an object's timers, the object stays in the `ObjectExpirer` until the timers are released.
  * Its calls and messages wait, because whatever they wrote would be removed with the object.
@@ -46,7 +46,10 @@ import { compareTasks } from "./task-heap.js";
 const OVERDUE_MS = 1_000;
 /** Maximum total size of an expired object's timers that are fired early, ahead of the shard's other due timers. */
 const FIRED_BYTES_MAX = 16 * 1024 * 1024;
-/** The maximum number of timers that one log entry fires by name. With the longest names, that entry has 0.8 MiB. */
+/**
+ * The maximum number of timers in one `fireNamed` log entry, which lists the timers to fire by name. If all of them
+ * have the longest possible name, the entry takes 0.8 MiB.
+ */
 const ENTRY_TIMERS = 512;
 const NO_TASKS: readonly Task[] = [];
 
@@ -77,8 +80,8 @@ interface Expiring extends ObjectName {
 interface Step {
   readonly now: number;
   /**
-   * A lower bound for the due times of the timers that are stored as rows. So all earlier timers have been turned into
-   * tasks.
+   * No timer that is still stored as a row (state/timer-rows.ts) is due before this time. In other words, all timers
+   * that were due earlier have been turned into tasks.
    */
   readonly timerMs: number;
 }
@@ -131,12 +134,12 @@ export class ObjectExpirer {
   }
 
   /**
-   * True if the task must be set aside because a newer version has written its object. This applies to the object's due
-   * expiry, and to the timers that are due after that expiry.
+   * True if the task must be set aside unchanged, because a newer version has written its object. This applies only to
+   * the object's due expiry, and to the timers that are due after that expiry.
    *
-   * The object's other tasks, except effects, are marked as waiting for that version instead. The expiry and the later
-   * timers do not get that mark, because it would overwrite their due times. Those due times decide whether they run
-   * when the newer version is deployed again.
+   * The object's other tasks, except effects, instead get a special due time that marks them as waiting for the newer
+   * version. The expiry and the later timers must keep their real due times, because those times decide whether they
+   * run when the newer version is deployed again.
    */
   isSuspended(task: Task, stored: StoredObject | undefined, now: number): boolean {
     if (!this.#isTooNew(stored) || !["expiry", "timer"].includes(activityOfTask(task))) return false;
@@ -223,7 +226,10 @@ export class ObjectExpirer {
     return entries.length === 0 ? undefined : Promise.all(entries);
   }
 
-  /** Returns up to `count` tasks of expired objects that must run now. The tasks of each object are in their order. */
+  /**
+   * Returns up to `count` tasks of expired objects that must run now. Each object's tasks are in the order in which
+   * they must run.
+   */
   take(step: Step, count: number): Task[] {
     for (const [object, waits] of this.#polled) if (!waits(step)) this.#mark(object);
     const tasks: Task[] = [];
@@ -284,7 +290,7 @@ export class ObjectExpirer {
   }
 
   /**
-   * Returns the object's tasks that run next. The list is empty if timers must be fired first, and undefined if the
+   * Returns the object's tasks that run next. Returns an empty list if timers must be fired first, and undefined if the
    * object must wait or needs no further handling.
    */
   #nextOf(object: Expiring, step: Step): readonly Task[] | undefined {
@@ -311,9 +317,10 @@ export class ObjectExpirer {
     const last = owned.find(({ kind }) => kind === TaskKind.Expiry);
     if (last !== undefined && firedMs === expiry.dueMs)
       return this.#finish(object, { expiry, last, owned, results }, step);
-    // If the expiry has become a task (`last`), poll until the timers before it have become tasks too.
-    // An expiry that has not fired yet needs no polling: the scheduler hands it to `park` once it fires. But if calls
-    // wait for the object, poll the shard's feature level, because a higher level lets the expiry be fired earlier.
+    // The expiry cannot run yet. There are two cases:
+    // - It has become a task (`last`). Poll until the timers before it have become tasks too.
+    // - It has not fired yet. The scheduler hands it to `park` once it fires, so polling is normally not needed. But if
+    //   calls wait for the object, poll the shard's feature level: from level 4 on, the expiry can be fired early.
     if (last !== undefined) this.#polled.set(object, ({ timerMs }) => timerMs < expiry.dueMs);
     else if (this.#called.has(object)) this.#polled.set(object, () => !shardSupports(machine.level, "fireNamed"));
     return results.length > 0 ? results : undefined;
@@ -353,9 +360,9 @@ export class ObjectExpirer {
     const leftMs = this.#effects.leftMs(expiry.incarnation);
     const hasTime = leftMs === undefined ? now - expiry.dueMs >= OVERDUE_MS : leftMs > 0;
     const waits = unfinished.some((task) => hasTime || this.#effects.isInFirstAttempt(task));
-    // `results` are the tasks that run the handlers of finished effects. While an overdue expiry may still wait for
-    // effects, run only these handlers. Otherwise run the handlers together with the expiry (`last`). Any task that the
-    // handlers start is then discarded.
+    // `results` are the tasks that run the `done` and `failed` handlers of finished effects. These handlers may start
+    // more effects. So while an overdue expiry may still wait for effects, run the handlers without the expiry.
+    // Otherwise run them together with the expiry (`last`), which discards any task that they start.
     if (results.length > 0 && (waits || hasTime)) return results;
     if (!waits) {
       for (const task of unfinished) if (!results.includes(task)) this.#warn(task);

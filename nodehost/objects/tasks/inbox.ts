@@ -24,10 +24,12 @@ import { isMessageAskOrReply } from "../state/task-store.js";
 /** How long the list of overloaded ("closed") objects is cached, because computing it reads all tasks. */
 const CLOSED_CACHE_MS = 500;
 /**
- * The shard refuses all deliveries once its backlog exceeds this multiple of its budget for failed messages. The
- * backlog consists of the messages that have failed, and the messages that wait for one of three reasons: their object
- * has no capacity to send, their object has expired, or the host is full. This backstop is needed because senders learn
- * late that an object accepts no more messages, and senders of version 0.2 never learn it.
+ * The shard refuses all deliveries once its backlog exceeds `BACKLOG_FACTOR` times the budget for failed messages. This
+ * is a backstop. Senders normally stop when they learn that an object accepts no more messages, but they learn it late,
+ * and senders on Drumline 0.2 never do.
+ *
+ * The backlog consists of the messages that have failed, and the messages that wait for one of three reasons: their
+ * object has no capacity to send, their object has expired, or the host is full.
  */
 const BACKLOG_FACTOR = 3;
 
@@ -44,9 +46,10 @@ export class Inbox {
   }
 
   /**
-   * Commits an entry that delivers messages, or that rewinds a sender's message number. Idempotent. A delivery without
-   * messages commits nothing, and only asks for the receipt. The receipt has the sender's last received message number,
-   * and the objects that accept no more messages.
+   * Commits an entry that delivers messages, or that rewinds a sender's message number. Idempotent.
+   *
+   * Returns a receipt with the number of the last message that this shard has received from the sender, and the objects
+   * that accept no more messages. A delivery without messages commits nothing, and only asks for the receipt.
    */
   async deliver(entry: Uint8Array): Promise<DeliveryReceipt> {
     const { machine } = this.#replica;
@@ -84,8 +87,9 @@ export class Inbox {
       ? [...machine.tasks.all.values()].filter((t) => t.failures > 0 && isMessageAskOrReply(t))
       : [];
     const waiting = waitingBytes > waitingMax ? [...this.#waiting.objects] : [];
-    // If the waiting messages exceed their budget, only the messages of callers are stopped. Above twice that budget,
-    // tasks that add to the backlog are stopped too, such as a message that sends itself twice.
+    // `stops` says whose messages the overloaded objects refuse. If the waiting messages exceed their budget, the
+    // objects refuse only messages that calls send. Above twice that budget, they also refuse messages from tasks that
+    // add to the backlog, such as a message whose command sends two more messages like it.
     const stops = waitingBytes > 2 * waitingMax ? MessageSenderKind.GrowingTask : MessageSenderKind.Caller;
     const waitingTasks = waiting.flatMap(({ tasks }) => tasks);
     this.#closed = [

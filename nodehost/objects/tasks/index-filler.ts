@@ -1,8 +1,9 @@
 /**
- * Creates the log entries that make a shard's indexes match the definitions in its runner's code: index declarations,
- * and pages of index values. A replica that becomes the runner also retries the objects that are left out of an index,
- * because this replica may have corrected code. An object is left out if the index function or `migrate` has failed for
- * it, or if a newer version has written it.
+ * Creates the log entries that make a shard's indexes match the definitions in its runner's code. These entries declare
+ * the indexes, or carry the index values for one page of objects.
+ *
+ * An object is left out of an index if the index function or `migrate` has failed for it, or if a newer version has
+ * written it. A replica that becomes the runner retries these objects, because its code may include a fix.
  */
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { successorKey } from "../../../shared/objects/order.js";
@@ -47,8 +48,8 @@ export class IndexBuilder {
   }
 
   /**
-   * Forgets the progress of retries. Must be called while another replica is the runner, because that replica's code
-   * may leave other objects out of an index, which must then be retried too.
+   * Forgets the progress of retries, so that they start over when this replica next becomes the runner. Must be called
+   * while another replica is the runner, because that replica's code may leave further objects out of an index.
    */
   reset(): void {
     this.#retries.clear();
@@ -122,8 +123,8 @@ export class IndexBuilder {
 
   /**
    * Returns the next step for a shard at feature level 3. At that level, all indexes of a type are declared and built
-   * together. A version never declares or builds them if a newer version has written a state of the type or declared
-   * its indexes.
+   * together. Returns undefined if this code is outdated, which means that a newer version has written an object of the
+   * type or declared the type's indexes.
    */
   #fillAll(definition: ObjectDefinition): IndexBuildStep | undefined {
     const { data, written, level } = this.#replica.machine;

@@ -1,10 +1,11 @@
 /**
- * Handles effect attempts that began before a split: it forwards their claims and reports to the shards that now own
- * the effects. A forwarded claim is the heartbeat of a running attempt, and a report says how an attempt has ended. The
- * attempts continue on the parent's replica, so a split neither repeats nor loses an attempt.
+ * Handles effect attempts that began before a split. These attempts continue on the parent shard's replica, so a split
+ * neither repeats nor loses an attempt. That replica forwards two things to the shards that now own the effects:
+ * claims, which are the heartbeats of running attempts, and reports, which say how attempts have ended.
  *
- * A task id of the parent exists in at most one of its descendants. The descendants assign only higher ids to their own
- * tasks. So every child receives the whole batch, and applies its own part.
+ * Every child receives the whole batch of claims and reports, and applies those whose task id it has. This is
+ * unambiguous: each of the parent's tasks exists in at most one descendant, and the descendants give their own new
+ * tasks only higher ids.
  */
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { createShardOperationCaller } from "../../../shared/objects/operations.js";

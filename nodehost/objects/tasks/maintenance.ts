@@ -77,8 +77,9 @@ export class ShardMaintenanceJob {
   }
 
   /**
-   * Returns the ids of rows that an import has uploaded in parts and then abandoned. It searches only at intervals:
-   * each uploaded part wakes this job, so searching in every step would make the cost of an import quadratic.
+   * Returns the ids of rows that an import has uploaded in parts and then abandoned. It searches only at intervals.
+   * Each uploaded part wakes this job, and each search reads the pending uploads again, so searching in every step
+   * would make the cost of an import quadratic.
    */
   #abandoned(): string[] {
     const { machine, env } = this.#replica;
