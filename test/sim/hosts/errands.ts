@@ -17,6 +17,7 @@ import {
   type Reply,
 } from "../../../nodehost/objects.js";
 import { type Env, pause } from "../../../shared/env/env.js";
+import { withFixedStack } from "./fixed-stack.js";
 
 export const TIMEOUT_MS = 700;
 /** The options of each effect. An attempt of `long` may outlast its lease, so its host must renew that. */
@@ -244,7 +245,7 @@ export class Errands {
     // Some attempts end after their timeout.
     await pause(timers, random.int(fate < 6 ? 1.5 * timeoutMs : 50));
     end(fate === 2 ? "threw" : "returned");
-    if (fate === 2) throw new Error("the provider is down");
+    if (fate === 2) throw withFixedStack(new Error("the provider is down"));
     run.result = `${fate === 3 ? "refusal" : "result"} of run ${number}`;
     if (fate === 3) throw new Refusal(run.result);
     return run.result;

@@ -3,6 +3,7 @@
  * lost, repeated or overtaken. It has rows, an index, garbage, messages, timers, alarms and work that fails.
  */
 import { type CommandContext, collection, defineObject } from "../../../nodehost/objects.js";
+import { withFixedStack } from "./fixed-stack.js";
 
 export const CALLER = "alice";
 export const GROUPS = 3;
@@ -49,7 +50,7 @@ export const Tally = defineObject("tally", {
     },
     sendLate: (context, token: number, key: string) => sendTo(context, key, "late", token, context.now + 500),
     late({ collections, now }, token: number, fromMs: number) {
-      if (now < fromMs) throw new Error("too early");
+      if (now < fromMs) throw withFixedStack(new Error("too early"));
       collections.log.append({ kind: "late", token });
     },
     scrap({ collections }) {

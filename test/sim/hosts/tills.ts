@@ -4,6 +4,7 @@
  */
 import { type Asked, collection, defineObject, type Reply } from "../../../nodehost/objects.js";
 import { type Env, pause } from "../../../shared/env/env.js";
+import { withFixedStack } from "./fixed-stack.js";
 
 export const WAYS = ["call", "timer", "message", "ask", "effect", "bill", "transfer", "plan"] as const;
 export type Way = (typeof WAYS)[number];
@@ -107,7 +108,8 @@ export class Tills {
             this.charges.push({ id, token, amount: amount / factorOf(version) });
             await pause(timers, random.int(2_000));
             const attempts = this.charges.filter((charge) => charge.token === token).length;
-            if (random.int(3) === 0 && attempts <= FAILURES_MAX) throw new Error("the provider is down");
+            if (random.int(3) === 0 && attempts <= FAILURES_MAX)
+              throw withFixedStack(new Error("the provider is down"));
           },
           done({ send, from, key }, _, payment, target) {
             send(Other, target, "book", converted(payment, from, key));
@@ -117,7 +119,8 @@ export class Tills {
           retry: RETRY,
           run: async ({ object, from, key }, payment: Payment, target: string) => {
             await pause(timers, random.int(1_000));
-            await object(Other, target).credit(converted(payment, from, key));
+            const credited = object(Other, target).credit(converted(payment, from, key));
+            await credited.catch((error) => Promise.reject(withFixedStack(error)));
           },
         },
       },
