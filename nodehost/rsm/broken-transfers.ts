@@ -43,8 +43,9 @@ export class PartialSnapshots {
   }
 
   /**
-   * If the error is a lost connection and the same file can be requested again, keeps the partial file and returns
-   * true.
+   * Decides whether a failed transfer can be resumed. If so, keeps its partial file and returns true. The error must be
+   * a lost connection, and the sender must be able to send the same file again. That rules out a streamed snapshot
+   * (`meta.sizeBytes` is 0), for which the sender has no file.
    */
   keep(replica: string, broken: PartialSnapshot, error: unknown): boolean {
     const isBroken = isOpError(error) && error.code === "DL_ERR_UNREACHABLE";

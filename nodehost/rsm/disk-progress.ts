@@ -62,9 +62,9 @@ export class OnDiskApplyProgress {
   }
 
   /**
-   * Returns the index of the state machine's last entry, to be recorded as `machineIndex` in a snapshot at `applied`.
-   * The result is at most `applied`. That limit matters after a start, when `applied` may be below the index that the
-   * state machine already contains.
+   * Returns the `machineIndex` to record in a snapshot at index `applied`: the last entry that the state machine
+   * contains, but at most `applied`. The limit matters while the log is replayed after a start. For example, the state
+   * machine may already contain entry 100 when the replay has only reached `applied` = 80.
    */
   checkpointIndex(applied: Index): Index {
     return Math.min(this.#given, applied);

@@ -110,7 +110,7 @@ export class IncomingSnapshot {
     return this.#file.close();
   }
 
-  /** Consumes the bytes of one external file and returns the remaining bytes. */
+  /** Passes the part of `bytes` that belongs to the current external file to `store`, and returns the rest. */
   async #takeExternal(bytes: Uint8Array, store: (part: Uint8Array) => Promise<void>): Promise<Uint8Array> {
     const { crc32, name, parser } = this.#options;
     if (this.#externalsDone === parser.files.length)

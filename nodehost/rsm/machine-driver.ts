@@ -1,6 +1,7 @@
 /**
- * A test driver for a state machine of any kind, as strict as the contract allows. It overwrites the bytes of each
- * command after the call, detects use of the clock and of randomness, and feeds snapshots back in chunks of any size.
+ * A test driver for a state machine of any kind. It stays within what the contract allows a host to do, but uses that
+ * freedom to expose violations. It overwrites the bytes of each command after the call, detects use of the clock and of
+ * randomness, and feeds snapshots back in chunks of any size.
  */
 import { crc32 } from "../../shared/codec/crc32.js";
 import { errorText } from "../../shared/errors.js";
@@ -15,9 +16,12 @@ import type { StateMachineWithKind } from "./types.js";
 /** A signal that never aborts, for the snapshot methods of the state machine under test. */
 export const NEVER_ABORTED_SIGNAL: AbortSignal = new AbortController().signal;
 /**
- * Only the first `SMALL_CHUNKS_BYTES` of a snapshot are fed in tiny chunks. That is enough to split every kind of
- * field. With tiny chunks throughout, a state machine that writes each chunk to a file would take minutes. The size of
- * later chunks, `LATER_CHUNK_BYTES`, is a prime, so that they split records anywhere.
+ * A test may feed a snapshot to a state machine in tiny chunks, to check that recovery copes with a field that is split
+ * between two chunks. Only the first `SMALL_CHUNKS_BYTES` are fed that way, which is enough to split every kind of
+ * field. With tiny chunks throughout, a state machine that writes each chunk to a file would take minutes.
+ *
+ * The rest is fed in chunks of at least `LATER_CHUNK_BYTES`. That size is a prime, so that the chunk boundaries fall at
+ * varying offsets within the records.
  */
 const SMALL_CHUNKS_BYTES = 512;
 const LATER_CHUNK_BYTES = 1_021;
@@ -73,7 +77,7 @@ export class TestSnapshotFiles implements SnapshotFiles {
   }
 }
 
-/** Drives one state machine in a test, as strictly as the contract allows. `found` collects the violations. */
+/** Calls the methods of one state machine in a test, and collects its violations of the contract in `found`. */
 export class StateMachineTestDriver {
   readonly machine: StateMachineWithKind;
   readonly found: string[] = [];

@@ -69,8 +69,9 @@ export function applyConfigEntry(
 }
 
 /**
- * Returns a reason if the change can never be accepted, whatever is applied before it. A witness cannot become another
- * kind of member, and no other member can become a witness. This lets a proposer refuse the change early.
+ * Returns the reason for a refusal if the change would turn a witness into another kind of member, or another member
+ * into a witness. Such a change can never be accepted, whatever entries are applied before it. So the proposer can
+ * refuse it right away, without waiting until it is applied.
  */
 export function witnessRoleChangeRefusal(
   m: Membership,
@@ -86,9 +87,11 @@ function alreadyText(replicaId: ReplicaId, role: Role): string {
 }
 
 /**
- * Checks a change that has the `bootstrap` flag. Such a change adds an initial member, or a future voter that joins as
- * a non-voting member first. A future voter was checked by the leader (raft/reconfig.ts), or added by the offline tool
- * in tools/reconfigure.ts. The change is refused only if it removes members or reuses a removed id.
+ * Checks a change that has the `bootstrap` flag. Such a change skips the usual checks: it is refused only if it removes
+ * members or reuses a removed id. It adds one of the following:
+ * - An initial member of the shard.
+ * - A future voter, which joins as a non-voting member and is promoted later. Either the leader has already checked
+ *   this change (raft/reconfig.ts), or the offline tool in tools/reconfigure.ts has written it.
  */
 function bootstrapRefusal(m: Membership, change: ConfigChange): string | undefined {
   if (change.kind === "remove" || change.kind === "shrink") return "a bootstrap entry cannot remove members";

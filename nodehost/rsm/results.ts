@@ -1,6 +1,7 @@
 /**
- * Checks the results of state machines and formats their errors. Failure texts must be equal on all replicas, even when
- * one of them runs its state machine in a worker thread.
+ * Checks the results of state machines and formats their errors. Failures are compared between replicas by a hash of
+ * their message. So the same error must give the same message on every replica, even on a replica that runs its state
+ * machine in a worker thread.
  */
 import { copyBytes } from "../../shared/codec/bytes.js";
 import { isBytes, isError } from "../../shared/kinds.js";
@@ -56,7 +57,8 @@ export function stateHashResultProblem(hash: unknown): string | undefined {
 
 /**
  * Describes the problem if a state machine's `open` has returned something other than a number; undefined otherwise.
- * Such a result is a bug in the state machine, and no sign of lost data.
+ * Such a result is a bug in the state machine's code. Unlike an index that does not match the log, it does not suggest
+ * that data was lost.
  */
 export function openResultProblem(index: unknown): string | undefined {
   if (typeof index === "number") return undefined;

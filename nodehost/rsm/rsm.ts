@@ -84,8 +84,8 @@ export class Rsm implements ReplicaStateMachine {
     this.#options = options;
     this.#applier = new Applier(options, (error) => {
       this.noteDamage(error);
-      // If there are other voters, only halt the state machine, so that the replica still counts for the quorum. A sole
-      // voter is fenced instead, so that its callers get a clear error.
+      // Returning true only halts the state machine, so that the replica still votes and the other voters keep their
+      // quorum. Without other voters, return false: the replica is then fenced, so that its callers get a clear error.
       return this.#hasOtherVoter();
     });
     const { machine: owned, store } = options;
@@ -213,8 +213,9 @@ export class Rsm implements ReplicaStateMachine {
       this.queries += 1;
       try {
         const found = machine.lookup(query);
-        // Copy the answer, because it is sent later, and it may be a view of state that changes meanwhile. Only
-        // built-in state machines and the proxy for a worker thread have `partialUpdate`, and they return no such view.
+        // Copy the answer, because it is sent later, and it may be a view of state that changes meanwhile. Built-in
+        // state machines and the proxy for a worker thread never return such a view, so they need no copy. They are
+        // recognized by `partialUpdate`, which no other state machine has.
         const answer = machine.partialUpdate === undefined ? copyAnswer(found) : found;
         return kind === "onDisk" && answer instanceof Promise ? answer.catch((error) => this.#rethrow(error)) : answer;
       } catch (error) {
@@ -301,8 +302,8 @@ export class Rsm implements ReplicaStateMachine {
     const hash = this.#applier.hash("background");
     if (hash === undefined || typeof hash === "string") return hash;
     if (typeof hash.then !== "function") throw new OpError("DL_ERR_APP_INVALID", stateHashResultProblem(hash));
-    // The hash is asynchronous, so this call starts it and returns undefined. A later call gets the result without
-    // requesting it again, unless another entry was applied meanwhile.
+    // The hash is still being computed, so this call returns undefined. Store the hash when it is ready. A later call
+    // returns the stored hash, unless another entry was applied meanwhile.
     const end = (late?: string): void => {
       this.#lateHash = { index: applied, hash: late };
       this.#isHashing = false;

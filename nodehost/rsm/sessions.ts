@@ -9,10 +9,13 @@
  * - The number of sessions, the number of results per session, and the total size of all results are bounded.
  * - No method throws, whatever an entry contains.
  *
- * A new session starts with the index of its registration as the highest acknowledged series, so the first proposal has
- * the next number. A registration may arrive late, after its session was evicted. In the session that it then opens,
- * all series used before are stale, so nothing is applied twice. Each proposal raises the series by one and takes a log
- * entry, so a series never exceeds the log's index.
+ * A new session treats all series up to the log index of its registration as acknowledged. For example, a session that
+ * is registered at index 100 numbers its proposals 101, 102, and so on. Each proposal raises the series by one and
+ * takes a log entry, so a series never exceeds the log's index.
+ *
+ * This makes a late duplicate of a registration harmless. Suppose that the session above is evicted, and the duplicate
+ * opens it again at index 500. All series that the client has used are at most 500, so the new session refuses them as
+ * stale, and nothing is applied twice.
  *
  * After a crash, an on-disk state machine does not reapply the entries that it already contains, so their results are
  * lost. For these state machines, only the set of applied series is replicated state. Results affect neither the hash
@@ -59,7 +62,10 @@ export interface SessionLimits {
   readonly sessionsMax: number;
   readonly resultsMax: number;
   readonly bytesMax: number;
-  /** Set for on-disk state machines, whose results are not replicated state. Default false. */
+  /**
+   * Set for on-disk state machines. They lose results in a crash, so their replicas may store different results, and
+   * the results must affect neither the hash nor the eviction of sessions. Default false.
+   */
   readonly resultsMayBeLost: boolean;
 }
 
@@ -70,8 +76,8 @@ export interface SessionLimits {
 export interface SessionIdleTracker {
   readonly size: number;
   /**
-   * Makes every session one period older. A session's age returns to 0 when the session is used or a snapshot is
-   * restored.
+   * Adds one period to the age of every session. A timer in api/session-expiry.ts calls it, and a period is that
+   * timer's interval. A session's age returns to 0 when the session is used or a snapshot is restored.
    */
   age(): void;
   /** Client ids of at most `countMax` sessions that are older than `periods`, the oldest first. */
@@ -230,7 +236,10 @@ export class SessionTable implements SessionIdleTracker {
     return hash64(this.#encode(!this.#limits.resultsMayBeLost));
   }
 
-  /** Registers a client. Registering again returns the same value and only counts as a use of the session. */
+  /**
+   * Opens a session for a client, and answers with the log index at which the session was registered. If the session
+   * exists already, the answer is its original index, and the entry only counts as a use of the session.
+   */
   #register(clientId: string, index: Index): SessionEntryVerdict {
     if (!isClientId(clientId)) return refused("DL_ERR_INVALID_SESSION");
     let session = this.#sessions.get(clientId);

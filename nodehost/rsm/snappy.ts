@@ -33,8 +33,9 @@ export function uncompress(bytes: Uint8Array, bytesMax: number): Uint8Array {
 }
 
 /**
- * Returns the entries within the block's clipped range, whether or not the block is compressed. Throws MalformedError
- * if the block cannot be expanded.
+ * Returns the entries from `block.first` to `block.last`, whether or not the block is compressed. After
+ * `EntryBlock.clip`, that range is only a part of the entries in the block's bytes. Throws MalformedError if the block
+ * cannot be decompressed.
  */
 export function decompressedEntriesOf(block: EntryBlock): Generator<Entry> {
   return entriesOf(uncompressBlock(block, uncompress));

@@ -3,8 +3,10 @@
  * snapshot's directory as `external-<id, 16 hexadecimal digits>`. The last block of the snapshot file lists them with
  * length, checksum and metadata. In a transfer they follow the snapshot file in one stream, in the order of that list.
  *
- *   payload of that block: u32 count, at least 1; per file, in ascending order of id: u64 id, u64 bytes, u32 crc, blob
- *   metadata; then u32 length of the whole block, so that it can be found from the end of the file
+ * The payload of that last block:
+ *   u32 number of files, at least 1
+ *   for each file, in ascending order of id: u64 id, u64 size in bytes, u32 crc, u32 metadata length, metadata
+ *   u32 length of the whole block, so that the block can be found from the end of the snapshot file
  */
 
 import { ByteReader, ByteWriter, copyBytes, MalformedError } from "../../shared/codec/bytes.js";

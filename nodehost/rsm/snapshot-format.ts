@@ -24,8 +24,10 @@
  * would misread: 1 without sessions, 2 with sessions, 3 for an on-disk state machine, 4 for compression or external
  * files.
  *
- * An in-memory state machine may add files after a header of version 1 or 2 has been written. A header of version 4
- * then overwrites the earlier header, so for such a state machine both headers have the same length.
+ * The header is written before an in-memory state machine saves its state, so it is not yet known whether there will be
+ * external files. If the state machine adds files, a header of version 1 or 2 is overwritten in place with one of
+ * version 4. The two headers must therefore have the same length, which is why version 4 omits the crc of an empty
+ * session area.
  *
  * Ordinals and the chained checksum detect moved, missing and repeated blocks.
  */

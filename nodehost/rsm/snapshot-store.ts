@@ -155,7 +155,7 @@ class FileSnapshotStore implements SnapshotStore {
       }
       return incoming.sizeBytes;
     });
-    // From here on the snapshot belongs to this replica: `load` finds its directory by `replicaId`.
+    // Replace the sender's replica id with the receiver's, because `load` finds the directory by `replicaId`.
     return { ...meta, replicaId, sizeBytes, directory: snapshotDirectoryName(index) };
   }
 
@@ -281,9 +281,11 @@ class FileSnapshotStore implements SnapshotStore {
   }
 
   /**
-   * Returns the size of the snapshot at `path`, if a complete snapshot of the same state exists there. That happens if
-   * the snapshot was sent twice, or if its record in the log was not written. Such a snapshot must not be replaced,
-   * because a record in the log may refer to it. Anything else at `path` is removed.
+   * Returns the size of the snapshot at `path`, if it is complete and has the state that `header` describes. The caller
+   * must then keep that snapshot instead of replacing it, because a record in the log may already refer to it. Anything
+   * else at `path` is removed, and the result is undefined.
+   *
+   * A snapshot can exist already if it was sent twice, or if it was stored earlier but never recorded in the log.
    */
   async #existingSize(path: string, header: SnapshotHeader): Promise<number | undefined> {
     if (!(await this.#files.exists(path))) return undefined;

@@ -140,7 +140,10 @@ export class StateMachineSnapshotStream implements SnapshotStream {
     });
   }
 
-  /** Gives written bytes, the error or the end to a waiting reader. */
+  /**
+   * If a read is waiting, settles it with the next written bytes. If there are none and the save has ended, the read
+   * gets the error of the save, or else the end of the stream.
+   */
   #serveReader(): void {
     const reader = this.#reader;
     if (reader === undefined) return;

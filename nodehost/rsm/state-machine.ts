@@ -1,12 +1,17 @@
 /**
  * The interfaces that an application implements: state machines of three kinds, which Drumline replicates.
  *
- * The following contract holds for all kinds. `update` is deterministic: the same entries in the same order give the
- * same results and state on every replica. So it must not use the clock, randomness, or an iteration order that depends
- * on I/O. `cmd` is a view that is valid during the call only. An error thrown by `update` fences this replica, so
- * refuse bad commands with a result instead. The exception is an on-disk state machine's error for a full disk, which
- * does not fence the replica. `lookup` never changes state. An on-disk state machine that finds its data damaged throws
- * an OpError with the code DL_ERR_LOGDB_CORRUPT: its replica then only votes, until it is replaced.
+ * The following contract holds for all kinds:
+ * - `update` is deterministic: the same entries in the same order give the same results and state on every replica. So
+ *   it must not use the clock, randomness, or an iteration order that depends on I/O.
+ * - An entry's `cmd` is a view that is valid only during the call of `update`.
+ * - An error thrown by `update` fences this replica, so refuse bad commands with a result instead.
+ * - `lookup` never changes state.
+ *
+ * Two errors of an on-disk state machine are treated specially:
+ * - An error for a full disk does not fence the replica.
+ * - If the state machine finds its data damaged, it throws an OpError with the code DL_ERR_LOGDB_CORRUPT. Its replica
+ *   then only votes, until the replica is replaced.
  */
 
 import type { Env, Logger } from "../../shared/env/env.js";
@@ -34,8 +39,8 @@ export interface SmEntry {
 /** Receives the bytes of a snapshot. Await `write`: that is the backpressure. */
 export interface SnapshotSink {
   /**
-   * Takes the next bytes. The buffer may be reused when the promise resolves. It rejects when the snapshot is canceled
-   * or the disk fails; do not catch that error.
+   * Writes the next bytes of the snapshot. You may reuse the buffer once the promise has resolved. The promise rejects
+   * when the snapshot is canceled or the disk fails; do not catch that error.
    */
   write(bytes: Uint8Array): Promise<void>;
 }
@@ -117,9 +122,11 @@ export interface StateMachine {
   /** Last call, once: releases all resources. */
   close(): void | Promise<void>;
   /**
-   * Hash of the whole state as text; equal on all replicas at an equal applied index. Reports and state checks ask for
-   * it often: update it incrementally, or each call has to read the whole state. A promise must resolve to the hash of
-   * the state at the time of the call.
+   * Returns a hash of the whole state as a string. Replicas that have applied the same entries must return the same
+   * hash. If it returns a promise, the promise must resolve to the hash of the state at the time of the call.
+   *
+   * The host calls it often, for reports and state checks. So keep the hash up to date as you apply commands. Otherwise
+   * each call has to read the whole state.
    */
   getHash?(): string | Promise<string>;
   /**
@@ -188,7 +195,10 @@ export interface OnDiskStateMachine {
   sync(): Promise<void>;
   /** Captures the state that `saveSnapshot` will write. Never runs during an update; must be quick. */
   prepareSnapshot(): unknown;
-  /** Writes the prepared state and its index. Always follows `prepareSnapshot`, maybe with an aborted signal. */
+  /**
+   * Writes the prepared state and the index of its last entry. The host calls it after every `prepareSnapshot`, even if
+   * the snapshot is no longer needed, so `signal` may already have aborted.
+   */
   saveSnapshot(prepared: unknown, sink: SnapshotSink, signal: AbortSignal): Promise<void>;
   /** Replaces the whole state and the index by the snapshot's. Need not be durable: `sync` follows. */
   recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal): Promise<void>;
@@ -214,7 +224,8 @@ export interface OnDiskStateMachine {
   /** Like `prefetchEntries`, for the data that `lookup` will need. Never rejects. @internal */
   prefetchQuery?(query: unknown): Promise<unknown> | undefined;
   /**
-   * True if the state machine was opened after a crash, and its `VERIFY_CHECKSUMS` method has not passed yet. @internal
+   * True if the state machine was opened after a crash, and the checksums of its records have not been verified since.
+   * The method with the symbol key `VERIFY_CHECKSUMS` verifies them. @internal
    */
   readonly awaitsDataCheck?: boolean;
   /**
@@ -225,16 +236,17 @@ export interface OnDiskStateMachine {
 }
 
 /**
- * Lets one of Drumline's own state machines end a batch early, to bound its memory or its time. The public update
- * method must never end a batch early: an application may wrap that method, and the wrapper would then make up results
- * for entries that were not applied.
+ * Lets a built-in state machine apply only the first entries of a batch, to bound its memory or its time.
+ *
+ * This is separate from the public update method, which must always apply the whole batch. An application may wrap that
+ * public method. If the method stopped early, the wrapper would make up results for entries that were not applied.
  * @internal
  */
 export interface PartialBatchUpdater {
   /**
-   * The original `update` or `updateBatch` method, for which `apply` stands in. If the state machine's current method
-   * differs from `replaces`, the application has replaced the method, and the host calls the replacement instead of
-   * `apply`.
+   * The state machine's original `update` or `updateBatch` method. The host calls `apply` instead of that method only
+   * while the state machine still has the original. If the application has replaced the method, for example with a
+   * wrapper, the host calls the replacement and does not use `apply`.
    */
   readonly replaces: unknown;
   /**
@@ -295,8 +307,11 @@ export interface LeaderContext {
   /** Aborts when the replica loses the leadership or stops, and when this run has thrown. */
   readonly signal: AbortSignal;
   /**
-   * Proposes a command without a session, and resolves to its result. The command is appended in `term` or never. Once
-   * the signal has aborted, it rejects with DL_ERR_NOT_LEADER. A proposal in flight then may have an unknown outcome.
+   * Proposes a command without a session, and resolves to its result. The command is appended to the log only in
+   * `term`, never in a later term.
+   *
+   * Once this context's `signal` has aborted, `propose` rejects with DL_ERR_NOT_LEADER. A proposal that was in flight
+   * at that moment may have an unknown outcome.
    */
   readonly propose: (command: BytesInput, options?: LeaderCallOptions) => Promise<Result>;
   /** A linearizable read. Once the signal has aborted, it rejects with DL_ERR_NOT_LEADER. */
@@ -312,7 +327,7 @@ export interface LeaderContext {
  */
 export type WhileLeader = (context: LeaderContext) => unknown;
 
-/** An app, as far as its replicas are concerned. nodehost/host/app.ts has the public type. */
+/** The fields of an app that its replicas need. nodehost/host/app.ts has the public type. */
 export type App =
   | {
       readonly name: string;
