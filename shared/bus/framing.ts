@@ -136,7 +136,8 @@ export class PayloadReassembler {
   accept(stream: string, frame: Uint8Array, nowMs: number): Uint8Array | undefined {
     const reader = new ByteReader(frame);
     const kind = reader.u8();
-    // Avoid `subarray`: it may return a Buffer, and a handler that calls `slice` on a Buffer gets no copy.
+    // Return a plain Uint8Array. `frame.subarray` returns a Buffer if `frame` is one, and `slice` on a Buffer does not
+    // copy. A handler that calls `slice` to get its own copy would then still share the frame's memory.
     if (kind === WHOLE) return new Uint8Array(frame.buffer, frame.byteOffset + 1, frame.length - 1);
     if (kind !== PART) throw new MalformedError(`bus frame of kind ${kind}, expected 1 or 2`);
     const id = `${reader.u32().toString(36)}.${reader.u32().toString(36)}`;

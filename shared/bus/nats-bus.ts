@@ -375,9 +375,9 @@ class NatsLink implements BrokerConnection {
   }
 
   /**
-   * Reports all subscriptions as ended, so that the bus renews them. Called when the server has reported an error that
-   * names no subject. Most such errors close the connection. If the connection stays open, the server has refused some
-   * subscription, for example because `max_subscriptions` is exceeded.
+   * Called when the server has reported an error that names no subject. Most such errors close the connection. If the
+   * connection stays open, the server has refused a subscription, for example because `max_subscriptions` is exceeded.
+   * The error does not say which one, so this method reports all subscriptions as ended, and the bus renews them.
    */
   doubtSubscriptions(): void {
     if (this.#connection.isClosed()) return;

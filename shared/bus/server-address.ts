@@ -78,9 +78,11 @@ export interface TlsServerIdentityOptions {
 }
 
 /**
- * Returns TLS options that require the server's certificate to contain `host`. For an IP address, Node would by default
- * check `localhost` instead, because an IP address cannot be a TLS server name (RFC 6066). For loopback addresses, a
- * certificate for `localhost` is accepted too.
+ * Returns TLS options that require the server's certificate to contain `host`. For loopback addresses, a certificate
+ * for `localhost` is accepted too.
+ *
+ * Node's default check is wrong if `host` is an IP address. An IP address cannot be a TLS server name (RFC 6066), so
+ * Node has no name to check, and falls back to `localhost`.
  */
 export function serverIdentityOptions({ host }: Pick<NatsServerAddress, "host">): TlsServerIdentityOptions {
   const check = (_: string, certificate: PeerCertificate): Error | undefined => {

@@ -134,9 +134,11 @@ class SignedBus implements Bus {
   }
 
   /**
-   * Subscribes, and verifies each message before `handler` gets it. As a side effect, the bus watches its certificate
-   * files for as long as it has a subscription, and loads renewed certificates only during that time. Hosts and masters
-   * always have a subscription.
+   * Subscribes, and verifies each message before `handler` gets it.
+   *
+   * Subscribing has a side effect: the bus watches its certificate files only while it has a subscription. A bus
+   * without a subscription therefore does not load renewed certificates. Hosts and masters are not affected, because
+   * they always have a subscription.
    */
   subscribe(pattern: string, handler: (message: BusMessage) => void): BusSubscription {
     const numbers = new Numbers();

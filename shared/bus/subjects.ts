@@ -40,9 +40,9 @@ export function hostRequestSubject(deploymentId: number, hostId: string): string
 }
 
 /**
- * The NATS subject of the roll call, with which the leading master asks all hosts to report immediately when it
- * initialises a new deployment. The subject has the same form as `hostRequestSubject`, so that the NATS permissions of
- * hosts allow subscribing to it.
+ * The NATS subject of the roll call: when the leading master initialises a new deployment, it asks all hosts to report
+ * immediately. The subject looks like a `hostRequestSubject` for a host named `_all`, so that the NATS permissions
+ * which let hosts subscribe to their requests cover it too.
  */
 export function rollCallSubject(deploymentId: number): string {
   return `${prefix(deploymentId)}.host._all`;

@@ -9,10 +9,13 @@ import type { MonitoredHostConnection } from "./connection.js";
 import { HostCallSender } from "./host-link.js";
 import { HEALTHY_RESPONSE_MAX_MS, HOST_CONNECT_TIMEOUT_MS } from "./timing.js";
 
-/** Tells `askHost` which host to ask. That host answers with its ids and its replicas. */
+/** Tells `fetchHostIdentity` which host to ask. That host answers with its ids and its replicas. */
 export interface HostIdentityRequest {
   readonly apiAddress: string;
-  /** The host to which the question is relayed. Default: the host at `apiAddress` answers for itself. */
+  /**
+   * The host to ask about. The host at `apiAddress` relays the question to it. Default: the host at `apiAddress`
+   * answers for itself.
+   */
   readonly about?: HostId | undefined;
   readonly signal?: AbortSignal | undefined;
 }

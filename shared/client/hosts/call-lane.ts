@@ -12,9 +12,12 @@ import type { ShardId } from "../../types/ids.js";
 import { ANSWER_GRACE_MS } from "./timing.js";
 
 /**
- * Applies to a lane (a queue of unsent calls to one shard) that is not overloaded yet. Such a lane may reject a new
- * call because of the call's estimated wait. It does so only after its oldest call has actually waited for this
- * fraction of the timeout. An estimate alone would reject a burst of cheap calls that arrives behind expensive calls.
+ * A lane (a queue of unsent calls to one shard) that is not overloaded yet trusts its estimate of a new call's wait
+ * only after its oldest call has actually waited for this fraction of the timeout. For example, with a timeout of 10 s,
+ * the estimate rejects no call until the oldest call has waited 8 s.
+ *
+ * The estimate alone is not enough: it extrapolates from the earlier calls, so it would reject a burst of cheap calls
+ * that arrives behind expensive calls.
  */
 const WAITED_SHARE = 0.8;
 /** An overload ends when no call has been rejected for this fraction of a call's timeout. */
@@ -26,9 +29,11 @@ const OVERLOAD_SHARE = 0.5;
  */
 const BACKLOG_WAIT_SHARE = 0.5;
 /**
- * While the lane is overloaded, a new call may wait for this fraction of its timeout. The limit is a fraction so that
- * callers can wait longer by raising their timeout. With a fixed time instead, a large pool of callers that retry would
- * never get out of the overload, however long their timeout.
+ * While the lane is overloaded, it accepts a new call only if the expected wait is at most this fraction of the call's
+ * timeout: for example, 1 s for a timeout of 10 s.
+ *
+ * The limit is a fraction so that callers can wait longer by raising their timeout. With a fixed time instead, a large
+ * pool of callers that retry would keep the lane overloaded forever, however long their timeout.
  */
 const OVERLOAD_WAIT_SHARE = 0.1;
 /**

@@ -25,9 +25,11 @@ import { NEVER_TIMESTAMP_MS } from "./fate.js";
  */
 export const SHARD_SEND_WINDOW_BYTES = 4 * 1024 * 1024;
 /**
- * A call to an object counts as large from this size on. Large calls have a queue of their own, so that small calls can
- * overtake them. A proposal or read of this size counts as large only if it is sent as a separate gRPC call. Proposals
- * and reads on the call stream must keep their order, so they never count as large.
+ * The size from which a call counts as large. Large calls have a queue of their own, so that small calls can overtake
+ * them.
+ *
+ * This applies to object calls, and to proposals and reads that are sent as separate gRPC calls. Proposals and reads on
+ * the call stream never count as large, because they must keep their order.
  */
 const LARGE_BYTES = 32 * 1024;
 /**
@@ -35,7 +37,10 @@ const LARGE_BYTES = 32 * 1024;
  * that are safe to repeat (`isRepeatable`) are exempt.
  */
 export const QUEUED_CALLS_PER_HOST_MAX = 131_072;
-/** A call has waited for long if it has used up this fraction of its timeout. */
+/**
+ * If the host rejects a call for overload, the call's lane may be marked as overloaded too, but only if the call has
+ * used up more than this fraction of its timeout (see `onHostOverloaded`).
+ */
 const LONG_WAIT_SHARE = 1 / 4;
 
 interface Shard<Call extends QueuedCall> {
@@ -51,9 +56,9 @@ interface Shard<Call extends QueuedCall> {
   /** The lanes that exist. The lane that sent most recently comes last. */
   readonly lanes: ShardCallQueue<Call>[];
   /**
-   * A credit with which the main lane can still send while the shard is above its share of the window (see `#mayPass`).
-   * During that time, the credit grows by 1 whenever an answer frees a window slot. Each call that is sent costs 2. So
-   * every second freed slot is reused.
+   * Lets the main lane reuse every second slot that this shard frees while the shard is above its share of the window
+   * (see `#mayPass`). This is a credit: during that time, each slot that an answer frees adds 1, and each call that is
+   * sent costs 2.
    */
   freedExcess: number;
   /** When the host last served a call of this shard. */
@@ -120,8 +125,8 @@ export class HostCallQueue<Call extends QueuedCall> {
   }
 
   /**
-   * True if a new call must be rejected for overload (load shedding). The rejection is recorded here, so the caller
-   * does not need to create the call and pass it to `add`.
+   * True if a new call must be rejected for overload (load shedding). This method also records the rejection in the
+   * lane. So on true, the caller can reject right away, without creating the call and passing it to `add`.
    */
   sheds(shardId: ShardId, timeoutMs: number, isRepeatable = false, call?: Call): boolean {
     const shard = this.#waiting === 0 ? undefined : this.#shards.get(shardId);
@@ -135,9 +140,9 @@ export class HostCallQueue<Call extends QueuedCall> {
   }
 
   /**
-   * Called when the host has rejected `call` for overload. If the call had waited here for long, its queue (lane) is
-   * marked as overloaded too, so that the lane rejects new calls early. Without that mark, calls would keep waiting
-   * here until too little time is left for the host, and only then be rejected.
+   * Called when the host has rejected `call` for overload. If the call has already used up more than `LONG_WAIT_SHARE`
+   * of its timeout, its queue (lane) is marked as overloaded too, so that the lane rejects new calls early. Without
+   * that mark, calls would keep waiting here until too little time is left for the host, and only then be rejected.
    *
    * While the calls to a hot object wait in a lane of their own, only that lane is marked, because the other lanes are
    * not to blame.
@@ -249,8 +254,9 @@ export class HostCallQueue<Call extends QueuedCall> {
   }
 
   /**
-   * Returns when the lane last made progress. If the lane's shard has used up its share of the window, only answers for
-   * that shard let the lane advance. If the shard is within its share, an answer for any shard counts as progress.
+   * Returns the time of the lane's last progress. Which answers count as progress depends on what the lane waits for:
+   * - If its shard has used up its share of the window, only an answer for that shard lets the lane advance.
+   * - If its shard is within its share, an answer for any shard counts, because each answer frees a window slot.
    */
   #progressMsOf(shard: Shard<Call>, { first }: ShardCallQueue<Call>): number {
     return first !== undefined && this.#maySend(shard, first) ? this.#servedMs : shard.servedMs;

@@ -68,7 +68,10 @@ export class BacklogError extends OpError {
   }
 }
 
-/** The error for a host that is older than the previous release. The call was not sent. */
+/**
+ * The error for a host that runs a version too old for this client, older than the previous Drumline release. The call
+ * was not sent.
+ */
 export class OldHostError extends OpError {
   constructor(address: string) {
     super("DL_ERR_VERSION", `${address} ${peerTooOldMessage(undefined)}`);
@@ -139,8 +142,9 @@ export class CallStream {
   /** The newest block (batch of object calls) of each shard. Further calls are added to the block until it is sent. */
   readonly #lastBlocks = new Map<ShardId, ObjectCallBatch>();
   /**
-   * True if the host accepts blocks of object calls. A host before version 0.4 does not accept them. The client sends
-   * no object calls at all to such a host, because the host would ignore the fields that it does not know.
+   * True if the host accepts blocks of object calls. A host before version 0.4 does not accept them. Such a host gets
+   * no object calls at all, not even single ones, because it would silently ignore the request fields that it does not
+   * know.
    */
   #takesBlocks = false;
   readonly #timer: TimerHandle;
@@ -173,8 +177,8 @@ export class CallStream {
   /** Time of the last reply. The stream does not count as idle before its first reply. */
   #usedMs = Number.POSITIVE_INFINITY;
   /**
-   * True while the client expects some reply on the stream: until the first reply, and from the timeout of a sent call
-   * until the next reply.
+   * True while the host has to show that the stream works, by sending any reply. That is the case for a new stream, and
+   * after a sent call has timed out. If no reply comes, `#leaveIfMute` stops using the stream.
    */
   #owesReply = true;
   #owingTicks = 0;
@@ -408,7 +412,8 @@ export class CallStream {
     if (sent === undefined) return;
     const latencyMs = this.#usedMs - sent.sentMs;
     this.#gathering.onAnswer(latencyMs);
-    // Hosts before version 0.9 do not report their queue waits, so a slow answer's latency also counts as a wait.
+    // Hosts before version 0.9 do not report how long calls wait in their queue. So the latency of a slow answer also
+    // serves as an estimate of that wait.
     if (latencyMs >= ANSWER_GRACE_MS && !answer.error) this.#noteWait(sent.shardId, latencyMs);
     const isDone = sent instanceof ObjectCallBatch ? this.#answerBlock(sent, answer) : this.#answerSingle(sent, answer);
     if (isDone) this.#open.delete(id);
@@ -503,7 +508,8 @@ export class CallStream {
     const nowMs = this.#env.now();
     this.#checkSent(nowMs);
     this.#queue.advance(nowMs);
-    // A very long queue is checked less often, so that the checks take a bounded share of the time.
+    // `#checkWaiting` visits every queued call. To bound its share of the CPU time, a very long queue is checked less
+    // often: with n times `QUEUED_CALLS_PER_HOST_MAX` calls, on every nth tick.
     if (++this.#ticks % Math.ceil(this.#queue.waiting / QUEUED_CALLS_PER_HOST_MAX) === 0) this.#checkWaiting(nowMs);
     const isIdle = this.#open.size === 0 && this.#separateWeight === 0 && this.#queue.waiting === 0;
     if (isIdle && !this.#isEnded && nowMs - this.#usedMs >= IDLE_MS) {
@@ -543,8 +549,10 @@ export class CallStream {
 
   /**
    * Counts a sent call as making progress while it is probably still in the host's queue. For example, if the shard's
-   * calls wait 3 s there, the call makes progress until 3 s after it was sent. After those 3 s the call counts as
-   * making no progress. So a call that was lost is given up, even if the shard answers later calls.
+   * calls wait 3 s there, the call makes progress until 3 s after it was sent.
+   *
+   * After those 3 s, the call should have left the queue, so it stops counting as making progress. This lets the client
+   * give up a lost call, even if the shard keeps answering later calls.
    */
   #updateProgress(call: Call, nowMs: number): void {
     const waitMs = this.#waits.get(call.shardId);

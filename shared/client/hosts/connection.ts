@@ -1,6 +1,6 @@
 /**
  * The gRPC channel from this process to one host, and the detection of whether the host responds on it. Several
- * HostLinks can share one Connection.
+ * `HostCallSender`s can share one `MonitoredHostConnection`.
  */
 
 import { type Access, clientEnvOf, type HostChannel, openHostChannel } from "../../access/index.js";
@@ -29,8 +29,10 @@ export class MonitoredHostConnection {
   #silence: SilentHostError | undefined;
 
   /**
-   * Connects at the first call. `onSilent` is called when the host stops responding. Pass `onSilent` if calls can go to
-   * other hosts. Omit it if they cannot, because passing it makes calls stop waiting for a silent host.
+   * Connects at the first call. `onSilent` is called when the host stops responding.
+   *
+   * Passing `onSilent` has a second effect: calls stop waiting for this host while it is silent. So pass it only if the
+   * calls can go to other hosts instead.
    */
   constructor(address: string, access: Access, onSilent?: () => void) {
     this.address = address;

@@ -31,13 +31,13 @@ export interface AttemptState {
   /** When the attempt was sent, or when it began to wait if it is not sent yet. */
   readonly startedMs: number;
   /**
-   * How long the attempt may go without progress. For a call that cannot be repeated, this limit lasts until
-   * `endMs`.
+   * How long the attempt may go without progress. A call that cannot be repeated has no second attempt, so its limit is
+   * all the time until `endMs`.
    */
   readonly limitMs: number;
   /** The deadline of the whole call. */
   readonly endMs: number;
-  /** Until when the attempt may keep waiting on a blocked host. See the function `holdUntilMs`. */
+  /** The latest time until which the attempt may keep waiting on a blocked host. See `blockedHostWaitDeadlineMs`. */
   readonly holdUntilMs: number;
 }
 
@@ -80,9 +80,9 @@ export function decideAttemptAction(
   if (!attempt.isSent || attempt.holdUntilMs === NEVER_TIMESTAMP_MS) return "move";
   if (!isOverdue) return "hold";
   if (startedMs > host.blockedFromMs) return "move";
-  // Compute when the answer is due. By default, a command blocks its host for at most `objectCommandMs`, because a
-  // watchdog then terminates the host. Add `HOST_SILENCE_TIMEOUT_MS`, because a host that was blocked may need to find
-  // the new leader before it can answer.
+  // The answer is due shortly after the host stops being blocked. If this call is what blocks the host, that lasts at
+  // most `objectCommandMs` by default, because a watchdog then terminates the host. `HOST_SILENCE_TIMEOUT_MS` is added
+  // because a host that was blocked may need to find the new leader before it can answer.
   const answerDueMs = Math.min(host.blockedToMs, startedMs + LIMITS.objectCommandMs) + HOST_SILENCE_TIMEOUT_MS;
   return nowMs < Math.min(answerDueMs, attempt.holdUntilMs) ? "hold" : "move";
 }
@@ -103,9 +103,9 @@ export interface PossiblyHostBlockingCall {
 }
 
 /**
- * Returns until when an attempt of this call may keep waiting on a blocked host. The call may itself be what blocks the
- * host, and would then block the next host too. `NEVER_TIMESTAMP_MS` means that the attempt moves to another host as
- * soon as its host is silent.
+ * Returns the latest time until which an attempt of this call may keep waiting on a blocked host. Waiting can be better
+ * than moving, because the call may itself be what blocks the host, and would then block the next host too.
+ * `NEVER_TIMESTAMP_MS` means that the attempt moves to another host as soon as its host is silent.
  */
 export function blockedHostWaitDeadlineMs({
   timeoutMs,
@@ -116,8 +116,8 @@ export function blockedHostWaitDeadlineMs({
 }: PossiblyHostBlockingCall): number {
   // A call that may have blocked two hosts (one in an earlier attempt, and now this one) must not block a third.
   if (isSuspect || !hasOtherHosts) return Number.POSITIVE_INFINITY;
-  // A call of a quick method moves immediately, unless the caller announces a slow call by setting a timeout above the
-  // default.
+  // A call of a quick method is unlikely to be what blocks the host, so it moves immediately. The exception is a
+  // timeout above the default, which shows that the caller expects a slow call.
   if (isKnownQuick && timeoutMs <= DEFAULT_TIMEOUT_MS) return NEVER_TIMESTAMP_MS;
   // Stop waiting shortly before the deadline and try another host, because this host may be frozen permanently.
   return endMs - HEALTHY_RESPONSE_MAX_MS;
