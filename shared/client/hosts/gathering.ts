@@ -1,20 +1,28 @@
 /**
  * Decides whether new calls are delayed while other calls are in flight, so that they can share a message, as in
- * Nagle's algorithm. On both the client and the host, the fixed overhead of one message costs as much as dozens of
- * calls inside a message. Each message also causes event loop iterations and flushes on the three hosts that replicate
- * its writes. Without the delay, the calls of a busy client split into ever smaller messages.
+ * Nagle's algorithm. Without the delay, a busy client sends ever more messages with ever fewer calls in each.
  *
- * Invariant: a call is delayed by at most twice the host's lowest recent latency, so slow writes hardly delay quick
- * reads. Calls that hang, such as those to a shard without a quorum, cause no delay.
+ * Messages are expensive. On both the client and the host, the fixed overhead of one message costs as much as dozens of
+ * calls inside a message. Each message also causes event loop iterations and flushes on the three hosts that replicate
+ * its writes.
+ *
+ * Invariant: a call is delayed by at most twice the host's lowest recent latency. Because the lowest latency counts,
+ * slow writes hardly delay quick reads. Calls that hang, such as those to a shard without a quorum, cause no delay.
  */
 
 /** With fewer calls than this in flight, new calls are sent immediately. */
 const BUSY_CALLS = 8;
 /** Once this many calls have been collected, their message is sent without further delay. */
 const ENOUGH_CALLS = 128;
-/** The most time that a call may lose in order to join other calls in one message or in one batch of object calls. */
+/**
+ * The longest delay of a call that waits to share a message with other calls. A call's deadline may also move this much
+ * earlier, so that the call can join a batch of object calls, which has one deadline for all.
+ */
 export const BATCH_DELAY_MAX_MS = 10;
-/** A call that has been unanswered for this long counts as hanging. New calls are not delayed for its sake. */
+/**
+ * A call that has been unanswered for this long counts as hanging. Hanging calls do not count towards `BUSY_CALLS`, so
+ * they do not cause new calls to be delayed.
+ */
 export const HANGING_CALL_THRESHOLD_MS = 100;
 
 /** Decides how long a client delays new calls to a host, so that more calls can share one message. */

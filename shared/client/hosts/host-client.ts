@@ -227,7 +227,10 @@ export class HostClient {
     }
   }
 
-  /** Calls a command or query of an object; see ObjectClient. With `address`, this host forwards the call. @internal */
+  /**
+   * Calls a command or query of an object; see ObjectClient. If `address` is given, this host forwards the call to the
+   * host at that address. @internal
+   */
   callObject(call: ObjectCall, options?: ClientCallOptions, address?: string): Promise<ObjectAnswerWithLeader> {
     return new Promise((resolve, reject) => {
       const timeoutMs = this.#timeoutOf(options);
@@ -257,7 +260,10 @@ export class HostClient {
     }
   }
 
-  /** Returns keys of a shard's objects. With `address`, this host forwards the call. @internal */
+  /**
+   * Returns keys of a shard's objects. If `address` is given, this host forwards the call to the host at that address.
+   * @internal
+   */
   async listObjects(
     { shardId, ...listing }: ObjectListing,
     options?: ClientCallOptions,

@@ -75,10 +75,10 @@ export class HostFinder {
    * Asks each host once for its deployment, and yields the address of each host that answers with the client's
    * deployment. The configured addresses (seeds) come first.
    *
-   * Two special cases apply while the client has no deployment yet. If the client knows only one seed and no other
-   * host, that seed is yielded without being asked. If the answering seeds report different deployments, one deployment
-   * must have a majority among the seeds that report a deployment. Otherwise this method throws
-   * DL_ERR_DEPLOYMENT_MISMATCH.
+   * Two special cases apply while the client has no deployment yet:
+   * - If the client knows only one seed and no other host, that seed is yielded without being asked.
+   * - If the seeds report different deployments, the client takes the deployment that has a majority. Only seeds that
+   *   report a deployment count. Without a majority, this method throws DL_ERR_DEPLOYMENT_MISMATCH.
    */
   async *candidates(): AsyncGenerator<string> {
     const seeds = this.#seeds;
@@ -111,7 +111,8 @@ export class HostFinder {
     await survey.until(() => answers.size > 0);
     const done = new AbortController();
     const isDecided = (): boolean => majorityOf(answers, this.#seeds.length) !== undefined;
-    // After the first answer, only the seeds that respond promptly take part in the choice.
+    // After the first answer, wait only briefly for a majority. Seeds that answer later take no part in the choice of
+    // the deployment.
     await Promise.race([
       survey.until(isDecided),
       pause(this.#options.env.timers, HEALTHY_RESPONSE_MAX_MS, done.signal),

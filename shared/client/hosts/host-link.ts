@@ -216,7 +216,8 @@ export class HostCallSender {
       if (fate === "move" || fate === "fail") giveUp();
       else timer = env.timers.after(Math.min(OPEN_CALL_POLL_MS, endMs - nowMs), check);
     };
-    // Only a caller that can use other hosts needs a check before the time limit, to leave this host if it is silent.
+    // If the caller can use other hosts, check as soon as this host could be silent, so that the call can move early.
+    // Otherwise there is nothing to decide before the time limit.
     let timer = env.timers.after(
       this.connection.leavesSilent ? Math.min(limitMs, HOST_SILENCE_TIMEOUT_MS) : limitMs,
       check,

@@ -15,15 +15,15 @@ import { HOST_SILENCE_TIMEOUT_MS, UNREACHABLE_RETRY_MAX_MS } from "./timing.js";
 export type ReadFrom = "leader" | "nearest" | "random";
 
 /**
- * A host's round-trip time is measured again when it is needed and the last measurement is this old. The age varies by
- * ± 25 %, so that clients do not measure at the same time.
+ * A host's round-trip time is measured again when it is needed and the last measurement is this old. This interval
+ * varies randomly by ± 25 %, so that clients do not all measure at the same time.
  */
 const REFRESH_MS = 10_000;
 /** Weight of a new measurement in the moving average, so that one slow answer changes little. */
 const NEWEST = 0.3;
 /**
- * How long a replica is tried last after a call to it has timed out. The time is long, because a caller loses seconds
- * if it tries a replica that still hangs.
+ * After a call to a replica has timed out, the replica stays at the end of the order for this long. The time is long,
+ * because a caller loses seconds if it tries a replica that still hangs.
  */
 const LATE_MS = 30_000;
 
@@ -63,7 +63,8 @@ export class HostRanking {
     if (this.#avoidedUntilMs.size === 0 && late === undefined) return wanted;
     const nowMs = this.#env.now();
     for (const [address, untilMs] of late ?? []) if (untilMs <= nowMs) this.#forgetTimeout(address, shardId);
-    // Delete expired entries. Otherwise a host that is gone permanently would make every later call sort its hosts.
+    // Delete expired entries, because the early return above needs an empty map. A host that is gone permanently never
+    // clears its entry by answering, so every later call would have to sort its hosts.
     for (const [address, untilMs] of this.#avoidedUntilMs) if (untilMs <= nowMs) this.#avoidedUntilMs.delete(address);
     const rank = ({ address }: Host): number => late?.get(address) ?? (this.isAvoided(address) ? 1 : 0);
     return [...wanted].sort((a, b) => rank(a) - rank(b));

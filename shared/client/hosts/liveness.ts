@@ -76,9 +76,10 @@ export class HostLivenessMonitor {
   }
 
   /**
-   * True from when the host is found silent until it responds again. As a side effect, this method pings a silent host
-   * to find out whether the host is back. Apart from this ping, a silent host is pinged only while an answer is
-   * expected from it, so a silent host that nobody needs costs nothing.
+   * True from when the host is found silent until it responds again.
+   *
+   * As a side effect, this method pings a silent host to find out whether the host is back. The only other pings are
+   * sent while an answer is expected. So a silent host that nobody asks about or waits for is not pinged at all.
    */
   isSilent(): boolean {
     if (this.#isSilent && this.#env.now() - this.#pingedMs >= OPEN_CALL_POLL_MS) this.#startPing();
@@ -90,7 +91,7 @@ export class HostLivenessMonitor {
     return this.#trafficMs;
   }
 
-  /** True if data was transferred too recently for the host to count as silent. */
+  /** True if data was transferred within the last `HOST_SILENCE_TIMEOUT_MS`, so the host cannot count as silent. */
   get hasTraffic(): boolean {
     return this.#tickedMs - this.#trafficMs <= HOST_SILENCE_TIMEOUT_MS;
   }

@@ -9,7 +9,10 @@ export class LatestValueBuffer<Item> {
     this.#wake();
   }
 
-  /** Ends the reader after the last item, with an error if one is given. Only the first call counts. */
+  /**
+   * Makes `read` finish once it has yielded the last item. If `error` is given, `read` throws it instead of returning.
+   * Only the first call of `end` counts.
+   */
   end(error?: unknown): void {
     this.#end ??= error === undefined ? {} : { error };
     this.#wake();

@@ -21,8 +21,8 @@ import { BATCH_DELAY_MAX_MS } from "./gathering.js";
  */
 const HOST_TIMEOUT_MAX_MS = 600_000;
 /**
- * All calls in a block (a batch of object calls) get the earliest of their deadlines. A call may lose this fraction of
- * its timeout in order to join a block.
+ * All calls in a block (a batch of object calls) get the earliest of their deadlines, so joining a block can shorten a
+ * call's timeout. It may be shortened by this fraction: for example, by about 200 ms for a timeout of 10 s.
  */
 const BLOCK_SHARE = 0.02;
 
@@ -39,20 +39,25 @@ export interface CallTimeLimits {
   readonly hostMs?: number;
   readonly signal?: AbortSignal;
   /**
-   * The call to which this attempt belongs. `parent` is set only if the call is safe to repeat. `timeoutMs` and
-   * `hostMs` then limit only the time without progress. The host gets the remaining time of the whole call, up to
-   * `HOST_TIMEOUT_MAX_MS`. A host that only forwards the call gets just the limit of the attempt.
+   * The whole call to which this attempt belongs. It is set only if the call is safe to repeat, and it changes the
+   * meaning of the timeouts:
+   * - `timeoutMs` and `hostMs` limit only how long the attempt may go without progress.
+   * - The timeout that is sent to the host is the remaining time of the whole call, up to `HOST_TIMEOUT_MAX_MS`. As an
+   *   exception, a host that only forwards the call is sent the time limit of this one attempt.
    */
   readonly parent?: RepeatableCall | undefined;
 }
 
-/** A call that is safe to repeat on another host, as one of its attempts sees it. */
+/**
+ * A call that is safe to repeat on another host. Each attempt (one try on one host) uses this interface to read the
+ * time limits of the whole call, and to report what happens to the attempt.
+ */
 export interface RepeatableCall extends Pick<AttemptState, "endMs" | "holdUntilMs"> {
   /** The time that the call had left when the current attempt began. */
   readonly remainingMs: number;
   /**
-   * True if an earlier attempt of the call has failed. The exception is a call that makes its last pass over the hosts
-   * because of overload. See `QueuedCall.isRetry`.
+   * True if an earlier attempt of the call has failed. The client's queue then does not reject the call on arrival (see
+   * `QueuedCall.isRetry`). False again once an overload error has made the current pass over the hosts the call's last.
    */
   readonly isRetry?: boolean;
   /**
@@ -99,8 +104,9 @@ export interface ObjectAnswerWithLeader extends ObjectAnswer {
 /**
  * The state of one call on a call stream, from when it is queued until it is answered.
  *
- * This is a class and not an object literal because of V8's pretenuring. When many calls wait, their objects live long,
- * and V8 would then allocate all objects of that literal in the old generation, even those of rejected calls.
+ * This is a class and not an object literal because of V8's pretenuring: if the objects of one literal tend to live
+ * long, V8 allocates all its later objects in the old generation. Calls live long when many of them wait. With a
+ * literal, even calls that are rejected immediately would then be allocated in the old generation.
  */
 export class OpenCall<Content = unknown, Result = never> implements QueuedCall, AttemptState {
   readonly shardId: ShardId;

@@ -5,9 +5,11 @@ export const DEFAULT_TIMEOUT_MS = 10_000;
 /** How often open calls are checked. This is the resolution of every timeout. */
 export const OPEN_CALL_POLL_MS = 50;
 /**
- * A short allowance for an answer to arrive. The client waits this much longer than the host, so that the host's more
- * specific error arrives first. A call with less than this time left is not worth sending. If such a call times out,
- * that says nothing about the health of a host.
+ * A short allowance for an answer to arrive. It has two uses:
+ * - The client waits this much longer than the timeout that it sends to the host. So the host's more specific error
+ *   arrives before the client gives up.
+ * - A call with less than this time left is not worth sending. If such a call times out, that says nothing about the
+ *   health of the host.
  */
 export const ANSWER_GRACE_MS = 250;
 /** A healthy process responds within this time, even when it is busy. */

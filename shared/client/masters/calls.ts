@@ -110,8 +110,8 @@ class Failures {
   readonly #addresses: readonly string[];
   busy: OpError | undefined;
   /**
-   * A permission error does not end the pass: a master with a wrong `tlsCa` refuses callers that the other masters
-   * accept.
+   * The first permission error. The remaining masters are still tried after it, because a master with a wrong `tlsCa`
+   * refuses callers that the other masters accept.
    */
   #denied: OpError | undefined;
   #unreachable: OpError | undefined;

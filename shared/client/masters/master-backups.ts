@@ -9,7 +9,7 @@ import { auditAndDryRunFields, type MasterLink } from "./master-link.js";
 import { MASTER_CLIENT_OPTION_NAMES } from "./master-options.js";
 import type { Backup, BackupOptions, OrderOptions } from "./master-types.js";
 
-/** A backup that the leading master has begun. The fields of `Backup` are empty while it runs. */
+/** A backup that the leading master has begun. While it is running, the fields inherited from `Backup` are empty. */
 export interface BackupProgress extends Backup {
   /** The start time of the backup, such as 2026-11-28T03-00-00-000Z. Masters before version 0.3 return "". */
   readonly id: string;
@@ -25,14 +25,20 @@ export interface ListedBackup {
   readonly id: string;
   /** The directory of the backup, or "" if the backup was downloaded to a client. */
   readonly directory: string;
-  /** "running", "complete", "downloaded", "failed" (it lacks shards, or they do not fit together) or "interrupted". */
+  /**
+   * "running", "complete", "downloaded", "failed" or "interrupted". A failed backup lacks shards, or its shards do not
+   * match each other because a split overlapped the backup.
+   */
   readonly state: string;
   readonly mastersOnly: boolean;
   /** The number of shards in the backup, including shard 0. */
   readonly saved: number;
   /** The expected number of shards, including shard 0. The value is 0 if the number is unknown. */
   readonly shards: number;
-  /** The replica id of a master that has the backup. Set unless other masters are known to have the backup too. */
+  /**
+   * The replica id of a master that has the backup. Absent if the backup is known to be on all masters that answered,
+   * or if it was downloaded to a client.
+   */
   readonly masterId?: number;
 }
 
@@ -79,7 +85,8 @@ export interface BackupPart {
 }
 
 /**
- * Begins, follows and lists backups, and resumes restored keyspaces. All calls but `get` and `wait` need role admin.
+ * Begins, monitors and lists backups, and resumes restored keyspaces. All calls except `get` and `wait` need the role
+ * `admin`.
  */
 export class BackupCalls {
   readonly #link: MasterLink;
@@ -189,8 +196,8 @@ export class BackupCalls {
     options: OrderOptions & { readonly finish?: boolean },
   ): Promise<{ readonly shards: readonly RestoringShard[]; readonly finished: boolean }> {
     const { firstSlots = [] } = restore;
-    // Masters before 0.4 would ignore `firstSlots` and make equal ranges. Sending `shards: 0` makes them reject the
-    // request instead.
+    // Masters before 0.4 do not know `firstSlots`, and would divide the slots equally among `shards` shards. So
+    // `firstSlots` is sent with `shards: 0`, which those masters reject.
     const ranges = { firstSlots: [...firstSlots], shards: firstSlots.length > 0 ? 0 : restore.shards };
     const request = {
       ...restore,

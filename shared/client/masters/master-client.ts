@@ -367,8 +367,9 @@ export class MasterClient {
   }
 
   /**
-   * Recovers shards that have permanently lost their quorum, each from one survivor. Writes may be lost, so call it
-   * with `dryRun` first, read the plan, and then pass its `planHash`. `waitForOperation` waits for each shard.
+   * Recovers shards that have permanently lost their quorum, each from one surviving replica. Writes may be lost, so
+   * call it with `dryRun` first, read the plan, and then call it again with the plan's `planHash`. To wait for a
+   * shard's recovery, pass that shard's `operationId` from the result to `waitForOperation`.
    */
   async recoverShards(options: RecoverShardsOptions): Promise<RecoveryPlan> {
     const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.recover);
@@ -471,9 +472,11 @@ export class MasterClient {
   }
 
   /**
-   * Splits a shard: divides its objects between two new shards. Calls to these objects wait during the split.
-   * `waitForOperation` waits for the result. Repeating the call returns the same operation. Rejects with DL_ERR_UNSAFE
-   * if the pause would be long, and with DL_ERR_REJECTED or DL_ERR_OPERATION_OPEN if the shard cannot be split now.
+   * Splits a shard: divides its objects between two new shards. Calls to these objects are paused during the split.
+   * `waitForOperation` waits for the result. Repeating the call returns the same operation.
+   *
+   * Rejects with DL_ERR_UNSAFE if the pause is expected to be long and `allowPause` is not set. Rejects with
+   * DL_ERR_REJECTED or DL_ERR_OPERATION_OPEN if the shard cannot be split now.
    */
   async splitShard(shard: ShardRef, options?: SplitShardOptions): Promise<ShardSplit> {
     const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.splitShard);
@@ -567,8 +570,8 @@ export class MasterClient {
   }
 
   /**
-   * Declares silent hosts lost, so that the masters repair their shards even during a large outage. `undo` withdraws
-   * the declaration.
+   * Declares silent hosts lost, so that the masters repair the shards of those hosts. Use it during a large outage:
+   * when many machines are silent at once, the masters otherwise stop repairing. `undo` withdraws the declaration.
    */
   async acknowledgeLoss(hosts: readonly string[], options?: AuditOptions & { readonly undo?: boolean }): Promise<void> {
     const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.acknowledge);
@@ -610,7 +613,7 @@ export class MasterClient {
     return pick(reply, "deploymentId", "lineage", "confirmed", "plan");
   }
 
-  /** Stops the masters from starting or continuing operations. They still restart replicas in place. */
+  /** Stops the masters from starting or continuing operations. They still restart a stopped replica on its own host. */
   async pauseScheduler(options?: AuditOptions): Promise<void> {
     await this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.audit)(MASTER_SERVICE.setScheduler, {
       paused: true,
@@ -641,8 +644,9 @@ export class MasterClient {
     checkMutatingRequestOptions(this.#link.check, limits, MASTER_CLIENT_OPTION_NAMES.limits);
     let request = { limits, reset: options?.reset === true, ...auditAndDryRunFields(options) };
     if (limits.snapshotBytesPerSecond === 0 && !request.reset) {
-      // In the protocol, 0 means "unchanged". So the only way to remove the rate limit is to reset all limits, and to
-      // send the current values of the other limits in the same request.
+      // The caller's 0 asks to remove the snapshot rate limit, but in the protocol, 0 means "unchanged". The only way
+      // to remove that limit is to reset all limits. To keep the other limits, read their current values with a dry
+      // run, and send them along with the reset.
       const others = (await ask(MASTER_SERVICE.setLimits, { ...request, dryRun: true })).limits;
       request = { ...request, limits: { ...workLimitsOf(others), snapshotBytesPerSecond: 0 }, reset: true };
     }
