@@ -25,7 +25,10 @@ export type Target = string;
 /** Identifies one start of a host. The host stores `counter` durably before it sends its first message. */
 export interface Incarnation {
   readonly counter: number;
-  /** 8 random bytes as 16 hexadecimal digits. They distinguish two copies of the same directory. */
+  /**
+   * 8 random bytes as 16 hexadecimal digits, chosen at each start. Hosts that start on two copies of one data directory
+   * can have the same `counter`, and the nonce tells them apart.
+   */
   readonly nonce: string;
 }
 

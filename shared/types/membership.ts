@@ -52,11 +52,12 @@ export interface ConfigChange {
    */
   readonly expectedConfigChangeIndex: Index;
   /**
-   * True in three cases:
-   * - For the initial members in a new log.
-   * - For a non-voting member that the leader will promote to a voter.
-   * - For a witness whose host has answered a probe, but only in a proposal. The flag is cleared before that change is
-   *   appended to the log (nodehost/raft/reconfig.ts).
+   * This flag has three separate uses:
+   * - It marks the initial members in a new log.
+   * - With `addNonVoting`, it marks a member that the leader will promote to a voter.
+   * - With `addWitness`, it tells the leader that the witness's host has answered a probe, which allows a sole voter to
+   *   add its first witness. In this use only the proposal has the flag: it is cleared before the change is appended to
+   *   the log (nodehost/raft/reconfig.ts).
    */
   readonly bootstrap: boolean;
 }

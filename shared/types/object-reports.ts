@@ -94,8 +94,9 @@ export interface KeyspaceReport {
   readonly effects: number;
   readonly failing: readonly (MethodName & FailingCounts)[];
   /**
-   * Counts of the given-up effects that their shards still list. An effect is given up if it fails permanently without
-   * a `failed` handler, or if an import replaces its object. Absent if there are none.
+   * For each method, the number of effects that were given up, and that the shards still keep for operators to inspect.
+   * An effect is given up, and never runs again, if it fails permanently without a `failed` handler, or if an import
+   * replaces its object. Absent if there are none.
    */
   readonly givenUp?: readonly (MethodName & { readonly count: number })[];
   /** How long the most overdue alarm or message has been overdue. 0 if none is overdue. */

@@ -37,10 +37,11 @@ export interface ReplicaConfig {
   readonly quiesce?: boolean;
   /**
    * Ticks without a request after which a shard quiesces. The default is a third of `electionTicks`, minus
-   * `heartbeatTicks`. That is short enough for the shard to quiesce before a write needs a heartbeat.
+   * `heartbeatTicks`. After a write, the leader normally skips heartbeats for a third of an election timeout, so with
+   * this default an idle shard quiesces before its heartbeats would resume.
    *
-   * With `leaseRead`, the default is half of `electionTicks`, because the first read after quiescing needs a round trip
-   * to the followers. Use a higher value if reads are rare.
+   * With `leaseRead`, the default is longer, half of `electionTicks`, because the first read after quiescing needs a
+   * round trip to the followers. Use a higher value if reads are rare.
    */
   readonly quiesceTicks?: number;
   /** Number of applied entries between automatic snapshots; 0 = off. Default 10,000. */
@@ -53,13 +54,15 @@ export interface ReplicaConfig {
    */
   readonly snapshotCompression?: Compression;
   /**
-   * If true, snapshots do not shorten the log; only `requestCompaction` does. The host's own limit for its log
-   * (LIMITS.logSegmentsMax) still applies. Default false.
+   * If true, snapshots do not shorten the log; only `requestCompaction` does. As an exception, the replica still
+   * compacts its log when the log that all replicas of the host share has too many segment files
+   * (LIMITS.logSegmentsMax). Default false.
    */
   readonly disableAutoCompaction?: boolean;
   /**
-   * If true, a membership change that is requested through this replica must name the config change index on which it
-   * is based, and the index 0 is refused. Default false: the index 0 is accepted, and skips the check.
+   * A membership change can name the config change index on which it is based, or pass 0 to skip that check. If this
+   * setting is true, a change that is requested through this replica must name the index, and 0 is refused.
+   * Default false.
    */
   readonly orderedConfigChange?: boolean;
   /**
@@ -68,8 +71,8 @@ export interface ReplicaConfig {
    */
   readonly entryCompression?: Compression;
   /**
-   * Starts the replica as a non-voting member. This is only informative: the membership decides the role. Default
-   * false.
+   * Declares that the replica starts as a non-voting member. The setting is only informative: the replica's actual role
+   * comes from the shard's membership. Default false.
    */
   readonly isNonVoting?: boolean;
   /**
@@ -78,11 +81,14 @@ export interface ReplicaConfig {
    */
   readonly isWitness?: boolean;
   /**
-   * Serves linearizable reads under a leader lease, without a round trip to the followers (nodehost/raft/lease.ts). A
-   * lease requires `checkQuorum`, the same `electionTicks` on all members, clocks whose drift stays within
+   * Serves linearizable reads under a leader lease, without a round trip to the followers (nodehost/raft/lease.ts).
+   * Default false.
+   *
+   * A lease requires `checkQuorum`, the same `electionTicks` on all members, clocks whose drift stays within
    * `clockDriftRatio`, and servers that are never suspended. Members without `leaseRead` do not count towards a lease.
-   * To turn `leaseRead` off, or to lower `electionTicks`, keep each replica stopped for an election timeout. Default
-   * false.
+   *
+   * To turn `leaseRead` off, or to lower `electionTicks`, keep each replica stopped for an election timeout before you
+   * restart it with the new setting. Any lease that the replica has granted expires during that time.
    */
   readonly leaseRead?: boolean;
   /** Maximum relative error of a member's clock rate: 0.01 = 1 %. At most 0.3. Default 0.01. */
@@ -124,11 +130,13 @@ export interface ReplicaConfig {
 /** Conditions for the automatic promotion of a non-voting member. */
 export interface AutoPromote {
   /**
-   * Highest lag behind the leader, in entries, that the member may have at the end of a catch-up round. Default 100.
+   * Highest lag behind the leader, in entries, that the member may have at the end of a catch-up round. In one round,
+   * the member replicates everything that the leader's log contained when the round began. Default 100.
    */
   readonly maxLagEntries?: number;
   /**
-   * Number of consecutive catch-up rounds in which the member must keep up, each within an election timeout. Default 3.
+   * Number of consecutive catch-up rounds that the member must pass. To pass a round, the member must finish it within
+   * an election timeout, and then lag by at most `maxLagEntries`. Default 3.
    */
   readonly rounds?: number;
   /** Time after which the leader gives up. The next leader tries again. Default 600,000. */

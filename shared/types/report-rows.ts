@@ -5,15 +5,15 @@
 import type { ClusterInfo, MemberProgress, PeerContact } from "./control.js";
 
 /**
- * A member that lags by at most this many entries counts as following closely. The masters' own limit for counting a
- * member as caught up is larger.
+ * A member that lags by at most this many entries counts as nearly caught up (`isMemberNearlyCaughtUp`). The masters
+ * have a separate, larger limit for counting a member as caught up.
  */
 const CLOSE_ENTRIES = 500;
 
 /**
- * True if all of these conditions hold for two statuses of a replica:
+ * True if two statuses of a replica are equivalent for planning. All of these conditions must hold:
  * - The statuses differ only in their log positions.
- * - Every member follows closely (see `isMemberNearlyCaughtUp`).
+ * - Every member is nearly caught up (see `isMemberNearlyCaughtUp`).
  * - The leader has heard from every member within `heardMs`, which is one report interval.
  *
  * So while a member lags or is silent, no two statuses count as equivalent.
@@ -33,7 +33,8 @@ export function isEquivalentReplicaStatus(was: ClusterInfo, row: ClusterInfo, he
     was.waiting === row.waiting &&
     hasSameUnchecksummedFields(was, row) &&
     was.app === row.app &&
-    // Equal lineage and config change index mean equal members, so compare only whether the membership is present.
+    // The member lists need no comparison: the same lineage and config change index imply the same members. But a
+    // status may omit the membership, so check that both statuses have it or both omit it.
     (was.membership === undefined) === (row.membership === undefined) &&
     isSameEnd(was, row) &&
     isSameProgress(was, row, heardMs)

@@ -29,7 +29,7 @@ export interface SessionState {
   readonly shardId: ShardId;
   /** 16 hexadecimal digits. */
   readonly clientId: string;
-  /** The sequence number, within the session, of the proposal that this value is sent with. */
+  /** The sequence number of the current proposal within the session. */
   readonly seriesId: number;
   /** The highest series id whose result the client has received, which is seriesId − 1. */
   readonly respondedTo: number;

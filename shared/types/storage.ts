@@ -1,8 +1,10 @@
 /**
  * Where the replicas of a keyspace keep their objects. A host offers each object app under two names: the plain name
- * for shards in memory, and the name with the suffix ":disk" for shards on disk. The masters therefore place, back up
- * and repair on-disk shards like the shards of any other app. For the same reason, the masters never put an on-disk
- * shard on a host whose version does not support storage on disk.
+ * for shards in memory, and the name with the suffix ":disk" for shards on disk.
+ *
+ * To the masters, the ":disk" name is just another app, so they place, back up and repair its shards as usual. A host
+ * whose version does not support storage on disk does not offer that name, so the masters never put an on-disk shard on
+ * that host.
  */
 import { OpError } from "../errors.js";
 
@@ -18,8 +20,9 @@ export const CREATE_DISK_STATE_MACHINE = Symbol.for("drumline.createOnDisk");
 export const ESTIMATE_STATE_BYTES = Symbol.for("drumline.estimateBytes");
 
 /**
- * The key of a method of the built-in state machines that returns the cost of replaying all commands applied so far.
- * The cost is expressed as the size of a snapshot that would take equally long to load.
+ * The key of a method that the built-in state machines have. The method returns the cost of replaying all commands
+ * applied so far. The cost is in bytes: a cost of N means that the replay takes as long as loading a snapshot of N
+ * bytes.
  */
 export const REPLAY_COST_BYTES = Symbol.for("drumline.replayBytes");
 

@@ -1,11 +1,14 @@
 /**
  * The unanswered calls of a browser client to one object. The web server runs these calls one after the other, so the
  * hosts see only one call at a time, and cannot tell that the other calls will be late. `ObjectCallBacklog` therefore
- * estimates how long a call will wait, from the intervals between the replies. Each method is measured separately, so
- * cheap calls that wait behind expensive calls are not rejected.
+ * estimates how long a call will wait, from the intervals between the replies.
  *
- * As in the Node client, calls may at first wait for their whole timeout, so that a burst succeeds. After a rejection,
- * the backlog counts as overloaded for half a timeout, and accepts only calls whose expected wait is short.
+ * Each method is measured separately. Otherwise, after a few expensive calls, the cheap calls behind them would be
+ * assumed to be expensive too, and would be rejected.
+ *
+ * As in the Node client, calls may at first wait for their whole timeout, so that a burst succeeds. A rejection begins
+ * an overload period, which lasts half a timeout. During that period, the backlog accepts only calls whose expected
+ * wait is short.
  */
 import { OverloadPeriod } from "../../overload-period.js";
 
@@ -74,9 +77,11 @@ export class ObjectCallBacklog<Call extends BacklogCall> {
   }
 
   /**
-   * True if a new call would wait too long and must be rejected. A call that the overload period covers may wait only
-   * for `OVERLOAD_WAIT_TIMEOUT_FRACTION` of its timeout. As a side effect, this method records the rejection, which
-   * normally begins or extends the overload period.
+   * True if a new call would wait too long and must be rejected. Normally a call may wait for its whole timeout. If an
+   * overload period is active and applies to the call's timeout (see `OverloadPeriod`), the call may wait only for
+   * `OVERLOAD_WAIT_TIMEOUT_FRACTION` of its timeout.
+   *
+   * As a side effect, this method records the rejection, which normally begins or extends the overload period.
    */
   rejectsNew(timeoutMs: number, nowMs: number): boolean {
     const isTooLong = this.#overload.covers(timeoutMs, nowMs)

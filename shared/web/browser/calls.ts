@@ -5,8 +5,8 @@
  * Invariants:
  * - A call keeps its deadline `latestMs`, unless its only attempt was certainly rejected. The hosts drop the stored
  *   answer at that deadline, so a retry with a later deadline could run the command again.
- * - A request's `confirmed` is always below the id of every call that may be sent again, because the hosts may drop the
- *   stored answers up to that id.
+ * - A request's field `confirmed` lets the hosts drop the stored answers of all calls up to that id. So `confirmed` is
+ *   always below the id of every call that may be sent again.
  */
 import { type ErrorCode, errorDetailOf, OpError } from "../../errors.js";
 import { OverloadPeriod } from "../../overload-period.js";
@@ -102,8 +102,9 @@ export class Calls {
       const answersBefore = this.#answers;
       const timer = setTimeout(() => {
         const { reason, welcome } = this.#link;
-        // A call may time out while it waits to be sent (or resent with a corrected deadline). That indicates overload
-        // only if enough other calls were answered meanwhile. In an outage calls time out too, but the queue stalls.
+        // A call may time out while it waits to be sent (or resent with a corrected deadline). The cause is either
+        // overload or an outage. Count it as overload only if enough other calls were answered meanwhile, because
+        // during an outage no answers arrive.
         if (call.attempts === 0 && this.#answers - answersBefore > (welcome?.openCalls ?? 0) / 2)
           this.#overload.noteRejection(timeoutMs, performance.now());
         fail(call, "DL_ERR_TIMEOUT", `${invocation.name} after ${timeoutMs} ms${reason && ` (${reason})`}`);
@@ -228,8 +229,9 @@ export class Calls {
 
   #onFailure(call: Call, failure: FailureReply): void {
     const { timeMs, outcome, code } = failure;
-    // The outcome is known only if this was the sole attempt, or if the failure is the answer of the command itself.
-    // Otherwise an earlier attempt may have been applied, although the last one was rejected.
+    // The reported outcome describes only the last attempt: that attempt may have been rejected although an earlier one
+    // was applied. So the call's outcome is known only if there was a single attempt, or if the command itself ran and
+    // failed.
     const isKnown = call.attempts === 1 || code === "DL_ERR_COMMAND_FAILED";
     if (timeMs !== undefined && isKnown && outcome === "rejected" && call.corrections < CORRECTIONS_MAX) {
       call.corrections += 1;

@@ -220,10 +220,13 @@ export class BrowserClient {
   }
 
   /**
-   * Reconnects immediately, for example after a login. Handles, watches and `follow` loops continue. Open calls
-   * continue too, unless another user has logged in. Calls that you make afterwards belong to the new login. Watches
-   * and `follow` loops survive the state `refused` only with the option `keepLoops`. Throws DL_ERR_CLOSED after
-   * `close`.
+   * Reconnects immediately, for example after a login. Throws DL_ERR_CLOSED after `close`.
+   *
+   * Handles, watches and `follow` loops continue to work. But if the state was `refused`, the watches and `follow`
+   * loops have already failed, unless the option `keepLoops` is set.
+   *
+   * Open calls continue too, unless another user has logged in. Calls that you make after `reconnect` belong to the new
+   * login.
    */
   reconnect(): void {
     if (this.#isClosed) throw new OpError("DL_ERR_CLOSED", CLOSED);

@@ -1,7 +1,8 @@
 /**
- * What `drumline/react` needs of the client beyond its public API. The symbols come from `Symbol.for`, because the
- * client may be a separate bundle: the file that `attach` serves. That file may be of version 0.4, which has only
- * `HANDLE_IDENTITY`.
+ * What `drumline/react` needs of the client beyond its public API.
+ *
+ * The client may come from a separate bundle, the script that `attach` serves, which has its own copy of this module.
+ * `Symbol.for` gives both copies the same symbols. That script may be of version 0.4, which has only `HANDLE_IDENTITY`.
  */
 
 /**

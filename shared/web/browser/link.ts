@@ -77,7 +77,7 @@ const STABLE_MS = 5_000;
  * allows the application's `authenticate` function. An asynchronous address function has the same time limit.
  */
 const WELCOME_MS = 15_000;
-/** While the connection is probed, some message must arrive within this time. */
+/** After a probe (see `#probe`), the connection counts as lost unless some message arrives within this time. */
 const PROBE_MS = 4_000;
 /**
  * After these events the network may have changed, so the link is probed. `visibilitychange` is fired at the document,
@@ -230,9 +230,11 @@ export class GatewayLink {
   };
 
   /**
-   * Starts an attempt to connect, and returns false if it makes none. `mayRender` is true if this may be server-side
-   * rendering. In that case no attempt is made if the address function is asynchronous: such a function may fetch a
-   * token, and retries would keep calling it.
+   * Starts an attempt to connect, and returns false if it makes none.
+   *
+   * `mayRender` is true if the client may be running in server-side rendering. In that case, no attempt is made if the
+   * address function is asynchronous. Such a function may fetch a token, and the rendering server would call it again
+   * with every retry.
    */
   #connect(mayRender: boolean): boolean {
     const { address } = this.#user;
@@ -241,7 +243,8 @@ export class GatewayLink {
       this.#open(url);
       return true;
     }
-    // The address function may return the same promise for several attempts, so a derived promise identifies this one.
+    // Identify this attempt by the new promise `asking`. The promise `url` would not do, because the address function
+    // may return the same promise for several attempts.
     const asking: Promise<unknown> = Promise.resolve(url)
       .then((answer) => asking === this.#asking && this.#open(answer))
       .catch((error) => asking === this.#asking && this.#onLost(String(error)));

@@ -106,7 +106,10 @@ export interface WelcomeMessage {
   readonly takesPings?: true;
 }
 
-/** The server's message with the answer of a call or a watch. With `refusal`, `value` is the data of the refusal. */
+/**
+ * The server's message with the answer of a call or a watch. If `refusal` is set, the object has thrown a `Refusal`,
+ * and `value` is the data of that `Refusal`.
+ */
 export interface Answer {
   readonly kind: "answer";
   readonly id: number;

@@ -56,7 +56,7 @@ export function attachGateway(
   const monitor = new GatewayMonitor(settings.logger, env);
   const stopping = new AbortController();
   const onUpgrade = (request: IncomingMessage, socket: Duplex, head: Buffer): void => {
-    // Node has removed its own error listener, and an error without a listener would crash the process.
+    // On an upgrade, Node removes its error listener from the socket. An unhandled error would crash the process.
     socket.on("error", () => socket.destroy());
     authenticator
       .then((opened) => opened.admit(request, socket, head))

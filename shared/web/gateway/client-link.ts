@@ -27,13 +27,14 @@ const WINDOW_BYTES_MAX = 4 * 1024 * 1024;
  * The window (the limit on unacknowledged bytes) is `WINDOW_BYTES_MIN` plus the bytes that the link has delivered in
  * about the last `WINDOW_MS`. It is capped at `WINDOW_BYTES_MAX`.
  *
- * Below that cap, draining a full window takes about `WINDOW_MS`, plus the time to deliver `WINDOW_BYTES_MIN`. The
- * answer to a call waits equally long behind other bytes in flight.
+ * The window determines how long the answer to a call waits behind the bytes that are already in flight. If the window
+ * is full and below the cap, that wait is about `WINDOW_MS`, plus the time to deliver `WINDOW_BYTES_MIN`.
  */
 const WINDOW_MS = 1_000;
 /**
- * A client with this many unacknowledged beats is disconnected. A full window contains far fewer beats. The limit
- * bounds the memory that the server uses for a client that sends, but never reads.
+ * A client with this many unacknowledged beats is disconnected. The limit bounds the memory that the server uses for a
+ * client that sends, but never reads. A client that is merely slow stays far below the limit: even the largest window
+ * holds only 256 beats, one per `MARK_BYTES`.
  */
 const MARKS_MAX = 1_024;
 

@@ -2,9 +2,11 @@
  * The connection of one browser client. The connection reads the client's requests, enforces the limits, and calls the
  * hosts in the name of the client's user.
  *
- * Invariants: the id of a call is derived from the caller, so no browser can name another user's call. The calls to one
- * object run one after the other, so their order survives retries. The limits bound the memory that one client can make
- * this process hold.
+ * Invariants:
+ * - The call id that the hosts get is derived from the user's name, so no browser can send the id of another user's
+ *   call.
+ * - The calls to one object run one after the other, so their order survives retries.
+ * - The limits bound the memory that one client can make this process hold.
  */
 
 import { createHash } from "node:crypto";
@@ -37,11 +39,15 @@ import type { GatewayWatches } from "./watches.js";
 export const CLOSE_CODES = { stopping: 1001, policy: 1008, later: 1013 } as const;
 /** Time that a browser gets to answer a close. */
 const CLOSING_MS = 1_000;
-/** The server's token bucket is five times as large as the client's, because networks deliver messages in bursts. */
+/**
+ * The server's token bucket holds this many seconds' worth of messages, whereas the client's holds one second's worth.
+ * The server needs the margin because the network may deliver evenly sent messages in a burst.
+ */
 const BURST_SECONDS = 5;
 /**
- * Expected acknowledgments below this size are exempt from the rate limit. A normal acknowledgment is never larger, so
- * a larger message must have been padded by the client, and counts towards the limit.
+ * An acknowledgment is exempt from the rate limit if the server was waiting for it, and it is smaller than this. A
+ * normal acknowledgment is never larger, so a larger one must have been padded by the client, and counts towards the
+ * limit.
  */
 const ACKNOWLEDGMENT_BYTES_MAX = 256;
 
@@ -229,9 +235,9 @@ export class BrowserConnection {
 
   #onPing(): void {
     if (this.#sender === undefined) this.#sender = new ReplySender(this.#link, this.#frames, this.#socket);
-    // Answer each later ping with a `beat` (a heartbeat), unless a beat is still unacknowledged. The client
-    // acknowledges each beat on arrival, so it has acknowledged all the beats that it received before this ping. An
-    // unacknowledged beat is therefore still on its way to the client, and will serve as the reply.
+    // The first ping only shows that the client can read replies in parts. Answer each later ping with a `beat`, unless
+    // an earlier beat is still unacknowledged. The client acknowledges each beat on arrival, so that earlier beat had
+    // not arrived when the client sent this ping. It will therefore serve as the reply.
     else if (!this.#link.awaitsAnswer) this.#link.beat();
   }
 
@@ -240,8 +246,8 @@ export class BrowserConnection {
     this.#sender?.flush();
     if (this.isCongested) return;
     for (const outlet of this.#outlets.values()) outlet.wake();
-    // Move the first subscription to the end, so that the subscriptions take turns. The subscription that wakes first
-    // may fill the whole send window.
+    // The subscription that wakes first may fill the whole send window, and leave no space for the others. So move it
+    // to the end, which makes the subscriptions take turns.
     const [first] = this.#outlets.values();
     if (first !== undefined && this.#outlets.delete(first.id)) this.#outlets.set(first.id, first);
   }
