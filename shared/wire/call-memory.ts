@@ -2,7 +2,8 @@
  * Limits the memory that a process uses for gRPC calls: for requests, and for answers that clients have not received
  * yet.
  *
- * One connection may use at most as much memory as remains free under the process-wide limit. So if some clients do not
+ * One connection may use at most as much memory as remains free under the process-wide limit. For example, with a limit
+ * of 160 MiB, a single connection can use about 80 MiB, because 80 MiB are then still free. So if some clients do not
  * read their answers, only their calls are refused, and part of the memory stays free for other clients. Each
  * connection may always use a small minimum.
  */
@@ -13,7 +14,7 @@ import { LIMITS } from "../limits.js";
 
 /**
  * Once the query answers of one event loop iteration reach this total size, further queries wait for the next
- * iteration. More would delay Raft messages.
+ * iteration. Producing more answers in one iteration would block the event loop, and so delay Raft messages.
  */
 const TURN_BYTES = 1024 * 1024;
 /** Answers up to this size are never dropped, because the limit on the number of open calls bounds their memory. */
@@ -78,11 +79,13 @@ export class CallMemoryBudget {
   }
 
   /**
-   * True if the connection's unread answers already exceed its share of the memory. That share is the memory that is
-   * still free, but at least `connectionCallBytesMin`.
+   * True if a finished answer of size `bytes` must be dropped, because the connection's unread answers already exceed
+   * its share of the memory. That share is the memory that is still free, but at least `connectionCallBytesMin`.
    *
-   * The new answer, of size `bytes`, counts as unread only if the process is over its total limit. This check is
-   * lenient because dropping a finished answer is worse than refusing a call. Only CallMemoryAccount may call this.
+   * This method is more lenient than `check`, because dropping a finished answer is worse than refusing a call: it adds
+   * the new answer to the unread answers only if the process is over its total limit.
+   *
+   * Only CallMemoryAccount may call this.
    */
   isFull(connection: Connection, bytes: number): boolean {
     const free = this.#bytesMax - this.#bytes;
@@ -156,9 +159,10 @@ export class CallMemoryAccount {
   }
 
   /**
-   * Runs the query `find` and counts its result immediately, so that several queries do not all rely on the same free
-   * memory. Throws DL_ERR_SYSTEM_BUSY if there is no memory for the answer, and DL_ERR_CANCELED if the caller no longer
-   * waits.
+   * Runs the query `find`, and counts the size of its answer immediately. If answers were counted only when they are
+   * sent, several queries could all see the same memory as free, and together exceed the limit.
+   *
+   * Throws DL_ERR_SYSTEM_BUSY if there is no memory for the answer, and DL_ERR_CANCELED if the caller no longer waits.
    */
   async lookUp<T>(find: () => T | Promise<T>, sizeOf: (answer: T) => number = lengthOf): Promise<T> {
     // Check again after waiting: several queries may wait here, and the first to continue may use up the budget of the

@@ -42,7 +42,10 @@ export function callPayloadBytes({
   return (propose?.command?.length ?? 0) + (read?.query?.length ?? 0) + (objectCall?.args?.length ?? 0);
 }
 
-/** Returns how much a call counts against the limit of open calls: 1, or 1 per command of a batch or block. */
+/**
+ * Returns how much a call counts against the limit of open calls. A plain call counts as 1. A `proposeBatch` counts as
+ * 1 per command, and an `objectBlock`, which packs many object calls, as 1 per packed call.
+ */
 export function openCallSlotsOf({ proposeBatch, objectBlock }: Omit<OutgoingCall, "id">): number {
   if (objectBlock) return Math.min(Math.max(1, objectBlock.count ?? 0), LIMITS.blockCallsMax);
   return Math.max(1, proposeBatch?.commands?.length ?? 1);

@@ -8,7 +8,7 @@ export const GRPC_MESSAGE_SIZE_OPTIONS = {
   "grpc.max_send_message_length": LIMITS.frameBytesMax,
 } as const;
 
-/** Options of every channel between processes of a deployment, and of its clients. */
+/** Options of every gRPC channel, both between the processes of a deployment and from clients to those processes. */
 export const GRPC_CHANNEL_OPTIONS = {
   ...GRPC_MESSAGE_SIZE_OPTIONS,
   // grpc-js reads this only in clients. GrpcServerLimiter sets the window of servers.

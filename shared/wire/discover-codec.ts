@@ -44,8 +44,10 @@ export interface DiscoverReply {
   readonly masters: readonly string[];
   /**
    * False if the host must send a full report. True if the host may continue to send delta reports, which list only
-   * what has changed. It can be true even while the master cannot use deltas yet, because the master has no capacity
-   * for the full report.
+   * what has changed.
+   *
+   * A master that lacks the host's earlier data cannot use its deltas, and needs a full report. It still answers true
+   * while it is too busy to receive that report.
    */
   readonly takesDeltas: boolean;
 }

@@ -1,7 +1,7 @@
 /**
- * Converts between OpError and gRPC status. Other tools get the most similar standard status code. The trailer
- * `drumline-error-bin` has the complete error (ErrorDetail in proto/nodehost.proto), so that clients get its code and
- * outcome.
+ * Converts between OpError and gRPC status. An error is sent in two forms. Generic gRPC tools see the most similar
+ * standard status code. Drumline clients read the trailer `drumline-error-bin`, which has the complete error with its
+ * code and outcome (ErrorDetail in proto/nodehost.proto).
  */
 
 import { Metadata, type ServiceError, status } from "@grpc/grpc-js";

@@ -2,7 +2,8 @@
  * The gRPC services of proto/nodehost.proto and proto/master.proto as typed method tables, with functions to serve and
  * call them. Handlers are async functions that throw OpError, and calls are promises that reject with OpError.
  *
- *   server.addService(NODE_HOST_SERVICE, serve(NODE_HOST_SERVICE, { propose: async (request) => …, … }, onBug))
+ *   const handlers = createGrpcHandlers(NODE_HOST_SERVICE, { propose: async (request) => …, … }, onBug)
+ *   server.addService(NODE_HOST_SERVICE, handlers)
  *   const reply = await callUnary(client, NODE_HOST_SERVICE.propose, { shardId: 1, command }, { timeoutMs: 5000 })
  */
 import type { Client, handleServerStreamingCall, handleUnaryCall, Metadata, ServerUnaryCall } from "@grpc/grpc-js";
@@ -203,7 +204,8 @@ export interface GrpcHandlerContext {
   readonly metadata: Metadata;
   /**
    * Memory accounting of the call. Handlers must run queries with large answers through `bytes.lookUp`, which counts
-   * each answer immediately, so that several queries do not all rely on the same free memory.
+   * each answer immediately. Otherwise several queries could all see the same memory as free, and together exceed the
+   * limit.
    */
   readonly bytes: CallMemoryAccount;
 }
@@ -389,7 +391,8 @@ export function callUnary<Request, Reply>(
 }
 
 /**
- * Time limit for the Ping that finds out why a connection was refused. The Ping ends at the next attempt to connect.
+ * Time limit for the Ping with which `connectOrGetError` finds out why a connection was refused. The Ping succeeds or
+ * fails when the channel next tries to connect, and the backoff between attempts is at most 500 ms (channel.ts).
  */
 const DIAGNOSIS_TIMEOUT_MS = 1_000;
 

@@ -85,7 +85,8 @@ export function* decodeNodeHostInfoInSteps(bytes: Uint8Array): SteppedComputatio
 }
 
 /**
- * Converts a report for sending. Also converts the reply to the gRPC call GetNodeHostInfo. That reply has sequence 0.
+ * Converts a NodeHostInfo for sending, either as a report or as the reply to the gRPC call GetNodeHostInfo. In that
+ * reply, the field `sequence` is 0.
  */
 export function nodeHostInfoToWire(info: NodeHostInfo): drumline.v1.NodeHostInfo.$Properties {
   return {
@@ -387,8 +388,8 @@ export function splitChildrenFromWire(children: drumline.v1.SplitChild.$Properti
 }
 
 /**
- * Decodes why a replica does not apply entries. An unknown kind from a later version is read as "stuck". The masters do
- * not replace a replica for being "stuck".
+ * Decodes why a replica does not apply entries. An unknown kind from a later version is read as "stuck". That is a safe
+ * default, because the masters do not replace a replica for being "stuck".
  */
 function troubleFromWire(m: drumline.v1.ApplyTrouble.$Properties): ApplyTrouble {
   const trouble: ApplyTrouble = {

@@ -1,7 +1,9 @@
 /**
- * Decodes protobuf messages from untrusted bytes. Generated code declares 64-bit integers as number, but returns Long
- * objects. This reader returns safe integers instead, without changing protobufjs' global settings, which belong to the
- * application. Every error is a MalformedError.
+ * Decodes protobuf messages from untrusted bytes. Every error is a MalformedError.
+ *
+ * The generated types declare 64-bit integers as `number`, but protobufjs decodes them as Long objects. This file's
+ * reader returns safe integers instead. It does so without changing the global settings of protobufjs, which belong to
+ * the application.
  */
 import type { Reader } from "protobufjs";
 import protobuf from "protobufjs/minimal.js";

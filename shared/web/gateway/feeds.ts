@@ -6,13 +6,15 @@
  * once for all its readers. A reader that cannot keep up leaves the feed and reads individually again. So a slow reader
  * delays nobody, and no rows are kept for it.
  *
- * Invariants: a reader gets rows from a feed only after an individual read, and only rows appended since then. A
- * reader's position is never before the feed's position, so the reader misses no row. Only an individual read decides
- * that the reader's object was replaced.
- *
  * If `authorize` uses the object's state, each page has a `stamp`: a random id of the state on which the host called
  * `authorize`. The feed then lists its readers' users in each request. A reader gets a page only if the host has
- * authorized the reader's user on that state. Only an individual read tells a reader that it is refused.
+ * authorized the reader's user on that state.
+ *
+ * Invariants:
+ * - A reader gets rows from a feed only after an individual read, and only rows appended since then.
+ * - A reader's position is never before the feed's position, so the reader misses no row.
+ * - A feed never tells a reader that its object was replaced, or that its user is refused. The feed only removes the
+ *   reader, which then finds out through an individual read.
  */
 
 import { pause } from "../../env/env.js";
@@ -36,8 +38,9 @@ import type { ServerSubscription } from "./outlet.js";
 import type { GatewayContext } from "./route.js";
 
 /**
- * A reader and the shared feed may disagree about an object that was removed or created between their reads. The reader
- * then pauses for this long, so that both can catch up.
+ * If an object is removed or created between the feed's read and a reader's individual read, the two disagree about the
+ * object, and the reader cannot join the feed. The reader then pauses for this long before it reads again, so that both
+ * have time to see the change.
  */
 const CATCH_UP_MS = 250;
 
@@ -85,10 +88,11 @@ export class GatewayCollectionFollows {
         return;
       }
       reader.stamp = page.stamp;
-      // The browser must know its complete position, to resume from there after a lost connection. So a reply is sent
-      // even without rows if `born` has changed, or if the object has appeared for a reader with `untilRemoved`.
-      // The first reply is always sent. It tells the browser the position that the option `last` resolved to. If a
-      // React hook's earlier attempt was refused, the first reply also tells the hook that access is now allowed.
+      // A reply is sent even without rows in these cases:
+      // - `born` has changed, or the object has appeared for a reader with `untilRemoved`. Both facts are part of the
+      //   position from which the browser resumes after a lost connection.
+      // - It is the first reply. It tells the browser the position that the option `last` resolved to. If a React
+      //   hook's earlier attempt was refused, it also tells the hook that access is now allowed.
       const appears = position.untilRemoved === true && page.exists && hasExisted !== true;
       if (isFirst || page.rows.length > 0 || born !== position.born || appears) {
         const reply = advance(reader, page, encodeValue(page.rows, "rows"));
@@ -263,9 +267,9 @@ class Feed implements FollowPosition {
       return undefined;
     }
     const { stamp, refused } = page;
-    // A page without `refused` means that the host has not checked the individual readers. That is normal if
-    // `authorize` ignores the state. But in two cases a necessary check is missing, so all readers of the group must
-    // leave the feed and read individually:
+    // If the page has no `refused` list, the host has not called `authorize` for each reader's user. That is normal if
+    // `authorize` ignores the state. But in two cases the check was necessary, so all readers of the group must leave
+    // the feed and read individually:
     // - The request listed readers, but a host older than version 0.4 has ignored the list.
     // - The request listed no readers, because `authorize` has only just begun to use the state.
     const isUnchecked = refused === undefined && (isNamed || stamp !== undefined);
@@ -280,12 +284,13 @@ class Feed implements FollowPosition {
   }
 
   /**
-   * Compares the feed with the collection's current state, and returns false if the collection was removed or replaced.
-   * `born` identifies the collection, and changes if the collection's object is removed and created again.
+   * Returns false if the feed's collection was removed or replaced. The argument is the collection's current state. Its
+   * `born` identifies the collection, and changes if the object is removed and created again.
    *
-   * The feed's `born` is 0 while the feed has seen no row. In that case the feed adopts the given `born`, and removes:
-   * - readers whose position is in an earlier collection
-   * - readers with `untilRemoved` whose object was created or removed
+   * While the feed has seen no row, its own `born` is 0, so there is nothing to compare. The feed then adopts the given
+   * `born`, returns true, and removes the readers that are out of date:
+   * - readers whose position is in an earlier collection, from before the object was replaced
+   * - readers with `untilRemoved` that have not yet seen that the object was created or removed
    */
   #adopt({ exists, born }: CollectionTail): boolean {
     if (this.born !== 0) return born === this.born;

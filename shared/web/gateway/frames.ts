@@ -14,8 +14,8 @@ const FINAL_BINARY = 0x82;
 const LENGTH_16 = 126;
 const LENGTH_64 = 127;
 /**
- * Collected frames are written immediately once they reach this size, so that the socket's buffer shows whether the
- * browser keeps up.
+ * Collected frames are written immediately once they reach this size. The gateway detects a slow browser by a full
+ * socket buffer, and frames that are held back here do not show up in that buffer.
  */
 const GATHERED_BYTES_MAX = 16 * 1024;
 
@@ -46,7 +46,10 @@ export class FrameWriter {
   #frames: Uint8Array[] = [];
   #bytes = 0;
 
-  /** `isOpen` is false once a close frame may have been sent, because no other frame may follow it. */
+  /**
+   * `isOpen` must return false once a close frame may have been sent. The writer then discards its frames, because no
+   * frame may follow a close frame.
+   */
   constructor(socket: Duplex, timers: Pick<Timers, "soon">, isOpen: () => boolean) {
     this.#socket = socket;
     this.#timers = timers;

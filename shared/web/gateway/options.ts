@@ -10,7 +10,10 @@ import { describeWithoutContent } from "../../objects/order.js";
 
 /** The limits of one connection of a browser client. The client obeys the first three automatically. */
 export interface PageLimits {
-  /** Size of one message, which holds the arguments of a call. Default 1 MiB. */
+  /**
+   * The maximum size of one message from the client. A call is one message, so this limits the size of its arguments.
+   * Default 1 MiB.
+   */
   readonly messageBytes: number;
   /**
    * The rate limit, which allows bursts of up to five seconds' worth of messages. Each message counts as one, plus one
@@ -21,7 +24,10 @@ export interface PageLimits {
   readonly openCalls: number;
   /** The maximum number of open watches and `follow` loops. Opening more fails with DL_ERR_SYSTEM_BUSY. Default 64. */
   readonly watches: number;
-  /** Bytes that wait in this server's memory because the client does not read them. Default 8 MiB. */
+  /**
+   * The limit on the bytes of replies that wait in this server's memory because the client does not read them.
+   * Default 8 MiB.
+   */
   readonly unreadBytes: number;
   /** Connections of one user to this server. Default 100. */
   readonly connectionsPerCaller: number;
@@ -79,8 +85,8 @@ const LIMITS: PageLimits = {
 };
 const NAMES = ["path", "types", "authenticate", "origins", "limits", "recheckMs", "heartbeatMs", "logger"];
 /**
- * The upper limit of every numeric option. Timers and the package `ws` take 32-bit numbers. The browser client
- * multiplies the heartbeat interval, and the product must also fit in 32 bits.
+ * The upper limit of every numeric option. Timers and the package `ws` take 32-bit numbers. The limit is lower than
+ * that, because the browser client sets a timer to 2.5 times the heartbeat interval, which must also fit in 32 bits.
  */
 const NUMBER_MAX = 2 ** 29;
 

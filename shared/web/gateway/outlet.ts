@@ -21,8 +21,9 @@ export interface SubscriptionConnection {
 export class ServerSubscription {
   readonly id: number;
   /**
-   * Call this function to stop the replies until `authorize` has passed again. It is set only while the replies come
-   * from a watch that this server has opened on the hosts.
+   * Call this function to stop the replies until `authorize` has passed again. It is set for a watch, and for a
+   * `follow` that has joined a shared feed (feeds.ts). It is undefined while a `follow` reads individually, because
+   * each of those reads calls `authorize` anyway.
    */
   authorizeAgain: (() => void) | undefined;
   readonly #wire: SubscriptionConnection;

@@ -1,16 +1,18 @@
 /**
  * Sends the replies to one browser client as fast as its link delivers them, and no faster. An urgent reply cannot
- * overtake bytes that are already written to the socket, so replies wait here instead, in two queues called lanes. The
- * answers of calls have priority over the updates of watches and `follow`.
+ * overtake bytes that are already written to the socket, so replies wait here instead, in two queues called lanes. One
+ * lane holds the answers of calls, and has priority. The other holds the updates of watches and `follow`.
  *
- * Invariants: each lane keeps its order. No message is much larger than `REPLY_PART_BYTES`, so on any usable link the
- * client and the server hear from each other between two heartbeats.
+ * Invariants:
+ * - Each lane keeps its order.
+ * - No message is much larger than `REPLY_PART_BYTES`. On any usable link, such a message arrives within one heartbeat
+ *   interval, so neither side mistakes the transfer of a large reply for silence.
  */
 import type { Duplex } from "node:stream";
 import type { BrowserLinkMonitor } from "./client-link.js";
 import { encodeReplyFrame, type FrameWriter, framePayloadOf } from "./frames.js";
 
-/** A reply that is larger than this is sent in several `Part` messages. */
+/** A reply that is larger than this is sent in several `ReplyPart` messages (browser/protocol.ts). */
 export const REPLY_PART_BYTES = 16 * 1024;
 
 interface Lane {

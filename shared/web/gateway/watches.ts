@@ -1,13 +1,13 @@
 /**
- * Serves the watches of browsers. Equal watches of one caller share an upstream, which is a watch on the hosts.
- * Different callers never share an upstream, because a query sees `caller`. A browser that is slow skips answers.
+ * Serves the watches of browsers. Equal watches of one user share an upstream, which is a watch on the hosts. Different
+ * users never share an upstream, because a query's answer can depend on `caller`. A slow browser skips answers.
  *
  * Invariant: the first answer of a watch is a linearizable read that has passed `authorize`. So whenever a browser
  * joins a shared upstream, the upstream is reopened for all its readers.
  *
- * The upstream is also reopened whenever a login is checked again, which makes the hosts call `authorize`. During an
- * open watch, the hosts repeat that call only if `authorize` uses the object's state. That is not enough, because a
- * permission may depend on something else.
+ * The upstream is also reopened whenever a login is checked again, so that the hosts call `authorize` again. On their
+ * own, the hosts repeat `authorize` during a watch only if it uses the object's state. They would not notice the loss
+ * of a permission that depends on something else.
  */
 import { createHash } from "node:crypto";
 import { OpError } from "../../errors.js";

@@ -21,7 +21,10 @@ export interface HookDataSource {
    */
   open(onAccepted: () => void): ObjectWatch<unknown>;
   add(value: unknown): void;
-  /** True if the error only means that the store must start over. */
+  /**
+   * True if the error means that the data so far is outdated. The store then discards the data and starts over, without
+   * reporting the error.
+   */
   isOutdatedBy(error: unknown): boolean;
   /** The result of the hook, without its `error`. */
   content(): object;

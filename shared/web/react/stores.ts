@@ -19,8 +19,8 @@ import type { HookDataSource } from "./sources.js";
 
 const RETRY_MS = 500;
 /**
- * The maximum backoff before a failed hook retries. With jitter, a pause takes up to 15 s. The hooks promise a retry
- * within 30 s, which leaves 15 s for the wait behind other retries.
+ * The maximum backoff before a failed hook retries. The hooks promise a retry within 30 s. Jitter can stretch this
+ * backoff to 15 s, which leaves another 15 s for the wait in the client's `RetryQueue`.
  */
 const RETRY_MAX_MS = 10_000;
 /** A client makes at most five retries per second, however many of its hooks have failed. */
@@ -176,8 +176,9 @@ class Store {
   }
 
   /**
-   * Starts the watch or `follow` if it has not begun. A store that waits to retry skips the rest of its backoff, so
-   * that a new component gets no old error.
+   * Called when the store has gained a component. Starts the watch or `follow` if it has not begun. If the store is
+   * waiting to retry after an error, it skips the rest of its backoff, so that the new component does not keep showing
+   * that old error.
    */
   start(): void {
     if (this.#pause !== undefined) this.#queueRetry();
