@@ -23,8 +23,9 @@ export interface HostClockOffset {
 export interface MedianClockRange {
   readonly machines: number;
   /**
-   * The lower end of the range: the latest time that a majority of the machines have reached, as an offset like
-   * `offsetMs`. It is -Infinity unless the offsets of a majority are known.
+   * The lower end of the range: the latest time that a majority of the machines are known to have reached. Like
+   * `HostClockOffset.offsetMs`, it is relative to this process's monotonic time. It is -Infinity unless a majority of
+   * the machines have reported.
    */
   readonly fromMs: number;
   /** The upper end of the range. It equals `fromMs` if all machines have reported, and can be Infinity otherwise. */

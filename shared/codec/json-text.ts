@@ -219,8 +219,8 @@ function isLossless(written: string, value: number): boolean {
   if (digits === digitsOf(String(value))) return true;
   if (!/[.eE]/.test(written) || digits.length > DIGITS_MAX) return false;
   const printed = (count: number): string => digitsOf(value.toExponential(count - 1));
-  // At an exact tie in the last digit, JavaScript rounds up, whereas C may round down. The second comparison accepts
-  // the digits that were rounded down.
+  // If the double lies exactly halfway between two numbers with this many digits, JavaScript rounds up, whereas C may
+  // round down. The second comparison accepts C's digits: with a 5 appended, they are the digits of the double.
   return digits === printed(digits.length) || `${digits}5` === printed(DIGITS_MAX);
 }
 

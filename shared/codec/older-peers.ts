@@ -39,7 +39,7 @@ export const STABLE_ERROR_PHRASES = {
    */
   schemaThrew: "its schema threw",
   schemaIsAsynchronous: "its schema is asynchronous",
-  /** The prefix of the reason of a shard restore operation. The masters store that reason with the operation. */
+  /** The masters store a reason with each operation. If the operation restores a shard, its reason has this prefix. */
   restoreFrom: (source: string) => `restore from ${source} : `,
   /**
    * The prefix of the stored failure text when a restore operation has given up its new replica. That restored replica
@@ -48,7 +48,10 @@ export const STABLE_ERROR_PHRASES = {
   copyGivenUp: "the copy is given up: ",
   /** When a replica's state machine has failed, its host reports a fault with this prefix. */
   fenced: "fenced: ",
-  /** The suffix of a stopped task's stored error. `code` is the hash of the source code of the task's object type. */
+  /**
+   * A task that has crashed or hung its host is stopped, and its stored error ends with this phrase. `code` is a hash
+   * of the object type's source code, by which a host can tell later whether that source code has changed.
+   */
   stoppedWith: (code: number) => `(code ${hex32(code)})`,
 } as const;
 
@@ -61,7 +64,8 @@ const ABOUT_ARGUMENTS =
 
 /**
  * Derives the error's `reason` from the text of a stored answer of the kind `WrongArguments`. Any version may have
- * stored that text.
+ * stored that text. The reason is `schemaMismatch` if the text blames the number of arguments or one argument. There is
+ * no reason if the schema itself is at fault (it threw or is asynchronous), or if the text is not recognized.
  */
 export function wrongArgumentsErrorFields(text: string): ErrorFields {
   const match = ABOUT_ARGUMENTS.exec(text);
@@ -92,8 +96,8 @@ export function isFencedFault(fault: string): boolean {
 }
 
 /**
- * True if a task's stored `error` says that the task was stopped, and that the source code of the task's object type
- * had the hash `code` at that time.
+ * True if a task's stored `error` ends with the phrase `stoppedWith(code)`. That means that the task was stopped while
+ * its object type's source code had the hash `code`.
  */
 export function wasStoppedWithCodeHash(error: string, code: number): boolean {
   return error.endsWith(STABLE_ERROR_PHRASES.stoppedWith(code));

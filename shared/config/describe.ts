@@ -26,7 +26,10 @@ export function advertisedAddressesOf(config: ConfigByProcessKind[ProcessKind]):
   };
 }
 
-/** Returns the addresses to listen on. `listenHost` replaces `host`, except in explicit addresses. */
+/**
+ * Returns the addresses to listen on: the advertised addresses, but with `listenHost` in place of `host` if it is set.
+ * An explicit `apiAddress` or `httpAddress` is returned unchanged.
+ */
 export function listenAddressesOf(config: ConfigByProcessKind[ProcessKind]): Omit<ProcessAddresses, "raftAddress"> {
   return advertisedAddressesOf({ ...config, host: config.listenHost ?? config.host });
 }

@@ -132,8 +132,9 @@ function flagLayer(flags: Readonly<Record<string, unknown>>): Layer {
 const OTHER_ENV = /^DRUMLINE_(CONFIG|MASTER|TOKEN|JSON|TEST_.*)$/;
 
 /**
- * True for variables that Kubernetes sets for a Service whose name begins with "drumline". Such a Service's `_PORT`
- * variable holds a URL. If the value is a plain number instead, the variable is reported as a mistake.
+ * True for variables that Kubernetes sets for a Service whose name begins with "drumline". They look like settings, but
+ * must not be reported as unknown settings. A name that just ends in `_PORT` counts only if its value is a URL, as
+ * Kubernetes writes it. With a plain number as its value, the variable is still reported as a mistake.
  */
 function isOfService(name: string, value: string): boolean {
   if (/_SERVICE_(HOST|PORT)(_|$)|_PORT_\d+_(TCP|UDP|SCTP)/.test(name)) return true;

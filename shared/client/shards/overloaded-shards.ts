@@ -16,7 +16,8 @@ import type { ShardId } from "../../types/ids.js";
 const REMEMBERED_TIMEOUTS = 2;
 
 /**
- * The shards on which a call has recently failed for overload despite retries. Further overload errors are not retried.
+ * The shards on which a call has recently failed because of overload, despite its retries. When such a shard rejects
+ * another call as overloaded, the client does not retry that call.
  */
 export class OverloadedShards {
   readonly #periods = new Map<ShardId, OverloadPeriod>();

@@ -7,14 +7,14 @@ export interface ShardReadOptions extends ClientCallOptions {
   /** Reads what the replica has applied so far, however old, without a quorum. Default false: a linearizable read. */
   readonly stale?: boolean;
   /**
-   * Allows an answer that is stale by at most this many milliseconds. A replica must confirm with a quorum that it is
-   * up to date, but with this option it does so only once in this interval. Default 0.
+   * Allows an answer that is stale by at most this many milliseconds. Normally a replica confirms with a quorum that it
+   * is up to date before it answers. With `maxAgeMs: 1000`, for example, it does so only once per second. Default 0.
    */
   readonly maxAgeMs?: number;
   /**
    * Which replica to ask first. `nearest` uses measured round trip times. Default: `nearest` for reads with `stale` or
-   * `maxAgeMs`. For other reads, the default is `random`, to spread the load, if the client uses a registry. It is
-   * `leader` if the client uses a `Route`.
+   * `maxAgeMs`. For other reads, the default depends on how the client finds hosts: with a registry it is `random`, to
+   * spread the load, and with a `Route` function it is `leader`.
    */
   readonly from?: ReadFrom;
 }

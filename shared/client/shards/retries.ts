@@ -1,9 +1,10 @@
 /**
  * Starts the retries of a client, a limited number in each event loop iteration.
  *
- * In one iteration, the client can send a host at most one flow-control window of calls, so long iterations lower the
- * throughput. Without the limit, starting all retries of a backlog would make the iterations very long. The backlog
- * would then keep growing, although the hosts are idle.
+ * The limit keeps the iterations short. The client can send a host at most one flow-control window of calls per
+ * iteration, so fewer iterations per second mean fewer calls per second. If all waiting retries started together, the
+ * iterations would become very long and the throughput would drop. The backlog of calls would then keep growing,
+ * although the hosts are idle.
  */
 import type { ClientEnv } from "../../env/plain-env.js";
 import { OPEN_CALL_POLL_MS } from "../hosts/timing.js";

@@ -371,8 +371,8 @@ export class ShardClient {
   #onDeployment(deploymentId: number, isMove: boolean): void {
     this.expectDeployment(deploymentId);
     if (!isMove) {
-      // The deployment id is known now, so open the call streams. They were not opened earlier, because a stream sends
-      // the deployment id only when it opens.
+      // The deployment id is known now, so open the call streams. A stream sends the id only once, when it opens, so a
+      // stream that was opened earlier would lack the id.
       for (const client of this.#clients.values()) if (client.connection.isConnected) client.prepare();
       return;
     }
@@ -431,9 +431,10 @@ export class ShardClient {
   /**
    * Returns a promise that rejects if the write would be rejected for overload, and otherwise undefined.
    *
-   * This check runs before a `RetryingCall` is allocated, because under overload most writes are rejected. The
-   * `RetryingCall` objects of waiting calls live long, so V8 starts to allocate all such objects in the old generation.
-   * Those of rejected calls would then stay there until a full garbage collection.
+   * Under overload most writes are rejected, and this early check avoids allocating a `RetryingCall` for them. That
+   * matters because the `RetryingCall` objects of waiting calls live long. V8 notices this, and starts to allocate
+   * every `RetryingCall` in the old generation. There even the short-lived object of a rejected write would stay in
+   * memory until a full garbage collection.
    */
   #rejectionOf(shardId: ShardId, options?: ClientCallOptions): Promise<never> | undefined {
     const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
@@ -495,8 +496,8 @@ export class ShardClient {
   }
 
   #registered(registry: ShardRegistry, shardId: ShardId): readonly HostClient[] {
-    // A registry from an older version of this package has no `changes`. NaN equals nothing, so the cache is then
-    // cleared each time.
+    // A registry from an older version of this package has no `changes` counter. The default NaN never equals
+    // `#knownAt`, so with such a registry the cache is cleared on every call.
     const { changes = Number.NaN } = registry;
     if (changes !== this.#knownAt) this.#known.clear();
     this.#knownAt = changes;

@@ -86,11 +86,14 @@ export class ShardRegistry {
   }
 
   /**
-   * Opens a registry. `addresses` are the `host:port` of the gRPC API of some hosts. The registry streams its data from
-   * one of these hosts, and switches to any other host of the deployment when they are unreachable. Resolves when the
-   * registry has received everything that its host knows. If no host answers in time, rejects with the last error, such
-   * as DL_ERR_UNREACHABLE. If the addresses belong to several deployments, the registry uses the deployment that most
-   * of the addresses belong to, or rejects with DL_ERR_DEPLOYMENT_MISMATCH.
+   * Opens a registry. `addresses` are the gRPC API addresses (`host:port`) of some hosts. The registry streams its data
+   * from one of these hosts. When they are unreachable, it switches to any other host of the deployment.
+   *
+   * Resolves when the registry has received everything that its host knows. If no host answers in time, rejects with
+   * the last error, such as DL_ERR_UNREACHABLE.
+   *
+   * If the addresses belong to several deployments, the registry uses the deployment that most of them belong to. If no
+   * deployment has a majority, rejects with DL_ERR_DEPLOYMENT_MISMATCH.
    */
   static async open(
     addresses: readonly string[],
@@ -266,8 +269,8 @@ export class ShardRegistry {
         for await (const address of this.#finder.candidates()) {
           if (signal.aborted) return;
           if (!(await this.#followOne(address, onCurrent))) continue;
-          // Start a new search, because the other hosts answered before this stream began, so their answers are
-          // outdated.
+          // The stream worked, and has now ended. Start a new search instead of trying the remaining candidates: they
+          // answered before the stream began, so their answers are outdated.
           rounds = 0;
           break;
         }
@@ -277,9 +280,9 @@ export class ShardRegistry {
       this.#takeAnswered()?.close();
       this.#endPause = new AbortController();
       if (signal.aborted) return;
-      // Wait before the next search, until two parallel pauses have both ended. One pause is the same as between the
-      // retries of a call. The other pause can grow longer, but a failing call can end it early (`hurry`), because that
-      // call may need a newer registry.
+      // Back off before the next search. The backoff grows up to `UNREACHABLE_RETRY_MAX_MS` (second pause). A failing
+      // call can cut it short with `hurry`, because that call may need a newer registry. Even then, the search waits as
+      // long as a call waits between its retries (first pause).
       await Promise.all([
         pause(this.#env.timers, retryPauseMs(rounds), signal),
         pause(this.#env.timers, retryPauseMs(rounds, UNREACHABLE_RETRY_MAX_MS), this.#endPause.signal),
@@ -319,16 +322,16 @@ export class ShardRegistry {
         connection.liveness.onHeard();
         this.#table.apply(change);
         if (change.timeMs) {
-          // Keep the largest offset: it comes from the least delayed message, which gives the best estimate of the
-          // hosts' time. In a frozen process, a message can be delayed for hours.
+          // The longer a message is delayed, the smaller the offset that it yields. In a frozen process, the delay can
+          // be hours. So keep the largest offset, which gives the best estimate of the hosts' time.
           state.offsetMs = Math.max(state.offsetMs, change.timeMs - this.#env.now());
           this.#timeOffsetMs = state.offsetMs;
         }
         if (!state.isComplete) {
           for (const { hostId } of change.hosts) hostIds.add(hostId);
           for (const { shardId } of change.shards) shardIds.add(shardId);
-          // Remove the hosts and shards that disappeared while the registry was disconnected. Only a host with the
-          // complete registry shows which of them are missing.
+          // Remove the hosts and shards that this stream has not listed: they disappeared while the client was
+          // disconnected. That is safe only once the followed host has the complete registry (`isComplete`).
           if (change.isComplete) this.#table.complete(hostIds, shardIds);
           state.isComplete = change.isComplete;
         }

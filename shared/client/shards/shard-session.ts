@@ -3,9 +3,9 @@
  * The session retries each proposal through any host until the proposal is answered. Every retry has the same series
  * id, so the proposal is applied once. Proposals run one after the other.
  *
- * Invariant (P38 in docs/internals/pitfalls.md): a retry uses the series id of the first attempt. After one attempt
- * with an unknown outcome, only an answer makes the outcome of the proposal known. The outcome stays unknown even if a
- * later attempt is certainly refused.
+ * Invariant (P38 in docs/internals/pitfalls.md): a retry uses the series id of the first attempt. Once an attempt has
+ * had an unknown outcome, the proposal's outcome stays unknown until the shard returns the proposal's result. The
+ * rejection of a later attempt does not change that, because the earlier attempt may still have been applied.
  */
 
 import { isOpError, OpError } from "../../errors.js";

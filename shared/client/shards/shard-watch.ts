@@ -33,9 +33,12 @@ export interface WatchOpener {
 }
 
 /**
- * How long a watch keeps trying to reopen after its host fell silent, before the watch fails. This time applies
- * regardless of the watch's timeout, because the outage may be in the client's own network. The value is the time for
- * which gRPC's keepalive would have kept the connection open, if the watch had stayed on it.
+ * How long a watch keeps trying to reopen after its host fell silent, before the watch fails. The outage may be in the
+ * client's own network, and then no host answers for a while. So the watch keeps trying for this long even if its
+ * timeout is shorter.
+ *
+ * The value is the longest time that gRPC's keepalive takes to close a silent connection. A watch that had stayed
+ * on its connection could have survived an outage of up to this length.
  */
 const OUTAGE_MS = GRPC_CHANNEL_OPTIONS["grpc.keepalive_time_ms"] + GRPC_CHANNEL_OPTIONS["grpc.keepalive_timeout_ms"];
 

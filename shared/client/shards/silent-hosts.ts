@@ -1,10 +1,13 @@
 /**
- * Tracks the hosts that stopped responding during one call to an object. A command that hangs or crashes its host would
- * do the same to the next host. So once `HOSTS_MAX` hosts have fallen silent, the call goes to no further host. The
- * call is still retried on the silent hosts, because they may come back, for example after a power cut. A slow host
- * does not count as silent. A host is slow if it answers the call late or with a timeout error, or if it responds to
- * other requests while the call is pending. A forwarded attempt counts for its target host, because the forwarding host
- * runs no application code.
+ * Tracks the hosts that stopped responding during one call to an object.
+ *
+ * A command that hangs or crashes its host would do the same to the next host. So once `HOSTS_MAX` hosts have fallen
+ * silent, the call is retried only on those silent hosts. They may come back, for example after a power cut.
+ *
+ * - A slow host does not count as silent. A host is slow if it answers the call late or with a timeout error, or if it
+ *   responds to other requests while the call is pending.
+ * - If host A forwards an attempt to host B and no answer comes, B counts as silent, because A runs no application
+ *   code.
  */
 import { isOpError, OpError } from "../../errors.js";
 import { errorWithOutcome } from "../../wire/index.js";
@@ -30,8 +33,9 @@ export class PerCallSilentHostTracker {
   readonly #abandoned: SilenceError[] = [];
 
   /**
-   * True if it is worth waiting for late answers: all unresolved attempts are on responsive hosts, which can still
-   * answer that the call had no effect.
+   * True if the call should wait for late answers, because they can still show that it had no effect. That requires
+   * that the only attempts in doubt are those in `#abandoned`, that they are still unanswered, and that their hosts
+   * respond to other requests.
    */
   get awaitsRejections(): boolean {
     const open = this.#abandoned.filter(({ lateRejection }) => lateRejection === undefined);
@@ -44,8 +48,9 @@ export class PerCallSilentHostTracker {
   }
 
   /**
-   * True if the host at `address` should answer a ping before it gets the call. That is the case when this host is
-   * not silent but another host is, because one more silent host would reach `HOSTS_MAX`.
+   * True if the host at `address` should answer a ping before it gets the call. That is the case when another host has
+   * already fallen silent, and this host has not. If this host were down already, sending it the call would bring the
+   * silent hosts to `HOSTS_MAX`, and the call could not be tried on any further host.
    */
   needsCheck(address: string): boolean {
     return this.#silent.size > 0 && !this.#silent.has(address);
@@ -66,8 +71,9 @@ export class PerCallSilentHostTracker {
   }
 
   /**
-   * Returns the error for the caller. After an attempt with an unknown outcome, the outcome stays unknown even if a
-   * later attempt is rejected, unless that error comes from running the command itself.
+   * Turns `error`, the error of the last attempt, into the error for the caller. If an earlier attempt may have been
+   * applied, the result has the outcome `unknown`, even if the last attempt was rejected. The exception is an error
+   * from running the command itself (DL_ERR_COMMAND_FAILED), which is returned unchanged.
    */
   explain(error: unknown): unknown {
     const isUnknown = this.#isUnknown || this.#abandoned.some(({ lateRejection }) => lateRejection === undefined);
@@ -90,8 +96,9 @@ export class PerCallSilentHostTracker {
   }
 
   /**
-   * Returns the addresses in `#silent`, without the hosts that respond to other requests. Those hosts stay in
-   * `#silent`, because they may still run the call and then hang.
+   * Returns the hosts that count toward `HOSTS_MAX`: those in `#silent` that do not respond to other requests either. A
+   * host that does respond is left out of the result. It still stays in `#silent`, because it may yet run the call and
+   * then hang.
    */
   #unresponsive(): string[] {
     return [...this.#silent].flatMap(([address, error]) =>

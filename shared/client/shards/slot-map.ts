@@ -21,8 +21,8 @@ type Registry = Pick<ShardRegistry, "watch"> & Partial<Pick<ShardRegistry, "foll
 /** Tells which shard has each slot of a keyspace, and keeps this up to date from the registry. */
 export class SlotMap {
   /**
-   * Called when other shards take over the name of this map's keyspace (`keyspace`). That happens, for example, when a
-   * keyspace that was restored from a backup is promoted to replace the original.
+   * Called when the shards of another keyspace take over the name that this map is for (`keyspace`). For example, a
+   * keyspace is restored from a backup under another name, and is then promoted: it gets the name of the original.
    */
   onPromotion: (() => void) | undefined;
   /** Called after each batch of changes of the registry. */
@@ -95,8 +95,8 @@ export class SlotMap {
    */
   beside(shardId: ShardId, slot: number): ShardId | undefined {
     const target = this.#byShard.get(shardId)?.[slot] || undefined;
-    // When a keyspace has taken over the name of a deleted keyspace, the table briefly contains shards of both
-    // keyspaces. So return the target only if it belongs to the same keyspace as `shardId`.
+    // Slots are stored by keyspace name. When a keyspace has taken over the name of a deleted keyspace, that name's
+    // slots briefly point to shards of both keyspaces. So check that `target` is in the same keyspace as `shardId`.
     return target !== undefined && this.#owners.get(target) === this.#owners.get(shardId) ? target : undefined;
   }
 
@@ -129,8 +129,9 @@ export class SlotMap {
   }
 
   /**
-   * Resolves to the shard of a slot in any keyspace. It waits only for a keyspace that is being created, up to
-   * `timeoutMs`.
+   * Resolves to the shard that has `slot` in the named keyspace, which need not be this map's own. If the keyspace is
+   * still being created, waits up to `timeoutMs` for that shard. Otherwise an unknown shard causes a rejection, without
+   * waiting for `timeoutMs`.
    */
   async within(keyspace: string, slot: number, timeoutMs = 0): Promise<ShardId> {
     if (!this.#isCurrent) await this.#changed(new AbortController().signal);
@@ -305,9 +306,9 @@ export class SlotMap {
     else this.#retired.delete(shardId);
     const own = ordinary ?? copySlots;
     if (own === undefined) this.#owners.delete(shardId);
-    // If the shard was split, record its former range. A host that started after the split has never seen the parent as
-    // the owner of these slots. But the host may still have a replica of the parent, and needs this range to find the
-    // child shards.
+    // For a shard that was split (the parent), record the range that it had before the split. Hosts use this map too. A
+    // host that started after the split has never seen the parent own these slots, but may still have a replica of the
+    // parent. That host needs the parent's range to find the child shards.
     const range = own ?? retiredSlots;
     if (range === undefined) return;
     const { keyspace } = range;
