@@ -339,7 +339,7 @@ export interface ErrorFields {
   readonly lateMs?: number | undefined;
 }
 
-/** The error of every failed call. `message` names the invalid value and the valid ones. */
+/** The error of every failed call. If a value was invalid, `message` names that value and the valid ones. */
 export class OpError extends Error {
   override readonly name = "OpError";
   /** Tells programs which error it is, such as DL_ERR_TIMEOUT. */

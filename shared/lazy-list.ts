@@ -1,7 +1,9 @@
 /**
- * Helpers for lists that take no memory while they are empty. All empty lists share one array. A separate empty array
- * for each of thousands of replicas would have two costs. Each check of such an array would be a cache miss, and each
- * newly allocated array would live long enough for the garbage collector to copy it.
+ * Helpers for lists that take no memory while they are empty, because all empty lists share one array.
+ *
+ * If each of thousands of replicas had its own empty array, that would have two costs:
+ * - Checking whether a replica's list is empty would be a cache miss.
+ * - Each newly allocated empty array would live long enough for the garbage collector to copy it.
  */
 
 /** The empty list. Not frozen, because loops that see both frozen and ordinary arrays are slower. */

@@ -41,13 +41,14 @@ export const LIMITS = {
   logSegmentsRelocate: 8,
   logRelocateBytesPerSecond: 32 * 1024 * 1024,
   /**
-   * Relocation (see `logSegmentsRelocate`) normally starts only when this much time has passed without a compaction
-   * that shrinks the oldest segment.
+   * Before the entries of the oldest segment are copied (see `logSegmentsRelocate`), the log normally waits until
+   * compactions have not shrunk that segment for this long. Copying entries that are about to be compacted would be
+   * wasted work.
    */
   logRelocatePatienceMs: 2_000,
   /**
-   * If the still-needed entries fill more segments than this, the largest logs are compacted, even if members need
-   * those entries to catch up.
+   * If the still-needed entries fill more log segments than this, the replicas whose entries use the most space compact
+   * their logs, even if lagging members need those entries to catch up.
    */
   logSegmentsPinned: 8,
   /**
@@ -62,17 +63,18 @@ export const LIMITS = {
   logSegmentsLiveMax: 14,
   /**
    * No replica accepts proposals while the log has more segments than this and less than half of their data is still
-   * needed. This keeps the log below 1 GiB, or below twice the size of the needed entries.
+   * needed. A segment has up to 64 MiB, so this keeps the log below 1 GiB, or below twice the size of the needed
+   * entries if that is more.
    */
   logSegmentsBusy: 15,
   /**
-   * Upper bound of the free space in a host's disk reserve. When less than the reserved space is free, objects may only
-   * delete data.
+   * A host's disk reserve has two parts: space that the host keeps free, and a reserve file. This is the maximum size
+   * of the first part. When less than the reserved space is free, objects may only delete data.
    */
   diskReserveFreeBytesMax: 64 * 1024 * 1024,
   /**
-   * Upper bound of the size of the reserve file, the other part of a host's disk reserve. The host shrinks this file
-   * step by step when the disk is full (nodehost/datadir/disk-reserve.ts).
+   * Maximum size of the reserve file, which occupies disk space so that the host can free that space later. The host
+   * shrinks this file step by step when the disk is full (nodehost/datadir/disk-reserve.ts).
    */
   diskReserveFileBytesMax: 4 * 1024 * 1024,
   /**
@@ -184,8 +186,9 @@ export const LIMITS = {
   /** Maximum length of a row's key, and maximum total length of the strings in one indexed value. */
   objectOrderedCharsMax: 512,
   /**
-   * Maximum length of the random seed of an imported timer. The limit is this high because the seed of a timer that
-   * Drumline 0.3 wrote contains the timer's name and time.
+   * Maximum length of the random seed of an imported timer. When a timer runs, it derives the ids of the tasks that it
+   * creates from its seed. The limit is this high because timers from Drumline 0.3 have their name and time in the
+   * seed.
    */
   objectSeedCharsMax: 544,
   /** Maximum number of items in an array that is used as an indexed value. */
@@ -221,8 +224,8 @@ export const LIMITS = {
   /** Time that a stopping host gives its running effects to finish. */
   objectEffectsFinishMs: 10_000,
   /**
-   * When an object is due to expire, its overdue timers run ahead of the shard's backlog of timers, but only if the
-   * object has at most this many timers.
+   * Before an object expires, its timers that were due earlier must run. If the object has at most this many timers,
+   * they run ahead of the shard's other due timers. Otherwise they wait their turn.
    */
   objectHurriedTimersMax: 10_000,
   /**
@@ -255,9 +258,10 @@ export const LIMITS = {
    */
   backupStallMs: 300_000,
   /**
-   * Total size of the stored answers of one shard. Above it, the shard refuses commands for the clients and objects
-   * whose answers use the most space. As the size grows, it also refuses the callers that use the most space, and at
-   * twice this size all callers.
+   * Total size of the stored answers of one shard. Above this size, the shard refuses commands for the individual
+   * clients and objects whose answers use the most space. Above 1.5 times this size, it also refuses the callers that
+   * use the most space, where all clients with the same caller name count together. Above twice this size, it
+   * refuses all callers.
    */
   objectAnswersBytesMax: 64 * 1024 * 1024,
   /** Total size of the messages that one command sends. Each message counts as 300 bytes plus its key and arguments. */
@@ -300,9 +304,9 @@ export const LIMITS = {
   /** Larger NATS messages are split. */
   busPayloadBytesMax: 900 * 1024,
   /**
-   * A host records on disk, for each peer, the latest sequence number of the peer's log that the peer has acknowledged.
-   * This detects a peer whose data directory was restored from an older copy. The record may be out of date by up to
-   * this time.
+   * A host records on disk how far each peer's log is durable: the highest sequence number that the peer has
+   * acknowledged. If the peer's log later ends before that number, the peer's data directory was restored from an older
+   * copy. The record is written at this interval, so it may be out of date by up to this time.
    */
   peerSequenceLagMs: 1_000,
   /**
@@ -315,8 +319,8 @@ export const LIMITS = {
   /** Number of peers' replicas that a host remembers. */
   peerReplicasMax: 262_144,
   /**
-   * A host uses the messages of a peer or replica only after its record of the sender's identity is durable. This is
-   * the maximum number of messages per replica, or of message batches per peer, that are buffered until then.
+   * A host durably records the identity of a peer or replica before it uses that sender's messages. While the record is
+   * being written, the host buffers up to this many messages per replica, or this many message batches per peer.
    */
   heldMessagesMax: 64,
   reportShardsMax: 200_000,

@@ -239,8 +239,8 @@ export interface ConfigByProcessKind {
 }
 
 /**
- * Settings that protect access or data, and so must not be empty in the file. An empty value is an error, because it
- * may come from an unset variable in a template.
+ * Settings that protect access or data. In the file, they may be left out, but an empty value is an error: it may come
+ * from an unset variable in a template, and must not silently turn the protection off.
  */
 export const NON_EMPTY_SETTINGS: ReadonlySet<string> = new Set([
   "tlsDir",

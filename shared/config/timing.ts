@@ -41,7 +41,8 @@ export const DOWN_AFTER_MIN_MS = 2_000;
 export const DOWN_AFTER_MAX_MS = 86_400_000;
 
 export function deriveControlPlaneTiming(downAfterMs: number): ControlPlaneTiming {
-  // Round up to whole milliseconds, so that three report intervals always fit into `suspectMs`.
+  // `suspectMs` must cover three report intervals, each up to a tenth of `downAfterMs`. So round up to whole
+  // milliseconds here, whereas the report interval is rounded down.
   const threeTenths = Math.ceil((downAfterMs * 3) / 10);
   return {
     reportIntervalMs: clamp(Math.floor(downAfterMs / 10), 200, 3_000),

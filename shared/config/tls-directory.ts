@@ -19,8 +19,8 @@ export interface TlsFiles {
 }
 
 /**
- * Returns the TLS files of `machine`. A CLI command passes no machine. If the directory has only one certificate, the
- * command gets that certificate. Otherwise it gets the certificate `admin`. Throws DL_ERR_INVALID_CONFIG.
+ * Returns the TLS files of `machine`. A CLI command passes no `machine`. It gets the directory's only certificate, or
+ * the certificate `admin` if there are several. Throws DL_ERR_INVALID_CONFIG.
  */
 export function tlsFilesIn(directory: string, machine?: string): TlsFiles {
   const names = namesIn(directory);

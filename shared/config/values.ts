@@ -116,8 +116,8 @@ export function textSetting(expected: string) {
 }
 
 /**
- * Returns the schema of a setting that is a password or token. All characters are allowed except line breaks. A line
- * break is refused as a leftover from reading the secret from a file.
+ * Returns the schema of a setting that is a password or token. All characters are allowed except line breaks, because a
+ * line break is probably a leftover from the file that the secret was read from.
  */
 export function secretSetting(expected: string) {
   return z

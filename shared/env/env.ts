@@ -119,7 +119,7 @@ export interface Metrics {
   /** A distribution of values. Durations are in milliseconds. */
   histogram(name: string, help: string): Histogram;
   /**
-   * Replaces all series of a metric whose labels come and go, such as the labels of object metrics.
+   * Replaces all series of a metric whose set of label values changes over time, as it does for the metrics of objects.
    * `writeHealthMetrics` calls this method. If an implementation lacks the method, such metrics appear only in the text
    * that `writeHealthMetrics` returns.
    */

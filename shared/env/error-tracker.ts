@@ -20,7 +20,10 @@ export interface ErrorSource {
    * - "stray": a rejection or exception that nobody has handled
    */
   readonly kind: "call" | "task" | "effect" | "index" | "stray";
-  /** Name of the object's type. A stray error has `type`, `key` and `name` only while the attempt of an effect runs. */
+  /**
+   * Name of the object's type. An error of the kind "stray" has `type`, `key` and `name` only if it was thrown in the
+   * async context of an effect whose attempt was still running.
+   */
   readonly type?: string;
   /** Key of the object. */
   readonly key?: string;

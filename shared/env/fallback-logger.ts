@@ -39,7 +39,7 @@ export function createFallbackLogger(
     [FALLBACK]: true,
     warn(fields, message) {
       if ("runMs" in fields) {
-        // Keys are often email addresses. A call that is only slow has not failed, so its key is not printed.
+        // Leave out the object's key: keys are often email addresses, and this call was only slow and has not failed.
         if (Number(fields.runMs) >= HARMFUL_RUN_MS) print({ ...common, ...fields, key: undefined }, message);
       } else if ("method" in fields || "key" in fields) print({ ...common, ...fields }, message);
     },
@@ -50,8 +50,8 @@ export function createFallbackLogger(
 }
 
 /**
- * Escapes control characters. Callers choose keys and may choose error messages, and a caller must not be able to
- * control the terminal through those strings.
+ * Escapes control characters. A log line can contain object keys and error messages that a remote caller has chosen.
+ * The caller must not be able to control the terminal through those strings.
  */
 function printable(line: string): string {
   return line.replace(/\p{Cc}/gu, (char) => `\\x${char.charCodeAt(0).toString(16).padStart(2, "0")}`);

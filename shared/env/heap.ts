@@ -7,7 +7,7 @@ import { resourceLimits } from "node:worker_threads";
 import type { Heap, Logger } from "./env.js";
 
 const MIB = 1024 * 1024;
-/** Without flags, the old generation has at least this fraction of the whole heap. */
+/** If no V8 flag sets the heap sizes, the old generation gets at least this fraction of the whole heap limit. */
 const OLD_SHARE = 0.9;
 /**
  * The fraction of the memory that the old generations of all hosts may use together. The processes need the rest
@@ -15,8 +15,8 @@ const OLD_SHARE = 0.9;
  */
 const HEAPS_SHARE = 0.75;
 /**
- * V8's young generation consists of three semi-spaces. Without a flag, V8 chooses their size, up to
- * `SEMI_SPACE_MIB_MAX`.
+ * V8's young generation consists of three semi-spaces. Without `--max-semi-space-size`, V8 chooses the size of each
+ * semi-space, up to `SEMI_SPACE_MIB_MAX`.
  */
 const SEMI_SPACES = 3;
 const SEMI_SPACE_MIB_MAX = Number.parseInt(process.versions.node, 10) < 23 ? 16 : 64;
@@ -30,7 +30,7 @@ export function oldGenerationLimitBytes(wholeBytes: number, flags: string): numb
     Number([...flags.replaceAll("_", "-").matchAll(new RegExp(`--${name}[= ](\\d+)`, "g"))].at(-1)?.[1] ?? 0);
   const oldBytes = MIB * (flag("max-old-space-size") || (resourceLimits.maxOldGenerationSizeMb ?? 0));
   // The program may have changed NODE_OPTIONS for its children, so a flag in that variable might not apply to this
-  // process. A flag therefore counts only if it is consistent with the actual limit.
+  // process. A flag therefore counts only if the size that it sets is below the actual limit, `wholeBytes`.
   if (oldBytes > 0 && oldBytes < wholeBytes) return oldBytes;
   // V8 may round the size of a semi-space up to a power of two.
   const youngBytes = SEMI_SPACES * MIB * 2 ** Math.ceil(Math.log2(flag("max-semi-space-size")));
@@ -143,10 +143,13 @@ export const realHeap: Heap = {
 };
 
 /**
- * Warns if the heap limits of `count` host processes together exceed the fraction `HEAPS_SHARE` of the memory. The host
- * processes inherit the flags of this process. V8 sizes each heap as if its process had the machine to itself. If
- * several hosts fill the memory first, the kernel kills one of them before any host rejects a write. A single host
- * process never causes the warning.
+ * Warns if the heap limits of `count` host processes together exceed the fraction `HEAPS_SHARE` of the memory. A single
+ * host process never causes the warning.
+ *
+ * V8 sizes each heap as if its process had the machine to itself. So several hosts can fill the memory before any heap
+ * is full enough for its host to reject writes, and the kernel then kills one of the hosts.
+ *
+ * The host processes inherit the flags of this process, so this process's heap limit is used as the limit of each host.
  */
 export function warnIfHeapsExceedMemory(count: number, logger: Pick<Logger, "warn">, heap = realHeap): void {
   const heapMib = heap.limitBytes() / MIB;

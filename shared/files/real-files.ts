@@ -27,8 +27,10 @@ export function createRealFiles(): Files {
 
 /**
  * Returns the size and free space of a file system. As in `df`, blocks that are reserved for root are not part of the
- * size. Blocks are counted in units of `frsize`. Older versions of Node report only `bsize`. It usually equals
- * `frsize`, but is 256 times as large on virtiofs.
+ * size.
+ *
+ * `statfs` counts blocks of `frsize` bytes. Older versions of Node do not report `frsize`, so `bsize` is the fallback.
+ * The two are usually equal, but on virtiofs `bsize` is 256 times as large.
  */
 export async function readDiskSpace(path: string): Promise<DiskSpace> {
   const stats = await call<fs.StatsFs & { readonly frsize?: number }>((done) => fs.statfs(path, done));

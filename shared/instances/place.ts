@@ -1,6 +1,7 @@
 /**
  * Directories and ports of several hosts (instances) on one machine. Instance 1 uses the same directory and ports as a
- * host that runs alone. So further instances can be added to a host that already has data, and be removed again.
+ * host that runs alone. So a machine can go from one host to several, and back, and its first host keeps its data and
+ * its addresses.
  */
 import { readdir } from "node:fs/promises";
 import { availableParallelism } from "node:os";
@@ -99,8 +100,9 @@ export async function checkNoDataBeyondInstanceCount(
 }
 
 /**
- * Like `instanceCountForCores`, but limited to about one instance for each 512 MiB of memory. A container without a CPU
- * limit sees all the cores of its node, however little memory it has.
+ * Like `instanceCountForCores`, but limited to about one instance for each 512 MiB of memory. The number of cores alone
+ * could give too many instances: a container without a CPU limit sees all the cores of its node, even if it has little
+ * memory.
  */
 export function instanceCountForMachine(
   cores = availableParallelism(),
