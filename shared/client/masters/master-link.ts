@@ -46,8 +46,10 @@ export class MasterLink {
 
   /**
    * Calls `poll` repeatedly until `poll` returns `done`. Unless `failFast` is set, polling continues while the masters
-   * are unavailable or have no leader. If the caller has set `timeoutMs`, that timeout limits the whole wait. Otherwise
-   * the default timeout applies, and restarts whenever `progress` grows.
+   * are unavailable or have no leader.
+   *
+   * If the caller has set `timeoutMs`, that timeout limits the whole wait. Otherwise the default timeout applies, and
+   * it restarts whenever `poll` returns a higher `progress` than the time before.
    */
   async until<T>(
     options: WaitOptions<never> | undefined,
@@ -99,8 +101,10 @@ export async function resolveShardRef(ask: CallMastersFunction, shard: ShardRef)
 }
 
 /**
- * Resolves shard names to ids. Rejects an empty list, which the masters would read as "all shards". The error message
- * then advises to omit the list, and ends with `all`: what the call does without a list, such as "compare all".
+ * Resolves shard names to ids. Rejects an empty list, which the masters would read as "all shards".
+ *
+ * `all` completes the error message, and says what the call does without a list. For example, "compare all" gives the
+ * advice "leave it out to compare all".
  */
 export async function resolveShardRefs(
   ask: CallMastersFunction,

@@ -35,7 +35,7 @@ export interface CreateShardOptions extends ShardWish, ClientCallOptions {
 
 /** Options of `createKeyspace`. The numbers of members apply to each shard of the keyspace. */
 export interface CreateKeyspaceOptions extends Omit<ShardWish, "name">, ClientCallOptions {
-  /** Name of the app of its shards, as the hosts define it. */
+  /** The app that the keyspace's shards run, by the name under which the hosts define it. */
   readonly app: string;
   /** Where replicas keep the objects. Changing the storage later requires a backup and a restore. Default "memory". */
   readonly storage?: ObjectStorage;
@@ -45,8 +45,8 @@ export interface CreateKeyspaceOptions extends Omit<ShardWish, "name">, ClientCa
    */
   readonly shards?: number | "auto";
   /**
-   * Existing shards that already have the objects, in the order of their slots (the hash ranges of their keys).
-   * Default: new shards.
+   * Builds the keyspace from existing shards that already have the objects. List the shards in the order of their slots
+   * (the hash ranges of their keys). Default: new shards.
    */
   readonly existingShards?: readonly ShardRef[];
 }
@@ -146,7 +146,7 @@ export interface ShardSplit {
   readonly shardId: number;
   /** The id to pass to `waitForOperation`. It is 0 in a dry run. */
   readonly operationId: number;
-  /** For how long calls of the shard's objects are expected to wait, in milliseconds. */
+  /** How long the split is expected to pause calls to the shard's objects, in milliseconds. */
   readonly expectedPauseMs: number;
   /** Description of what will happen. */
   readonly plan: readonly string[];
@@ -332,7 +332,10 @@ export interface DetailedStatus extends MastersStatus {
   readonly hostNotes?: readonly string[];
   /** Messages about hosts that get more calls than they can serve, and about their hot shards. */
   readonly overloadNotes?: readonly string[];
-  /** The mode for signatures on control messages: "accept" or "require". It is empty without a certificate. */
+  /**
+   * How control messages without a valid signature are treated: "accept" allows them, and "require" rejects them. It is
+   * empty without a certificate.
+   */
   readonly controlSignatures: string;
   /** Senders of control messages without a valid signature in the last minute. */
   readonly unverifiedSenders: readonly { readonly sender: string; readonly reason: string }[];
@@ -428,7 +431,11 @@ export interface ScrubResult {
   readonly whole: boolean;
   /** The shards whose replicas are not known to be equal. */
   readonly findings: readonly (ShardReason & {
-    /** "unchecked", "diverged" (a minority differs), "poisoned" (there is no majority) or "damaged" (a wrong checksum). */
+    /**
+     * What the scrub has found: "unchecked" (the check could not be completed), "diverged" (a minority of the replicas
+     * differs from the majority), "poisoned" (the replicas differ, and no majority agrees) or "damaged" (a replica's
+     * stored data has a wrong checksum).
+     */
     readonly verdict: string;
     /** The log index at which the replicas were compared. */
     readonly index: number;

@@ -14,9 +14,11 @@ interface GivenMembers {
 }
 
 /**
- * Converts the members and placement rules to the fields of a request. `fields` lists the values that the caller has
- * given, and `defaulted` lists the omitted values. Omitted values are sent as `INITIAL_SHARD_DEFAULTS`, because masters
- * of version 0.1 ignore `defaulted`.
+ * Converts the member counts and placement rules to the fields of a request.
+ *
+ * In the result, `fields` names the fields that the caller has given. `defaulted` names the omitted fields, for which
+ * the masters use their own defaults. Masters of version 0.1 ignore `defaulted`, so an omitted field is still sent,
+ * with its value from `INITIAL_SHARD_DEFAULTS`.
  */
 export function membersAndPlacementToWire({
   voters,

@@ -95,8 +95,8 @@ export interface ManagedKeyspace {
   readonly witnesses: number;
   readonly placement: readonly string[];
   /**
-   * Set for a keyspace that is restored from a backup and has not been promoted. The value is "restoring" until the
-   * restore is complete, and then "restored".
+   * Set for a keyspace that is restored from a backup, until it is promoted with the command `keyspace promote`. The
+   * value is "restoring" until the restore is complete, and then "restored".
    */
   readonly copy?: string;
   /**

@@ -24,8 +24,8 @@ import { type Settler, settleWith } from "../hosts/open-calls.js";
 const MARGIN_MS = 30_000;
 const LATEST_MAX_MS = 270_000;
 /**
- * The maximum number of call ids that one command gets. More than two are needed only if a clock jumps again during the
- * call.
+ * The maximum number of call ids that one command gets. Normally two are enough: the first id, and one whose deadline
+ * is corrected to the shard's time. More are needed only if a clock jumps again during the call.
  */
 const IDS_MAX = 4;
 /** How long a shard's reported time may be reused for a command that other processes may repeat (`sendNamed`). */
@@ -59,7 +59,8 @@ interface OpenId {
 }
 
 /**
- * One command, across all its call ids. As a `Settler` it receives the outcome of the attempts under the current id.
+ * Sends one command, and sends it again with a new call id if the shard rejects the id's deadline. As a `Settler` it
+ * receives the outcome of the attempts under the current id.
  */
 class Command<T> implements Settler<T> {
   readonly #ids: CallIdAllocator;
@@ -174,8 +175,8 @@ export class CallIdAllocator {
         if (!this.learn(shardId, id, error)) throw error;
         if (ids < IDS_MAX && leftMs > 0) continue;
         if (isFresh) throw error;
-        // This attempt only asked for the shard's time, with the deadline `PASSED_MS`. Report a timeout, because the
-        // shard's own error would say that the call is decades late.
+        // The last attempt only asked for the shard's time, with the deadline `PASSED_MS`, which lies in 1970. Report a
+        // timeout, because the shard's own error would say that the call is decades late.
         const what = `shard ${shardId} did not take the command within ${timeoutMs} ms`;
         throw new OpError("DL_ERR_TIMEOUT", what, { outcome: "rejected" });
       }

@@ -150,9 +150,9 @@ export class KeyspaceClient extends Administration implements FeedClient {
   readonly #check = new IgnoredOptionWarner("ObjectClient");
   readonly #warnings = new CallWarningDeduplicator();
   /**
-   * Holds the caller name by which the hosts know this client. A client without TLS has no name, so the field is `{
-   * caller: undefined }` from the start. For other clients, the field itself is undefined until `askCaller` has asked a
-   * host.
+   * The caller name by which the hosts know this client.
+   * - With TLS, the field is undefined until `askCaller` has asked a host for the name.
+   * - Without TLS, the client has no name, so the field is `{ caller: undefined }` from the start.
    */
   #identity: { readonly caller: string | undefined } | undefined;
   readonly #attachments = new Set<Attachment>();
@@ -352,9 +352,9 @@ export class KeyspaceClient extends Administration implements FeedClient {
   async status(): Promise<ObjectShardStatus[]> {
     return await askEachShard(this.#successors, await this.#shardIds(), async (shardId) => {
       const status = await this.#operate(shardId, "status", undefined);
-      // Filter out removed replicas, because the shard's status still lists the object type versions that they
-      // reported. The shard drops a removed replica's versions only if those versions stop the leader from running
-      // commands.
+      // A shard's status lists the object type versions that each replica has reported, even for removed replicas. The
+      // shard drops such an entry only if it stops the leader from running commands. So filter out the removed replicas
+      // here.
       const members = this.#registry.shards.get(shardId)?.replicas.map(({ replicaId }) => String(replicaId)) ?? [];
       return {
         ...status,

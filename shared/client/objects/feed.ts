@@ -91,12 +91,15 @@ export interface FeedOptions {
   readonly idleMs?: number | undefined;
 }
 
-/** A change with all the fields of an exported record. Its alarm and expiry are always the current ones. */
+/**
+ * A change with all the fields of an exported record. Every change of an existing object states the object's current
+ * alarm and expiry, whether or not they have changed.
+ */
 export type FullRecordChange =
   | RemovedObject
   | (Omit<ChangedObject, "collections"> &
       Pick<ObjectRecord, "wakeAt" | "wakeVersion" | "wakeSeed" | "expireAt"> & {
-        /** All collections and timers of the object are deleted before this change is applied. */
+        /** If true, the reader must delete all of the object's collections and timers before it applies this change. */
         readonly reset: boolean;
         readonly collections: Readonly<Record<string, ChangedRows & { readonly last: number }>>;
         readonly timers?: { readonly set: readonly ObjectTimer[]; readonly deleted: readonly string[] };
@@ -105,8 +108,9 @@ export type FullRecordChange =
 /** A batch of the change feed whose changes have all the fields of exported records. */
 export interface FullRecordChangeBatch extends ChangeBatch<FullRecordChange> {
   /**
-   * Set if the changes so far reproduce each shard exactly as it was at some moment between `fromMs` and `toMs`.
-   * Point-in-time recovery can stop after such a batch if the archive has recorded the batch's mark.
+   * Set if this batch ends at a point in time that can be recovered: applying all batches up to this one reproduces
+   * each shard exactly as it was at some moment between `fromMs` and `toMs`. Point-in-time recovery can stop after such
+   * a batch, provided that the archive has recorded the mark.
    */
   readonly mark?: { readonly fromMs: number; readonly toMs: number };
 }
@@ -120,8 +124,9 @@ interface LastPage {
 }
 
 /**
- * The state of one `for await` loop over the change feed. With `asRecords`, the changes have all the fields of an
- * export. Without it, the batches have only the fields of a `ChangeBatch`.
+ * The state of one `for await` loop over the change feed. If `asRecords` is true, each change has all the fields of an
+ * exported record (`FullRecordChange`). Otherwise the loop yields plain `ChangeBatch` values, without these extra
+ * fields.
  */
 export class ChangeFeedReader {
   readonly #port: FeedKeyspaceAccess;
@@ -253,8 +258,8 @@ export class ChangeFeedReader {
       );
       return { ...(decodeValue(value) as ChangesPage<EncodedChange>), bytes: value.length };
     });
-    // Forget the feeds of shards that the keyspace no longer has, such as the parent of a split. A child of that split
-    // starts from the parent's position, without the backlog that the parent's feed has collected (shard-feed.ts).
+    // Forget the `ShardChangeLogReader` of each shard that the keyspace no longer has, such as the parent of a split.
+    // The backlog that it has collected is dropped too: each child starts from the parent's position (shard-feed.ts).
     const current = new Set(this.#shards.map((shard) => shard.shardId));
     for (const known of this.#shardFeeds.keys()) if (!current.has(known)) this.#shardFeeds.delete(known);
     this.#shardFeeds.set(shardId, feed);
@@ -297,8 +302,8 @@ export class ChangeFeedReader {
         if (!isBytes(value) || value[0] !== 0) break;
       }
     } catch {
-      // Ignore the error. If the shard has failed, reading its next page throws the reason. If only watches fail, this
-      // pause makes the feed poll slowly.
+      // Ignore the watch's error: if the shard has failed, the next request for a page throws the reason. If pages work
+      // and only watches fail, each failed watch wakes the feed, so pause here to make the feed poll slowly.
       await this.#port.sleep?.(IDLE_CHECK_MS, this.#ended.signal);
     }
     this.#watched.delete(shardId);
@@ -311,8 +316,8 @@ export class ChangeFeedReader {
  * that is how databases return a missing value. Null means that there is no cursor.
  */
 export function checkChangesOptions(options: ChangesOptions): FeedOptions {
-  // Reject unknown options. With a misspelled `after`, the feed would start from the beginning, and the reader would
-  // miss the objects that were removed while it was away.
+  // Reject unknown options. With a misspelled `after`, the feed would start from the beginning and list only the
+  // objects that exist now. The reader would never learn of the objects that were removed while it was away.
   checkOptionsObject(options, "changes", ["after", "types", "signal"]);
   const { after, types, signal } = options;
   const isType = (type: unknown): boolean => typeof type === "string" || isObjectDefinition(type);
@@ -329,7 +334,8 @@ export function checkChangesOptions(options: ChangesOptions): FeedOptions {
 }
 
 /**
- * Maps each error code which means that the keyspace's shards were replaced to an explanation for the feed's reader.
+ * The error codes that a feed gets when the keyspace's shards were replaced, each with an explanation for the reader.
+ *
  * These errors stop once the client has found the new shards. When the reader then starts a new loop over the feed, the
  * reader's cursor is checked against the new shards.
  */

@@ -10,8 +10,9 @@ type Part = string | Uint8Array;
 const SLOT_WORDS = 4;
 
 /**
- * Two 32-bit words that show whether a duplicate has different content. An object has two checksums, and a row has a
- * checksum and the length of its value.
+ * Two 32-bit words that summarize the content of an object or a row. If a name occurs twice in an import, they show
+ * whether the contents differ. For an object, both words are checksums. For a row, they are a checksum and the length
+ * of its value.
  */
 export type ContentFingerprint = readonly [number, number];
 

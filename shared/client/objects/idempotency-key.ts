@@ -15,10 +15,14 @@ import type { ObjectCall } from "../../objects/port.js";
 const QUOTED = /^"((?:[^"\\]|\\["\\])*)"$/;
 
 /**
- * Derives the client id, under which a shard deduplicates a call, from the call's idempotency key. A key can be written
- * with or without quotes, and `alias` is the id of the other form. `headers` are the values of all Idempotency-Key
- * headers of the request. If the header is repeated, `alias` is instead the id that a single header would give. Throws
- * DL_ERR_INVALID_ARGUMENT.
+ * Derives a client id from a call's idempotency key. A shard deduplicates the call under that id. `headers` are the
+ * values of all Idempotency-Key headers of the request. Throws DL_ERR_INVALID_ARGUMENT.
+ *
+ * The result has two ids:
+ * - `client` is the id of the key exactly as it was sent.
+ * - `alias` is a second id under which a stored answer may exist. A key can be written with or without quotes, so for
+ *   `abc` the alias is the id of `"abc"`, and vice versa. If the request repeats the header, the alias is instead the
+ *   id that a single header would give.
  */
 export function deriveIdempotentClientIds(
   { caller, type, key, name }: Pick<ObjectCall, "caller" | "type" | "key" | "name">,

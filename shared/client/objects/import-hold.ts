@@ -14,7 +14,7 @@ import type { ShardId } from "../../types/ids.js";
 import { askEachShard, readShardPages, type SplitSuccessorFinder } from "./successors.js";
 
 const WRITING = "writing";
-/** The prefix of the progress note after all objects are written. The checksum of all records follows it. */
+/** Once all objects are written, the progress note is this prefix followed by the checksum of all records. */
 const WRITTEN = "written ";
 
 /** Identifies one object by its type and its key. */
@@ -57,9 +57,11 @@ export class ImportTimerSuspension {
   }
 
   /**
-   * Reads the progress note that an interrupted run of this import may have left in the shard, and decides whether to
-   * suspend the timers of all objects. Call it before the first page is sent. If `writes` is false, this method only
-   * sets `isSupported`.
+   * Prepares the import. Call it before the first page is sent.
+   *
+   * It reads the progress note that an interrupted run of this import may have left in the shard, and decides whether
+   * to suspend the timers of all objects (`holdsAll`). In a pass that only checks the records, `writes` is false, and
+   * this method only sets `isSupported`.
    */
   async begin(writes: boolean): Promise<void> {
     const state = await this.#readState();

@@ -9,7 +9,10 @@ import { formatObjectName } from "./record-kinds.js";
 /** The maximum number of objects that the warning about skipped objects names. */
 const NAMES_MAX = 20;
 
-/** Counts the objects that an import has written, and collects those that were skipped or have lost unfinished work. */
+/**
+ * Counts the objects that an import has written. Also collects the objects that were skipped, and the replaced objects
+ * that have lost unfinished effects or awaited replies (`droppedWork`).
+ */
 export class ImportReport {
   imported = 0;
   readonly conflicts: ObjectName[] = [];

@@ -62,8 +62,9 @@ export async function writeImportPage(
       isUnsure = true;
     } catch (error) {
       if (!isOpError(error)) throw error;
-      // The call id is already used: the parent shard had written the page before the split, and its answer was lost.
-      // Send the original page again to get the stored answer. A shard that has the answer writes nothing.
+      // The parent shard wrote the whole page before the split, but its answer was lost. The child has inherited that
+      // answer. It rejects this request, which has the same call id but only some of the records. So send the whole
+      // page again to get the stored answer. A shard that has the answer writes nothing.
       if (error.code === "DL_ERR_CALL_ID_REUSED") return await storedAnswer(shards, child, write);
       throw isUnsure ? errorWithOutcome(error, "unknown") : error;
     }
