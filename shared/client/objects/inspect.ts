@@ -81,8 +81,8 @@ export async function collectFailureReport(
       kind === task.kind && key === task.key && error === task.error;
     return task.hostId === undefined ? { ...recent.findLast(isSame), ...task } : task;
   });
-  // An effect can fail permanently without having a `failed` handler. Below feature level 4, only the host that gave up
-  // on such an effect remembers it.
+  // An effect is "given up" if it fails permanently and has no `failed` handler. Below feature level 4 the shard does
+  // not record such effects, so take them from `recent`: only the host that gave up on an effect remembers it.
   const remembered = recent.filter(({ givenUp }) => givenUp !== undefined);
   const givenUp = [...answered.flatMap((page) => page.givenUp ?? []), ...remembered];
   const givenUpCount = answered.reduce((sum, page) => sum + (page.givenUpCount ?? 0), remembered.length);

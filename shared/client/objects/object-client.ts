@@ -88,8 +88,9 @@ export interface ObjectClient {
    * Queries a secondary index: yields the objects of a type in the order of their index values, and then of their keys.
    * `type` is the definition, or its name.
    *
-   * Each page of a shard is a linearizable read, so an object that changes meanwhile may be missing or come twice.
-   * While the index is being filled, `find` waits. It fails with DL_ERR_INDEX_NOT_READY after the client's `timeoutMs`.
+   * Each page of a shard is a separate linearizable read. So an object that changes between two pages may be missing or
+   * come twice. While the index is being filled, `find` waits. It fails with DL_ERR_INDEX_NOT_READY after the client's
+   * `timeoutMs`.
    *
    * @example
    * ```ts
@@ -159,7 +160,10 @@ export interface ObjectClient {
    */
   attach(server: WebServer, options: AttachOptions): Attachment;
 
-  /** Resolves to the objects, alarms, messages and versions of each shard. Needs role operate. */
+  /**
+   * Resolves to the status of each shard: its numbers of objects, alarms and messages, and the versions of its object
+   * types. Needs role operate.
+   */
   status(): Promise<ObjectShardStatus[]>;
 
   /**
@@ -182,11 +186,14 @@ export interface ObjectClient {
   export(type?: string, options?: { readonly revisions?: boolean }): AsyncGenerator<ObjectRecord>;
 
   /**
-   * Creates objects with these states, rows and alarms. Existing objects are kept, unless `replace` is set. If
-   * `objects` is an array, it is checked completely before anything is written. For other sources, call with `dryRun`
-   * first. An error names the record and the number of objects written. In an empty keyspace, imported timers, alarms
-   * and expiries are suspended until all objects are in place. They stay suspended if the import fails, so repeat a
-   * failed import. Needs role admin.
+   * Creates objects with these states, rows and alarms. Existing objects are kept, unless `replace` is set. Needs role
+   * admin.
+   *
+   * If `objects` is an array, it is checked completely before anything is written. Any other source is checked while it
+   * is written, so call with `dryRun` first. An error names the record and the number of objects written.
+   *
+   * In an empty keyspace, imported timers, alarms and expiries are suspended until all objects are in place. They stay
+   * suspended if the import fails, so repeat a failed import.
    */
   import(objects: AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>, options?: ImportOptions): Promise<ImportCounts>;
 
@@ -194,9 +201,10 @@ export interface ObjectClient {
   retry(selection?: TaskSelection, options?: { readonly dryRun?: boolean }): Promise<number>;
 
   /**
-   * Discards failing alarms and messages permanently, and resolves to their number. With `waiting` it also discards
-   * messages that have arrived and not run yet. With `givenUp` it only clears the list of effects that were given up.
-   * Needs role admin.
+   * Discards failing alarms and messages permanently, and resolves to their number. Needs role admin.
+   *
+   * With `waiting` it also discards messages that have arrived and not run yet. With `givenUp` it only clears the list
+   * of permanently failed effects, which `errors` reports as `givenUp`.
    */
   drop(
     selection: TaskSelection & { readonly type: string },

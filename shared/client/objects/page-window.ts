@@ -6,8 +6,8 @@
  */
 
 /**
- * The most pages in flight. This bounds the memory of a transfer to 8 MiB, unless single rows or objects are larger
- * than a page.
+ * The most pages in flight. At 256 KiB per page, this bounds the memory of a transfer to 8 MiB, unless single rows or
+ * objects are larger than a page.
  */
 const PAGES_MAX = 32;
 /**

@@ -86,8 +86,8 @@ export async function* exportObjectRecords(
 }
 
 /**
- * Yields the rows of a large collection in pages. It prefetches pages by guessing their keys, which works only up to
- * `last`, the last appended key.
+ * Yields the rows of a large collection in pages. Appended rows have consecutive keys, so it prefetches pages by
+ * guessing their first keys. That works only up to `last`, the last appended key.
  *
  * Where a prefetched page begins depends on timing, and such pages overlap. So the rows are divided into pages again,
  * at the points where a host would divide them. The records of an export therefore do not depend on the network.
@@ -141,8 +141,9 @@ interface Gathered extends Target {
 export interface ImportedRows {
   readonly collections: readonly EncodedCollection[];
   /**
-   * The names of the collections that the import covers. A collection is covered if it has rows in the import, or if
-   * the object's record states a count for it in `separateRows`.
+   * The names of the collections that the import covers, and may therefore replace without a warning about lost rows. A
+   * collection is covered if it has rows in the import, or if the object's record states a count for it in
+   * `separateRows`.
    */
   readonly covered: readonly string[];
   /** The checksum of all rows. It does not depend on their order, or on how they were divided into records. */

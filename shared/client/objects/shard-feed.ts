@@ -76,9 +76,10 @@ export class ShardChangeLogReader {
    * Discards the finished backlog, adjusts the page size, and returns the page.
    *
    * The page size matters for point-in-time recovery: the feed can set a mark only if a single page delivers all
-   * outstanding changes. New changes are written while a backlog is being delivered. If these changes also exceed one
-   * page, the pages are too small for a mark, so the page size doubles. The size halves again when most of a page's
-   * space is unused.
+   * outstanding changes. So the size adapts:
+   * - It doubles if more than one page of new changes was written during the delivery of the backlog. The pages are
+   *   then too small for a mark.
+   * - It halves when most of a page's space is unused.
    */
   #endBacklog(page: SizedChangesPage): SizedChangesPage {
     if (this.#backlog !== undefined && page.unread !== undefined) {

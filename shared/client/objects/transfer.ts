@@ -72,7 +72,10 @@ export interface ImportOptions {
   readonly keepWork?: boolean;
   /** Makes all checks and writes nothing, so `imported` and `skipped` are 0 in the result. Default false. */
   readonly dryRun?: boolean;
-  /** Names the record that was just read, for errors. `position` counts from 1. Default: "record 7". */
+  /**
+   * Returns the name by which errors refer to the record that was just read. `position` counts from 1.
+   * Default: "record 7" for the seventh record.
+   */
   readonly placeOf?: (position: number) => string;
   /**
    * Is called with warnings about what the import ignores or deletes, even in a dry run. Default: a process warning.
@@ -85,7 +88,10 @@ export interface ImportOptions {
 /** The result of an import. */
 export interface ImportCounts {
   readonly imported: number;
-  /** Objects that existed already, or that a command changed while they were replaced. */
+  /**
+   * The number of objects that were not written, because they existed already, or because a command changed them while
+   * the import was replacing them.
+   */
   readonly skipped: number;
   /**
    * The objects that were skipped because their current revision differed from the `ifRevision` in their record. Absent
@@ -159,15 +165,17 @@ function recordReader(operate: CallShardOperation, window: InFlightPageWindow) {
   let heaviest = 0;
   const pagesIn = (records: readonly EncodedRecord[]): number => {
     heaviest = Math.max(heaviest, weightOf(records.slice(0, 1)));
-    // An answer has at least one object, however large. `heaviest` is the size, in pages, of the largest first object
-    // of any answer so far. Unless the byte window fits `PREFETCHED_SHARDS_MAX` such objects, count the answer as only
-    // a fraction of a page. That keeps the record window small, so that the shards are read one by one.
+    // An answer has at least one object, however large, so reading several shards concurrently could overfill the byte
+    // window. `heaviest` estimates the size of such an object, in pages: it is the largest first object of any answer
+    // so far. Unless the byte window fits `PREFETCHED_SHARDS_MAX` such objects, count the answer as only a fraction of
+    // a page. That keeps `window` small, and with a small `window` the shards are read one by one.
     return byBytes.size < PREFETCHED_SHARDS_MAX * heaviest
       ? 1 / PREFETCHED_SHARDS_MAX
       : Math.max(1, records.length / EXPORT_PAGE_LIMITS.records);
   };
   return (shardId: ShardId, type: string, after: string | undefined) => {
-    // While the windows are full, a request that prefetches from a later shard asks only for a part of a page.
+    // Ask for as much as is free in each window. A request that prefetches from a later shard may find the windows
+    // full. It then asks for the minimum, which in bytes is only a quarter of a page.
     const [pages, weight] = [freeIn(window, 1), freeIn(byBytes, 1 / 4)];
     const limits = {
       records: Math.floor(pages * EXPORT_PAGE_LIMITS.records),
@@ -287,10 +295,12 @@ class Pass {
   readonly #accepted = new Set<string>();
   readonly #statuses = new Map<ShardId, ObjectShardStatus>();
   /**
-   * Objects whose replacement would delete existing rows, because the input has had no rows for them so far. Their rows
-   * may just be misplaced later in the input, which makes the import fail. These objects are written last, so that such
-   * a failure comes before the existing rows are deleted. Objects that would lose unfinished effects or awaited replies
-   * are postponed too.
+   * The objects that are written last, because replacing them would delete existing data: rows, unfinished effects or
+   * awaited replies.
+   *
+   * For example, an existing object has rows, but the input has had none for it so far. The rows may just be misplaced
+   * later in the input, which makes the import fail. Because the object is postponed, that failure comes before the
+   * existing rows are deleted.
    */
   readonly #postponed: Page = { entries: [], bytes: 0 };
   #checksForLosses: boolean;
@@ -308,8 +318,8 @@ class Pass {
    */
   readonly #shardIds = new Set<ShardId>();
   /**
-   * The objects whose record has `ifRevision`, and so is a conditional correction of an existing object. The import
-   * does not release their timers.
+   * The objects whose record has `ifRevision`. Such a record is a conditional correction of an existing object, and the
+   * import does not release that object's timers.
    */
   readonly #corrected = new ImportDuplicateDetector();
   /** True once an object without `ifRevision` has had a timer, an alarm or an expiry. */
@@ -501,8 +511,8 @@ class Pass {
   }
 
   /**
-   * Lets a host check the records without writing them. Only a host knows whether the application's module defines a
-   * record's object type, its version, and an alarm for that type.
+   * Lets a host check the records without writing them. Only a host has the application's module, so only a host knows
+   * whether a record's object type is defined, whether its version is known, and whether the type has an alarm.
    */
   async #askShard(shardId: ShardId, records: readonly EncodedRecord[]): Promise<void> {
     const { operate, operateOnce = operate } = this.#parts;
@@ -521,9 +531,11 @@ class Pass {
    * Adds an object to its shard's next page. A page is sent before it would exceed the size limit, so only a page with
    * a single large object can exceed that limit.
    *
-   * Two kinds of objects are sent in a page of their own, because only then is their individual result known. An object
-   * with `ifRevision` is reported as a conflict if it was skipped. For an object with more timers than fit into its
-   * record, the result decides whether the remaining timers are sent.
+   * A shard may report only how many objects of a page it wrote. So an object is sent in a page of its own if the
+   * import must know whether that particular object was written:
+   * - An object with `ifRevision` is reported as a conflict if it was skipped.
+   * - For an object with more timers than fit into its record, the result decides whether the remaining timers are
+   *   sent.
    */
   async #add(entry: Entry): Promise<void> {
     const { shardId, bytes } = entry;
@@ -588,9 +600,11 @@ class Pass {
         entries.map((entry) => entry.record),
         result,
       );
-      // An interrupted run of the import may have left an object with suspended timers, and without some pages of its
-      // timers. The shard knows which pages are missing. So send the remaining pages even for a skipped object, but
-      // only if its record has no `ifRevision` and the shard reports a result for each record, not just a count.
+      // Send the pages of timers that did not fit into the object's record (`later`).
+      //
+      // Do so even for a skipped object: an interrupted run of the import may have written the object with suspended
+      // timers, but without some of these pages. The shard knows which pages are missing. This applies only if the
+      // record has no `ifRevision`, and the shard reports a result for each record, not just a count.
       const isHeld = typeof result !== "number" && !hasIfRevision(record);
       for (const [page, timers] of written > 0 || isHeld ? later.entries() : []) {
         const missingPages = isHeld ? later.length - page - 1 : undefined;

@@ -42,8 +42,9 @@ export interface AttemptPolicy<T> {
    */
   call(host: HostClient, timeoutMs: number, settler: Settler<T>): Promise<T> | undefined;
   /**
-   * Makes the call on the host at `address`, through `forwarder`. This method is omitted if a host that has no replica
-   * would forward the call by itself.
+   * Makes the call on the host at `address`, through `forwarder`. A policy omits this method if any host without a
+   * replica forwards this kind of call automatically. When no replica is reachable, the client then simply calls such a
+   * host.
    */
   forward?(forwarder: HostClient, address: string, timeoutMs: number, parent: RepeatableCall): Promise<T>;
   /**
@@ -63,7 +64,7 @@ export interface AttemptPolicy<T> {
    * the call then waits slightly past its deadline.
    */
   awaitsLateAnswers?(): boolean;
-  /** Returns false for a host that must be skipped in this pass over the hosts. */
+  /** Returns false for a host that must be skipped in this round. */
   allows?(address: string): boolean;
   /** True for a host that must answer a ping before it gets the call. */
   needsCheck?(address: string): boolean;
@@ -210,9 +211,11 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
   }
 
   /**
-   * Completes the call with the answer to an attempt that was already given up. Any attempt of a repeatable call gives
-   * a valid answer. If a slow call has moved to a second host, it needs the first host's answer, because the second
-   * host started too late to finish in time.
+   * Completes the call with the answer to an attempt that was already abandoned. This is safe, because any attempt of a
+   * repeatable call gives a valid answer.
+   *
+   * For example, a slow call makes its host look unresponsive, so the call moves to a second host. The second host
+   * starts too late to finish before the deadline, and only the first host's answer can still complete the call.
    */
   onLateAnswer(answer: unknown): void {
     if (this.#caller === undefined) return;
@@ -282,9 +285,10 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
 
   #ask(hosts: readonly HostClient[], i: number, leftMs: number, isChecked = false): void {
     const host = hosts[i];
-    // After a "busy" answer, skip the other hosts, which would only forward to the same busy leader. They are still
-    // asked every `BUSY_ROUNDS` rounds. They are also asked if an overload error has made this round the call's last
-    // (`#overload`), because they can answer a query themselves.
+    // After a "busy" answer, skip the other hosts, which would only forward to the same busy leader. Exceptions:
+    // - The other hosts are still asked every `BUSY_ROUNDS` rounds.
+    // - They are asked if an overload error has made this round the call's last (`#overload`), because they can answer
+    //   a query themselves.
     const skipsOthers = this.#isBusy && this.#overload === undefined && (this.#busyRounds + 1) % BUSY_ROUNDS !== 0;
     // If the leader is overloaded, do not send a proposal to a follower. The follower would forward the proposal, which
     // would then bypass the leader's queue of waiting proposals and make the leader's log too long.
@@ -343,7 +347,7 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
     if (host === undefined || !this.#handleError(host, error)) return;
     if (isUnreached(error)) this.#unreached += 1;
     // Forward only an attempt that was never sent. A host that stopped responding after it got the call has probably
-    // died, so forwarding to it would not help. The other hosts are asked first.
+    // died, so forwarding to it would not help. In that case, continue with the next host of the round.
     const isForwarded = isOpError(error) && error.code === "DL_ERR_UNREACHABLE" && error.outcome === "rejected";
     if (!isForwarded || !this.#forward(hosts, i, host)) this.#ask(hosts, i + 1, this.#leftMs());
   }
@@ -383,8 +387,8 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
     // healthy leader, and would send the next calls to followers, which reject them.
     const isLate = isOpError(error) && error.code === "DL_ERR_TIMEOUT" && this.#attemptMs >= ANSWER_GRACE_MS;
     this.#isSuspect ||= this.#wasHeld;
-    // The timeout of a proposal under overload does not count against the host. Sending proposals through another host
-    // would only bypass the leader's queue, and they would end up in the same log.
+    // Under overload, a proposal's timeout does not count against the host. Otherwise the client would send proposals
+    // through another host. That would only bypass the leader's queue: they would still end up in the same log.
     const isQueued = this.#attempt.method === undefined && (this.#wasOverloaded || (isLate && this.#isShardOverloaded));
     if (isLate && !isQueued) this.#hosts.onTimeout(this.#shardId, address);
     if (this.#mayRetry(error)) return true;
@@ -394,8 +398,8 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
 
   #givenMs(hosts: readonly HostClient[], i: number, leftMs: number): number {
     const { share = 1, firstMs = leftMs, limitMs = leftMs } = this.#attempt;
-    // Give this host all of the little time that is left. This call may be what made the previous host unresponsive, so
-    // splitting that time among more hosts would only block a third host.
+    // The previous host has become unresponsive, perhaps because this call has blocked it, and little time is left.
+    // Give all of that time to this host. Saving some of it for a third host would only block that host too.
     if (leftMs <= HEALTHY_RESPONSE_MAX_MS && this.#last instanceof SilenceError) return Math.ceil(leftMs);
     const sharedMs = Math.min(leftMs * share, this.#rounds + i === 0 ? firstMs : leftMs);
     return Math.ceil(Math.min(limitMs, i === hosts.length - 1 ? leftMs : sharedMs));
@@ -405,8 +409,9 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
     if (!isOpError(error)) return false;
     if (!this.#attempt.again(error)) return false;
     if (error instanceof BacklogError && !error.isStalled) {
-      // A retry would join the same queue with less time, and multiply the overload. Retry only a read that other
-      // replicas can serve. The attempt policy of such a read sets `share`. Object calls do not set it.
+      // This client's own queue for the host is too long. A retry would join the same queue with less time, and
+      // multiply the overload. So retry only a read that other replicas can serve. Such a read is recognized by `share`
+      // in its attempt policy, which object calls do not set.
       if (this.#attempt.share === undefined) return false;
       this.#overload = error;
     } else if (hasErrorReason(error, "overloaded")) this.#onOverloaded(error);
@@ -419,9 +424,10 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
   }
 
   #onOverloaded(error: OpError): void {
-    // Keep retrying if `#isSuspect` is set, because an abandoned attempt may still be answered. Also keep retrying if
-    // the first overload error comes from a forwarded attempt, because that attempt did not have the call's whole
-    // timeout.
+    // Even if the shard is known to be overloaded, keep retrying in two cases:
+    // - `#isSuspect` is set, so an abandoned attempt may still be answered.
+    // - This is the call's first overload error, and it comes from a forwarded attempt. That attempt did not have the
+    //   call's whole timeout. The next forwarded attempt gets all the remaining time (`#forward`).
     const mayStillSucceed = this.#isSuspect || (this.#isForwarded && !this.#wasOverloaded);
     this.#wasOverloaded = true;
     if (!mayStillSucceed && this.#isShardOverloaded) this.#overload = error;
