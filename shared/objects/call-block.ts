@@ -1,14 +1,22 @@
 /**
  * The packed encoding of object calls and their answers. The calls that a client makes to one shard at about the same
  * time are sent as one block, so that neither side needs a Protobuf message per call. Their common fields are in the
- * block's header (ObjectBlockRequest in proto/objects.proto). Fields are encoded as in value.ts.
+ * block's header (ObjectBlockRequest in proto/objects.proto). The field types varint, text and bytes are encoded as in
+ * value.ts.
  *
- * A call consists of: varint method number, text key, bytes of the arguments, and varint number of its call id (0 if it
- * has no id). If it has an id, the varint deadline (`latestMs`) follows. Methods are numbered from 0 in the order of
- * their first use, and at that first use the method number is followed by text type and text name.
+ * A call consists of:
+ * - the method number (varint). Methods are numbered from 0 in the order of their first use in the block.
+ * - only at a method's first use: the object type (text) and the method name (text)
+ * - the object's key (text)
+ * - the arguments (bytes)
+ * - the `number` of the call id (varint), or 0 if the call has no id
+ * - only if the call has an id: the deadline `latestMs` (varint)
  *
- * An answer consists of: varint position of its call in the block, varint log index, text refusal ("" if the call
- * returned normally), and bytes of the value.
+ * An answer consists of:
+ * - the position of its call in the block (varint)
+ * - the log index (varint)
+ * - the refusal (text), or "" if the call returned normally
+ * - the value (bytes)
  */
 import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
@@ -36,9 +44,11 @@ export interface CallBlockHeader {
 type MethodName = Pick<ObjectCall, "type" | "name">;
 
 /**
- * True if the call can be sent in a block. False if its arguments are large, or if packing would alter its id. Also
- * false for shard operations and for calls made on behalf of a user (see `ON_BEHALF_TYPE_PREFIX`), because they need a
- * role or a field that a block does not carry.
+ * True if the call can be sent in a block. False for:
+ * - a call with large arguments
+ * - a call whose id a block cannot represent exactly, such as an id with an `alias`
+ * - a shard operation, or a call made on behalf of a user (see `ON_BEHALF_TYPE_PREFIX`), because these need a role or a
+ *   field that a block does not carry
  */
 export function isPackableCall(call: ObjectCall): boolean {
   const { id, type, args } = call;

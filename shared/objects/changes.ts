@@ -50,7 +50,8 @@ export interface ChangedObject<State = unknown, Collections = unknown> {
   readonly type: string;
   readonly key: string;
   /**
-   * Log index of the object's last change. The feed may deliver the same revision several times with different rows.
+   * Log index of the object's last change. The feed may deliver the same revision several times with different rows,
+   * because an object with many changed rows is spread over several batches.
    */
   readonly revision: number;
   readonly removed: false;
@@ -89,9 +90,11 @@ export interface ChangeLogStatus {
 /** A client's request for the next changes of one shard. */
 export interface ChangesRequest extends FeedBacklogRequestFields {
   /**
-   * The position that the last page returned. That page came from this shard, or from a shard from which this shard
-   * descends through one or more splits. If the field is undefined, the answer is an empty page, and the position of
-   * that page starts the listing of all existing objects.
+   * The `position` of the previous page. After a split, that page may have come from an ancestor of this shard: its
+   * parent, its parent's parent, and so on.
+   *
+   * To start a new feed, pass undefined. The shard then answers with an empty page, whose `position` is the beginning
+   * of a listing of all existing objects.
    */
   readonly position: Uint8Array | undefined;
   /**

@@ -2,9 +2,11 @@
  * The position of a client that follows a collection (`follow`), and its string form, the cursor. Browser clients load
  * this file too.
  *
- * Invariant: a cursor is also the id of the row's server-sent event, and hosts of all versions must be able to parse
- * that id. `follow` delivers only rows with integer keys, so a string in its option `after` is always a cursor and
- * never a key.
+ * The option `after` of `follow` takes a row's key or a cursor. The two cannot be confused: `follow` delivers only rows
+ * with integer keys, so a string is always a cursor.
+ *
+ * Invariant: hosts of all versions must be able to parse a cursor, because it is also the id of the row's server-sent
+ * event.
  */
 import { invalidArgument } from "../input/arguments.js";
 

@@ -126,12 +126,17 @@ export function defineObject<
   definition:
     | SchemaTuples<Flag>
     | (Omit<Hooks<State, Collections>, "alarm" | "authorize" | "migrate"> & {
-        /** Converts the states of older versions. Each step returns a state of its version: `{ 2: (old) => … }`. */
+        /**
+         * Converts the states of older versions. A step's key is the version to which it converts: `{ 2: (old) => … }`.
+         */
         migrate?: Migration<NoInfer<State>, { readonly key: string }>;
         /**
-         * Returns true if the caller may call the command or query `name`, or follow the collection `name`. For `keys`,
-         * `find` and `exists`, this function is called with the key "", the name "keys" and the initial state. For
-         * `exists` with a `caller`, it is called with the object's key, the name "exists" and the object's state.
+         * Returns true if the caller may call the command or query `name`, or follow the collection `name`.
+         *
+         * The client's methods `keys`, `find` and `exists` are authorized here too:
+         * - For `keys`, for `find`, and for `exists` without the option `caller`, this function gets the key "", the
+         *   name "keys" and the initial state.
+         * - For `exists` with the option `caller`, it gets the object's key, the name "exists" and the object's state.
          */
         authorize?(
           caller: string | undefined,

@@ -30,9 +30,13 @@ export interface CommandContext<State, Collections = unknown> extends QueryConte
   readonly collections: CollectionsOf<Collections>;
   /**
    * The version of this object type under which the command's arguments were stored. The arguments have that version's
-   * format. For a task, `from` is this type's version in the code that set the timer, sent the message or request, or
-   * started the effect. For a call, `from` is the current version or, if an effect makes the call, the effect's
-   * version. Hosts always set this field. It is optional only so that tests can build a context by hand.
+   * format.
+   *
+   * For a task, `from` is this type's version in the code that set the timer, sent the message or request, or started
+   * the effect. For a client's call, it is the current version. For an effect's call, it is this type's version in the
+   * code that runs the effect.
+   *
+   * Hosts always set this field. It is optional only so that tests can build a context by hand.
    */
   readonly from?: number;
   /** Deletes the object with its rows, alarm, timers and effects. The next command finds the initial state. */
@@ -259,9 +263,12 @@ export interface Hooks<State, Collections = unknown> {
    */
   migrate?(state: OlderValue, from: number, object?: { readonly key: string }): NoInfer<State>;
   /**
-   * Returns true if the caller may call the command or query `name`, or follow the collection `name`. For `keys`, for
-   * `find`, and for `exists` without a `caller`, this function is called with the key "" and the name "keys". For
-   * `exists` with a `caller`, it is called with the object's key and the name "exists". Hosts always pass `context`.
+   * Returns true if the caller may call the command or query `name`, or follow the collection `name`. Hosts always pass
+   * `context`.
+   *
+   * The client's methods `keys`, `find` and `exists` are authorized here too. For `keys`, for `find`, and for `exists`
+   * without the option `caller`, this function gets the key "" and the name "keys". For `exists` with the option
+   * `caller`, it gets the object's key and the name "exists".
    */
   authorize?(
     caller: string | undefined,
@@ -313,9 +320,11 @@ export interface ObjectDefinition<
   readonly indexes?: Indexes & IndexFunctions<never>;
   /**
    * The effects, by name: asynchronous work that a command begins with `start`. Each effect has a function `run`, which
-   * gets an {@link EffectContext}. Its optional fields are `done`, `failed`, `args`, `timeoutMs` (of one attempt,
-   * default 300,000), `attempts` (default: no limit), `retry: { minMs, maxMs }` (the backoff, default 1,000 to 300,000)
-   * and `concurrency` (attempts at a time on one host).
+   * gets an {@link EffectContext}. An effect may also have the handlers `done` and `failed`, and the schemas `args`.
+   *
+   * Four further options control the attempts. `timeoutMs` limits one attempt (default 300,000). `attempts` limits
+   * their number (default: no limit). `retry: { minMs, maxMs }` sets the backoff between them (default 1,000 to
+   * 300,000). `concurrency` limits how many run at a time on one host.
    */
   readonly effects?: Effects & Readonly<Record<string, EffectDefinition>>;
   /** Commands that clients cannot call. Only messages, replies, timers and effects may run them. */
@@ -401,9 +410,9 @@ export type HandleWith<Definition extends ObjectDefinition, Commands> = Remote<D
 /** Options for all calls of the handle that `object` returns. */
 export interface ObjectOptions {
   /**
-   * If a command is repeated with the same key within five minutes, by any process, it does not run again and returns
-   * the first answer. This option and the HTTP header `Idempotency-Key` are interchangeable. A key applies to one
-   * caller, object and command.
+   * If any process repeats a command with the same idempotency key within five minutes, the command does not run again
+   * and returns the first answer. An idempotency key applies to one caller, object and command. This option and the
+   * HTTP header `Idempotency-Key` are interchangeable.
    */
   readonly idempotencyKey?: string | undefined;
   /** Aborts the handle's calls and watches. A command that was already sent rejects with outcome `unknown`. */
@@ -418,10 +427,11 @@ export interface ObjectOptions {
 /** First argument of an effect's `run`. */
 export interface EffectContext {
   /**
-   * The id of this effect: a UUID that is the same in every attempt and on every host. After a restore, the timer or
-   * message that started the effect may run again. The effect then gets the same id, even if its arguments differ. So
-   * the id alone does not identify the work: pass the external service an idempotency key that also names the work,
-   * such as `${id}:${order}`.
+   * The id of this effect: a UUID that is the same in every attempt and on every host.
+   *
+   * Do not use the id alone as the idempotency key for an external service. Add something that names the work, as in
+   * `${id}:${order}`. The reason is that after a restore, the timer or message that started the effect may run again.
+   * It then starts an effect with the same id, even if the arguments differ.
    */
   readonly id: string;
   /** Key of the object that started the effect. */
@@ -473,9 +483,10 @@ export interface EffectOptions {
   /** Time limit of one attempt in milliseconds, at most a day. Default 300,000. */
   readonly timeoutMs?: number | undefined;
   /**
-   * After this many attempts, the effect fails with an unknown outcome. An attempt does not count if it is aborted by a
-   * planned shutdown. The exception is a limit of 1: such an attempt then counts, so `run` begins at most once, and
-   * possibly never. Default: no limit.
+   * After this many attempts, the effect fails with an unknown outcome. Default: no limit.
+   *
+   * An attempt that a planned shutdown aborts normally does not count. With `attempts: 1` it does count, so that `run`
+   * never begins twice. With that limit, it is also possible that `run` never begins at all.
    */
   readonly attempts?: number | undefined;
   /**

@@ -32,8 +32,8 @@ export interface BacklogItem {
 export interface BacklogPart {
   readonly items: readonly BacklogItem[];
   /**
-   * The lowest log offset in the rest of the backlog, outside this part. It equals `end` if this part contains all of
-   * the backlog's items.
+   * The lowest log offset among the backlog's items that are not in this part, or `end` if there are no such items. The
+   * shard needs this offset because the position that it returns must not skip an undelivered item.
    */
   readonly restOffset: number;
   /** The backlog covers the log up to this offset. */
@@ -58,7 +58,10 @@ export interface LogRange {
 
 /** The fields of a page of changes that concern the reader's backlog. */
 export interface FeedBacklogAnswerFields {
-  /** The part of the log that did not fit into the page. Absent while a backlog has items left. */
+  /**
+   * The range of the change log that did not fit into the page. The reader scans this range to build its next backlog.
+   * Absent while the current backlog has items left.
+   */
   readonly unread?: LogRange;
   /** The answer to `scanFrom`: the items from that offset up to the offset `end`. */
   readonly scanned?: { readonly items: readonly BacklogItem[]; readonly end: number };
@@ -75,8 +78,10 @@ const ENTRY_BYTES = 200;
 
 /**
  * Deduplicates change log items, which must be added in log order. If several items mention the same state, row or
- * timer, only the last item is kept. Keeping the first item would be wrong, because an item between the two may clear
- * the data that the first item has delivered.
+ * timer, only the last item is kept.
+ *
+ * Keeping the first item would be wrong. Suppose that a row is set, its collection is cleared, and the row is set
+ * again. With only the first item, the reader would receive the row and then clear it, although the row exists.
  */
 export class BacklogDeduplicator {
   /** Estimated heap size. */

@@ -99,9 +99,13 @@ export interface FollowPageRequest extends FollowedCollection {
    */
   readonly readers?: UsersByLastAuthorizedState;
   /**
-   * Set when a web server watches the end of a collection. By setting this field, the server promises to send `readers`
-   * in its page requests whenever it has seen a `stamp`. A stamp identifies the object state on which `authorize` ran
-   * (see `CollectionTail`). Web servers before version 0.4 do not send `readers`.
+   * Set by a web server that watches the end of a collection, to declare that it supports `readers`: once it has seen a
+   * `stamp`, it sends `readers` in its page requests. A stamp identifies the object state on which `authorize` ran (see
+   * `CollectionTail`).
+   *
+   * If `authorize` reads the object's state, the users who share a stream must be authorized again when that state
+   * changes, which requires `readers`. So the host then refuses a web server's watch that lacks this field. Web servers
+   * before version 0.4 do not send `readers`.
    */
   readonly namesReaders?: true;
 }
@@ -167,7 +171,7 @@ export function followCollection(
       yield* rowsOf(page, position, signal);
     }
     // Only the first value of a watch is a linearizable read. Later values may be older than the last page that was
-    // fetched, so `adopt` must not treat them as current.
+    // fetched, so `adopt` gets `isPresent: true` only for the first value.
     let isFirst = true;
     for await (const { value, index } of transport.watch(tailQueryOf(followed), signal)) {
       let tail = unwrapAnswer(decodeWatchAnswer(value, index)) as CollectionTail;
@@ -238,8 +242,8 @@ function adopt(
   if (isReplaced) {
     throw new OpError("DL_ERR_OBJECT_REPLACED", `${what} was removed and created again: follow it from its first row`);
   }
-  // Check whether the reader is past the collection's last key. Unless the object was removed or replaced, that key
-  // decreases only if the shard was restored from a backup. A reader that is past the key must start over.
+  // A reader that is past the collection's last key must start over. This happens if the shard was restored from a
+  // backup. Apart from that, the last key decreases only if the object was removed or replaced.
   if (after > tail.last && (born === 0 || (isPresent && tail.exists))) {
     const reason = `${collection} of ${what} ends at row ${tail.last}, before ${after}`;
     throw new OpError("DL_ERR_OBJECT_REPLACED", `${reason}: follow it from its first row`);

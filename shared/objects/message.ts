@@ -4,8 +4,8 @@ import type { ValueReader, ValueWriter } from "./value.js";
 const NOTHING = new Uint8Array(0);
 
 /**
- * Warns that after a restore from a backup, new effects can get the ids of effects that have run since that backup. The
- * warning belongs in the plan of an admin request if that request lets the restored objects run.
+ * Warns that after a restore from a backup, new effects can get the ids of effects that have run since that backup. If
+ * an admin request lets restored objects run, the plan that it shows to the operator should include this warning.
  */
 export const REPEATED_EFFECT_IDS_WARNING =
   "warning: timers of objects give new effects the ids of those since the backup, so a provider that gets only the id as its idempotency key may skip them";
@@ -22,8 +22,8 @@ export interface Message {
 /** Identifies the calling effect when an effect calls its own object, which is the object that started the effect. */
 export interface EffectCallOrigin {
   /**
-   * Identifies the object that started the effect. If that object is removed and created again, the new object has
-   * another incarnation, and the call never reaches it.
+   * Identifies the object that started the effect (unrelated to a host's incarnation). If that object is removed and
+   * created again, the new object gets a different `incarnation`, so the old effect's calls never reach the new object.
    */
   readonly incarnation: number;
   readonly taskId: number;
@@ -42,8 +42,8 @@ export interface EffectCallMessage extends Message {
 }
 
 /**
- * Writes the message, then the optional origin and version. If there is a version but no origin, the incarnation is
- * written as 0.
+ * Writes the message, then the optional `origin`, then the optional version `from`. If there is a version but no
+ * origin, zeros take the origin's place. The reader takes an incarnation of 0 to mean that there is no origin.
  */
 export function writeEffectCallMessage(w: ValueWriter, message: EffectCallMessage): ValueWriter {
   const { origin, from } = message;

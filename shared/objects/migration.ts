@@ -42,8 +42,8 @@ export function parseMigration(what: string, given: unknown): Migrate {
     }
     return value;
   };
-  // Hosts compare source text to detect that the application has corrected its code. The source text of the wrapper
-  // `migrate` never changes, so its `toString` is replaced by one that includes the text of every step.
+  // Hosts compare the source text of functions to detect that the application has corrected its code. But the wrapper
+  // `migrate` above has the same source text whatever its steps are. So its `toString` returns the text of every step.
   const text = steps.map(({ version, run }) => `${version}: ${run}`).join("\n");
   return Object.assign(migrate, { [VERSIONS]: steps.map(({ version }) => version), toString: () => text });
 }

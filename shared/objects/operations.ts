@@ -350,8 +350,8 @@ export interface ObjectShardStatus {
    */
   readonly givenUp?: readonly FailingTask[];
   /**
-   * Total number of effects that have failed permanently without a `failed` handler. Counts only the effects that the
-   * shard still lists. Absent if there are none.
+   * Total number of effects that have failed permanently without a `failed` handler. The shard remembers only a limited
+   * number of such effects, and those that it has forgotten are not counted. Absent if there are none.
    */
   readonly givenUpCount?: number;
   /**
@@ -455,8 +455,8 @@ export interface FailureReport {
    */
   readonly givenUp?: readonly ObjectFailure[];
   /**
-   * Total number of effects that have failed permanently without a `failed` handler. Counts only the effects that the
-   * shards still list. Absent if there are none.
+   * Total number of effects that have failed permanently without a `failed` handler. Each shard remembers only a
+   * limited number of such effects, and those that it has forgotten are not counted. Absent if there are none.
    */
   readonly givenUpCount?: number;
   /**
@@ -530,8 +530,8 @@ export interface ObjectInspection {
    */
   readonly givenUp?: readonly ObjectFailure[];
   /**
-   * Total number of the object's effects that have failed permanently without a `failed` handler. Counts only the
-   * effects that are still listed. Absent if there are none.
+   * Total number of the object's effects that have failed permanently without a `failed` handler. The shard remembers
+   * only a limited number of such effects, and those that it has forgotten are not counted. Absent if there are none.
    */
   readonly givenUpCount?: number;
 }
@@ -583,8 +583,8 @@ export interface RetryDropOrRemoveRequest extends TaskSelection {
 interface Cursor {
   readonly afterId: number;
   /**
-   * The highest task id at the start of the request. The pages cover only the ids up to this one. A retried task that
-   * fails again gets a higher id, and so is not retried twice.
+   * The highest task id when the first page was requested. Later pages stop at this id. A retried task that fails again
+   * gets a higher id, so without this bound a later page would retry the task a second time.
    */
   readonly lastId: number;
   readonly afterKey: string | undefined;
@@ -614,8 +614,10 @@ export interface DeliveryReceipt {
 
 /**
  * An object that refuses new messages because of backpressure. If `key` is absent, the target is a whole object type.
- * The kinds of senders are numbered (`MessageSenderKind` in nodehost/objects/run/backpressure.ts), and the target
- * refuses a sender if the number of its kind is at most `stops`.
+ *
+ * `stops` says which senders are refused. It is a `MessageSenderKind` (nodehost/objects/run/backpressure.ts), and the
+ * target refuses that kind and all kinds with a lower number. For example, with `GrowingTask` (1) the target refuses
+ * `Caller` (0) and `GrowingTask`, but accepts `Task` (2).
  */
 export interface BackpressureTarget {
   readonly type: string;
@@ -715,7 +717,8 @@ export const SHARD_OPERATIONS = {
     encode: (message) => writeEffectCallMessage(new ValueWriter(), message).finish(),
   }),
   /**
-   * Makes the runner handle an expired object before other tasks, and resolves when that is done. Hosts before 0.4 lack
+   * Makes the runner handle an expired object before other tasks, and resolves when that is done. Another replica sends
+   * this operation when its calls wait for an object that has expired but is not removed yet. Hosts before 0.4 lack
    * this operation.
    */
   expire: operation<ObjectName, undefined>({ role: "admin", parse: fields(objectNameOf) }),
@@ -782,8 +785,8 @@ export const SHARD_OPERATIONS = {
     ),
   }),
   /**
-   * Exports the next rows of a large collection. An empty page ends the list. `version` is the version in the object's
-   * exported record.
+   * Exports the next rows of a large collection. An empty page ends the list. Pass the `version` of the object's
+   * exported record: a returned row carries its own version only if that differs from `version`.
    */
   rows: operation<
     FollowedCollection & After<RowKey> & { readonly version?: number | undefined },
@@ -833,9 +836,10 @@ export const SHARD_OPERATIONS = {
     parse: fields(({ objects }) => ({ objects: pageOf(objects).map((one) => objectNameOf(Object(one))) })),
   }),
   /**
-   * Validates a page as `import` does, but writes no object. Hosts before version 0.4 lack this operation. If a record
-   * has `ifRevision`, the operation resolves to true. This result tells the client that the host supports `ifRevision`.
-   * Hosts before version 0.7 would ignore that field.
+   * Validates a page as `import` does, but writes no object. Hosts before version 0.4 lack this operation.
+   *
+   * The result tells the client whether the host supports `ifRevision`, which hosts before version 0.7 would ignore: if
+   * a record has that field, a host that supports it answers true.
    */
   checkImport: operation<ImportPage, true | undefined>({ role: "admin", parse: fields(importPageOf) }),
   /**
@@ -854,9 +858,11 @@ export const SHARD_OPERATIONS = {
     })),
   }),
   /**
-   * Stores rows in advance. The import writes the object that they belong to later. `part` counts from 0. If
-   * `rowVersion` is given, the host checks that rows may have this version, and a call without rows then resolves to
-   * true. Hosts before version 0.4 ignore both `rowVersion` and the versions of rows.
+   * Stores one part of a collection's rows in advance, before the import writes their object. `part` counts from 0.
+   *
+   * If `rowVersion` is given, the host checks that rows may have this version. A client uses this to test whether the
+   * host supports row versions: it sends `rowVersion` without rows, and expects the result true. Hosts before version
+   * 0.4 ignore both `rowVersion` and the versions of rows.
    */
   stage: operation<
     Omit<FollowedCollection, "key"> &
@@ -907,8 +913,9 @@ export const SHARD_OPERATIONS = {
   }),
 
   /**
-   * Sets the size limit of the change log, and resolves to that limit. 0 turns the log off. Hosts before version 0.7
-   * lack both this operation and the operation `changes`.
+   * Sets the size limit of the change log, and resolves to that limit. 0 turns the log off. `true` keeps the current
+   * limit, or turns the log on with the default limit if it is off. Hosts before version 0.7 lack both this operation
+   * and the operation `changes`.
    */
   changeLog: operation<number | true, number>({ role: "admin", parse: parseBound }),
   /**
@@ -950,8 +957,8 @@ export const SHARD_OPERATIONS = {
     parse: fields(parseSplitStepRequest),
   }),
   /**
-   * Lets a shard serve calls: a new shard of a split, or the original shard if the split was aborted. If a `freeze` for
-   * the same split arrives after the `thaw`, the `freeze` does nothing.
+   * Lets a frozen shard serve calls. The shard is either a new shard of a split, or the original shard of an aborted
+   * split. If a `freeze` for the same split arrives after the `thaw`, the `freeze` does nothing.
    */
   thaw: operation<SplitStepRequest, undefined>({ role: "admin", level: 4, parse: fields(parseSplitStepRequest) }),
   /**
@@ -1107,7 +1114,8 @@ function parseInside(args: Uint8Array): EffectCallMessage {
 
 /**
  * Decodes the request of `find` or `follow`. Any caller with the role `data` can send these requests, so the bytes may
- * be anything. Even bytes that cannot be decoded are reported as an invalid argument.
+ * be anything. A malformed request is therefore the caller's mistake, and throws DL_ERR_INVALID_ARGUMENT even if its
+ * bytes cannot be decoded at all.
  */
 function readerFields(args: Uint8Array, texts: readonly string[], optionalTexts: readonly string[] = []): PlainObject {
   let given: PlainObject;

@@ -1,17 +1,22 @@
 /**
  * Types that let the compiler check a definition's references to its own commands and effects, without any annotation.
  *
- * TypeScript fixes (stops inferring) a type parameter of `defineObject` as soon as that type parameter appears in the
- * type of a function's parameter. The context of the first command would therefore fix the commands and effects before
- * they are inferred. But the constraint of a type parameter is evaluated lazily. So each command here is a generic
- * function, and the types of `start`, `cancel`, `schedule` and `ask` in its context are type parameters. Their
- * constraints are evaluated when the body is checked, after the inference.
+ * The problem: TypeScript fixes (stops inferring) a type parameter of `defineObject` as soon as that type parameter
+ * appears in the type of a function's parameter. The context of the first command would therefore fix the commands and
+ * effects before they are inferred.
  *
- * A `return` expression, however, is checked during the inference. If it calls one of those four functions, the type
- * parameter `Own` of `defineObject` becomes `unknown`, and only names are checked, not arguments. Likewise, the type
- * parameter `ForDone` becomes `unknown` if an effect's `done` destructures or returns its `result` parameter. That
- * parameter then needs a type annotation. That is why `defineObject` infers the same parts into several type
- * parameters: the types that callers see are never degraded.
+ * The solution: the constraint of a type parameter is evaluated lazily. So each command here is a generic function, and
+ * the types of `start`, `cancel`, `schedule` and `ask` in its context are type parameters. Their constraints are
+ * evaluated when the body is checked, after the inference.
+ *
+ * The solution has two gaps, in which a type parameter of `defineObject` becomes `unknown`:
+ * - A `return` expression is checked during the inference. If it calls one of those four functions, `Own` becomes
+ *   `unknown`. Then only names are checked, not arguments.
+ * - If an effect's `done` destructures or returns its `result` parameter, `ForDone` becomes `unknown`. Then `result`
+ *   needs a type annotation.
+ *
+ * To contain these gaps, `defineObject` infers the same parts of a definition into several type parameters. The types
+ * that callers see do not come from `Own` or `ForDone`, so they are never degraded.
  */
 import type {
   AnswerOf,
@@ -27,10 +32,12 @@ import type {
 import type { ArgumentSchema, ArgumentsOf, WithOptional } from "./schemas.js";
 
 /**
- * Lets TypeScript infer the type parameters that occur in `Sites`, and then evaluates to `unknown`. This keeps `Sites`
- * from becoming the contextual type of the functions in the definition. TypeScript 5.5 could not combine that
- * contextual type with `OwnParts`. The type evaluates to `Sites` only if `Parts` stays `never`, which happens only if
- * the caller gives explicit type arguments.
+ * Lets TypeScript infer the type parameters that occur in `Sites`, without making `Sites` the contextual type of the
+ * definition's functions. TypeScript 5.5 could not combine that contextual type with `OwnParts`.
+ *
+ * TypeScript first infers from `Sites`, which also gives `Parts` a value other than `never`. This type then evaluates
+ * to `unknown`, so `Sites` disappears. Only if the caller gives explicit type arguments does `Parts` stay `never`, and
+ * then this type evaluates to `Sites`.
  */
 export type InferredFrom<Parts extends PropertyKey, Sites> = [Parts] extends [never] ? Sites : unknown;
 
@@ -109,10 +116,12 @@ type Ask<Names, Commands> = <Target extends ObjectDefinition, Name extends keyof
 ) => void;
 
 /**
- * The part of a command's context that makes it assignable to `CommandContext`. This part lets a command pass its
- * context to a helper function without making TypeScript evaluate any of the type parameters. An evaluation would fix
- * the type parameters (end their inference) too early. The `start`, `cancel`, `schedule` and `ask` declared here accept
- * no call; `OwnContext` adds the usable signatures.
+ * The part of a command's context that makes it assignable to `CommandContext`, so that a command can pass its context
+ * to a helper function. Without this part, that assignment would make TypeScript evaluate the type parameters, which
+ * would fix them (end their inference) too early.
+ *
+ * The `start`, `cancel`, `schedule` and `ask` declared here are placeholders that take `never`, so they cannot be
+ * called. `OwnContext` adds the usable signatures.
  */
 interface HelperContext<State, Collections> extends CommandContext<State, Collections> {
   readonly from: number;
@@ -138,17 +147,19 @@ export type NotInferred<Flag extends number> = ({ readonly 1: unknown } & Readon
 type Hidden = Readonly<Record<"commands" | "effects" | "alarm", never>>;
 
 /**
- * Makes TypeScript infer the `args` of an effect as a tuple instead of an array. Like `NotInferred`, it uses `Flag` to
- * detect the phase of type inference. It applies only in the phase in which `NotInferred` hides `OwnParts`. In the
- * other phase this type is `never`.
+ * Makes TypeScript infer the `args` of an effect as a tuple instead of an array. It uses `Flag` to detect the same
+ * phase of type inference as `NotInferred`. During that phase this type is `WithTuples`. At other times it is `never`,
+ * and so adds nothing to the union in which `defineObject` uses it.
  */
 export type SchemaTuples<Flag extends number> = ({ readonly 1: never } & Readonly<Record<number, WithTuples>>)[Flag];
 type WithTuples = { readonly effects: Readonly<Record<string, { readonly args: readonly [] }>> };
 
 /**
- * The context of a command, with `start`, `schedule`, `ask` and `cancel` typed for its definition. `Known` bundles the
- * types that TypeScript must fix (stop inferring) before the first command. Fixing one of them later would also fix the
- * type parameter `Own` of `defineObject`.
+ * The context of a command, with `start`, `schedule`, `ask` and `cancel` typed for its definition.
+ *
+ * `Known` is a tuple of the types that TypeScript must fix (stop inferring) before it checks the first command, such as
+ * the state and the collections. If TypeScript fixed one of these types later, it would also fix the type parameter
+ * `Own` of `defineObject`, which must stay open until all commands are inferred.
  */
 type OwnContext<Known extends unknown[], S, T, A, C> = HelperContext<Known[0], Known[1]> & {
   /** Begins one of the definition's `effects` once this command is committed. */

@@ -7,8 +7,9 @@ import type { Index, ShardId } from "../types/ids.js";
 import type { WatchedValue } from "../types/watched-value.js";
 
 /**
- * A function that runs a query by calling the callback `find`, and counts the answer against the memory limit. Rejects
- * with DL_ERR_SYSTEM_BUSY if there is no memory for the answer.
+ * A function that runs a query within the memory limit. The callback `find` computes the query's answer, and the
+ * executor counts the size of that answer against the limit. Rejects with DL_ERR_SYSTEM_BUSY if there is no memory for
+ * the answer.
  */
 export type MemoryLimitedQueryExecutor = <T>(find: () => T | Promise<T>) => Promise<T>;
 
@@ -16,7 +17,10 @@ export type MemoryLimitedQueryExecutor = <T>(find: () => T | Promise<T>) => Prom
 export interface ObjectCallOptions {
   readonly timeoutMs?: number;
   readonly signal?: AbortSignal;
-  /** Wraps each query, to limit memory. Set by callers whose answers are buffered on this host. @internal */
+  /**
+   * If set, each query runs through this function, which limits the memory that answers use. It is set by code that
+   * buffers the answers on this host, such as the gRPC service. @internal
+   */
   readonly lookUp?: MemoryLimitedQueryExecutor;
 }
 
@@ -38,7 +42,8 @@ export interface CallId {
   readonly confirmed: number;
   /**
    * Another client id under which this command may have been sent. An answer that is stored under that id also counts
-   * as this command's answer. @internal
+   * as this command's answer. The alias exists because an idempotency key can be written with or without quotes, and
+   * the two forms give different client ids. @internal
    */
   readonly alias?: string;
 }
@@ -128,8 +133,8 @@ export interface ObjectListing {
 export const HOLDS_OBJECTS_MARKER = Symbol.for("drumline.holdsObjects");
 
 /**
- * The key of a method of an object shard's state machine. The method returns the shard's `SplitCostFactors`: the
- * figures that, together with the shard's size, determine what a split would cost.
+ * The state machine of an object shard has a method under this symbol. The method returns the shard's
+ * `SplitCostFactors`: the figures that, together with the shard's size, determine what a split would cost.
  */
 export const SPLIT_COST_FACTORS_METHOD = Symbol.for("drumline.splitLoad");
 
@@ -140,8 +145,8 @@ export interface ObjectWatchOptions extends ObjectCallOptions {
   /** If true, the watch is refused unless the object type has an `authorize` function. */
   readonly needsAuthorize?: boolean;
   /**
-   * Receives the caller name from the query, and returns the name to use instead. Default: the name in the query is
-   * used.
+   * Decides in whose name the watch runs. It receives the caller name that the encoded query contains, and returns the
+   * name to use instead, such as the authenticated sender's name. Default: the name in the query is used.
    */
   readonly callerOf?: (named: string | undefined) => string | undefined;
 }

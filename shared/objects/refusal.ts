@@ -77,9 +77,11 @@ export function isRefusal(error: unknown, code?: string): error is Refusal {
 }
 
 /**
- * Returns the code and data of the refusal that the application intended; undefined for other errors. The function also
- * accepts the TypeError that `new Refusal` throws for an invalid code. Effects often take the code from a provider's
- * response, so the code may be a long string, a number, or missing.
+ * Returns the code and data of the refusal that the application intended; undefined for other errors.
+ *
+ * `new Refusal` throws a TypeError if its code is invalid, and this function treats that TypeError as a refusal too.
+ * The reason is that effects often take the code from a provider's response, where it may be a long string, a number,
+ * or missing. A long code is shortened, a number becomes a string, and a missing code becomes "refused".
  */
 export function extractRefusalCodeAndData(error: unknown): Pick<Refusal, "code" | "data"> | undefined {
   if (!isError(error)) return undefined;

@@ -1,6 +1,6 @@
 /**
- * The revision of an exported object: the log index of its last change, and a checksum. The index alone can repeat in
- * another keyspace, and after a restore or `recover`.
+ * The revision of an exported object: the log index of its last change, and a checksum. The checksum is needed because
+ * the same index can stand for different content in another keyspace, or after a restore or `recover`.
  */
 import { hex32 } from "../codec/mix.js";
 import { invalidArgument } from "../input/arguments.js";

@@ -2,16 +2,27 @@
  * Encodes the values of replicated objects as bytes: states, arguments, answers, and the data of refusals. Equal values
  * give equal bytes, so replicas can be compared. Values are trees: a part that occurs twice is written twice.
  *
- *   value   u8 tag, then by tag: number: f64 · integer: varint of its magnitude · text: varint length, UTF-8 ·
- *           text16: the same in UTF-16, for text with half of a surrogate pair · bytes: varint length, bytes ·
- *           bigint: text of its digits in hexadecimal · array, set: varint count, values · object: varint count, then
- *           text (without tag) and value · map: varint count, then key and value · dictionary: as an object ·
- *           hole (only as an element of an array): nothing · date: its milliseconds since 1970, as an integer with a tag
+ * A value is a u8 tag (`ValueTag`), followed by content that depends on the tag:
  *
- * A dictionary is an object without a prototype. Version 0.2 cannot read dictionaries and holes, so they are written
- * only with `exact`; otherwise a dictionary is written as an object, and a hole as undefined. Version 0.3 cannot read
- * dates. Dates have no fallback encoding, so that a reader that does not support them gets an error and never a wrong
- * value. Dates must not be written to the log of a shard below feature level 4, and are refused there.
+ *   number      f64
+ *   integer     varint of its magnitude
+ *   text        varint length, UTF-8
+ *   text16      varint length, UTF-16; used for text with half of a surrogate pair
+ *   bytes       varint length, bytes
+ *   bigint      its hexadecimal digits, as text
+ *   array, set  varint count, then the values
+ *   object      varint count, then for each property its name (text without a tag) and its value
+ *   dictionary  the same content as an object; a dictionary is an object without a prototype
+ *   map         varint count, then for each entry its key and its value
+ *   hole        no content; occurs only as an element of an array
+ *   date        its milliseconds since 1970, as an integer with its own tag
+ *
+ * Version 0.2 cannot read dictionaries and holes, so they are written only with the option `exact`. Otherwise a
+ * dictionary is written as an object, and a hole as undefined.
+ *
+ * Version 0.3 cannot read dates. Dates have no fallback encoding, so that a reader that does not support them gets an
+ * error and never a wrong value. Dates must not be written to the log of a shard below feature level 4, and are refused
+ * there.
  */
 import { isAscii } from "node:buffer";
 import { MalformedError } from "../codec/bytes.js";
@@ -108,7 +119,10 @@ export interface ValueEncoding {
 
 /** The encoding for arguments, answers and messages, which may be sent to any version of Drumline. */
 export const PORTABLE_ENCODING: ValueEncoding = { exact: false, strict: false, draft: undefined };
-/** The encoding for stored states. A stored state contains only values that its shard's feature level allows. */
+/**
+ * The encoding for stored states. It suits a stored state at any feature level, because such a state contains only
+ * values that its shard's level allows.
+ */
 export const EXACT_ENCODING: ValueEncoding = { exact: true, strict: false, draft: undefined };
 
 /**
@@ -531,8 +545,8 @@ export class ValueWriter {
     const cycle = owners.findIndex((owner, depth) => owners.indexOf(owner) < depth);
     const place = formatPropertyPath(cycle !== -1 ? path.slice(0, cycle) : key === undefined ? path : [...path, key]);
     const text = cycle === -1 ? reason : "refers to a value that contains it, which is a cycle: store an id instead";
-    // After "state", a path reads naturally as code: "state.items[2]". After a method's name, the path would look like
-    // part of that name, so a few words are inserted before the path.
+    // `#what` is followed by the path. If `#what` ends in "state", the two read as code: "state.items[2]". If it ends
+    // in a method's name, the path would look like part of that name, so ": the value at " separates them.
     const gap = place === "" || this.#what.endsWith("state") ? "" : ": the value at ";
     return invalidArgument(`${this.#what}${gap}${place} ${text}`);
   }
@@ -593,8 +607,8 @@ export class ValueReader {
       value += (byte & 0x7f) * scale;
       scale *= 0x80;
     } while (byte >= 0x80);
-    // This comparison also rejects NaN, which as a length would pass every later check. `value` becomes NaN after many
-    // zero continuation bytes, because `scale` is then Infinity.
+    // This comparison also rejects NaN, which as a length would pass every later check. NaN arises from a long run of
+    // 0x80 bytes: `scale` overflows to Infinity, and 0 * Infinity is NaN.
     if (value <= Number.MAX_SAFE_INTEGER) return value;
     throw new MalformedError("an integer in a value is overlong or above 2^53 - 1");
   }
@@ -736,8 +750,9 @@ export class ValueReader {
   }
 
   /**
-   * Skips a string, and returns a lower bound for its heap size. A multi-byte character may take half as many bytes in
-   * the heap as in UTF-8.
+   * Skips a string, and returns a lower bound for its heap size. The bound is half the UTF-8 length, because a
+   * character such as "é" takes two bytes in UTF-8 but may take one in the heap. A long ASCII string counts with its
+   * full length.
    */
   #skipText(): number {
     const start = this.skipBlob();
