@@ -1,7 +1,7 @@
 /**
- * `import … from "drumline/testing"`: simulators, conformance suites and checks for tests of applications and of other
- * port implementations. The suites register tests with node:test when they are called; `checkStateMachine` needs no
- * test runner.
+ * `import … from "drumline/testing"`: simulators, conformance suites and checks. Use them to test an application, or
+ * your own implementation of an interface such as `LogDb`, `Transport` or `Files`. The suites register tests with
+ * node:test when they are called; `checkStateMachine` needs no test runner.
  */
 
 export type { Env, Logger, Metrics, Random, TimerHandle, Timers } from "../shared/env/env.js";

@@ -28,9 +28,11 @@ import type { SnapshotFileInfo } from "./state-machine.js";
 export const SNAPSHOT_FILE_NAME = "snapshot.dls";
 const CODE = "DL_ERR_LOGDB_CORRUPT";
 /**
- * Size of each read while a snapshot's payload is loaded. It applies only to snapshots that are larger than this size.
- * Each read takes an event loop iteration, so on a busy host small reads would keep a restore from using the CPU time
- * that it is granted.
+ * Size of each read while the payload of a large snapshot is loaded. A snapshot up to this size is read in smaller
+ * chunks (`LIMITS.snapshotChunkBytes`).
+ *
+ * Each read takes one event loop iteration, and iterations are slow on a busy host. With small reads, a restore would
+ * wait for data instead of using the CPU time that it is granted.
  */
 const LOAD_BYTES = 1024 * 1024;
 

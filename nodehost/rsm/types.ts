@@ -39,7 +39,10 @@ export type StateMachineWithKind =
 export interface RsmListener {
   /** An application entry proposed by this incarnation of this replica was applied. */
   onResult(sequence: number, index: Index, result: Result): void;
-  /** As `onResult`, but the client session rejected the entry, so it was not applied. Every replica rejects it. */
+  /**
+   * Called instead of `onResult` if the entry was not applied because of its client session, for example because the
+   * session does not exist. Every replica rejects the same entries.
+   */
   onRejected(sequence: number, index: Index, code: SessionErrorCode): void;
   /**
    * A config change entry was applied, or refused for the reason `refusal`. `membership` is in force after the entry.
@@ -66,8 +69,8 @@ export interface RsmOptions {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
   /**
-   * Counts the starts of this replica. An entry's request key records the incarnation that proposed it, and only the
-   * results of this incarnation's entries are reported to the sink.
+   * The incarnation of the host. The request key of each entry records the replica and the incarnation that proposed
+   * it. Results are reported to `sink` only for entries that this replica proposed in this incarnation.
    */
   readonly incarnation: number;
   readonly machine: StateMachineWithKind;
@@ -110,7 +113,10 @@ export interface RsmOptions {
 export class MachineFailure extends Error {
   override readonly name = "MachineFailure";
   readonly index: Index;
-  /** Hash of the message. If two replicas report the same hash, the entry is at fault, not a host. */
+  /**
+   * Hash of the error message. If two replicas report the same hash, they have failed in the same way, so the cause is
+   * the entry and not a problem of one host.
+   */
   readonly errorHash: string;
 
   constructor(index: Index, message: string, errorHash: string) {
@@ -166,7 +172,10 @@ export interface ReplicaStateMachine {
   readonly lacksRoom: boolean;
   /** The last entry of the update in flight; 0 if there is none. */
   readonly updatingTo?: Index;
-  /** True while a snapshot is saved, sent or restored. False while that job is still waiting for an update to end. */
+  /**
+   * True while a snapshot is being saved, sent or restored. A save, transfer or restore does not count while it is
+   * still waiting for an update in flight to end.
+   */
   readonly isSnapshotting?: boolean;
   /**
    * True if an update is in flight, and a new instance of the state machine could safely start without waiting for it.
@@ -199,7 +208,8 @@ export interface ReplicaStateMachine {
    */
   lookup(query: unknown): unknown;
   /**
-   * The application's state machine, only for checks of its class; a witness has none. Read its state with `lookup`.
+   * The application's state machine; a witness has none. Use it only to check its class, or to reach an internal method
+   * such as `VERIFY_CHECKSUMS`. To read its state, call `lookup` instead.
    */
   readonly machine?: object;
   /** True for an on-disk state machine. Its snapshot files contain no state; full snapshots are streamed. */
@@ -283,17 +293,23 @@ export interface SnapshotStore {
    */
   shrink(meta: SnapshotMeta): Promise<void>;
   /**
-   * Reads a snapshot in chunks to send it: its file, then its external files, checked on the way. Skips the first
-   * `from` bytes (default 0). A DL_ERR_LOGDB_CORRUPT error names the file and the offset, and is thrown before the end
-   * of a damaged block is handed out.
+   * Reads a snapshot in chunks to send it: first the snapshot file, then its external files. Skips the first `from`
+   * bytes (default 0).
+   *
+   * The data is checked while it is read. Damage causes a DL_ERR_LOGDB_CORRUPT error that names the file and the
+   * offset. The caller may already have received the start of a damaged block by then, but never receives the whole
+   * block.
    */
   readFile(meta: SnapshotMeta, from?: number): AsyncIterable<Uint8Array>;
   /**
-   * Writes a received snapshot into a temporary directory, checks every block against the header, then syncs and
-   * renames the directory. Returns the meta as stored here, with its own directory name and size. `meta.sizeBytes` is 0
-   * for a stream of unknown size. Rejects with DL_ERR_MALFORMED if the snapshot does not fit the replica's kind of
-   * state machine. If the transfer breaks (DL_ERR_UNREACHABLE), the received part is kept while this process runs. A
-   * later call with the same file of the same sender calls `resumeAt` with the offset at which the sender must
+   * Stores a received snapshot. Writes it into a temporary directory, checks every block against the header, then syncs
+   * and renames the directory. Returns the meta as stored here, with its own directory name and size.
+   *
+   * `meta.sizeBytes` is 0 for a stream of unknown size. Rejects with DL_ERR_MALFORMED if the snapshot does not fit the
+   * replica's kind of state machine.
+   *
+   * If the transfer breaks (DL_ERR_UNREACHABLE), the received part is kept while this process runs. When `receive` is
+   * later called for the same file from the same sender, it passes `resumeAt` the offset at which the sender must
    * continue.
    */
   receive(

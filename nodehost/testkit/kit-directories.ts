@@ -1,7 +1,8 @@
 /**
- * Provides real directories for the conformance check of on-disk state machines. A simulated crash copies the files as
- * they are. Like a kill, it loses the data in the process's memory, but keeps the data in the page cache. To test a
- * power loss, the state machine needs a simulated disk.
+ * Provides real directories for the conformance check of on-disk state machines. A crash is simulated by copying the
+ * files as they are. As when a process is killed, the copy lacks the data in the process's memory, but includes the
+ * unsynced data in the page cache. To test a power loss, which also loses unsynced data, the state machine needs a
+ * simulated disk.
  */
 import { cp, mkdir, mkdtemp } from "node:fs/promises";
 import * as path from "node:path";

@@ -1,6 +1,9 @@
 /**
- * Conformance checks of on-disk state machines: `open` returns the index of the machine's current state. Synced state
- * survives a restart and a crash. If a crash interrupts a recovery, the recovery is either complete or repeated.
+ * Checks that an on-disk state machine follows these rules:
+ * - `open` returns the index of the state machine's current state.
+ * - Synced state survives a restart and a crash.
+ * - After a crash during a recovery from a snapshot, the state machine either has the snapshot's whole state, or opens
+ *   at a lower index and can be recovered again.
  *
  * After each restart or crash, the state is compared with that of a reference state machine, which applied the same
  * entries one by one. Then the remaining commands are applied, and their results and the final hash must equal those of
@@ -107,7 +110,7 @@ export class OnDiskMachineCheck {
     await source.machine.close();
     const place = await disk.place();
     const { machine } = await open(place, [0, 0]);
-    // Recovery must replace the whole state, so first give the state machine an earlier state.
+    // Apply a few commands first, to check that the recovery replaces existing state.
     await machine.apply(0, few, 1);
     await machine.sync();
     await machine.recover(saved, 64, disk);

@@ -56,7 +56,10 @@ interface Run {
 
 /** After this time, `Date.now()` has certainly advanced. */
 const TICK_NS = 2_000_000n;
-/** Limits the busy-wait for `TICK_NS` under fake timers, which stop the clock. A real clock needs far fewer reads. */
+/**
+ * Maximum number of clock reads in the busy-wait for `TICK_NS`. Fake timers stop the clock, so without this limit the
+ * wait would never end. With a real clock, `TICK_NS` passes after far fewer reads.
+ */
 const TICK_READS_MAX = 250_000;
 /**
  * How far the clock is shifted for the second run: 400 days, 1 hour, 1 minute, 1 second and 1 millisecond. This shift
@@ -310,8 +313,8 @@ class Check {
       throw new Error(`app "${name}" has kind ${kind}, expected one of ${STATE_MACHINE_KINDS.join(", ")}`);
     const made = await createAppStateMachine(this.#app, { shardId: 1, replicaId }, place);
     const warning = checkStateMachineMethods(made);
-    // The call above throws if `open` or all methods are missing, and the next line requires `close`. Any other missing
-    // method is reported by the check that calls it.
+    // `checkStateMachineMethods` throws only if `open` is missing, or if all methods are. Require `close` here as well.
+    // Any other missing method is reported later, by the check that calls it.
     if (typeof made.machine.close !== "function") throw new Error(`a machine of kind "${kind}" needs close`);
     if (warning !== undefined && !this.#hasWarned) process.emitWarning(`app "${name}": ${warning}`, "DrumlineWarning");
     this.#hasWarned = true;

@@ -30,7 +30,10 @@ export class ErrorCauseTracker {
     return Object.defineProperty(error, "cause", { value: found.thrown, writable: true, configurable: true });
   }
 
-  /** Drops the exceptions that did not come from the test's own calls, for example from a call made by an effect. */
+  /**
+   * Drops the exceptions that `explain` has not attached to an error. They belong to calls that the test did not make
+   * itself, for example to a call made by an effect.
+   */
   clear(): void {
     this.#waiting = [];
   }

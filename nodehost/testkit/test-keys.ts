@@ -1,8 +1,8 @@
 /** The result of `TestObjects.keys`. Tests read it as an array. Code written for a client reads it as a generator. */
 
 /**
- * Adds the methods of an async generator to the array. `begin` runs before the generator's first key. The methods are
- * not enumerable, so the array still equals a plain one.
+ * Adds the methods of an async generator to the array `keys`. The generator awaits `begin` before it yields the first
+ * key. The added methods are not enumerable, so that a test's deep comparison with a plain array still passes.
  */
 export function keysAsArrayAndGenerator(keys: string[], begin: () => Promise<void>): readonly string[] {
   async function* read(): AsyncGenerator<string, void> {

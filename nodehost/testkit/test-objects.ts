@@ -159,7 +159,7 @@ export class TestObjects extends Administration implements FeedClient {
         };
       },
     });
-    // Check for a `map` method instead of an array, because an iterator also has `map` and works here.
+    // Check for a `map` method instead of using `Array.isArray`, so that an iterator is accepted too.
     if (typeof definitions?.map !== "function") {
       throw invalidArgument("TestObjects needs an array, as in new TestObjects([Account])");
     }
@@ -201,7 +201,10 @@ export class TestObjects extends Administration implements FeedClient {
     return [...failing, ...givenUp];
   }
 
-  /** Lets time pass. Each alarm, timer, retry and timeout that becomes due runs at its own time. */
+  /**
+   * Advances the fake clock by `ms`. The clock stops at each alarm, timer, retry and timeout that becomes due on the
+   * way, so that each of them runs at the time for which it was set.
+   */
   async advance(ms: number): Promise<void> {
     const endMs = this.#nowMs + Math.ceil(ms);
     if (Number.isNaN(endMs))
@@ -258,10 +261,11 @@ export class TestObjects extends Administration implements FeedClient {
   };
 
   /**
-   * Returns the handle of one object. `options` is the caller's name, and the handle's calls are made as that caller.
-   * If a command or query throws, the call rejects with an error whose `cause` is that exception.
+   * Returns the handle of one object. If a command or query throws, the call rejects with an error whose `cause` is
+   * that exception.
    *
-   * Instead of the caller's name you may pass a client's options, including `caller`. `timeoutMs` never expires.
+   * `options` is either the name of the caller on whose behalf the handle's calls are made, or a client's options with
+   * that name in `caller`. The option `timeoutMs` is accepted, but calls never time out.
    */
   object<Definition extends ObjectDefinition>(
     definition: Definition | string,
@@ -272,7 +276,8 @@ export class TestObjects extends Administration implements FeedClient {
     const { idempotencyKey, signal } = checkObjectOptions(others);
     return createObjectHandle(nameOf(definition), key, {
       call: async (call) => {
-        // Do not use `#ready` here: one more await would let the calls of effects overtake this call.
+        // These two lines repeat the body of `#ready`. Calling `#ready` would add one more await, and during that await
+        // a call made by an effect could overtake this call.
         await this.#started;
         this.#checkOpen(signal);
         return await this.#settling({
@@ -473,7 +478,7 @@ export class TestObjects extends Administration implements FeedClient {
 
   async #operate(call: ObjectCall): Promise<ObjectAnswer> {
     await this.#ready();
-    // If the admin operation `amend` comes from `retry`, it makes failing tasks run again. Wait for those tasks.
+    // `retry` is sent as the admin operation `amend`, and makes failing tasks run again. So wait for those tasks.
     if (call.name === "amend") return await this.#settling(call);
     const host = { application: this.#application, methodsOf: () => this.#replica.methodNames() };
     return runHostOperation(host, call) ?? (await this.#replica.calls.call(call, {}));
@@ -513,8 +518,8 @@ export class TestObjects extends Administration implements FeedClient {
    */
   #port(): ReplicaPort {
     const soon = (call: () => void): TimerHandle => {
-      // Count log entries to stop an endless loop. No timer can interrupt microtasks, not even the test runner's
-      // timeout.
+      // An endless chain of microtasks would block every timer, even the test runner's timeout. So stop scheduling work
+      // once it has written `ENTRIES_MAX` log entries.
       if (this.#entries < ENTRIES_MAX) queueMicrotask(call);
       else this.#held.push(call);
       return NO_TIMER;

@@ -185,8 +185,8 @@ export class SimBroker {
   }
 
   /**
-   * Sends a bus a reply that comes from the broker itself. Such replies keep their order, and are lost only with the
-   * connection.
+   * Delivers a reply from the broker itself to a bus, such as the denial of a subscription. Unlike messages, these
+   * replies always keep their order, and are lost only if the connection is lost.
    */
   #answer(endpoint: SimEndpoint, hand: () => void): void {
     const { epoch } = endpoint;
@@ -286,7 +286,9 @@ export class SimBroker {
   }
 
   /**
-   * Messages between the same two buses share a queue: each timer delivers the oldest message, so they stay in order.
+   * Delivers a message after a random delay. Different delays would reorder messages, so messages from one bus to
+   * another share a queue, and each timer delivers the oldest message in that queue. A message that is picked for
+   * reordering bypasses the queue.
    */
   #send(message: SimMessage, to: SimEndpoint, hand: () => void): void {
     const { minDelayMs, maxDelayMs, reorderRate } = this.#faults;

@@ -1,9 +1,11 @@
 /**
  * SimDisk: a disk in memory that can lose everything that is not durable, for the simulator and crash tests.
  *
- * Reads see a write immediately. A write through a durable handle is durable when its promise resolves. Any other write
- * is durable after `sync`. `crash` keeps any subset of what was not durable: blocks, parts of blocks, sizes, names.
- * Operations in flight at a crash never settle, as in a dead process. `makeDirectory` is durable when it resolves.
+ * - Reads see a write immediately.
+ * - A write through a handle that was opened with `durable: true` is durable when its promise resolves. Any other write
+ *   is durable after `sync`. `makeDirectory` is durable when it resolves.
+ * - `crash` keeps any subset of what was not durable: blocks, parts of blocks, file sizes and directory entries.
+ * - Operations in flight at a crash never settle, as in a dead process.
  */
 import type { Timers } from "../../../shared/env/env.js";
 import type { DiskSpace, FileHandle, Files, OpenOptions } from "../../../shared/files/port.js";
@@ -59,7 +61,7 @@ export class SimDisk implements Files {
   fault: ((operation: SimOperation) => SimFault | undefined) | undefined;
   /** May be changed at any time, to fill or enlarge the disk. */
   capacityBytes: number;
-  /** Extra latency of each write through a durable handle, such as the log's handle. Requires `timers`. */
+  /** Extra latency of each write to a file opened with `durable: true`, such as the log. Requires `timers`. */
   durableWriteMs: ((bytes: number) => number) | undefined;
 
   constructor(options: SimDiskOptions = {}) {
@@ -91,7 +93,10 @@ export class SimDisk implements Files {
     this.fault = undefined;
   }
 
-  /** Simulates a power loss and restart. Any subset of what was not durable is lost; old handles never settle. */
+  /**
+   * Simulates a power loss and restart. Any subset of what was not durable is lost. Operations on handles that were
+   * opened before the crash never settle.
+   */
   crash(random: () => number): SimLosses {
     const losses: SimLosses = { lostBlocks: 0, tornBlocks: 0, lostNames: 0 };
     this.kill();

@@ -45,7 +45,10 @@ export class MemoryLogStore {
   /** Incremented whenever a LogDb is opened or the store crashes. Each increment disconnects older LogDbs. */
   epoch = 0;
 
-  /** Simulates a power loss: appends in flight never settle, and the LogDb that is open on this store is dead. */
+  /**
+   * Simulates a power loss. On the LogDb that is open on this store, appends in flight and all later appends never
+   * settle. Open a new LogDb on the store to continue.
+   */
   crash(): void {
     this.epoch += 1;
   }

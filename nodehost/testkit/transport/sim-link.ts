@@ -1,4 +1,7 @@
-/** The outgoing message connection to one target in a simulated network. Behaves like peer.ts, without sockets. */
+/**
+ * The outgoing message connection to one target in a simulated network. It behaves like the TCP transport's connection
+ * (nodehost/transport/peer.ts), but uses no sockets.
+ */
 import { OpError } from "../../../shared/errors.js";
 import type { WireMessage } from "../../../shared/raft/message.js";
 import type { HostPulse } from "../../../shared/raft/pulse.js";

@@ -3,9 +3,11 @@
  * All randomness and timers are injected, so a seed always produces the same history. All traffic passes through the
  * real codec.
  *
- * The fault settings (`knobs`) drop, duplicate, reorder and delay the messages that one flush sends. The same faults
- * can occur when a real connection breaks and is reopened. `block` cuts one direction between two hosts, and
- * `partition` cuts both. Without knobs, order is preserved per link.
+ * Each flush of a transport sends one batch of messages to each peer. The fault settings (`knobs`) drop, duplicate,
+ * reorder and delay these batches. The same faults can occur when a real connection breaks and is reopened. Without
+ * such faults, messages from one host to another stay in order.
+ *
+ * `block` cuts one direction between two hosts, and `partition` cuts both directions.
  */
 import type { Env } from "../../../shared/env/env.js";
 import type { TcpTransportOptions } from "../../transport/tcp-transport.js";

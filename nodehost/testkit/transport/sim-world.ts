@@ -16,7 +16,10 @@ export interface SimKnobs {
   duplicateRate: number;
   /** Probability that later data overtakes the data of one flush. */
   reorderRate: number;
-  /** Probability that each message of a flush is sent on its own, and so lost or duplicated independently. */
+  /**
+   * Probability that the messages of one flush are sent one by one instead of as one batch. Each of them can then be
+   * lost or duplicated independently of the others.
+   */
   splitRate: number;
   delayMinMs: number;
   delayMaxMs: number;
