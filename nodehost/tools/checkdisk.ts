@@ -157,7 +157,8 @@ export function assessDiskLatency(
     };
   }
   // A host transfers its leaderships away when a write takes longer than half an election timeout. An election timeout
-  // is by default ten ticks of `rttMs` each, so a higher `rttMs` tolerates slower writes.
+  // is by default ten ticks of `rttMs` each, so the limit is 5 * `rttMs`. Recommend an `rttMs` of four times the 99th
+  // percentile, rounded up to a multiple of 50 ms. That raises the limit to at least 20 times the percentile.
   const rttMs = Math.ceil((p99Ms * 4) / 50) * 50;
   return { verdict: "slow", advice: `${late}: set rttMs to ${rttMs} or more, or put the log (walDir) elsewhere` };
 }

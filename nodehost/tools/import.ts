@@ -79,8 +79,8 @@ async function makeHost(
   const { dataDir, files, env, members, replicaId } = options;
   const lock = await (options.lock ?? lockDirectory)(dataDir);
   try {
-    // Create the log directory before the identity file, because an identity without a log directory means that the log
-    // was lost.
+    // Create the log directory before the identity file. In the opposite order, a crash in between would leave an
+    // identity without a log directory, which looks as if the host had lost its log.
     await files.makeDirectory(dataPathsOf(options).logDb);
     const target = members.get(replicaId) ?? "";
     await openIdentity(files, dataDir, { hostId: isUuid(target) ? target : undefined, deploymentId }, env);

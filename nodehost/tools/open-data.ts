@@ -1,6 +1,7 @@
 /**
- * Opens the data directory of a stopped host for the tools in this folder: lock, identity, log and snapshots. The log
- * is recovered as it is whenever the host starts. This recovery removes a torn write. No replica runs, and nothing is
+ * Opens the data directory of a stopped host for the tools in this folder: lock, identity, log and snapshots.
+ *
+ * Opening the log runs the same recovery as a host's start, which removes a torn write. No replica runs, and nothing is
  * sent.
  */
 import type { Env } from "../../shared/env/env.js";
@@ -20,8 +21,8 @@ import type { RecoveredReplica } from "../logdb/port.js";
 import { createSnapshotStore, type SnapshotStore } from "../rsm/index.js";
 
 /**
- * The options that say where a stopped host's data is (`DataPlace`). The fields that this interface adds to `DataPlace`
- * are for tests.
+ * The location of a stopped host's data. Callers normally set only the fields of `DataPlace`. The fields below let
+ * tests substitute their own implementations.
  */
 export interface DataOptions extends DataPlace {
   readonly env?: Env;

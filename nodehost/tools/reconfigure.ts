@@ -1,14 +1,17 @@
 /**
- * Installs a new membership in the directories of stopped hosts. A survivor is a replica that still has its data. The
- * survivor with the most complete log is called the source. It becomes the only voter (as in shrink.ts), and the other
- * survivors become empty replicas. The source adds the other members, and promotes them when they have caught up. If
- * the empty replicas were voters from the start, they could elect one of themselves.
+ * Installs a new membership in the directories of stopped hosts. A survivor is a replica that still has its data.
+ *
+ * The survivor with the most complete log is called the source. It becomes the only voter (as in shrink.ts), and the
+ * other survivors become empty replicas. The source adds the other members without a vote, and promotes them when they
+ * have caught up. If the empty replicas were voters from the start, they could elect an empty replica as leader.
  *
  * Each survivor has a token: a string that describes the end of its log (see survivors.ts).
  *
- * Invariants: all changes to a directory are made in one append, and only while the survivor's log still ends where its
- * token says. A token is issued only for a readable log and snapshot, because other hosts rely on the token when they
- * delete their data.
+ * Invariants:
+ * - All changes to a directory are made in one append, and only while the survivor's log still ends where its token
+ *   says.
+ * - A token is issued only for a readable log and snapshot. The other survivors delete their data because they trust
+ *   the source's token, so the source's data must be usable.
  */
 import { defined } from "../../shared/assert.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
@@ -52,8 +55,8 @@ export interface ReconfigureOptions extends SurvivorOptions {
    */
   readonly members: ReadonlyMap<ReplicaId, Target>;
   /**
-   * Continues even if the survivors are not a quorum. A write is then lost if only the other members have it. Default
-   * false.
+   * Continues even if the survivors are not a quorum of the former members. A write is then lost if none of the
+   * survivors has it. Default false.
    */
   readonly force?: boolean;
   /** Reports the result without changing anything. Default false. */
@@ -186,9 +189,11 @@ async function isInstalled(
 }
 
 /**
- * Builds the entries that install the membership. This replica is the source, from which the other members copy. The
- * first entry makes it the only voter, so no other member has to acknowledge the entries. They are therefore marked
- * committed.
+ * Builds the log entries that install the new membership on the source, the survivor from which the other members copy
+ * their data.
+ *
+ * The entries are marked as committed from the start. This is safe because the first entry makes the source the only
+ * voter, so no other member has to acknowledge them.
  */
 function sourceUpdate(replica: RecoveredReplica, { members }: RecoveryMembershipPlan, crc32: Crc32): LogUpdate {
   const { shardId, replicaId, hardState, last } = replica;

@@ -2,10 +2,13 @@
  * Recovery after a loss of quorum: makes one surviving replica the only voter of its shard, so that it can lead and get
  * new members. Operators run this tool on the data directory of a stopped host. The masters never run it.
  *
- * All entries in the survivor's log count as committed. A config change is appended after those entries. It removes all
- * other members and raises the lineage by one. The config change index does not change. Members that come back later
- * learn from the survivor that they are superseded, and fence themselves. Members that never reach the survivor may
- * keep running the shard among themselves, so the operator must keep them switched off.
+ * The tool treats all entries in the survivor's log as committed, and appends a config change that removes all other
+ * members. Unlike an ordinary config change, this one raises the lineage by one, and leaves the config change index
+ * (CCI) as it is.
+ *
+ * Removed members that come back later learn from the survivor that they are superseded, and fence themselves. Removed
+ * members that never reach the survivor may keep running the shard among themselves, so the operator must keep them
+ * switched off.
  *
  * Writes are lost if they were acknowledged by a quorum without this survivor. So choose the survivor with the highest
  * (last term, last index), which a dry run shows. Entries that were never acknowledged may take effect.

@@ -35,7 +35,10 @@ export interface SurvivorTokenScope {
 export interface RecoveryMembershipPlan {
   /** The survivor with the most complete log. It has every acknowledged write that any survivor has. */
   readonly source: SurvivingReplicaLogState;
-  /** The new replica id of each survivor. Only the source keeps its id, because the others get an empty log. */
+  /**
+   * Maps each survivor's current replica id to its new id. Only the source keeps its id. The other survivors start
+   * again with an empty log and no record of their votes, so under their old ids they could vote twice in a term.
+   */
   readonly newIds: ReadonlyMap<ReplicaId, ReplicaId>;
   /** All members, under their new ids. */
   readonly members: ReadonlyMap<ReplicaId, Target>;

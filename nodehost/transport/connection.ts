@@ -1,8 +1,14 @@
 /**
  * One TCP connection, incoming or outgoing: handshake, incoming frames, outgoing bytes.
  *
- * States: connecting → hello → answer → open → over. Invariants: `closed` is called at most once, and never after
- * `abandon`. Frames are delivered only in state open, when both sides have accepted each other.
+ * The connection goes through these states in order:
+ * - connecting: an outgoing socket is not connected yet.
+ * - hello: it waits for the peer's Hello frame.
+ * - answer: it waits for the peer's Accept or Refuse frame.
+ * - open: both sides have accepted each other. Frames are delivered to the owner only in this state.
+ * - over: the connection has ended.
+ *
+ * Invariant: the owner's `closed` is called at most once, and never after `abandon`.
  */
 import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
@@ -150,7 +156,7 @@ export class TransportConnection implements FrameSink, Closable {
     this.#socket.resume();
   }
 
-  /** Sends the last bytes, then discards input until the peer closes or `lingerMs` have passed. */
+  /** Sends `bytes` as the final output, then discards input until the peer closes or `lingerMs` have passed. */
   finish(bytes: Uint8Array): void {
     if (this.#state === "over") return;
     this.#core.counters.bytesSent += bytes.length;
@@ -294,8 +300,9 @@ export class TransportConnection implements FrameSink, Closable {
 }
 
 /**
- * Returns the error for a DNS lookup that outlasts the connect timeout. Its cause has the code EAI_AGAIN. A resolver
- * whose upstream server is unreachable would fail with the same cause, but only later.
+ * Returns the error for a DNS lookup that outlasts the connect timeout. The error's `cause` imitates a failed lookup,
+ * with the code EAI_AGAIN. If the DNS server is unreachable, the lookup itself would end with that code, but only after
+ * the connect timeout.
  */
 function lookupTimeout(): OpError {
   const cause = Object.assign(new Error("getaddrinfo timed out"), { code: "EAI_AGAIN", syscall: "getaddrinfo" });

@@ -1,8 +1,14 @@
 /**
- * Frames, the unit of everything that hosts send on a connection. Little-endian:
+ * Everything that hosts send on a connection is sent in frames. A frame has this layout, in little-endian:
  *
- *   0 u32 length of the whole frame   4 u32 crc of bytes [8, length)   8 u8 kind   9 u8 version   10 u16 zero
- *  12 u64 highest durable WAL sequence of the sender when the frame was sealed   20 body …
+ *   offset  type  content
+ *        0  u32   length of the whole frame
+ *        4  u32   crc of bytes [8, length)
+ *        8  u8    kind
+ *        9  u8    version
+ *       10  u16   zero
+ *       12  u64   highest durable sequence number in the sender's write-ahead log (WAL), when the header was filled in
+ *       20        body
  *
  * The memory use of `FrameReader` is limited by the bytes that have arrived, and by `maxBytes`. It never allocates
  * memory just because a header announces a length.
@@ -19,8 +25,10 @@ export const FRAME_HEADER_BYTES = 20;
 export const WIRE_VERSION_MIN = 2;
 export const WIRE_VERSION_MAX = 4;
 /**
- * The version byte in a frame header, the same in all wire versions so far. The bodies of the handshake frames (Hello,
- * Accept and Refuse) never change, so that hosts of all versions can read them.
+ * The version byte in a frame header. It is separate from the wire version: all wire versions so far use this value.
+ *
+ * Hosts of all versions must be able to read the handshake frames (Hello, Accept and Refuse). So the existing fields of
+ * those frames never change.
  */
 const FRAME_VERSION = 1;
 /** An incomplete frame below this size is copied, so that it does not keep a whole socket chunk in memory. */

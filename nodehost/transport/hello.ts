@@ -6,9 +6,9 @@
  * Bodies, after the frame header. Later versions may only append fields:
  *   Hello   u32 magic, u8 lane, u8 zero, u16 wireVersionMin, u16 wireVersionMax, u64 deploymentId, 16 bytes hostId,
  *           16 bytes dataSetId, u32 incarnation, 8 bytes nonce, u64 recovered WAL sequence, text raftAddress;
- *           from masters since 0.2 and hosts since 0.3: u32 known feature level, u32 required feature level,
- *           text version, u64 wall clock at their start (optional; 0 if unknown);
- *           from hosts with masters since 0.5: u64 time of the host, text machine
+ *           then the build, which masters send since release 0.2 and hosts since 0.3: u32 known feature level,
+ *           u32 required feature level, text version, u64 sender's start time (wall clock; optional; 0 if unknown);
+ *           then the clock, which hosts send since release 0.5 if they have masters: u64 host's time, text machine
  *   Accept  nothing
  *   Refuse  text code, text detail
  */
@@ -57,7 +57,7 @@ export interface HelloClock {
   readonly machine: string;
 }
 
-/** The sender's build as a hello carries it, with the feature level that the sender requires. */
+/** The sender's release version and feature level, and the feature level that the sender requires of its peers. */
 export interface HelloBuild extends Build {
   /** Peers that do not support this feature level are refused. */
   readonly requiredLevel: number;

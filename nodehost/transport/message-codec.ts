@@ -4,21 +4,24 @@
  *   u8 type, u8 flags, u16 widths, then up to 8 integers, then fields of some types only
  *
  * `widths` holds two bits per integer, lowest bits first: 0 = the integer is 0 and takes no bytes, 1 = u16, 2 = u32,
- * 3 = u64. Integers 0–4 are shardId, from, to, term, lineage; 5–7 depend on the type:
+ * 3 = u64. Integers 0–4 are shardId, from, to, term, lineage; 5–7 depend on the type.
+ *
+ * The table lists integers 5–7 of each type and, after "then", the fields that follow the integers. "flag 1" is the
+ * lowest bit of `flags`. A wire version is the first version that has the type.
  *
  *   PreVote, Vote       lastIndex, lastTerm                       flag 1 of Vote: transfer
  *   PreVoteResp, VoteResp                                         flag 1: granted
- *   Replicate           prevIndex, prevTerm, commit; then u32 blocks, each {u32 entries skipped at the front,
- *                       u32 entries that count, u32 length, the whole block}
+ *   Replicate           prevIndex, prevTerm, commit; then u32 number of blocks, and for each block:
+ *                       u32 entries to skip at its front, u32 entries to use after those, u32 length, the whole block
  *   ReplicateResp       index, hintIndex, hintTerm                flag 1: rejected
  *   Heartbeat           commit, round
  *   HeartbeatResp       round
  *   InstallSnapshot     then the snapshot record (shared/raft/membership-codec.ts)
  *   ReadIndex           key replicaId, key incarnation, key sequence
- *   ReadIndexResp       the same; then u64 index
+ *   ReadIndexResp       as ReadIndex; then u64 index
  *   Propose             then u32 length, body
  *   ProposeDropped      incarnation, firstSequence, count
- *   ProposeRefused      the same; then u8 reason                  wire version 2
+ *   ProposeRefused      as ProposeDropped; then u8 reason         wire version 2
  *   MemoryReport        bytes                                     wire version 2
  *   LeaseAsk            round                                     wire version 2
  *   LeaseGrant          round, promiseMs                          wire version 2
@@ -58,18 +61,21 @@ const FLAG = 1;
 const BLOCKS_MAX = 65_536;
 
 /**
- * The number of integers in a message, indexed by message type and written here as one digit per type. Type 0 does not
- * exist.
+ * The number of integers in a message, indexed by message type. Each digit of the string is one element. For example,
+ * type 1 (PreVote) has 7 integers: the 5 that all types have, `lastIndex` and `lastTerm`. Type 0 does not exist.
  */
 const INTEGERS: readonly number[] = [..."075758876588585556866700667757"].map(Number);
-/** The flag bits that a message may set, indexed by message type. */
+/**
+ * The flag bits that a message may set, indexed by message type. The types that have a flag are PreVoteResp (2), Vote
+ * (3), VoteResp (4), ReplicateResp (6) and ApplyResp (29).
+ */
 const FLAGS: readonly number[] = INTEGERS.map((_, type) => ([2, 3, 4, 6, 29].includes(type) ? FLAG : 0));
 
 /** Lets the encoder add a block of entries to a frame without copying it. */
 export interface BlockSink {
   /**
-   * Returns true if the sink will send these bytes after the writer's current content. If it returns false, the caller
-   * writes the bytes itself.
+   * Offers a block's bytes to the sink. True means that the sink takes them, and will send them after what the
+   * `ByteWriter` holds so far. False means that the caller must copy the bytes into the `ByteWriter` itself.
    */
   attach(bytes: Uint8Array): boolean;
 }
@@ -184,7 +190,8 @@ export class MessageEncoder {
   }
 
   /**
-   * Sets the type-specific integers 5 to 7 of the row. Returns 0, so that callers can combine the result with flags.
+   * Stores the type-specific integers 5 to 7 in `#row`. Always returns 0, which means no flags, so that the call can
+   * serve as the `flags` argument of `#put`: either alone, or as `this.#extra(…) | flag(…)`.
    */
   #extra(a: number, b: number, c: number): number {
     const row = this.#row;

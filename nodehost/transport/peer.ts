@@ -41,9 +41,9 @@ export class OutboundPeerConnection implements ConnectionOwner {
   /** True while this peer is in the transport's list of peers to flush. The transport sets this flag. */
   unflushed = false;
   /**
-   * True while this peer is in the transport's list of peers to flush after a delay. The transport sets this flag when
-   * a message is sent with the option `mayWait`. The flag does not prevent an earlier flush, and stays set until the
-   * delay ends.
+   * True while a delayed flush is scheduled for this peer. The transport schedules one, and sets this flag, when a
+   * message is sent with the option `mayWait`. Another message may cause a flush sooner; the flag still stays set until
+   * the delay ends.
    */
   held = false;
   readonly #core: TransportCore;
@@ -115,7 +115,7 @@ export class OutboundPeerConnection implements ConnectionOwner {
     if (waiting + this.#backlogBytes < limits.sendBufferBytesMax) return true;
     this.#backlogBytes = connection.backlogBytes;
     if (waiting + this.#backlogBytes < limits.sendBufferBytesMax) return true;
-    // With a full buffer no message is accepted and no flush happens, so check here whether the peer is dead.
+    // Normally `flush` detects a dead peer. But a full buffer accepts no message, so no flush happens: check here.
     this.#isDead(connection, this.#core.env.now());
     return false;
   }

@@ -2,10 +2,15 @@
  * Traffic between hosts, on two "lanes" (kinds of connection): one for Raft messages, which may be lost, and one with
  * flow control for snapshots.
  *
- * Messages may be dropped, duplicated and reordered, but never corrupted: every frame and block is verified before it
- * is delivered. Each connection begins with a hello in both directions; a mismatch is a typed error on both sides. A
- * target is a host id, which is looked up in the address book, or `host:port`. Every implementation must pass
- * `suite.ts`.
+ * Messages may be dropped, duplicated and reordered, but never corrupted: every frame and every block of log entries is
+ * verified before it is delivered.
+ *
+ * Each connection begins with a handshake, in which each host sends its identity (`Hello`). If the hosts do not match,
+ * for example because they belong to different deployments, both get an OpError whose code names the cause.
+ *
+ * A target names the destination host. It is either `host:port`, or a host id, which is looked up in the address book.
+ *
+ * Every implementation must pass the tests in `suite.ts`.
  */
 import type { OpError } from "../../shared/errors.js";
 import type { SnapshotMeta, WireMessage } from "../../shared/raft/message.js";
@@ -78,12 +83,14 @@ export interface TransportHandler {
   onHello(hello: Hello): void;
   /** The connection to this target failed or broke. Called once per failure. */
   onUnreachable(target: Target, error?: OpError): void;
-  /** A connection that this host opened was accepted: messages to `target` go to `peer`. */
+  /** Called when a peer has accepted an outgoing connection. `peer` is the host that answers at `target`. */
   onConnected?(target: Target, peer: Hello): void;
   /**
-   * The peer (if `byPeer` is true) or this host has refused a connection, during the handshake or later. The cause is a
-   * different deployment or version, an error from `onHello`, or malformed bytes. `peer` is the target of an outgoing
-   * connection, or the host id of an incoming one. Called in addition to `onUnreachable`.
+   * Called, in addition to `onUnreachable`, when a connection is refused during the handshake or later. The cause is a
+   * different deployment or version, an error from `onHello`, or malformed bytes.
+   *
+   * `byPeer` is true if the peer refused this host, and false if this host refused the peer. `peer` is the target if
+   * the connection is outgoing, and the peer's host id if it is incoming.
    */
   onRefused?(peer: Target, error: OpError, byPeer: boolean): void;
   /**
@@ -131,7 +138,7 @@ export interface Transport {
   /**
    * Makes the next flush send at least an empty frame. The frame is a heartbeat: it tells the peer that this host is
    * alive, which incarnation it is, and the sequence number of the last durable write to its write-ahead log (WAL).
-   * Connects like `send`.
+   * Like `send`, this method opens a connection if there is none.
    */
   beat(target: Target): void;
   /**
@@ -153,8 +160,8 @@ export interface Transport {
    */
   roundTripMs?(target: Target): TimeMs | undefined;
   /**
-   * Sends the buffered messages, with one Buffer per peer. The engine calls it during each pass over its ready
-   * replicas, after they have emitted their messages and before they apply entries.
+   * Sends the buffered messages, in one write per peer. The engine calls this method in each pass over the replicas
+   * that have work to do: after those replicas have emitted their messages, and before they apply entries.
    */
   flush(): void;
   /**

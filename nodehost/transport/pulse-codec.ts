@@ -7,7 +7,10 @@
  *   3 stale    rows
  *   4 heap     u8 1 if full, u64 live bytes, u64 limit; since wire version 4
  *
- * rows: u32 count, each u64 shardId, u64 term, u64 leaderId, u64 memberId. See shared/raft/pulse.ts for their meaning.
+ * `rows` is a u32 count, followed for each row by u64 shardId, u64 term, u64 leaderId and u64 memberId.
+ *
+ * A group here is not a Raft group, but one of the 16 buckets into which a digest divides the quiescent (idle) shards.
+ * The field `groups` has one bit per bucket. See shared/raft/pulse.ts for the meaning of the forms and their fields.
  */
 import { type ByteReader, type ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
 import { type HostPulse, QUIESCENT_DIGEST_GROUP_COUNT, type QuiescentShardRow } from "../../shared/raft/pulse.js";

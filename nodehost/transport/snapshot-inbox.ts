@@ -18,7 +18,7 @@ export class IncomingSnapshotChunkQueue implements AsyncIterable<Uint8Array> {
   #error: OpError | undefined;
   #waiter: Waiter | undefined;
 
-  /** `want` is called whenever the reader waits and the queue is empty. */
+  /** `want` asks the connection for more chunks. It is called whenever the reader waits and the queue is empty. */
   constructor(want: () => void) {
     this.#want = want;
   }

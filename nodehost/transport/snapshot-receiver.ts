@@ -1,10 +1,12 @@
 /**
- * Receives one snapshot on an accepted link: verifies header, offsets, checksum and total size, passes the chunks to
- * the handler and answers with its result. The link is paused while the handler has unread chunks.
+ * Receives one snapshot on an accepted connection (the link). The receiver verifies the header, offsets, checksum and
+ * total size, and passes the chunks to the handler, which is the `store` option. It then tells the sender whether the
+ * handler succeeded. The link is paused while the handler has unread chunks.
  *
- * Invariants: `done` is called exactly once. If the handler was called, `done` is called only after the handler has
- * settled. The stream counts against the limit of incoming snapshots until `done` is called. If the link breaks before
- * the end, the handler's iterable throws.
+ * Invariants:
+ * - The `done` option is called exactly once. If the handler was called, `done` waits until the handler has settled.
+ * - The stream counts against the limit of incoming snapshots until `done` is called.
+ * - If the link breaks before the handler has read the whole snapshot, the handler's loop over the chunks throws.
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
 import type { Env, TimerHandle } from "../../shared/env/env.js";

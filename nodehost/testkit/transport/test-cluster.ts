@@ -18,7 +18,7 @@ export interface TransportHarness {
   readonly env: Env;
   /** Creates a transport. The suite starts and closes it. */
   create(options: Omit<TcpTransportOptions, "env">): TestedTransport;
-  /** Sends raw bytes as `from` on a connection that `to` has accepted. */
+  /** Sends raw bytes to the address `to`, as if the host `from` had sent them after a successful handshake. */
   inject(from: Hello, to: string, bytes: Uint8Array): Promise<void>;
 }
 
