@@ -16,9 +16,11 @@ export interface TransportTls {
 }
 
 /**
- * TLS_HANDSHAKE_RECORD_TYPE and TLS_MAJOR are the first two bytes of a TLS connection. A host without TLS expects a
- * frame length at this position, and so misreads these two bytes and the following minor version as a length. That
- * length is above HANDSHAKE_FRAME_BYTES_MAX, so the host refuses the connection immediately.
+ * TLS_HANDSHAKE_RECORD_TYPE and TLS_MAJOR are the first two bytes of a TLS connection. The third is the minor version.
+ *
+ * A host without TLS misreads these bytes as the start of a frame's little-endian length. For example, 16 03 01 (hex)
+ * gives at least 66,326. Such a length is above HANDSHAKE_FRAME_BYTES_MAX, so the host refuses the connection
+ * immediately.
  */
 export const TLS_HANDSHAKE_RECORD_TYPE = 0x16;
 const TLS_MAJOR = 0x03;

@@ -1,9 +1,12 @@
 /**
  * One state machine in a worker thread, driven by requests of the host.
  *
- * Invariants: an update applies entries for about `workerAnswerMs`, but at least one entry, and then answers with the
- * results so far. So a long batch does not delay callers and the other state machines of the thread. If an entry fails,
- * the results before it are returned first, and the error is returned for the next update.
+ * Invariants:
+ * - An update request applies entries for about `LIMITS.workerAnswerMs`, but at least one entry, and then answers with
+ *   the results so far. The host sends the remaining entries in a new request. So a long batch does not delay callers
+ *   and the other state machines of the thread.
+ * - If an entry fails, the request still answers with the results of the entries before it, if there are any. The next
+ *   update request then gets the error.
  */
 import { defined } from "../../shared/assert.js";
 import { LIMITS } from "../../shared/limits.js";
@@ -48,8 +51,9 @@ export class WorkerStateMachineRunner {
   }
 
   /**
-   * Serves one request of the host. The state machine is called synchronously, before any `await`, because the thread
-   * records which state machine is running only until the first `await`.
+   * Serves one request of the host. The state machine must be called before any `await`: machine-thread.ts marks it as
+   * running only during the synchronous part of this call, and the host uses that mark to find out which state machine
+   * crashed the thread.
    */
   async serve(request: StateMachineRequest, signal: AbortSignal): Promise<Answer> {
     const { kind, machine } = this.#parts.machine;
@@ -109,9 +113,11 @@ export class WorkerStateMachineRunner {
   }
 
   /**
-   * Applies entries until `workerAnswerMs` have passed. This method may await only the state machine's own promises,
-   * because the thread records which state machine is running only until the first `await`. The host needs that record
-   * to attribute a crash of the thread to this state machine.
+   * Applies entries until `workerAnswerMs` have passed.
+   *
+   * Do not `await` anything here except a promise that the state machine has returned. The thread marks this state
+   * machine as running only until the first `await`. If an entry crashes the thread after that point, the host cannot
+   * tell which state machine was responsible.
    */
   async #updateInto(results: Result[], entries: readonly SmEntry[]): Promise<void> {
     const { now, onEntry } = this.#parts;
@@ -121,7 +127,8 @@ export class WorkerStateMachineRunner {
       const some = entries.slice(results.length, results.length + this.#batchMax);
       const startMs = now();
       const answer = this.#updateSome(some);
-      // An asynchronous state machine may wait once for the whole batch, so its time says nothing about a single entry.
+      // Adjust the batch size only after a synchronous call. An asynchronous state machine may have one fixed wait per
+      // batch, whatever the batch's size, so its duration says nothing about the cost of a single entry.
       if (!isPromise(answer)) this.#fitBatch((now() - startMs) / some.length);
       results.push(...checked(isPromise(answer) ? await answer : answer, some.length).map(copyResult));
     } while (results.length < entries.length && now() < endMs);

@@ -107,7 +107,10 @@ export function copyToOwnBuffer(bytes: Uint8Array): Uint8Array {
   return new Uint8Array(bytes);
 }
 
-/** Copies a view before it is cloned, because cloning it would clone its whole buffer. */
+/**
+ * If `value` is a view of only a part of its buffer, returns a copy of those bytes; otherwise returns `value`. Call it
+ * before posting a value to another thread, because posting a view would clone its whole buffer.
+ */
 export function copyIfPartialBufferView(value: unknown): unknown {
   return isBytes(value) && value.length < value.buffer.byteLength ? copyToOwnBuffer(value) : value;
 }

@@ -1,15 +1,15 @@
 /**
  * The worker threads of one module, and the state machines in them. Each new state machine gets a new thread until the
  * maximum number of threads is reached. After that, a new state machine joins the thread with the fewest state
- * machines.
+ * machines. A thread ends when its last state machine leaves.
  *
- * Invariants: a thread ends when its last state machine leaves. If a thread dies, the host continues. The state machine
- * whose update was running fails as if it had thrown. If that state machine were simply restarted, the same entry would
- * kill one thread after the other. The thread's other state machines do not fail. They are only "lost", which means
- * that their replicas start again.
- *
- * If no state machine's code was running, the culprit is unknown. Then all state machines with an open request fail. If
- * no request is open, all state machines of the thread fail. A lookup that kills the thread fails only its caller.
+ * If a thread dies, the host continues. Each state machine of the thread then either fails, as if it had thrown, or is
+ * only "lost", which means that its replica starts again. Which ones fail depends on what was running:
+ * - An update: that state machine fails, and the others are lost. Restarting the culprit would not help, because it
+ *   would apply the same entry again, and kill one thread after another.
+ * - A lookup: the caller of the lookup gets the error, but no state machine fails.
+ * - No state machine's code: the culprit is unknown, so all state machines with an open request fail. If no request is
+ *   open, all state machines of the thread fail.
  */
 import { Worker } from "node:worker_threads";
 import { OpError } from "../../shared/errors.js";
@@ -164,9 +164,10 @@ export class StateMachineThread {
   }
 
   /**
-   * The state machines that killed the thread, or may have. If no state machine's code was running, the state machines
-   * with open requests are suspected. If no request is open either, all state machines are suspected. A state machine
-   * that was serving a read (its number in `#running` is negated) is not blamed.
+   * Returns the state machines that are blamed for the thread's death:
+   * - If a state machine's code was running, that state machine. But if it was only serving a read (its number in
+   *   `#running` is negated), none is blamed.
+   * - Otherwise, the state machines with open requests, or all state machines if no request is open.
    */
   #failed(): ReadonlySet<number> {
     const [running = 0] = this.#running;

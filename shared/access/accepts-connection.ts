@@ -1,6 +1,6 @@
 /**
- * Distinguishes a blocked process from a lost one. The kernel accepts connections for a blocked process, but not for
- * one that has exited or is partitioned.
+ * Tells whether a silent process is merely blocked, by opening a TCP connection to it. The kernel accepts connections
+ * for a blocked process, but connecting fails if the process has exited or is cut off by a network partition.
  */
 import { connect } from "node:net";
 import type { HostPort } from "../input/host-port.js";

@@ -2,9 +2,10 @@
  * Applies the memory limits of CallMemoryBudget to the calls of a gRPC server, and disconnects clients that do not read
  * their answers or have vanished.
  *
- * grpc-js only limits single messages, and decompresses requests before an interceptor gets them. So this file uses
- * some members of grpc-js's innermost call object. These members have no public type. `package.json` pins the version
- * of grpc-js, and `call-limits.test.ts` fails if these members change.
+ * The public API of grpc-js is not enough for these limits. It limits the size of each message, but not their total,
+ * and it decompresses a request before an interceptor can count it. So this file uses some members of the innermost
+ * call object, which is the object that grpc-js itself creates and that interceptors wrap. These members have no public
+ * type. `package.json` pins the version of grpc-js, and `call-limits.test.ts` fails if these members change.
  */
 import type { Http2Server, Http2Session, ServerHttp2Stream } from "node:http2";
 import { createGunzip, createInflate } from "node:zlib";
@@ -137,8 +138,8 @@ export class GrpcServerLimiter {
     const bytes = this.#memory.begin(session);
     this.#calls.set(metadata, bytes);
     stream.once("close", () => bytes.end());
-    // A request stream carries many calls, and its handler counts the memory of each. So only the data of calls with a
-    // single request is counted here.
+    // Count incoming data here only for a method with a single request. A stream of requests carries many separate
+    // calls, and the stream's handler counts the memory of each call itself.
     if (!requestStream)
       stream.on("data", ({ length }: Buffer) => {
         // grpc-js drops data that arrives after the answer.

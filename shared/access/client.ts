@@ -58,7 +58,7 @@ function isAccess(access: ClientAccess | Access): access is Access {
 /**
  * Returns the clock, timers and random source for a client: simulated ones if `access` belongs to a simulation, and
  * real ones otherwise. This function is not a method of Access, because `access` may come from an older copy of this
- * package.
+ * package, which would lack the method.
  */
 export function clientEnvOf(access: Access): ClientEnv {
   return access.network?.env ?? REAL_CLIENT_ENV;

@@ -1,8 +1,12 @@
 /**
- * The gRPC client for one address. The client opens its sockets itself, so that it can time them out and destroy them.
- * On its own, grpc-js never abandons a connection attempt that gets no answer, even when the channel is closed. A
- * vanished machine would then keep a finished program alive for two minutes, and a machine that freezes in the TLS
- * handshake would keep the program alive forever. After a long outage, the kernel would also retry only once a minute.
+ * The gRPC client for one address.
+ *
+ * The client opens its sockets itself, so that it can time them out and destroy them. On its own, grpc-js never
+ * abandons a connection attempt that gets no answer, even when the channel is closed. That would cause three problems:
+ * - If the server's machine has vanished, the attempt would keep a finished program alive until the kernel gives up,
+ *   which takes two minutes.
+ * - If the server's machine freezes in the TLS handshake, the attempt would keep the program alive forever.
+ * - Reconnecting after a long outage would be slow, because the kernel's retries back off to one per minute.
  *
  * The sockets also show whether bytes are being transferred, even before a whole message has arrived. This
  * distinguishes a slow link from a dead link.
@@ -33,8 +37,8 @@ const CONNECT_MS = 10_000;
 /** A channel that cannot connect stops trying after it has not been used for this long. See `idleWhenUnused`. */
 const UNUSED_MS = 3_000;
 /**
- * The minimum number of bytes between two polls that counts as traffic. A smaller amount may be just the pings and
- * settings frames of a proxy whose host is dead.
+ * The minimum number of bytes that must be transferred between two polls to count as traffic. The threshold is above
+ * zero because a proxy keeps sending small ping and settings frames even if the host behind it is dead.
  */
 const MOVED_BYTES_MIN = 1024;
 /** How often the socket counters are polled while a keepalive waits for its answer. */
@@ -145,8 +149,9 @@ export class GrpcClient extends Client {
     for (const [socket, last] of this.#sockets) {
       const { bytesRead, bytesWritten, writeQueueSize }: Counters = Reflect.get(socket, "_handle") ?? last;
       this.#movedBytes += bytesRead - last.bytesRead;
-      // Count written bytes only if the kernel's buffer was full. Until then the kernel accepts data even for a dead
-      // peer. Afterwards it accepts more only when the peer acknowledges data.
+      // Count written bytes only if the kernel's send buffer was full at the last poll. While that buffer has free
+      // space, the kernel accepts data even for a dead peer. Once it is full, the kernel accepts more only when the
+      // peer acknowledges data, which proves that the peer is alive.
       if (last.writeQueueSize > 0)
         this.#movedBytes += bytesWritten - writeQueueSize - (last.bytesWritten - last.writeQueueSize);
       this.#sockets.set(socket, { bytesRead, bytesWritten, writeQueueSize });
@@ -220,9 +225,12 @@ function leaveAtRenewal(transport: Transport, identity: Certificates): void {
 }
 
 /**
- * Returns an interceptor for calls that began with a certificate that has since been replaced. The server ends a stream
- * when the stream's original certificate expires or its CA is removed. That refusal says nothing about the client's
- * current certificate, so the interceptor reports it as a lost connection, after which watches and calls resume.
+ * Returns an interceptor that turns PERMISSION_DENIED into a lost connection (DL_ERR_UNREACHABLE) if the client's
+ * certificate has been replaced since the call began.
+ *
+ * The server ends a stream when the certificate with which it began expires, or when that certificate's CA is removed.
+ * The client's new certificate may well be valid. After a lost connection, watches and calls resume, and so get to
+ * present the new certificate.
  */
 function reopenAfterRenewal(identity: Certificates): Interceptor {
   return (options, nextCall) => {

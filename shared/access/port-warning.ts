@@ -1,8 +1,11 @@
-/** A gRPC port may admit more callers than its operator expects. `drumline status` then shows this file's warning. */
+/**
+ * Builds the warning that `drumline status` shows if a gRPC port may admit more callers than its operator expects:
+ * either the port is reachable from other machines without certificates, or a changed token file is not in use.
+ */
 import { isLoopback, isUnixSocketAddress, parseHostPort } from "../input/host-port.js";
 import type { Guard } from "./server.js";
 
-/** The warning contains no address, so that `status` can show it once for all processes. */
+/** The text contains no address, so it is the same for every process, and `status` can show it just once. */
 const OPEN = "anyone who can reach the API from another machine has full access: there are no certificates (tlsDir)";
 
 /** Returns the warning for the server that is bound to `address`, or undefined if there is nothing to warn about. */

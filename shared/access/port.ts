@@ -1,6 +1,8 @@
 /**
- * The interface through which a client uses the network. This layer lies below the call stream, which is the gRPC
- * stream that carries many calls to one host. So a simulator that replaces this layer still runs the client's real
+ * The interface through which a client uses the network. A simulator replaces the implementation.
+ *
+ * A call stream is the gRPC stream that carries many calls to one host. This interface only moves that stream's
+ * messages; the stream's logic is outside the part that is replaced. So a simulation still runs the client's real
  * queue and retries, and the host's real flow control and admission control.
  *
  * The gRPC channel and the simulated channel both pass the contract tests in `port.test.ts`.
@@ -44,8 +46,8 @@ export interface HostChannel {
   ): AsyncGenerator<Reply>;
   openCalls(metadata: Metadata): CallsDuplex;
   /**
-   * Returns a function that reports whether a substantial amount of data was transferred since that function was last
-   * called.
+   * Returns a function for polling the connection, to tell a slow link from a dead one. Each call of that function
+   * reports whether data was transferred since the previous call. Small amounts, such as pings, do not count.
    */
   watchTraffic(): () => boolean;
   /** True if the host's process still exists, even if it is frozen: its kernel accepts a connection. Never rejects. */

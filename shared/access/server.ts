@@ -1,13 +1,18 @@
 /**
- * Access control of gRPC and HTTP. A server with a certificate only accepts TLS. It identifies each caller by
- * certificate or token (`authorization: Bearer …`). Each service has a table of the role that each method needs. A
- * caller without that role is refused before the message is read. The handshake asks for a client certificate but does
- * not require one, because a failed handshake would not tell the caller what is missing.
+ * Access control of gRPC and HTTP.
+ *
+ * A server that has a certificate refuses connections without TLS. It identifies each caller by certificate or token
+ * (`authorization: Bearer …`). Each service has a table of the role that each method needs. A caller without that role
+ * is refused before the message is read. The handshake asks for a client certificate but does not require one, because
+ * a failed handshake would not tell the caller what is missing.
  *
  * Invariant: a change of one caller's credentials takes effect on that caller's open connections, and affects no other
- * caller. Credentials change when a certificate expires, a CA or token is removed, or a token gets another role.
- * Callers are checked at each call, open streams are checked regularly, and a connection is closed when its certificate
- * needs a new handshake. Clients with valid certificates reconnect automatically.
+ * caller. Credentials change when a certificate expires, a CA or token is removed, or a token gets another role. The
+ * server enforces this in three ways:
+ * - It checks the caller at each call.
+ * - It checks the callers of open streams regularly.
+ * - It closes a connection whose certificate is refused, or is about to expire. A client that has a valid certificate
+ *   reconnects automatically, and presents it in the new handshake.
  *
  * grpc-js has no public way to close one connection, so this file uses two members of grpc-js that have no public type.
  * `package.json` pins the version of grpc-js, and `revoked-access.integration.test.ts` fails if these members change.
@@ -187,8 +192,9 @@ export class Guard {
   }
 
   /**
-   * Authorizes an HTTP request, or throws DL_ERR_PERMISSION_DENIED. Until `end` is called on the result, `onLost` is
-   * called if the caller loses the required role or its name changes. @internal
+   * Authorizes an HTTP request, or throws DL_ERR_PERMISSION_DENIED. The guard then keeps checking the caller until
+   * `end` is called on the result. It calls `onLost` if the caller loses the required role, or if the caller's name
+   * changes. @internal
    */
   admit(
     { headers: { authorization }, socket }: IncomingMessage,
@@ -214,7 +220,7 @@ export class Guard {
 
   /**
    * Handles changed certificate files. If a CA was removed, the clients with certificates from that CA must do a new
-   * handshake. That handshake cannot resume an earlier TLS session.
+   * handshake. They cannot avoid the certificate check in that handshake by resuming an earlier TLS session.
    */
   #onRenewal(material: TlsMaterial): void {
     const before = this.#material;
@@ -228,7 +234,8 @@ export class Guard {
 
   #review(): void {
     for (const review of [...this.#streams]) review();
-    // The close is graceful: the open calls of these connections continue as long as they pass the later checks.
+    // The close is graceful: it only prevents new calls. The connection's open calls continue, as long as their
+    // caller's credentials pass the later reviews.
     for (const session of this.#sessions.keys()) if (this.#sessions.needsHandshake(session)) session.close();
   }
 
@@ -251,8 +258,8 @@ export class Guard {
         if (review !== undefined) this.#streams.delete(review);
       };
       const onReceiveMetadata = (metadata: Metadata, pass: (metadata: Metadata) => void): void => {
-        // No earlier interceptor wraps the call, so this is grpc-js's innermost call object, which has the HTTP/2
-        // `stream`.
+        // Only grpc-js's own call object has the HTTP/2 `stream`. `call` is that object, because no earlier interceptor
+        // replaces it with a wrapper.
         const { session } = (call as unknown as { readonly stream: ServerHttp2Stream }).stream;
         const shown = shownOf(metadata.get(AUTHORIZATION)[0], session && this.#sessions.of(session));
         const caller = this.#callerOf(shown);

@@ -165,8 +165,8 @@ export class BusCore implements Bus {
   subscriptionEnded(sid: number, reason: string): void {
     const pattern = this.#patternOf(sid);
     if (pattern === undefined || this.#link === undefined) return;
-    // Count one lost message, unless a subscription is already lost. As with a lost connection, the real number of
-    // missed messages is unknown.
+    // The bus cannot know how many messages it misses without the subscription, so it counts one, as `linkDown` does.
+    // If a subscription is already lost, this outage has been counted already.
     if (this.#lostSubscriptions.first === undefined) this.#lost += 1;
     this.#lostSubscriptions.add(sid, pattern, reason);
   }
