@@ -1,10 +1,14 @@
 /**
- * Encodes a watched query of an object, and the query's answers, as bytes for the gRPC call `Watch`.
+ * Encodes a watched query of an object, and the query's answers, as bytes for the gRPC call `Watch`. Fields are listed
+ * in order, each as its encoding (see value.ts) and its name:
  *
- *   query   text type, text key, text name, bytes of the arguments, text caller, u8 origin
- *   origin  1 if the query needs a schema, 2 if it is from a web server's own code, otherwise 0. Hosts before 0.4
- *           read 2 as 0
- *   answer  text code of the refusal ("": the query returned), bytes of the value
+ *   query   text object type, text object key, text method name, bytes arguments, text caller, u8 origin
+ *   answer  text refusal code, bytes value
+ *
+ * The refusal code is "" if the query returned normally. `origin` is one of:
+ * - 1: the query is refused unless its arguments have schemas in `args` (`needsSchema`).
+ * - 2: the query comes from a web server's own code (`isFromServer`). Hosts before 0.4 read 2 as 0.
+ * - 0: neither applies.
  */
 
 import { MalformedError } from "../codec/bytes.js";

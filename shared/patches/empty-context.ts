@@ -45,8 +45,9 @@ export function inEmptyContext<T>(run: () => T): T {
  */
 export function warnIfAsyncContextLeaks(): void {
   const probe = new AsyncLocalStorage<true>();
-  // Up to Node 22, using a storage slows down all promises of the process, so avoid running the probe. In those
-  // versions, the storage exposes its symbol as a field, so checking that symbol's name is enough.
+  // Up to Node 22, `probe.run` would slow down all promises of the process, so avoid it. In those versions, a field of
+  // `probe` holds the symbol under which its stores are kept. It is enough to check that this symbol's name is in
+  // `INHERITED`.
   if (Object.values(probe).some(isInherited)) return;
   const leaks = probe.run(true, () => inEmptyContext(() => probe.getStore()));
   probe.disable();

@@ -3,8 +3,9 @@
  * do that, because the other listeners would answer too: most WebSocket libraries accept or destroy every upgrade.
  *
  * Invariant: all other requests behave as if nothing were intercepted. So Drumline never leaves an `upgrade` listener
- * on the server, because the mere presence of one changes how other requests are handled. If such a listener exists,
- * Node emits no `request` for `Upgrade: h2c`, and libraries expect that listener to handle unknown paths.
+ * on the server, because its mere presence would affect other requests in two ways:
+ * - Node would no longer emit `request` for a request with the header `Upgrade: h2c`.
+ * - Libraries that see another `upgrade` listener expect it to handle the paths that they do not know.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Server } from "node:net";

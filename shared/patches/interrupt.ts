@@ -30,9 +30,10 @@ function evaluate(expression: string): void {
 }
 
 /**
- * Checks that the watchdog can interrupt this thread, and must be called on the watched thread. Warns and returns false
- * if the inspector cannot be used. On a worker thread, this function may return true, but it always warns, because
- * `recordBlockingEffect` reaches only the main thread.
+ * Checks that the watchdog can interrupt the current thread. Call it on the thread that is watched. Returns true if the
+ * inspector can be used, and otherwise warns and returns false.
+ *
+ * On a worker thread it warns even if it returns true, because `recordBlockingEffect` reaches only the main thread.
  */
 export function checkWatchdogCanInterrupt(): boolean {
   let works = false;

@@ -33,7 +33,8 @@ type Callable = (...args: never[]) => unknown;
 
 /**
  * Marks our wrappers: each stores a reference to itself under this key. A boolean flag would not work, because a
- * library may copy a function's properties to its own wrapper.
+ * library may copy our wrapper's properties to its own function, which would then pass for ours. A copied reference
+ * does not point to the function that holds it.
  */
 const WRAPPER = Symbol.for("drumline.wrapper");
 /** True before Node 24, where an exception from a microtask is reported outside the microtask's async context. */

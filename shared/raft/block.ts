@@ -1,21 +1,28 @@
 /**
- * A block contains the log entries of one append. It is encoded once, and passed unchanged from the leader's memory
- * through the network into every log and state machine. Each entry has a request key, which identifies the proposal
- * that it came from. Some entries have only a placeholder key, for example a new leader's empty entry, Metadata
- * entries, and the config changes of a bootstrap or an automatic promotion. Integers are little-endian;
- * docs/internals/formats.md describes the types of entries.
+ * A block contains the log entries of one append, which all have the same term. It is encoded once, and passed
+ * unchanged from the leader's memory through the network into every log and state machine.
+ *
+ * The header, as offset, type and name of each field. Integers are little-endian.
  *
  *   0 u32 crc of bytes [4, length)   4 u32 length      8 u8 version  9 u8 flags  10 u16 zero   12 u32 count
  *  16 u64 shardId   24 u64 first index   32 u64 term   40 u64 origin replicaId
  *  48 u32 origin incarnation   52 u32 zero   56 u64 base sequence   64 entries …
  *
- *  entry: u32 cmd length, u8 type, u8 flags, [u64 replicaId, u32 incarnation, u64 sequence] if flag 1,
- *         [8 bytes client id, u64 series id, u64 responded to] if flag 2, cmd
+ * Each entry, with optional fields in brackets (docs/internals/formats.md describes the types of entries):
  *
- * An entry without flag 1 has the key (origin replicaId, origin incarnation, base sequence + its ordinal). All entries
- * of a block have the same term. Block flag 1 means that the block has a config change. Block flag 2 means that all
- * entries except config changes are Metadata entries, as witnesses store them (see `buildWitnessBlockBody`). A block
- * without flag 2 has no Metadata entries. Version 2 has compressed entries: see compressed-block.ts.
+ *  u32 cmd length, u8 type, u8 flags, [u64 replicaId, u32 incarnation, u64 sequence] if entry flag 1,
+ *  [8 bytes client id, u64 series id, u64 responded to] if entry flag 2, cmd
+ *
+ * Each entry has a request key, which identifies the proposal that it came from. With entry flag 1, the key is stored
+ * in the entry. Otherwise it follows from the header: (origin replicaId, origin incarnation, base sequence + the
+ * entry's position in the block). Some entries have only a placeholder key, for example a new leader's empty entry,
+ * Metadata entries, and the config changes of a bootstrap or an automatic promotion.
+ *
+ * The header's flags and version tell what the block contains:
+ * - Block flag 1: the block has a config change.
+ * - Block flag 2: all entries except config changes are Metadata entries, as witnesses store them (see
+ *   `buildWitnessBlockBody`). A block without this flag has no Metadata entries.
+ * - Version 2: the entries are compressed (see compressed-block.ts).
  *
  * A block may be *clipped* to [first, last]: its bytes and their crc stay the same, but only the entries in that range
  * count. A BlockBody is a block that has no index and term yet.
@@ -173,7 +180,10 @@ export class BlockBuilder {
     this.#append(type, implicit ? undefined : key, cmd, session);
   }
 
-  /** Like `add`, for an entry whose key is the first entry's key, with the sequence number advanced by `count`. */
+  /**
+   * Like `add`, but the entry's key is implied: it is the first entry's key, with the entry's position added to the
+   * sequence number. For example, if the first entry has the sequence number 7, the third entry has 9.
+   */
   addNext(type: EntryType, cmd: Uint8Array, session?: EntrySession): void {
     assert(this.#count > 0, "the first entry of a block has a key");
     this.#append(type, undefined, cmd, session);
@@ -413,10 +423,10 @@ export class EntryCursor {
 }
 
 /**
- * Returns a constructor for empty plain objects, because state machines get their entries as plain objects. The caller
- * sets all fields.
+ * Returns a constructor whose instances are empty plain objects, with `Object.prototype` as their prototype. The caller
+ * sets all fields. A class would not do, because state machines must get their entries as plain objects.
  *
- * An object literal would be worse, with or without fields:
+ * An object literal would be worse than this constructor, with or without fields:
  * - For a literal with fields, V8 may decide to allocate all objects of that literal in the old generation, which
  *   nearly doubles the memory of a busy host.
  * - An empty literal has inline space for only four fields, whereas V8 learns how many fields a constructor's objects

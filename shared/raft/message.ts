@@ -39,8 +39,8 @@ export const MessageType = {
 export type MessageType = (typeof MessageType)[keyof typeof MessageType];
 
 /**
- * Messages between hosts about their replicas. They never reach a Raft core. Their numbers must differ from
- * MessageType.
+ * The numbers that identify the kinds of messages between hosts about their replicas. These messages never reach a Raft
+ * core. No number may also occur in `MessageType`.
  */
 export const HostMessageType = {
   IdentityQuery: 24,
@@ -100,9 +100,12 @@ export interface ReplicateRespMessage extends Header<typeof MessageType.Replicat
   readonly index: Index;
   readonly rejected: boolean;
   /**
-   * If rejected: the highest index at which the logs might agree, with this replica's term at that index in `hintTerm`.
-   * If accepted: the index of the snapshot that a non-voting member is still restoring, and otherwise 0. When entries
-   * are accepted, versions before 0.3 send 0 here, and ignore the value that they receive.
+   * The meaning depends on `rejected`:
+   * - If rejected: the highest index at which the two logs might agree. `hintTerm` is the term of the responder's entry
+   *   at that index.
+   * - If accepted: normally 0. If the responder is a non-voting member that is still restoring a snapshot, it is the
+   *   index of that snapshot. Versions before 0.3 always send 0 when they accept, and ignore the field in an accepting
+   *   response.
    */
   readonly hintIndex: Index;
   readonly hintTerm: Term;
@@ -194,7 +197,10 @@ export interface LeaseGrantMessage extends Header<typeof MessageType.LeaseGrant>
 }
 /** Tells the target of a leadership transfer to start an election immediately. */
 export interface TimeoutNowMessage extends Header<typeof MessageType.TimeoutNow> {}
-/** The receiver was removed from this shard: its id is in the removed set that the sender has applied. */
+/**
+ * Tells the receiver that it was removed from this shard. The sender knows this because the membership that it has
+ * applied lists the receiver's id as removed.
+ */
 export interface RemovedNoticeMessage extends Header<typeof MessageType.RemovedNotice> {}
 /** Tells the receiver to fence itself, because its membership has a lower lineage than the sender's (`lineage`). */
 export interface SupersededMessage extends Header<typeof MessageType.Superseded> {}
@@ -252,9 +258,9 @@ export type Message =
   | CommitNewsMessage;
 
 /**
- * Asks another member whether it has seen the sending replica with a data directory other than the sender's current
- * one. If so, the sender's earlier votes and acknowledgements are lost. At each start, a replica sends this query to
- * all other members until they answer.
+ * Asks another member: "have you seen my replica with a different data directory?" If the member has, the votes and
+ * acknowledgements that the sender stored in that directory are lost. At each start, a replica sends this query to all
+ * other members until they answer.
  */
 export interface IdentityQueryMessage extends Header<typeof HostMessageType.IdentityQuery> {
   /** Identifies this start of the replica, so that answers to an earlier start are ignored. Below 2^48. */
@@ -300,7 +306,10 @@ export interface ApplyRespMessage extends Header<typeof HostMessageType.ApplyRes
   readonly applied: Index;
   /** How long committed entries have recently waited until they were applied. */
   readonly delayMs: number;
-  /** False if the sender would be a bad leader, or does not want to lead. */
+  /**
+   * False if the sender would be a bad leader, for example because it lacks free space or is still starting, or if it
+   * avoids leadership.
+   */
   readonly mayLead: boolean;
 }
 

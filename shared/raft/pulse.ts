@@ -35,14 +35,15 @@ export interface HeapPulse {
 export type HostPulse =
   | HeapPulse
   /**
-   * A digest of quiescent shards. It covers each such shard that the sender leads, if the shard's member on the
-   * receiver should be quiescent too. `sums` has two sums of hashes for each group of shards.
+   * A digest of the quiescent shards that the sender leads, and whose member on the receiver should be quiescent too.
+   * The shards are divided into `QUIESCENT_DIGEST_GROUP_COUNT` groups, and `sums` has two sums of hashes for each
+   * group.
    */
   | { readonly kind: "digest"; readonly sequence: number; readonly count: number; readonly sums: Uint32Array }
   /**
-   * The answer to a digest that did not match. `sequence` is the number of that digest. For the groups that differ,
-   * `rows` lists all quiescent shards in which the responder follows a leader on the digest's sender. Bit n of `groups`
-   * is set if group n differs.
+   * Host B's answer to a digest from host A that did not match. `sequence` is the number of that digest. Bit n of
+   * `groups` is set if group n differs. For the groups that differ, `rows` lists all quiescent shards in which B
+   * follows a leader on A.
    */
   | {
       readonly kind: "held";
@@ -51,10 +52,10 @@ export type HostPulse =
       readonly rows: readonly QuiescentShardRow[];
     }
   /**
-   * This message has two meanings:
-   * - With `rows`, it answers a `held` message, and lists the outdated rows of that message: the shards that the sender
-   *   of this answer does not lead as quiescent shards.
-   * - With empty `rows`, it answers a digest. It then means that the sender is alive, but sends no digests to the
-   *   receiver, because it knows of no quiescent shard that the two hosts share.
+   * Host A's answer to host B. It has two meanings:
+   * - With `rows`, it answers B's `held` message, and lists the outdated rows of that message: B believes that A leads
+   *   these shards and that they are quiescent, but that is not so.
+   * - With empty `rows`, it answers B's digest. It then means that A is alive, but sends no digests to B, because A
+   *   knows of no quiescent shard that the two hosts share.
    */
   | { readonly kind: "stale"; readonly rows: readonly QuiescentShardRow[] };

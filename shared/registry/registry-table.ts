@@ -198,9 +198,9 @@ export class RegistryTable {
   }
 
   /**
-   * A view lists all shards within one range of ids. This method yields the ids of the known shards in that range. It
-   * iterates over the range or over the known shards, whichever is smaller, so it may also yield unknown ids in the
-   * range.
+   * Yields the ids of the known shards in the id range that the view lists completely. The caller removes those that
+   * the view does not list. This method iterates over the range or over the known shards, whichever is smaller. In the
+   * first case, it also yields the ids in the range that belong to no known shard.
    */
   *#covered({ afterShardId, throughShardId }: RegistryView): Generator<ShardId> {
     if (throughShardId - afterShardId < this.#shards.size) {

@@ -80,7 +80,10 @@ export class RegistryWatch extends PullIterator<WatchedChange> {
   }
 }
 
-/** Takes the next ids from the queue. Returns the current rows for the ids in `known`, and a list of the other ids. */
+/**
+ * Removes up to `ROWS_MAX` ids from the queue `ids`, and looks them up in `known`. Returns two lists: the current state
+ * of the hosts or shards that still exist, and the ids of those that were removed.
+ */
 function rows<Id, Row>(ids: Set<Id>, known: ReadonlyMap<Id, Row>): readonly [Row[], Id[]] {
   const found: Row[] = [];
   const gone: Id[] = [];

@@ -16,17 +16,20 @@ import type { ShardId, TimeMs } from "../types/ids.js";
 import { OverloadMeter } from "./overload-meter.js";
 
 /**
- * The base time budget of one queue per event loop iteration. A write takes about five iterations, so the write's
- * latency is about 25 ms while one other shard uses its whole budget.
+ * The base time budget of one queue per event loop iteration. For example, if one busy shard uses its whole budget,
+ * each iteration takes about 5 ms. A write to another shard needs about five iterations, so its latency is then about
+ * 25 ms.
  */
 const QUEUE_MS = 5;
 /** The base time budget of all the host's queues together, per event loop iteration. */
 const HOST_MS = 20;
 /**
  * The time budget for all queues together grows to at least this multiple of the time that the host spent on other
- * work. `SILENCE_SHARE` sets an upper limit. For example, if the other work took 4 ms in the last event loop iteration,
- * all queues together get 32 ms. Each iteration has a fixed cost for the log write and the messages, so short
- * iterations would lower the throughput of a host on which many shards are busy.
+ * work, meaning anything but calls and background time slices. For example, if the other work took 4 ms in the last
+ * event loop iteration, all queues together get 32 ms. `SILENCE_SHARE` sets an upper limit.
+ *
+ * The budget grows because each iteration has a fixed cost for the log write and the messages. With a small budget, a
+ * host with many busy shards would pay that cost more often, which would lower its throughput.
  */
 const HOST_GROWTH = 8;
 /**
@@ -36,7 +39,8 @@ const HOST_GROWTH = 8;
 const SILENCE_SHARE = 1 / 4;
 /**
  * While new connections are being accepted, queued calls pause. The pause lasts at most this multiple of the host's
- * time budget. Calls therefore still get a fifth of the time.
+ * time budget. For example, with a budget of 20 ms, calls pause for up to 80 ms and then run for 20 ms, so they still
+ * get a fifth of the time.
  */
 const ACCEPT_BUDGETS = 4;
 /**
@@ -65,8 +69,9 @@ export class CallScheduler {
   readonly #waiting = new Set<TimeSlicedJobQueue>();
   #charged: TimeSlicedJobQueue[] = [];
   /**
-   * Time that all queues have used since the budgets were last reset. The budgets are reset only after a budget has run
-   * out or a queue has had to wait. All other event loop iterations therefore need no timer.
+   * Time that all queues have used since the budgets were last reset. It can add up over several event loop iterations,
+   * because a reset is scheduled only when a budget runs out or a queue has to wait. This saves a timer in every
+   * iteration in which neither happens.
    */
   #spentMs = 0;
   #hostMs = HOST_MS;
@@ -143,8 +148,9 @@ export class CallScheduler {
   }
 
   /**
-   * Excludes a time slice from the measured duration of the event loop iteration. The next budgets are computed from
-   * that duration, so without this exclusion, calls and background work would lengthen each other's time slices.
+   * Keeps a time slice from counting as the host's other work, from which `#resetBudgets` computes the next budgets.
+   * Otherwise a long background slice would raise the budgets of calls, the longer event loop iterations would lengthen
+   * the next background slice, and so on.
    */
   exclude(sliceMs: number): void {
     if (this.#scheduledMs !== undefined) this.#scheduledMs += sliceMs;

@@ -42,7 +42,8 @@ interface Second {
 /** Records the time in application code and the rejected calls of each shard, and tells if the host is overloaded. */
 export class OverloadMeter {
   /**
-   * The number of calls rejected since the host started, counted separately for rejections by the host and by clients.
+   * The number of calls rejected since the host started. `host` counts the calls that the host rejected. `client`
+   * counts the calls that clients rejected themselves, and then reported to the host.
    */
   readonly rejected = { host: 0, client: 0 };
   /** The time that the calls of this host have spent in application code since its start. */
@@ -62,8 +63,9 @@ export class OverloadMeter {
   }
 
   /**
-   * Records time that a state machine spent in `update`, applying entries. That time does not count towards overload.
-   * The masters must still replace a replica that applies slowly, so its slowness must not be reported as overload.
+   * Records time that a state machine spent in `update`, applying entries. That time does not count towards overload,
+   * because the masters do not replace a slow replica while its host is overloaded. If slow applying itself counted as
+   * overload, it would prevent the replacement.
    */
   addApplying(tookMs: number): void {
     this.applicationMs += tookMs;

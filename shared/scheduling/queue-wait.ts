@@ -1,14 +1,16 @@
 /**
  * Measures one queue of calls, and decides which calls are rejected because they would not be answered in time.
  *
- * A burst and a sustained overload look the same at first, and the cost of a waiting call is unknown. So the estimate
- * errs towards accepting: it uses the highest recent throughput. And an estimate alone never rejects a call: in several
- * consecutive samples, earlier calls must actually have waited for most of the new call's timeout. A burst that can be
- * served in time, one slow call or an election therefore causes no rejection.
+ * A burst and a sustained overload look the same at first, and the cost of a waiting call is unknown. So the queue errs
+ * towards accepting, and rejects a new call only if both of these hold:
+ * - The call's estimated wait exceeds its timeout, even at the highest recent throughput.
+ * - In several consecutive samples, earlier calls have actually waited for most of that timeout.
  *
- * After a rejection the queue is *shedding* load: it trusts the average throughput, rejects early, and keeps a margin.
- * Without the margin, every accepted call would finish just around its deadline, and many would be applied although
- * their callers had given up.
+ * A burst that can be served in time, one slow call or an election therefore causes no rejection.
+ *
+ * After a rejection the queue is *shedding* load. It then estimates waits from the average throughput, rejects early,
+ * and runs only calls that can finish well before their deadline. Without that margin, every accepted call would finish
+ * just around its deadline, and many would be applied although their callers had given up.
  */
 import { OpError } from "../errors.js";
 import type { ShardId, TimeMs } from "../types/ids.js";
@@ -66,8 +68,8 @@ export class QueueLoadShedder {
   readonly #shardId: ShardId;
   #samples: readonly Sample[] = [];
   /**
-   * Each field holds its lowest value among the last `SAMPLES` samples. The estimate is defined only if calls have
-   * waited in all of those samples.
+   * The most optimistic reading of the last `SAMPLES` samples: their lowest `msPerCall`, and their lowest
+   * `longestWaitMs`. It is defined only if calls have waited in all of those samples.
    */
   #estimate: Sample | undefined;
   #estimatedMs: TimeMs = 0;
@@ -155,8 +157,9 @@ export class QueueLoadShedder {
   /** Counts rejected calls, and returns their error. */
   reject(calls: number, timeoutMs: number, nowMs: TimeMs): OpError {
     const shedTimeoutMs = this.#sheds(this.#shedTimeoutMs, nowMs) ? this.#shedTimeoutMs : 0;
-    // Shedding lasts for a multiple of `#shedTimeoutMs` after `#rejectedMs`. Rejecting a call with a short timeout does
-    // not move `#rejectedMs`, because it must not prolong the shedding of calls with long timeouts.
+    // Shedding ends `SHEDDING_TIMEOUTS * #shedTimeoutMs` after `#rejectedMs`, so updating `#rejectedMs` prolongs it.
+    // Skip the update for a call with a much shorter timeout. For example, rejecting calls with a timeout of 1 s must
+    // not prolong the shedding of calls with a timeout of 10 s.
     if (timeoutMs >= shedTimeoutMs / 2) {
       this.#shedTimeoutMs = Math.max(timeoutMs, shedTimeoutMs);
       this.#rejectedMs = nowMs;
@@ -171,8 +174,9 @@ export class QueueLoadShedder {
   }
 
   /**
-   * True if the queue is shedding load for calls with this timeout. The comparison of timeouts has a tolerance, because
-   * calls with the same timeout arrive with slightly different remaining times.
+   * True if the queue is shedding load for calls with this timeout. `timeoutMs` may exceed `#shedTimeoutMs` by up to
+   * `WAIT_MIN_MS`, because it can be the time that a call had left on arrival. That time differs slightly even between
+   * calls that were sent with the same timeout.
    */
   #sheds(timeoutMs: number, nowMs: TimeMs): boolean {
     return nowMs - this.#rejectedMs < SHEDDING_TIMEOUTS * timeoutMs && timeoutMs <= this.#shedTimeoutMs + WAIT_MIN_MS;

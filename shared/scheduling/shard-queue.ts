@@ -22,9 +22,11 @@ const SWEEP_MS = 50;
 export interface JobDeadline {
   readonly deadlineMs: TimeMs;
   /**
-   * The caller's whole timeout, by which the queue judges whether it is overloaded. It can exceed the time until the
-   * deadline: a read that has already waited long for its read index must not look like a call with a short timeout.
-   * Default: the time until the deadline.
+   * The caller's whole timeout. To decide whether it is too overloaded to accept the job, the queue compares the
+   * expected wait with this value. Default: the time until the deadline.
+   *
+   * The whole timeout can be much longer than that default. For example, a read may have spent most of its timeout
+   * waiting for its read index, and must not be mistaken for a call with a short timeout.
    */
   readonly timeoutMs?: number;
   readonly signal?: AbortSignal | undefined;
@@ -48,8 +50,9 @@ export interface ShardQueueJob {
 }
 
 /**
- * A function that delays a query until there is memory for the query's answer. This gate runs the query by calling
- * `find`, usually before the gate returns. If the gate rejects the query, it never calls `find`.
+ * The memory gate: a function that delays a query until there is memory for the query's answer. It runs the query by
+ * calling `find`. Usually no delay is needed, and it calls `find` synchronously. If it rejects the query, it never
+ * calls `find`.
  */
 export type QueryMemoryLimiter = <T>(find: () => T | Promise<T>) => Promise<T>;
 

@@ -76,7 +76,9 @@ export class TimeSlicer {
   #meanRoundMs = 0;
   #longestRoundMs = 0;
   /**
-   * How far the urgent jobs are ahead of their share of the time. It applies while jobs of both priorities are waiting.
+   * Decides which priority gets the next time slice while jobs of both priorities are waiting. Urgent slices raise this
+   * value, and background slices lower it. Above 0, the urgent jobs are ahead of their share of the time, so the
+   * background jobs run next.
    */
   #urgentLeadMs = 0;
 
@@ -139,8 +141,9 @@ export class TimeSlicer {
   }
 
   /**
-   * Stops time slicing: from now on, all computations run without pauses. A closing host waits for these computations.
-   * The timer of a pause would not keep the process alive, so the process could exit before they finish.
+   * Stops time slicing: from now on, all computations run without pauses. A closing host needs this, because it waits
+   * for its computations to finish. A paused computation waits on a timer that does not keep the process alive, so the
+   * process could exit before the computation finishes.
    */
   stop(): void {
     this.#state = "stopped";
@@ -206,9 +209,11 @@ export class TimeSlicer {
   }
 
   /**
-   * Measures the event loop iteration that followed the last time slice. Short iterations, or one long step, can leave
-   * background jobs far above their share of the time. The background jobs must then skip the next slice, and this
-   * method returns how long they pause. If they need not skip a slice, it returns undefined.
+   * Measures the event loop iteration that followed the last time slice. Returns how long the background jobs must
+   * pause, or undefined if they may have the next slice.
+   *
+   * They must skip that slice and pause if they have had far more than their share of the time. That happens if the
+   * iterations between the slices are short, or if one step ran for long.
    */
   #measureRound(): number | undefined {
     const lastMs = this.#lastMs;
