@@ -131,8 +131,9 @@ function messageOf(thrown: unknown): string {
   if (!isObject(thrown)) return own ?? UNREADABLE;
   if (own !== undefined && !own.includes("[object ") && typeof thrown !== "function") return own;
   const [name, message] = [read(thrown, "name"), read(thrown, "message")];
-  // The string of an Error contains "[object ...]" if its message was made from an object or is an object. If the
-  // message is a string, there is nothing better to show.
+  // An Error gets here if `String(error)` contains "[object ...]". If its message is a string, an object was converted
+  // to that string earlier and is lost, so there is nothing better to show. If the message is itself an object, the
+  // code below looks into it.
   if (isErrorSafely(thrown) && own !== undefined && typeof message === "string") return own;
   const reason = [thrown, message]
     .flatMap((holder) => REASONS.map((key) => read(holder, key)))

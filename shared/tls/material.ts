@@ -100,9 +100,9 @@ export function loadTlsMaterial(contents: Pem, options: TlsMaterialOptions): Tls
 }
 
 /**
- * Returns the earliest expiry among the issuers of the chain's first certificate, up to the root. Other CAs in the CA
- * file, such as the old CA during a rotation, do not count. If a CA was reissued with the same key, its later expiry
- * counts.
+ * Follows the issuers from `chain[0]` up to the root CA, and returns the earliest expiry among those issuers. Other CAs
+ * in the CA file, such as the old CA during a rotation, do not count. If a CA has several certificates because it was
+ * reissued with the same key, the certificate that expires last counts.
  */
 function issuersExpiry(chain: readonly X509Certificate[], authorities: readonly X509Certificate[]): number {
   const endOf = ({ validTo }: X509Certificate): number => Math.max(0, Date.parse(validTo));
@@ -145,8 +145,8 @@ export function intermediatesOf(certificate: DetailedPeerCertificate): X509Certi
 }
 
 /**
- * True if the certificate still chains to one of the current CAs, through `intermediates`. A handshake must have
- * verified the certificate before.
+ * True if the certificate still chains to one of the current CAs, through `intermediates`. This function only follows
+ * the issuers' signatures, so use it only for a certificate that a TLS handshake has already verified.
  */
 export function isCertificateTrusted(
   { raw }: { readonly raw: Buffer },
@@ -154,7 +154,8 @@ export function isCertificateTrusted(
   { pem }: Pick<TlsMaterial, "pem">,
 ): boolean {
   const authorities = parsePemCertificates("caFile", "", pem.ca);
-  // Follow every path of issuers, because an intermediate CA may have certificates from both the old and the new root.
+  // Follow every path of issuers. An intermediate CA may have two certificates, one signed by the old root and one by
+  // the new root, and one of those roots may no longer be trusted.
   const reached = [new X509Certificate(raw)];
   for (const one of reached) {
     if (isSignedBy(one, [], authorities)) return true;

@@ -15,7 +15,10 @@ import { type FileWatchEnv, throwInvalidConfigFile, type WatchedFileContents, Wa
 
 /** Minimum length of a token, because shorter tokens could be guessed. */
 const TOKEN_CHARS_MIN = 32;
-/** Forbidden permission bits. The group may read the file, because Kubernetes mounts secrets with this permission. */
+/**
+ * The permission bits that the token file must not have: write access for the group, and any access for other users.
+ * The group may read the file, because Kubernetes mounts secrets with this permission.
+ */
 const FORBIDDEN_MODE = 0o027;
 
 /** Maps the hash of each token to the caller that owns the token. */

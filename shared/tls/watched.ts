@@ -1,8 +1,10 @@
 /**
- * A value that is derived from files, which may change while the process runs. While the value has subscribers (see
- * `follow`), the files are read every ten seconds, and new contents replace the value. Invalid contents leave the value
- * unchanged, because a renewal may have written only some of the files so far. Invalid contents are validated again at
- * every poll, because the problem may lie elsewhere, for example in the file permissions or the clock.
+ * A value that is derived from files, which may change while the process runs. While the value has followers (see
+ * `follow`), the files are read every ten seconds, and new contents replace the value.
+ *
+ * Invalid contents leave the value unchanged, because a renewal may have written only some of the files so far.
+ * Rejected files are validated again at every poll, even if their contents are the same. They may have been rejected
+ * because of their permissions or the clock, and those can change while the contents do not.
  */
 
 import { readFileSync, statSync } from "node:fs";
@@ -41,8 +43,9 @@ export interface WatchOptions<Name extends string, T> {
   /** Creates the value. Throws DL_ERR_INVALID_CONFIG for invalid contents. */
   readonly make: (contents: WatchedFileContents<Name>) => T;
   /**
-   * What happens if a file is deleted while the process runs: "refused" keeps the value, "absent" passes undefined to
-   * `make`.
+   * What happens if a file is deleted while the process runs:
+   * - "refused": the deletion is rejected like invalid contents, so the previous value stays in use.
+   * - "absent": `make` creates a new value, and gets undefined as that file's contents.
    */
   readonly deleted: "refused" | "absent";
   /** Called each time before the files are read. */

@@ -42,8 +42,8 @@ export interface CallDeadline {
 export interface ShardWriteAdmission {
   accepts(): AcceptedWriteKinds;
   /**
-   * Returns the error for a write that is not accepted. If the disk is short of space, a leader may also start to look
-   * for a voter with free space, to transfer its leadership there.
+   * Returns the error for a write that is not accepted. The call can have a side effect: if the disk is short of space,
+   * a leader may start to look for a voter with free space, to transfer its leadership there.
    */
   refuse(): OpError;
   /** False if too many bytes are in flight to accept a command with arguments of this size. */
@@ -63,15 +63,15 @@ export interface ShardWriteAdmission {
 export const SMALL_WRITE_BYTES_MAX = 64 * 1024;
 
 /**
- * Returns the error for a write that exceeds the budget of bytes in flight. The write gets this error if it does not
- * wait, or if it reaches its deadline while waiting. A write may also get this error if the queue of waiting writes is
- * full.
+ * Returns the error for a write that exceeds the budget of bytes in flight. Such a write gets this error if it does not
+ * wait for capacity, or if it waits and reaches its deadline. It may also get this error if it cannot wait, because the
+ * queue of waiting writes is full.
  */
 export function inFlightLimitError(): OpError {
   return new OpError("DL_ERR_SYSTEM_BUSY", "the writes in flight would not fit into the heap of this host");
 }
 
-/** A capacity that accepts every write, for objects that run without a host. */
+/** A `ShardWriteAdmission` that accepts every write, for objects that run without a host. */
 export const UNLIMITED_WRITE_ADMISSION: ShardWriteAdmission = {
   accepts: () => "all",
   refuse: () => new OpError("DL_ERR_INTERNAL"),
@@ -88,9 +88,11 @@ export const UNLIMITED_WRITE_ADMISSION: ShardWriteAdmission = {
 export const IS_DELETE_ONLY_COMMAND = Symbol.for("drumline.onlyDeletes");
 
 /**
- * The key of a method of the objects' state machine. The method returns true if the state machine's file can take
- * writes without growing. Only state machines with this method are restricted to deletions while the disk reserve is in
- * use. Other state machines keep writing until the log is full.
+ * The symbol that names a method which only object state machines have. The method returns true if the state machine's
+ * file can take writes without growing.
+ *
+ * Having this method also decides what happens while the host uses its disk reserve. Only state machines that have it
+ * are restricted to deletions. Other state machines keep writing until the log is full.
  */
 export const HAS_FREE_PAGES = Symbol.for("drumline.hasFreePages");
 

@@ -1,8 +1,11 @@
 /**
- * One memory budget for the uncommitted changes of all on-disk stores of a host. A change takes memory twice: in the
- * heap until its commit, and as a copy of its page in LMDB. LMDB keeps the page copies of its largest transaction until
- * the file is closed, so each store has an equal share of the page budget and cannot use another store's share. The
- * heap budget is common to all stores, and is divided into shares only once it is used up.
+ * One memory budget for the uncommitted changes of all on-disk stores of a host. A change takes memory in two places,
+ * so the budget has two parts:
+ * - The heap budget covers the changes themselves, which stay in the heap until their commit. All stores draw on it
+ *   together. Only when it is used up is each store limited to an equal share.
+ * - The page budget covers the copy that LMDB makes of each changed page. Each store is always limited to an equal
+ *   share, and cannot borrow from another store. Borrowed memory would not come back, because LMDB keeps the page
+ *   copies of its largest transaction until the file is closed.
  *
  * Invariant: the budget only decides when a store commits, and never changes the effect of an entry.
  */
@@ -73,7 +76,8 @@ export function estimateDirtyPageBytes(changes: number, storeBytes: number): num
 
 /**
  * Estimates the bytes that LMDB copies when it loads one record of a snapshot. A snapshot's keys are in ascending
- * order. A value that spans several pages does not count, because LMDB does not keep its copy.
+ * order, so consecutive records share a page, and a record costs only its own size instead of a whole page. A value
+ * that spans several pages does not count, because LMDB does not keep its copy.
  */
 export function estimateSnapshotRecordPageBytes(keyBytes: number, valueBytes: number): number {
   return RECORD_BYTES + keyBytes + (valueBytes > PAGE_BYTES ? 0 : valueBytes);

@@ -1,8 +1,9 @@
 /**
  * Messages between hosts and masters as plain types. Their encoding is in proto/control.proto and shared/wire.
  *
- * `NodeHostInfo` and `ClusterInfo` contain every field of Dragonboat's IMasterClient (nodeHostAddress, region, API
- * address, cluster list, log info, pending, incomplete, config change index), and what the planner needs.
+ * `NodeHostInfo` and `ClusterInfo` contain what the masters need for planning. They also contain every field of
+ * IMasterClient in Dragonboat, a multi-group Raft library for Go: nodeHostAddress, region, API address, cluster list,
+ * log info, pending, incomplete and config change index.
  */
 import type { WriteRefusal } from "./capacity.js";
 import type { DataSetId, HostId, Incarnation, Index, ReplicaId, ShardId, Target, Term } from "./ids.js";
@@ -73,8 +74,8 @@ export type SplitPhase = (typeof SPLIT_PHASES)[number];
 /** A shard's role in a split, according to the entries that a replica has applied. */
 export interface SplitReport {
   /**
-   * The id of the shard's latest split; 0 if there was none. A split counts if it created the shard, or if the replica
-   * has applied one of its requests.
+   * The id of the latest split that this replica knows of; 0 if there was none. That is either the split that created
+   * the shard, or a split of this shard of which the replica has applied a step (freeze, thaw or retire).
    */
   readonly splitId: number;
   readonly phase: SplitPhase;
@@ -185,8 +186,9 @@ export interface MemberProgress {
   /** Set while the leader sends this member a snapshot. */
   readonly copy?: SnapshotTransferProgress;
   /**
-   * How long the member has been missing committed entries. Set in reports to masters if that time is unusually long,
-   * or if the member had no log entries when its lag began. Hosts before 0.7 do not report it.
+   * How long the member has been missing committed entries. A short lag is normal, so reports to masters include this
+   * field only if the lag is unusually long. The exception is a new member that had no log entries when its lag began:
+   * any lag of such a member is reported. Hosts before 0.7 do not report it.
    */
   readonly behindMs?: number;
 }
@@ -260,11 +262,11 @@ export interface NodeHostInfo {
   /** True if the host is shutting down gracefully. */
   readonly stopping: boolean;
   /**
-   * The lineage in the highest (lineage, term) pair of shard 0 that the host has accepted in a master's request (see
-   * RequestFence); 0 if there was no request.
+   * Each request of a master carries the lineage and the term of shard 0 (see RequestFence). The host remembers the
+   * highest such pair that it has accepted. This field is the lineage of that pair; 0 if there was no request.
    */
   readonly highestMasterLineage: number;
-  /** The term in the same pair as `highestMasterLineage`; 0 if there was no request. */
+  /** The term of the highest accepted (lineage, term) pair, see `highestMasterLineage`; 0 if there was no request. */
   readonly highestMasterTerm: Term;
   /**
    * The error code and the reason why no replica in the host's data directory may run: the directory is an outdated
@@ -312,9 +314,11 @@ export interface CertificateExpiry {
 }
 
 /**
- * The changes since the host's last report, for masters that accept such partial reports (deltas). Deltas keep the
- * regular reports of a host with a thousand replicas small. The masters compare the checksums in `sums` with their own,
- * and request the replica statuses whose changes were lost.
+ * A partial report (delta), which has only the changes since the host's last report. It is sent to masters that accept
+ * deltas, and keeps the regular reports of a host with a thousand replicas small.
+ *
+ * A delta can get lost. The masters notice that by comparing the checksums in `sums` with their own, and then request
+ * the affected replica statuses again.
  */
 export interface HostDelta {
   /**
@@ -331,7 +335,10 @@ export interface HostDelta {
   readonly buckets: readonly number[];
   /** For each bucket (group of shards), the checksum of its replicas' statuses as they were last reported. */
   readonly sums: readonly number[];
-  /** The checksum of the list of all replicas with data on this host, whether or not this report lists them. */
+  /**
+   * The checksum of the host's full `logInfo`, the list of all replicas with data on this host. It is sent even if this
+   * report omits the list, so that the masters can tell whether their copy of the list is outdated.
+   */
   readonly logSum: number;
 }
 
@@ -423,9 +430,11 @@ export interface RequestFence {
 }
 
 /**
- * Tells the masters which kinds of requests a host understands. Hosts report this value as `controlLevel`. All older
- * versions that may run alongside this version report the same value. A host cannot decode an unknown kind, so each new
- * kind needs a new level, and masters must send it only to hosts that report that level.
+ * Tells the masters which kinds of requests a host understands. Hosts report this value as `controlLevel`.
+ *
+ * A host cannot decode an unknown kind of request. So adding a kind requires raising this level, and masters must send
+ * the new kind only to hosts that report the new level. At present the levels do not differ: all older versions that
+ * may run alongside this version report this value too.
  */
 export const HOST_REQUEST_PROTOCOL_LEVEL = 5;
 
@@ -481,8 +490,9 @@ export type HostAction =
    * Creates this host's replicas of the new shards of a split, from its replica of the original shard. That replica is
    * in the phase "sealed", and no longer changes.
    *
-   * A host runs the requests for one shard in order. So the request's shard id and `replicaId` name the first new shard
-   * instead of the original shard, and requests to the original shard do not wait behind this request.
+   * The request's shard id and `replicaId` name the first new shard, not the original shard. The reason is that a host
+   * runs the requests for one shard in order: if this request named the original shard, other requests to that shard
+   * would have to wait behind it.
    */
   | {
       readonly kind: "createChildren";
@@ -527,7 +537,10 @@ export interface NewChild {
 
 /** A request of a master to one host. It is delivered at least once, is idempotent, and is checked against `fence`. */
 export interface HostRequest {
-  /** Unique per operation, step and attempt. A host that has executed the request only repeats its answer. */
+  /**
+   * Unique per operation, step and attempt. If a host receives a request that it has already executed, it repeats its
+   * answer and does not execute the request again.
+   */
   readonly requestId: string;
   readonly operationId: number;
   readonly shardId: ShardId;
@@ -598,8 +611,9 @@ export interface RegistryView {
   /** All keyspaces whose shards are not all created yet. Absent if there are none. */
   readonly creatingKeyspaces?: readonly string[];
   /**
-   * The keyspace for clients that name none: the most recent keyspace that was at some time the only one. For example,
-   * if `a` is created and then `b`, it is `a`. Set only if there are several keyspaces.
+   * The keyspace that clients use if they do not name one. Set only if there are several keyspaces. Whenever a
+   * deployment has a single keyspace, that keyspace becomes the default, and stays the default when others are added.
+   * For example, if `a` is created and then `b`, the default is `a`.
    */
   readonly defaultKeyspace?: string;
 }
@@ -626,7 +640,10 @@ export interface RegistryChange {
   readonly removedShardIds: readonly ShardId[];
   /** True if no further change was waiting, so that the reader is up to date after this change. */
   readonly isCurrent: boolean;
-  /** True if the changes so far cover the whole registry. A host or shard that no change has listed does not exist. */
+  /**
+   * True if the changes so far cover the whole registry. Only then may the reader conclude that a host or shard does
+   * not exist because no change has listed it.
+   */
   readonly isComplete: boolean;
   /**
    * All keyspaces whose shards are not all created yet. Every update has the whole list, even if the list has not
@@ -634,8 +651,9 @@ export interface RegistryChange {
    */
   readonly creatingKeyspaces?: readonly string[];
   /**
-   * The keyspace for clients that name none: the most recent keyspace that was at some time the only one. For example,
-   * if `a` is created and then `b`, it is `a`. Set only if there are several keyspaces.
+   * The keyspace that clients use if they do not name one. Set only if there are several keyspaces. Whenever a
+   * deployment has a single keyspace, that keyspace becomes the default, and stays the default when others are added.
+   * For example, if `a` is created and then `b`, the default is `a`.
    */
   readonly defaultKeyspace?: string;
   /** Time of the host that sent the change, in milliseconds since 1970; 0 or absent if unknown. */

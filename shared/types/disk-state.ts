@@ -2,8 +2,9 @@
 import { LIMITS } from "../limits.js";
 
 /**
- * Returns the size of one part of the disk reserve (the reserve file, or the space that is kept free): `shareBytes`,
- * capped at `bytesMax`. The result is at least 2 MiB, even if `bytesMax` is lower.
+ * Limits the size of one part of the disk reserve. The reserve has two parts: the reserve file, and the space that is
+ * kept free. `shareBytes` is the part's share of the disk size, and is capped at `bytesMax`. The result is at least 2
+ * MiB, even if `bytesMax` is lower.
  */
 export function clampReserveBytes(shareBytes: number, bytesMax: number): number {
   return Math.max(2 * 1024 * 1024, Math.min(bytesMax, Math.floor(shareBytes)));

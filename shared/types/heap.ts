@@ -16,13 +16,14 @@ export const HEAP_USE_THRESHOLDS = {
   /** From this level on, in-memory shards accept only deletions. */
   full: 0.85,
   /**
-   * The heap counts as exhausted at this level, because V8 aborts the process when collections free little memory,
-   * which happens before the heap is used up.
+   * The heap counts as exhausted at this level. The level is below 1 because V8 aborts the process before the heap is
+   * used up, as soon as garbage collections free only little memory.
    */
   exhausted: 0.9,
   /**
-   * If the shards use less than this fraction, they are not what fills the heap, so refusing their writes would not
-   * save the process.
+   * Unlike the other thresholds, this one applies to the heap that the shards use. If they use less than this fraction,
+   * something else is filling the heap. The host then does not refuse their writes, because that would not save the
+   * process.
    */
   data: 0.2,
 } as const;
@@ -62,7 +63,10 @@ export interface StateMachineMemory extends MemoryUse {
   readonly cache?: DecodedObjectCache;
 }
 
-/** The space wasted per string or array of this size, if a V8 page is filled with such objects. */
+/**
+ * Returns the space wasted per string or array of this size, if a V8 page is filled with such values. For example, only
+ * two values of 100,000 bytes fit into a page. They leave 57,500 bytes unused, which is 28,750 per value.
+ */
 export function heapPageGapBytesPerValue(bytes: number): number {
   if (bytes <= GAPLESS_BYTES || bytes > PAGE.objectBytes) return 0;
   return Math.floor(PAGE.bytes / Math.floor(PAGE.bytes / bytes)) - bytes;
