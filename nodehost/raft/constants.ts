@@ -3,7 +3,7 @@ import { LIMITS } from "../../shared/limits.js";
 
 /** Highest term, lineage and index accepted from a peer. Far enough below 2^53 that additions to them stay exact. */
 export const TERM_LINEAGE_AND_INDEX_MAX = 2 ** 52;
-/** Approximate maximum size of `Output.committed`; further entries follow with the next outputs. */
+/** Approximate maximum size of `RaftOutput.committed`; further entries follow with the next outputs. */
 export const OUTPUT_COMMITTED_BYTES_MAX = 4 * 1024 * 1024;
 /** Default of `RaftConfig.busyBytesMax`. */
 export const DEFAULT_BUSY_LOG_BYTES_MAX = 2 * LIMITS.proposalQueueBytesMax;

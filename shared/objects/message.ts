@@ -14,7 +14,7 @@ export const REPEATED_EFFECT_IDS_WARNING =
 export interface Message {
   readonly type: string;
   readonly key: string;
-  /** Name of the command, or the constant `ALARM` for the object's alarm. */
+  /** Name of the command, or the constant `ALARM_TASK_NAME` for the object's alarm. */
   readonly name: string;
   readonly args: Uint8Array;
 }

@@ -2,9 +2,9 @@
  * Decides which newer commands and rules may be used in shard 0. If a master did not know a command, it would refuse
  * that log entry while the other masters apply it. That master's state would then differ permanently.
  *
- * To add a command, add a row with its kind to FEATURES (shared/types/features.ts). Store.propose then refuses the
- * command below that feature level. Call `isFeatureEnabled` first if your code has a fallback, or needs to explain the
- * refusal.
+ * To add a command, add a row with its kind to REQUIRED_FEATURE_LEVELS (shared/types/features.ts). Store.propose then
+ * refuses the command below that feature level. Call `isFeatureEnabled` first if your code has a fallback, or needs to
+ * explain the refusal.
  */
 import { OpError } from "../../../shared/errors.js";
 import {

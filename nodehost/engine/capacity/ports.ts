@@ -29,7 +29,7 @@ export interface CapacityGuardReplica {
   ready(): void;
 }
 
-/** The parts of the engine that `Capacity` and its monitors use. */
+/** The parts of the engine that `CapacityGuard` and its monitors use. */
 export interface CapacityGuardParts extends Pick<ReplicaPorts, "env" | "logDb" | "wal" | "transport"> {
   readonly replicas: ReadonlyMap<ShardId, CapacityGuardReplica>;
   readonly handovers: { begin(replica: CapacityGuardReplica): void };

@@ -16,7 +16,7 @@ import { encodeReplyFrame, type FrameWriter, framePayloadOf } from "./frames.js"
 export const REPLY_PART_BYTES = 16 * 1024;
 
 interface Lane {
-  /** Identifies the lane in `Part` messages. */
+  /** Identifies the lane in `ReplyPart` messages. */
   readonly id: number;
   readonly waiting: { readonly frame: Uint8Array; readonly onSent: (() => void) | undefined }[];
   /** Size of all waiting frames. */
