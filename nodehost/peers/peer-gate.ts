@@ -153,8 +153,8 @@ export class PeerMessageFilter implements TransportHandler {
 
   /**
    * Handles a handshake from another process with this host's identity. The process that started later is assumed to
-   * run on a copied data directory, and stops its replicas. If both processes have the same incarnation, neither
-   * stops here. The peers then decide: a peer that has recorded one of the processes refuses the other.
+   * run on a copied data directory, and stops its replicas. If both processes have the same incarnation counter,
+   * neither stops here. The peers then decide: a peer that has recorded one of the processes refuses the other.
    */
   #handleTwin(hello: Hello): void {
     const { peers, env } = this.#options;

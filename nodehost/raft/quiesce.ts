@@ -103,7 +103,7 @@ export function endsQuiescence(s: RaftState, m: Message): boolean {
  *
  * Called when the engine suspects that a member's host has failed, and on any input except a late response to a message
  * from before the quiescence (see `endsQuiescence`). A read needs no special rule: it wakes the leader, which then
- * confirms its leadership with a heartbeat round in its term, as for any other read.
+ * confirms its leadership with a heartbeat round in its term, as for any other read that no lease covers.
  */
 export function wake(s: RaftState): void {
   if (!s.quiesced) return;

@@ -47,7 +47,7 @@ const OVERDUE_MS = 1_000;
 /** Maximum total size of an expired object's timers that are fired early, ahead of the shard's other due timers. */
 const FIRED_BYTES_MAX = 16 * 1024 * 1024;
 /**
- * The maximum number of timers in one `fireNamed` log entry, which lists the timers to fire by name. If all of them
+ * The maximum number of timers in one `FireNamed` log entry, which lists the timers to fire by name. If all of them
  * have the longest possible name, the entry takes 0.8 MiB.
  */
 const ENTRY_TIMERS = 512;
