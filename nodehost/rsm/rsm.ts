@@ -213,9 +213,9 @@ export class Rsm implements ReplicaStateMachine {
       this.queries += 1;
       try {
         const found = machine.lookup(query);
-        // Copy the answer, because it is sent later, and it may be a view of state that changes meanwhile. Built-in
-        // state machines and the proxy for a worker thread never return such a view, so they need no copy. They are
-        // recognized by `partialUpdate`, which no other state machine has.
+        // Copy the answer, because it is sent later, and it may be a view of state that changes meanwhile. A state
+        // machine that has `partialUpdate` needs no copy: it is either built in or the proxy for a worker thread, and
+        // never returns such a view.
         const answer = machine.partialUpdate === undefined ? copyAnswer(found) : found;
         return kind === "onDisk" && answer instanceof Promise ? answer.catch((error) => this.#rethrow(error)) : answer;
       } catch (error) {
