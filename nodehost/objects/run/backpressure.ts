@@ -89,7 +89,10 @@ export function overloadedTargetReason(
 /** A callback that returns the reason why a task must wait, or undefined once it can run. */
 export type BackpressureCheck = () => string | undefined;
 
-/** The tasks that wait because they cannot send their messages yet, by object. Only the runner has such tasks. */
+/**
+ * The tasks that cannot run yet, by object. A task waits for capacity to send its messages, for capacity to write on
+ * this host, or until its object's due expiry is processed. Only the runner has such tasks.
+ */
 export class BackpressuredTasks {
   readonly #objects = new Map<string, { readonly tasks: Task[]; readonly backpressure: BackpressureCheck }>();
   #bytes = 0;

@@ -168,8 +168,9 @@ export function encodeBackupHoldEntry(hold: BackupHold): Uint8Array {
 
 /**
  * Builds the entry that lowers the number of the last message received from shard `fromShardId`, from `last` to
- * `lower`. A receiver ignores messages up to that number as duplicates. A sender that was restored from a backup uses
- * such numbers again for new messages, so without this rewind those messages would be ignored.
+ * `lower`. A receiver ignores messages up to that number as duplicates. A sender that was restored from a backup may
+ * give new messages numbers that are not above `last`, for example if its time was ahead before the restore. Without
+ * this rewind, those messages would be ignored.
  */
 export function encodeRewindReceivedNumberEntry(fromShardId: number, last: number, lower: number): Uint8Array {
   return beginEntry(EntryKind.Rewind).varint(fromShardId).varint(last).varint(lower).finish();
