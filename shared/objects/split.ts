@@ -30,8 +30,8 @@ export interface SplitRetireRequest extends SplitStepRequest {
 /** The result of the shard operation `freeze`. */
 export interface SplitFreezeResult {
   /**
-   * The shard's data does not change after this log index, and the two new shards begin at it. The index is 0 until the
-   * split with the requested id has sealed the shard, that is, brought it to the phase "sealed" or "retired".
+   * The shard's data does not change after this log index, and the two new shards begin at it. The index is nonzero
+   * only while the split with the requested id has the shard in the phase "sealed" or "retired".
    */
   readonly sealedIndex: number;
 }

@@ -2,7 +2,8 @@
  * Measures one queue of calls, and decides which calls are rejected because they would not be answered in time.
  *
  * A burst and a sustained overload look the same at first, and the cost of a waiting call is unknown. So the queue errs
- * towards accepting, and rejects a new call only if both of these hold:
+ * towards accepting. Unless the queue is full or already shedding load, it rejects a new call only if both of these
+ * hold:
  * - The call's estimated wait exceeds its timeout, even at the highest recent throughput.
  * - In several consecutive samples, earlier calls have actually waited for most of that timeout.
  *
