@@ -43,9 +43,9 @@ const NOTICEABLE = {
 const NOTICEABLE_PART = 1 / 4;
 const FIELDS = Object.keys(NOTICEABLE) as (keyof typeof NOTICEABLE)[];
 /**
- * The threshold for reporting a shard's heap use again, which the masters need in order to place replicas. A change is
- * reported only if it exceeds both `ofShard` times the shard's last reported heap use, and `ofLimit` times the heap
- * limit.
+ * The threshold for reporting a shard's heap use again, which the masters need in order to place replicas. A change of
+ * heap use is noticeable only if it exceeds both `ofShard` times the shard's last reported heap use, and `ofLimit`
+ * times the heap limit.
  */
 const NOTICEABLE_HEAP = { ofShard: 1 / 16, ofLimit: 1 / 1024 };
 

@@ -1,5 +1,5 @@
 /**
- * Carries out the masters' requests during a shard split. A request ends only when its step has taken effect, for
+ * Carries out the masters' requests during a shard split. A request waits until its step has taken effect, for
  * example when the shard's state is final after a freeze, so that the host can report that result right away. A prompt
  * report matters, because the shard stays paused until the masters have seen the result.
  */

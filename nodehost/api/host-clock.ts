@@ -6,8 +6,8 @@
  * A host may have masters that have provided no time yet. Each shard then derives a time from the clocks of its voters'
  * machines.
  *
- * Invariant: in a deployment of several machines, a shard never falls back to this machine's clock alone, however long
- * it has to wait for the masters' time or for its voters' clocks.
+ * Invariant: in a deployment of several machines, no timeout makes a shard fall back to this machine's clock alone,
+ * however long the shard has to wait for the masters' time or for its voters' clocks.
  */
 
 import type { Env } from "../../shared/env/env.js";

@@ -5,8 +5,8 @@
  *
  * If several shortages apply, the strictest row decides, and among equally strict rows the first row decides.
  *
- * There is one exception: for objects, the rows with the cause "log" are ignored if any other row applies. For example,
- * if the heap is full and the log is too long, objects may still delete, because deleting is what frees the heap.
+ * There is one exception: the rows with the cause "log" do not restrict the writes of objects if any other row applies.
+ * For example, if the heap is full and the log is too long, objects may still delete, because deleting frees the heap.
  */
 import type { AcceptedWriteKinds, WriteRefusalCause } from "../../../shared/types/capacity.js";
 
