@@ -224,8 +224,8 @@ export const LIMITS = {
   /** Time that a stopping host gives its running effects to finish. */
   objectEffectsFinishMs: 10_000,
   /**
-   * Before an object expires, its timers that were due earlier must run. If the object has at most this many timers,
-   * they run ahead of the shard's other due timers. Otherwise they wait their turn.
+   * Before an object expires, its timers that were due earlier must run. They run ahead of the shard's other due timers
+   * only if the object has at most this many timers. Otherwise they wait their turn.
    */
   objectHurriedTimersMax: 10_000,
   /**

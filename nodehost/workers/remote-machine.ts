@@ -155,8 +155,8 @@ export class WorkerStateMachineProxy {
   }
 
   readonly #update = async (entries: readonly SmEntry[]): Promise<readonly Result[]> => {
-    // Copy the commands, because the caller's bytes are valid only until the first `await`. The thread may apply only a
-    // part of the batch per request, and the loop below then sends the rest again.
+    // Copy the commands, because the caller's bytes are valid only during the call. The thread may apply only a part of
+    // the batch per request, and the loop below then sends the rest again.
     const copies = unpackEntries(packEntries(entries));
     const results: Result[] = [];
     try {

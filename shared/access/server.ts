@@ -11,8 +11,8 @@
  * server enforces this in three ways:
  * - It checks the caller at each call.
  * - It checks the callers of open streams regularly.
- * - It closes a connection whose certificate is refused, or is about to expire. A client that has a valid certificate
- *   reconnects automatically, and presents it in the new handshake.
+ * - It closes a connection that relies on a refused certificate, or on a certificate that is about to expire. A client
+ *   that has a valid certificate reconnects automatically, and presents it in the new handshake.
  *
  * grpc-js has no public way to close one connection, so this file uses two members of grpc-js that have no public type.
  * `package.json` pins the version of grpc-js, and `revoked-access.integration.test.ts` fails if these members change.

@@ -36,8 +36,8 @@ export interface ListedBackup {
   /** The expected number of shards, including shard 0. The value is 0 if the number is unknown. */
   readonly shards: number;
   /**
-   * The replica id of a master that has the backup. Absent if the backup is known to be on all masters that answered,
-   * or if it was downloaded to a client.
+   * The replica id of a master that has the backup. Absent if the backup was downloaded to a client. Also absent if all
+   * masters that answered report the backup in the same state, unless only one of several masters answered.
    */
   readonly masterId?: number;
 }

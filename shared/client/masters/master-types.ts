@@ -432,9 +432,9 @@ export interface ScrubResult {
   /** The shards whose replicas are not known to be equal. */
   readonly findings: readonly (ShardReason & {
     /**
-     * What the scrub has found: "unchecked" (the check could not be completed), "diverged" (a minority of the replicas
-     * differs from the majority), "poisoned" (the replicas differ, and no majority agrees) or "damaged" (a replica's
-     * stored data has a wrong checksum).
+     * What the scrub has found: "unchecked" (the check was incomplete or inconclusive), "diverged" (a minority of the
+     * replicas differs from the majority), "poisoned" (the replicas differ, and no majority agrees) or "damaged" (a
+     * replica's stored data has a wrong checksum).
      */
     readonly verdict: string;
     /** The log index at which the replicas were compared. */

@@ -204,7 +204,7 @@ export interface ObjectClient {
    * Discards failing alarms and messages permanently, and resolves to their number. Needs role admin.
    *
    * With `waiting` it also discards messages that have arrived and not run yet. With `givenUp` it only clears the list
-   * of permanently failed effects, which `errors` reports as `givenUp`.
+   * of effects that were given up, which `errors` reports as `givenUp`.
    */
   drop(
     selection: TaskSelection & { readonly type: string },
