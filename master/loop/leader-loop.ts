@@ -81,11 +81,11 @@ export type LeaderLoopStep = (typeof LEADER_LOOP_STEPS)[number];
 /** Minimum delay of a cycle, so that changes that arrive together are handled by one cycle. */
 const GATHER_MS = 20;
 /**
- * The pause after a plan, as a multiple of the time that planning took. A leader of very many shards needs the pauses
- * to read reports.
+ * The minimum pause after a plan, as a multiple of the time that planning took. A leader of very many shards needs the
+ * pauses to read reports.
  *
  * The pause is capped at `cycleMs` or at the planning time, whichever is longer. For example, with a `cycleMs` of 1 s,
- * plans that take 0.1 s, 0.5 s and 3 s are followed by pauses of 0.4 s, 1 s and 3 s.
+ * plans that take 0.1 s, 0.5 s and 3 s are followed by pauses of at least 0.4 s, 1 s and 3 s.
  */
 const REST = 4;
 /**

@@ -4,8 +4,9 @@
  * all resources.
  *
  * Invariant: the thresholds are ordered `balance` < `relief` < `repair`. An optional move fills a host only up to
- * `balance`, and replicas are moved off a host only above `relief`. So an optional move never forces another move, and
- * a replica that was moved off a nearly full host does not move back.
+ * `balance`, or up to `relief` if the move spreads a shard better. Replicas are moved off a host only above `relief`.
+ * So an optional move never forces another move, and a replica that was moved off a nearly full host does not move
+ * back.
  */
 import type { ClusterInfo, HostLoad } from "../../../shared/types/control.js";
 import { reservedFreeBytes } from "../../../shared/types/disk-state.js";

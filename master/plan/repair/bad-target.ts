@@ -31,7 +31,8 @@ export function whyAbandonTargetHost(ctx: PlanContext, facts: ShardFacts, operat
     return "the new host keeps failing";
   if (problem === undefined) return undefined;
   // A move is not urgent, so it may continue however slow it is. But it is abandoned if it stalls (or, above, if its
-  // target keeps failing), even if there is no other host. Other operations are abandoned only for another host.
+  // target keeps failing), even if there is no other host. For these problems, other operations are abandoned only if
+  // another host is available.
   const isSlow = problem.kind === "slow";
   if (operation.kind === "move" ? isSlow : !hasOtherHost(ctx, facts, operation, isSlow)) return undefined;
   if (problem.kind === "stalled") return `the new replica has got no further for ${roundedDurationText(problem.forMs)}`;

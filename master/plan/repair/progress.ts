@@ -235,7 +235,7 @@ function speedTo(ctx: PlanContext, hostId: HostId): number {
 /**
  * Returns the best speed of transfers to other hosts, in bytes per second. A short transfer gives only a lower bound of
  * a host's speed. So until a long transfer has been measured, the other hosts are assumed to reach at least
- * `ASSUMED_BYTES_PER_SECOND`.
+ * `ASSUMED_BYTES_PER_SECOND`. If `snapshotRate` is set, the result never exceeds that limit.
  */
 function speedElsewhere(ctx: PlanContext, hostId: HostId): number {
   const samples = ctx.additions.samples.filter(({ to }) => to !== hostId);

@@ -5,7 +5,8 @@
  *
  * Invariant: the limits also bound the bytes in flight, because a small shard's weight grows with its size. Small
  * shards whose weights add up to 1 have about `LARGE_SNAPSHOT_TRANSFER_BYTES` in total. The weight counts only the
- * larger of a shard's snapshot and log. So if the two are equally large, the total can be up to twice as high.
+ * largest of a shard's snapshot, heap use and log. So if the snapshot and the log are equally large, the total can be
+ * up to twice as high.
  */
 import type { ShardId } from "../../../shared/types/ids.js";
 import { DEFAULT_MASTER_LIMITS, type MasterLimits } from "../../db/index.js";
