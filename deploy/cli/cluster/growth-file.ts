@@ -22,7 +22,8 @@ const SCHEMA = z.object({
    * How far the request has got. The steps are, in this order:
    * - "move": `cluster grow` is moving the master to its new address. The membership of shard 0 may still have the old
    *   address.
-   * - "order": the admin requests that add masters and voters (growth.ts) have not all been accepted yet.
+   * - "order": the admin requests (growth.ts) have not all been accepted yet. They add the masters, and either create
+   *   the keyspace or add voters.
    * - "copy": the masters have accepted all admin requests, and are copying the data to the other machines.
    */
   step: z.enum(["move", "order", "copy"]),
