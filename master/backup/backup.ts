@@ -86,7 +86,10 @@ interface Run extends BackupContext, BackupJob {
  * applies to the export of shard 0, which is repeated if it has overlapped a split.
  */
 const ATTEMPTS = 3;
-/** Timeout of each wait during a backup: for a split to end, or for a replica to finish saving another snapshot. */
+/**
+ * How long a backup waits for splits to end, in total over all attempts to export shard 0. It is also how long each
+ * attempt to export a shard waits for a replica that is saving another snapshot.
+ */
 const BUSY_MS = 60_000;
 /** The interval between retries on a replica that is saving another snapshot. */
 const BUSY_POLL_MS = 250;

@@ -21,7 +21,8 @@ const ROUTINE_KINDS: ReadonlySet<string> = new Set([
 
 /**
  * When the event log is full, these groups are checked in order. The first group that has more than `keeps` events
- * loses its oldest event. If no group has that many, the oldest event of the whole log is dropped.
+ * loses its oldest event. If no group has that many, the oldest event of the whole log is dropped. Below the feature
+ * level of `commandsOf09`, the groups are ignored, and the oldest event is always dropped.
  */
 const GROUPS: readonly { readonly keeps: number; readonly has: (event: EventRecord) => boolean }[] = [
   { keeps: 500, has: ({ kind }) => ROUTINE_KINDS.has(kind) },

@@ -67,9 +67,9 @@ export interface MasterStateView {
    */
   readonly formerSlots: ReadonlyTable<ShardId, SlotBounds>;
   /**
-   * The name of the default keyspace (default-keyspace.ts). When a second ordinary keyspace is added, the first one's
-   * name is stored here. The field is "" before that happens, and always below feature level 4. A keyspace is ordinary
-   * unless it is marked as restored from a backup.
+   * The name of the default keyspace (default-keyspace.ts). When a second ordinary keyspace is added, this field is set
+   * to the name of the keyspace that was the only one until then. The field is "" before that happens, and always below
+   * feature level 4. A keyspace is ordinary unless it is marked as restored from a backup.
    *
    * The name stays even if its keyspace is deleted. Whenever an ordinary keyspace has this name, that keyspace is the
    * default.
