@@ -48,8 +48,8 @@ export class DirtyShards {
   readonly #sweep: number;
   #swept: ShardId = 0;
   /**
-   * The shards that were waiting in the last plan, and that the next pass may skip (shard-checks.ts). Pass them to the
-   * planner as `PlanView.waiting`.
+   * The shards for which the last planning pass could only wait, for example for a free host. The next planning pass
+   * gets them as `PlanView.waiting`, and may skip them (shard-checks.ts).
    */
   waiting: Plan["waiting"];
 

@@ -64,8 +64,8 @@ type MemberCooldown = "restarted" | "chosenToLead" | "hotShardMoved";
 type DepartureCooldown = "replica" | "leader";
 
 /**
- * A value that identifies one occurrence of a condition, for example the Raft term in which the condition holds. A
- * timer starts again when its epoch changes.
+ * The planner measures how long a condition has held. The measurement starts again when the condition's epoch changes.
+ * For example, if the epoch is the Raft term, each new term restarts the measurement.
  */
 type Epoch = number | string | undefined;
 

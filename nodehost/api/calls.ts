@@ -492,9 +492,9 @@ export async function awaitRequestCompletion(request: RequestState): Promise<{ r
  * Returns the deadline and signal that apply while an in-process read waits in the replica's query queue.
  *
  * If the caller has set no timeout, the default timeout only decides whether the queue accepts the read. An accepted
- * read waits as long as it takes, so a caller may start any finite number of reads together. The queue still cannot
- * grow forever under lasting overload: once earlier reads have waited for most of the default timeout, the queue
- * refuses a new read if the expected wait is too long.
+ * read waits as long as it takes, so a caller may start up to `LIMITS.pendingRequestsMax` reads together. Under lasting
+ * overload, the queue refuses reads sooner: once earlier reads have waited for most of the default timeout, it refuses
+ * a new read if the expected wait is too long.
  */
 export function queryDeadlineOptions(request: RequestState, options: CallOptions | undefined): JobDeadline {
   const { deadlineMs, timeoutMs } = request;

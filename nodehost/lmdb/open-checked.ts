@@ -88,8 +88,9 @@ export interface OpenOptions extends LmdbRewriteOptions {
   readonly inTurn?: LmdbRewriteQueue | undefined;
   readonly coding?: LmdbEncoding;
   /**
-   * Set this option if the caller will run `check` soon whenever `isUnchecked` is true. Without this option, a file
-   * that was left by a crash is checked before it is opened.
+   * Allows a file that was left by a crash to be opened without checking it first. The result then has `isUnchecked`
+   * set, and the caller must run the result's `check` soon. Without this option, such a file is checked before it is
+   * opened.
    */
   readonly checksLater?: boolean;
 }

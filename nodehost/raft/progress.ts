@@ -1,6 +1,6 @@
 /**
  * A leader's record of one peer: how much of the peer's log matches, which messages are unacknowledged, and how the
- * peer gets entries. Invariants (R14 in test/sim/raft/invariants): match < next, match never decreases, and the
+ * peer gets entries. Invariants: match < next, and match never decreases (R14 in test/sim/raft/invariants). The
  * in-flight window is exceeded by at most one message.
  */
 import type { Index, ReplicaId, TimeMs } from "../../shared/types/ids.js";

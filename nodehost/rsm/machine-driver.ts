@@ -159,7 +159,8 @@ export class StateMachineTestDriver {
   }
 
   /**
-   * Restores saved data into the state machine. As in a real snapshot, the added files exist only during the recovery.
+   * Restores a saved snapshot into the state machine. The snapshot includes the external files that the state machine
+   * added while saving. As on a real host, these files exist only during the recovery.
    */
   async recover({ bytes, files }: SavedTestSnapshot, chunkBytes: number, disk: KitDisk): Promise<void> {
     const copies = new TestSnapshotFiles(disk);

@@ -51,7 +51,8 @@ export class EffectLimiter {
   readonly #max: number;
   readonly #eachMax: number;
   /**
-   * The concurrency slots in use, by object type and effect name. An attempt occupies a slot as soon as it is claimed.
+   * The concurrency slots in use, by object type and effect name. A replica claims an attempt in the log before it runs
+   * the attempt. The attempt occupies a slot from the time of that claim.
    */
   readonly #slots = new Map<string, number>();
   /** The shards that wait for a slot, ordered so that the shard that most recently got one comes last. */

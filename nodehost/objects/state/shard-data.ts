@@ -204,7 +204,8 @@ export class ShardData {
 
   /**
    * Must be called when the shard reaches feature level 4. Converts the indexes to that level's format, and starts
-   * counting objects by version. `written` has the highest version of each type that may have written an object.
+   * counting objects by version. `written` maps each object type to the highest version that its stored objects may
+   * have. Types that are still at version 1 need no counting.
    */
   keepVersions(written: ReadonlyMap<string, number>): void {
     this.#keepsVersions = true;

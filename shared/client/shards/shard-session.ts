@@ -149,9 +149,11 @@ export class ShardSession {
 }
 
 /**
- * Sends a proposal, and retries it with the same series id. If the proposal fails, the error's outcome covers all
- * attempts. So the outcome is `rejected` only if no attempt can have been applied. `wasUncertain` is true if an attempt
- * of an earlier call may have been applied.
+ * Sends a proposal, and retries it with the same series id (its sequence number in the session), so that it is applied
+ * at most once. If the proposal fails, the error's outcome covers all attempts: it is `rejected` only if no attempt can
+ * have been applied.
+ *
+ * `wasUncertain` is true if the caller has sent this same proposal before, and it may have been applied then.
  */
 export function proposeWithSessionRetries(
   calls: SessionCalls,
