@@ -17,7 +17,7 @@ import { tempDir } from "../../test/kit/temp.js";
 import { longTest } from "../../test/kit/volume.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { freePortTriples } from "./local/ports.js";
-import { askStatus } from "./process/find-shard-zero.js";
+import { tryFetchMasterStatus } from "./process/find-shard-zero.js";
 
 const MAIN = fileURLToPath(new URL("./main.js", import.meta.url));
 const COMMAND_PROCESS = fileURLToPath(new URL("../../test/kit/command-process.js", import.meta.url));
@@ -314,7 +314,7 @@ describe("drumline: a deployment of processes", () => {
     const host = await start(t, dir, hostArgs("h"));
     assert.equal(host.ready["deploymentId"], 77);
     await connects(host);
-    assert.deepEqual((await askStatus(`127.0.0.1:${base + 1}`, new Access({})))?.natsServers, [url]);
+    assert.deepEqual((await tryFetchMasterStatus(`127.0.0.1:${base + 1}`, new Access({})))?.natsServers, [url]);
 
     for (const { child } of [host, master]) child.kill("SIGKILL");
     await Promise.all([host.exited, master.exited]);

@@ -5,7 +5,7 @@
 import { appendFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { trackLoadedFiles } from "./dev/loaded-files.js";
-import { LOADED_FILES_LOG_NAME, POLL_MS } from "./dev/source-files.js";
+import { LOADED_FILES_LOG_NAME, SOURCE_FILES_POLL_MS } from "./dev/source-files.js";
 import { roleOf, startUp } from "./process/start-up.js";
 
 startUp(roleOf(process.argv.slice(2)));
@@ -14,6 +14,6 @@ if (process.argv[2] === "nodehost") {
   const takeFiles = trackLoadedFiles();
   setInterval(() => {
     for (const file of takeFiles()) appendFileSync(list, `${JSON.stringify(file)}\n`);
-  }, POLL_MS).unref();
+  }, SOURCE_FILES_POLL_MS).unref();
 }
 await import("./main.js");

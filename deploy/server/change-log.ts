@@ -6,10 +6,10 @@ import { LIMITS } from "../../shared/limits.js";
  * The size limit of each shard's change log, in bytes. The value 0 turns the log off. The value `true` turns the log
  * on, and keeps a size that was set earlier.
  */
-export type ChangeLogBound = number | true;
+export type ChangeLogSizeSetting = number | true;
 
 /** Describes the valid sizes of a change log, for error messages. */
-export const CHANGE_LOG_SIZES = 'a size from 1KiB to 1GiB, such as "64MiB"';
+export const CHANGE_LOG_SIZE_HINT = 'a size from 1KiB to 1GiB, such as "64MiB"';
 
 const UNITS: Readonly<Record<string, number>> = {
   b: 1,
@@ -22,7 +22,7 @@ const UNITS: Readonly<Record<string, number>> = {
 };
 
 /** Parses the option `changeLog`. Returns undefined unless the value is a boolean or a valid size. */
-export function parseChangeLogSize(value: unknown): ChangeLogBound | undefined {
+export function parseChangeLogSize(value: unknown): ChangeLogSizeSetting | undefined {
   if (typeof value === "boolean") return value || 0;
   if (typeof value !== "string" && typeof value !== "number") return undefined;
   const [, digits, unit = "b"] = /^(\d+(?:\.\d+)?) ?([a-z]{1,3})?$/.exec(String(value).trim().toLowerCase()) ?? [];
@@ -31,10 +31,10 @@ export function parseChangeLogSize(value: unknown): ChangeLogBound | undefined {
 }
 
 /** Parses the flag `--change-log`. Returns undefined if it is not given. Throws DL_ERR_INVALID_ARGUMENT. */
-export function parseChangeLogFlag(flag: unknown): ChangeLogBound | undefined {
+export function parseChangeLogFlag(flag: unknown): ChangeLogSizeSetting | undefined {
   const bound = parseChangeLogSize(flag === "off" ? false : flag === "on" || flag);
   if (flag === undefined || bound !== undefined) return bound;
   throw invalidArgument(
-    `--change-log is followed by ${JSON.stringify(flag)}, expected nothing, on, off, or ${CHANGE_LOG_SIZES}`,
+    `--change-log is followed by ${JSON.stringify(flag)}, expected nothing, on, off, or ${CHANGE_LOG_SIZE_HINT}`,
   );
 }

@@ -34,7 +34,7 @@ export interface ServeFile {
 }
 
 /** The data directories of the master and of the host. */
-export function servePaths(data: string): { readonly master: string; readonly host: string } {
+export function masterAndHostDirectoriesOf(data: string): { readonly master: string; readonly host: string } {
   return { master: join(data, "master"), host: join(data, "host") };
 }
 
@@ -87,7 +87,7 @@ export function writeServeFile(data: string, file: ServeFile): Promise<void> {
  * Records in serve.json that a step of the first start is done, unless it is recorded already. The caller must hold the
  * directory lock.
  */
-export async function markServeFile(data: string, step: "hadMaster" | "hadKeyspace"): Promise<void> {
+export async function recordFirstStartStep(data: string, step: "hadMaster" | "hadKeyspace"): Promise<void> {
   const file = await readServeFile(data);
   if (file?.[step] === false) await writeServeFile(data, { ...file, [step]: true });
 }

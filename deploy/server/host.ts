@@ -5,16 +5,22 @@ import { type MasterLink, NodeHost, type NodeHostOptions } from "../../nodehost/
 import { type ObjectCallsOptions, objectCalls, serveObjects } from "../../nodehost/objects.js";
 import { deriveControlPlaneTiming } from "../../shared/config/timing.js";
 import { withPortOf } from "../../shared/input/host-port.js";
-import { type FullSettings, portOf, type SingleProcessSettings, securityOf } from "./settings.js";
+import {
+  portAddressesOf,
+  type SingleProcessSettings,
+  type SingleProcessSettingsWithDefaults,
+  tlsAndTokenOptionsOf,
+} from "./settings.js";
 
 /** The settings that mean the same whether a host runs in its master's process or in a separate process. */
-export type HostSettings = SingleProcessSettings & Pick<FullSettings, "host" | "downAfter" | "rttMs">;
+export type HostSettings = SingleProcessSettings &
+  Pick<SingleProcessSettingsWithDefaults, "host" | "downAfter" | "rttMs">;
 
 /**
  * The options of `openHost` that depend on how the host runs: in one process with its master, or separately on a
  * network.
  */
-export interface HostParts {
+export interface OpenHostOptions {
   /** The directory, addresses, apps and environment of the host. */
   readonly options: NodeHostOptions;
   readonly master: Pick<MasterLink, "nats" | "controlSignatures">;
@@ -24,12 +30,12 @@ export interface HostParts {
 }
 
 /** Opens a host, and resolves when it accepts calls to objects. */
-export async function openHost(settings: HostSettings, parts: HostParts): Promise<NodeHost> {
+export async function openHost(settings: HostSettings, parts: OpenHostOptions): Promise<NodeHost> {
   const { walDir, hostId, region, labels = {}, rttMs, sessionTimeout = 0, dataCheckInterval } = settings;
   const { reportIntervalMs, peerEvidenceMs } = deriveControlPlaneTiming(settings.downAfter);
   const host = await NodeHost.open({
     ...parts.options,
-    ...securityOf(settings),
+    ...tlsAndTokenOptionsOf(settings),
     master: { ...parts.master, reportIntervalMs, peerSilenceMs: peerEvidenceMs },
     rttMs,
     labels,
@@ -58,7 +64,7 @@ export async function openObjectsPort(
   settings: HostSettings,
   defer: (close: () => Promise<void>) => void,
 ): Promise<string | undefined> {
-  const port = portOf(settings, "objects");
+  const port = portAddressesOf(settings, "objects");
   if (port === undefined) return undefined;
   const { objectsHosts: hosts, objectsOrigins: origins } = settings;
   const server = await serveObjects(host, { address: port.listen, hosts, origins });

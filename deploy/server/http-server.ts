@@ -12,7 +12,7 @@ import type { ProcessMetrics } from "./process-metrics.js";
 const PROMETHEUS_TEXT = "text/plain; version=0.0.4; charset=utf-8";
 
 /** The options of `startHttpServer`, which serves a process's health checks, metrics and further pages. */
-export interface HttpOptions {
+export interface HttpServerOptions {
   /** `host:port`; port 0 = any free port. */
   readonly address: string;
   readonly registry: Pick<ProcessMetrics, "scrape">;
@@ -21,23 +21,23 @@ export interface HttpOptions {
   /** Called before metrics are read, to update gauges. */
   readonly onScrape: () => unknown;
   /** Handles all paths except /livez, /readyz and /metrics. If undefined, there are no further pages. */
-  readonly pages?: PageHandler;
+  readonly pages?: DashboardRequestHandler;
   /** Names or `host:port` under which browsers may request pages, in addition to the host in `address`. */
   readonly names?: readonly string[];
 }
 
 /** Handles a request for a path that the HTTP server does not serve itself. */
-export type PageHandler = (request: IncomingMessage) => Promise<DashboardResponse | undefined>;
+export type DashboardRequestHandler = (request: IncomingMessage) => Promise<DashboardResponse | undefined>;
 
 /** The state of the process that runs the HTTP server. `defer` registers a step to run at shutdown. */
-export interface Lifecycle {
+export interface HttpProcessLifecycle {
   readonly ready: boolean;
   /** Aborted when the process begins to stop. */
   readonly signal: AbortSignal;
   defer(step: () => Promise<void>): void;
 }
 
-/** The options of `startHttp`. */
+/** The options of `startProcessHttp`. */
 export interface ProcessHttpOptions {
   /** If the address is undefined, no HTTP server is started. */
   readonly address: string | undefined;
@@ -47,7 +47,7 @@ export interface ProcessHttpOptions {
   /** The reason why the process is still starting; empty if there is no particular one. */
   readonly whyStarting?: () => string;
   readonly onScrape: () => unknown;
-  readonly pages?: PageHandler;
+  readonly pages?: DashboardRequestHandler;
   readonly names?: readonly string[];
 }
 
@@ -55,7 +55,7 @@ export interface ProcessHttpOptions {
  * Starts the HTTP server of a process. The server runs until everything else is closed. Resolves to the bound address,
  * or "" if there is no server.
  */
-export async function startHttp(lifecycle: Lifecycle, options: ProcessHttpOptions): Promise<string> {
+export async function startProcessHttp(lifecycle: HttpProcessLifecycle, options: ProcessHttpOptions): Promise<string> {
   const { address, registry, onScrape, names = [] } = options;
   if (address === undefined) return "";
   const notReady = (): string =>
@@ -71,7 +71,7 @@ export async function startHttp(lifecycle: Lifecycle, options: ProcessHttpOption
 }
 
 /** Rejects with DL_ERR_ADDRESS_IN_USE or DL_ERR_INVALID_ADDRESS. */
-export async function startHttpServer(options: HttpOptions): Promise<HttpServer> {
+export async function startHttpServer(options: HttpServerOptions): Promise<HttpServer> {
   checkAddress("httpAddress", options.address);
   const server = createServer((request, response) => {
     answer(options, request, response).catch((error: unknown) => send(response, 500, errorText(error)));
@@ -79,7 +79,7 @@ export async function startHttpServer(options: HttpOptions): Promise<HttpServer>
   return await bindHttpServer(server, options.address);
 }
 
-async function answer(options: HttpOptions, request: IncomingMessage, response: ServerResponse): Promise<void> {
+async function answer(options: HttpServerOptions, request: IncomingMessage, response: ServerResponse): Promise<void> {
   const path = (request.url ?? "").split("?")[0];
   if (request.method !== "GET" && request.method !== "HEAD") return send(response, 405, "only GET is supported");
   switch (path) {

@@ -8,10 +8,10 @@ import { createRealEnv } from "../../shared/env/real-env.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
 import { inEmptyContext } from "../../shared/patches/empty-context.js";
 import { parseChangeLogSize } from "./change-log.js";
-import { MAIN } from "./names.js";
-import { changedImmutableOptions, checkOptions, type OpenDeploymentOptions } from "./open-options.js";
+import { MAIN_KEYSPACE_AND_APP } from "./names.js";
+import { changedImmutableOptions, type OpenDeploymentOptions, parseOpenDeploymentOptions } from "./open-options.js";
 import { openOrReuse, type ReusableDeployment } from "./reuse.js";
-import { type SingleProcessSettings, securityOf } from "./settings.js";
+import { type SingleProcessSettings, tlsAndTokenOptionsOf } from "./settings.js";
 import { type SingleAddresses, startSingleProcess } from "./single.js";
 
 export type { OpenDeploymentOptions, OpenSettings } from "./open-options.js";
@@ -55,7 +55,7 @@ export async function open(options: OpenDeploymentOptions): Promise<OpenDeployme
   // Do not inherit the caller's async context. The deployment outlives its caller, which may be the first request of a
   // web server.
   return await inEmptyContext(async () => {
-    const settings = await checkOptions(options);
+    const settings = await parseOpenDeploymentOptions(options);
     return await openOrReuse(settings.data, options, (onClosed) => openDeployment(options, settings, onClosed));
   });
 }
@@ -81,7 +81,7 @@ async function openDeployment(
   const { showErrors = isPrivate || process.env["NODE_ENV"] === "development" } = options;
   const single = await startSingleProcess({
     settings,
-    apps: [createObjectApp(MAIN, definitions)],
+    apps: [createObjectApp(MAIN_KEYSPACE_AND_APP, definitions)],
     calls: { showErrors, effectsFinishMs, onError, ...(commandLimitMs === undefined ? {} : { commandLimitMs }) },
     needsObjects: true,
     shards,
@@ -92,8 +92,8 @@ async function openDeployment(
   });
   const { addresses } = single;
   const access = {
-    keyspace: MAIN,
-    tls: securityOf(settings)?.mutualTls,
+    keyspace: MAIN_KEYSPACE_AND_APP,
+    tls: tlsAndTokenOptionsOf(settings)?.mutualTls,
     ...(timeoutMs === undefined ? {} : { timeoutMs }),
   };
   try {
@@ -125,7 +125,7 @@ async function openDeployment(
 }
 
 function definitionsOf({ objects }: OpenDeploymentOptions): Map<string, ObjectDefinition> {
-  return definitionsByName(MAIN, [...new Set(objects)]);
+  return definitionsByName(MAIN_KEYSPACE_AND_APP, [...new Set(objects)]);
 }
 
 /** Replaces the contents of `map` by those of `next`. Returns false if the maps were already equal. */

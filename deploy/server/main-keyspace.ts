@@ -13,9 +13,9 @@ import { pluralize } from "../../shared/text/count.js";
 import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { appNameForStorage, type ObjectStorage, storageOfApp } from "../../shared/types/storage.js";
-import type { ChangeLogBound } from "./change-log.js";
-import { markServeFile, readServeFile } from "./directory.js";
-import { DEFAULT_SHARDS, MAIN } from "./names.js";
+import type { ChangeLogSizeSetting } from "./change-log.js";
+import { readServeFile, recordFirstStartStep } from "./directory.js";
+import { DEFAULT_SHARD_COUNT, MAIN_KEYSPACE_AND_APP } from "./names.js";
 
 /** The pause between two polls is `share` of the time waited so far, limited to `min` and `max` milliseconds. */
 const PAUSE_MS = { min: 4, max: 100, share: 0.05 };
@@ -26,7 +26,7 @@ const PAUSE_MS = { min: 4, max: 100, share: 0.05 };
 const STEP_LIMIT_MS = 120_000;
 
 /** What the start-up steps of a single-process deployment work with: its master, its host and its data directory. */
-export interface StartupContext {
+export interface SingleProcessStartupContext {
   readonly master: Master;
   readonly host: NodeHost;
   readonly data: string;
@@ -45,7 +45,11 @@ export async function untilMasterLeads(master: Master, signal: AbortSignal): Pro
 }
 
 /** Resolves when the master has registered the host's current incarnation, or has refused its directory. */
-export async function untilHostKnown({ master, host, signal }: StartupContext): Promise<void> {
+export async function untilHostRegisteredOrRefused({
+  master,
+  host,
+  signal,
+}: SingleProcessStartupContext): Promise<void> {
   await until("the master to register the host", { master, signal }, () => {
     host.campaignAlone();
     const { hosts, featureLevel, scheduler } = master.store.view();
@@ -83,46 +87,60 @@ interface MainShape {
  * `shape`, and tries to turn on automatic splitting if `shards` is "auto". `address` is the address of the master's
  * admin API.
  */
-export async function ensureMainKeyspace(starting: StartupContext, address: string, shape: MainShape): Promise<void> {
+export async function ensureMainKeyspace(
+  starting: SingleProcessStartupContext,
+  address: string,
+  shape: MainShape,
+): Promise<void> {
   const { shards, storage } = shape;
   const { master, data, warn } = starting;
   const file = await readServeFile(data);
-  const found = master.store.view().keyspaces.get(MAIN);
+  const found = master.store.view().keyspaces.get(MAIN_KEYSPACE_AND_APP);
   if (found === undefined && file?.hadKeyspace === true) {
-    const create = `drumline keyspace create ${MAIN} --app ${MAIN} --voters 1`;
-    warn(`keyspace ${MAIN} was deleted: restore it from a backup, or create an empty one with ${create}`);
+    const create = `drumline keyspace create ${MAIN_KEYSPACE_AND_APP} --app ${MAIN_KEYSPACE_AND_APP} --voters 1`;
+    warn(
+      `keyspace ${MAIN_KEYSPACE_AND_APP} was deleted: restore it from a backup, or create an empty one with ${create}`,
+    );
   } else if (found === undefined) await createMain(address, shape);
   else if (shards === "auto") await turnOnAuto(found, address, warn);
   else if (shards !== undefined) compareShards(found, shards, warn);
-  const kept = storageOfApp(master.store.view().keyspaces.get(MAIN)?.spec.app ?? "");
+  const kept = storageOfApp(master.store.view().keyspaces.get(MAIN_KEYSPACE_AND_APP)?.spec.app ?? "");
   if (found !== undefined && (storage ?? kept) !== kept) {
-    warn(`storage is ${storage}, but keyspace ${MAIN} keeps the storage ${kept}: change it with restore --storage`);
+    warn(
+      `storage is ${storage}, but keyspace ${MAIN_KEYSPACE_AND_APP} keeps the storage ${kept}: change it with restore --storage`,
+    );
   }
-  await markServeFile(data, "hadKeyspace");
+  await recordFirstStartStep(data, "hadKeyspace");
 }
 
 /**
  * Turns on automatic splitting for an existing keyspace. If an operator has set a shard count, this function only
  * warns, because otherwise each restart would undo the operator's change.
  */
-async function turnOnAuto(keyspace: KeyspaceRecord, address: string, warn: StartupContext["warn"]): Promise<void> {
+async function turnOnAuto(
+  keyspace: KeyspaceRecord,
+  address: string,
+  warn: SingleProcessStartupContext["warn"],
+): Promise<void> {
   const { wanted } = keyspaceGrowthOf(keyspace);
   if (wanted === "auto") return;
   if (wanted !== 0) {
-    warn(`shards is auto, but keyspace ${MAIN} was set to ${pluralize(wanted, "shard")}: ${changeTo("auto")}`);
+    warn(
+      `shards is auto, but keyspace ${MAIN_KEYSPACE_AND_APP} was set to ${pluralize(wanted, "shard")}: ${changeTo("auto")}`,
+    );
     return;
   }
   const admin = new MasterClient([address], {}, { timeoutMs: STEP_LIMIT_MS });
   try {
-    await admin.changeKeyspace(MAIN, { shards: "auto", reason: "the option shards is auto" });
+    await admin.changeKeyspace(MAIN_KEYSPACE_AND_APP, { shards: "auto", reason: "the option shards is auto" });
   } catch (error) {
-    warn(`shards is auto, but keyspace ${MAIN} keeps its shards for now: ${errorText(error)}`);
+    warn(`shards is auto, but keyspace ${MAIN_KEYSPACE_AND_APP} keeps its shards for now: ${errorText(error)}`);
   } finally {
     admin.close();
   }
 }
 
-function compareShards(keyspace: KeyspaceRecord, shards: number, warn: StartupContext["warn"]): void {
+function compareShards(keyspace: KeyspaceRecord, shards: number, warn: SingleProcessStartupContext["warn"]): void {
   const { createdShards, wanted } = keyspaceGrowthOf(keyspace);
   const { length } = keyspace.ranges;
   if (shards === createdShards || shards === length || shards === wanted) return;
@@ -130,19 +148,21 @@ function compareShards(keyspace: KeyspaceRecord, shards: number, warn: StartupCo
     length === createdShards
       ? `keeps the ${pluralize(length, "shard")} of its first start`
       : `has ${pluralize(length, "shard")}`;
-  warn(`shards is ${shards}, but keyspace ${MAIN} ${has}${shards > length ? `: ${changeTo(shards)}` : ""}`);
+  warn(
+    `shards is ${shards}, but keyspace ${MAIN_KEYSPACE_AND_APP} ${has}${shards > length ? `: ${changeTo(shards)}` : ""}`,
+  );
 }
 
 function changeTo(shards: number | "auto"): string {
-  return `change that with drumline keyspace change ${MAIN} --shards ${shards}`;
+  return `change that with drumline keyspace change ${MAIN_KEYSPACE_AND_APP} --shards ${shards}`;
 }
 
 async function createMain(address: string, { shards, storage }: MainShape): Promise<void> {
   const admin = new MasterClient([address], {}, { timeoutMs: STEP_LIMIT_MS });
   try {
-    await admin.createKeyspace(MAIN, {
-      app: appNameForStorage(MAIN, storage),
-      shards: shards ?? DEFAULT_SHARDS,
+    await admin.createKeyspace(MAIN_KEYSPACE_AND_APP, {
+      app: appNameForStorage(MAIN_KEYSPACE_AND_APP, storage),
+      shards: shards ?? DEFAULT_SHARD_COUNT,
       voters: 1,
     });
   } finally {
@@ -154,14 +174,14 @@ async function createMain(address: string, { shards, storage }: MainShape): Prom
  * Waits until each shard of the keyspace has applied all its data, or is known not to start. Resolves to the number of
  * shards that answer. Warns about the other shards, which need an operator.
  */
-export async function waitForMainKeyspace(starting: StartupContext): Promise<number> {
+export async function waitForMainKeyspace(starting: SingleProcessStartupContext): Promise<number> {
   const { master, host, signal, warn } = starting;
   const readiness = host.watchReadiness();
   const stored = new Set(host.getNodeHostInfo({ skipStateHash: true }).logInfo.map(({ shardId }) => shardId));
   const shardIds = (): ShardId[] =>
     master.store
       .view()
-      .keyspaces.get(MAIN)
+      .keyspaces.get(MAIN_KEYSPACE_AND_APP)
       ?.ranges.map((range) => range.shardId) ?? [];
   const [answering, asked, problems] = [new Set<ShardId>(), new Set<ShardId>(), new Map<ShardId, string>()];
   const isSettled = (shardId: ShardId): boolean => {
@@ -182,12 +202,12 @@ export async function waitForMainKeyspace(starting: StartupContext): Promise<num
     return problem !== "";
   };
   const limitMs = shardIds().every((id) => stored.has(id)) ? Number.POSITIVE_INFINITY : STEP_LIMIT_MS;
-  await until(`the shards of keyspace ${MAIN}`, { master, signal, limitMs }, () => {
+  await until(`the shards of keyspace ${MAIN_KEYSPACE_AND_APP}`, { master, signal, limitMs }, () => {
     host.campaignAlone();
     problems.clear();
     return shardIds().map(isSettled).every(Boolean);
   });
-  for (const problem of new Set(problems.values())) warn(`keyspace ${MAIN}: ${problem}`);
+  for (const problem of new Set(problems.values())) warn(`keyspace ${MAIN_KEYSPACE_AND_APP}: ${problem}`);
   // Report to the master now. Otherwise the master would show the shards as leaderless until the next regular report.
   host.reportNow();
   return answering.size;
@@ -198,8 +218,11 @@ export async function waitForMainKeyspace(starting: StartupContext): Promise<num
  * fails, this function only warns: one broken shard, which needs an operator, must not keep the whole deployment from
  * starting.
  */
-export async function ensureChangeLog({ master, host, warn }: StartupContext, bound: ChangeLogBound): Promise<void> {
-  const ranges = master.store.view().keyspaces.get(MAIN)?.ranges ?? [];
+export async function applyChangeLogSize(
+  { master, host, warn }: SingleProcessStartupContext,
+  bound: ChangeLogSizeSetting,
+): Promise<void> {
+  const ranges = master.store.view().keyspaces.get(MAIN_KEYSPACE_AND_APP)?.ranges ?? [];
   const options = { timeoutMs: STEP_LIMIT_MS };
   const calls = ranges.map(({ shardId }) =>
     host.objects?.call(encodeShardOperationCall(shardId, "changeLog", bound), options),
@@ -207,12 +230,12 @@ export async function ensureChangeLog({ master, host, warn }: StartupContext, bo
   const failed = (await Promise.allSettled(calls)).filter((result) => result.status === "rejected");
   if (failed.length === 0) return;
   warn(
-    `the change log of ${pluralize(failed.length, "shard")} of keyspace ${MAIN} stays as it was: ${errorText(failed[0]?.reason)}`,
+    `the change log of ${pluralize(failed.length, "shard")} of keyspace ${MAIN_KEYSPACE_AND_APP} stays as it was: ${errorText(failed[0]?.reason)}`,
   );
 }
 
 /** Why the master will not start a shard that has no data on the host; empty if it will. */
-function whyNotStarted({ master, host }: StartupContext, shardId: ShardId): string {
+function whyNotStarted({ master, host }: SingleProcessStartupContext, shardId: ShardId): string {
   const { scheduler, hosts } = master.store.view();
   const record = master.store.shard(shardId);
   if (isShardOfUnfinishedRestore(record) && record?.confirmed === undefined) {
@@ -231,13 +254,13 @@ function whyNotStarted({ master, host }: StartupContext, shardId: ShardId): stri
 }
 
 /** Describes the part of the keyspace `main` that is not running; empty if all its shards run. */
-export function whyKeyspaceIsIncomplete({ master, host }: StartupContext): string {
-  const ranges = master.store.view().keyspaces.get(MAIN)?.ranges;
-  if (ranges === undefined) return `keyspace ${MAIN} does not exist`;
+export function whyMainKeyspaceIsNotReady({ master, host }: SingleProcessStartupContext): string {
+  const ranges = master.store.view().keyspaces.get(MAIN_KEYSPACE_AND_APP)?.ranges;
+  if (ranges === undefined) return `keyspace ${MAIN_KEYSPACE_AND_APP} does not exist`;
   const missing = ranges.filter(({ shardId }) => host.machineOf(shardId) === undefined).length;
   return missing === 0
     ? ""
-    : `${missing} of ${pluralize(ranges.length, "shard")} of keyspace ${MAIN} ${missing === 1 ? "does" : "do"} not run`;
+    : `${missing} of ${pluralize(ranges.length, "shard")} of keyspace ${MAIN_KEYSPACE_AND_APP} ${missing === 1 ? "does" : "do"} not run`;
 }
 
 /**
@@ -248,7 +271,7 @@ export function directoryFaultOf(host: NodeHost): string {
   return host.getNodeHostInfo({ skipLogInfo: true, skipStateHash: true }).directoryFault;
 }
 
-interface Wait extends Pick<StartupContext, "master" | "signal"> {
+interface Wait extends Pick<SingleProcessStartupContext, "master" | "signal"> {
   readonly limitMs?: number;
 }
 
@@ -277,11 +300,11 @@ interface ObjectShard {
  * process must refuse calls to those objects. Call this function only once the shards answer, because it asks the
  * shards for the object counts.
  */
-export function newerObjectWarnings({ master, host }: StartupContext): string[] {
+export function collectNewerObjectVersionWarnings({ master, host }: SingleProcessStartupContext): string[] {
   const shardIds = new Set<ShardId>(
     master.store
       .view()
-      .keyspaces.get(MAIN)
+      .keyspaces.get(MAIN_KEYSPACE_AND_APP)
       ?.ranges.map(({ shardId }) => shardId),
   );
   const counts = new Map<string, number>();

@@ -6,7 +6,7 @@ import { OpError } from "../../shared/errors.js";
  * Returns a factory for a Raft transport that binds no port and reaches nobody, for `factories.transport`. The host
  * opens its log immediately, and starts its replicas when `ready` has resolved.
  */
-export const noNetwork =
+export const createNoNetworkTransportFactory =
   (ready?: Promise<unknown>): TransportFactory =>
   ({ advertiseAddress = "" }) => ({
     start: async () => {

@@ -2,7 +2,7 @@
 
 import { resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
-import { tlsFilesIn } from "../../shared/config/tls-directory.js";
+import { findTlsFiles } from "../../shared/config/tls-directory.js";
 import type { Logger } from "../../shared/env/env.js";
 import type { ErrorHandler } from "../../shared/env/error-tracker.js";
 import { OpError } from "../../shared/errors.js";
@@ -10,8 +10,8 @@ import type { OptionNames } from "../../shared/input/option-names.js";
 import { findUnknownOptions } from "../../shared/input/option-names.js";
 import { isObjectDefinition, type ObjectDefinition } from "../../shared/objects/define.js";
 import type { ObjectStorage } from "../../shared/types/storage.js";
-import { CHANGE_LOG_SIZES, parseChangeLogSize } from "./change-log.js";
-import { SHARDS_MAX } from "./names.js";
+import { CHANGE_LOG_SIZE_HINT, parseChangeLogSize } from "./change-log.js";
+import { SHARDS_PER_KEYSPACE_MAX } from "./names.js";
 import { SINGLE_PROCESS_DEFAULTS, type SingleProcessSettings } from "./settings.js";
 
 /** Options of `open` that are settings of `drumline serve`, too, with the same names and meanings. */
@@ -156,7 +156,7 @@ const TIMER_MS_MAX = 2 ** 31 - 1;
  * Checks the options, and resolves to those that are settings. Rejects with DL_ERR_INVALID_CONFIG, which lists all
  * problems.
  */
-export async function checkOptions(options: OpenDeploymentOptions): Promise<SingleProcessSettings> {
+export async function parseOpenDeploymentOptions(options: OpenDeploymentOptions): Promise<SingleProcessSettings> {
   if (typeof options !== "object" || options === null) {
     throw new OpError("DL_ERR_INVALID_CONFIG", 'open needs options: open({ objects: [Account], data: "./data" })');
   }
@@ -176,7 +176,7 @@ export async function checkOptions(options: OpenDeploymentOptions): Promise<Sing
   if (problems.length > 0) throw new OpError("DL_ERR_INVALID_CONFIG", problems.join("; "));
   const { tlsDir, host = SINGLE_PROCESS_DEFAULTS.host } = options;
   // Absolute paths, because the application may change its working directory.
-  const files = tlsDir === undefined ? {} : tlsFilesIn(resolve(tlsDir), host);
+  const files = tlsDir === undefined ? {} : findTlsFiles(resolve(tlsDir), host);
   const tokenFile = options.tokenFile && resolve(options.tokenFile);
   return { ...settings, ...files, tokenFile, data: resolve(options.data) };
 }
@@ -210,10 +210,11 @@ function problemsOf(options: OpenDeploymentOptions): string[] {
     Array.isArray(value) && value.length > 0 && value.every(isObjectDefinition);
   expect("objects", "an array of one or more definitions made by defineObject", isList);
   expect("data", "the path of a directory", (path) => typeof path === "string" && /^[^\0]*[^\s\0][^\0]*$/.test(path));
-  const isCount = (n: unknown): boolean => Number.isInteger(n) && Number(n) >= 1 && Number(n) <= SHARDS_MAX;
-  expect("shards", `an integer from 1 to ${SHARDS_MAX}, or "auto"`, (n) => n === "auto" || isCount(n));
+  const isCount = (n: unknown): boolean =>
+    Number.isInteger(n) && Number(n) >= 1 && Number(n) <= SHARDS_PER_KEYSPACE_MAX;
+  expect("shards", `an integer from 1 to ${SHARDS_PER_KEYSPACE_MAX}, or "auto"`, (n) => n === "auto" || isCount(n));
   expect("storage", '"disk" or "memory"', (kind) => kind === "disk" || kind === "memory");
-  expect("changeLog", `true, false, or ${CHANGE_LOG_SIZES}`, (value) => parseChangeLogSize(value) !== undefined);
+  expect("changeLog", `true, false, or ${CHANGE_LOG_SIZE_HINT}`, (value) => parseChangeLogSize(value) !== undefined);
   integer("commandLimitMs", 0, TIMER_MS_MAX);
   integer("effectsFinishMs", 0, TIMER_MS_MAX);
   integer("timeoutMs", 1, TIMER_MS_MAX);

@@ -14,7 +14,7 @@ import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { writeServeFile } from "./directory.js";
 import { type OpenDeployment, type OpenDeploymentOptions, open } from "./index.js";
 import { SINGLE_PROCESS_DEFAULTS } from "./settings.js";
-import { masterSocketOf } from "./sockets.js";
+import { resolveMasterSocketAddress } from "./sockets.js";
 
 const Counter = defineObject("counter", {
   initial: () => ({ count: 0 }),
@@ -82,13 +82,13 @@ test("a new directory becomes a deployment with one voter, no TCP port and no ha
   );
   assert.deepEqual(handlers(), before);
   assert.equal(statSync(join(data, "run")).mode & 0o777, 0o700);
-  const admin = adminOf(t, masterSocketOf(data));
+  const admin = adminOf(t, resolveMasterSocketAddress(data));
   const { app, voters, shards } = await admin.waitForKeyspace("main");
   assert.deepEqual([app, voters, shards.length], ["main", 1, 12]);
   assert.equal((await admin.status()).featureLevel, FEATURE_LEVEL_MAX);
   await Promise.all([drumline.close(), drumline.close()]);
   await assert.rejects(drumline.object(Counter, "a").count(), { code: "DL_ERR_CLOSED" });
-  assert.throws(() => masterSocketOf(data), /no deployment of one process runs/);
+  assert.throws(() => resolveMasterSocketAddress(data), /no deployment of one process runs/);
 });
 
 test("a directory cannot be opened twice, also after it has moved, and a restart raises no alarm", async (t) => {
@@ -100,7 +100,7 @@ test("a directory cannot be opened twice, also after it has moved, and a restart
     message: new RegExp(`process ${process.pid}`),
   });
   assert.equal(await drumline.object(Counter, "a").add(1), 2);
-  const admin = adminOf(t, masterSocketOf(data));
+  const admin = adminOf(t, resolveMasterSocketAddress(data));
   await admin.waitForKeyspace("main");
   const next = "change that with drumline keyspace change main --shards 3";
   assert.ok(lines.includes(`shards is 3, but keyspace main keeps the 2 shards of its first start: ${next}`));
@@ -111,7 +111,7 @@ test("automatic shards begin with one, can be turned on later, and do not overri
   const start = async (data: string, change?: { readonly shards: number }) => {
     const lines: string[] = [];
     const drumline = await opened(t, data, { shards: "auto", logger: recording(lines) });
-    const admin = adminOf(t, masterSocketOf(data));
+    const admin = adminOf(t, resolveMasterSocketAddress(data));
     const { shards, wantedShards } = await admin.keyspace("main");
     if (change !== undefined) await admin.changeKeyspace("main", change);
     await drumline.close();
@@ -132,7 +132,7 @@ test("the storage of the first start stays, and another one is warned about", as
   const lines: string[] = [];
   const second = await opened(t, data, { storage: "memory", logger: recording(lines) });
   assert.equal(await second.object(Counter, "a").add(1), 2);
-  assert.equal((await adminOf(t, masterSocketOf(data)).waitForKeyspace("main")).app, "main:disk");
+  assert.equal((await adminOf(t, resolveMasterSocketAddress(data)).waitForKeyspace("main")).app, "main:disk");
   assert.match(lines.join("\n"), /^storage is memory, but keyspace main keeps the storage disk/m);
 });
 
@@ -144,7 +144,7 @@ test("a path that cannot hold a socket works, and its temporary directory is rem
   const other = await connect(drumline.addresses.api, { timeoutMs: HANG_MS });
   t.after(() => other.close());
   assert.equal(await other.object(Counter, "a").count(), 1);
-  assert.equal((await adminOf(t, masterSocketOf(data)).hosts()).length, 1);
+  assert.equal((await adminOf(t, resolveMasterSocketAddress(data)).hosts()).length, 1);
   await drumline.close();
   assert.equal(existsSync(folder), false);
 });

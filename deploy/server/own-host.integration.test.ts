@@ -11,7 +11,7 @@ import { TestCa } from "../../test/kit/certificates.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { HANG_MS } from "../../test/kit/wait.js";
 import { type OpenDeploymentOptions, open } from "./index.js";
-import { inProcessHostOf } from "./own-host.js";
+import { createInProcessHostConnection } from "./own-host.js";
 
 let onCommand = (): void => {};
 
@@ -35,7 +35,9 @@ async function opened(t: TestContext, more: Partial<OpenDeploymentOptions> = {})
 
 function pair() {
   const served: CallsDuplex[] = [];
-  const client = inProcessHostOf({ apiAddress: "", serveLocal: (end) => served.push(end) })?.openCalls(new Metadata());
+  const client = createInProcessHostConnection({ apiAddress: "", serveLocal: (end) => served.push(end) })?.openCalls(
+    new Metadata(),
+  );
   return { client: client ?? assert.fail(), host: served[0] ?? assert.fail() };
 }
 

@@ -15,7 +15,7 @@ import { CALLS_STREAM_METHOD, errorToGrpcStatus } from "../../shared/wire/index.
  * Returns an in-memory connection to a host in this process. Returns undefined if the host must check the certificate
  * of each caller, because that check needs a real TLS connection.
  */
-export function inProcessHostOf({
+export function createInProcessHostConnection({
   apiAddress,
   serveLocal,
 }: Pick<NodeHost, "apiAddress" | "serveLocal">): OwnHost | undefined {

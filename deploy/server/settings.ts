@@ -62,7 +62,7 @@ export const SINGLE_PROCESS_DEFAULTS = {
 };
 
 /** Settings with all defaults filled in. */
-export type FullSettings = SingleProcessSettings & Readonly<typeof SINGLE_PROCESS_DEFAULTS>;
+export type SingleProcessSettingsWithDefaults = SingleProcessSettings & Readonly<typeof SINGLE_PROCESS_DEFAULTS>;
 
 /**
  * The number to add to the setting `ports` to get each port. For example, with `ports: 7000` the API uses port 7001.
@@ -72,22 +72,22 @@ export type FullSettings = SingleProcessSettings & Readonly<typeof SINGLE_PROCES
 export const SINGLE_PROCESS_PORT_OFFSETS = { api: 1, http: 2, admin: 3 } as const;
 
 /** Adds the defaults. */
-export function withDefaults(settings: SingleProcessSettings): FullSettings {
+export function withSingleProcessDefaults(settings: SingleProcessSettings): SingleProcessSettingsWithDefaults {
   const given = Object.entries(settings).filter(([, value]) => value !== undefined);
   return { ...SINGLE_PROCESS_DEFAULTS, ...Object.fromEntries(given), data: settings.data };
 }
 
 /** A TCP port: the address that others use, and the one to bind. */
-export interface Port {
+export interface PortAddresses {
   readonly address: string;
   readonly listen: string;
 }
 
 /** Returns the addresses of the named port, or undefined if the settings do not open it. */
-export function portOf(
+export function portAddressesOf(
   settings: SingleProcessSettings & { readonly host: string },
   name: keyof typeof SINGLE_PROCESS_PORT_OFFSETS | "objects",
-): Port | undefined {
+): PortAddresses | undefined {
   const { host, listenHost = host, ports, apiAddress, httpAddress, objectsPort } = settings;
   const explicit = { api: apiAddress, http: httpAddress, admin: undefined, objects: undefined }[name];
   if (explicit !== undefined) return { address: explicit, listen: explicit };
@@ -98,13 +98,13 @@ export function portOf(
 }
 
 /** Certificates and tokens of a master or host. */
-export interface Security {
+export interface TlsAndTokenOptions {
   readonly mutualTls: MutualTls;
   readonly tokenFile?: string;
 }
 
 /** Returns the TLS files and the token file of the settings, or undefined if no certificates are set. */
-export function securityOf(settings: SingleProcessSettings): Security | undefined {
+export function tlsAndTokenOptionsOf(settings: SingleProcessSettings): TlsAndTokenOptions | undefined {
   const {
     tlsCa: caFile,
     tlsCert: certFile,

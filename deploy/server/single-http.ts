@@ -11,13 +11,13 @@ import type { Env } from "../../shared/env/env.js";
 import { startHttpServer } from "./http-server.js";
 import { type MetricsScrapeState, updateMasterMetrics } from "./master-metrics.js";
 import { ProcessMetrics } from "./process-metrics.js";
-import type { Port } from "./settings.js";
+import type { PortAddresses } from "./settings.js";
 
 /**
  * The parts of a single-process deployment that have started so far. The HTTP server starts first, and reads the parts
  * from this object.
  */
-export interface StartedParts {
+export interface StartedSingleProcessComponents {
   master?: Master;
   admin?: AdminService;
   host?: NodeHost;
@@ -30,9 +30,9 @@ export interface StartedParts {
  * it uses the metrics that this server exposes.
  */
 export async function startSingleProcessHttp(
-  port: Port,
+  port: PortAddresses,
   plain: Env,
-  started: StartedParts,
+  started: StartedSingleProcessComponents,
 ): Promise<[HttpServer, Env]> {
   const registry = new ProcessMetrics();
   const env = { ...plain, metrics: registry };

@@ -23,32 +23,38 @@ import { createRealFiles } from "../../shared/files/real-files.js";
 import { isLoopback, parseHostPort, withPortOf } from "../../shared/input/host-port.js";
 import { newDeploymentId } from "../../shared/types/ids.js";
 import type { ObjectStorage } from "../../shared/types/storage.js";
-import type { ChangeLogBound } from "./change-log.js";
-import { lockServeDirectory, markServeFile, readServeFile, servePaths, writeServeFile } from "./directory.js";
+import type { ChangeLogSizeSetting } from "./change-log.js";
+import {
+  lockServeDirectory,
+  masterAndHostDirectoriesOf,
+  readServeFile,
+  recordFirstStartStep,
+  writeServeFile,
+} from "./directory.js";
 import { openHost, openObjectsPort } from "./host.js";
 import {
+  applyChangeLogSize,
+  collectNewerObjectVersionWarnings,
   directoryFaultOf,
-  ensureChangeLog,
   ensureMainKeyspace,
-  newerObjectWarnings,
-  untilHostKnown,
+  untilHostRegisteredOrRefused,
   untilMasterLeads,
   waitForMainKeyspace,
-  whyKeyspaceIsIncomplete,
+  whyMainKeyspaceIsNotReady,
 } from "./main-keyspace.js";
-import { MAIN, PLACEHOLDER_RAFT_ADDRESS } from "./names.js";
-import { noNetwork } from "./no-network.js";
-import { inProcessHostOf } from "./own-host.js";
+import { MAIN_KEYSPACE_AND_APP, PLACEHOLDER_RAFT_ADDRESS } from "./names.js";
+import { createNoNetworkTransportFactory } from "./no-network.js";
+import { createInProcessHostConnection } from "./own-host.js";
 import {
-  type FullSettings,
-  portOf,
+  portAddressesOf,
   SINGLE_PROCESS_PORT_OFFSETS,
   type SingleProcessSettings,
-  securityOf,
-  withDefaults,
+  type SingleProcessSettingsWithDefaults,
+  tlsAndTokenOptionsOf,
+  withSingleProcessDefaults,
 } from "./settings.js";
-import type { StartedParts } from "./single-http.js";
-import { makeSockets, type Sockets } from "./sockets.js";
+import type { StartedSingleProcessComponents } from "./single-http.js";
+import { prepareSocketDirectory, type UnixSocketAddresses } from "./sockets.js";
 
 /** Timeout of the shutdown. It is longer than the timeouts with which the host and the master close their own parts. */
 const CLOSE_LIMIT_MS = 150_000;
@@ -66,7 +72,7 @@ export interface SingleProcessOptions {
   readonly apps: readonly App[];
   readonly shards: number | "auto" | undefined;
   readonly storage?: ObjectStorage | undefined;
-  readonly changeLog?: ChangeLogBound | undefined;
+  readonly changeLog?: ChangeLogSizeSetting | undefined;
   readonly calls: ObjectCallsOptions;
   readonly logger: Logger | undefined;
   readonly onFatal: (error: unknown) => void;
@@ -106,13 +112,13 @@ export interface SingleProcessDeployment {
 
 interface Context {
   readonly options: SingleProcessOptions;
-  readonly settings: FullSettings;
+  readonly settings: SingleProcessSettingsWithDefaults;
   readonly env: Env;
   readonly bus: Bus;
   readonly deploymentId: number;
-  readonly sockets: Sockets;
+  readonly sockets: UnixSocketAddresses;
   readonly cleanup: CleanupStack;
-  readonly started: StartedParts;
+  readonly started: StartedSingleProcessComponents;
 }
 
 /**
@@ -120,11 +126,11 @@ interface Context {
  * closed again.
  */
 export async function startSingleProcess(options: SingleProcessOptions): Promise<SingleProcessDeployment> {
-  const settings = withDefaults(options.settings);
+  const settings = withSingleProcessDefaults(options.settings);
   const env = createRealEnv(options.logger === undefined ? {} : { logger: options.logger });
   checkSettings(settings, env);
   const cleanup = new CleanupStack();
-  const started: StartedParts = { notReady: () => "starting" };
+  const started: StartedSingleProcessComponents = { notReady: () => "starting" };
   const keepAlive = setInterval(() => {}, KEEP_ALIVE_MS);
   let closing: Promise<void> | undefined;
   const close = (): Promise<void> => {
@@ -136,7 +142,7 @@ export async function startSingleProcess(options: SingleProcessOptions): Promise
     const lock = await lockServeDirectory(settings.data);
     cleanup.last("lock", () => lock.release());
     const deploymentId = await deploymentOf(settings, env);
-    const sockets = await makeSockets(settings.data);
+    const sockets = await prepareSocketDirectory(settings.data);
     cleanup.add("sockets", sockets.remove);
     const bus = createLoopbackBus(env);
     cleanup.add("bus", () => bus.close());
@@ -147,7 +153,7 @@ export async function startSingleProcess(options: SingleProcessOptions): Promise
   }
 }
 
-function checkSettings(settings: FullSettings, { logger }: Env): void {
+function checkSettings(settings: SingleProcessSettingsWithDefaults, { logger }: Env): void {
   checkSchedules({ ...settings });
   const { ports = 0 } = settings;
   if (ports + SINGLE_PROCESS_PORT_OFFSETS.admin > PORT_MAX) {
@@ -156,9 +162,9 @@ function checkSettings(settings: FullSettings, { logger }: Env): void {
       `ports is ${ports}, expected at most ${PORT_MAX - SINGLE_PROCESS_PORT_OFFSETS.admin}`,
     );
   }
-  const listening = (["api", "admin"] as const).flatMap((name) => portOf(settings, name)?.listen ?? []);
+  const listening = (["api", "admin"] as const).flatMap((name) => portAddressesOf(settings, name)?.listen ?? []);
   const open = listening.filter((address) => !isLoopback(parseHostPort(address)?.host ?? ""));
-  if (open.length === 0 || securityOf(settings) !== undefined) return;
+  if (open.length === 0 || tlsAndTokenOptionsOf(settings) !== undefined) return;
   logOrEmitWarning(
     logger,
     {},
@@ -167,8 +173,11 @@ function checkSettings(settings: FullSettings, { logger }: Env): void {
 }
 
 /** Reads the id of the deployment. In a new directory, creates the deployment by storing its id in serve.json. */
-async function deploymentOf({ data, deploymentId: wanted }: FullSettings, { random }: Env): Promise<number> {
-  const paths = servePaths(data);
+async function deploymentOf(
+  { data, deploymentId: wanted }: SingleProcessSettingsWithDefaults,
+  { random }: Env,
+): Promise<number> {
+  const paths = masterAndHostDirectoriesOf(data);
   const file = await readServeFile(data);
   if (file?.mode === "cluster") {
     const what = `${data} belongs to a deployment of several machines: start it with drumline serve and its drumline.yaml`;
@@ -203,7 +212,7 @@ async function startParts(plain: Context): Promise<Omit<SingleProcessDeployment,
   const context = { ...plain, env };
   const leading = openMaster(context).then(async (opened) => {
     await untilMasterLeads(opened.master, signal);
-    await markServeFile(settings.data, "hadMaster");
+    await recordFirstStartStep(settings.data, "hadMaster");
     return opened;
   });
   // The master and the host open their logs concurrently. The host sends its first report only after `leading` has
@@ -213,30 +222,32 @@ async function startParts(plain: Context): Promise<Omit<SingleProcessDeployment,
   const [{ master, admin }, host] = [await leading, await opening];
   const problems: string[] = [];
   const starting = { master, host, data: settings.data, signal, warn: (text: string) => void problems.push(text) };
-  await untilHostKnown(starting);
-  const hasObjects = options.apps.some((app) => app.name === MAIN && isObjectApp(app));
+  await untilHostRegisteredOrRefused(starting);
+  const hasObjects = options.apps.some((app) => app.name === MAIN_KEYSPACE_AND_APP && isObjectApp(app));
   if (hasObjects) await ensureMainKeyspace(starting, sockets.master, options);
-  else if (master.store.view().keyspaces.has(MAIN)) problems.push(`keyspace ${MAIN} stays stopped without its module`);
+  else if (master.store.view().keyspaces.has(MAIN_KEYSPACE_AND_APP))
+    problems.push(`keyspace ${MAIN_KEYSPACE_AND_APP} stays stopped without its module`);
   const answering = hasObjects ? await waitForMainKeyspace(starting) : 0;
   if (answering === 0 && options.needsObjects === true) {
     const next = "drumline serve can still start on this directory, so that you can run the commands that repair it";
     throw new OpError("DL_ERR_SHARD_NOT_READY", [...problems, next].join("; "));
   }
-  if (answering > 0 && options.changeLog !== undefined) await ensureChangeLog(starting, options.changeLog);
-  for (const text of [...problems, ...newerObjectWarnings(starting)]) logOrEmitWarning(env.logger, {}, text);
+  if (answering > 0 && options.changeLog !== undefined) await applyChangeLogSize(starting, options.changeLog);
+  for (const text of [...problems, ...collectNewerObjectVersionWarnings(starting)])
+    logOrEmitWarning(env.logger, {}, text);
   const objects = await openObjectsPort(host, settings, (close) => plain.cleanup.add("port of objects", close));
   await options.onHostOpen?.(host, env);
   const readiness = host.watchReadiness();
   started.notReady = () =>
     directoryFaultOf(host) ||
-    (problems.length === 0 ? "" : readiness.why || (hasObjects ? whyKeyspaceIsIncomplete(starting) : ""));
+    (problems.length === 0 ? "" : readiness.why || (hasObjects ? whyMainKeyspaceIsNotReady(starting) : ""));
   const { backupDir: directory, backupSchedule: expression, backupKeep: keep, scrubSchedule: scrub } = settings;
   const backup = directory === undefined ? undefined : { directory, expression, keep, mastersOnly: false };
   const schedules = new ScheduledJobRunner(env, master, { backup, scrub, balance: undefined });
   plain.cleanup.add("schedules", async () => schedules.close());
   const addresses = { api: host.apiAddress, admin, http, objects };
   const redefine = (): void => host.objects?.redefine?.();
-  return { addresses, deploymentId, hostId: host.hostId, env, ownHost: inProcessHostOf(host), redefine };
+  return { addresses, deploymentId, hostId: host.hostId, env, ownHost: createInProcessHostConnection(host), redefine };
 }
 
 /**
@@ -244,7 +255,7 @@ async function startParts(plain: Context): Promise<Omit<SingleProcessDeployment,
  * data.
  */
 async function openHttp({ settings, env, cleanup, started }: Context): Promise<{ http: string | undefined; env: Env }> {
-  const port = portOf(settings, "http");
+  const port = portAddressesOf(settings, "http");
   if (port === undefined) return { http: undefined, env };
   const { startSingleProcessHttp } = await import("./single-http.js");
   const [server, measured] = await startSingleProcessHttp(port, env, started);
@@ -254,7 +265,7 @@ async function openHttp({ settings, env, cleanup, started }: Context): Promise<{
 
 async function openMaster(context: Context): Promise<{ master: Master; admin: string }> {
   const { options, settings, env, bus, deploymentId, sockets, cleanup, started } = context;
-  const security = securityOf(settings);
+  const security = tlsAndTokenOptionsOf(settings);
   const member = { replicaId: 1, raftAddress: PLACEHOLDER_RAFT_ADDRESS, apiAddress: sockets.master };
   const master = await Master.open({
     env,
@@ -263,14 +274,14 @@ async function openMaster(context: Context): Promise<{ master: Master; admin: st
     raftAddress: PLACEHOLDER_RAFT_ADDRESS,
     members: [member],
     isAlone: true,
-    dataDir: servePaths(settings.data).master,
+    dataDir: masterAndHostDirectoriesOf(settings.data).master,
     timing: deriveDetectorTiming(settings.downAfter),
     rttMs: settings.rttMs,
     dataCheckIntervalMs: settings.dataCheckInterval,
     onFatal: options.onFatal,
     mutualTls: security?.mutualTls,
     // Disable the metrics of shard 0, because they have the same names as the host's metrics.
-    host: { factories: { transport: noNetwork() }, metrics: noMetrics },
+    host: { factories: { transport: createNoNetworkTransportFactory() }, metrics: noMetrics },
   });
   started.master = master;
   cleanup.add("master", () => master.close());
@@ -284,7 +295,7 @@ async function openMaster(context: Context): Promise<{ master: Master; admin: st
   };
   started.admin = await startAdminService({ ...api, address: sockets.master });
   cleanup.add("admin socket", started.admin.close);
-  const port = portOf(settings, "admin");
+  const port = portAddressesOf(settings, "admin");
   if (port !== undefined) {
     const service = await startAdminService({ ...api, address: port.listen, security });
     cleanup.add("admin port", service.close);
@@ -296,14 +307,14 @@ async function openMaster(context: Context): Promise<{ master: Master; admin: st
 
 function openOwnHost(context: Context, leading: Promise<unknown>): Promise<NodeHost> {
   const { options, settings, env, bus, deploymentId, sockets, cleanup, started } = context;
-  const port = portOf(settings, "api");
+  const port = portAddressesOf(settings, "api");
   return openHost(settings, {
     options: {
       env,
       deploymentId,
-      dataDir: servePaths(settings.data).host,
+      dataDir: masterAndHostDirectoriesOf(settings.data).host,
       raftAddress: PLACEHOLDER_RAFT_ADDRESS,
-      factories: { transport: noNetwork(leading) },
+      factories: { transport: createNoNetworkTransportFactory(leading) },
       apiAddress: port?.address ?? sockets.host,
       ...(port === undefined ? {} : { apiListenAddress: port.listen }),
       apps: options.apps,

@@ -18,7 +18,7 @@ const HOST = "host.sock";
 const PATH_BYTES_MAX = 103;
 
 /** The Unix socket addresses of the master's and the host's gRPC APIs in a single-process deployment. */
-export interface Sockets {
+export interface UnixSocketAddresses {
   readonly master: string;
   readonly host: string;
   remove(): Promise<void>;
@@ -28,7 +28,7 @@ export interface Sockets {
  * Prepares an empty directory for the Unix sockets, and returns their addresses. The servers create the sockets when
  * they listen. The caller holds the lock of `data`.
  */
-export async function makeSockets(data: string): Promise<Sockets> {
+export async function prepareSocketDirectory(data: string): Promise<UnixSocketAddresses> {
   const run = join(realpathSync(data), RUN);
   await removeRun(run);
   await mkdir(run, { mode: 0o700 });
@@ -52,7 +52,7 @@ export function hasMasterSocket(data: string): boolean {
  * Returns the admin API address of the process that runs on the directory `data`. Throws DL_ERR_UNREACHABLE if there is
  * no such process.
  */
-export function masterSocketOf(data: string): string {
+export function resolveMasterSocketAddress(data: string): string {
   const path = join(data, RUN, MASTER);
   try {
     return unixSocketAddress(realpathSync(path));

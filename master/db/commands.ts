@@ -72,13 +72,13 @@ import {
 } from "./state/restored-keyspaces.js";
 import { isSplitCommand, SPLIT_COMMAND_READERS, type SplitCommand, writeSplitCommand } from "./state/splits.js";
 import type {
+  EventSeverity,
   HostFacts,
   MasterLimits,
   OperationKind,
   OperationState,
   OperationStep,
   ReplicaLocation,
-  Severity,
   ShardDefaults,
   ShardSpec,
 } from "./state/types.js";
@@ -157,7 +157,7 @@ export type MasterCommand =
     }
   | {
       readonly kind: "appendEvent";
-      readonly severity: Severity;
+      readonly severity: EventSeverity;
       readonly event: string;
       readonly subject: string;
       readonly text: string;

@@ -12,11 +12,11 @@ import { isRestoredKeyspaceCommand, type RestoredKeyspaceCommand } from "./state
 import type { SplitCommand } from "./state/splits.js";
 import type { MasterState } from "./state/state.js";
 import { isFeatureEnabled } from "./state/supports.js";
-import type { HostRecord, Operation, Severity } from "./state/types.js";
+import type { EventSeverity, HostRecord, Operation } from "./state/types.js";
 
 /** An event that has no sequence number in the event log yet. The field `event` holds the kind of the event. */
 export interface NewEvent {
-  readonly severity: Severity;
+  readonly severity: EventSeverity;
   readonly event: string;
   readonly subject: string;
   readonly text: string;
@@ -181,7 +181,7 @@ function hostEvent(
 ): NewEvent | undefined {
   const { host, atMs } = command;
   const { hostId, raftAddress, incarnation, dataSetId } = host;
-  const tell = (severity: Severity, kind: string, text: string): NewEvent =>
+  const tell = (severity: EventSeverity, kind: string, text: string): NewEvent =>
     event(atMs, severity, kind, { subject: hostId, text });
   if (was === undefined) return tell("info", "host.joined", `at ${raftAddress}`);
   if (was.dataSetId !== dataSetId) return tell("warning", "host.wiped", "came back with another data directory");
@@ -232,7 +232,7 @@ function operationEvent(command: OperationEnd, operation: Operation | undefined)
 
 function event(
   atMs: number,
-  severity: Severity,
+  severity: EventSeverity,
   kind: string,
   rest: { readonly subject: string; readonly text: string },
 ): NewEvent {

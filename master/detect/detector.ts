@@ -34,8 +34,8 @@ import type {
   DetectorMode,
   DetectorModeReason,
   DetectorView,
+  HostLiveness,
   HostState,
-  Liveness,
   RegisteredHost,
 } from "./types.js";
 import { ZoneOutageTracker } from "./zones.js";
@@ -478,7 +478,7 @@ export class FailureDetector {
     return new Set(reporting.flatMap(({ registered }) => registered?.raftAddress ?? []));
   }
 
-  #liveness(host: TrackedHost): Liveness {
+  #liveness(host: TrackedHost): HostLiveness {
     const liveness = host.liveness(this.#clock.nowMs, () => this.#unreachableForPeers(host));
     // While the masters wait for a failed zone to return (zones.ts), its hosts do not count as down.
     //
@@ -576,7 +576,7 @@ export class FailureDetector {
     return host.heard && this.#clock.nowMs - host.baseMs <= this.#timing.suspectMs;
   }
 
-  #settle(host: TrackedHost, liveness: Liveness): void {
+  #settle(host: TrackedHost, liveness: HostLiveness): void {
     const state = this.#stateOf(host, liveness);
     if (state === host.state) return;
     host.state = state;
@@ -584,7 +584,7 @@ export class FailureDetector {
     if (state === "Down") this.#downs += 1;
   }
 
-  #stateOf(host: TrackedHost, liveness: Liveness): HostState {
+  #stateOf(host: TrackedHost, liveness: HostLiveness): HostState {
     if (host.registered?.removed === true) return "Removed";
     if (host.registered?.maintenance === true) return "Maintenance";
     const nowMs = this.#clock.nowMs;
@@ -646,7 +646,7 @@ export class FailureDetector {
     return apiProbe?.kind === "answered" ? `${text || "silent"}; it ${ANSWERS}` : text;
   }
 
-  #reason(host: TrackedHost, liveness: Liveness, missed: boolean): string {
+  #reason(host: TrackedHost, liveness: HostLiveness, missed: boolean): string {
     const ageMs = this.#clock.nowMs - host.baseMs;
     const silent = `silent for ${seconds(ageMs)}`;
     switch (host.state) {

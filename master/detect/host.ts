@@ -10,7 +10,7 @@ import type { DataSetId, HostId, Incarnation, Target } from "../../shared/types/
 import { HostFailureHistory } from "./failure-history.js";
 import { type RoundTripEstimate, updateRoundTripEstimate } from "./round-trip.js";
 import type { DetectorTiming } from "./timing.js";
-import type { ApiProbeResult, HostState, Liveness, RegisteredHost } from "./types.js";
+import type { ApiProbeResult, HostLiveness, HostState, RegisteredHost } from "./types.js";
 
 /**
  * The result of checking a report. A "stale" report comes from an earlier start of the host, an older copy of its data
@@ -371,7 +371,7 @@ export class TrackedHost {
    * Derives the liveness from the age of the last report. "down" also requires that `missed` returns true, which means
    * that the host's peers cannot reach it either.
    */
-  liveness(nowMs: number, missed: () => boolean): Liveness {
+  liveness(nowMs: number, missed: () => boolean): HostLiveness {
     const timing = this.#timing;
     const ageMs = nowMs - this.baseMs;
     if (ageMs > timing.downMs) {

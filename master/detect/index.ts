@@ -21,8 +21,8 @@ export {
   type DetectorMode,
   type DetectorModeReason,
   type DetectorView,
+  type HostLiveness,
   type HostState,
-  type Liveness,
   type RegisteredHost,
   registeredHosts,
 } from "./types.js";

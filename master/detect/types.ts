@@ -40,7 +40,7 @@ export type HostState =
  * How alive a host appears. Unlike HostState, it depends only on the age of the last report and on evidence from peers,
  * and not on anything that an operator or the host itself has set.
  */
-export type Liveness = "unknown" | "up" | "suspect" | "disconnected" | "down";
+export type HostLiveness = "unknown" | "up" | "suspect" | "disconnected" | "down";
 
 /** The result of probing a silent host on its API port, both directly and through other hosts. */
 export type ApiProbeResult =
@@ -59,7 +59,7 @@ export type ApiProbeResult =
 export interface DetectorHostView {
   readonly hostId: HostId;
   readonly state: HostState;
-  readonly liveness: Liveness;
+  readonly liveness: HostLiveness;
   /** True if the last report is younger than `suspectMs`, so that its content counts as current. */
   readonly fresh: boolean;
   /**

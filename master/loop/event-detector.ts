@@ -3,7 +3,7 @@
  * quorum or cannot be repaired, and large outages. It also records the hosts that have been silent for long.
  */
 import type { ShardId } from "../../shared/types/ids.js";
-import type { MasterCommand, Severity } from "../db/index.js";
+import type { EventSeverity, MasterCommand } from "../db/index.js";
 import {
   type DetectorMode,
   eventKindForHostState,
@@ -14,7 +14,7 @@ import {
 import type { Plan, PlanView, ShardHealth } from "../plan/index.js";
 import { describeWaitReasons } from "../plan/index.js";
 
-const HEALTHS: ReadonlyMap<ShardHealth, Severity> = new Map<ShardHealth, Severity>([
+const HEALTHS: ReadonlyMap<ShardHealth, EventSeverity> = new Map<ShardHealth, EventSeverity>([
   ["quorumLost", "alert"],
   ["inconsistent", "alert"],
   ["unplaceable", "warning"],
@@ -66,7 +66,7 @@ export class StateChangeEventBuilder {
     const grave = mode === "observer" || mode === "braked";
     const ended = mode === "normal" && (was === "observer" || was === "braked");
     if (was === mode || !(grave || ended)) return [];
-    const severity: Severity = mode === "observer" ? "alert" : mode === "braked" ? "warning" : "info";
+    const severity: EventSeverity = mode === "observer" ? "alert" : mode === "braked" ? "warning" : "info";
     const text = ended ? "repairs continue as usual" : describeWaitReasons(reasons);
     return [{ kind: "appendEvent", severity, event: `mode.${mode}`, subject: "", text, atMs }];
   }

@@ -1,7 +1,7 @@
 /** Tests which events the leading master writes to its log. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { EventRecord, Severity } from "../db/index.js";
+import type { EventRecord, EventSeverity } from "../db/index.js";
 import { EventLogger } from "./event-log.js";
 
 function bench() {
@@ -12,7 +12,7 @@ function bench() {
   const log = new EventLogger({ info: at("info"), warn: at("warn"), error: at("error") });
   let events: EventRecord[] = [];
   let nextEventSequence = 1;
-  const add = (kind: string, subject: string, severity: Severity = "info"): void => {
+  const add = (kind: string, subject: string, severity: EventSeverity = "info"): void => {
     events = [...events, { sequence: nextEventSequence, atMs: 0, severity, kind, subject, text: "why" }].slice(-1_000);
     nextEventSequence += 1;
   };

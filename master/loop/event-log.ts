@@ -4,12 +4,16 @@
  * minute. Further events are only counted.
  */
 import type { Logger } from "../../shared/env/env.js";
-import type { EventRecord, MasterStateView, Severity } from "../db/index.js";
+import type { EventRecord, EventSeverity, MasterStateView } from "../db/index.js";
 
 const PERIOD_MS = 60_000;
 const LINES_MAX = 20;
 
-const LEVELS: Readonly<Record<Severity, "info" | "warn" | "error">> = { info: "info", warning: "warn", alert: "error" };
+const LEVELS: Readonly<Record<EventSeverity, "info" | "warn" | "error">> = {
+  info: "info",
+  warning: "warn",
+  alert: "error",
+};
 
 interface Period {
   readonly sinceMs: number;

@@ -55,7 +55,7 @@ import { MasterSplitBrainGuard } from "./bootstrap-guard.js";
 import { CutOffLeaderHandover } from "./cut-off-master.js";
 import { MasterBusReceiver } from "./ingest.js";
 import { LeaderLoop, type LeaderLoopStep } from "./leader-loop.js";
-import { buildRegistryPage, Registry, type RegistrySource } from "./registry-source.js";
+import { buildRegistryPage, type RegistrySource, RegistryUpdateBuilder } from "./registry-source.js";
 import { HostRequestDispatcher } from "./request-dispatch.js";
 import { grpcScrubHostCalls, Scrubber, type ScrubHostCalls } from "./scrub.js";
 import { MasterConnectivityMonitor } from "./self-watch.js";
@@ -169,7 +169,7 @@ export class Master {
   #probes: BusSubscription | undefined;
   #faultTimer: TimerHandle | undefined;
   #registryTimer: TimerHandle | undefined;
-  readonly #registry = new Registry();
+  readonly #registry = new RegistryUpdateBuilder();
   #publishedRevision = -1;
   #closing: Promise<void> | undefined;
 

@@ -6,7 +6,7 @@ import type { RegistryView } from "../../shared/types/control.js";
 import { decodeRegistryView, encodeRegistryView } from "../../shared/wire/index.js";
 import { create, facts, fresh, THREE } from "../../test/kit/db/db-fixtures.js";
 import { applyMasterCommand, type MasterCommand, type MasterState } from "../db/index.js";
-import { buildRegistryPage, Registry, type RegistrySource } from "./registry-source.js";
+import { buildRegistryPage, type RegistrySource, RegistryUpdateBuilder } from "./registry-source.js";
 
 function sourceOf(state: MasterState): RegistrySource {
   return { db: state.view(), current: { leaderOf: () => undefined } };
@@ -18,7 +18,7 @@ function apply(state: MasterState, command: MasterCommand): void {
 
 test("changes: every host once, then only changes; a shard when it is created and when its operation ends", () => {
   const state = fresh();
-  const registry = new Registry();
+  const registry = new RegistryUpdateBuilder();
   const news = () => registry.news(sourceOf(state));
   assert.equal(news()?.hosts.length, 4);
   assert.equal(news(), undefined);
@@ -46,7 +46,7 @@ test("a reader that gets all changes, or reads all pages, forgets what was remov
   for (let i = 0; i < 600; i++) apply(state, create());
   const heard = new RegistryTable();
   const read = new RegistryTable();
-  const registry = new Registry();
+  const registry = new RegistryUpdateBuilder();
   const hearAll = (): void => {
     for (let i = 0; i < 3; i++) heard.take(registry.turn(sourceOf(state)));
   };
@@ -72,7 +72,7 @@ test("a reader that gets all changes, or reads all pages, forgets what was remov
 
 test("a keyspace is published as in creation immediately, and until its last shard exists", () => {
   const state = fresh();
-  const registry = new Registry();
+  const registry = new RegistryUpdateBuilder();
   const creatingOf = (view?: RegistryView) => view && decodeRegistryView(encodeRegistryView(view)).creatingKeyspaces;
   registry.news(sourceOf(state));
   const { spec, places } = create() as Extract<MasterCommand, { kind: "createShard" }>;

@@ -50,7 +50,7 @@ export interface RegistrySource {
 }
 
 /** Chooses the parts of the registry to publish next, and remembers what has been published. */
-export class Registry {
+export class RegistryUpdateBuilder {
   /** Host records as last published. */
   readonly #published = new Map<HostId, HostRecord>();
   #nextHost = 0;

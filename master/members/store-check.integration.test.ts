@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { noNetwork } from "../../deploy/server/no-network.js";
+import { createNoNetworkTransportFactory } from "../../deploy/server/no-network.js";
 import { filesBelow, flipBitIn } from "../../test/kit/flip-bit.js";
 import { createSteadyEnv } from "../../test/kit/steady.js";
 import { tempDir } from "../../test/kit/temp.js";
@@ -25,7 +25,7 @@ test("a damaged snapshot of shard 0 is saved again, and the master starts from i
       members,
       known,
       onApplied() {},
-      factories: { transport: noNetwork() },
+      factories: { transport: createNoNetworkTransportFactory() },
     });
     stores.push(store);
     return store;

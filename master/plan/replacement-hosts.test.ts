@@ -1,12 +1,12 @@
 /** Tests which silent hosts have a successor, and so do not count as away. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Liveness } from "../detect/index.js";
+import type { HostLiveness } from "../detect/index.js";
 import { findReplacementHosts } from "./replacement-hosts.js";
 
 interface Host {
   readonly raftAddress?: string;
-  readonly liveness?: Liveness;
+  readonly liveness?: HostLiveness;
   readonly members?: number;
   readonly removed?: boolean;
 }

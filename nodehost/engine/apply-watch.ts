@@ -17,7 +17,7 @@ import type { Hello } from "../transport/port.js";
 import { HealthyVoterTracker } from "./applying/damage-case.js";
 import { ApplyDiagnosis, type ApplyMeasurements } from "./applying/diagnosis.js";
 import { WillingSuccessorTracker } from "./applying/unready-case.js";
-import type { Replica, ReplicaEnginePorts } from "./replica.js";
+import type { Replica, ReplicaEngineDeps } from "./replica.js";
 
 const POLL_MS = 500;
 /**
@@ -58,7 +58,7 @@ interface Case {
 export class ApplyProgressMonitor {
   /** True until clients can reach this host. */
   isOpening = false;
-  readonly #ports: ReplicaEnginePorts;
+  readonly #ports: ReplicaEngineDeps;
   readonly #replicas: ReadonlyMap<ShardId, Replica>;
   readonly #cases = new Map<Replica, Case>();
   readonly #backoffs = new WeakMap<Replica, { readonly forMs: number; readonly untilMs: TimeMs }>();
@@ -66,7 +66,7 @@ export class ApplyProgressMonitor {
   #steps = 0;
   #lastStartMs: TimeMs = 0;
 
-  constructor(ports: ReplicaEnginePorts, replicas: ReadonlyMap<ShardId, Replica>) {
+  constructor(ports: ReplicaEngineDeps, replicas: ReadonlyMap<ShardId, Replica>) {
     this.#ports = ports;
     this.#replicas = replicas;
   }

@@ -7,7 +7,7 @@ import type { Index } from "../../shared/types/ids.js";
 import type { ReplicaConfig } from "../../shared/types/replica-config.js";
 import type { ReplicaKey } from "../logdb/port.js";
 import { completeReplicaConfig } from "./common/config.js";
-import type { ReplicaPorts } from "./common/ports.js";
+import type { ReplicaDeps } from "./common/ports.js";
 import { releaseUnusedLogSpace } from "./disk/return-disk.js";
 import { appendDurably } from "./start.js";
 
@@ -15,7 +15,7 @@ import { appendDurably } from "./start.js";
  * Compacts the log of a stopped replica, and resolves to the last removed index when the change is durable. Rejects
  * with DL_ERR_SHARD_NOT_FOUND, DL_ERR_LOGDB_CORRUPT or DL_ERR_REJECTED.
  */
-export async function compactStoppedReplica(ports: ReplicaPorts, key: ReplicaKey): Promise<Index> {
+export async function compactStoppedReplica(ports: ReplicaDeps, key: ReplicaKey): Promise<Index> {
   const { shardId, replicaId } = key;
   const found = ports.logDb.state(key);
   if (found === undefined) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId} replica ${replicaId}`);

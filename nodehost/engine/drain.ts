@@ -13,7 +13,7 @@ import { RequestState } from "./requests/requests.js";
 const CONCURRENT_TRANSFERS = 64;
 
 /** The parts of the engine that a `LeadershipDrain` needs. */
-export interface LeadershipDrainPorts {
+export interface LeadershipDrainDeps {
   readonly now: () => TimeMs;
   /** Times out the request at its deadline. */
   readonly watch: (request: RequestState) => void;
@@ -34,10 +34,10 @@ export interface DrainResult {
 /** Moves all leaderships away from this host, and keeps them away until the drain ends. */
 export class LeadershipDrain {
   readonly #replicas: ReadonlyMap<ShardId, Replica>;
-  readonly #ports: LeadershipDrainPorts;
+  readonly #ports: LeadershipDrainDeps;
   #on = false;
 
-  constructor(replicas: ReadonlyMap<ShardId, Replica>, ports: LeadershipDrainPorts) {
+  constructor(replicas: ReadonlyMap<ShardId, Replica>, ports: LeadershipDrainDeps) {
     this.#replicas = replicas;
     this.#ports = ports;
   }
@@ -108,7 +108,7 @@ interface Move {
   /** After an abort no further leadership is moved or given up. */
   readonly signal: AbortSignal | undefined;
   readonly spread: LeadershipTargetRanker;
-  readonly ports: LeadershipDrainPorts;
+  readonly ports: LeadershipDrainDeps;
 }
 
 /** Tries to transfer the leadership to one voter after another. Returns true if another replica now leads. */

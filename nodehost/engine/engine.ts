@@ -20,7 +20,7 @@ import type { Hello, SnapshotChunks, SnapshotHeader } from "../transport/port.js
 import { AbandonedStateMachines } from "./abandoned-machines.js";
 import { ApplyProgressMonitor } from "./apply-watch.js";
 import { CapacityGuard } from "./capacity/capacity.js";
-import type { CapacityGuardParts, CapacityGuardReplica } from "./capacity/ports.js";
+import type { CapacityGuardDeps, CapacityGuardReplica } from "./capacity/ports.js";
 import { SnapshotTransferImpactMonitor } from "./common/client-delay.js";
 import { DEFAULT_ELECTION_TICKS } from "./common/config.js";
 import { LeaderlessShardMonitor } from "./common/leaderless.js";
@@ -28,7 +28,7 @@ import { type DirectoryRefusal, formatDirectoryRefusal } from "./common/peer-mem
 import type {
   EngineOptions,
   EngineStats,
-  ReplicaPorts,
+  ReplicaDeps,
   StoppedShardStorage,
   UnstartableReplica,
 } from "./common/ports.js";
@@ -37,7 +37,7 @@ import { createLatencyMeters } from "./common/request-latency.js";
 import { RequestSequenceStore } from "./common/request-sequences.js";
 import { SnapshotSendSemaphore } from "./common/send-slots.js";
 import { WalQueue } from "./common/wal-queue.js";
-import { LeadershipDrain, type LeadershipDrainPorts } from "./drain.js";
+import { LeadershipDrain, type LeadershipDrainDeps } from "./drain.js";
 import { LeadershipHandovers } from "./hand-over.js";
 import type { NewMemberHostProbe } from "./identity/host-probes.js";
 import { JobQueue } from "./job-queue.js";
@@ -46,7 +46,7 @@ import { PeerVerifier } from "./peers.js";
 import { QuiescenceHostWatch } from "./quiesce/host-watch.js";
 import { PeerReachabilityTracker } from "./reachability.js";
 import { type ReloadableConfig, reloadReplicaConfig } from "./reload.js";
-import type { Replica, ReplicaEnginePorts } from "./replica.js";
+import type { Replica, ReplicaEngineDeps } from "./replica.js";
 import { LogQueryLimiter } from "./requests/log-query.js";
 import { type RequestState, timeOutOverdueRequests } from "./requests/requests.js";
 import { ShardLocks } from "./shard-locks.js";
@@ -87,7 +87,7 @@ export class Engine {
    */
   onStarted: ((replica: Replica) => void) | undefined;
   readonly #wal: WalQueue;
-  readonly #ports: ReplicaEnginePorts;
+  readonly #ports: ReplicaEngineDeps;
   readonly #slowDisk: SlowDiskMonitor;
   readonly #applying: ApplyProgressMonitor;
   readonly #abandoned: AbandonedStateMachines;
@@ -126,7 +126,7 @@ export class Engine {
     this.hosts = new QuiescenceHostWatch(transport);
     this.#leaderless = new LeaderlessShardMonitor({ ...options, hosts: this.hosts });
     this.reachability = new PeerReachabilityTracker({ ...options, hosts: this.hosts });
-    const watch: LeadershipDrainPorts["watch"] = (one) => this.watch(one);
+    const watch: LeadershipDrainDeps["watch"] = (one) => this.watch(one);
     this.drain = new LeadershipDrain(this.#replicas, { now: env.now, ready, hosts: this.hosts, watch });
     this.slowCalls = new SlowCallLogger(env.logger);
     const context: EngineTurnContext = {
@@ -139,7 +139,7 @@ export class Engine {
     };
     this.#turns = new EngineTurnLoop({ env, tickMs: rttMs, context, hosts: this.hosts, stall });
     const handovers = new LeadershipHandovers(env.logger, env.now);
-    const giveUp: CapacityGuardParts["giveUp"] = (replica, error) => void this.#giveUp(replica, error);
+    const giveUp: CapacityGuardDeps["giveUp"] = (replica, error) => void this.#giveUp(replica, error);
     const replicas = this.#replicas;
     this.capacity = new CapacityGuard({ env, logDb, wal: this.#wal, transport, handovers, replicas, giveUp });
     this.#ports = {
@@ -349,7 +349,7 @@ export class Engine {
    * Runs `work` while the shard cannot be started, stopped or removed. Rejects with DL_ERR_SYSTEM_BUSY if a start, stop
    * or removal is in progress.
    */
-  async exclusively<T>(shardId: ShardId, work: (ports: ReplicaPorts) => Promise<T>): Promise<T> {
+  async exclusively<T>(shardId: ShardId, work: (ports: ReplicaDeps) => Promise<T>): Promise<T> {
     this.#checkOpen();
     if (this.#locks.has(shardId)) throw new OpError("DL_ERR_SYSTEM_BUSY", `shard ${shardId} is starting or stopping`);
     return this.#locks.run(shardId, () => work(this.#ports));

@@ -13,7 +13,7 @@ import type { Replica } from "./replica.js";
 import type { ProcessStallDetector } from "./stall.js";
 
 /** The parts of the engine that are needed to handle heartbeats on the fast path, without waiting for a turn. */
-export interface HeartbeatFastPathPorts {
+export interface HeartbeatFastPathDeps {
   readonly hosts: QuiescenceHostWatch;
   readonly stall: ProcessStallDetector;
   /** Schedules the replica for the engine's next turn, its batched pass over replicas (engine/turn.ts). */
@@ -27,14 +27,14 @@ export interface HeartbeatFastPathPorts {
 
 /** Passes heartbeats and their responses to the Raft core immediately, instead of queuing them for the engine. */
 export class HeartbeatFastPath {
-  readonly #ports: HeartbeatFastPathPorts;
+  readonly #ports: HeartbeatFastPathDeps;
   /**
    * Election deadlines that were already extended because this process stalled. They are not extended again: on a host
    * that is starved of CPU time every deadline expires during a stall, and no shard would ever elect a leader.
    */
   readonly #excused = new WeakMap<Replica, TimeMs>();
 
-  constructor(ports: HeartbeatFastPathPorts) {
+  constructor(ports: HeartbeatFastPathDeps) {
     this.#ports = ports;
   }
 

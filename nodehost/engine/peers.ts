@@ -13,14 +13,14 @@ import type { LogDb, RecoveredReplica } from "../logdb/port.js";
 import { uncompress } from "../rsm/index.js";
 import type { Hello, SnapshotHeader, Transport } from "../transport/port.js";
 import type { ApplyProgressMonitor } from "./apply-watch.js";
-import type { ReplicaPorts } from "./common/ports.js";
+import type { ReplicaDeps } from "./common/ports.js";
 import { NewMemberHostProber } from "./identity/host-probes.js";
 import { IdentityCheck } from "./identity/identity-check.js";
 import { PeerDataDirGuard } from "./identity/peer-data-dirs.js";
 import type { Replica } from "./replica.js";
 
 export interface PeerVerifierOptions {
-  readonly ports: ReplicaPorts;
+  readonly ports: ReplicaDeps;
   readonly replicas: ReadonlyMap<ShardId, Replica>;
   readonly applying: Pick<ApplyProgressMonitor, "onQuery" | "onAnswer">;
 }

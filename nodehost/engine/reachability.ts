@@ -26,7 +26,7 @@ const RECENT_MS = 3_000;
  */
 export type PeerConnectionState = "connected" | "outboundOnly" | "inboundOnly" | "stopped" | "unresolved" | "silent";
 
-export interface PeerReachabilityPorts {
+export interface PeerReachabilityDeps {
   readonly env: { readonly now: () => TimeMs };
   readonly transport: { hostAt(target: Target): HostId | undefined };
   readonly hosts: { heardMs(target: Target): TimeMs };
@@ -35,11 +35,11 @@ export interface PeerReachabilityPorts {
 
 /** Tracks, for each peer, in which directions messages pass between it and this host. */
 export class PeerReachabilityTracker {
-  readonly #ports: PeerReachabilityPorts;
+  readonly #ports: PeerReachabilityDeps;
   readonly #senders = new Set<HostId>();
   readonly #failures = new Map<Target, "stopped" | "unresolved">();
 
-  constructor(ports: PeerReachabilityPorts) {
+  constructor(ports: PeerReachabilityDeps) {
     this.#ports = ports;
   }
 

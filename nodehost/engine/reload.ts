@@ -9,7 +9,7 @@ import { OpError } from "../../shared/errors.js";
 import type { ReplicaConfig } from "../../shared/types/replica-config.js";
 import type { RaftCore } from "../raft/types.js";
 import { completeReplicaConfig, type FullReplicaConfig, toUserConfig } from "./common/config.js";
-import type { ReplicaPorts } from "./common/ports.js";
+import type { ReplicaDeps } from "./common/ports.js";
 import { toTunableRaftConfig } from "./raft-config.js";
 import type { Snapshotter } from "./snapshots/snapshotter.js";
 
@@ -47,7 +47,7 @@ export interface ReloadableReplica {
 export function reloadReplicaConfig(
   replica: ReloadableReplica,
   changes: ReloadableConfig,
-  { env, rttMs }: Pick<ReplicaPorts, "env" | "rttMs">,
+  { env, rttMs }: Pick<ReplicaDeps, "env" | "rttMs">,
 ): void {
   for (const name of Object.keys(changes)) {
     if (RELOADABLE.some((reloadable) => reloadable === name)) continue;

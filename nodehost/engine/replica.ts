@@ -34,7 +34,7 @@ import type { FullReplicaConfig } from "./common/config.js";
 import { type ItemWithDeadline, NO_DEADLINE_SLOT } from "./common/deadlines.js";
 import type { ReplicaEvent } from "./common/events.js";
 import { formatDirectoryRefusal } from "./common/peer-memory.js";
-import type { ReplicaPorts } from "./common/ports.js";
+import type { ReplicaDeps } from "./common/ports.js";
 import type { LeadershipHandovers } from "./hand-over.js";
 import { FENCE_CODES, RemovedReplicaFencer } from "./identity/removal-grace.js";
 import { ReplicaQuiescenceState, type WatchedReplica } from "./quiesce/host-table.js";
@@ -70,7 +70,7 @@ export interface ReplicaParts {
 }
 
 /** The parts of the engine that run replicas. */
-export interface ReplicaEnginePorts extends ReplicaPorts {
+export interface ReplicaEngineDeps extends ReplicaDeps {
   readonly beats: BeatPort;
   readonly handovers: LeadershipHandovers;
   readonly capacity: CapacityGuard;
@@ -134,7 +134,7 @@ export class Replica
    * `whileLeader`.
    */
   onLeadershipChange: (() => void) | undefined;
-  readonly #ports: ReplicaEnginePorts;
+  readonly #ports: ReplicaEngineDeps;
   readonly #routes: Routes;
   /** The messages that wait for the next `step`; undefined if there are none. Usually there is only one. */
   #inbox: Message[] | undefined;
@@ -151,7 +151,7 @@ export class Replica
   #stopped = false;
   #reportedApplied: Index;
 
-  constructor(parts: ReplicaParts, ports: ReplicaEnginePorts) {
+  constructor(parts: ReplicaParts, ports: ReplicaEngineDeps) {
     this.config = parts.config;
     this.shardId = parts.config.shardId;
     this.replicaId = parts.config.replicaId;
@@ -883,13 +883,13 @@ const FORWARDING_MS = 1_000;
  * is not delayed while followers are forwarding proposals, because their callers wait for the commit index.
  */
 class Routes {
-  readonly #send: ReplicaPorts["send"];
+  readonly #send: ReplicaDeps["send"];
   /** The hosts of replicas that the membership does not list (yet), learned from their messages. Created on demand. */
   #strangers: Map<ReplicaId, Target> | undefined;
   /** When a peer last forwarded a proposal; undefined if that was more than `FORWARDING_MS` ago. */
   #forwardedMs: TimeMs | undefined;
 
-  constructor(send: ReplicaPorts["send"]) {
+  constructor(send: ReplicaDeps["send"]) {
     this.#send = send;
   }
 

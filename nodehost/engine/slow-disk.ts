@@ -26,7 +26,7 @@ const FIRST_TRIALS = 16;
 const BACKLOG = { share: 3 / 4, afterMs: 1_000, pauseMs: 1_000 };
 
 /** What `SlowDiskMonitor` needs from its host. */
-export interface SlowDiskMonitorPorts {
+export interface SlowDiskMonitorDeps {
   readonly rttMs: number;
   readonly logger: Logger;
   /** Returns how long the log's in-flight append has been waiting, or 0 if no append is in flight. */
@@ -65,7 +65,7 @@ export interface SlowDiskMonitorReplica {
  *   for a successor. With a transfer, the shard would only lose its leader.
  */
 export class SlowDiskMonitor {
-  readonly #ports: SlowDiskMonitorPorts;
+  readonly #ports: SlowDiskMonitorDeps;
   /** For each shard, when the transfer of its leadership began. */
   readonly #since = new Map<ShardId, TimeMs>();
   /** Tolerated age of an append: half of the shortest election timeout of all replicas. */
@@ -98,7 +98,7 @@ export class SlowDiskMonitor {
   #outrun: { readonly sinceMs: TimeMs; readonly hosts: ReadonlySet<Target> } | undefined;
   #nextBacklogCheckMs: TimeMs = 0;
 
-  constructor(ports: SlowDiskMonitorPorts) {
+  constructor(ports: SlowDiskMonitorDeps) {
     this.#ports = ports;
   }
 

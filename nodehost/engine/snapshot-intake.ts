@@ -8,7 +8,7 @@ import { isWitnessSnapshot, MessageType, type SnapshotMeta } from "../../shared/
 import type { ReplicaId } from "../../shared/types/ids.js";
 import type { Hello, SnapshotChunks, SnapshotHeader } from "../transport/port.js";
 import type { SnapshotSpaceGuard } from "./capacity/snapshot-space.js";
-import type { ReplicaPorts } from "./common/ports.js";
+import type { ReplicaDeps } from "./common/ports.js";
 import type { SnapshotRateLimiter } from "./common/rate-limit.js";
 import type { Replica } from "./replica.js";
 
@@ -32,7 +32,7 @@ export interface IncomingSnapshot {
 export async function receiveIncomingSnapshot(
   replica: Replica | undefined,
   incoming: IncomingSnapshot,
-  ports: ReplicaPorts,
+  ports: ReplicaDeps,
   { rate, space }: { readonly rate: SnapshotRateLimiter; readonly space: SnapshotSpaceGuard },
 ): Promise<void> {
   const { from, header, chunks } = incoming;

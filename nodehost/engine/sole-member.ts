@@ -13,7 +13,7 @@ import type { Target } from "../../shared/types/ids.js";
 import { type Membership, quorumSize, roleOf } from "../../shared/types/membership.js";
 import type { LogDb, LogUpdate, RecoveredReplica, ReplicaKey } from "../logdb/port.js";
 import { applyConfigChange } from "../rsm/index.js";
-import type { ReplicaPorts } from "./common/ports.js";
+import type { ReplicaDeps } from "./common/ports.js";
 import { appendDurably } from "./start.js";
 import { readMembershipAtLogEnd } from "./stopped-membership.js";
 
@@ -78,11 +78,7 @@ function checkSurvivor(membership: Membership, replicaId: number, target: Target
  * Makes a stopped replica the only voter of its shard, and resolves to the new membership when it is durable. Rejects
  * with DL_ERR_FENCED if the log is not as expected.
  */
-export async function forceSoleMember(
-  ports: ReplicaPorts,
-  key: ReplicaKey,
-  expected: ExpectedLog,
-): Promise<Membership> {
+export async function forceSoleMember(ports: ReplicaDeps, key: ReplicaKey, expected: ExpectedLog): Promise<Membership> {
   const { logDb, env } = ports;
   const name = `shard ${key.shardId} replica ${key.replicaId}`;
   const found = logDb.state(key);

@@ -28,11 +28,11 @@ import {
 } from "../rsm/index.js";
 import type { Result } from "../rsm/state-machine.js";
 import type { FullReplicaConfig } from "./common/config.js";
-import type { ReplicaPorts, StateMachineDirectoryStore } from "./common/ports.js";
+import type { ReplicaDeps, StateMachineDirectoryStore } from "./common/ports.js";
 import { AsyncLogReader, type LogReadListener } from "./disk/entry-reader.js";
 import { FENCE_CODES } from "./identity/removal-grace.js";
 import { toRaftConfig } from "./raft-config.js";
-import { Replica, type ReplicaEnginePorts } from "./replica.js";
+import { Replica, type ReplicaEngineDeps } from "./replica.js";
 
 /** Describes a replica to start: its configuration, its state machine, and whether it is an initial member or joins. */
 export interface ReplicaStartSpec {
@@ -75,7 +75,7 @@ const NO_PLACE: MachinePlace = { dataDir: "" };
 /** Creates a replica that is ready to run. */
 export async function startReplica(
   spec: ReplicaStartSpec,
-  ports: ReplicaEnginePorts,
+  ports: ReplicaEngineDeps,
   machines: StateMachineDirectoryStore,
 ): Promise<StartedReplica> {
   const { shardId, replicaId } = spec.config;
@@ -114,7 +114,7 @@ interface Prepared {
  * the other members must therefore confirm that it is new (see identity-check.ts). The replica is durably marked as
  * "unproven" for that purpose, before the bootstrap record is written.
  */
-async function prepareRecord(spec: ReplicaStartSpec, ports: ReplicaPorts): Promise<Prepared> {
+async function prepareRecord(spec: ReplicaStartSpec, ports: ReplicaDeps): Promise<Prepared> {
   const key = { shardId: spec.config.shardId, replicaId: spec.config.replicaId };
   const name = `shard ${key.shardId} replica ${key.replicaId}`;
   const found = ports.logDb.state(key);
@@ -157,7 +157,7 @@ async function prepareRecord(spec: ReplicaStartSpec, ports: ReplicaPorts): Promi
 }
 
 /** Restores the newest snapshot, loads the entries after it, and creates the replica. */
-async function makeReplica(spec: MadeSpec, found: RecoveredReplica, ports: ReplicaEnginePorts): Promise<Replica> {
+async function makeReplica(spec: MadeSpec, found: RecoveredReplica, ports: ReplicaEngineDeps): Promise<Replica> {
   const { config } = spec;
   const key = { shardId: config.shardId, replicaId: config.replicaId };
   const link = new ReplicaLink(config, ports);
@@ -189,7 +189,7 @@ async function makeReplica(spec: MadeSpec, found: RecoveredReplica, ports: Repli
   return replica;
 }
 
-function makeRsm(spec: MadeSpec, found: RecoveredReplica, ports: ReplicaPorts, sink: RsmListener): ReplicaStateMachine {
+function makeRsm(spec: MadeSpec, found: RecoveredReplica, ports: ReplicaDeps, sink: RsmListener): ReplicaStateMachine {
   const { config, machine } = spec;
   const { incarnation, snapshots: store, wait } = ports;
   const { shardId, replicaId, snapshotCompression } = config;
@@ -226,7 +226,7 @@ function makeRsm(spec: MadeSpec, found: RecoveredReplica, ports: ReplicaPorts, s
  * Appends one update with the host's next append. Resolves when it is durable; rejects with DL_ERR_DISK_FULL or
  * FatalStorageError.
  */
-export function appendDurably(ports: ReplicaPorts, update: LogUpdate): Promise<void> {
+export function appendDurably(ports: ReplicaDeps, update: LogUpdate): Promise<void> {
   return new Promise((resolve, reject) => {
     if (ports.wal.diskFull) {
       reject(new OpError("DL_ERR_DISK_FULL"));
@@ -237,7 +237,7 @@ export function appendDurably(ports: ReplicaPorts, update: LogUpdate): Promise<v
   });
 }
 
-async function readAll(ports: ReplicaPorts, found: RecoveredReplica, from: Index): Promise<EntryBlock[]> {
+async function readAll(ports: ReplicaDeps, found: RecoveredReplica, from: Index): Promise<EntryBlock[]> {
   const blocks: EntryBlock[] = [];
   let next = from;
   while (next <= found.last) {
@@ -252,7 +252,7 @@ async function readAll(ports: ReplicaPorts, found: RecoveredReplica, from: Index
   return blocks;
 }
 
-function firstUpdate(spec: ReplicaStartSpec, ports: ReplicaPorts): LogUpdate {
+function firstUpdate(spec: ReplicaStartSpec, ports: ReplicaDeps): LogUpdate {
   const { kind, config } = spec;
   const { shardId, replicaId } = config;
   const initial: Membership = { ...emptyMembership(), voters: new Map(spec.initialMembers) };
@@ -308,10 +308,10 @@ class ReplicaLink implements RsmListener, LogReadListener {
   /** Set once, when the replica is created. */
   replica: Replica | undefined;
   readonly #config: FullReplicaConfig;
-  readonly #ports: ReplicaPorts;
+  readonly #ports: ReplicaDeps;
   #lastError: string | undefined;
 
-  constructor(config: FullReplicaConfig, ports: ReplicaPorts) {
+  constructor(config: FullReplicaConfig, ports: ReplicaDeps) {
     this.#config = config;
     this.#ports = ports;
   }

@@ -14,7 +14,7 @@ import { type EngineTurnContext, runEngineTurn } from "./turn.js";
 import { EngineTurnPacer } from "./turn-pace.js";
 
 /** The dependencies of an `EngineTurnLoop`. */
-export interface EngineTurnLoopParts {
+export interface EngineTurnLoopDeps {
   readonly env: Env;
   readonly tickMs: number;
   readonly context: EngineTurnContext;
@@ -25,7 +25,7 @@ export interface EngineTurnLoopParts {
 /** Collects the replicas that have something to do, and runs them together in the engine's next turn (turn.ts). */
 export class EngineTurnLoop {
   readonly beats: HeartbeatFastPath;
-  readonly #parts: EngineTurnLoopParts;
+  readonly #parts: EngineTurnLoopDeps;
   /**
    * A timer wheel that holds the replicas by their next deadline. Each replica is put back into the wheel after it has
    * been processed.
@@ -38,7 +38,7 @@ export class EngineTurnLoop {
   /** True if a stall of this process has ended since the last tick (stall.ts). */
   #stalled = false;
 
-  constructor(parts: EngineTurnLoopParts) {
+  constructor(parts: EngineTurnLoopDeps) {
     this.#parts = parts;
     this.#deadlines = new DeadlineWheel(parts.tickMs, parts.env.now());
     const { hosts, stall } = parts;

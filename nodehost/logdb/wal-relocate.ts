@@ -35,7 +35,7 @@ import type { WalBlockLocation, WalReplica, WalReplicaTable, WalSegment } from "
 const CHUNK_BYTES_MAX = 1024 * 1024;
 /**
  * The log counts as "far too long" if it has more than `above + HURRY_SEGMENTS` segments, where `above` is the
- * threshold at which moving starts (see `WalBlockRelocatorPorts`). Moves are then not rate-limited, provided that they
+ * threshold at which moving starts (see `WalBlockRelocatorDeps`). Moves are then not rate-limited, provided that they
  * free enough space (`HURRY_GAIN_PART`).
  */
 const HURRY_SEGMENTS = 2;
@@ -60,7 +60,7 @@ const HURRY_GAIN_PART = 1 / 4;
 const RETRY_MS = 1_000;
 
 /** What a `WalBlockRelocator` needs from the log, and its settings. */
-export interface WalBlockRelocatorPorts {
+export interface WalBlockRelocatorDeps {
   readonly env: Env;
   readonly table: WalReplicaTable;
   readonly used: readonly WalSegment[];
@@ -92,7 +92,7 @@ interface MovedBlock extends BlockToWrite {
 
 /** Moves the blocks that are still needed out of the log's oldest segment, so that its file can be reused. */
 export class WalBlockRelocator {
-  readonly #ports: WalBlockRelocatorPorts;
+  readonly #ports: WalBlockRelocatorDeps;
   #running: Promise<void> | undefined;
   #stopped = false;
   #wake: () => void = () => undefined;
@@ -108,7 +108,7 @@ export class WalBlockRelocator {
    */
   readonly #seen = new Map<WalSegment, { readonly liveBytes: number; readonly atMs: TimeMs }>();
 
-  constructor(ports: WalBlockRelocatorPorts) {
+  constructor(ports: WalBlockRelocatorDeps) {
     this.#ports = ports;
   }
 

@@ -35,7 +35,7 @@ import { KeyspaceMeter } from "./metrics/keyspace-meter.js";
 import { objectMetrics } from "./metrics/object-metrics.js";
 import type { ObjectHost } from "./object-host.js";
 import { ObjectReplica } from "./object-replica.js";
-import { Application } from "./run/application.js";
+import { ApplicationCodeInvoker } from "./run/application.js";
 import { CrashMarker } from "./run/crash-marker.js";
 import { EffectScopes } from "./run/effect-scope.js";
 import { FIXED_SHARD_MEMORY_BUDGETS, HeapBudgets } from "./run/heap-budgets.js";
@@ -116,7 +116,7 @@ class HostObjects implements ObjectCalls {
   readonly splits: ReturnType<typeof createSplitHooks>;
   readonly #host: ObjectHost;
   readonly #env: Env;
-  readonly #application: Application;
+  readonly #application: ApplicationCodeInvoker;
   readonly #marker: CrashMarker | undefined;
   readonly #peers: ObjectPeers;
   /**
@@ -162,7 +162,7 @@ class HostObjects implements ObjectCalls {
     this.splits = createSplitHooks(host, (shardId) => this.#replicas.get(host.machineOf(shardId))?.backlog());
     this.#marker = marker;
     this.#budgets = this.#env.heap && new HeapBudgets(this.#env.heap, this.#env.timers);
-    this.#application = new Application(this.#env, {
+    this.#application = new ApplicationCodeInvoker(this.#env, {
       showErrors,
       watchdog,
       hostId: host.hostId,

@@ -7,14 +7,14 @@ import type { ErrorCode } from "../../shared/errors.js";
 import { CallScheduler } from "../../shared/scheduling/call-slices.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { CallAdmission } from "./calls/admission.js";
-import { Calls } from "./calls/calls.js";
+import { ObjectCallDispatcher } from "./calls/calls.js";
 import { ObjectReads } from "./calls/reads.js";
 import type { MethodNamesByType } from "./calls/rollout.js";
 import { SplitCallForwarder } from "./calls/split-calls.js";
 import { EffectObjectCalls } from "./effects/inside-calls.js";
 import { EffectRunner } from "./effects/runner.js";
 import { ObjectShardMeter, type ObjectShardStats } from "./metrics/shard-figures.js";
-import type { Application } from "./run/application.js";
+import type { ApplicationCodeInvoker } from "./run/application.js";
 import { BackpressuredTasks } from "./run/backpressure.js";
 import { TaskCrashGuard } from "./run/crash-guard.js";
 import type { CrashMarker } from "./run/crash-marker.js";
@@ -33,7 +33,7 @@ import { ShardMaintenanceJob } from "./tasks/maintenance.js";
 import { TaskScheduler } from "./tasks/scheduler.js";
 import { ShardClock } from "./tasks/shard-clock.js";
 
-function partsOf(replica: ReplicaPort, application: Application, marker: CrashMarker | undefined) {
+function partsOf(replica: ReplicaPort, application: ApplicationCodeInvoker, marker: CrashMarker | undefined) {
   // The election decides whether this replica is the runner. The clock gives the time for the work that the runner
   // commits: commands, tasks and effects.
   const election = new RunnerElection(replica);
@@ -69,7 +69,16 @@ function partsOf(replica: ReplicaPort, application: Application, marker: CrashMa
   const reads = new ObjectReads(replica, { application, admission, counters, expiry, splitCalls, slices });
   const delays = () => [...courier.delays(), ...scheduler.delays()];
   const operated = { replica, application, inbox, expiry, reads, delays };
-  const calls = new Calls(replica, { admission, election, executor, reads, expiry, splitCalls, operated, slices });
+  const calls = new ObjectCallDispatcher(replica, {
+    admission,
+    election,
+    executor,
+    reads,
+    expiry,
+    splitCalls,
+    operated,
+    slices,
+  });
 
   // Effects, which can themselves call objects.
   const inside = new EffectObjectCalls(running, (call, options) => calls.call(call, options));
@@ -85,13 +94,13 @@ function partsOf(replica: ReplicaPort, application: Application, marker: CrashMa
 /** The object runtime of one replica: the components that serve its calls and run its tasks. */
 export class ObjectReplica {
   readonly shardId: ShardId;
-  readonly calls: Calls;
+  readonly calls: ObjectCallDispatcher;
   readonly reads: ObjectReads;
   readonly admission: CallAdmission;
   readonly #replica: ReplicaPort;
   readonly #parts: ReturnType<typeof partsOf>;
 
-  constructor(replica: ReplicaPort, application: Application, onClosed: () => void, marker?: CrashMarker) {
+  constructor(replica: ReplicaPort, application: ApplicationCodeInvoker, onClosed: () => void, marker?: CrashMarker) {
     this.shardId = replica.shardId;
     this.#replica = replica;
     this.#parts = partsOf(replica, application, marker);

@@ -61,7 +61,7 @@ import { type Attachment, attachGateway, type WebServer } from "../../shared/web
 import type { AttachOptions } from "../../shared/web/gateway/options.js";
 import { objectShardStatusOf, runHostOperation } from "../objects/admin/shard-operations.js";
 import { ObjectReplica } from "../objects/object-replica.js";
-import { Application } from "../objects/run/application.js";
+import { ApplicationCodeInvoker } from "../objects/run/application.js";
 import type { EffectLimiter } from "../objects/run/effect-host.js";
 import { FIXED_SHARD_MEMORY_BUDGETS } from "../objects/run/heap-budgets.js";
 import type { ReplicaPort } from "../objects/run/replica-port.js";
@@ -111,7 +111,7 @@ type RunOf<Effect> = Effect extends { readonly run: (context: never, ...args: in
 export class TestObjects extends Administration implements FeedClient {
   readonly #machine: ObjectMachine;
   readonly #replica: ObjectReplica;
-  readonly #application: Application;
+  readonly #application: ApplicationCodeInvoker;
   readonly #effects: EffectLimiter;
   readonly #replaced = new Map<string, EffectDefinition["run"]>();
   /** The timeouts of running effects. */
@@ -171,7 +171,7 @@ export class TestObjects extends Administration implements FeedClient {
       uuid: () => crypto.randomUUID(),
     };
     const effects = { replaced: this.#replaced, timers: { after: this.#after } };
-    const application = new Application(
+    const application = new ApplicationCodeInvoker(
       { random, logger: silentLogger },
       { showErrors: true, checksLateRows: true, effects, onError: this.#causes.add },
     );

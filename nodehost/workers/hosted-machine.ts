@@ -19,7 +19,7 @@ import { readSnapshotChunksFromHost, type SnapshotStreamRequestSender, WorkerSna
 const BATCH_ENTRIES_MAX = 256;
 
 /** What a `WorkerStateMachineRunner` needs: its state machine, a way to send requests to the host, and a clock. */
-export interface WorkerStateMachineRunnerParts {
+export interface WorkerStateMachineRunnerDeps {
   readonly machine: StateMachineWithKind;
   readonly ask: SnapshotStreamRequestSender;
   readonly now: () => TimeMs;
@@ -32,7 +32,7 @@ export interface WorkerStateMachineRunnerParts {
 
 /** Runs inside a worker thread, and turns the host's requests into calls of one state machine. */
 export class WorkerStateMachineRunner {
-  readonly #parts: WorkerStateMachineRunnerParts;
+  readonly #parts: WorkerStateMachineRunnerDeps;
   readonly #prepared = new Map<number, unknown>();
   /**
    * The maximum number of entries that the state machine gets in one call. This is as many as it is likely to apply
@@ -41,7 +41,7 @@ export class WorkerStateMachineRunner {
   #batchMax: number;
   #failure: { readonly error: unknown } | undefined;
 
-  constructor(parts: WorkerStateMachineRunnerParts) {
+  constructor(parts: WorkerStateMachineRunnerDeps) {
     this.#parts = parts;
     this.#batchMax = this.#takesBatches ? BATCH_ENTRIES_MAX : 1;
   }

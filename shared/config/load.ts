@@ -19,7 +19,7 @@ import {
 } from "./schema.js";
 import { formatMaskedValue } from "./secrets.js";
 import { deriveControlPlaneTiming, findControlPlaneTimingProblems } from "./timing.js";
-import { tlsFilesIn } from "./tls-directory.js";
+import { findTlsFiles } from "./tls-directory.js";
 import { collectConfigWarnings } from "./warnings.js";
 
 /** The inputs from which the settings of a process are read: flags, environment variables and the file. */
@@ -93,7 +93,7 @@ export function loadConfig<Kind extends ProcessKind>(kind: Kind, sources: Config
 function addTlsFiles(config: ConfigByProcessKind[ProcessKind], origins: Record<string, string>): void {
   const missing = (["tlsCa", "tlsCert", "tlsKey"] as const).filter((key) => config[key] === undefined);
   if (config.tlsDir === undefined || missing.length === 0) return;
-  const files = tlsFilesIn(config.tlsDir, parseHostPort(config.raftAddress ?? "")?.host ?? config.host);
+  const files = findTlsFiles(config.tlsDir, parseHostPort(config.raftAddress ?? "")?.host ?? config.host);
   for (const key of missing) {
     config[key] = files[key];
     origins[key] = origins["tlsDir"] ?? "default";

@@ -22,7 +22,7 @@ export interface TlsFiles {
  * Returns the TLS files of `machine`. A CLI command passes no `machine`. It gets the directory's only certificate, or
  * the certificate `admin` if there are several. Throws DL_ERR_INVALID_CONFIG.
  */
-export function tlsFilesIn(directory: string, machine?: string): TlsFiles {
+export function findTlsFiles(directory: string, machine?: string): TlsFiles {
   const names = namesIn(directory);
   if (names.includes(CERTIFICATE)) return filesIn(directory);
   const owners = names.filter((name) => holdsCertificate(join(directory, name)));

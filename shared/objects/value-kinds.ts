@@ -60,10 +60,10 @@ export function epochMsOfDate(date: Date): number {
 }
 
 /** The Dates in a decoded value. */
-export function datesIn(value: unknown, found: Date[] = []): Date[] {
+export function findDates(value: unknown, found: Date[] = []): Date[] {
   if (typeof value !== "object" || value === null || isBytes(value)) return found;
   if (isDate(value)) found.push(value);
-  else for (const part of isMap(value) || isSet(value) ? value : Object.values(value)) datesIn(part, found);
+  else for (const part of isMap(value) || isSet(value) ? value : Object.values(value)) findDates(part, found);
   return found;
 }
 

@@ -32,8 +32,8 @@ import { isBytes } from "../kinds.js";
 import { EMPTY_LIST } from "../lazy-list.js";
 import { FEATURE_LEVEL_MAX, featureLevelNeededMessage, shardSupports } from "../types/features.js";
 import {
-  datesIn,
   epochMsOfDate,
+  findDates,
   findEncodingLoss,
   formatPropertyPath,
   hasNullPrototype,
@@ -172,7 +172,7 @@ export function mayHoldDate(bytes: Uint8Array): boolean {
 /** True if the encoded value holds a Date. False for bytes that are not a valid value. */
 export function holdsDate(bytes: Uint8Array): boolean {
   try {
-    return mayHoldDate(bytes) && datesIn(decodeValue(bytes)).length > 0;
+    return mayHoldDate(bytes) && findDates(decodeValue(bytes)).length > 0;
   } catch (error) {
     if (error instanceof MalformedError) return false;
     throw error;

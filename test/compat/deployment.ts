@@ -9,7 +9,7 @@ import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { promisify } from "node:util";
 import { childEnvironment, DrumlineProcess } from "../../deploy/cli/local/child-process.js";
-import { statusAt } from "../../deploy/cli/local/local-cluster.js";
+import { fetchDeploymentStatus } from "../../deploy/cli/local/local-cluster.js";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import type { Deadline } from "../../deploy/cli/local/wait.js";
 import { HostClient, MasterClient } from "../../shared/client/index.js";
@@ -191,7 +191,7 @@ export class MixedDeployment {
         ...shards.filter((s) => s.state !== "healthy").map((s) => `shard ${s.shardId} ${s.state}: ${s.reason}`),
       ];
       for (const name of MASTERS) {
-        const status = await statusAt(this.apiAddress(name));
+        const status = await fetchDeploymentStatus(this.apiAddress(name));
         const missing = status.masters.filter((m) => m.reachable !== true).length;
         if (status.leaderId === 0 || missing > 0) problems.push(`${name} misses ${missing} masters`);
       }

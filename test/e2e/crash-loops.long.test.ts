@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Member } from "../../deploy/cli/local/local-cluster.js";
+import type { LocalClusterNode } from "../../deploy/cli/local/local-cluster.js";
 import { awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
 import { LoadedCluster } from "./kit-cluster.js";
 
@@ -17,7 +17,7 @@ test("graceful restarts move no replicas; a crash loop and repeated freezes move
   const { cluster, load } = loaded;
   const [crashing, freezing] = cluster.hosts;
   assert.ok(crashing !== undefined && freezing !== undefined);
-  const restart = async (host: Member): Promise<void> => {
+  const restart = async (host: LocalClusterNode): Promise<void> => {
     await cluster.restartHost(host);
     loaded.followHosts();
   };
@@ -25,7 +25,7 @@ test("graceful restarts move no replicas; a crash loop and repeated freezes move
     const operations = await cluster.control.operations({ finished: true });
     return operations.filter(({ kind }) => kind === "replace").map(({ reason }) => reason);
   };
-  const holds = async ({ hostId }: Member): Promise<boolean> =>
+  const holds = async ({ hostId }: LocalClusterNode): Promise<boolean> =>
     (await cluster.control.shards()).some(({ replicas }) => replicas.some((replica) => replica.hostId === hostId));
 
   for (let count = 0; count < 5; count++) {

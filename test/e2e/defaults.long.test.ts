@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { statusAt } from "../../deploy/cli/local/local-cluster.js";
+import { fetchDeploymentStatus } from "../../deploy/cli/local/local-cluster.js";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { MasterClient } from "../../shared/client/index.js";
 import { connect } from "../../shared/client/objects/index.js";
@@ -52,7 +52,11 @@ test("a deployment with default settings answers after its first start, and plan
   masters[leaderId - 1]?.signal("SIGKILL");
   const killedMs = performance.now();
   const survivor = apiOf(masterPorts[leaderId % 3] ?? 0);
-  await limit.until("another master plans", async () => (await statusAt(survivor, 1_000)).mode === "running", OFTEN);
+  await limit.until(
+    "another master plans",
+    async () => (await fetchDeploymentStatus(survivor, 1_000)).mode === "running",
+    OFTEN,
+  );
   t.diagnostic(
     `from the end of the leading master until another plans: ${Math.round(performance.now() - killedMs)} ms`,
   );

@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { cp, rm } from "node:fs/promises";
 import { type TestContext, test } from "node:test";
-import type { Member } from "../../deploy/cli/local/local-cluster.js";
+import type { LocalClusterNode } from "../../deploy/cli/local/local-cluster.js";
 import { awaitFullReplication, awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
 import { LoadedCluster } from "./kit-cluster.js";
 
@@ -21,12 +21,12 @@ async function start(t: TestContext): Promise<LoadedCluster> {
 }
 
 /** Shard id → replica id on a host. */
-async function replicasOn(loaded: LoadedCluster, host: Member): Promise<Map<number, number>> {
+async function replicasOn(loaded: LoadedCluster, host: LocalClusterNode): Promise<Map<number, number>> {
   const [info] = await loaded.views.infos([host.apiAddress]);
   return new Map(info?.clusterInfo.map(({ shardId, replicaId }) => [shardId, replicaId]));
 }
 
-async function awaitState(loaded: LoadedCluster, host: Member, state: string): Promise<string> {
+async function awaitState(loaded: LoadedCluster, host: LocalClusterNode, state: string): Promise<string> {
   return await loaded.limit.until(`${host.name} is ${state}`, async () => {
     const row = (await loaded.cluster.control.hosts()).find(({ hostId }) => hostId === host.hostId);
     if (row?.state !== state) throw new Error(`it is ${row?.state}: ${row?.reason}`);
@@ -34,19 +34,19 @@ async function awaitState(loaded: LoadedCluster, host: Member, state: string): P
   });
 }
 
-async function awaitEvent(loaded: LoadedCluster, kind: string, host: Member): Promise<void> {
+async function awaitEvent(loaded: LoadedCluster, kind: string, host: LocalClusterNode): Promise<void> {
   await loaded.limit.until(`event ${kind}`, async () => {
     const events = await loaded.cluster.control.events();
     return events.some((event) => event.kind === kind && event.hostId === host.hostId);
   });
 }
 
-async function directoryFault(loaded: LoadedCluster, host: Member): Promise<string> {
+async function directoryFault(loaded: LoadedCluster, host: LocalClusterNode): Promise<string> {
   const [info] = await loaded.views.infos([host.apiAddress]);
   return info?.directoryFault ?? "";
 }
 
-async function awaitRefused(loaded: LoadedCluster, host: Member): Promise<void> {
+async function awaitRefused(loaded: LoadedCluster, host: LocalClusterNode): Promise<void> {
   const isRefused = async (): Promise<boolean> => (await directoryFault(loaded, host)) !== "";
   await loaded.limit.until(`${host.name} says that its directory is refused`, isRefused);
   const fault = await directoryFault(loaded, host);

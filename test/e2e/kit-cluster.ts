@@ -3,9 +3,14 @@
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
-import { Load } from "../../deploy/cli/demo/demo-load.js";
+import { DemoWriteLoad } from "../../deploy/cli/demo/demo-load.js";
 import { HostInfoFetcher } from "../../deploy/cli/demo/demo-verify.js";
-import { CREATE_SHARDS_TIMEOUT_MS, LocalCluster, type Member, statusAt } from "../../deploy/cli/local/local-cluster.js";
+import {
+  CREATE_SHARDS_TIMEOUT_MS,
+  fetchDeploymentStatus,
+  LocalCluster,
+  type LocalClusterNode,
+} from "../../deploy/cli/local/local-cluster.js";
 import type { Deadline } from "../../deploy/cli/local/wait.js";
 import { awaitFullReplication, type Checked, MAIN, tempDir } from "../kit/end-to-end.js";
 
@@ -32,7 +37,7 @@ function closedBalanceWindow(): string[] {
 
 export class LoadedCluster implements Checked {
   readonly cluster: LocalCluster;
-  readonly load = new Load();
+  readonly load = new DemoWriteLoad();
   readonly views = new HostInfoFetcher();
   readonly limit: Deadline;
   readonly voters = VOTERS;
@@ -75,7 +80,7 @@ export class LoadedCluster implements Checked {
   }
 
   /** A running host that leads at least one shard. */
-  async leadingHost(): Promise<Member> {
+  async leadingHost(): Promise<LocalClusterNode> {
     return await this.limit.until("a host leads", async () => {
       const infos = await this.views.infos(this.addresses());
       const leading = infos.find((info) => info.clusterInfo.some((replica) => replica.isLeader));
@@ -87,7 +92,7 @@ export class LoadedCluster implements Checked {
   async awaitCalm(): Promise<void> {
     const { control, masters, hosts } = this.cluster;
     await this.limit.until("masters plan, all hosts up, all shards healthy", async () => {
-      const answers = await Promise.all(masters.map((master) => statusAt(master.apiAddress, 1_000)));
+      const answers = await Promise.all(masters.map((master) => fetchDeploymentStatus(master.apiAddress, 1_000)));
       const rows = await control.hosts();
       const shards = await control.shards();
       const problems = [

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
-import { LocalCluster, type Member } from "../../deploy/cli/local/local-cluster.js";
+import { LocalCluster, type LocalClusterNode } from "../../deploy/cli/local/local-cluster.js";
 import { KvClient } from "../../nodehost/kv.js";
 import { connect } from "../../nodehost/objects.js";
 import { HostClient, ShardClient, ShardRegistry } from "../../shared/client/index.js";
@@ -77,7 +77,7 @@ export async function openHeaps(t: TestContext, heapsMib: readonly number[], app
     limit,
     drumline,
     addHost,
-    restart: (host: Member, heapMib: number) => withHeap(heapMib, () => cluster.restartHost(host)),
+    restart: (host: LocalClusterNode, heapMib: number) => withHeap(heapMib, () => cluster.restartHost(host)),
     reports,
     /** The live share of the heap, as each running host reports it. */
     shares: async () => (await reports()).map(({ load }) => (load.heapLiveBytes ?? 0) / (load.heapLimitBytes || 1)),

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { LocalCluster, type Member } from "../../deploy/cli/local/local-cluster.js";
+import { LocalCluster, type LocalClusterNode } from "../../deploy/cli/local/local-cluster.js";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import {
   connect,
@@ -112,7 +112,7 @@ export class LimitsDeployment {
   }
 
   /** The first host with the shard of this key. */
-  hostOf(keyspace: Keyspace, key: string): Member {
+  hostOf(keyspace: Keyspace, key: string): LocalClusterNode {
     return this.cluster.host(this.#shardOf(keyspace, key).replicas[0]?.hostId ?? "") ?? assert.fail("no host");
   }
 
@@ -152,7 +152,7 @@ export class LimitsDeployment {
   }
 
   /** A POST to one host. It passes the call on unless it leads the shard. */
-  http(host: Member, keyspace: Keyspace = "main", idempotencyKey?: string): Route {
+  http(host: LocalClusterNode, keyspace: Keyspace = "main", idempotencyKey?: string): Route {
     const headers = {
       "content-type": "application/json",
       ...(idempotencyKey && { "idempotency-key": idempotencyKey }),
@@ -165,7 +165,7 @@ export class LimitsDeployment {
   }
 
   /** The first event of a watch over HTTP. */
-  events(host: Member): Route {
+  events(host: LocalClusterNode): Route {
     const call: Route["call"] = async (key, method, ...args) => {
       const url = `${this.url(host, "main", key, method)}?args=${encodeURIComponent(valueToJson(args))}`;
       const response = await fetch(url, { headers: { accept: "text/event-stream" } });
@@ -182,7 +182,7 @@ export class LimitsDeployment {
     return { name: `events of ${host.name}`, call };
   }
 
-  url(host: Member, keyspace: Keyspace, key: string, method: string): string {
+  url(host: LocalClusterNode, keyspace: Keyspace, key: string, method: string): string {
     const port = this.#ports[this.cluster.hosts.indexOf(host)];
     return `http://127.0.0.1:${port}/${keyspace}/box/${encodeURIComponent(key)}/${method}`;
   }

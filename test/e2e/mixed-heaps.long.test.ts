@@ -7,7 +7,7 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { LocalCluster, type Member } from "../../deploy/cli/local/local-cluster.js";
+import { LocalCluster, type LocalClusterNode } from "../../deploy/cli/local/local-cluster.js";
 import { connect } from "../../nodehost/objects.js";
 import { HostClient } from "../../shared/client/index.js";
 import { application } from "../bench/accounts/drumline-servers.js";
@@ -71,7 +71,7 @@ test("a rolling upgrade from 0.5 under load survives a split, and a repair while
   });
   const calling = Promise.all(callers);
   calling.catch(() => {}); // It is awaited in the end.
-  const upgrade = async (host: Member | undefined): Promise<void> => {
+  const upgrade = async (host: LocalClusterNode | undefined): Promise<void> => {
     Object.assign(options, present, { hostProcess: {} });
     await host?.process.stop();
     await cluster.restartHost(host ?? assert.fail());

@@ -9,7 +9,7 @@ import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import type { Member } from "../../deploy/cli/local/local-cluster.js";
+import type { LocalClusterNode } from "../../deploy/cli/local/local-cluster.js";
 import { encodeValue, type ObjectRecord } from "../../nodehost/objects.js";
 import { HostClient } from "../../shared/client/index.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
@@ -79,7 +79,7 @@ async function postBeyond(limit: number, to: string, post: (count: number) => Pr
   return count;
 }
 
-function otherThan(host: Member): Member {
+function otherThan(host: LocalClusterNode): LocalClusterNode {
   return cluster.hosts.find((one) => one !== host) ?? assert.fail("one host");
 }
 

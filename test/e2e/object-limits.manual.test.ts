@@ -7,7 +7,7 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Member } from "../../deploy/cli/local/local-cluster.js";
+import type { LocalClusterNode } from "../../deploy/cli/local/local-cluster.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
 import { charsFor, LimitsDeployment, overheadOf, type Result } from "./kit-limits.js";
 
@@ -29,7 +29,7 @@ before(async () => {
 after(() => deployment.stop());
 
 /** Only the first host is taken away. */
-const hostAt = (index: number): Member => cluster.hosts[index] ?? assert.fail("no host");
+const hostAt = (index: number): LocalClusterNode => cluster.hosts[index] ?? assert.fail("no host");
 const sizeOf = (to: string): number => 64 * KIB + overheadOf(to);
 /** The number of the largest messages with which `limit` is just passed. */
 const beyond = (limit: number, to: string): number => Math.floor(limit / sizeOf(to)) + 1;
@@ -37,7 +37,7 @@ const shapes = (count: number) => Array.from({ length: count }, () => LARGEST);
 const post = (from: string, to: string, name: string, count = 1) => call(from, "post", to, name, shapes(count));
 
 /** Keys of one length on this host, each in a shard of its own. */
-function keysOn(host: Member, count: number, suffix: string): string[] {
+function keysOn(host: LocalClusterNode, count: number, suffix: string): string[] {
   const keys = new Map<number, string>();
   for (let i = 1_000; keys.size < count; i++) {
     assert.ok(i < 10_000, `${host.name} has fewer than ${count} shards`);
@@ -47,7 +47,7 @@ function keysOn(host: Member, count: number, suffix: string): string[] {
   return [...keys.values()];
 }
 
-const keyOn = (host: Member, suffix: string): string => keysOn(host, 1, suffix)[0] ?? "";
+const keyOn = (host: LocalClusterNode, suffix: string): string => keysOn(host, 1, suffix)[0] ?? "";
 
 async function repeat(count: number, send: (count: number) => Promise<Result>): Promise<void> {
   for (let sent = 0; sent < count; sent += BATCH_SIZE) {

@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { votersIfFullyReplicated } from "../../deploy/cli/demo/demo-verify.js";
-import type { Member } from "../../deploy/cli/local/local-cluster.js";
+import type { LocalClusterNode } from "../../deploy/cli/local/local-cluster.js";
 import { decodeKvAnswer, encodeKvQuery, encodeKvText } from "../../nodehost/apps/index.js";
 import { awaitFullReplication, awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
 import { LoadedCluster } from "./kit-cluster.js";
@@ -21,7 +21,10 @@ const HOSTS = 7;
 const IMPORTED_ID = 1000;
 
 /** Hosts of the shard's voters; the last one is the leader's. */
-async function hostsOf(loaded: LoadedCluster, shardId: number): Promise<[Member, Member, Member]> {
+async function hostsOf(
+  loaded: LoadedCluster,
+  shardId: number,
+): Promise<[LocalClusterNode, LocalClusterNode, LocalClusterNode]> {
   const placed = votersIfFullyReplicated(shardId, 3, await loaded.views.infos(loaded.addresses()));
   assert.ok(typeof placed !== "string", String(placed));
   placed.sort((a, b) => Number(a.replica.isLeader) - Number(b.replica.isLeader));
@@ -58,7 +61,7 @@ async function byHand(loaded: LoadedCluster, args: readonly string[]): Promise<F
 }
 
 /** Reads linearizably through `host`. */
-async function storedValue(loaded: LoadedCluster, host: Member, key: string): Promise<string | undefined> {
+async function storedValue(loaded: LoadedCluster, host: LocalClusterNode, key: string): Promise<string | undefined> {
   const [shardId = 0] = loaded.shardIds;
   const query = encodeKvQuery({ op: "get", key: encodeKvText(key) });
   const answer = await loaded.views.client(host.apiAddress).read(shardId, query);

@@ -4,7 +4,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { LocalCluster, type Member } from "../../deploy/cli/local/local-cluster.js";
+import { LocalCluster, type LocalClusterNode } from "../../deploy/cli/local/local-cluster.js";
 import { KvClient } from "../../nodehost/kv.js";
 import { connect } from "../../nodehost/objects.js";
 import { ShardClient, ShardRegistry } from "../../shared/client/index.js";
@@ -58,7 +58,7 @@ async function deploy(t: TestContext, { diskMib = 0, nodeOptions = "" }) {
   const shards = new ShardClient(registry);
   t.after(() => [objects, shards, registry].map((one) => one.close()));
 
-  const metric = async ({ httpAddress }: Member, name: string): Promise<number> => {
+  const metric = async ({ httpAddress }: LocalClusterNode, name: string): Promise<number> => {
     const lines = (await (await fetch(`http://${httpAddress}/metrics`)).text()).split("\n");
     return Number(lines.find((line) => line.startsWith(`${name} `))?.slice(name.length));
   };

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { DrumlineProcess } from "../../deploy/cli/local/child-process.js";
-import { claimPorts } from "../../deploy/cli/local/ports.js";
+import { claimPortsOrFindConflict } from "../../deploy/cli/local/ports.js";
 import { defineObject } from "../../nodehost/objects.js";
 import { MasterClient } from "../../shared/client/index.js";
 import { connect } from "../../shared/client/objects/index.js";
@@ -128,7 +128,8 @@ function poll<T>(what: string, probe: () => Promise<T>): Promise<T> {
 async function openDeployment(t: TestContext): Promise<Deployment> {
   for (let port = 10_000; port < 11_000; port += PORTS + 1) {
     const ports = Array.from({ length: PORTS }, (_, at) => port + at);
-    if ((await claimPorts(ports, port + PORTS)) === undefined) return new Deployment(t, await tempDir(), port);
+    if ((await claimPortsOrFindConflict(ports, port + PORTS)) === undefined)
+      return new Deployment(t, await tempDir(), port);
   }
   return assert.fail("no free ports");
 }

@@ -6,7 +6,7 @@
  */
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { HostInfoFetcher, replicasEqual } from "../../deploy/cli/demo/demo-verify.js";
+import { HostInfoFetcher, waitAndCompareReplicaHashes } from "../../deploy/cli/demo/demo-verify.js";
 import { encodeKvCommand, encodeKvText, KvStatus } from "../../nodehost/apps/index.js";
 import { VERSION } from "../../nodehost/index.js";
 import { HostClient, ShardClient, ShardRegistry } from "../../shared/client/index.js";
@@ -115,7 +115,13 @@ async function upgrade(t: TestContext, from: (typeof PEERS)[number]): Promise<vo
   const problems: string[] = [];
   const problem = (text: string): void => void problems.push(text);
   const addresses = () => hostAddresses;
-  const equal = await replicasEqual(shardIds, views, { voters: 3, limit, limitMs: 20_000, addresses, problem });
+  const equal = await waitAndCompareReplicaHashes(shardIds, views, {
+    voters: 3,
+    limit,
+    limitMs: 20_000,
+    addresses,
+    problem,
+  });
   assert.ok(equal, problems.join("; "));
   const unknown = writers.history.filter(({ output }) => output === undefined).length;
   t.diagnostic(`${writers.history.length} operations, ${unknown} unknown`);

@@ -7,7 +7,7 @@ import * as path from "node:path";
 import type { TestContext } from "node:test";
 import { Client, credentials } from "@grpc/grpc-js";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
-import { askMasters } from "../../deploy/cli/process/find-shard-zero.js";
+import { fetchShardZeroMembership } from "../../deploy/cli/process/find-shard-zero.js";
 import { type AdminService, startAdminService } from "../../master/api/index.js";
 import { deriveDetectorTiming } from "../../master/detect/index.js";
 import { Master } from "../../master/loop/index.js";
@@ -121,7 +121,8 @@ export class Deployment {
     const dataDir = this.pathOf(directory);
     const running = [...this.masters.values()].map(({ api }) => api.address);
     const listed = options.members.map((m) => m.apiAddress);
-    const known = () => askMasters(options.members === this.members ? [...listed, ...running] : [], DEPLOYMENT);
+    const known = () =>
+      fetchShardZeroMembership(options.members === this.members ? [...listed, ...running] : [], DEPLOYMENT);
     const { spares } = this;
     const base = { spares, env: this.#env, bus, deploymentId: DEPLOYMENT, raftAddress, known, dataDir, ...options };
     const master = await Master.open({ ...base, timing: TIMING, rttMs: RTT_MS });

@@ -7,12 +7,12 @@ import { createRequire } from "node:module";
 import { dirname } from "node:path";
 import type { TestContext } from "node:test";
 import { fileURLToPath } from "node:url";
-import type { Load } from "../../deploy/cli/demo/demo-load.js";
+import type { DemoWriteLoad } from "../../deploy/cli/demo/demo-load.js";
 import {
   checkWrites,
   type HostInfoFetcher,
-  replicasEqual,
   votersIfFullyReplicated,
+  waitAndCompareReplicaHashes,
 } from "../../deploy/cli/demo/demo-verify.js";
 import { Deadline } from "../../deploy/cli/local/wait.js";
 
@@ -36,7 +36,7 @@ export function limitOf(t: TestContext): Deadline {
 }
 
 export interface Checked {
-  readonly load: Load;
+  readonly load: DemoWriteLoad;
   readonly views: HostInfoFetcher;
   readonly limit: Deadline;
   readonly voters: number;
@@ -77,12 +77,18 @@ export async function checkAll(checked: Checked): Promise<void> {
   const problems: string[] = [];
   const problem = (text: string): void => void problems.push(text);
   const addresses = (): readonly string[] => checked.addresses();
-  const equal = await replicasEqual(shardIds, views, { voters, limit, limitMs: 20_000, addresses, problem });
+  const equal = await waitAndCompareReplicaHashes(shardIds, views, {
+    voters,
+    limit,
+    limitMs: 20_000,
+    addresses,
+    problem,
+  });
   assert.ok(equal, problems.join("; "));
 }
 
 /** Waits until every shard has acknowledged `count` more writes. */
-export async function awaitWrites(load: Load, limit: Deadline, count: number): Promise<void> {
+export async function awaitWrites(load: DemoWriteLoad, limit: Deadline, count: number): Promise<void> {
   const before = load.ledgers.map((ledger) => ledger.acked);
   const risen = (): boolean => load.ledgers.every((ledger, i) => ledger.acked >= (before[i] ?? 0) + count);
   await limit.until(`${count} more writes of every shard`, risen);

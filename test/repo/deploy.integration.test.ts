@@ -13,7 +13,7 @@ import { promisify } from "node:util";
 import { parse, parseAllDocuments } from "yaml";
 import { addSettings } from "../../deploy/cli/common/settings.js";
 import { buildProgram } from "../../deploy/cli/program/program.js";
-import { portOf } from "../../deploy/server/settings.js";
+import { portAddressesOf } from "../../deploy/server/settings.js";
 import { type ConfigFile, initFileText, loadConfig, settingsOf } from "../../shared/config/index.js";
 import { printed } from "../kit/recipes.js";
 import { ROOT, read } from "./scan.js";
@@ -156,7 +156,7 @@ test("docker: one process without certificates binds only ports that its own mac
     [...after.matchAll(/(--\S+) (\S+)/g)].map(([, flag = "", value]) => [keys.get(flag), value]),
   );
   const { values } = loadConfig("serve", { flags, env, file: undefined });
-  const bound = (["api", "http", "admin", "objects"] as const).map((name) => portOf(values, name)?.listen);
+  const bound = (["api", "http", "admin", "objects"] as const).map((name) => portAddressesOf(values, name)?.listen);
   assert.deepEqual(
     bound,
     [7501, 7502, 7503, 8080].map((port) => `127.0.0.1:${port}`),

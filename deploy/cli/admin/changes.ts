@@ -8,18 +8,18 @@ import { OpError } from "../../../shared/errors.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { decimalDurationText } from "../../../shared/text/duration.js";
 import { byteSizeText } from "../../../shared/text/size-text.js";
-import type { Call } from "../common/call.js";
-import { EXIT } from "../common/failure.js";
-import { type Output, UNTIL_DONE } from "../common/output.js";
+import type { CliContext } from "../common/call.js";
+import { EXIT_CODES } from "../common/failure.js";
+import { type Output, UNLIMITED_WAIT_OPTIONS } from "../common/output.js";
 import {
-  bandwidthOf,
-  count,
-  countIfGiven,
-  durationOf,
-  given,
-  hostIdsOf,
   type MemberFlags,
-  membersOfFlags,
+  omitUndefinedProperties,
+  parseBandwidthArgument,
+  parseCountArgument,
+  parseDurationArgumentMs,
+  parseMemberFlags,
+  parseOptionalCountArgument,
+  resolveHostArgumentsToIds,
 } from "../common/words.js";
 import { waitForOperation } from "./show.js";
 
@@ -33,12 +33,12 @@ export interface AdminRequestFlags {
 }
 
 /** The flags of the commands that change hosts, such as `host drain`. */
-export interface HostFlags extends AdminRequestFlags {
+export interface HostChangeFlags extends AdminRequestFlags {
   /** A machine name. The command applies to all hosts on that machine, as well as to the hosts given as arguments. */
   readonly machine?: string;
 }
 
-export interface MaintenanceFlags extends HostFlags {
+export interface MaintenanceFlags extends HostChangeFlags {
   readonly for: string;
 }
 
@@ -49,7 +49,7 @@ export interface HoldFlags extends AdminRequestFlags {
 }
 
 /** The flags of `drumline shard change`. */
-export interface ChangeFlags extends AdminRequestFlags, MemberFlags {
+export interface ShardChangeFlags extends AdminRequestFlags, MemberFlags {
   readonly name?: string;
   readonly revision?: string;
   readonly allNamed?: string;
@@ -66,7 +66,7 @@ export interface AdoptFlags extends AdminRequestFlags {
  * Converts the flag --reason into a request option. The masters record the reason in their history. `MasterClient` adds
  * the author (who ran the command).
  */
-export function audit(flags: Pick<AdminRequestFlags, "reason">): { readonly reason: string } {
+export function reasonOptionOfFlags(flags: Pick<AdminRequestFlags, "reason">): { readonly reason: string } {
   return { reason: flags.reason ?? "" };
 }
 
@@ -75,13 +75,13 @@ export function adminRequestOptions(flags: Pick<AdminRequestFlags, "reason" | "d
   readonly reason: string;
   readonly dryRun: boolean;
 } {
-  return { ...audit(flags), dryRun: flags.dryRun === true };
+  return { ...reasonOptionOfFlags(flags), dryRun: flags.dryRun === true };
 }
 
 type Confirmation = Pick<AdminRequestFlags, "yes" | "dryRun">;
 
 /** True if an irreversible command must only show its plan: either --yes is missing, or --dry-run is given. */
-export function isDryRun({ yes, dryRun }: Confirmation): boolean {
+export function isUnconfirmedOrDryRun({ yes, dryRun }: Confirmation): boolean {
   return yes !== true || dryRun === true;
 }
 
@@ -90,30 +90,30 @@ export function isDryRun({ yes, dryRun }: Confirmation): boolean {
  * the command was executed. With --dry-run it is 0, because only the plan was requested.
  */
 export function confirmationExitCode({ yes, dryRun }: Confirmation): number {
-  return yes === true || dryRun === true ? EXIT.ok : EXIT.failed;
+  return yes === true || dryRun === true ? EXIT_CODES.ok : EXIT_CODES.failed;
 }
 
 /**
  * Ends an irreversible command. If it was only a dry run, prints a note that nothing was changed. Returns the exit
  * code.
  */
-export function reportConfirmation(output: Output, flags: Confirmation): number {
-  if (isDryRun(flags)) output.note("nothing was changed: add --yes to confirm");
+export function finishIrreversibleCommand(output: Output, flags: Confirmation): number {
+  if (isUnconfirmedOrDryRun(flags)) output.note("nothing was changed: add --yes to confirm");
   return confirmationExitCode(flags);
 }
 
 interface HostStateRequest {
   readonly words: readonly string[];
   readonly wanted: string;
-  readonly flags: HostFlags;
+  readonly flags: HostChangeFlags;
 }
 
 async function requestState(
-  { output, admin }: Call,
+  { output, admin }: CliContext,
   { words, wanted, flags }: HostStateRequest,
   send: (hostIds: readonly string[], options: HostOrderOptions) => Promise<readonly string[]>,
 ): Promise<string[]> {
-  const hostIds = await hostIdsOf(admin, words, flags.machine);
+  const hostIds = await resolveHostArgumentsToIds(admin, words, flags.machine);
   const plan = await send(hostIds, { force: flags.force === true, ...adminRequestOptions(flags) });
   await printPlan(output, { hostIds, wanted, dryRun: flags.dryRun === true, plan });
   return hostIds;
@@ -134,7 +134,7 @@ export async function printPlan(output: Output, result: AdminRequestResult): Pro
 }
 
 /** Drains hosts. With --wait, prints a line whenever a shard member has left one of these hosts. */
-export async function drainHosts(call: Call, words: readonly string[], flags: HostFlags): Promise<void> {
+export async function drainHosts(call: CliContext, words: readonly string[], flags: HostChangeFlags): Promise<void> {
   const { output, admin } = call;
   const hostIds = await requestState(call, { words, wanted: "draining", flags }, (ids, options) =>
     admin.drainHosts(ids, options),
@@ -148,17 +148,21 @@ export async function drainHosts(call: Call, words: readonly string[], flags: Ho
     if (output.json) output.object({ event: "progress", left, from, remainingMs });
     else output.line(`${from - left} of ${pluralize(from, "member has", "members have")} left${time}`);
   };
-  await admin.waitForDrain(hostIds, { ...UNTIL_DONE, onProgress });
+  await admin.waitForDrain(hostIds, { ...UNLIMITED_WAIT_OPTIONS, onProgress });
 }
 
 /** Returns hosts to normal use by ending their drain or maintenance. */
-export async function undrainHosts(call: Call, words: readonly string[], flags: HostFlags): Promise<void> {
+export async function undrainHosts(call: CliContext, words: readonly string[], flags: HostChangeFlags): Promise<void> {
   await requestState(call, { words, wanted: "none", flags }, (ids, options) => call.admin.useHosts(ids, options));
 }
 
 /** Puts hosts into maintenance for the time given by --for. */
-export async function maintainHosts(call: Call, words: readonly string[], flags: MaintenanceFlags): Promise<void> {
-  const forMs = durationOf("for", flags.for);
+export async function startHostMaintenance(
+  call: CliContext,
+  words: readonly string[],
+  flags: MaintenanceFlags,
+): Promise<void> {
+  const forMs = parseDurationArgumentMs("for", flags.for);
   await requestState(call, { words, wanted: "maintenance", flags }, (ids, options) =>
     call.admin.maintainHosts(ids, { ...options, forMs }),
   );
@@ -167,20 +171,20 @@ export async function maintainHosts(call: Call, words: readonly string[], flags:
 const CERTIFICATE_STAYS =
   "the certificate of a removed host keeps the role admin until it expires: destroy its key, or change the CA";
 
-export async function removeHosts(call: Call, words: readonly string[], flags: HostFlags): Promise<number> {
-  const removal = { words, wanted: "removed", flags: { ...flags, dryRun: isDryRun(flags) } };
+export async function removeHosts(call: CliContext, words: readonly string[], flags: HostChangeFlags): Promise<number> {
+  const removal = { words, wanted: "removed", flags: { ...flags, dryRun: isUnconfirmedOrDryRun(flags) } };
   await requestState(call, removal, (ids, options) => call.admin.removeHosts(ids, options));
   // The removal is done, so a failure of the status request must not fail the command.
   const status = await call.admin.detailed.status().catch(() => undefined);
   if (status?.certificates !== undefined) call.output.note(CERTIFICATE_STAYS);
-  return reportConfirmation(call.output, flags);
+  return finishIrreversibleCommand(call.output, flags);
 }
 
 /** Declares silent hosts lost, or with `undo` withdraws that declaration. */
-export async function acknowledge(
-  { output, admin }: Call,
+export async function acknowledgeHostLoss(
+  { output, admin }: CliContext,
   words: readonly string[],
-  flags: HostFlags & { readonly undo?: boolean },
+  flags: HostChangeFlags & { readonly undo?: boolean },
 ): Promise<void> {
   // A name or address may match two hosts, because a new host often reuses those of the host that it replaces. Only a
   // silent host can be declared lost, so look among the silent hosts first.
@@ -191,9 +195,9 @@ export async function acknowledge(
     );
     return only !== undefined && other === undefined ? only.hostId : word;
   });
-  const hostIds = await hostIdsOf(admin, narrowed, flags.machine);
+  const hostIds = await resolveHostArgumentsToIds(admin, narrowed, flags.machine);
   const undo = flags.undo === true;
-  await admin.acknowledgeLoss(hostIds, { undo, ...audit(flags) });
+  await admin.acknowledgeLoss(hostIds, { undo, ...reasonOptionOfFlags(flags) });
   // Show each host's `reason`, which says whether the host still answers on its API port.
   const reasons = new Map((undo ? [] : await admin.hosts()).map(({ hostId, reason }) => [hostId, reason]));
   const plan = hostIds.map((hostId) => {
@@ -210,12 +214,12 @@ export async function cancelOperation(
   word: string,
   flags: HoldFlags,
 ): Promise<number> {
-  const operationId = count("operation", word);
-  const holdMs = flags.hold === undefined || flags.hold === "0" ? 0 : durationOf("hold", flags.hold);
-  const { canceled, reason } = await admin.cancelOperation(operationId, { holdMs, ...audit(flags) });
+  const operationId = parseCountArgument("operation", word);
+  const holdMs = flags.hold === undefined || flags.hold === "0" ? 0 : parseDurationArgumentMs("hold", flags.hold);
+  const { canceled, reason } = await admin.cancelOperation(operationId, { holdMs, ...reasonOptionOfFlags(flags) });
   if (output.json) output.object({ operationId, canceled, reason });
   else output.line(canceled ? `operation ${operationId} is canceled` : `operation ${operationId}: ${reason}`);
-  return canceled ? EXIT.ok : EXIT.failed;
+  return canceled ? EXIT_CODES.ok : EXIT_CODES.failed;
 }
 
 /** Pauses or resumes the masters' scheduler. */
@@ -225,18 +229,28 @@ export async function setSchedulerPaused(
   paused: boolean,
   flags: AdminRequestFlags,
 ): Promise<void> {
-  await (paused ? admin.pauseScheduler(audit(flags)) : admin.resumeScheduler(audit(flags)));
+  await (paused ? admin.pauseScheduler(reasonOptionOfFlags(flags)) : admin.resumeScheduler(reasonOptionOfFlags(flags)));
   if (output.json) output.object({ paused });
   else output.line(paused ? "paused: replicas are restarted in place, nothing else is changed" : "running");
 }
 
-export async function holdShard({ output, admin }: Call, word: string, flags: HoldFlags): Promise<void> {
-  showHold(output, await admin.holdShard(word, { forMs: durationOf("for", flags.for ?? ""), ...audit(flags) }));
+export async function holdShard({ output, admin }: CliContext, word: string, flags: HoldFlags): Promise<void> {
+  showHold(
+    output,
+    await admin.holdShard(word, {
+      forMs: parseDurationArgumentMs("for", flags.for ?? ""),
+      ...reasonOptionOfFlags(flags),
+    }),
+  );
 }
 
 /** Ends a hold on a shard, so that the masters may change it again. */
-export async function releaseShard({ output, admin }: Call, word: string, flags: AdminRequestFlags): Promise<void> {
-  showHold(output, await admin.releaseShard(word, audit(flags)));
+export async function releaseShardHold(
+  { output, admin }: CliContext,
+  word: string,
+  flags: AdminRequestFlags,
+): Promise<void> {
+  showHold(output, await admin.releaseShard(word, reasonOptionOfFlags(flags)));
 }
 
 function showHold(output: Output, { shardId, holdUntilMs }: ShardHold): void {
@@ -245,11 +259,15 @@ function showHold(output: Output, { shardId, holdUntilMs }: ShardHold): void {
   else output.line(`shard ${shardId} is on hold until ${new Date(holdUntilMs).toISOString()}`);
 }
 
-export async function deleteShard({ output, admin }: Call, word: string, flags: AdminRequestFlags): Promise<number> {
-  const dryRun = isDryRun(flags);
-  const { shardId, deleted, plan } = await admin.detailed.deleteShard(word, { dryRun, ...audit(flags) });
+export async function deleteShard(
+  { output, admin }: CliContext,
+  word: string,
+  flags: AdminRequestFlags,
+): Promise<number> {
+  const dryRun = isUnconfirmedOrDryRun(flags);
+  const { shardId, deleted, plan } = await admin.detailed.deleteShard(word, { dryRun, ...reasonOptionOfFlags(flags) });
   await printPlan(output, { shardId, deleted, dryRun, plan });
-  return reportConfirmation(output, flags);
+  return finishIrreversibleCommand(output, flags);
 }
 
 /** Maps option names to the field names in the `--json` output, where the two differ. */
@@ -257,9 +275,9 @@ const FIELDS: Readonly<Record<string, string>> = { nonVoters: "nonVotings", plac
 
 /** Changes the shard that `word` names, or all shards that match the --all-* flags. */
 export async function changeShard(
-  { output, admin }: Call,
+  { output, admin }: CliContext,
   word: string | undefined,
-  flags: ChangeFlags,
+  flags: ShardChangeFlags,
 ): Promise<void> {
   const { allNamed: named, allOfApp: app, allPlaced: place } = flags;
   const selects = [named, app, place].some((value) => value !== undefined);
@@ -267,10 +285,15 @@ export async function changeShard(
     const what = "name one shard, or select some with --all-named, --all-of-app or --all-placed";
     throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
   }
-  const wish = { ...given({ name: flags.name }), ...membersOfFlags(flags) };
+  const wish = { ...omitUndefinedProperties({ name: flags.name }), ...parseMemberFlags(flags) };
   const fields = Object.keys(wish).map((option) => FIELDS[option] ?? option);
-  const revision = countIfGiven("revision", flags.revision);
-  const change = { ...wish, ...given({ revision }), force: flags.force === true, ...adminRequestOptions(flags) };
+  const revision = parseOptionalCountArgument("revision", flags.revision);
+  const change = {
+    ...wish,
+    ...omitUndefinedProperties({ revision }),
+    force: flags.force === true,
+    ...adminRequestOptions(flags),
+  };
   const dryRun = flags.dryRun === true;
   if (word !== undefined) {
     const shardId = await admin.shardId(word);
@@ -288,24 +311,24 @@ export async function changeShard(
 }
 
 /** Lets the masters manage a shard that was started manually. */
-export async function adoptShard({ output, admin }: Call, word: string, flags: AdoptFlags): Promise<void> {
-  const shardId = count("shard", word);
+export async function adoptShard({ output, admin }: CliContext, word: string, flags: AdoptFlags): Promise<void> {
+  const shardId = parseCountArgument("shard", word);
   const dryRun = flags.dryRun === true;
   const { adopted, plan } = await admin.adoptShard(shardId, { name: flags.name ?? "", ...adminRequestOptions(flags) });
   await printPlan(output, { shardId, adopted, dryRun, plan });
 }
 
 /** The flags of `drumline shard move`. `from` and `to` name hosts. */
-export interface MoveFlags extends AdminRequestFlags {
+export interface MoveReplicaFlags extends AdminRequestFlags {
   readonly from: string;
   readonly to: string;
 }
 
 /** Moves a replica to another host. With --wait, the exit code is 1 if the move does not succeed. */
 export async function moveReplica(
-  { output, admin }: Call,
+  { output, admin }: CliContext,
   word: string,
-  flags: MoveFlags,
+  flags: MoveReplicaFlags,
 ): Promise<number | undefined> {
   const dryRun = flags.dryRun === true;
   const options = { from: flags.from, to: flags.to, force: flags.force === true, ...adminRequestOptions(flags) };
@@ -318,16 +341,20 @@ export async function moveReplica(
 }
 
 /** The flags of `drumline shard lead`. `on` names the host whose replica is to become the leader. */
-export interface LeadFlags extends AdminRequestFlags {
+export interface MoveLeaderFlags extends AdminRequestFlags {
   readonly on: string;
 }
 
 /** Transfers the leadership of a shard, and waits up to --timeout for the chosen replica to become the leader. */
-export async function moveLeader({ output, admin, timeoutMs }: Call, word: string, flags: LeadFlags): Promise<void> {
+export async function moveLeader(
+  { output, admin, timeoutMs }: CliContext,
+  word: string,
+  flags: MoveLeaderFlags,
+): Promise<void> {
   const endMs = performance.now() + timeoutMs;
   const { plan, ...moved } = await admin.detailed.moveLeader(word, flags.on, {
     ...adminRequestOptions(flags),
-    ...UNTIL_DONE,
+    ...UNLIMITED_WAIT_OPTIONS,
     onProgress({ shardId, replicaId }) {
       const what = `replica ${replicaId} does not lead yet; drumline plan --shard ${shardId} says why`;
       if (performance.now() > endMs) throw new OpError("DL_ERR_TIMEOUT", what);
@@ -337,7 +364,7 @@ export async function moveLeader({ output, admin, timeoutMs }: Call, word: strin
 }
 
 /** The flags of `drumline scheduler limits`. */
-export interface LimitFlags extends AdminRequestFlags {
+export interface SchedulerLimitFlags extends AdminRequestFlags {
   readonly copies?: string;
   readonly copiesPerHost?: string;
   readonly restartsPerHost?: string;
@@ -347,17 +374,23 @@ export interface LimitFlags extends AdminRequestFlags {
 }
 
 /** `drumline scheduler limits`: shows or changes the masters' limits on concurrent work and snapshot bandwidth. */
-export async function changeLimits({ output, admin }: Call, flags: LimitFlags): Promise<void> {
+export async function showOrChangeSchedulerLimits(
+  { output, admin }: CliContext,
+  flags: SchedulerLimitFlags,
+): Promise<void> {
   const { snapshotBandwidth } = flags;
   const limits = {
-    copies: countIfGiven("copies", flags.copies),
-    copiesPerHost: countIfGiven("copies-per-host", flags.copiesPerHost),
-    restartsPerHost: countIfGiven("restarts-per-host", flags.restartsPerHost),
-    requestsPerHost: countIfGiven("requests-per-host", flags.requestsPerHost),
+    copies: parseOptionalCountArgument("copies", flags.copies),
+    copiesPerHost: parseOptionalCountArgument("copies-per-host", flags.copiesPerHost),
+    restartsPerHost: parseOptionalCountArgument("restarts-per-host", flags.restartsPerHost),
+    requestsPerHost: parseOptionalCountArgument("requests-per-host", flags.requestsPerHost),
     snapshotBytesPerSecond:
-      snapshotBandwidth === undefined ? undefined : bandwidthOf("snapshot-bandwidth", snapshotBandwidth),
+      snapshotBandwidth === undefined ? undefined : parseBandwidthArgument("snapshot-bandwidth", snapshotBandwidth),
   };
-  const now = await admin.setLimits(given(limits), { reset: flags.reset === true, ...adminRequestOptions(flags) });
+  const now = await admin.setLimits(omitUndefinedProperties(limits), {
+    reset: flags.reset === true,
+    ...adminRequestOptions(flags),
+  });
   const { copies, copiesPerHost, restartsPerHost, requestsPerHost, snapshotBytesPerSecond: rate } = now;
   if (output.json) {
     output.object(now);

@@ -2,7 +2,7 @@
 import type { Command } from "commander";
 import { sleep } from "../../../shared/env/real-env.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
-import type { Call } from "../common/call.js";
+import type { CliContext } from "../common/call.js";
 import type { Output } from "../common/output.js";
 import { WaitReporter } from "../common/waiting.js";
 
@@ -43,8 +43,8 @@ export function shouldWait(output: Output, { wait, dryRun }: WaitFlags): boolean
  * current state of the new shards, and may leave out those that are already healthy. Rejects with
  * DL_ERR_SHARD_NOT_FOUND if a shard is deleted meanwhile.
  */
-export async function untilCreated(
-  { output, admin }: Pick<Call, "output" | "admin">,
+export async function waitForNewShardLeaders(
+  { output, admin }: Pick<CliContext, "output" | "admin">,
   readShards: () => Promise<readonly NewShard[]>,
 ): Promise<void> {
   const waiting = new WaitReporter(output);

@@ -19,21 +19,21 @@ import { parseHostPort, splitCommaList } from "../../../shared/input/host-port.j
 import { pluralize } from "../../../shared/text/count.js";
 import { parseDuration } from "../../../shared/text/duration.js";
 import { isUuid } from "../../../shared/types/ids.js";
-import { EXIT } from "../common/failure.js";
+import { EXIT_CODES } from "../common/failure.js";
 import type { Output } from "../common/output.js";
 import { parseIdArgument } from "../common/words.js";
-import { confirmationExitCode, isDryRun } from "./changes.js";
+import { confirmationExitCode, isUnconfirmedOrDryRun } from "./changes.js";
 
 /**
  * The flags that locate a host's data and log directories. Every `drumline data` command has them, except `checkdisk`.
  */
-export interface DataFlags {
+export interface DataDirectoryFlags {
   readonly data: string;
   readonly walDir?: string;
 }
 
 /** The flags of `drumline data shrink`, which makes a surviving replica the only member of its shard. */
-export interface ShrinkFlags extends DataFlags {
+export interface ShrinkMembershipFlags extends DataDirectoryFlags {
   readonly shard: string;
   readonly replica?: string;
   readonly target?: string;
@@ -42,9 +42,9 @@ export interface ShrinkFlags extends DataFlags {
 }
 
 /** Prints what a stopped host's data directory contains. Returns exit code 1 if the directory has a problem. */
-export async function runInspect(output: Output, flags: DataFlags): Promise<number> {
+export async function runInspect(output: Output, flags: DataDirectoryFlags): Promise<number> {
   const found = await inspectData(placeOf(flags));
-  const code = found.problems.length === 0 ? EXIT.ok : EXIT.failed;
+  const code = found.problems.length === 0 ? EXIT_CODES.ok : EXIT_CODES.failed;
   if (output.json) {
     output.object({ ...found, replicas: found.replicas.map((r) => ({ ...r, membership: plain(r.membership) })) });
     return code;
@@ -90,13 +90,13 @@ export async function runInspect(output: Output, flags: DataFlags): Promise<numb
 /**
  * Recovers a shard that has lost its quorum, by shrinking the shard's membership in a stopped host's data directory.
  */
-export async function runShrink(output: Output, flags: ShrinkFlags): Promise<number> {
+export async function runShrink(output: Output, flags: ShrinkMembershipFlags): Promise<number> {
   const report = await shrinkToSurvivors({
     ...placeOf(flags),
     shardId: parseIdArgument("shard", flags.shard),
     ...(flags.replica === undefined ? {} : { replicaId: parseIdArgument("replica", flags.replica) }),
     ...(flags.target === undefined ? {} : { target: flags.target }),
-    dryRun: isDryRun(flags),
+    dryRun: isUnconfirmedOrDryRun(flags),
   });
   if (output.json) {
     output.object({ ...report, before: plain(report.before), after: plain(report.after) });
@@ -122,7 +122,7 @@ function shrinkText(report: ShrinkReport): string[] {
   ];
 }
 
-export interface ReconfigureFlags extends DataFlags {
+export interface ReconfigureShardFlags extends DataDirectoryFlags {
   readonly shard: string;
   readonly survivors?: string;
   readonly members?: string;
@@ -135,13 +135,13 @@ export interface ReconfigureFlags extends DataFlags {
  * Runs `drumline data reconfigure`, which gives a shard new members in a stopped host's data directory. Resolves to the
  * exit code.
  */
-export async function runReconfigure(output: Output, flags: ReconfigureFlags): Promise<number> {
+export async function runReconfigure(output: Output, flags: ReconfigureShardFlags): Promise<number> {
   const place = { ...placeOf(flags), shardId: parseIdArgument("shard", flags.shard) };
   if (flags.survivors === undefined && flags.members === undefined && flags.yes !== true) {
     const survivor = await describeSurvivor(place);
     if (output.json) output.object({ survivor });
     else output.line(survivor);
-    return EXIT.ok;
+    return EXIT_CODES.ok;
   }
   if (flags.survivors === undefined || flags.members === undefined) {
     const todo = "with --data and --shard alone, the command prints a host's token for --survivors";
@@ -152,7 +152,7 @@ export async function runReconfigure(output: Output, flags: ReconfigureFlags): P
     survivors: splitCommaList(flags.survivors),
     members: parseMembersFlag(flags.members),
     force: flags.force === true,
-    dryRun: isDryRun(flags),
+    dryRun: isUnconfirmedOrDryRun(flags),
   });
   if (output.json) output.object({ ...report, members: Object.fromEntries(report.members) });
   else for (const line of reconfigureText(report)) output.line(line);
@@ -176,7 +176,7 @@ function reconfigureText(report: ReconfigureReport): string[] {
 }
 
 /** The flags of `drumline data import`. */
-export interface ImportFlags extends DataFlags {
+export interface ImportSnapshotFlags extends DataDirectoryFlags {
   readonly from: string;
   readonly replica: string;
   readonly members: string;
@@ -187,7 +187,7 @@ export interface ImportFlags extends DataFlags {
 }
 
 /** Runs `drumline data import`, which creates a replica from an exported snapshot. Resolves to the exit code. */
-export async function runImport(output: Output, flags: ImportFlags): Promise<number> {
+export async function runImport(output: Output, flags: ImportSnapshotFlags): Promise<number> {
   const report = await importSnapshot({
     ...placeOf(flags),
     from: flags.from,
@@ -195,7 +195,7 @@ export async function runImport(output: Output, flags: ImportFlags): Promise<num
     members: parseMembersFlag(flags.members),
     ...(flags.lineage === undefined ? {} : { lineage: parseIdArgument("lineage", flags.lineage) }),
     replace: flags.replace === true,
-    dryRun: isDryRun(flags),
+    dryRun: isUnconfirmedOrDryRun(flags),
   });
   if (output.json) {
     output.object({ ...report, before: plain(report.before), after: plain(report.after) });
@@ -247,7 +247,7 @@ export async function runCheckDisk(output: Output, directory: string, flags: Che
   const report = await checkDisk({ directory, forMs, progress: (part) => bar?.update(Math.round(part * 100)) });
   bar?.update(100);
   bar?.stop();
-  const code = report.verdict === "unsuitable" || report.verdict === "implausible" ? EXIT.failed : EXIT.ok;
+  const code = report.verdict === "unsuitable" || report.verdict === "implausible" ? EXIT_CODES.failed : EXIT_CODES.ok;
   if (output.json) {
     output.object(report);
     return code;
@@ -265,7 +265,7 @@ export async function runCheckDisk(output: Output, directory: string, flags: Che
   return code;
 }
 
-function placeOf(flags: DataFlags): { readonly dataDir: string; readonly walDir?: string } {
+function placeOf(flags: DataDirectoryFlags): { readonly dataDir: string; readonly walDir?: string } {
   return { dataDir: flags.data, ...(flags.walDir === undefined ? {} : { walDir: flags.walDir }) };
 }
 

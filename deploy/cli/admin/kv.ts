@@ -18,10 +18,10 @@ import type { Access } from "../../../shared/access/index.js";
 import { type MasterClient, ShardClient } from "../../../shared/client/index.js";
 import { errorText, OpError } from "../../../shared/errors.js";
 import { escapeControlChars } from "../common/escape.js";
-import { EXIT } from "../common/failure.js";
+import { EXIT_CODES } from "../common/failure.js";
 import type { Output } from "../common/output.js";
 import { createShardRouter } from "../common/route.js";
-import { count } from "../common/words.js";
+import { parseCountArgument } from "../common/words.js";
 
 export interface KvFlags {
   readonly api?: string;
@@ -79,7 +79,7 @@ export interface KvListCall {
 /** Prints key-value pairs in the byte order of their keys. Without --limit, reads all pairs, page by page. */
 export async function listKv(output: Output, admin: MasterClient, call: KvListCall): Promise<void> {
   const { shard, prefix, flags, timeoutMs } = call;
-  const limit = flags.limit === undefined ? Number.POSITIVE_INFINITY : count("limit", flags.limit);
+  const limit = flags.limit === undefined ? Number.POSITIVE_INFINITY : parseCountArgument("limit", flags.limit);
   if (limit === 0) throw new OpError("DL_ERR_INVALID_ARGUMENT", "limit is 0, expected at least 1");
   const client = new ShardClient(
     flags.api === undefined ? createShardRouter(admin) : () => Promise.resolve([flags.api ?? ""]),
@@ -91,7 +91,7 @@ export async function listKv(output: Output, admin: MasterClient, call: KvListCa
     const page = { prefix, first: flags.first ?? "", limit: Math.min(limit, PAGE_KEYS), timeoutMs };
     let left = limit;
     for await (const { key, value } of new KvClient(client, shardId).entries(page)) {
-      if (output.json) output.object({ ...keyFields(key), ...(flags.keys === true ? {} : valueFields(value)) });
+      if (output.json) output.object({ ...keyFields(key), ...(flags.keys === true ? {} : kvValueToJsonFields(value)) });
       else output.line(flags.keys === true ? shownText(key) : `${shownText(key)}\t${shownText(value)}`);
       left -= 1;
       if (left <= 0) return;
@@ -104,7 +104,7 @@ export async function listKv(output: Output, admin: MasterClient, call: KvListCa
 const PAGE_KEYS = 1_000;
 
 function keyFields(key: Uint8Array): { readonly key: string | null; readonly keyBase64?: string } {
-  const { value, valueBase64 } = valueFields(key);
+  const { value, valueBase64 } = kvValueToJsonFields(key);
   return { key: value, ...(valueBase64 === undefined ? {} : { keyBase64: valueBase64 }) };
 }
 
@@ -150,17 +150,17 @@ async function get(output: Output, client: ShardClient, { shardId, call, near }:
     : client.host(near).read(shardId, query, { timeoutMs, stale: true }));
   const answer = bytes === undefined ? undefined : decodeKvAnswer(bytes);
   const value = answer?.found === true ? answer.bytes : undefined;
-  if (output.json) output.object({ shardId, key, found: value !== undefined, ...valueFields(value) });
+  if (output.json) output.object({ shardId, key, found: value !== undefined, ...kvValueToJsonFields(value) });
   else if (value === undefined) output.note(`key ${key} is not there`);
   else output.bytes(value, call.flags.raw === true ? "" : "\n");
-  return value === undefined ? EXIT.failed : EXIT.ok;
+  return value === undefined ? EXIT_CODES.failed : EXIT_CODES.ok;
 }
 
 /**
  * Returns the JSON fields for a value. JSON cannot contain arbitrary bytes, so a value that is not valid UTF-8 is
  * encoded in base64.
  */
-export function valueFields(value: Uint8Array | undefined): {
+export function kvValueToJsonFields(value: Uint8Array | undefined): {
   readonly value: string | null;
   readonly valueBase64?: string;
 } {
@@ -181,7 +181,7 @@ async function write(output: Output, client: ShardClient, shardId: number, call:
   if (output.json) output.object({ shardId, key, status, index: answer.index, ...extra });
   else if (done) output.line(status);
   else output.note(`${status}${extra.value === undefined ? "" : `: the value is ${extra.value}`}`);
-  return done ? EXIT.ok : EXIT.failed;
+  return done ? EXIT_CODES.ok : EXIT_CODES.failed;
 }
 
 const STATUS_TEXT: Readonly<Record<number, string>> = {

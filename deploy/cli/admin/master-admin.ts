@@ -6,8 +6,14 @@
 import { sleep } from "../../../shared/env/real-env.js";
 import { OpError } from "../../../shared/errors.js";
 import { pick } from "../../../shared/pick.js";
-import type { Call } from "../common/call.js";
-import { type AdminRequestFlags, adminRequestOptions, isDryRun, printPlan, reportConfirmation } from "./changes.js";
+import type { CliContext } from "../common/call.js";
+import {
+  type AdminRequestFlags,
+  adminRequestOptions,
+  finishIrreversibleCommand,
+  isUnconfirmedOrDryRun,
+  printPlan,
+} from "./changes.js";
 import { versionAndLevelText } from "./show.js";
 
 export interface MasterChangeFlags extends AdminRequestFlags {
@@ -16,7 +22,7 @@ export interface MasterChangeFlags extends AdminRequestFlags {
 
 const POLL_MS = 500;
 
-export async function addMaster(call: Call, word: string, flags: MasterChangeFlags): Promise<void> {
+export async function addMaster(call: CliContext, word: string, flags: MasterChangeFlags): Promise<void> {
   const raftAddress = addressOf(word);
   await change(call, { action: "add", raftAddress, flags });
   if (flags.dryRun === true) return;
@@ -25,9 +31,9 @@ export async function addMaster(call: Call, word: string, flags: MasterChangeFla
   if (flags.wait === true) await untilVoter(call, raftAddress);
 }
 
-export async function removeMaster(call: Call, word: string, flags: MasterChangeFlags): Promise<number> {
+export async function removeMaster(call: CliContext, word: string, flags: MasterChangeFlags): Promise<number> {
   await change(call, { action: "remove", raftAddress: addressOf(word), flags: confirmed(flags) });
-  return reportConfirmation(call.output, flags);
+  return finishIrreversibleCommand(call.output, flags);
 }
 
 /**
@@ -39,7 +45,7 @@ export async function removeMaster(call: Call, word: string, flags: MasterChange
  *   belong to only one member.
  */
 export async function replaceMaster(
-  call: Call,
+  call: CliContext,
   words: { readonly old: string; readonly next: string | undefined },
   flags: MasterChangeFlags,
 ): Promise<number> {
@@ -74,7 +80,7 @@ export async function replaceMaster(
       if (!removesFirst) await change(call, remove);
     }
   }
-  return reportConfirmation(call.output, flags);
+  return finishIrreversibleCommand(call.output, flags);
 }
 
 /**
@@ -91,7 +97,7 @@ function howToStart(raftAddress: string): string {
  * unreachable and the number of voters is odd, so that one more voter would raise the quorum. The status is fetched
  * twice, because a newly elected leader has not heard from the other masters yet, and so lists them as unreachable.
  */
-async function isRemovedFirst({ admin }: Call, raftAddress: string): Promise<boolean> {
+async function isRemovedFirst({ admin }: CliContext, raftAddress: string): Promise<boolean> {
   const isSilent = async (): Promise<boolean> => {
     const voters = (await admin.detailed.status()).masters.filter((m) => m.role === "voter");
     return voters.length % 2 === 1 && voters.some((m) => m.raftAddress === raftAddress && !m.reachable);
@@ -101,7 +107,7 @@ async function isRemovedFirst({ admin }: Call, raftAddress: string): Promise<boo
   return await isSilent();
 }
 
-export async function showMasters({ output, admin }: Call): Promise<void> {
+export async function showMasters({ output, admin }: CliContext): Promise<void> {
   const status = await admin.detailed.status();
   const { deploymentId, lineage, configChangeIndex, leaderId, term, featureLevel } = status;
   const { spares, replacement } = status;
@@ -135,7 +141,7 @@ interface Change {
   readonly flags: AdminRequestFlags;
 }
 
-async function change({ output, admin }: Call, { action, raftAddress, flags }: Change): Promise<void> {
+async function change({ output, admin }: CliContext, { action, raftAddress, flags }: Change): Promise<void> {
   const { replicaId, changed, plan } = await admin[action === "add" ? "addMaster" : "removeMaster"](
     raftAddress,
     adminRequestOptions(flags),
@@ -147,7 +153,7 @@ async function change({ output, admin }: Call, { action, raftAddress, flags }: C
  * Waits until the new master is a voter. It gives up after the command's timeout, because this command does not start
  * that master: somebody else has to.
  */
-async function untilVoter({ output, admin, timeoutMs }: Call, raftAddress: string): Promise<void> {
+async function untilVoter({ output, admin, timeoutMs }: CliContext, raftAddress: string): Promise<void> {
   const endMs = performance.now() + timeoutMs;
   for (;;) {
     const { masters } = await admin.detailed.status();
@@ -166,7 +172,7 @@ async function untilVoter({ output, admin, timeoutMs }: Call, raftAddress: strin
 }
 
 function confirmed(flags: MasterChangeFlags): AdminRequestFlags {
-  return { ...flags, dryRun: isDryRun(flags) };
+  return { ...flags, dryRun: isUnconfirmedOrDryRun(flags) };
 }
 
 /** Parses a Raft address. A port alone means 127.0.0.1, as in `drumline init`. */

@@ -13,12 +13,18 @@ import { invalidArgument } from "../../../shared/input/arguments.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { MASTER_SHARD_ID } from "../../../shared/types/ids.js";
 import { ask } from "../common/ask.js";
-import type { Call } from "../common/call.js";
+import type { CliContext } from "../common/call.js";
 import { type Flags, loadSettings } from "../common/settings.js";
-import { type AdminRequestFlags, audit, isDryRun, printPlan, reportConfirmation } from "./changes.js";
+import {
+  type AdminRequestFlags,
+  finishIrreversibleCommand,
+  isUnconfirmedOrDryRun,
+  printPlan,
+  reasonOptionOfFlags,
+} from "./changes.js";
 
 /** The flags of `drumline master recover`. */
-export interface RecoverFlags extends AdminRequestFlags {
+export interface RecoverMastersFlags extends AdminRequestFlags {
   readonly from?: string;
   readonly survivor?: boolean;
   readonly confirm?: boolean;
@@ -31,7 +37,11 @@ export interface RecoverFlags extends AdminRequestFlags {
  * Runs `drumline master recover` with --from, --survivor or --confirm. `settings` configures the master that will run
  * in the data directory.
  */
-export async function recoverMasters(call: Call, flags: RecoverFlags, settings: Flags): Promise<number | undefined> {
+export async function recoverMasters(
+  call: CliContext,
+  flags: RecoverMastersFlags,
+  settings: Flags,
+): Promise<number | undefined> {
   const ways = [flags.from !== undefined, flags.survivor === true, flags.confirm === true].filter(Boolean).length;
   if (ways !== 1) throw invalidArgument("specify one of --from <backup>, --survivor, --confirm");
   if (flags.survivor === true) return await shrink(call, flags, settings);
@@ -40,12 +50,12 @@ export async function recoverMasters(call: Call, flags: RecoverFlags, settings: 
   return undefined;
 }
 
-async function rebuild({ output, configPath }: Call, flags: RecoverFlags, given: Flags): Promise<number> {
+async function rebuild({ output, configPath }: CliContext, flags: RecoverMastersFlags, given: Flags): Promise<number> {
   const { values } = loadSettings("master", given, configPath);
   const { raftAddress } = advertisedAddressesOf(values);
   const named = flags.from ?? "";
   const from = existsSync(join(named, "shard-0")) ? join(named, "shard-0") : named;
-  const dryRun = isDryRun(flags);
+  const dryRun = isUnconfirmedOrDryRun(flags);
   const replicaId = await freeId(from);
   const lineage = flags.lineage === undefined ? {} : { lineage: count("lineage", flags.lineage) };
   const members = new Map([[replicaId, raftAddress]]);
@@ -57,7 +67,7 @@ async function rebuild({ output, configPath }: Call, flags: RecoverFlags, given:
   ];
   await printPlan(output, { replicaId, raftAddress, index, exportedAtMs, lineage: after.lineage, done, dryRun, plan });
   if (done) output.note(NEXT);
-  return reportConfirmation(output, flags);
+  return finishIrreversibleCommand(output, flags);
 }
 
 /**
@@ -72,9 +82,9 @@ async function freeId(from: string): Promise<number> {
 const IDS_APART = 1_000;
 const NEXT = "start it with drumline master, review its status, then run: drumline master recover --confirm";
 
-async function shrink({ output, configPath }: Call, flags: RecoverFlags, given: Flags): Promise<number> {
+async function shrink({ output, configPath }: CliContext, flags: RecoverMastersFlags, given: Flags): Promise<number> {
   const { values } = loadSettings("master", given, configPath);
-  const dryRun = isDryRun(flags);
+  const dryRun = isUnconfirmedOrDryRun(flags);
   const report = await shrinkToSurvivors({ dataDir: values.data, shardId: MASTER_SHARD_ID, dryRun });
   const { replicaId, commit, lastIndex, lastTerm, uncommittedEntries, after, done } = report;
   const plan = [
@@ -83,15 +93,15 @@ async function shrink({ output, configPath }: Call, flags: RecoverFlags, given: 
   ];
   await printPlan(output, { replicaId, commit, lastIndex, lastTerm, lineage: after.lineage, done, dryRun, plan });
   if (done) output.note(NEXT);
-  return reportConfirmation(output, flags);
+  return finishIrreversibleCommand(output, flags);
 }
 
 /**
  * Confirms a recovery of the masters. The operator must type the deployment id, so that nobody confirms the wrong
  * deployment.
  */
-async function confirm({ output, admin }: Call, flags: RecoverFlags): Promise<void> {
-  const preview = await admin.confirmRecovery({ dryRun: true, ...audit(flags) });
+async function confirm({ output, admin }: CliContext, flags: RecoverMastersFlags): Promise<void> {
+  const preview = await admin.confirmRecovery({ dryRun: true, ...reasonOptionOfFlags(flags) });
   const { deploymentId, lineage } = preview;
   const summary = { deploymentId, lineage };
   if (flags.dryRun === true) {
@@ -103,7 +113,7 @@ async function confirm({ output, admin }: Call, flags: RecoverFlags): Promise<vo
     flags.deployment ?? (await ask(`type the deployment id (${deploymentId}) to confirm: `, "--deployment <id>"));
   if (typed !== String(deploymentId))
     throw invalidArgument(`deployment is ${JSON.stringify(typed)}, expected ${deploymentId}`);
-  const reply = await admin.confirmRecovery({ deploymentId, lineage, ...audit(flags) });
+  const reply = await admin.confirmRecovery({ deploymentId, lineage, ...reasonOptionOfFlags(flags) });
   if (output.json) output.object({ ...summary, confirmed: reply.confirmed, plan: reply.plan });
   else
     output.line(

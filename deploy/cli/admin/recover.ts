@@ -16,10 +16,10 @@ import { invalidArgument } from "../../../shared/input/arguments.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { isSafeUint } from "../../../shared/types/ids.js";
 import { ask } from "../common/ask.js";
-import type { Call } from "../common/call.js";
+import type { CliContext } from "../common/call.js";
 import { POLL_MS } from "../common/output.js";
-import { count } from "../common/words.js";
-import { type AdminRequestFlags, audit, printPlan } from "./changes.js";
+import { parseCountArgument } from "../common/words.js";
+import { type AdminRequestFlags, printPlan, reasonOptionOfFlags } from "./changes.js";
 
 /** The command-line flags of `drumline recover`. */
 export interface RecoverShardFlags extends Omit<AdminRequestFlags, "yes"> {
@@ -38,7 +38,11 @@ interface Choice {
 
 const FILE_VERSION = 1;
 
-export async function recoverShards(call: Call, words: readonly string[], flags: RecoverShardFlags): Promise<void> {
+export async function recoverShards(
+  call: CliContext,
+  words: readonly string[],
+  flags: RecoverShardFlags,
+): Promise<void> {
   const { output, admin } = call;
   const file = flags.plan === undefined ? undefined : await readPlan(flags.plan, words);
   const asked = file?.shards ?? choicesOf(words, flags);
@@ -47,7 +51,7 @@ export async function recoverShards(call: Call, words: readonly string[], flags:
     giveUp,
     ...(asked.length > 0 && { shards: asked }),
     dryRun: true,
-    ...audit(flags),
+    ...reasonOptionOfFlags(flags),
   });
   const shown = { ...preview, dryRun: true };
   if (flags.out !== undefined) await writePlan(flags.out, preview);
@@ -63,7 +67,7 @@ export async function recoverShards(call: Call, words: readonly string[], flags:
   else if (flags.yes !== planHash) throw invalidArgument(`--yes is ${flags.yes}, the plan file has ${planHash}`);
   // Request exactly the shards that were shown, even if more shards have lost their quorum meanwhile.
   const shards = preview.shards.map((s) => ({ shard: s.shardId, survivor: s.replicaId }));
-  const reply = await admin.recoverShards({ shards, giveUp, planHash, ...audit(flags) });
+  const reply = await admin.recoverShards({ shards, giveUp, planHash, ...reasonOptionOfFlags(flags) });
   const operations = new Map(reply.shards.map((s) => [s.operationId, s.shardId]));
   await untilEnded(call, operations);
   if (flags.wait === true) await waitUntilFullyReplicated(call, new Set(operations.values()));
@@ -71,7 +75,7 @@ export async function recoverShards(call: Call, words: readonly string[], flags:
 }
 
 function choicesOf(words: readonly string[], flags: RecoverShardFlags): Choice[] {
-  const survivor = flags.survivor === undefined ? 0 : count("survivor", flags.survivor);
+  const survivor = flags.survivor === undefined ? 0 : parseCountArgument("survivor", flags.survivor);
   if (survivor !== 0 && words.length !== 1)
     throw invalidArgument("--survivor applies to a single shard: specify the shard");
   return words.map((shard) => ({ shard, survivor }));
@@ -92,7 +96,7 @@ async function confirm(shards: number): Promise<void> {
  * Waits until these operations have ended. `operations` maps operation ids to shard ids. Rejects if an operation failed
  * or was canceled.
  */
-async function untilEnded({ output, admin }: Call, operations: ReadonlyMap<number, number>): Promise<void> {
+async function untilEnded({ output, admin }: CliContext, operations: ReadonlyMap<number, number>): Promise<void> {
   const open = new Map(operations);
   const failed: string[] = [];
   while (open.size > 0) {
@@ -113,7 +117,10 @@ async function untilEnded({ output, admin }: Call, operations: ReadonlyMap<numbe
   if (failed.length > 0) throw new OpError("DL_ERR_REJECTED", `not recovered: ${failed.join("; ")}`);
 }
 
-export async function waitUntilFullyReplicated({ output, admin }: Call, shardIds: ReadonlySet<number>): Promise<void> {
+export async function waitUntilFullyReplicated(
+  { output, admin }: CliContext,
+  shardIds: ReadonlySet<number>,
+): Promise<void> {
   let shown = -1;
   for (;;) {
     const shards = await admin.shards({ unhealthy: true });

@@ -2,10 +2,10 @@
 import type { ScrubResult } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
 import { pluralize } from "../../../shared/text/count.js";
-import type { Call } from "../common/call.js";
-import { EXIT } from "../common/failure.js";
-import { UNTIL_DONE } from "../common/output.js";
-import { type AdminRequestFlags, audit } from "./changes.js";
+import type { CliContext } from "../common/call.js";
+import { EXIT_CODES } from "../common/failure.js";
+import { UNLIMITED_WAIT_OPTIONS } from "../common/output.js";
+import { type AdminRequestFlags, reasonOptionOfFlags } from "./changes.js";
 
 export interface ScrubFlags extends AdminRequestFlags {
   readonly release?: boolean;
@@ -15,14 +15,14 @@ export interface ScrubFlags extends AdminRequestFlags {
  * Scrubs the named shards, or all shards if none is named. Returns exit code 1 if replica states differ, data is
  * damaged, or the scrub is incomplete.
  */
-export async function scrubShards(call: Call, words: readonly string[], flags: ScrubFlags): Promise<number> {
+export async function scrubShards(call: CliContext, words: readonly string[], flags: ScrubFlags): Promise<number> {
   const { output, admin } = call;
   if (flags.release === true) return await release(call, words, flags);
   let shown = -1;
   const result = await admin.scrub({
     ...(words.length > 0 && { shards: words }),
-    ...audit(flags),
-    ...UNTIL_DONE,
+    ...reasonOptionOfFlags(flags),
+    ...UNLIMITED_WAIT_OPTIONS,
     onProgress({ checked, total }) {
       if (checked !== shown && !output.json) output.line(`${checked} of ${pluralize(total, "shard")} processed`);
       shown = checked;
@@ -35,7 +35,7 @@ export async function scrubShards(call: Call, words: readonly string[], flags: S
     if (rows.length > 0) output.table(["SHARD", "VERDICT", "INDEX", "WHY"], rows);
     output.line(scrubSummary(result));
   }
-  return whole && findings.every((f) => f.verdict === "unchecked") ? EXIT.ok : EXIT.failed;
+  return whole && findings.every((f) => f.verdict === "unchecked") ? EXIT_CODES.ok : EXIT_CODES.failed;
 }
 
 /**
@@ -63,12 +63,16 @@ export function scrubSummary({
   return parts.filter(Boolean).join("; ");
 }
 
-async function release({ output, admin }: Call, words: readonly string[], flags: AdminRequestFlags): Promise<number> {
+async function release(
+  { output, admin }: CliContext,
+  words: readonly string[],
+  flags: AdminRequestFlags,
+): Promise<number> {
   if (words.length === 0) throw new OpError("DL_ERR_INVALID_ARGUMENT", "--release needs shards: name them");
   for (const shardId of await Promise.all(words.map((word) => admin.shardId(word)))) {
-    const replicaIds = await admin.releaseQuarantine(String(shardId), audit(flags));
+    const replicaIds = await admin.releaseQuarantine(String(shardId), reasonOptionOfFlags(flags));
     if (output.json) output.object({ shardId, replicaIds });
     else output.line(`shard ${shardId}: replicas ${replicaIds.join(", ")} may run again`);
   }
-  return EXIT.ok;
+  return EXIT_CODES.ok;
 }

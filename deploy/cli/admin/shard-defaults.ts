@@ -1,12 +1,12 @@
 /** `drumline shard defaults`, and the flags for members and placement that it shares with `shard create`. */
 
 import type { Command } from "commander";
-import type { Call } from "../common/call.js";
-import { type MemberFlags, membersOfFlags } from "../common/words.js";
+import type { CliContext } from "../common/call.js";
+import { type MemberFlags, parseMemberFlags } from "../common/words.js";
 import { type AdminRequestFlags, adminRequestOptions } from "./changes.js";
 
 /** The flags of `drumline shard defaults`. */
-export interface DefaultsFlags extends MemberFlags, AdminRequestFlags {
+export interface ShardDefaultsFlags extends MemberFlags, AdminRequestFlags {
   readonly reset?: boolean;
 }
 
@@ -24,8 +24,11 @@ export function withMemberFlags(command: Command): Command {
 }
 
 /** Runs `drumline shard defaults`, which shows or changes the member counts and placement rules of new shards. */
-export async function changeDefaults({ output, admin }: Call, flags: DefaultsFlags): Promise<void> {
-  const now = await admin.setShardDefaults(membersOfFlags(flags), {
+export async function showOrChangeShardDefaults(
+  { output, admin }: CliContext,
+  flags: ShardDefaultsFlags,
+): Promise<void> {
+  const now = await admin.setShardDefaults(parseMemberFlags(flags), {
     reset: flags.reset === true,
     ...adminRequestOptions(flags),
   });

@@ -3,15 +3,15 @@
 import { HostClient, type ManagedReplica, type ManagedShard, type MasterClient } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
 import { byteSizeText, transferProgressText } from "../../../shared/text/size-text.js";
-import type { Call } from "../common/call.js";
-import { fetchHostIdReplacer, type HostIdReplacer } from "../common/host-names.js";
-import { type Cell, type Output, stateCell } from "../common/output.js";
+import type { CliContext } from "../common/call.js";
+import { fetchHostNameOrShortIdReplacer, type HostIdToNameReplacer } from "../common/host-names.js";
+import { createColouredStateCell, type Output, type TableCell } from "../common/output.js";
 import { createShardRouter } from "../common/route.js";
-import { count, given, type MemberFlags, membersOfFlags } from "../common/words.js";
-import { shouldWait, untilCreated, type WaitFlags } from "./creation-wait.js";
+import { type MemberFlags, omitUndefinedProperties, parseCountArgument, parseMemberFlags } from "../common/words.js";
+import { shouldWait, type WaitFlags, waitForNewShardLeaders } from "./creation-wait.js";
 
 /** The flags of `drumline shard create`. */
-export interface CreateFlags extends MemberFlags, WaitFlags {
+export interface ShardCreateFlags extends MemberFlags, WaitFlags {
   readonly app: string;
   readonly count: string;
   readonly name?: string;
@@ -19,10 +19,15 @@ export interface CreateFlags extends MemberFlags, WaitFlags {
   readonly dryRun?: boolean;
 }
 
-export async function createShard(output: Output, admin: MasterClient, flags: CreateFlags): Promise<void> {
+export async function createShard(output: Output, admin: MasterClient, flags: ShardCreateFlags): Promise<void> {
   const dryRun = flags.dryRun === true;
-  const options = { app: flags.app, ...given({ name: flags.name, key: flags.key }), ...membersOfFlags(flags), dryRun };
-  const number = count("count", flags.count);
+  const options = {
+    app: flags.app,
+    ...omitUndefinedProperties({ name: flags.name, key: flags.key }),
+    ...parseMemberFlags(flags),
+    dryRun,
+  };
+  const number = parseCountArgument("count", flags.count);
   if (number < 1) throw new OpError("DL_ERR_INVALID_ARGUMENT", "count is 0, expected at least 1");
   const { shardIds, created, key, plan } = await admin.detailed.createShards(number, options);
   await output.learnNames(plan);
@@ -35,13 +40,13 @@ export async function createShard(output: Output, admin: MasterClient, flags: Cr
   }
   if (!shouldWait(output, flags)) return;
   const made = new Set(shardIds);
-  await untilCreated({ output, admin }, async () =>
+  await waitForNewShardLeaders({ output, admin }, async () =>
     (await admin.shards({ unhealthy: true })).filter(({ shardId }) => made.has(shardId)),
   );
 }
 
 /** The flags of `drumline shard list`. */
-export interface ListFlags {
+export interface ShardListFlags {
   readonly unhealthy?: boolean;
   readonly host?: string;
   readonly sort?: string;
@@ -60,11 +65,11 @@ function sortOf(word: string): (s: ManagedShard) => number {
   throw new OpError("DL_ERR_INVALID_ARGUMENT", `sort is ${JSON.stringify(word)}, expected writes, reads or size`);
 }
 
-export async function listShards(output: Output, admin: MasterClient, flags: ListFlags): Promise<void> {
+export async function listShards(output: Output, admin: MasterClient, flags: ShardListFlags): Promise<void> {
   const rankOf = flags.sort === undefined ? undefined : sortOf(flags.sort);
   const { shards, revision } = await admin.detailed.shards({
     unhealthy: flags.unhealthy === true,
-    ...given({ host: flags.host }),
+    ...omitUndefinedProperties({ host: flags.host }),
   });
   const shown = [...shards];
   if (rankOf !== undefined) shown.sort((a, b) => rankOf(b) - rankOf(a) || a.shardId - b.shardId);
@@ -72,7 +77,7 @@ export async function listShards(output: Output, admin: MasterClient, flags: Lis
     output.object({ shards: shown, revision });
     return;
   }
-  const named = await fetchHostIdReplacer(admin);
+  const named = await fetchHostNameOrShortIdReplacer(admin);
   if (rankOf !== undefined) {
     output.table(
       LOAD_HEADERS,
@@ -93,7 +98,7 @@ export async function listShards(output: Output, admin: MasterClient, flags: Lis
         s.shardId,
         s.name === "" ? "-" : s.name,
         s.app,
-        stateCell(s.state),
+        createColouredStateCell(s.state),
         runningVoters,
         on,
         places,
@@ -105,10 +110,18 @@ export async function listShards(output: Output, admin: MasterClient, flags: Lis
 
 const LOAD_HEADERS = ["SHARD", "NAME", "APP", "STATE", "LEADER", "WRITES/S", "READS/S", "BYTES/S", "SIZE"];
 
-function loadRow(s: ManagedShard, named: HostIdReplacer): Cell[] {
+function loadRow(s: ManagedShard, named: HostIdToNameReplacer): TableCell[] {
   const leader = s.replicas.find((r) => r.isLeader)?.hostId ?? "-";
   const rates = [s.writesPerSecond, s.readsPerSecond, byteSizeText(s.bytesPerSecond)];
-  return [s.shardId, s.name === "" ? "-" : s.name, s.app, stateCell(s.state), named(leader), ...rates, sizeText(s)];
+  return [
+    s.shardId,
+    s.name === "" ? "-" : s.name,
+    s.app,
+    createColouredStateCell(s.state),
+    named(leader),
+    ...rates,
+    sizeText(s),
+  ];
 }
 
 function sizeText({ sizeBytes }: ManagedShard): string {
@@ -130,7 +143,7 @@ export async function showShard(output: Output, admin: MasterClient, word: strin
   output.line("");
   const isCopied = (r: ManagedReplica): boolean => r.copiedBytes + r.copyBytes > 0;
   const copies = shard.replicas.some(isCopied);
-  const named = await fetchHostIdReplacer(admin);
+  const named = await fetchHostNameOrShortIdReplacer(admin);
   output.table(
     ["REPLICA", "HOST", "ROLE", "LEADER", "APPLIED", "RUNNING", "FAULT", ...(copies ? ["COPY"] : [])],
     shard.replicas.map((r) => {
@@ -149,16 +162,16 @@ export async function showShard(output: Output, admin: MasterClient, word: strin
 }
 
 /** The flags of `drumline shard export`. */
-export interface ExportFlags {
+export interface ShardExportFlags {
   readonly to: string;
   readonly api?: string;
 }
 
 /** Asks one of the shard's hosts to write a snapshot to a directory on that host's machine. */
 export async function exportShard(
-  { output, admin, access, timeoutMs }: Call,
+  { output, admin, access, timeoutMs }: CliContext,
   shard: string,
-  flags: ExportFlags,
+  flags: ShardExportFlags,
 ): Promise<void> {
   const shardId = flags.api === undefined ? await admin.shardId(shard) : Number(shard);
   if (!Number.isSafeInteger(shardId) || shardId < 0) {

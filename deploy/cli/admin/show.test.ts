@@ -4,12 +4,12 @@ import { type TestContext, test } from "node:test";
 import { Access } from "../../../shared/access/index.js";
 import { MASTER_SERVICE } from "../../../shared/wire/index.js";
 import { fakeMasters } from "../../../test/kit/fake-masters.js";
-import type { Call } from "../common/call.js";
+import type { CliContext } from "../common/call.js";
 import { Output } from "../common/output.js";
 import { printBackupAndAccessStatus } from "../common/protection.js";
 import { removeHosts } from "./changes.js";
 import { listShards, showShard } from "./shard.js";
-import { type HostListFlags, showHosts, showStatus, signaturesText } from "./show.js";
+import { controlSignatureStatusText, type HostListFlags, showHosts, showStatus } from "./show.js";
 
 /** Keeps the lines that a command prints. */
 class Printed extends Output {
@@ -62,7 +62,7 @@ test("shard list --sort shows the load, the highest first; shard show adds the p
 
 const HOST = { hostId: "e5cebd43-0000-4000-8000-00000000000a", state: "up", version: "0.2.0", featureLevel: 2 };
 
-function callWith(t: TestContext, output: Output, hosts: readonly object[]): Call {
+function callWith(t: TestContext, output: Output, hosts: readonly object[]): CliContext {
   const admin = fakeMasters(t, () => ({ hosts, revision: 1 }));
   return { output, admin, access: new Access({}), configPath: undefined, timeoutMs: 1 };
 }
@@ -119,7 +119,7 @@ test("status names up to five senders without a valid signature", () => {
     Array.from({ length: count }, (_, i) => ({ sender: `host h${i + 1}`, reason: "no signature" }));
   const accept = "accept: control messages without a valid signature are accepted";
   const text = (controlSignatures: string, count: number): string =>
-    signaturesText({ controlSignatures, unverifiedSenders: sendersOf(count) });
+    controlSignatureStatusText({ controlSignatures, unverifiedSenders: sendersOf(count) });
   assert.equal(text("accept", 0), `${accept}; none in the last minute`);
   assert.equal(text("accept", 1), `${accept}; in the last minute from host h1 (no signature)`);
   assert.match(text("require", 7), /are refused; .*, host h5 \(no signature\), 2 more, see --json$/);

@@ -5,14 +5,14 @@ import { OpError } from "../../../shared/errors.js";
 import { pick } from "../../../shared/pick.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { decimalDurationText } from "../../../shared/text/duration.js";
-import type { Call } from "../common/call.js";
+import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
-import { EXIT } from "../common/failure.js";
-import { createShortHostIdReplacer, fetchHostIdReplacer } from "../common/host-names.js";
-import { byMachine, MACHINE_COLUMNS, machineRows } from "../common/machines.js";
-import { type Output, stateCell, UNTIL_DONE } from "../common/output.js";
+import { EXIT_CODES } from "../common/failure.js";
+import { createHostNameOrShortIdReplacer, fetchHostNameOrShortIdReplacer } from "../common/host-names.js";
+import { buildMachineTableRows, groupHostsByMachine, MACHINE_COLUMNS } from "../common/machines.js";
+import { createColouredStateCell, type Output, UNLIMITED_WAIT_OPTIONS } from "../common/output.js";
 import { printBackupAndAccessStatus } from "../common/protection.js";
-import { given } from "../common/words.js";
+import { omitUndefinedProperties } from "../common/words.js";
 
 export async function showStatus(output: Output, admin: MasterClient): Promise<void> {
   const status = await admin.detailed.status();
@@ -41,7 +41,7 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
   output.line(
     `NATS       ${busConnected ? "connected" : output.paint("red", "not connected, or denied a subscription")}`,
   );
-  if (status.controlSignatures !== "") output.line(`signatures ${signaturesText(status)}`);
+  if (status.controlSignatures !== "") output.line(`signatures ${controlSignatureStatusText(status)}`);
   const hosts = Object.entries(status.hosts).map(([state, count]) => `${count} ${state}`);
   output.line(`hosts      ${hosts.length === 0 ? "none known" : hosts.join(", ")}`);
   for (const note of hostNotes) output.line(`           ${output.paint("yellow", output.named(note))}`);
@@ -99,7 +99,9 @@ const SENDERS_SHOWN = 5;
  * Formats the line `signatures` of `drumline status`. It says whether control messages without a valid signature are
  * accepted, and who has sent such messages in the last minute.
  */
-export function signaturesText(status: Pick<DetailedStatus, "controlSignatures" | "unverifiedSenders">): string {
+export function controlSignatureStatusText(
+  status: Pick<DetailedStatus, "controlSignatures" | "unverifiedSenders">,
+): string {
   const senders = status.unverifiedSenders;
   const verb = status.controlSignatures === "require" ? "refused" : "accepted";
   const meaning = `${status.controlSignatures}: control messages without a valid signature are ${verb}`;
@@ -114,26 +116,29 @@ export interface HostListFlags {
   readonly machines?: boolean;
 }
 
-export async function showHosts({ output, admin }: Call, flags: HostListFlags = {}): Promise<void> {
+export async function showHosts({ output, admin }: CliContext, flags: HostListFlags = {}): Promise<void> {
   const { hosts, revision } = await admin.detailed.hosts();
   if (output.json) {
-    const machines = [...byMachine(hosts)].map(([name, own]) => ({ name, hostIds: own.map((h) => h.hostId) }));
+    const machines = [...groupHostsByMachine(hosts)].map(([name, own]) => ({
+      name,
+      hostIds: own.map((h) => h.hostId),
+    }));
     output.object({ hosts, revision, ...(flags.machines === true ? { machines } : {}) });
     return;
   }
-  const named = createShortHostIdReplacer(hosts);
+  const named = createHostNameOrShortIdReplacer(hosts);
   const explained = hosts.map((h) => {
     return { ...h, why: named([wantedText(h), h.reason].filter((text) => text !== "").join("; ")) };
   });
   if (flags.machines === true) {
-    output.table(MACHINE_COLUMNS, machineRows(explained));
+    output.table(MACHINE_COLUMNS, buildMachineTableRows(explained));
     return;
   }
   output.table(
     ["HOST", "STATE", "RAFT", "API", "REPLICAS", "LEADERS", "HEARD", "VERSION", "WHY"],
-    [...byMachine(explained).values()].flat().map((h) => {
+    [...groupHostsByMachine(explained).values()].flat().map((h) => {
       const heard = `${decimalDurationText(h.silentMs)} ago`;
-      const who = [named(h.hostId), stateCell(h.state), h.raftAddress, apiText(h)];
+      const who = [named(h.hostId), createColouredStateCell(h.state), h.raftAddress, apiText(h)];
       return [...who, h.replicas, h.leaders, heard, versionAndLevelText(h), h.why];
     }),
   );
@@ -175,18 +180,21 @@ function wantedText(h: HostWanted): string {
 }
 
 /** The flags of `drumline op list`. */
-export interface OperationFlags {
+export interface OperationListFlags {
   readonly all?: boolean;
   readonly shard?: string;
 }
 
-export async function showOperations(output: Output, admin: MasterClient, flags: OperationFlags): Promise<void> {
-  const shown = await admin.operations({ finished: flags.all === true, ...given({ shard: flags.shard }) });
+export async function showOperations(output: Output, admin: MasterClient, flags: OperationListFlags): Promise<void> {
+  const shown = await admin.operations({
+    finished: flags.all === true,
+    ...omitUndefinedProperties({ shard: flags.shard }),
+  });
   if (output.json) {
     output.object({ operations: shown });
     return;
   }
-  const named = await fetchHostIdReplacer(admin);
+  const named = await fetchHostNameOrShortIdReplacer(admin);
   output.table(
     ["OP", "SHARD", "KIND", "STATE", "STEP", "AGE", "REASON", "DETAIL"],
     shown.map((o) => {
@@ -195,7 +203,7 @@ export async function showOperations(output: Output, admin: MasterClient, flags:
         o.operationId,
         o.shardId,
         o.kind,
-        stateCell(o.state),
+        createColouredStateCell(o.state),
         step,
         decimalDurationText(o.ageMs),
         ...[o.reason, o.detail].map(named),
@@ -224,9 +232,9 @@ export async function waitForOperation(output: Output, admin: MasterClient, word
     if (!output.json && line !== shown) output.line(output.named(line));
     shown = line;
   };
-  const ended = await admin.waitForOperation(operationId, { ...UNTIL_DONE, onProgress });
+  const ended = await admin.waitForOperation(operationId, { ...UNLIMITED_WAIT_OPTIONS, onProgress });
   if (output.json) output.object(ended);
-  return ended.state === "done" ? EXIT.ok : EXIT.failed;
+  return ended.state === "done" ? EXIT_CODES.ok : EXIT_CODES.failed;
 }
 
 /** Prints one operation with its steps and history. Rejects with DL_ERR_OPERATION_NOT_FOUND. */
@@ -287,7 +295,7 @@ export interface PlanFlags {
 
 /** `plan`: prints what the masters plan to do, what they are not doing, and why. */
 export async function showPlan(output: Output, admin: MasterClient, flags: PlanFlags): Promise<void> {
-  const plan = await admin.plan({ dryRun: flags.dryRun === true, ...given({ shard: flags.shard }) });
+  const plan = await admin.plan({ dryRun: flags.dryRun === true, ...omitUndefinedProperties({ shard: flags.shard }) });
   if (output.json) {
     output.object(plan);
     return;
@@ -302,7 +310,12 @@ export async function showPlan(output: Output, admin: MasterClient, flags: PlanF
     output.line("");
     output.table(
       ["SHARD", "STATE", "MARGIN", "IS DONE", "IS NOT DONE, AND WHY"],
-      shards.map((s) => [s.shardId, stateCell(s.health), s.margin, ...[s.doing || "-", s.waiting].map(output.named)]),
+      shards.map((s) => [
+        s.shardId,
+        createColouredStateCell(s.health),
+        s.margin,
+        ...[s.doing || "-", s.waiting].map(output.named),
+      ]),
     );
   }
   if (actions.length > 0) {

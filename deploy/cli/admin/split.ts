@@ -1,8 +1,8 @@
 /** Implements `shard split`. Also has helpers that let the `keyspace` commands show splits and wait for them. */
 import type { ManagedKeyspace } from "../../../shared/client/index.js";
 import { pluralize } from "../../../shared/text/count.js";
-import type { Call } from "../common/call.js";
-import { UNTIL_DONE } from "../common/output.js";
+import type { CliContext } from "../common/call.js";
+import { UNLIMITED_WAIT_OPTIONS } from "../common/output.js";
 import { WaitReporter } from "../common/waiting.js";
 import { type AdminRequestFlags, adminRequestOptions, printPlan } from "./changes.js";
 import { waitForOperation } from "./show.js";
@@ -15,7 +15,7 @@ export interface SplitFlags extends AdminRequestFlags {
 
 /** Splits a shard. With --wait the exit code is 1 if the split is aborted. */
 export async function splitShard(
-  { output, admin }: Call,
+  { output, admin }: CliContext,
   shard: string,
   flags: SplitFlags,
 ): Promise<number | undefined> {
@@ -28,17 +28,17 @@ export async function splitShard(
   return undefined;
 }
 
-export async function waitForKeyspaceSplits({ output, admin }: Pick<Call, "output" | "admin">, name: string) {
+export async function waitForKeyspaceSplits({ output, admin }: Pick<CliContext, "output" | "admin">, name: string) {
   const waiting = new WaitReporter(output);
   const onProgress = ({ shards, growth }: ManagedKeyspace): void => {
     if (growth !== undefined) waiting.progress(`${pluralize(shards.length, "shard")}; ${growth}`);
   };
   // Keep waiting while no master answers (`failFast: false`), because the next leading master continues the splits.
-  return await admin.waitForSplits(name, { ...UNTIL_DONE, failFast: false, onProgress });
+  return await admin.waitForSplits(name, { ...UNLIMITED_WAIT_OPTIONS, failFast: false, onProgress });
 }
 
 /** Returns status lines that describe a keyspace's target shard count and its splits. */
-export function growthLines({ wantedShards, shards, retiredShards, growth }: ManagedKeyspace): string[] {
+export function describeKeyspaceGrowth({ wantedShards, shards, retiredShards, growth }: ManagedKeyspace): string[] {
   return [
     ...(wantedShards === "auto" ? ["the masters choose the number of shards"] : []),
     ...(typeof wantedShards === "number" && wantedShards > shards.length

@@ -4,12 +4,12 @@ import * as path from "node:path";
 import type { BackupProgress, ListedBackup } from "../../../shared/client/index.js";
 import { errorText, OpError } from "../../../shared/errors.js";
 import { pluralize } from "../../../shared/text/count.js";
-import type { Call } from "../common/call.js";
+import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
-import { EXIT } from "../common/failure.js";
-import { type Output, stateCell } from "../common/output.js";
+import { EXIT_CODES } from "../common/failure.js";
+import { createColouredStateCell, type Output } from "../common/output.js";
 import { WaitReporter } from "../common/waiting.js";
-import { count } from "../common/words.js";
+import { parseCountArgument } from "../common/words.js";
 
 export interface BackupFlags {
   readonly to?: string;
@@ -20,23 +20,27 @@ export interface BackupFlags {
 }
 
 /** Starts a backup, or downloads one. Returns exit code 1 if the backup is incomplete. */
-export async function createBackup(call: Call, flags: BackupFlags): Promise<number> {
+export async function createBackup(call: CliContext, flags: BackupFlags): Promise<number> {
   const { output, admin } = call;
   const mastersOnly = flags.mastersOnly === true;
   if (flags.download !== undefined) {
     const { download } = await import("./download.js");
     return report(output, await download(call, flags.download, { mastersOnly, onProgress: progressOn(output) }));
   }
-  const begun = await admin.backups.begin({ to: flags.to ?? "", keep: count("keep", flags.keep ?? "0"), mastersOnly });
+  const begun = await admin.backups.begin({
+    to: flags.to ?? "",
+    keep: parseCountArgument("keep", flags.keep ?? "0"),
+    mastersOnly,
+  });
   if (!begun.running) return report(output, begun);
   if (flags.wait) return await waitForBackup(call, begun.id);
   const { id, directory } = begun;
   if (output.json) output.object({ id, directory, running: true });
   else output.line(escapeControlChars(`backup ${id} goes to ${directory}; follow it with drumline backup wait ${id}`));
-  return EXIT.ok;
+  return EXIT_CODES.ok;
 }
 
-export async function waitForBackup({ output, admin }: Call, id: string): Promise<number> {
+export async function waitForBackup({ output, admin }: CliContext, id: string): Promise<number> {
   return report(output, await admin.backups.wait(id, { onProgress: progressOn(output) }));
 }
 
@@ -59,7 +63,7 @@ function report(output: Output, { id, directory, entries, failed, pruned, warnin
     for (const warning of warnings) output.line(output.paint("yellow", `warning: ${warning}`));
     for (const run of pruned) output.line(`removed ${run}`);
   }
-  return failed === 0 ? EXIT.ok : EXIT.failed;
+  return failed === 0 ? EXIT_CODES.ok : EXIT_CODES.failed;
 }
 
 /**
@@ -71,7 +75,7 @@ function entryJson(entry: object): object {
   return Object.fromEntries(fields.map(([name, value]) => [name, typeof value === "number" ? String(value) : value]));
 }
 
-export async function listBackups(call: Call, directory: string | undefined): Promise<void> {
+export async function listBackups(call: CliContext, directory: string | undefined): Promise<void> {
   const { output } = call;
   const backups = await backupsIn(call, directory);
   if (output.json) output.object({ backups });
@@ -82,13 +86,13 @@ export async function listBackups(call: Call, directory: string | undefined): Pr
       backups.map(({ id, state, mastersOnly, saved, shards, directory: where, masterId }) => {
         const size = mastersOnly ? "masters only" : `${saved} of ${shards || "?"}`;
         const master = isSpread ? [masterId ?? (where === "" ? "" : "all")] : [];
-        return [id, stateCell(state), size, where || "(download)", ...master];
+        return [id, createColouredStateCell(state), size, where || "(download)", ...master];
       }),
     );
   }
 }
 
-async function backupsOfMasters({ admin, output }: Call, directory = ""): Promise<readonly ListedBackup[]> {
+async function backupsOfMasters({ admin, output }: CliContext, directory = ""): Promise<readonly ListedBackup[]> {
   const { backups, unanswered } = await admin.backups.listWithGaps(directory);
   for (const text of unanswered) output.note(`warning: ${escapeControlChars(text)}`);
   return backups;
@@ -98,7 +102,7 @@ async function backupsOfMasters({ admin, output }: Call, directory = ""): Promis
  * Lists the backups in a directory. A local directory is read directly. The masters are asked if no directory is given,
  * or if `directory` is an absolute path that does not exist on this machine.
  */
-async function backupsIn(call: Call, directory: string | undefined): Promise<readonly ListedBackup[]> {
+async function backupsIn(call: CliContext, directory: string | undefined): Promise<readonly ListedBackup[]> {
   if (directory === undefined) return await backupsOfMasters(call);
   if (!existsSync(directory)) {
     if (path.isAbsolute(directory)) return await backupsOfMasters(call, directory);

@@ -18,14 +18,14 @@ import type { BackupProgress } from "../../../shared/client/index.js";
 import type { BackupPart } from "../../../shared/client/masters/master-backups.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
-import type { Call } from "../common/call.js";
+import type { CliContext } from "../common/call.js";
 import { StoredBackup } from "./stored.js";
 
 type OnProgress = (progress: Pick<BackupProgress, "id" | "done" | "total">) => void;
 
 /** Downloads a new backup into the directory `to`, which must be new or empty. After a failure, `to` is empty again. */
 export async function download(
-  { admin }: Call,
+  { admin }: CliContext,
   to: string,
   { mastersOnly, onProgress }: { readonly mastersOnly: boolean; readonly onProgress: OnProgress },
 ): Promise<BackupProgress> {

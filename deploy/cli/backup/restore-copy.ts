@@ -19,13 +19,13 @@ import { pluralize } from "../../../shared/text/count.js";
 import { REQUIRED_FEATURE_LEVELS, versionOfLevel } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { appNameForStorage, storageOfApp } from "../../../shared/types/storage.js";
-import { type AdminRequestFlags, audit, printPlan, reportConfirmation } from "../admin/changes.js";
-import type { Call } from "../common/call.js";
+import { type AdminRequestFlags, finishIrreversibleCommand, printPlan, reasonOptionOfFlags } from "../admin/changes.js";
+import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { WaitReporter } from "../common/waiting.js";
-import { type MemberFlags, membersOfFlags } from "../common/words.js";
-import { upload } from "./restore-upload.js";
-import { keyspaceIn, StoredBackup } from "./stored.js";
+import { type MemberFlags, parseMemberFlags } from "../common/words.js";
+import { uploadShardExport } from "./restore-upload.js";
+import { requireKeyspaceInBackup, StoredBackup } from "./stored.js";
 
 const IMPORT_MS = 3_600_000;
 /**
@@ -35,7 +35,7 @@ const IMPORT_MS = 3_600_000;
 const NO_MEMBERS = { lineage: 0, configChangeIndex: 1, voters: new Map(), nonVotings: new Map(), witnesses: new Map() };
 
 /** The flags for restoring a backed-up keyspace or shard as a new keyspace or shard. */
-export interface RestoreCopyFlags extends AdminRequestFlags, MemberFlags {
+export interface RestoreUnderNewNameFlags extends AdminRequestFlags, MemberFlags {
   readonly from: string;
   readonly keyspace?: string;
   readonly shard?: string;
@@ -67,7 +67,11 @@ export interface PreparedRestore {
 }
 
 /** Restores a keyspace or shard under a new name. This overwrites nothing, so it needs no --yes. */
-export async function restoreAs(call: Call, name: string, flags: RestoreCopyFlags): Promise<number> {
+export async function restoreUnderNewName(
+  call: CliContext,
+  name: string,
+  flags: RestoreUnderNewNameFlags,
+): Promise<number> {
   const { output, admin } = call;
   const backup = await StoredBackup.open(call, flags.from);
   backup.demandComplete(call, flags.force === true);
@@ -76,11 +80,11 @@ export async function restoreAs(call: Call, name: string, flags: RestoreCopyFlag
   await checkSlotRangesRestorable(call, copy);
   const plan = [describeRestore(copy), ...cautions(copy, masters)];
   if (flags.dryRun === true) {
-    await admin.backups.restoreCopy(copy.request, { dryRun: true, ...audit(flags) });
+    await admin.backups.restoreCopy(copy.request, { dryRun: true, ...reasonOptionOfFlags(flags) });
     await printPlan(output, { name, dryRun: true, plan: plan.map(escapeControlChars) });
-    return reportConfirmation(output, flags);
+    return finishIrreversibleCommand(output, flags);
   }
-  const shardIds = await uploadAndAwaitRestore(call, copy, { ...audit(flags), finish: true });
+  const shardIds = await uploadAndAwaitRestore(call, copy, { ...reasonOptionOfFlags(flags), finish: true });
   const shards = shardIds.map((shardId, at) => ({ shardId, from: copy.original.shardIds[at] }));
   const { isKeyspace } = copy.request;
   if (isKeyspace) plan.push(`drumline keyspace promote ${name} --as <name> puts it in the place of a deleted keyspace`);
@@ -99,7 +103,7 @@ export async function restoreAs(call: Call, name: string, flags: RestoreCopyFlag
 function originalOf(
   backup: StoredBackup,
   masters: MasterStateView,
-  { keyspace, shard }: RestoreCopyFlags,
+  { keyspace, shard }: RestoreUnderNewNameFlags,
 ): RestoreSource {
   if (shard !== undefined) {
     const record = masters.shards.get(/^\d+$/.test(shard) ? Number(shard) : (masters.names.get(shard) ?? 0));
@@ -118,7 +122,7 @@ function originalOf(
 
 /** Describes a keyspace in the backup as the source of a restore. */
 export function restoreSourceOfKeyspace(backup: StoredBackup, masters: MasterStateView, name: string): RestoreSource {
-  const { spec, shardIds, ranges } = keyspaceIn(backup, masters, name);
+  const { spec, shardIds, ranges } = requireKeyspaceInBackup(backup, masters, name);
   const firstSlots = ranges.map(({ firstSlot }) => firstSlot);
   const areEqual = firstSlots.every((slot, at) => slot === firstSlotOfNthEqualRange(at, ranges.length));
   return { what: `keyspace ${name}`, spec, shardIds, ...(!areEqual && { firstSlots }), isKeyspace: true };
@@ -143,7 +147,7 @@ export async function prepareRestore(
   backup: StoredBackup,
   original: RestoreSource,
   name: string,
-  flags: RestoreCopyFlags,
+  flags: RestoreUnderNewNameFlags,
 ): Promise<PreparedRestore> {
   const { spec, shardIds, what } = original;
   const descriptions = [];
@@ -152,7 +156,7 @@ export async function prepareRestore(
   const exportedAtMs = Math.min(...descriptions.map((description) => description.exportedAtMs));
   const identity = descriptions.map((d) => [d.deploymentId, d.shardId, d.index, d.term, d.exportedAtMs]);
   const digest = createHash("sha256").update(JSON.stringify(identity)).digest("hex").slice(0, 16);
-  const given = membersOfFlags(flags);
+  const given = parseMemberFlags(flags);
   const request: KeyspaceRestoreRequest = {
     name,
     source: `${what} of ${new Date(exportedAtMs).toISOString()} (${digest})`,
@@ -173,7 +177,7 @@ export async function prepareRestore(
  * Throws DL_ERR_VERSION if the original keyspace's shards have hash slot ranges of unequal size, and the feature level
  * is too low to restore unequal ranges.
  */
-export async function checkSlotRangesRestorable({ admin }: Call, { original }: PreparedRestore): Promise<void> {
+export async function checkSlotRangesRestorable({ admin }: CliContext, { original }: PreparedRestore): Promise<void> {
   if (original.firstSlots === undefined || (await admin.status()).featureLevel >= REQUIRED_FEATURE_LEVELS.beginSplit)
     return;
   const needed = `all masters and hosts run version ${versionOfLevel(REQUIRED_FEATURE_LEVELS.beginSplit)} or later`;
@@ -188,7 +192,11 @@ export async function checkSlotRangesRestorable({ admin }: Call, { original }: P
  * A shard without objects has no storage kind to change. For such a shard, --storage is an error if the shard was
  * selected with --shard, and is ignored otherwise, as with --everything.
  */
-function appOf(original: string, holdsObjects: boolean, { app = original, storage, shard }: RestoreCopyFlags): string {
+function appOf(
+  original: string,
+  holdsObjects: boolean,
+  { app = original, storage, shard }: RestoreUnderNewNameFlags,
+): string {
   if (holdsObjects) return appNameForStorage(app, storage ?? (storageOfApp(original) === "disk" ? "disk" : undefined));
   if (storage === undefined || shard === undefined) return app;
   throw new OpError("DL_ERR_INVALID_ARGUMENT", `--storage is for objects, and shard ${shard} holds none`);
@@ -228,7 +236,7 @@ export function inconsistencyWarnings({ backup, original, request, holdsObjects 
  * Uploads the exports that the restore still lacks. Resolves to the new shard ids once every shard has all its voters.
  */
 export async function uploadAndAwaitRestore(
-  call: Call,
+  call: CliContext,
   copy: PreparedRestore,
   options: { reason: string; finish: boolean },
 ): Promise<ShardId[]> {
@@ -268,7 +276,7 @@ async function movedOf({ backup, original, request, holdsObjects }: PreparedRest
 }
 
 async function send(
-  call: Call,
+  call: CliContext,
   copy: PreparedRestore,
   all: readonly RestoringShard[],
   shard: RestoringShard,
@@ -287,7 +295,7 @@ async function send(
   const { description } = await backup.verify(from);
   // Clear `isNonVoting`: the export may come from a non-voting replica, but the restored replica must vote.
   const config = JSON.stringify({ ...JSON.parse(description.config), isNonVoting: undefined });
-  await upload(call, {
+  await uploadShardExport(call, {
     apiAddress,
     description: { ...description, shardId, app, config, kind: moved?.kind ?? description.kind },
     write: (output) => backup.checked(from, () => backup.snapshot(from).copyTo(output, { header, payload })),

@@ -20,25 +20,25 @@ import { REPEATED_EFFECT_IDS_WARNING } from "../../../shared/objects/message.js"
 import { pluralize } from "../../../shared/text/count.js";
 import { decimalDurationText } from "../../../shared/text/duration.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { audit, isDryRun, printPlan, reportConfirmation } from "../admin/changes.js";
-import type { Call } from "../common/call.js";
+import { finishIrreversibleCommand, isUnconfirmedOrDryRun, printPlan, reasonOptionOfFlags } from "../admin/changes.js";
+import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
-import { EXIT } from "../common/failure.js";
+import { EXIT_CODES } from "../common/failure.js";
 import { withKeyspace } from "../common/objects.js";
 import { WaitReporter } from "../common/waiting.js";
-import { membersOfFlags } from "../common/words.js";
+import { parseMemberFlags } from "../common/words.js";
 import {
   checkSlotRangesRestorable,
   describeRestore,
   inconsistencyWarnings,
   type PreparedRestore,
   prepareRestore,
-  type RestoreCopyFlags,
+  type RestoreUnderNewNameFlags,
   restoreSourceOfKeyspace,
   restoreSourceOfShard,
   uploadAndAwaitRestore,
 } from "./restore-copy.js";
-import { restoreLost, splitChildrenByParent, verifyLostShardExport } from "./restore-lost.js";
+import { fetchChildrenOfSplitShards, restoreLostShardsByUpload, verifyLostShardExport } from "./restore-lost.js";
 import { backupDamagedError, StoredBackup } from "./stored.js";
 
 /** The restore of a shard counts as failed after this many requests. */
@@ -50,17 +50,22 @@ const NO_HOSTS: readonly string[] = ["DL_ERR_NOT_PLACEABLE", "DL_ERR_VERSION"];
 /**
  * Runs `drumline restore --everything`, which restores all keyspaces and shards of a backup. Resolves to the exit code.
  */
-export async function restoreEverything(call: Call, flags: RestoreCopyFlags): Promise<number> {
+export async function restoreEverything(call: CliContext, flags: RestoreUnderNewNameFlags): Promise<number> {
   const { admin, output } = call;
   const backup = await StoredBackup.open(call, flags.from);
   backup.demandComplete(call, flags.force === true);
   const masters = await backup.masters();
   if (backup.manifest?.mastersOnly === true) throw backupDamagedError(`backup ${backup.directory} has only shard 0`);
   const waiting = new WaitReporter(output);
-  const [status, unhealthy] = await until(waiting, isDryRun(flags) ? [] : NO_MASTER, "a leading master", async () => {
-    const shards = await admin.shards({ unhealthy: true });
-    return [await admin.detailed.status(), shards] as const;
-  });
+  const [status, unhealthy] = await until(
+    waiting,
+    isUnconfirmedOrDryRun(flags) ? [] : NO_MASTER,
+    "a leading master",
+    async () => {
+      const shards = await admin.shards({ unhealthy: true });
+      return [await admin.detailed.status(), shards] as const;
+    },
+  );
   const restoring = { call, backup, masters, flags, waiting };
   if (status.deploymentId !== masters.deploymentId) return await asCopies(restoring);
   const begun = (await admin.operations({ finished: true })).filter(({ reason }) => isRestoreOperationReason(reason));
@@ -85,10 +90,10 @@ async function hasAllShards({ call, masters }: Restoring): Promise<boolean> {
 }
 
 interface Restoring {
-  readonly call: Call;
+  readonly call: CliContext;
   readonly backup: StoredBackup;
   readonly masters: MasterStateView;
-  readonly flags: RestoreCopyFlags;
+  readonly flags: RestoreUnderNewNameFlags;
   readonly waiting: WaitReporter;
 }
 
@@ -112,13 +117,13 @@ async function until<T>(
 async function inPlace(restoring: Restoring, status: DetailedStatus, isRepeat: boolean): Promise<number> {
   const { call, backup, flags, waiting } = restoring;
   const { output, admin } = call;
-  if ((flags.app ?? flags.storage) !== undefined || Object.keys(membersOfFlags(flags)).length > 0) {
+  if ((flags.app ?? flags.storage) !== undefined || Object.keys(parseMemberFlags(flags)).length > 0) {
     throw new OpError(
       "DL_ERR_INVALID_ARGUMENT",
       "these masters know the shards, so app, storage and members stay as they are",
     );
   }
-  const children = await splitChildrenByParent(call);
+  const children = await fetchChildrenOfSplitShards(call);
   for (const { shardId, state } of await admin.shards({ unhealthy: true })) {
     if (state === "unavailable" && flags.force !== true) checkNotSplitSinceBackup(shardId, children, backup.manifest);
   }
@@ -129,8 +134,8 @@ async function inPlace(restoring: Restoring, status: DetailedStatus, isRepeat: b
     `shards of which no host has data return to the state of ${escapeControlChars(backup.directory)}; later writes are lost`,
     REPEATED_EFFECT_IDS_WARNING,
   ];
-  await printPlan(output, { dryRun: isDryRun(flags), plan });
-  if (isDryRun(flags)) return reportConfirmation(output, flags);
+  await printPlan(output, { dryRun: isUnconfirmedOrDryRun(flags), plan });
+  if (isUnconfirmedOrDryRun(flags)) return finishIrreversibleCommand(output, flags);
   const tries = new Map<ShardId, number>();
   for (;;) {
     const reason = await until(waiting, NO_MASTER, "the masters", async () => {
@@ -141,7 +146,7 @@ async function inPlace(restoring: Restoring, status: DetailedStatus, isRepeat: b
   }
   if (output.json) output.object({ event: "restored", shardIds: [...tries.keys()] });
   else output.line(`${pluralize(tries.size, "shard is", "shards are")} restored, and all shards have their replicas`);
-  return tries.size > 0 || isRepeat ? EXIT.ok : EXIT.failed;
+  return tries.size > 0 || isRepeat ? EXIT_CODES.ok : EXIT_CODES.failed;
 }
 
 /**
@@ -153,14 +158,14 @@ async function settleHosts({ call: { admin }, flags }: Restoring, status: Detail
   const hosts = (await admin.hosts()).filter(({ state }) => state !== "removed");
   const silent = hosts.filter(({ state, acknowledged }) => state !== "up" && !acknowledged);
   const lost = silent.filter(({ state }) => state === "down" || state === "disconnected").map(({ hostId }) => hostId);
-  if (lost.length > 0) await admin.acknowledgeLoss(lost, audit(flags));
+  if (lost.length > 0) await admin.acknowledgeLoss(lost, reasonOptionOfFlags(flags));
   if (lost.length < silent.length) {
     return `${pluralize(silent.length - lost.length, "old host")} to count as lost, after ${decimalDurationText(status.downAfterMs)} of silence`;
   }
   if (!hosts.some(({ state }) => state === "up")) return "new hosts: start them with empty directories";
   const { deploymentId, lineage } = status;
   try {
-    await admin.confirmRecovery({ deploymentId, lineage, ...audit(flags) });
+    await admin.confirmRecovery({ deploymentId, lineage, ...reasonOptionOfFlags(flags) });
     return undefined;
   } catch (error) {
     if (isOpError(error) && error.code === "DL_ERR_REJECTED") return `the masters: ${errorDetailOf(error)}`;
@@ -179,7 +184,11 @@ async function settleShards(
   const unhealthy = await call.admin.shards({ unhealthy: true });
   const left = unhealthy.filter(({ state }) => state !== "tombstoned");
   if (left.length === 0) return undefined;
-  const { shards, notNow } = await restoreLost(call, backup, { shardIds: [], dryRun: false, ...audit(flags) });
+  const { shards, notNow } = await restoreLostShardsByUpload(call, backup, {
+    shardIds: [],
+    dryRun: false,
+    ...reasonOptionOfFlags(flags),
+  });
   for (const { shardId } of shards) {
     tries.set(shardId, (tries.get(shardId) ?? 0) + 1);
     if ((tries.get(shardId) ?? 0) <= TRIES_MAX) continue;
@@ -187,7 +196,7 @@ async function settleShards(
   }
   // Fail if none of the remaining shards can be restored. Otherwise the command would wait forever for a shard that the
   // backup lacks.
-  const children = await splitChildrenByParent(call);
+  const children = await fetchChildrenOfSplitShards(call);
   const problems = await Promise.all(
     left.map(
       ({ shardId, state }) =>
@@ -210,7 +219,7 @@ async function asCopies(restoring: Restoring): Promise<number> {
   const copies = await allCopies(restoring);
   if (copies.length === 0) throw new OpError("DL_ERR_REJECTED", `backup ${restoring.backup.directory} has no shards`);
   const replaced = new Set<PreparedRestore>();
-  const retryOn = isDryRun(flags) ? [] : [...NO_MASTER, ...NO_HOSTS];
+  const retryOn = isUnconfirmedOrDryRun(flags) ? [] : [...NO_MASTER, ...NO_HOSTS];
   for (const copy of copies) {
     // Check with a dry run that the copy fits on the hosts. If the copy will replace an empty keyspace of the same
     // name, that keyspace is not deleted yet, and the masters would reject the name as taken. So the dry run then uses
@@ -219,7 +228,7 @@ async function asCopies(restoring: Restoring): Promise<number> {
     const request = replaced.has(copy) ? { ...copy.request, name: `restore-${crypto.randomUUID()}` } : copy.request;
     const checkFit = () =>
       checkSlotRangesRestorable(call, copy).then(() =>
-        admin.backups.restoreCopy(request, { dryRun: true, ...audit(flags) }),
+        admin.backups.restoreCopy(request, { dryRun: true, ...reasonOptionOfFlags(flags) }),
       );
     await until(waiting, retryOn, `hosts for ${copy.request.name}, or another --voters`, checkFit);
   }
@@ -231,26 +240,27 @@ async function asCopies(restoring: Restoring): Promise<number> {
     "all shards get new ids; alarms and messages run, also those that have run since the backup",
     REPEATED_EFFECT_IDS_WARNING,
   );
-  await printPlan(output, { dryRun: isDryRun(flags), plan: plan.map(escapeControlChars) });
-  if (isDryRun(flags)) return reportConfirmation(output, flags);
+  await printPlan(output, { dryRun: isUnconfirmedOrDryRun(flags), plan: plan.map(escapeControlChars) });
+  if (isUnconfirmedOrDryRun(flags)) return finishIrreversibleCommand(output, flags);
   for (const copy of copies) {
     const isInTheWay = replaced.has(copy) && (await isEmptyKeyspace(call, copy));
-    if (isInTheWay) await admin.deleteKeyspace(copy.request.name, { deleteShards: true, ...audit(flags) });
-    await uploadAndAwaitRestore(call, copy, { ...audit(flags), finish: false });
+    if (isInTheWay)
+      await admin.deleteKeyspace(copy.request.name, { deleteShards: true, ...reasonOptionOfFlags(flags) });
+    await uploadAndAwaitRestore(call, copy, { ...reasonOptionOfFlags(flags), finish: false });
   }
   // Finish the restores only now that all of them have their data. Otherwise, if the command were interrupted and run
   // again, it would fail on a restore that had finished early: the masters reject that restore's name as taken.
   for (const copy of copies) {
     const { name } = copy.request;
-    const shardIds = await uploadAndAwaitRestore(call, copy, { ...audit(flags), finish: true });
+    const shardIds = await uploadAndAwaitRestore(call, copy, { ...reasonOptionOfFlags(flags), finish: true });
     const wasOrdinary = copy.original.isKeyspace && masters.keyspaces.get(name)?.isCopy !== true;
-    if (wasOrdinary) await admin.backups.promote(name, name, audit(flags));
+    if (wasOrdinary) await admin.backups.promote(name, name, reasonOptionOfFlags(flags));
     if (wasOrdinary && masters.keyspaces.get(name)?.growth?.wanted === "auto")
-      await admin.changeKeyspace(name, { shards: "auto", ...audit(flags) });
+      await admin.changeKeyspace(name, { shards: "auto", ...reasonOptionOfFlags(flags) });
     if (output.json) output.object({ event: "restored", name, shardIds });
     else output.line(`${copy.original.what} is restored as ${name}, shards ${shardIds.join(" ")}`);
   }
-  return EXIT.ok;
+  return EXIT_CODES.ok;
 }
 
 async function allCopies({ backup, masters, flags }: Restoring): Promise<PreparedRestore[]> {
@@ -278,7 +288,10 @@ async function allCopies({ backup, masters, flags }: Restoring): Promise<Prepare
  * Always false if the existing keyspace is itself a copy from a backup that has not been promoted to an ordinary
  * keyspace, or if the restored keyspace does not hold objects.
  */
-async function isEmptyKeyspace(call: Call, { request: { name }, holdsObjects }: PreparedRestore): Promise<boolean> {
+async function isEmptyKeyspace(
+  call: CliContext,
+  { request: { name }, holdsObjects }: PreparedRestore,
+): Promise<boolean> {
   const existing = (await call.admin.keyspaces()).find((keyspace) => keyspace.name === name);
   if (existing === undefined || existing.copy !== undefined) return false;
   const shards = holdsObjects ? await withKeyspace(call, name, (client) => client.status()) : undefined;

@@ -5,9 +5,9 @@
 import { checkNotSplitSinceBackup } from "../../../master/backup/index.js";
 import { pluralize } from "../../../shared/text/count.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import type { Call } from "../common/call.js";
+import type { CliContext } from "../common/call.js";
 import { WaitReporter } from "../common/waiting.js";
-import { upload } from "./restore-upload.js";
+import { uploadShardExport } from "./restore-upload.js";
 import type { StoredBackup, VerifiedExport } from "./stored.js";
 
 interface RestoreLostOptions {
@@ -22,7 +22,7 @@ type Children = ReadonlyMap<ShardId, readonly ShardId[]>;
 /**
  * Returns a map from each shard that has been split (the parent) to the shards that have replaced it (its children).
  */
-export async function splitChildrenByParent({ admin }: Call): Promise<Children> {
+export async function fetchChildrenOfSplitShards({ admin }: CliContext): Promise<Children> {
   return new Map((await admin.shards()).flatMap(({ shardId, splitInto }) => (splitInto ? [[shardId, splitInto]] : [])));
 }
 
@@ -37,10 +37,14 @@ export async function verifyLostShardExport(
 }
 
 /** Verifies the exports of all shards to restore. Then sends each export to the host where its shard restarts. */
-export async function restoreLost(call: Call, backup: StoredBackup, { shardIds, reason, dryRun }: RestoreLostOptions) {
+export async function restoreLostShardsByUpload(
+  call: CliContext,
+  backup: StoredBackup,
+  { shardIds, reason, dryRun }: RestoreLostOptions,
+) {
   const { admin, output } = call;
   const unavailable = (await admin.shards({ unhealthy: true })).filter(({ state }) => state === "unavailable");
-  const children = await splitChildrenByParent(call);
+  const children = await fetchChildrenOfSplitShards(call);
   const uploads = [];
   const unusable = new Map<ShardId, unknown>();
   for (const shardId of shardIds.length > 0 ? shardIds : unavailable.map((shard) => shard.shardId)) {
@@ -64,7 +68,7 @@ export async function restoreLost(call: Call, backup: StoredBackup, { shardIds, 
   const shards = [];
   for (const { shardId, hostId } of preview.shards) {
     waiting.progress(`${shards.length} of ${pluralize(preview.shards.length, "shard is", "shards are")} sent`);
-    await upload(call, {
+    await uploadShardExport(call, {
       apiAddress: hosts.find((host) => host.hostId === hostId)?.apiAddress ?? "",
       description: (await backup.verify(shardId)).description,
       write: async (write) => {

@@ -4,7 +4,7 @@ import { ShardExportTransferClient } from "../../../shared/client/hosts/export-c
 import { InFlightPageWindow } from "../../../shared/client/objects/page-window.js";
 import { errorDetailOf, isOpError, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
-import type { Call } from "../common/call.js";
+import type { CliContext } from "../common/call.js";
 
 const PIECE_MS = 60_000;
 /**
@@ -24,8 +24,8 @@ export interface ExportUpload {
 }
 
 /** Sends a shard's export to a host in pieces, and then calls `use`. */
-export async function upload(
-  { access, timeoutMs }: Call,
+export async function uploadShardExport(
+  { access, timeoutMs }: CliContext,
   { apiAddress, description, write, use }: ExportUpload,
 ): Promise<void> {
   const { shardId } = description;

@@ -5,18 +5,18 @@
 import { existsSync } from "node:fs";
 import { OpError } from "../../../shared/errors.js";
 import { REQUIRED_FEATURE_LEVELS } from "../../../shared/types/features.js";
-import { audit, isDryRun, printPlan, reportConfirmation } from "../admin/changes.js";
+import { finishIrreversibleCommand, isUnconfirmedOrDryRun, printPlan, reasonOptionOfFlags } from "../admin/changes.js";
 import { waitUntilFullyReplicated } from "../admin/recover.js";
-import type { Call } from "../common/call.js";
+import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
-import { EXIT } from "../common/failure.js";
-import { type RestoreCopyFlags, restoreAs } from "./restore-copy.js";
+import { EXIT_CODES } from "../common/failure.js";
+import { type RestoreUnderNewNameFlags, restoreUnderNewName } from "./restore-copy.js";
 import { restoreEverything } from "./restore-everything.js";
-import { restoreLost } from "./restore-lost.js";
+import { restoreLostShardsByUpload } from "./restore-lost.js";
 import { StoredBackup } from "./stored.js";
 
 /** The command-line flags of `drumline restore`. `as` and `everything` choose the form of the restore. */
-export interface RestoreFlags extends RestoreCopyFlags {
+export interface RestoreFlags extends RestoreUnderNewNameFlags {
   readonly as?: string;
   readonly everything?: boolean;
 }
@@ -27,30 +27,30 @@ const NOTHING = "nothing was restored; to undo a mistake or a deletion, use --ke
  * Runs `drumline restore`. Returns exit code 1 if nothing was restored, or if one of the requested shards was not
  * restored. `words` names the requested shards. If it is empty, all lost shards are requested.
  */
-export async function restore(call: Call, words: readonly string[], flags: RestoreFlags): Promise<number> {
+export async function restore(call: CliContext, words: readonly string[], flags: RestoreFlags): Promise<number> {
   if (words.length > 0 && (flags.as !== undefined || flags.everything === true)) {
     const advice = flags.as === undefined ? "--everything takes no shards" : "name the shard with --shard";
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `${JSON.stringify(words[0])} has no effect here: ${advice}`);
   }
-  if (flags.as !== undefined) return await restoreAs(call, flags.as, flags);
+  if (flags.as !== undefined) return await restoreUnderNewName(call, flags.as, flags);
   if (flags.everything === true) return await restoreEverything(call, flags);
   const { output } = call;
-  const dryRun = isDryRun(flags);
+  const dryRun = isUnconfirmedOrDryRun(flags);
   const { shards, notNow, lostHosts, plan } = await requestLostRestore(call, words, flags);
   await printPlan(output, { shards, notNow, lostHosts, dryRun, plan });
   if (!output.json)
     for (const { shardId, text } of notNow) output.line(escapeControlChars(`not now: shard ${shardId}: ${text}`));
-  if (dryRun) return reportConfirmation(output, flags);
+  if (dryRun) return finishIrreversibleCommand(output, flags);
   if (shards.length === 0) output.note(notNow.length === 0 ? NOTHING : "nothing was restored");
   else if (flags.wait === true) await waitUntilFullyReplicated(call, new Set(shards.map((s) => s.shardId)));
-  return shards.length > 0 && notNow.length === 0 ? EXIT.ok : EXIT.failed;
+  return shards.length > 0 && notNow.length === 0 ? EXIT_CODES.ok : EXIT_CODES.failed;
 }
 
 /**
  * True if the backup's directory does not appear to be on a shared file system, because some masters lack the backup or
  * are not known to have it. Despite the function's name, more than one master may have the backup.
  */
-async function isOnOneMaster({ admin }: Call, directory: string): Promise<boolean> {
+async function isOnOneMaster({ admin }: CliContext, directory: string): Promise<boolean> {
   // If the masters cannot list the directory, the restore request will report why.
   const listed = await admin.backups.list(directory).catch(() => []);
   return listed.some(({ masterId }) => masterId !== undefined);
@@ -60,9 +60,9 @@ async function isOnOneMaster({ admin }: Call, directory: string): Promise<boolea
  * Requests the restore of lost shards. If the backup is in a shared directory, the hosts read it themselves. Any other
  * backup is uploaded to the hosts, unless the feature level is too low for uploads.
  */
-async function requestLostRestore(call: Call, words: readonly string[], flags: RestoreFlags) {
+async function requestLostRestore(call: CliContext, words: readonly string[], flags: RestoreFlags) {
   const { admin, output } = call;
-  const options = { dryRun: isDryRun(flags), ...audit(flags) };
+  const options = { dryRun: isUnconfirmedOrDryRun(flags), ...reasonOptionOfFlags(flags) };
   const { featureLevel, deploymentId } = await admin.status();
   const isNamedByPath = flags.from.startsWith("/") && !existsSync(flags.from);
   if (
@@ -80,5 +80,5 @@ async function requestLostRestore(call: Call, words: readonly string[], flags: R
   const theirs = backup.manifest?.deploymentId ?? deploymentId;
   if (theirs !== deploymentId) output.note(`warning: the backup is of deployment ${theirs}, this is ${deploymentId}`);
   const shardIds = await Promise.all(words.map((word) => admin.shardId(word)));
-  return await restoreLost(call, backup, { shardIds, ...options });
+  return await restoreLostShardsByUpload(call, backup, { shardIds, ...options });
 }

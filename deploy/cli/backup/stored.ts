@@ -31,7 +31,7 @@ import { createRealFiles } from "../../../shared/files/real-files.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { MASTER_SHARD_ID, type ShardId } from "../../../shared/types/ids.js";
-import type { Call } from "../common/call.js";
+import type { CliContext } from "../common/call.js";
 
 /** Streams a file of the backup. Throws DL_ERR_BACKUP_DAMAGED if there is no such file. */
 type ReadFile = (file: string) => AsyncIterable<Uint8Array>;
@@ -66,7 +66,7 @@ export class StoredBackup {
   }
 
   /** Opens a backup. `word` is a directory on this machine or on a master, or an id from `backup list`. */
-  static async open(call: Call, word: string): Promise<StoredBackup> {
+  static async open(call: CliContext, word: string): Promise<StoredBackup> {
     if (word.trim() === "") throw invalidArgument("the name of the backup is empty");
     if (existsSync(word)) return await StoredBackup.local(word);
     const notHere = `backup ${word} is not found on this machine`;
@@ -115,7 +115,7 @@ export class StoredBackup {
   }
 
   /** Throws DL_ERR_BACKUP_DAMAGED if the backup is incomplete. With `force` it only prints a warning. */
-  demandComplete({ output }: Call, force: boolean): void {
+  demandComplete({ output }: CliContext, force: boolean): void {
     const why = this.incompleteness;
     if (why === undefined) return;
     if (!force) throw backupDamagedError(`${why}; --force uses what it has`);
@@ -201,7 +201,7 @@ export class StoredBackup {
  * Returns a keyspace of the backup, with its shard ids in the order of the hash slots that the shards serve. Throws
  * DL_ERR_KEYSPACE_NOT_FOUND.
  */
-export function keyspaceIn(backup: StoredBackup, { keyspaces }: MasterStateView, name: string) {
+export function requireKeyspaceInBackup(backup: StoredBackup, { keyspaces }: MasterStateView, name: string) {
   const record = keyspaces.get(name);
   if (record === undefined) {
     const names = [...keyspaces.values()].map((one) => one.name).sort();
@@ -223,7 +223,7 @@ async function* readHere(file: string): AsyncGenerator<Uint8Array> {
   }
 }
 
-function readerOfMaster({ admin }: Call): ReadFile {
+function readerOfMaster({ admin }: CliContext): ReadFile {
   return async function* (file) {
     for (let offset = 0; ; ) {
       const data = await admin.backups.read(file, offset);

@@ -4,7 +4,7 @@ import { readSnapshotInventory } from "../../../nodehost/backups.js";
 import { errorDetailOf, isOpError } from "../../../shared/errors.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { MASTER_SHARD_ID, type ShardId } from "../../../shared/types/ids.js";
-import type { Call } from "../common/call.js";
+import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { WaitReporter } from "../common/waiting.js";
 import { backupDamagedError, StoredBackup } from "./stored.js";
@@ -15,7 +15,7 @@ const NAMED_MAX = 5;
  * Verifies a backup and prints the findings. If the backup is damaged, it rejects with DL_ERR_BACKUP_DAMAGED after
  * printing them.
  */
-export async function verifyBackup(call: Call, word: string): Promise<void> {
+export async function verifyBackup(call: CliContext, word: string): Promise<void> {
   const { output } = call;
   const backup = await StoredBackup.open(call, word);
   const { directory, manifest, incompleteness } = backup;

@@ -10,15 +10,20 @@ import { test } from "node:test";
 import { shrinkToSurvivors } from "../../../nodehost/index.js";
 import { loadConfig } from "../../../shared/config/index.js";
 import { tempDir } from "../../../test/kit/temp.js";
-import { readServeFile, servePaths, writeServeFile } from "../../server/directory.js";
+import { masterAndHostDirectoriesOf, readServeFile, writeServeFile } from "../../server/directory.js";
 import { startSingleProcess } from "../../server/single.js";
-import { masterAddresses } from "../common/masters.js";
+import { resolveMasterApiAddresses } from "../common/masters.js";
 import { Output } from "../common/output.js";
 import { runCertificates } from "../local/certificates.js";
-import { type ClusterFlags, foundOrGrowCluster } from "./found-and-grow.js";
-import { type PendingGrowth, readGrowth, removeGrowth, writeGrowth } from "./growth-file.js";
-import { claimDirectory } from "./machine-directory.js";
-import { type MachineSettings, machineSettingsOf } from "./machine-settings.js";
+import { type FoundOrGrowFlags, foundOrGrowCluster } from "./found-and-grow.js";
+import {
+  type PendingClusterGrowth,
+  readPendingClusterGrowth,
+  removePendingClusterGrowth,
+  writePendingClusterGrowth,
+} from "./growth-file.js";
+import { claimMachineDataDirectory } from "./machine-directory.js";
+import { deriveMachineSettings, type MachineSettings } from "./machine-settings.js";
 
 class Silent extends Output {
   readonly notes: string[] = [];
@@ -31,7 +36,7 @@ class Silent extends Output {
 async function project() {
   const dir = await tempDir();
   const [data, config] = [join(dir, "my däta"), join(dir, "drumline.yaml")];
-  const runCommand = (kind: PendingGrowth["kind"], flags: ClusterFlags = {}, path = config): Promise<void> =>
+  const runCommand = (kind: PendingClusterGrowth["kind"], flags: FoundOrGrowFlags = {}, path = config): Promise<void> =>
     foundOrGrowCluster(
       new Silent(false),
       kind,
@@ -40,20 +45,23 @@ async function project() {
     );
   const claim = (host: string): Promise<void> => {
     const file = { path: config, text: readFileSync(config, "utf8") };
-    return claimDirectory(data, machineSettingsOf(loadConfig("serve", { flags: { data, host }, env: {}, file })));
+    return claimMachineDataDirectory(
+      data,
+      deriveMachineSettings(loadConfig("serve", { flags: { data, host }, env: {}, file })),
+    );
   };
   return { dir, data, config, runCommand, claim };
 }
 
 async function masterOf(data: string): Promise<unknown> {
-  const place = { dataDir: servePaths(data).master, shardId: 0 };
+  const place = { dataDir: masterAndHostDirectoriesOf(data).master, shardId: 0 };
   const { before } = await shrinkToSurvivors({ ...place, target: "x:1", dryRun: true });
   return [...before.voters.values(), before.lineage];
 }
 
 function settingsOf(flags: object): MachineSettings {
   const all = { data: "d", deploymentId: "7", masters: "a:7400,B:7400,c:8400", host: "b", ...flags };
-  return machineSettingsOf(loadConfig("serve", { flags: all, env: {}, file: undefined }));
+  return deriveMachineSettings(loadConfig("serve", { flags: all, env: {}, file: undefined }));
 }
 
 test("grow moves the master once, resumes after each interruption, and ends single-process use of the directory", async () => {
@@ -75,14 +83,14 @@ test("grow moves the master once, resumes after each interruption, and ends sing
 
   writeFileSync(config, "\uFEFF# mine\r\nlabels: {rack: 007} # too\r\n");
   const moving = { version: 1, kind: "grow", master: "a:7400", step: "move", lineageBefore: 0, lineage: 0 } as const;
-  await writeGrowth(data, moving);
+  await writePendingClusterGrowth(data, moving);
   await writeServeFile(data, { deploymentId, mode: "cluster" });
   for (const isInterrupted of [true, false, false]) {
     await runCommand("grow");
     assert.deepEqual(await masterOf(data), ["a:7400", 1]);
-    assert.deepEqual(await readGrowth(data), { ...moving, step: "order", lineage: 1 });
+    assert.deepEqual(await readPendingClusterGrowth(data), { ...moving, step: "order", lineage: 1 });
     if (!isInterrupted) continue;
-    await writeGrowth(data, moving);
+    await writePendingClusterGrowth(data, moving);
     await assert.rejects(claim("a"), /was interrupted/);
   }
   assert.match(
@@ -95,8 +103,13 @@ test("grow moves the master once, resumes after each interruption, and ends sing
 
   await runCommand("grow", { masters: "2001:db8::1,b:9400,c" });
   assert.deepEqual(await masterOf(data), ["[2001:db8::1]:7400", 2]);
-  assert.deepEqual(await readGrowth(data), { ...moving, master: "[2001:db8::1]:7400", step: "order", lineage: 2 });
-  await removeGrowth(data);
+  assert.deepEqual(await readPendingClusterGrowth(data), {
+    ...moving,
+    master: "[2001:db8::1]:7400",
+    step: "order",
+    lineage: 2,
+  });
+  await removePendingClusterGrowth(data);
   for (const kind of ["grow", "found"] as const) await assert.rejects(runCommand(kind), /already/);
 });
 
@@ -112,7 +125,7 @@ test("grow refuses what serve would refuse, and asks about names and ports, befo
   const tlsDir = join(dir, "certs");
   await runCertificates(output, tlsDir, ["a", "b"], { client: [] });
   /** Resolves to the error and the warnings. */
-  const grow = async (settings: string, addresses: Readonly<Record<string, string>>, flags: ClusterFlags = {}) => {
+  const grow = async (settings: string, addresses: Readonly<Record<string, string>>, flags: FoundOrGrowFlags = {}) => {
     writeFileSync(config, `ports: 0\n${settings}`);
     output.notes.length = 0;
     const context = {
@@ -145,9 +158,12 @@ test("grow refuses what serve would refuse, and asks about names and ports, befo
 test("--master with the directory of a cluster machine uses the masters in its settings", async () => {
   const { data, config, runCommand } = await project();
   await runCommand("found");
-  assert.deepEqual(masterAddresses(data, config, assert.fail), ["a:7401", "b:7401", "c:7401"]);
+  assert.deepEqual(resolveMasterApiAddresses(data, config, assert.fail), ["a:7401", "b:7401", "c:7401"]);
   writeFileSync(config, "deploymentId: 5\nmasters: x:7400\n");
-  assert.throws(() => masterAddresses(data, config, assert.fail), /is one machine of deployment \d+.*--config/);
+  assert.throws(
+    () => resolveMasterApiAddresses(data, config, assert.fail),
+    /is one machine of deployment \d+.*--config/,
+  );
 });
 
 test("found keeps its id when it is repeated, and refuses lists that cannot lose a machine", async () => {

@@ -22,20 +22,25 @@ import { formatHostPort, parseHostPort, parseMasterList, splitCommaList } from "
 import { pluralize } from "../../../shared/text/count.js";
 import { MASTER_SHARD_ID } from "../../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../../shared/types/membership.js";
-import { lockServeDirectory, readServeFile, servePaths, writeServeFile } from "../../server/directory.js";
-import { configFileKeys, DEFAULT_CONFIG_FILE, readConfigFile } from "../common/config-file.js";
-import { escapeControlChars, shellWord } from "../common/escape.js";
+import {
+  lockServeDirectory,
+  masterAndHostDirectoriesOf,
+  readServeFile,
+  writeServeFile,
+} from "../../server/directory.js";
+import { DEFAULT_CONFIG_FILE, readConfigFile, readConfigFileEntries } from "../common/config-file.js";
+import { escapeControlChars, quoteForShell } from "../common/escape.js";
 import type { Output } from "../common/output.js";
-import { type Resolve, resolveName } from "../process/own-name.js";
-import { checkGrowth } from "./growth-checks.js";
-import { type PendingGrowth, readGrowth, writeGrowth } from "./growth-file.js";
-import { checkMachines, machineOf, VOTERS } from "./machines.js";
+import { type HostNameResolver, resolveHostName } from "../process/own-name.js";
+import { checkSettingsForClusterGrow } from "./growth-checks.js";
+import { type PendingClusterGrowth, readPendingClusterGrowth, writePendingClusterGrowth } from "./growth-file.js";
+import { checkMasterAddresses, FAULT_TOLERANT_VOTERS_MIN, machineOfAddress } from "./machines.js";
 
 const MASTER_PORT = 7400;
 const MASTERS_MAX = 7;
 
 /** The flags of the commands `cluster found` and `cluster grow`. Absent flags are taken from the settings. */
-export interface ClusterFlags {
+export interface FoundOrGrowFlags {
   readonly data?: string;
   readonly masters?: string;
   readonly nats?: string;
@@ -47,7 +52,7 @@ export interface ClusterCommandContext {
   readonly configPath: string | undefined;
   /** Asks whether to continue despite warnings. Undefined if nobody is there to answer. */
   readonly confirm?: ((question: string) => Promise<boolean>) | undefined;
-  readonly resolve?: Resolve;
+  readonly resolve?: HostNameResolver;
 }
 
 interface Setup {
@@ -71,21 +76,21 @@ interface Setup {
  */
 export async function foundOrGrowCluster(
   output: Output,
-  kind: PendingGrowth["kind"],
-  flags: ClusterFlags,
-  { configPath, confirm, resolve = resolveName }: ClusterCommandContext,
+  kind: PendingClusterGrowth["kind"],
+  flags: FoundOrGrowFlags,
+  { configPath, confirm, resolve = resolveHostName }: ClusterCommandContext,
 ): Promise<void> {
   const config = settingsOf(flags, configPath);
   const { values } = config;
   const { data, masters = [], deploymentId: named } = values;
   const [first] = masters;
-  if (first === undefined || masters.length < VOTERS || masters.length > MASTERS_MAX) {
-    const expected = `expected ${VOTERS} to ${MASTERS_MAX}, such as --masters a,b,c: fewer masters cannot survive the loss of a machine`;
+  if (first === undefined || masters.length < FAULT_TOLERANT_VOTERS_MIN || masters.length > MASTERS_MAX) {
+    const expected = `expected ${FAULT_TOLERANT_VOTERS_MIN} to ${MASTERS_MAX}, such as --masters a,b,c: fewer masters cannot survive the loss of a machine`;
     throw new OpError("DL_ERR_INVALID_CONFIG", `masters names ${pluralize(masters.length, "machine")}, ${expected}`);
   }
-  checkMachines(masters);
+  checkMasterAddresses(masters);
   const beforeMove = async (deploymentId: number): Promise<void> => {
-    const doubts = await checkGrowth({ ...config, values: { ...values, deploymentId } }, resolve);
+    const doubts = await checkSettingsForClusterGrow({ ...config, values: { ...values, deploymentId } }, resolve);
     for (const doubt of doubts) output.note(`warning: ${escapeControlChars(doubt)}`);
     if (doubts.length === 0 || confirm === undefined) return;
     if (await confirm(`After this, ${data} never runs as one process again. Continue? [y/N] `)) return;
@@ -105,20 +110,22 @@ export async function foundOrGrowCluster(
     return;
   }
   const what = kind === "found" ? "begins in" : "grows from";
-  output.line(`deployment ${deploymentId} ${what} ${data}, which is the directory of machine ${machineOf(first)}`);
+  output.line(
+    `deployment ${deploymentId} ${what} ${data}, which is the directory of machine ${machineOfAddress(first)}`,
+  );
   if (path !== undefined) output.line(`wrote ${path}: copy it to the other machines, but never ${data}`);
-  output.line(`on each machine:  npx drumline serve MODULE --data ${shellWord(data)} --host NAME`);
+  output.line(`on each machine:  npx drumline serve MODULE --data ${quoteForShell(data)} --host NAME`);
   output.line("then, anywhere:   npx drumline cluster status --wait");
 }
 
-function settingsOf(flags: ClusterFlags, configPath: string | undefined): LoadedConfig<"serve"> {
+function settingsOf(flags: FoundOrGrowFlags, configPath: string | undefined): LoadedConfig<"serve"> {
   const masters = flags.masters === undefined ? undefined : splitCommaList(flags.masters).map(withPort).join(",");
   const file = configPath === undefined || existsSync(configPath) ? readConfigFile(configPath) : undefined;
   const listed =
-    masters ?? process.env["DRUMLINE_MASTERS"] ?? (file && configFileKeys(configPath).get("masters")?.value);
+    masters ?? process.env["DRUMLINE_MASTERS"] ?? (file && readConfigFileEntries(configPath).get("masters")?.value);
   const [first] = (listed === undefined ? undefined : parseMasterList(listed)) ?? [];
   // Both commands prepare the first master's machine. Set `host` to its name, so that its certificate is loaded.
-  const host = first === undefined ? undefined : machineOf(first);
+  const host = first === undefined ? undefined : machineOfAddress(first);
   return loadConfig("serve", { flags: { ...flags, masters, host }, env: process.env, file });
 }
 
@@ -136,7 +143,7 @@ async function idToFound({ data, named }: Setup): Promise<number> {
   if (stored?.mode === "single") {
     throw refusal(`${data} holds a deployment of one process: keep its data with drumline cluster grow`);
   }
-  const growth = await readGrowth(data);
+  const growth = await readPendingClusterGrowth(data);
   if (growth?.kind === "grow" || (growth === undefined && (await hasMaster(data)))) {
     throw refusal(`${data} is a master of deployment ${stored?.deploymentId} already`);
   }
@@ -149,7 +156,7 @@ async function idToGrow({ data, named }: Setup): Promise<number> {
   if (stored === undefined || !(await hasMaster(data))) {
     throw refusal(`${data} holds no deployment: check --data, or begin an empty one with drumline cluster found`);
   }
-  if (stored.mode === "cluster" && (await readGrowth(data))?.kind !== "grow") {
+  if (stored.mode === "cluster" && (await readPendingClusterGrowth(data))?.kind !== "grow") {
     throw refusal(`${data} is part of a deployment of several machines already: add masters with drumline master add`);
   }
   checkSameId(data, stored.deploymentId, named);
@@ -157,7 +164,7 @@ async function idToGrow({ data, named }: Setup): Promise<number> {
 }
 
 async function hasMaster(data: string): Promise<boolean> {
-  return (await readIdentity(createRealFiles(), servePaths(data).master)) !== undefined;
+  return (await readIdentity(createRealFiles(), masterAndHostDirectoriesOf(data).master)) !== undefined;
 }
 
 function checkSameId(data: string, stored: number | undefined, named: number | undefined): void {
@@ -182,14 +189,21 @@ async function found({ data, first }: Setup, deploymentId: number): Promise<void
       await lock.release();
     }
   }
-  const earlier = await readGrowth(data);
+  const earlier = await readPendingClusterGrowth(data);
   if (earlier?.master === first) return;
   if (earlier !== undefined && (await hasMaster(data))) {
     throw refusal(
       `${data} has run as the master at ${earlier.master}: keep that one first, or begin in an empty directory`,
     );
   }
-  await writeGrowth(data, { version: 1, kind: "found", master: first, step: "order", lineageBefore: 0, lineage: 0 });
+  await writePendingClusterGrowth(data, {
+    version: 1,
+    kind: "found",
+    master: first,
+    step: "order",
+    lineageBefore: 0,
+    lineage: 0,
+  });
 }
 
 async function grow({ data, first, beforeMove }: Setup, deploymentId: number): Promise<void> {
@@ -199,21 +213,21 @@ async function grow({ data, first, beforeMove }: Setup, deploymentId: number): P
     throw error;
   });
   try {
-    const place = { dataDir: servePaths(data).master, shardId: MASTER_SHARD_ID };
+    const place = { dataDir: masterAndHostDirectoriesOf(data).master, shardId: MASTER_SHARD_ID };
     // This dry run changes nothing, and serves only to read the membership at the end of the log. Its target is a dummy
     // address, because `shrinkToSurvivors` rejects a move to the address that the master already has.
     const { before, replicaId } = await shrinkToSurvivors({ ...place, target: "nowhere:0", dryRun: true });
-    const earlier = (await readServeFile(data))?.mode === "cluster" ? await readGrowth(data) : undefined;
+    const earlier = (await readServeFile(data))?.mode === "cluster" ? await readPendingClusterGrowth(data) : undefined;
     const hasMoved = before.voters.get(replicaId) === first;
     if (hasMoved && earlier !== undefined && earlier.step !== "move") return;
     checkAlone(before, data);
     await beforeMove(deploymentId);
     const lineageBefore = earlier?.lineageBefore ?? before.lineage;
     const growth = { version: 1, kind: "grow", master: first, lineageBefore } as const;
-    await writeGrowth(data, { ...growth, step: "move", lineage: 0 });
+    await writePendingClusterGrowth(data, { ...growth, step: "move", lineage: 0 });
     await writeServeFile(data, { deploymentId, mode: "cluster" });
     const { lineage } = hasMoved ? before : (await shrinkToSurvivors({ ...place, target: first })).after;
-    await writeGrowth(data, { ...growth, step: "order", lineage });
+    await writePendingClusterGrowth(data, { ...growth, step: "order", lineage });
   } finally {
     await lock.release();
   }

@@ -37,10 +37,10 @@ const SCHEMA = z.object({
  * The content of growth.json: a request that is not yet carried out, either to create a cluster (the command
  * `cluster found`) or to extend a single process to a cluster (`cluster grow`).
  */
-export type PendingGrowth = z.infer<typeof SCHEMA>;
+export type PendingClusterGrowth = z.infer<typeof SCHEMA>;
 
 /** Reads growth.json, or resolves to undefined if the directory has none. Rejects with DL_ERR_LOGDB_CORRUPT. */
-export async function readGrowth(data: string): Promise<PendingGrowth | undefined> {
+export async function readPendingClusterGrowth(data: string): Promise<PendingClusterGrowth | undefined> {
   const files = createRealFiles();
   const path = join(data, FILE);
   if (!(await files.exists(path))) return undefined;
@@ -53,12 +53,12 @@ export async function readGrowth(data: string): Promise<PendingGrowth | undefine
 }
 
 /** Writes growth.json atomically. After a crash the file has either the old or the new content. */
-export function writeGrowth(data: string, growth: PendingGrowth): Promise<void> {
+export function writePendingClusterGrowth(data: string, growth: PendingClusterGrowth): Promise<void> {
   return replaceFileDurably(createRealFiles(), data, FILE, Buffer.from(`${JSON.stringify(growth, null, 2)}\n`));
 }
 
 /** Removes growth.json. Resolves when the removal is durable. */
-export async function removeGrowth(data: string): Promise<void> {
+export async function removePendingClusterGrowth(data: string): Promise<void> {
   const files = createRealFiles();
   await files.remove(join(data, FILE));
   await files.syncDirectory(data);

@@ -16,15 +16,15 @@ import type { Logger } from "../../../shared/env/env.js";
 import { sleep } from "../../../shared/env/real-env.js";
 import { errorText } from "../../../shared/errors.js";
 import { appNameForStorage, type ObjectStorage } from "../../../shared/types/storage.js";
-import { DEFAULT_SHARDS, MAIN } from "../../server/names.js";
-import { type PendingGrowth, removeGrowth, writeGrowth } from "./growth-file.js";
-import { VOTERS } from "./machines.js";
+import { DEFAULT_SHARD_COUNT, MAIN_KEYSPACE_AND_APP } from "../../server/names.js";
+import { type PendingClusterGrowth, removePendingClusterGrowth, writePendingClusterGrowth } from "./growth-file.js";
+import { FAULT_TOLERANT_VOTERS_MIN } from "./machines.js";
 import {
-  absentMachines,
   assessFaultTolerance,
   type FaultToleranceStatus,
   fetchDeploymentFacts,
-  progressText,
+  findMasterMachinesWithNoHostUp,
+  formatFaultTolerance,
 } from "./progress.js";
 
 const ROUND_MS = 500;
@@ -48,7 +48,7 @@ export interface GrowthOptions {
  * when the deployment can survive the loss of a machine, or to undefined when `signal` aborts. Never rejects.
  */
 export async function carryOutGrowth(
-  growth: PendingGrowth,
+  growth: PendingClusterGrowth,
   options: GrowthOptions,
 ): Promise<FaultToleranceStatus | undefined> {
   const { data, admin, masters, logger, signal } = options;
@@ -59,15 +59,15 @@ export async function carryOutGrowth(
     try {
       if (!hasRequested) {
         await sendRequests(growth, options);
-        await writeGrowth(data, { ...growth, step: "copy" });
+        await writePendingClusterGrowth(data, { ...growth, step: "copy" });
         hasRequested = true;
       }
       const progress = assessFaultTolerance(masters, await fetchDeploymentFacts(admin));
       if (progress.complete) {
-        await removeGrowth(data);
+        await removePendingClusterGrowth(data);
         return progress;
       }
-      waiting = progressText(progress);
+      waiting = formatFaultTolerance(progress);
     } catch (error) {
       waiting = errorText(error);
     }
@@ -83,20 +83,20 @@ export async function carryOutGrowth(
  * reason if a request cannot be made yet.
  */
 async function sendRequests(
-  { kind }: PendingGrowth,
+  { kind }: PendingClusterGrowth,
   { admin, masters, shards, storage }: GrowthOptions,
 ): Promise<void> {
   const hosts = await admin.hosts();
-  const absent = absentMachines(masters, hosts);
+  const absent = findMasterMachinesWithNoHostUp(masters, hosts);
   if (absent.length > 0) throw new Error(`no host is up on ${absent.join(", ")}: run drumline serve there`);
-  const hasObjects = hosts.some(({ apps }) => apps.includes(MAIN));
+  const hasObjects = hosts.some(({ apps }) => apps.includes(MAIN_KEYSPACE_AND_APP));
   // Create the keyspace before adding the masters. In the reverse order, the deployment could have all its masters and
   // look complete while its keyspace is still missing.
-  if (kind === "found" && hasObjects && !(await admin.keyspaces()).some(({ name }) => name === MAIN)) {
-    await admin.createKeyspace(MAIN, {
-      app: appNameForStorage(MAIN, storage),
-      shards: shards ?? DEFAULT_SHARDS,
-      voters: VOTERS,
+  if (kind === "found" && hasObjects && !(await admin.keyspaces()).some(({ name }) => name === MAIN_KEYSPACE_AND_APP)) {
+    await admin.createKeyspace(MAIN_KEYSPACE_AND_APP, {
+      app: appNameForStorage(MAIN_KEYSPACE_AND_APP, storage),
+      shards: shards ?? DEFAULT_SHARD_COUNT,
+      voters: FAULT_TOLERANT_VOTERS_MIN,
     });
   }
   for (const address of masters) await admin.addMaster(address, AUDIT);
@@ -104,19 +104,20 @@ async function sendRequests(
 }
 
 /**
- * Raises all shards and the shard defaults to `VOTERS` voters. A shard that cannot get more voters, for example because
- * of its placement rules, does not hold up the others.
+ * Raises all shards and the shard defaults to `FAULT_TOLERANT_VOTERS_MIN` voters. A shard that cannot get more voters,
+ * for example because of its placement rules, does not hold up the others.
  */
 async function addVoters(admin: MasterClient): Promise<void> {
-  const change = { voters: VOTERS, ...AUDIT };
+  const change = { voters: FAULT_TOLERANT_VOTERS_MIN, ...AUDIT };
   const refusals: unknown[] = [];
   const attempt = (call: Promise<unknown>): Promise<unknown> => call.catch((error: unknown) => refusals.push(error));
-  if ((await admin.shardDefaults()).voters < VOTERS) await attempt(admin.setShardDefaults({ voters: VOTERS }, AUDIT));
+  if ((await admin.shardDefaults()).voters < FAULT_TOLERANT_VOTERS_MIN)
+    await attempt(admin.setShardDefaults({ voters: FAULT_TOLERANT_VOTERS_MIN }, AUDIT));
   for (const { name, voters } of await admin.keyspaces()) {
-    if (voters < VOTERS) await attempt(admin.changeKeyspace(name, change));
+    if (voters < FAULT_TOLERANT_VOTERS_MIN) await attempt(admin.changeKeyspace(name, change));
   }
   for (const { shardId, voters, state } of await admin.shards()) {
-    if (voters < VOTERS && state !== "tombstoned") await attempt(admin.changeShard(shardId, change));
+    if (voters < FAULT_TOLERANT_VOTERS_MIN && state !== "tombstoned") await attempt(admin.changeShard(shardId, change));
   }
   if (refusals.length > 0) throw refusals[0];
 }

@@ -10,10 +10,10 @@ import { lockDirectory } from "../../../nodehost/datadir/host-dir.js";
 import { sleep } from "../../../shared/env/real-env.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
 import { invalidConfig } from "../../../shared/input/arguments.js";
-import { readServeFile, servePaths, writeServeFile } from "../../server/directory.js";
-import { readGrowth } from "./growth-file.js";
+import { masterAndHostDirectoriesOf, readServeFile, writeServeFile } from "../../server/directory.js";
+import { readPendingClusterGrowth } from "./growth-file.js";
 import type { MachineSettings } from "./machine-settings.js";
-import { machineOf } from "./machines.js";
+import { machineOfAddress } from "./machines.js";
 
 const POLL_MS = 100;
 
@@ -21,9 +21,12 @@ const POLL_MS = 100;
  * Checks that this machine may use the directory, and writes serve.json if the directory is new. The caller must hold
  * the lock of `data`. Rejects with DL_ERR_INVALID_CONFIG or DL_ERR_DEPLOYMENT_MISMATCH.
  */
-export async function claimDirectory(data: string, { deploymentId, masters, master }: MachineSettings): Promise<void> {
+export async function claimMachineDataDirectory(
+  data: string,
+  { deploymentId, masters, master }: MachineSettings,
+): Promise<void> {
   const stored = await readServeFile(data);
-  const growth = await readGrowth(data);
+  const growth = await readPendingClusterGrowth(data);
   const empty = "on another machine, start with an empty directory";
   if (stored?.mode === "single") {
     throw invalidConfig(
@@ -37,7 +40,7 @@ export async function claimDirectory(data: string, { deploymentId, masters, mast
   if (growth?.step === "move") throw invalidConfig(`drumline cluster grow was interrupted in ${data}: run it again`);
   if (growth !== undefined && growth.master !== master?.raftAddress) {
     const own = masters.includes(growth.master)
-      ? `start it with --host ${machineOf(growth.master)}`
+      ? `start it with --host ${machineOfAddress(growth.master)}`
       : `masters does not list that address: run drumline cluster ${growth.kind} again`;
     throw invalidConfig(
       `${data} is the directory of the master at ${growth.master}: on that machine, ${own}; ${empty}`,
@@ -51,9 +54,9 @@ export async function claimDirectory(data: string, { deploymentId, masters, mast
  * children hold these locks for a moment while they shut down gracefully. Without the wait, an immediate restart of
  * `serve` would fail.
  */
-export async function waitForDirectoryLocks(data: string, limitMs: number): Promise<void> {
+export async function waitUntilDirectoriesUnlocked(data: string, limitMs: number): Promise<void> {
   const endMs = performance.now() + limitMs;
-  const directories = Object.values(servePaths(data)).filter((directory) => existsSync(directory));
+  const directories = Object.values(masterAndHostDirectoriesOf(data)).filter((directory) => existsSync(directory));
   for (const directory of directories) {
     for (;;) {
       try {

@@ -3,9 +3,9 @@
 import type { LoadedConfig, MasterConfig, NodeHostConfig, ServeConfig } from "../../../shared/config/index.js";
 import { invalidConfig } from "../../../shared/input/arguments.js";
 import { formatHostPort, isLoopback, parseHostPort } from "../../../shared/input/host-port.js";
-import { servePaths } from "../../server/directory.js";
-import { checkMachines, machineOf } from "./machines.js";
-import { natsServersOf } from "./nats-server.js";
+import { masterAndHostDirectoriesOf } from "../../server/directory.js";
+import { checkMasterAddresses, machineOfAddress } from "./machines.js";
+import { deriveNatsUrls } from "./nats-server.js";
 
 /** Settings that apply only to external NATS servers, which `serve` does not run. */
 const OF_OTHER_NATS = ["natsUser", "natsToken", "natsCreds", "natsNkey", "natsTlsFirst"] as const;
@@ -27,7 +27,7 @@ export interface MachineSettings {
 }
 
 /** Derives the settings of this machine's master, host and NATS server. Throws DL_ERR_INVALID_CONFIG. */
-export function machineSettingsOf(config: LoadedConfig<"serve">): MachineSettings {
+export function deriveMachineSettings(config: LoadedConfig<"serve">): MachineSettings {
   const { values, origins } = config;
   const { deploymentId, masters = [], spareMasters = [], host, data } = values;
   if (deploymentId === undefined) {
@@ -36,16 +36,16 @@ export function machineSettingsOf(config: LoadedConfig<"serve">): MachineSetting
     );
   }
   const all = [...masters, ...spareMasters];
-  checkMachines(all);
-  if (isLoopback(host) && !all.every((address) => isLoopback(machineOf(address)))) {
+  checkMasterAddresses(all);
+  if (isLoopback(host) && !all.every((address) => isLoopback(machineOfAddress(address)))) {
     throw invalidConfig(
       `host is ${host}, where the masters ${masters.join(", ")} cannot reach it: name this machine with --host`,
     );
   }
   const runsNats = origins["nats"] === "default";
   const shared = { ...values, ...(runsNats ? ownNats(config, all) : {}), deploymentId };
-  const raftAddress = all.find((address) => machineOf(address) === host.toLowerCase());
-  const paths = servePaths(data);
+  const raftAddress = all.find((address) => machineOfAddress(address) === host.toLowerCase());
+  const paths = masterAndHostDirectoriesOf(data);
   const master = raftAddress && {
     raftAddress,
     values: { ...shared, ...portsOf(values, raftAddress), data: paths.master },
@@ -70,7 +70,7 @@ function ownNats({ values, origins }: LoadedConfig<"serve">, masters: readonly s
   const stray = OF_OTHER_NATS.find((key) => values[key] !== undefined && values[key] !== false);
   if (stray !== undefined)
     throw invalidConfig(`${stray} is set, but nats is not: name the servers that it is for, or leave it out`);
-  const nats = natsServersOf(masters);
+  const nats = deriveNatsUrls(masters);
   const { tlsCa, natsCa, controlSignatures } = values;
   if (natsCa !== undefined && natsCa !== tlsCa) {
     throw invalidConfig("natsCa is set, but nats is not: the servers that serve runs use tlsCa, tlsCert and tlsKey");

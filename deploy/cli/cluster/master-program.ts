@@ -13,21 +13,21 @@ import type { MasterConfig } from "../../../shared/config/index.js";
 import { sleep } from "../../../shared/env/real-env.js";
 import { withPortOffset } from "../../../shared/input/host-port.js";
 import { waitForParentConnection } from "../../../shared/instances/index.js";
-import { securityOf } from "../../server/settings.js";
-import { EXIT } from "../common/failure.js";
+import { tlsAndTokenOptionsOf } from "../../server/settings.js";
+import { EXIT_CODES } from "../common/failure.js";
 import { Output } from "../common/output.js";
-import { askMasters } from "../process/find-shard-zero.js";
-import { loggerOf } from "../process/logger.js";
+import { fetchShardZeroMembership } from "../process/find-shard-zero.js";
+import { createProcessLogger } from "../process/logger.js";
 import { ProcessLifecycle } from "../process/process-lifecycle.js";
-import { masterMembers, openMaster } from "../process/run-master.js";
+import { initialMasterMembersOf, openMaster } from "../process/run-master.js";
 import { startUp } from "../process/start-up.js";
-import { readGrowth, removeGrowth } from "./growth-file.js";
+import { readPendingClusterGrowth, removePendingClusterGrowth } from "./growth-file.js";
 import { isNobodyListening } from "./vacant.js";
 
 const ASK_AGAIN_MS = 500;
 
 /** The message with which `serve` starts this process. */
-export interface MasterInput {
+export interface MasterProcessOptions {
   readonly json: boolean;
   /** The directory of `serve`. The master's directory is `values.data`. */
   readonly data: string;
@@ -37,10 +37,10 @@ export interface MasterInput {
 
 startUp("server");
 const parent = await waitForParentConnection();
-const { json, data, raftAddress, values } = parent.data as MasterInput;
+const { json, data, raftAddress, values } = parent.data as MasterProcessOptions;
 const output = new Output(json);
 const lifecycle = new ProcessLifecycle(json);
-const logger = loggerOf(output, values.logLevel);
+const logger = createProcessLogger(output, values.logLevel);
 
 /**
  * Waits until this master may start. If the running masters have added it as a new member, resolves to their
@@ -53,18 +53,18 @@ async function untilMember(
   const { masters = [], spareMasters = [], deploymentId } = values;
   const others = [...masters, ...spareMasters].filter((address) => address !== raftAddress);
   const apiAddresses = others.map((address) => withPortOffset(address, 1));
-  const access = new Access({ tls: securityOf(values)?.mutualTls });
+  const access = new Access({ tls: tlsAndTokenOptionsOf(values)?.mutualTls });
   const isSpare = spareMasters.includes(raftAddress);
   const waiting = { spareAddress: isSpare ? raftAddress : "", emptyAddress: present.length === 0 ? raftAddress : "" };
   for (;;) {
-    const known = await askMasters(apiAddresses, deploymentId, access, waiting);
+    const known = await fetchShardZeroMembership(apiAddresses, deploymentId, access, waiting);
     const here = known?.members.find((member) => member.raftAddress === raftAddress);
     const isAdded = known?.led === true && here?.role === "nonVoting" && here.replicaId > Math.max(0, ...present);
     // Return the other masters' answer (`known`) only if it says that this master was added. Any other answer may be
     // outdated: a master that is replaying its log may still report the first master's address from before
     // `cluster grow` changed it.
     if (isAdded || present.length > 0) return isAdded ? known : undefined;
-    const growth = await readGrowth(data);
+    const growth = await readPendingClusterGrowth(data);
     const founds = growth?.kind === "found" && growth.step === "order" && known === undefined;
     const unsure = founds ? await notVacant(masters.filter((address) => address !== raftAddress)) : [];
     if (founds && unsure.length === 0) return undefined;
@@ -73,7 +73,7 @@ async function untilMember(
         { deploymentId },
         "the deployment already has masters, so this directory's request to found it is ignored",
       );
-      await removeGrowth(data);
+      await removePendingClusterGrowth(data);
     }
     if (founds) onWaiting(`before it founds the deployment, it must know that no master runs at ${unsure.join(", ")}`);
     else onWaiting(isSpare && here === undefined ? "it is a spare, and no master is lost" : whyWaiting(known, others));
@@ -106,7 +106,7 @@ function whyWaiting(known: ReportedMasterMembership | undefined, others: readonl
 async function open(): Promise<void> {
   try {
     checkSchedules(values);
-    const members = masterMembers(values);
+    const members = initialMasterMembersOf(values);
     const initial = members.slice(0, 1).filter((member) => member.raftAddress === raftAddress);
     let waiting = "";
     const onWaiting = (why: string): void => {
@@ -120,9 +120,13 @@ async function open(): Promise<void> {
     };
     const whyStarting = (): string => (waiting === "" ? "" : `waits to be added: ${waiting}`);
     const context = { output, values, lifecycle, members, raftAddress, known, assumeNew: false };
-    const master = await openMaster({ ...context, joining: { initial, whyStarting }, move: await readGrowth(data) });
+    const master = await openMaster({
+      ...context,
+      joining: { initial, whyStarting },
+      move: await readPendingClusterGrowth(data),
+    });
     // Read growth.json again, because `untilMember` may have removed it meanwhile.
-    const growth = await readGrowth(data);
+    const growth = await readPendingClusterGrowth(data);
     if (growth !== undefined) await confirmMasterAddressMove(master.store, master.options.env, growth);
     parent.sendReady();
   } catch (error) {
@@ -133,4 +137,4 @@ async function open(): Promise<void> {
 }
 
 // Exits without a message, because the parent process prints why the master did not start.
-await lifecycle.run(values.shutdownTimeout, open).catch(() => process.exit(EXIT.failed));
+await lifecycle.run(values.shutdownTimeout, open).catch(() => process.exit(EXIT_CODES.failed));

@@ -12,8 +12,8 @@ import { OpError, systemErrorCode } from "../../../shared/errors.js";
 import { formatHostPort, parseHostPort, withPortOffset } from "../../../shared/input/host-port.js";
 import type { ChildHandle, ChildListener, StartChild } from "../../../shared/instances/index.js";
 import type { MutualTls } from "../../../shared/tls/index.js";
-import { NATS_OFFSETS } from "./machines.js";
-import { checkPort } from "./ports.js";
+import { NATS_PORT_OFFSETS } from "./machines.js";
+import { checkPortBindable } from "./ports.js";
 
 const PROGRAM = "nats-server";
 /**
@@ -42,8 +42,8 @@ export interface NatsServerOptions {
 }
 
 /** Returns the URLs of the NATS servers that run beside these masters. */
-export function natsServersOf(masters: readonly string[]): string[] {
-  return masters.map((address) => `nats://${withPortOffset(address, NATS_OFFSETS.clients)}`);
+export function deriveNatsUrls(masters: readonly string[]): string[] {
+  return masters.map((address) => `nats://${withPortOffset(address, NATS_PORT_OFFSETS.clients)}`);
 }
 
 function environment(): NodeJS.ProcessEnv {
@@ -52,7 +52,7 @@ function environment(): NodeJS.ProcessEnv {
 }
 
 /** Throws DL_ERR_INVALID_CONFIG if the program is not installed, and DL_ERR_SYSTEM_BUSY if no process can start now. */
-export function checkNatsServer(): void {
+export function checkNatsServerInstalled(): void {
   const { error } = spawnSync(PROGRAM, ["--version"], { stdio: "ignore", env: environment() });
   if (error === undefined) return;
   if (["EAGAIN", "ENOMEM", "EMFILE", "ENFILE"].includes(systemErrorCode(error) ?? "")) {
@@ -68,7 +68,8 @@ export function checkNatsServer(): void {
  */
 export async function prepareNatsServer(options: NatsServerOptions): Promise<StartChild> {
   const masterPort = parseHostPort(options.own)?.port ?? 0;
-  for (const offset of Object.values(NATS_OFFSETS)) await checkPort(options.listenHost, masterPort + offset, PROGRAM);
+  for (const offset of Object.values(NATS_PORT_OFFSETS))
+    await checkPortBindable(options.listenHost, masterPort + offset, PROGRAM);
   const path = join(options.directory, "nats.conf");
   writeFileSync(path, `${JSON.stringify(configOf(options), null, 2)}\n`);
   return (_instance, listener) => start(path, options, listener);
@@ -83,18 +84,18 @@ function configOf({ masters, own, listenHost, tls }: NatsServerOptions): object 
   };
   const secured = files === undefined ? {} : { tls: { ...files, verify: true, timeout: TLS_TIMEOUT_S } };
   const others = masters.filter((address) => address !== own);
-  const routes = others.map((address) => `nats://${withPortOffset(address, NATS_OFFSETS.routes)}`);
+  const routes = others.map((address) => `nats://${withPortOffset(address, NATS_PORT_OFFSETS.routes)}`);
   // NATS servers tell each other about further servers to connect to. `advertise` makes this server known by its
   // machine's name. Otherwise its peers would connect to its IP address, which its certificate does not contain.
-  const advertise = withPortOffset(own, NATS_OFFSETS.routes);
+  const advertise = withPortOffset(own, NATS_PORT_OFFSETS.routes);
   return {
     server_name: own,
-    listen: listen(NATS_OFFSETS.clients),
+    listen: listen(NATS_PORT_OFFSETS.clients),
     logtime: false,
     ...secured,
     cluster: {
       name: "drumline",
-      listen: listen(NATS_OFFSETS.routes),
+      listen: listen(NATS_PORT_OFFSETS.routes),
       advertise,
       no_advertise: true,
       routes,

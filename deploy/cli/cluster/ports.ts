@@ -7,7 +7,7 @@ import { formatHostPort } from "../../../shared/input/host-port.js";
  * Checks that the port can be bound. `user` names the port's purpose in the error. Rejects with DL_ERR_ADDRESS_IN_USE
  * or DL_ERR_INVALID_ADDRESS, as the servers of this package do.
  */
-export function checkPort(host: string, port: number, user: string): Promise<void> {
+export function checkPortBindable(host: string, port: number, user: string): Promise<void> {
   return new Promise((resolve, reject) => {
     const server = createServer((socket) => socket.destroy());
     server.once("error", (cause) => {

@@ -1,7 +1,7 @@
 /** Tests when a deployment counts as surviving the loss of a machine. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { assessFaultTolerance, type DeploymentFacts, progressText } from "./progress.js";
+import { assessFaultTolerance, type DeploymentFacts, formatFaultTolerance } from "./progress.js";
 
 const LISTED = ["a:7400", "b:7400", "C:7400"];
 const host = (hostId: string, machine: string, state = "up") => ({
@@ -63,5 +63,8 @@ test("masters count when they vote and answer, and a keyspace when it has all it
 });
 
 test("the summary uses the singular for one shard", () => {
-  assert.match(progressText(assessFaultTolerance(LISTED, WHOLE)), /; 3 of 3 masters vote, 1 of 1 shard is safe$/);
+  assert.match(
+    formatFaultTolerance(assessFaultTolerance(LISTED, WHOLE)),
+    /; 3 of 3 masters vote, 1 of 1 shard is safe$/,
+  );
 });

@@ -10,7 +10,7 @@ import type {
   MasterClient,
 } from "../../../shared/client/index.js";
 import { pluralize } from "../../../shared/text/count.js";
-import { machineOf, VOTERS } from "./machines.js";
+import { FAULT_TOLERANT_VOTERS_MIN, machineOfAddress } from "./machines.js";
 
 type Host = Pick<ManagedHost, "hostId" | "state" | "raftAddress" | "labels">;
 type Shard = Pick<ManagedShard, "shardId" | "state" | "reason" | "voters"> & {
@@ -46,9 +46,11 @@ export async function fetchDeploymentFacts(admin: MasterClient): Promise<Deploym
 }
 
 /** Returns the masters' machines on which no host is up. `listed` has the Raft addresses of the masters. */
-export function absentMachines(listed: readonly string[], hosts: readonly Host[]): string[] {
-  const up = new Set(hosts.filter(({ state }) => state === "up").map(({ raftAddress }) => machineOf(raftAddress)));
-  return listed.map(machineOf).filter((machine) => !up.has(machine));
+export function findMasterMachinesWithNoHostUp(listed: readonly string[], hosts: readonly Host[]): string[] {
+  const up = new Set(
+    hosts.filter(({ state }) => state === "up").map(({ raftAddress }) => machineOfAddress(raftAddress)),
+  );
+  return listed.map(machineOfAddress).filter((machine) => !up.has(machine));
 }
 
 /**
@@ -57,7 +59,7 @@ export function absentMachines(listed: readonly string[], hosts: readonly Host[]
  */
 export function assessFaultTolerance(listed: readonly string[], facts: DeploymentFacts): FaultToleranceStatus {
   const voting = facts.masters.filter(({ role, reachable }) => role === "voter" && reachable).length;
-  const wanted = Math.max(VOTERS, listed.length, facts.masters.length);
+  const wanted = Math.max(FAULT_TOLERANT_VOTERS_MIN, listed.length, facts.masters.length);
   const hosts = new Map(facts.hosts.map((host) => [host.hostId, host]));
   const unsafe = facts.shards.flatMap((shard) => whyUnsafe(shard, hosts) ?? []);
   const missing = facts.keyspaces.flatMap(({ name, shards }) =>
@@ -66,7 +68,9 @@ export function assessFaultTolerance(listed: readonly string[], facts: Deploymen
   const shards = [...missing, ...unsafe];
   const more = shards.length > SHARDS_SHOWN ? [pluralize(shards.length - SHARDS_SHOWN, "more shard")] : [];
   const lacking = [...(voting < wanted ? whyFewMasters(listed, facts) : []), ...shards.slice(0, SHARDS_SHOWN), ...more];
-  const absent = absentMachines(listed, facts.hosts).map((machine) => `no host is up on machine ${machine}`);
+  const absent = findMasterMachinesWithNoHostUp(listed, facts.hosts).map(
+    (machine) => `no host is up on machine ${machine}`,
+  );
   return {
     complete: lacking.length === 0,
     masters: { voting, wanted },
@@ -85,14 +89,16 @@ function whyFewMasters(listed: readonly string[], { masters, replacement = "" }:
   if (replacement !== "") reasons.push(replacement);
   return reasons.length > 0
     ? reasons
-    : [`${VOTERS} masters are needed, and there ${masters.length === 1 ? "is" : "are"} only ${masters.length}`];
+    : [
+        `${FAULT_TOLERANT_VOTERS_MIN} masters are needed, and there ${masters.length === 1 ? "is" : "are"} only ${masters.length}`,
+      ];
 }
 
 function whyUnsafe(shard: Shard, hosts: ReadonlyMap<string, Host>): string | undefined {
   const votes = shard.replicas.filter(({ role }) => role === "voter" || role === "witness");
   const machines = votes.flatMap(({ hostId, running }) => {
     const host = hosts.get(hostId);
-    return running && host?.state === "up" ? [host.labels["machine"] || machineOf(host.raftAddress)] : [];
+    return running && host?.state === "up" ? [host.labels["machine"] || machineOfAddress(host.raftAddress)] : [];
   });
   const name = `shard ${shard.shardId}`;
   const vital = machines.find((lost) => 2 * machines.filter((machine) => machine !== lost).length <= votes.length);
@@ -103,7 +109,7 @@ function whyUnsafe(shard: Shard, hosts: ReadonlyMap<string, Host>): string | und
 }
 
 /** Formats the fault tolerance status as one line for the operator. */
-export function progressText({ complete, masters, shards }: FaultToleranceStatus): string {
+export function formatFaultTolerance({ complete, masters, shards }: FaultToleranceStatus): string {
   const counts = `${masters.voting} of ${masters.wanted} masters vote, ${shards.safe} of ${pluralize(shards.total, "shard is", "shards are")} safe`;
   return `${complete ? "complete: any one machine may be lost" : "not complete"}; ${counts}`;
 }

@@ -12,24 +12,24 @@ import { createRealEnv } from "../../../shared/env/real-env.js";
 import { withPortOffset } from "../../../shared/input/host-port.js";
 import { InstanceSupervisor, type StartChild, startChild } from "../../../shared/instances/index.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
-import type { ChangeLogBound } from "../../server/change-log.js";
-import { lockServeDirectory, servePaths } from "../../server/directory.js";
-import { mainAppArgument } from "../../server/names.js";
-import { securityOf } from "../../server/settings.js";
+import type { ChangeLogSizeSetting } from "../../server/change-log.js";
+import { lockServeDirectory, masterAndHostDirectoriesOf } from "../../server/directory.js";
+import { formatMainAppArgument } from "../../server/names.js";
+import { tlsAndTokenOptionsOf } from "../../server/settings.js";
 import type { Output } from "../common/output.js";
-import { loggerOf } from "../process/logger.js";
-import { withReachablePorts } from "../process/own-name.js";
+import { createProcessLogger } from "../process/logger.js";
+import { withReachableListenHost } from "../process/own-name.js";
 import { ProcessLifecycle } from "../process/process-lifecycle.js";
-import { EXIT_GRACE_MS, INSTANCE_PROGRAM, type InstanceInput } from "../process/run-instances.js";
-import { countInstances } from "../process/run-nodehost.js";
-import { applyChangeLog } from "./change-log.js";
+import { EXIT_GRACE_MS, HOST_INSTANCE_SCRIPT_URL, type HostInstanceStartMessage } from "../process/run-instances.js";
+import { resolveHostInstanceCount } from "../process/run-nodehost.js";
+import { applyChangeLogSizeFlag } from "./change-log.js";
 import { carryOutGrowth } from "./growth.js";
-import { readGrowth } from "./growth-file.js";
-import { claimDirectory, waitForDirectoryLocks } from "./machine-directory.js";
-import { type MachineSettings, machineSettingsOf } from "./machine-settings.js";
-import type { MasterInput } from "./master-program.js";
-import { checkNatsServer, prepareNatsServer } from "./nats-server.js";
-import { progressText } from "./progress.js";
+import { readPendingClusterGrowth } from "./growth-file.js";
+import { claimMachineDataDirectory, waitUntilDirectoriesUnlocked } from "./machine-directory.js";
+import { deriveMachineSettings, type MachineSettings } from "./machine-settings.js";
+import type { MasterProcessOptions } from "./master-program.js";
+import { checkNatsServerInstalled, prepareNatsServer } from "./nats-server.js";
+import { formatFaultTolerance } from "./progress.js";
 
 const MASTER_PROGRAM = new URL("./master-program.js", import.meta.url);
 
@@ -40,7 +40,7 @@ export interface ClusterServeOptions {
   readonly module: string | undefined;
   readonly shards: number | "auto" | undefined;
   readonly storage: ObjectStorage | undefined;
-  readonly changeLog: ChangeLogBound | undefined;
+  readonly changeLog: ChangeLogSizeSetting | undefined;
   readonly config: LoadedConfig<"serve">;
 }
 
@@ -63,18 +63,18 @@ interface Children {
 export async function runCluster(serving: ClusterServeOptions): Promise<never> {
   const { output, config: given } = serving;
   const { data, logLevel, shutdownTimeout } = given.values;
-  const logger = loggerOf(output, logLevel);
+  const logger = createProcessLogger(output, logLevel);
   for (const text of given.warnings) logger.warn({}, text);
-  const config = { ...given, values: await withReachablePorts(given.values, logger) };
-  const settings = machineSettingsOf(config);
+  const config = { ...given, values: await withReachableListenHost(given.values, logger) };
+  const settings = deriveMachineSettings(config);
   const lifecycle = new ProcessLifecycle(output.json, logger);
   const machine = { ...serving, config, settings, lifecycle, logger, stopMs: shutdownTimeout + EXIT_GRACE_MS };
   return await lifecycle.run(2 * machine.stopMs, async () => {
     const lock = await lockServeDirectory(data);
     lifecycle.defer(() => lock.release());
-    await claimDirectory(data, settings);
-    await waitForDirectoryLocks(data, machine.stopMs);
-    const count = await countInstances(settings.host);
+    await claimMachineDataDirectory(data, settings);
+    await waitUntilDirectoriesUnlocked(data, machine.stopMs);
+    const count = await resolveHostInstanceCount(settings.host);
     warnIfHeapsExceedMemory(count, logger);
     await startNats(machine);
     const master = startMaster(machine);
@@ -82,8 +82,10 @@ export async function runCluster(serving: ClusterServeOptions): Promise<never> {
     lifecycle.becomeReady();
     if (serving.changeLog === undefined) return;
     const masters = settings.masters.map((address) => withPortOffset(address, 1));
-    const access = { tls: securityOf(settings.host)?.mutualTls };
-    applyChangeLog(serving.changeLog, { masters, access, logger, signal: lifecycle.signal }).catch(lifecycle.fatal);
+    const access = { tls: tlsAndTokenOptionsOf(settings.host)?.mutualTls };
+    applyChangeLogSizeFlag(serving.changeLog, { masters, access, logger, signal: lifecycle.signal }).catch(
+      lifecycle.fatal,
+    );
   });
 }
 
@@ -113,9 +115,9 @@ async function startNats(machine: Machine): Promise<void> {
   const { settings, logger, config } = machine;
   const { master, withNats } = settings;
   if (master === undefined || withNats.length === 0) return;
-  checkNatsServer();
+  checkNatsServerInstalled();
   const { data, host, listenHost = host } = config.values;
-  const tls = securityOf(master.values)?.mutualTls;
+  const tls = tlsAndTokenOptionsOf(master.values)?.mutualTls;
   const starter = await prepareNatsServer({
     masters: withNats,
     own: master.raftAddress,
@@ -131,29 +133,29 @@ async function startMaster(machine: Machine): Promise<void> {
   const { output, settings, logger, config } = machine;
   const { data, host } = config.values;
   if (settings.master === undefined) {
-    const level = existsSync(servePaths(data).master) ? "warn" : "info";
+    const level = existsSync(masterAndHostDirectoriesOf(data).master) ? "warn" : "info";
     logger[level](
       { host, masters: settings.masters.join(" ") },
       "this machine is not in masters, so it runs hosts only",
     );
     return;
   }
-  const input: MasterInput = { json: output.json, data, ...settings.master };
+  const input: MasterProcessOptions = { json: output.json, data, ...settings.master };
   const start: StartChild = (instance, listener) => startChild(MASTER_PROGRAM, instance, listener);
   await supervise(machine, { name: "master", count: 1, data: input, startChild: start });
 }
 
 function startHosts(machine: Machine, count: number): Promise<void> {
   const { output, module, settings } = machine;
-  const apps = module === undefined ? settings.host.apps : [...settings.host.apps, mainAppArgument(module)];
-  const input: InstanceInput = { json: output.json, values: { ...settings.host, apps }, hasNats: true };
-  const start: StartChild = (instance, listener) => startChild(INSTANCE_PROGRAM, instance, listener, count);
+  const apps = module === undefined ? settings.host.apps : [...settings.host.apps, formatMainAppArgument(module)];
+  const input: HostInstanceStartMessage = { json: output.json, values: { ...settings.host, apps }, hasNats: true };
+  const start: StartChild = (instance, listener) => startChild(HOST_INSTANCE_SCRIPT_URL, instance, listener, count);
   return supervise(machine, { name: "host", count, data: input, startChild: start });
 }
 
 async function grow({ output, shards, storage, config, settings, logger, lifecycle }: Machine): Promise<void> {
   const { data } = config.values;
-  const growth = await readGrowth(data);
+  const growth = await readPendingClusterGrowth(data);
   if (storage !== undefined && growth?.kind !== "found") {
     logger.info({ storage }, "--storage has no effect here: the first machine fixes it when the deployment begins");
   }
@@ -166,7 +168,7 @@ async function grow({ output, shards, storage, config, settings, logger, lifecyc
   if (growth === undefined) return;
   const { masters, deploymentId } = settings;
   const apiAddresses = masters.map((address) => withPortOffset(address, 1));
-  const admin = new MasterClient(apiAddresses, { tls: securityOf(settings.host)?.mutualTls });
+  const admin = new MasterClient(apiAddresses, { tls: tlsAndTokenOptionsOf(settings.host)?.mutualTls });
   try {
     const progress = await carryOutGrowth(growth, {
       data,
@@ -179,7 +181,7 @@ async function grow({ output, shards, storage, config, settings, logger, lifecyc
     });
     if (progress === undefined) return;
     if (output.json) output.object({ event: "complete", deploymentId, ...progress });
-    else output.line(`deployment ${deploymentId} is ${progressText(progress)}`);
+    else output.line(`deployment ${deploymentId} is ${formatFaultTolerance(progress)}`);
   } finally {
     admin.close();
   }

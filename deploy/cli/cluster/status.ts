@@ -3,10 +3,15 @@ import type { DetailedStatus, MasterClient } from "../../../shared/client/index.
 import { sleep } from "../../../shared/env/real-env.js";
 import { isOpError } from "../../../shared/errors.js";
 import { escapeControlChars } from "../common/escape.js";
-import { EXIT } from "../common/failure.js";
+import { EXIT_CODES } from "../common/failure.js";
 import type { Output } from "../common/output.js";
 import { printBackupAndAccessStatus } from "../common/protection.js";
-import { assessFaultTolerance, type FaultToleranceStatus, fetchDeploymentFacts, progressText } from "./progress.js";
+import {
+  assessFaultTolerance,
+  type FaultToleranceStatus,
+  fetchDeploymentFacts,
+  formatFaultTolerance,
+} from "./progress.js";
 
 const POLL_MS = 500;
 /**
@@ -16,7 +21,7 @@ const POLL_MS = 500;
 const LASTING = /^DL_ERR_(PERMISSION_DENIED|VERSION|INVALID_)/;
 
 /** The options of `showCluster`. */
-export interface StatusOptions {
+export interface ClusterStatusOptions {
   /** The client that calls the masters. */
   readonly admin: MasterClient;
   /** Raft addresses of the masters, as listed in the settings. */
@@ -28,15 +33,15 @@ export interface StatusOptions {
  * Returns exit code 0 only if the deployment survives the loss of a machine. With `wait`, it waits for that state, and
  * prints a line whenever the status changes.
  */
-export async function showCluster(output: Output, { admin, listed, wait }: StatusOptions): Promise<number> {
+export async function showCluster(output: Output, { admin, listed, wait }: ClusterStatusOptions): Promise<number> {
   let shown = "";
   for (;;) {
     try {
       const progress = assessFaultTolerance(listed, await fetchDeploymentFacts(admin));
-      const news = `${progressText(progress)} ${progress.waiting[0]?.split(":")[0]}`;
+      const news = `${formatFaultTolerance(progress)} ${progress.waiting[0]?.split(":")[0]}`;
       if (news !== shown) await show(output, progress, await admin.detailed.status(), progress.complete || !wait);
       shown = news;
-      if (progress.complete || !wait) return progress.complete ? EXIT.ok : EXIT.failed;
+      if (progress.complete || !wait) return progress.complete ? EXIT_CODES.ok : EXIT_CODES.failed;
     } catch (error) {
       if (!wait || !isOpError(error) || LASTING.test(error.code)) throw error;
       if (error.code !== shown) output.note(`waiting for the masters: ${escapeControlChars(error.message)}`);
@@ -58,7 +63,7 @@ async function show(
     return;
   }
   await output.learnNames(progress.waiting);
-  output.line(progressText(progress));
+  output.line(formatFaultTolerance(progress));
   for (const line of progress.waiting) output.line(`  ${escapeControlChars(output.named(line))}`);
   if (isLast) await printBackupAndAccessStatus(output, status);
 }

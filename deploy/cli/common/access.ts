@@ -5,24 +5,24 @@
  * lines.
  */
 import { Access, type ClientAccess } from "../../../shared/access/index.js";
-import { type TlsFiles, tlsFilesIn } from "../../../shared/config/tls-directory.js";
-import { configFileKeys } from "./config-file.js";
+import { findTlsFiles, type TlsFiles } from "../../../shared/config/tls-directory.js";
+import { readConfigFileEntries } from "./config-file.js";
 
 /** Loads the credentials of a command. Throws DL_ERR_INVALID_CONFIG if a file cannot be used. */
-export function accessOf(configPath: string | undefined, warn?: (text: string) => void): Access {
-  return new Access(credentialsOf(configPath, warn));
+export function loadCliAccess(configPath: string | undefined, warn?: (text: string) => void): Access {
+  return new Access(readCredentialSettings(configPath, warn));
 }
 
 /** Reads the paths of the TLS files, and the token, from the environment and the configuration file. */
-export function credentialsOf(configPath: string | undefined, warn?: (text: string) => void): ClientAccess {
-  const settings = configFileKeys(configPath);
+export function readCredentialSettings(configPath: string | undefined, warn?: (text: string) => void): ClientAccess {
+  const settings = readConfigFileEntries(configPath);
   const text = (key: string, env: string): string | undefined => {
     const value = process.env[env]?.trim() ?? settings.get(key)?.value;
     return value === undefined || value === "" ? undefined : String(value);
   };
   const directory = text("tlsDir", "DRUMLINE_TLS_DIR");
   const file = (key: keyof TlsFiles, env: string): string | undefined =>
-    text(key, env) ?? (directory === undefined ? undefined : tlsFilesIn(directory)[key]);
+    text(key, env) ?? (directory === undefined ? undefined : findTlsFiles(directory)[key]);
   const caFile = file("tlsCa", "DRUMLINE_TLS_CA");
   const certFile = file("tlsCert", "DRUMLINE_TLS_CERT");
   const keyFile = file("tlsKey", "DRUMLINE_TLS_KEY");

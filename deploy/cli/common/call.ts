@@ -5,7 +5,7 @@ import type { MasterClient } from "../../../shared/client/index.js";
 import type { Output } from "./output.js";
 
 /** The context of one invocation of a CLI command: its output, global options and clients. */
-export interface Call {
+export interface CliContext {
   readonly output: Output;
   readonly configPath: string | undefined;
   readonly timeoutMs: number;
@@ -21,10 +21,10 @@ export interface Call {
 }
 
 /** The implementation of a command. If its result is a number, that is the exit code. */
-export type Action = (call: Call) => unknown;
+export type CliAction = (call: CliContext) => unknown;
 
 /**
  * A function that wraps the implementation of a CLI command as an action handler for Commander, the argument parser.
- * The handler creates the `Call` that the implementation receives.
+ * The handler creates the `CliContext` that the implementation receives.
  */
-export type Run = (action: Action) => () => Promise<void>;
+export type CliActionWrapper = (action: CliAction) => () => Promise<void>;

@@ -4,9 +4,9 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { credentialsOf } from "./access.js";
-import { configFileKeys } from "./config-file.js";
-import { masterAddresses } from "./masters.js";
+import { readCredentialSettings } from "./access.js";
+import { readConfigFileEntries } from "./config-file.js";
+import { resolveMasterApiAddresses } from "./masters.js";
 import { type Flags, loadSettings } from "./settings.js";
 
 const ignore = (): void => {};
@@ -20,18 +20,18 @@ test("a file yields its settings; a missing file and invalid YAML are named", (t
     return path;
   };
   const good = write("good.yaml", "masters: [7400, b:7500]\ntlsCa: ca.pem\n");
-  const keys = new Map([...configFileKeys(good)].map(([key, { value }]) => [key, value]));
+  const keys = new Map([...readConfigFileEntries(good)].map(([key, { value }]) => [key, value]));
   assert.deepEqual(Object.fromEntries(keys), { masters: ["7400", "b:7500"], tlsCa: "ca.pem" });
-  assert.deepEqual(masterAddresses(undefined, good, ignore), ["127.0.0.1:7401", "b:7501"]);
-  assert.deepEqual(masterAddresses("c:1, d:2", good, ignore), ["c:1", "d:2"]);
-  for (const text of ["", "# nothing\n", "null\n"]) assert.equal(configFileKeys(write("x.yaml", text)).size, 0);
+  assert.deepEqual(resolveMasterApiAddresses(undefined, good, ignore), ["127.0.0.1:7401", "b:7501"]);
+  assert.deepEqual(resolveMasterApiAddresses("c:1, d:2", good, ignore), ["c:1", "d:2"]);
+  for (const text of ["", "# nothing\n", "null\n"]) assert.equal(readConfigFileEntries(write("x.yaml", text)).size, 0);
   const warnings: string[] = [];
-  credentialsOf(write("half.yaml", "tlsCert: c.pem\ntlsCheckNames: flase\n"), (text) => warnings.push(text));
+  readCredentialSettings(write("half.yaml", "tlsCert: c.pem\ntlsCheckNames: flase\n"), (text) => warnings.push(text));
   assert.match(warnings.join("\n"), /^tlsCheckNames is "flase".*\n.*no effect without tlsCa/);
   const missing = join(folder, "missing.yaml");
-  assert.throws(() => configFileKeys(missing), { code: "DL_ERR_INVALID_CONFIG", message: /missing\.yaml/ });
+  assert.throws(() => readConfigFileEntries(missing), { code: "DL_ERR_INVALID_CONFIG", message: /missing\.yaml/ });
   const broken = write("broken.yaml", "masters: [7400\n");
-  assert.throws(() => configFileKeys(broken), {
+  assert.throws(() => readConfigFileEntries(broken), {
     code: "DL_ERR_INVALID_CONFIG",
     message: /broken\.yaml, line 2, column 1/,
   });
@@ -45,7 +45,7 @@ test("drumline.yml is found, and drumline.yaml takes precedence", (t) => {
     process.chdir(before);
     rmSync(folder, { recursive: true });
   });
-  const region = () => configFileKeys(undefined).get("region")?.value;
+  const region = () => readConfigFileEntries(undefined).get("region")?.value;
   assert.equal(region(), undefined);
   writeFileSync("drumline.yml", "region: short\n");
   assert.equal(region(), "short");
@@ -70,7 +70,7 @@ test("file names in a configuration are relative to the working directory or to 
     natsCa: "missing.crt",
     data: "ca.crt",
   };
-  const keys = new Map([...configFileKeys(path)].map(([key, { value }]) => [key, value]));
+  const keys = new Map([...readConfigFileEntries(path)].map(([key, { value }]) => [key, value]));
   assert.deepEqual(Object.fromEntries(keys), expected);
   const { values } = loadSettings("nodehost", { ports: "0" }, path);
   assert.deepEqual([values.tlsCa, values.tlsCert], [expected.tlsCa, expected.tlsCert]);
@@ -82,7 +82,7 @@ test("the command line reads the masters as the processes do, and refuses invali
   const path = join(folder, "drumline.yaml");
   const asked = (text: string | Buffer, notes: string[] = []): readonly string[] => {
     writeFileSync(path, text);
-    return masterAddresses(undefined, path, (note) => notes.push(note));
+    return resolveMasterApiAddresses(undefined, path, (note) => notes.push(note));
   };
   const three = ["db1:7401", "db2:7401", "127.0.0.1:7411"];
   assert.deepEqual(asked("masters: db1:7400,db2:7400,7410\n"), three);

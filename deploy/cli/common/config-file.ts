@@ -43,7 +43,7 @@ function locate(folder: string, path: string): string {
  * Returns all keys of the configuration file with their values, or an empty map if there is no file. Throws
  * DL_ERR_INVALID_CONFIG.
  */
-export function configFileKeys(path: string | undefined): ReadonlyMap<string, ConfigFileEntry> {
+export function readConfigFileEntries(path: string | undefined): ReadonlyMap<string, ConfigFileEntry> {
   const file = readConfigFile(path);
   if (file === undefined) return new Map();
   // Load the YAML parser only now: it takes a tenth of the startup time, and is needed only if there is a file.

@@ -3,6 +3,6 @@
 export { escapeControlChars } from "../../../shared/text/escape.js";
 
 /** Quotes a string if a shell would need that. It is used for commands that people copy into a shell. */
-export function shellWord(text: string): string {
+export function quoteForShell(text: string): string {
   return /^[\w./:=@%+,-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }

@@ -15,7 +15,7 @@ import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { escapeControlChars } from "./escape.js";
 
 /** The exit codes of the CLI. */
-export const EXIT = { ok: 0, failed: 1, usage: 2, unreachable: 3, unknown: 4, fatal: 70 } as const;
+export const EXIT_CODES = { ok: 0, failed: 1, usage: 2, unreachable: 3, unknown: 4, fatal: 70 } as const;
 
 /** The parts of an OpError that are shown. */
 type Failure = Pick<OpError, "code" | "message" | "hint" | "outcome" | "retryable">;
@@ -54,34 +54,34 @@ export function parseInvocation(program: Command, args: readonly string[]): Invo
 
 /** Returns the text and exit code for an error, or undefined for an unexpected error, which is a bug. */
 export function failureReportOf(error: unknown, { json, helpCommand, help }: Invocation): FailureReport | undefined {
-  if (isOpError(error)) return { text: failureText(error, json), exitCode: exitCodeOf(error) };
+  if (isOpError(error)) return { text: formatCliFailure(error, json), exitCode: exitCodeOf(error) };
   if (!(error instanceof CommanderError)) return undefined;
-  if (error.exitCode === 0) return { text: "", exitCode: EXIT.ok };
+  if (error.exitCode === 0) return { text: "", exitCode: EXIT_CODES.ok };
   const isVerbMissing = error.code === "commander.help";
-  if (isVerbMissing && !json) return { text: help, exitCode: EXIT.usage };
+  if (isVerbMissing && !json) return { text: help, exitCode: EXIT_CODES.usage };
   const message = isVerbMissing ? "a subcommand is missing" : error.message.replace(/^error: /, "");
   const { code, outcome, retryable } = new OpError("DL_ERR_INVALID_ARGUMENT");
-  const text = failureText({ code, message, hint: helpCommand, outcome, retryable }, json);
-  return { text, exitCode: EXIT.usage };
+  const text = formatCliFailure({ code, message, hint: helpCommand, outcome, retryable }, json);
+  return { text, exitCode: EXIT_CODES.usage };
 }
 
 const NO_FILES_HINT =
   "the process has too many open files: look for connections or files that the application leaks, or raise the limit (ulimit -n, LimitNOFILE)";
 
 /** Text for errors after which the process cannot continue. */
-export function fatalText(error: unknown, json = false): string {
+export function formatFatalError(error: unknown, json = false): string {
   const { code, outcome, retryable } = isOpError(error) ? error : new OpError("DL_ERR_STORAGE_FAILED");
   const message = errorText(error);
   // A process that has run out of file descriptors cannot open the next file of the Raft log. Nothing is wrong with the
   // disk then, so this case gets its own hint.
   const lacksFiles = /\bE[MN]FILE\b|too many open files/i.test(message);
-  if (isOpError(error) && !lacksFiles) return failureText(error, json);
+  if (isOpError(error) && !lacksFiles) return formatCliFailure(error, json);
   const hint = lacksFiles ? NO_FILES_HINT : "check the disk, then start it again";
-  return failureText({ code, message, hint, outcome, retryable }, json);
+  return formatCliFailure({ code, message, hint, outcome, retryable }, json);
 }
 
 /** Formats an error for stderr: a line with its code and a line with advice, or one JSON object. */
-export function failureText({ code, message, hint, outcome, retryable }: Failure, json: boolean): string {
+export function formatCliFailure({ code, message, hint, outcome, retryable }: Failure, json: boolean): string {
   if (json) return `${escapeJsonForDisplay(JSON.stringify({ error: { code, message, hint, outcome, retryable } }))}\n`;
   return `drumline: ${code}: ${oneLine(message)}\ntry: ${hint}\n`;
 }
@@ -105,16 +105,16 @@ function exitCodeOf(error: OpError): number {
   switch (error.code) {
     case "DL_ERR_INVALID_ARGUMENT":
     case "DL_ERR_INVALID_CONFIG":
-      return EXIT.usage;
+      return EXIT_CODES.usage;
     case "DL_ERR_INVALID_ADDRESS":
-      return isMissing(error.cause) ? EXIT.failed : EXIT.usage;
+      return isMissing(error.cause) ? EXIT_CODES.failed : EXIT_CODES.usage;
     case "DL_ERR_UNREACHABLE":
     case "DL_ERR_BUS_LOST":
     case "DL_ERR_NOT_LEADER":
-      return EXIT.unreachable;
+      return EXIT_CODES.unreachable;
     case "DL_ERR_STORAGE_FAILED":
-      return EXIT.fatal;
+      return EXIT_CODES.fatal;
     default:
-      return error.outcome === "unknown" ? EXIT.unknown : EXIT.failed;
+      return error.outcome === "unknown" ? EXIT_CODES.unknown : EXIT_CODES.failed;
   }
 }

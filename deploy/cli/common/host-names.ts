@@ -10,7 +10,7 @@ import type { Output } from "./output.js";
 const HOST_ID = /\b([0-9a-f]{8})(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b/g;
 
 /** A function that replaces the host ids in a string by host names. */
-export type HostIdReplacer = (text: string) => string;
+export type HostIdToNameReplacer = (text: string) => string;
 
 interface NamedHost {
   readonly hostId?: string | null;
@@ -18,7 +18,7 @@ interface NamedHost {
 }
 
 /** Returns a replacer that shows each host by its name, or by the first 8 characters of its id if it has no name. */
-export function createShortHostIdReplacer(hosts: readonly NamedHost[]): HostIdReplacer {
+export function createHostNameOrShortIdReplacer(hosts: readonly NamedHost[]): HostIdToNameReplacer {
   const names = new Map(hosts.map(({ hostId, labels }) => [hostId, labels?.["name"] ?? ""]));
   return (text) => text.replace(HOST_ID, (id: string, begin: string) => names.get(id) || begin);
 }
@@ -27,7 +27,7 @@ export function createShortHostIdReplacer(hosts: readonly NamedHost[]): HostIdRe
  * Returns a replacer for use in sentences. It replaces a host's id only if the host has a unique name, and leaves other
  * ids in full. For example, if a new host has the same name as the lost host whose place it took, both are shown by id.
  */
-export function createHostIdReplacer(hosts: readonly NamedHost[]): HostIdReplacer {
+export function createHostNameOrFullIdReplacer(hosts: readonly NamedHost[]): HostIdToNameReplacer {
   const counts = new Map<string | undefined, number>();
   for (const { labels } of hosts) counts.set(labels?.["name"], (counts.get(labels?.["name"]) ?? 0) + 1);
   const unique = hosts.filter(({ labels }) => counts.get(labels?.["name"]) === 1);
@@ -44,11 +44,11 @@ export function enableHostNames(output: Output, admin: MasterClient): void {
   output.learnNames = async (answer) => {
     if (isKnown || JSON.stringify(answer).search(HOST_ID) < 0) return;
     isKnown = true;
-    output.named = createHostIdReplacer(await admin.hosts().catch(() => []));
+    output.named = createHostNameOrFullIdReplacer(await admin.hosts().catch(() => []));
   };
 }
 
-/** Fetches the hosts from the masters, and returns the replacer of `createShortHostIdReplacer` for them. */
-export async function fetchHostIdReplacer(admin: MasterClient): Promise<HostIdReplacer> {
-  return createShortHostIdReplacer(await admin.hosts());
+/** Fetches the hosts from the masters, and returns the replacer of `createHostNameOrShortIdReplacer` for them. */
+export async function fetchHostNameOrShortIdReplacer(admin: MasterClient): Promise<HostIdToNameReplacer> {
+  return createHostNameOrShortIdReplacer(await admin.hosts());
 }

@@ -4,13 +4,13 @@ import type { MasterClient } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
 import { type HostLocation, machineOf } from "../../../shared/input/host-port.js";
 import { decimalDurationText } from "../../../shared/text/duration.js";
-import { type Cell, stateCell } from "./output.js";
+import { createColouredStateCell, type TableCell } from "./output.js";
 
 /**
  * Returns the ids of all hosts on a machine. If there are none, rejects with DL_ERR_HOST_NOT_FOUND, whose message lists
  * the known machines.
  */
-export async function hostsOnMachine(admin: MasterClient, machine: string): Promise<string[]> {
+export async function fetchHostIdsOnMachine(admin: MasterClient, machine: string): Promise<string[]> {
   const present = (await admin.hosts()).filter((host) => host.state !== "removed");
   const found = present.filter((host) => machineOf(host) === machine).map(({ hostId }) => hostId);
   if (found.length > 0) return found;
@@ -19,7 +19,7 @@ export async function hostsOnMachine(admin: MasterClient, machine: string): Prom
 }
 
 /** The data that one host contributes to the machine table, which has one row per machine. */
-export interface MachineHost extends HostLocation {
+export interface MachineTableHost extends HostLocation {
   readonly state: string;
   readonly replicas: number;
   readonly leaders: number;
@@ -29,7 +29,9 @@ export interface MachineHost extends HostLocation {
 }
 
 /** Groups hosts by machine. Machines and their hosts keep their order. */
-export function byMachine<Host extends HostLocation>(hosts: readonly Host[]): ReadonlyMap<string, readonly Host[]> {
+export function groupHostsByMachine<Host extends HostLocation>(
+  hosts: readonly Host[],
+): ReadonlyMap<string, readonly Host[]> {
   const machines = new Map<string, Host[]>();
   for (const host of hosts) {
     const machine = machineOf(host);
@@ -43,9 +45,9 @@ export function byMachine<Host extends HostLocation>(hosts: readonly Host[]): Re
 export const MACHINE_COLUMNS = ["MACHINE", "HOSTS", "STATE", "REPLICAS", "LEADERS", "HEARD", "WHY"];
 
 /** One row for each machine. */
-export function machineRows(hosts: readonly MachineHost[]): Cell[][] {
-  return [...byMachine(hosts)].map(([machine, own]) => {
-    const sum = (of: (host: MachineHost) => number): number => own.reduce((total, host) => total + of(host), 0);
+export function buildMachineTableRows(hosts: readonly MachineTableHost[]): TableCell[][] {
+  return [...groupHostsByMachine(hosts)].map(([machine, own]) => {
+    const sum = (of: (host: MachineTableHost) => number): number => own.reduce((total, host) => total + of(host), 0);
     const heard = `${decimalDurationText(Math.max(...own.map((host) => host.silentMs)))} ago`;
     const why = [...new Set(own.flatMap((host) => (host.why === "" ? [] : host.why)))].join("; ");
     const [replicas, leaders] = [sum((host) => host.replicas), sum((host) => host.leaders)];
@@ -54,9 +56,11 @@ export function machineRows(hosts: readonly MachineHost[]): Cell[][] {
 }
 
 /** Returns the state that all these hosts share, or else counts such as "3 up, 1 down". */
-function stateOf(hosts: readonly MachineHost[]): Cell {
+function stateOf(hosts: readonly MachineTableHost[]): TableCell {
   const counts = new Map<string, number>();
   for (const { state } of hosts) counts.set(state, (counts.get(state) ?? 0) + 1);
   const [only = ""] = counts.keys();
-  return counts.size === 1 ? stateCell(only) : [...counts].map(([state, count]) => `${count} ${state}`).join(", ");
+  return counts.size === 1
+    ? createColouredStateCell(only)
+    : [...counts].map(([state, count]) => `${count} ${state}`).join(", ");
 }

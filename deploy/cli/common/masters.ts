@@ -10,8 +10,8 @@ import { join } from "node:path";
 import type { ConfigFileEntry } from "../../../shared/config/file.js";
 import { OpError } from "../../../shared/errors.js";
 import { isApiAddress, parseMasterList, splitCommaList, withPortOffset } from "../../../shared/input/host-port.js";
-import { hasMasterSocket, masterSocketOf } from "../../server/sockets.js";
-import { configFileKeys } from "./config-file.js";
+import { hasMasterSocket, resolveMasterSocketAddress } from "../../server/sockets.js";
+import { readConfigFileEntries } from "./config-file.js";
 
 const DEFAULT_MASTER = "127.0.0.1:7401";
 
@@ -22,16 +22,17 @@ const DEFAULT_MASTER = "127.0.0.1:7401";
  * contains no master socket. The master at the default address may belong to another deployment on this machine. So if
  * there is a configuration file with other settings, the fallback also calls `note` with a warning.
  */
-export function masterAddresses(
+export function resolveMasterApiAddresses(
   flag: string | undefined,
   configPath: string | undefined,
   note: (text: string) => void,
 ): readonly string[] {
   if (flag !== undefined) return listedHere(flag, configPath);
-  const entries = configFileKeys(configPath);
+  const entries = readConfigFileEntries(configPath);
   const listed = listedMasters(entries)?.map((address) => withPortOffset(address, 1));
   const data = process.env["DRUMLINE_DATA"] ?? entries.get("data")?.value;
-  if (listed === undefined && typeof data === "string" && hasMasterSocket(data)) return [masterSocketOf(data)];
+  if (listed === undefined && typeof data === "string" && hasMasterSocket(data))
+    return [resolveMasterSocketAddress(data)];
   if (listed === undefined && entries.size > 0) note(`no masters in the configuration file: asking ${DEFAULT_MASTER}`);
   return listed ?? [DEFAULT_MASTER];
 }
@@ -55,8 +56,8 @@ function listedHere(flag: string, configPath: string | undefined): readonly stri
  */
 function mastersOfDirectory(data: string, configPath: string | undefined): readonly string[] {
   const deploymentId = clusterIdOf(data);
-  if (deploymentId === undefined) return [masterSocketOf(data)];
-  const entries = configFileKeys(configPath);
+  if (deploymentId === undefined) return [resolveMasterSocketAddress(data)];
+  const entries = readConfigFileEntries(configPath);
   const named = process.env["DRUMLINE_DEPLOYMENT_ID"] ?? entries.get("deploymentId")?.value;
   const listed = Number(named) === deploymentId ? listedMasters(entries) : undefined;
   if (listed !== undefined) return listed.map((address) => withPortOffset(address, 1));
@@ -74,14 +75,14 @@ function clusterIdOf(data: string): number | undefined {
     const { mode, deploymentId } = JSON.parse(readFileSync(join(data, "serve.json"), "utf8"));
     return mode === "cluster" ? Number(deploymentId) : undefined;
   } catch {
-    // Ignore the error, because `masterSocketOf` then reports what is wrong with the directory.
+    // Ignore the error, because `resolveMasterSocketAddress` then reports what is wrong with the directory.
     return undefined;
   }
 }
 
 /** Returns the Raft addresses in the setting `masters`, or an empty list if that setting is absent. */
-export function configuredMasters(configPath: string | undefined): readonly string[] {
-  return listedMasters(configFileKeys(configPath)) ?? [];
+export function readMasterRaftAddresses(configPath: string | undefined): readonly string[] {
+  return listedMasters(readConfigFileEntries(configPath)) ?? [];
 }
 
 /**

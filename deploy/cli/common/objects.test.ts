@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ObjectShardStatus } from "../../../nodehost/objects.js";
-import { objectDataStatusLines } from "./objects.js";
+import { formatObjectDataStatus } from "./objects.js";
 
 const IDLE = { alarms: 0, messages: 0, written: {}, versions: {}, failingCount: 0, failing: [] };
 
@@ -16,7 +16,7 @@ test("status adds up the shards, and names the index that is being filled or lea
     const indexes = [{ type: "user", version: 1, names: ["email", "team"], ...team, each }];
     return { ...IDLE, shardId, objects: { user: 10 }, newer: { user: 2 }, indexes };
   });
-  assert.deepEqual(objectDataStatusLines(shards), [
+  assert.deepEqual(formatObjectDataStatus(shards), [
     "objects of user that a newer version has changed, and the hosts refuse: 4",
     "indexes of user (email, team): team filled for 8 of 20 objects",
     '  team has left out 3 objects whose values could not be calculated, first "k1": no team',

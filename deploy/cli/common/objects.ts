@@ -5,13 +5,13 @@
 import { connect, type FailingTask, type FeedClient, type ObjectShardStatus } from "../../../nodehost/objects.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { byteSizeText } from "../../../shared/text/size-text.js";
-import { credentialsOf } from "./access.js";
-import type { Call } from "./call.js";
+import { readCredentialSettings } from "./access.js";
+import type { CliContext } from "./call.js";
 import { escapeControlChars } from "./escape.js";
 
 /** Connects an object client to the keyspace, and runs `use` with it. */
 export async function withKeyspace<T>(
-  call: Call,
+  call: CliContext,
   keyspace: string,
   use: (client: Required<FeedClient>) => Promise<T>,
 ): Promise<T> {
@@ -19,7 +19,7 @@ export async function withKeyspace<T>(
   // Check the name first: the masters reject an unknown keyspace immediately, while `connect` would wait for it.
   await admin.keyspace(keyspace);
   const addresses = (await admin.hosts()).flatMap(({ apiAddress }) => apiAddress || []);
-  const client = await connect(addresses, { ...credentialsOf(configPath), keyspace, timeoutMs });
+  const client = await connect(addresses, { ...readCredentialSettings(configPath), keyspace, timeoutMs });
   try {
     return await use(client as Required<FeedClient>);
   } finally {
@@ -28,7 +28,7 @@ export async function withKeyspace<T>(
 }
 
 /** Runs `drumline object status`, which prints each shard's object count, pending tasks, versions and failures. */
-export async function showObjects(call: Call, keyspace: string): Promise<void> {
+export async function showObjects(call: CliContext, keyspace: string): Promise<void> {
   const { output } = call;
   const shards = await withKeyspace(call, keyspace, (client) => client.status());
   if (output.json) {
@@ -50,7 +50,7 @@ export async function showObjects(call: Call, keyspace: string): Promise<void> {
     const seconds = Math.round(aheadMs / 1000);
     output.line(`the time of shard ${shardId} is ${seconds} s ahead of the hosts, and runs slower until they catch up`);
   }
-  for (const line of [...changeLogLines(shards), ...objectDataStatusLines(shards)])
+  for (const line of [...changeLogLines(shards), ...formatObjectDataStatus(shards)])
     output.line(escapeControlChars(line));
   const delays = shards.flatMap(({ shardId, delays: all = [] }) => all.map((delay) => ({ shardId, ...delay })));
   if (delays.length > 0) {
@@ -90,7 +90,7 @@ function nextRunOf({ givenUp, isStopped, awaitsVersion, dueMs }: FailingTask): s
 }
 
 /** Returns status lines about collection rows, timers, effects and the indexes of each type, summed over all shards. */
-export function objectDataStatusLines(shards: readonly ObjectShardStatus[]): string[] {
+export function formatObjectDataStatus(shards: readonly ObjectShardStatus[]): string[] {
   const sum = (numbers: readonly number[]): number => numbers.reduce((a, b) => a + b, 0);
   const rows = sum(shards.map((shard) => shard.rows ?? 0));
   const lines = rows > 0 ? [`collections have ${pluralize(rows, "row")}`] : [];
@@ -139,7 +139,7 @@ export function objectDataStatusLines(shards: readonly ObjectShardStatus[]): str
  * that the hosts run the versions 1 and 2 of `account`, and that 1 is the highest version that has written a state.
  */
 function versionsText(shard: ObjectShardStatus): string {
-  const texts = typesOf([shard]).map((type) => {
+  const texts = listObjectTypeNames([shard]).map((type) => {
     const code = new Set(Object.values(shard.versions).flatMap((versions) => versions[type] ?? []));
     const states = type in shard.written ? `, states up to ${shard.written[type]}` : "";
     return `${type}: code ${[...code].sort((a, b) => a - b).join(" and ") || "missing"}${states}`;
@@ -148,7 +148,7 @@ function versionsText(shard: ObjectShardStatus): string {
 }
 
 /** Returns the names of the object types that appear in these shards' statuses. */
-export function typesOf(shards: readonly ObjectShardStatus[]): string[] {
+export function listObjectTypeNames(shards: readonly ObjectShardStatus[]): string[] {
   return [
     ...new Set(shards.flatMap(({ objects, versions }) => [objects, ...Object.values(versions)].flatMap(Object.keys))),
   ];

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { OpError } from "../../../shared/errors.js";
 import { createPinoLogger } from "../process/pino-logger.js";
-import { failureText } from "./failure.js";
+import { formatCliFailure } from "./failure.js";
 import { Output } from "./output.js";
 
 const KEY = "a\u001b[2J\u009b31m\r\u2028\u202eb";
@@ -20,7 +20,7 @@ test("a table shows control characters as escapes, and keeps its columns", (t) =
 
 test("failures, JSON results and JSON logs escape control characters", (t) => {
   const error = new OpError("DL_ERR_INVALID_ARGUMENT", KEY);
-  const texts = [failureText(error, false), failureText(error, true)];
+  const texts = [formatCliFailure(error, false), formatCliFailure(error, true)];
   createPinoLogger({ level: "info", stream: { write: (line) => texts.push(line) } }).info({ key: KEY }, "");
   const write = t.mock.method(process.stdout, "write", (line: string) => texts.push(line) > 0);
   new Output(true).object({ key: KEY });

@@ -12,7 +12,7 @@ export type Colour = "red" | "green" | "yellow" | "gray" | "bold";
 export const POLL_MS = 1_000;
 
 /** Options for a wait without a time limit. The wait still fails like every other command when no master answers. */
-export const UNTIL_DONE = { timeoutMs: Number.POSITIVE_INFINITY, failFast: true } as const;
+export const UNLIMITED_WAIT_OPTIONS = { timeoutMs: Number.POSITIVE_INFINITY, failFast: true } as const;
 
 /** Prints the output of a CLI command: results on stdout, as text or JSON, and remarks on stderr. */
 export class Output {
@@ -58,7 +58,7 @@ export class Output {
    * Prints a table. Columns are as wide as their content. The last one is not padded. Cells are escaped, because they
    * may contain user input.
    */
-  table(headers: readonly string[], rows: readonly (readonly Cell[])[]): void {
+  table(headers: readonly string[], rows: readonly (readonly TableCell[])[]): void {
     const cells = rows.map((row) => row.map(escapedCell));
     const widths = headers.map((h, at) => Math.max(h.length, ...cells.map((row) => row[at]?.text.length ?? 0)));
     const last = headers.length - 1;
@@ -75,9 +75,9 @@ export class Output {
 }
 
 /** A table cell, optionally with a colour. */
-export type Cell = string | number | { readonly text: string; readonly colour?: Colour };
+export type TableCell = string | number | { readonly text: string; readonly colour?: Colour };
 
-function escapedCell(cell: Cell): Exclude<Cell, string | number> {
+function escapedCell(cell: TableCell): Exclude<TableCell, string | number> {
   return typeof cell === "object"
     ? { ...cell, text: escapeControlChars(cell.text) }
     : { text: escapeControlChars(String(cell)) };
@@ -112,7 +112,7 @@ const COLOURS: Readonly<Record<string, Colour>> = {
 };
 
 /** A table cell with the state, in the colour of that state. */
-export function stateCell(state: string): Cell {
+export function createColouredStateCell(state: string): TableCell {
   const colour = COLOURS[state];
   return colour === undefined ? state : { text: state, colour };
 }

@@ -6,12 +6,12 @@ import { type ErrorCode, OpError } from "../../../shared/errors.js";
 import { MASTER_SERVICE } from "../../../shared/wire/index.js";
 import { fakeMasters } from "../../../test/kit/fake-masters.js";
 import { parseMembersFlag } from "../admin/data.js";
-import { readValueArgument, runKv, valueFields } from "../admin/kv.js";
+import { kvValueToJsonFields, readValueArgument, runKv } from "../admin/kv.js";
 import { listShards } from "../admin/shard.js";
 import { showOperations } from "../admin/show.js";
-import { createHostIdReplacer, createShortHostIdReplacer } from "./host-names.js";
+import { createHostNameOrFullIdReplacer, createHostNameOrShortIdReplacer } from "./host-names.js";
 import { Output } from "./output.js";
-import { durationOf, hostIdsOf, parseIdArgument } from "./words.js";
+import { parseDurationArgumentMs, parseIdArgument, resolveHostArgumentsToIds } from "./words.js";
 
 const SHARDS = [
   { shardId: 1, name: "" },
@@ -50,16 +50,16 @@ test("a host is given by its id, the beginning of its id, or an address, also as
   const admin = fakeMasters(t, answer);
   const words = [A, "e5cebd43", "E5CEBD43", "3@e5cebd43", "e5cebd43…", "{e5cebd43},", "db1:7500", "web-1"];
   assert.deepEqual(
-    await hostIdsOf(admin, words),
+    await resolveHostArgumentsToIds(admin, words),
     words.map(() => A),
   );
-  await assert.rejects(hostIdsOf(admin, [""]), refused("DL_ERR_INVALID_ARGUMENT", /host is ""/));
-  await assert.rejects(hostIdsOf(admin, ["nonsense"]), refused("DL_ERR_HOST_NOT_FOUND", /"nonsense"/));
+  await assert.rejects(resolveHostArgumentsToIds(admin, [""]), refused("DL_ERR_INVALID_ARGUMENT", /host is ""/));
+  await assert.rejects(resolveHostArgumentsToIds(admin, ["nonsense"]), refused("DL_ERR_HOST_NOT_FOUND", /"nonsense"/));
   await assert.rejects(
-    hostIdsOf(admin, ["e5cebd"]),
+    resolveHostArgumentsToIds(admin, ["e5cebd"]),
     refused("DL_ERR_INVALID_ARGUMENT", /db1:7500, up.* and .*db2:7500, down/),
   );
-  await assert.rejects(hostIdsOf(admin, ["db2:7500"]), refused("DL_ERR_INVALID_ARGUMENT", /12345678/));
+  await assert.rejects(resolveHostArgumentsToIds(admin, ["db2:7500"]), refused("DL_ERR_INVALID_ARGUMENT", /12345678/));
 });
 
 test("a machine stands for all its hosts, by label or by host name", async (t) => {
@@ -70,11 +70,14 @@ test("a machine stands for all its hosts, by label or by host name", async (t) =
     { hostId: "22345678-0000-4000-8000-00000000000c", raftAddress: "db2:7500", state: "removed" },
   ];
   const masters = fakeMasters(t, () => ({ hosts: rows }));
-  assert.deepEqual(await hostIdsOf(masters, [], "db1"), [A, B]);
-  assert.deepEqual(await hostIdsOf(masters, [B], "db1"), [B, A]);
-  assert.deepEqual(await hostIdsOf(masters, [], "db2"), [rows[2]?.hostId]);
-  await assert.rejects(hostIdsOf(masters, [], "db3"), refused("DL_ERR_HOST_NOT_FOUND", /"db3", there are: db1, db2/));
-  await assert.rejects(hostIdsOf(masters, []), refused("DL_ERR_INVALID_ARGUMENT", /--machine/));
+  assert.deepEqual(await resolveHostArgumentsToIds(masters, [], "db1"), [A, B]);
+  assert.deepEqual(await resolveHostArgumentsToIds(masters, [B], "db1"), [B, A]);
+  assert.deepEqual(await resolveHostArgumentsToIds(masters, [], "db2"), [rows[2]?.hostId]);
+  await assert.rejects(
+    resolveHostArgumentsToIds(masters, [], "db3"),
+    refused("DL_ERR_HOST_NOT_FOUND", /"db3", there are: db1, db2/),
+  );
+  await assert.rejects(resolveHostArgumentsToIds(masters, []), refused("DL_ERR_INVALID_ARGUMENT", /--machine/));
 });
 
 /** Fake masters that record requests and return empty results. */
@@ -94,15 +97,15 @@ class Silent extends Output {
 }
 
 test("tables show hosts by name, or by the beginning of their id", () => {
-  const named = createShortHostIdReplacer([{ hostId: A, labels: { name: "web-1" } }, { hostId: B }]);
+  const named = createHostNameOrShortIdReplacer([{ hostId: A, labels: { name: "web-1" } }, { hostId: B }]);
   assert.equal(named(`moves from ${A} to ${B}: x`), "moves from web-1 to e5cebd99: x");
   assert.equal(named("shard 5, 12345678-1234"), "shard 5, 12345678-1234");
 });
 
 test("sentences keep the id of a host without a name, and of hosts that share one", () => {
   const web = { hostId: A, labels: { name: "web-1" } };
-  assert.equal(createHostIdReplacer([web, { hostId: B }])(`${A} and ${B}`), `web-1 and ${B}`);
-  assert.equal(createHostIdReplacer([web, { ...web, hostId: B }])(A), A);
+  assert.equal(createHostNameOrFullIdReplacer([web, { hostId: B }])(`${A} and ${B}`), `web-1 and ${B}`);
+  assert.equal(createHostNameOrFullIdReplacer([web, { ...web, hostId: B }])(A), A);
 });
 
 const silent = new Silent(false);
@@ -140,7 +143,7 @@ test("kv refuses to write into a shard of another app", async (t) => {
 
 test("numbers and durations are read strictly", () => {
   assert.deepEqual(
-    [parseIdArgument("replica", "12345678901"), durationOf("for", "1h 30m")],
+    [parseIdArgument("replica", "12345678901"), parseDurationArgumentMs("for", "1h 30m")],
     [12_345_678_901, 5_400_000],
   );
   for (const word of ["", "x", "1e3", "-1", "9".repeat(20)]) {
@@ -172,6 +175,6 @@ test("values of the command line and of files are bytes; JSON marks values that 
     () => readValueArgument({ verb: "put", value: "a", flags: { file: "b" } }),
     refused("DL_ERR_INVALID_ARGUMENT", /both/),
   );
-  assert.deepEqual(valueFields(new Uint8Array([0xef, 0xbb, 0xbf, 0x61])), { value: "\ufeffa" });
-  assert.deepEqual(valueFields(new Uint8Array([0xff, 0xfe])), { value: null, valueBase64: "//4=" });
+  assert.deepEqual(kvValueToJsonFields(new Uint8Array([0xef, 0xbb, 0xbf, 0x61])), { value: "\ufeffa" });
+  assert.deepEqual(kvValueToJsonFields(new Uint8Array([0xff, 0xfe])), { value: null, valueBase64: "//4=" });
 });

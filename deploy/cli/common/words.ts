@@ -7,7 +7,7 @@ import type { MasterClient, ShardDefaults } from "../../../shared/client/index.j
 import { describeMismatch, invalidArgument } from "../../../shared/input/arguments.js";
 import { BANDWIDTH_FORMAT_HINT, parseBandwidth } from "../../../shared/input/bandwidth.js";
 import { parseDuration } from "../../../shared/text/duration.js";
-import { hostsOnMachine } from "./machines.js";
+import { fetchHostIdsOnMachine } from "./machines.js";
 
 /** Parses an id that is written in digits and is at most 2^53 − 1. Throws DL_ERR_INVALID_ARGUMENT. */
 export function parseIdArgument(name: string, word: string): number {
@@ -19,30 +19,32 @@ export function parseIdArgument(name: string, word: string): number {
  * Parses a command-line argument as a non-negative integer of up to nine digits. `name` is for the error message.
  * Throws DL_ERR_INVALID_ARGUMENT.
  */
-export function count(name: string, word: string): number {
+export function parseCountArgument(name: string, word: string): number {
   if (/^\d{1,9}$/.test(word)) return Number(word);
   throw invalidArgument(describeMismatch(name, word, "a number"));
 }
 
-/** Like `count`, for a flag that may be absent. */
-export function countIfGiven(name: string, word: string | undefined): number | undefined {
-  return word === undefined ? undefined : count(name, word);
+/** Like `parseCountArgument`, for a flag that may be absent. */
+export function parseOptionalCountArgument(name: string, word: string | undefined): number | undefined {
+  return word === undefined ? undefined : parseCountArgument(name, word);
 }
 
 /** Returns a copy of `options` without the properties that are undefined, such as those of absent flags. */
-export function given<T extends object>(options: T): { [Name in keyof T]?: Exclude<T[Name], undefined> } {
+export function omitUndefinedProperties<T extends object>(
+  options: T,
+): { [Name in keyof T]?: Exclude<T[Name], undefined> } {
   return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined)) as never;
 }
 
 /** Parses a positive duration such as "30m" into milliseconds. Throws DL_ERR_INVALID_ARGUMENT. */
-export function durationOf(name: string, word: string): number {
+export function parseDurationArgumentMs(name: string, word: string): number {
   const ms = parseDuration(word);
   if (ms !== undefined && ms > 0) return ms;
   throw invalidArgument(describeMismatch(name, word, "a duration such as 30m"));
 }
 
 /** Parses a bandwidth into bytes per second. Throws DL_ERR_INVALID_ARGUMENT. */
-export function bandwidthOf(name: string, word: string): number {
+export function parseBandwidthArgument(name: string, word: string): number {
   const bytesPerSecond = parseBandwidth(word);
   if (bytesPerSecond !== undefined) return bytesPerSecond;
   throw invalidArgument(describeMismatch(name, word, BANDWIDTH_FORMAT_HINT));
@@ -52,12 +54,16 @@ export function bandwidthOf(name: string, word: string): number {
  * Resolves the hosts on a command line to ids. Accepts host ids, Raft addresses, and unique prefixes of ids, and adds
  * the hosts on `machine`. Rejects with DL_ERR_INVALID_ARGUMENT or DL_ERR_HOST_NOT_FOUND.
  */
-export async function hostIdsOf(admin: MasterClient, words: readonly string[], machine?: string): Promise<string[]> {
+export async function resolveHostArgumentsToIds(
+  admin: MasterClient,
+  words: readonly string[],
+  machine?: string,
+): Promise<string[]> {
   if (words.length === 0 && machine === undefined) {
     throw invalidArgument("host is missing: name hosts, or a machine with --machine");
   }
   const named = words.length === 0 ? [] : await admin.hostIds(words);
-  const placed = machine === undefined ? [] : await hostsOnMachine(admin, machine);
+  const placed = machine === undefined ? [] : await fetchHostIdsOnMachine(admin, machine);
   return [...named, ...placed.filter((hostId) => !named.includes(hostId))];
 }
 
@@ -71,11 +77,11 @@ export interface MemberFlags {
 }
 
 /** Parses the flags for member counts and placement. Throws DL_ERR_INVALID_ARGUMENT. */
-export function membersOfFlags({ voters, nonVoters, witnesses, place }: MemberFlags): Partial<ShardDefaults> {
-  return given({
-    voters: countIfGiven("voters", voters),
-    nonVoters: countIfGiven("non-voters", nonVoters),
-    witnesses: countIfGiven("witnesses", witnesses),
+export function parseMemberFlags({ voters, nonVoters, witnesses, place }: MemberFlags): Partial<ShardDefaults> {
+  return omitUndefinedProperties({
+    voters: parseOptionalCountArgument("voters", voters),
+    nonVoters: parseOptionalCountArgument("non-voters", nonVoters),
+    witnesses: parseOptionalCountArgument("witnesses", witnesses),
     place: place === true ? undefined : place === false ? [] : place,
   });
 }

@@ -1,24 +1,24 @@
 /** Tests that the demo detects every kind of damage. Each test plants one. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { checkShard, compareHashes, type HostRead, parseValues } from "./demo-check.js";
-import { type DemoReport, verdictOf } from "./demo-report.js";
-import { keyOf, ShardLedger, type WriteOutcome } from "./demo-writer.js";
+import { checkShardWrites, compareHashes, parseAppendedValues, type ShardValuesFromHost } from "./demo-check.js";
+import { type DemoReport, evaluateDemoReport } from "./demo-report.js";
+import { keyForDemoValue, ShardWriteOutcomes, type WriteOutcome } from "./demo-writer.js";
 
-function ledgerOf(fates: readonly WriteOutcome["kind"][]): ShardLedger {
-  const ledger = new ShardLedger(1, 0);
+function ledgerOf(fates: readonly WriteOutcome["kind"][]): ShardWriteOutcomes {
+  const ledger = new ShardWriteOutcomes(1, 0);
   for (const [i, kind] of fates.entries()) ledger.settle(i + 1, kind === "acked" ? { kind, by: "a" } : { kind }, i);
   return ledger;
 }
 
-function readOf(address: string, values: readonly number[]): HostRead {
+function readOf(address: string, values: readonly number[]): ShardValuesFromHost {
   const byKey = new Map<string, number[]>();
-  for (const value of values) byKey.set(keyOf(value), [...(byKey.get(keyOf(value)) ?? []), value]);
+  for (const value of values) byKey.set(keyForDemoValue(value), [...(byKey.get(keyForDemoValue(value)) ?? []), value]);
   return { address, values: byKey };
 }
 
 test("every acknowledged write exactly once on every host: no finding", () => {
-  const check = checkShard(ledgerOf(["acked", "unknown", "acked", "unknown", "refused"]), [
+  const check = checkShardWrites(ledgerOf(["acked", "unknown", "acked", "unknown", "refused"]), [
     readOf("a", [1, 3, 4]),
     readOf("b", [1, 3, 4]),
   ]);
@@ -26,26 +26,26 @@ test("every acknowledged write exactly once on every host: no finding", () => {
 });
 
 test("an acknowledged write missing on one host is lost", () => {
-  const check = checkShard(ledgerOf(["acked", "acked"]), [readOf("a", [1, 2]), readOf("b", [1])]);
+  const check = checkShardWrites(ledgerOf(["acked", "acked"]), [readOf("a", [1, 2]), readOf("b", [1])]);
   assert.equal(check.lost, 1);
   assert.match(check.findings[0] ?? "", /value 2 acknowledged by a is missing, read through b/);
 });
 
 test("a write that is present twice, was refused, was never written, or has another key is damage", () => {
   const ledger = ledgerOf(["acked", "refused"]);
-  assert.equal(checkShard(ledger, [readOf("b", [1, 1])]).double, 1);
-  assert.equal(checkShard(ledger, [readOf("b", [1, 2])]).double, 1);
-  assert.equal(checkShard(ledger, [readOf("b", [1, 99])]).double, 1);
-  assert.equal(checkShard(ledger, [{ address: "b", values: new Map([["k9", [1]]]) }]).double, 1);
+  assert.equal(checkShardWrites(ledger, [readOf("b", [1, 1])]).double, 1);
+  assert.equal(checkShardWrites(ledger, [readOf("b", [1, 2])]).double, 1);
+  assert.equal(checkShardWrites(ledger, [readOf("b", [1, 99])]).double, 1);
+  assert.equal(checkShardWrites(ledger, [{ address: "b", values: new Map([["k9", [1]]]) }]).double, 1);
 });
 
 test("a write confirmed only by the host that acknowledged it counts as unwitnessed", () => {
-  assert.equal(checkShard(ledgerOf(["acked"]), [readOf("a", [1])]).unwitnessed, 1);
+  assert.equal(checkShardWrites(ledgerOf(["acked"]), [readOf("a", [1])]).unwitnessed, 1);
 });
 
 test("parses values as `append` writes them", () => {
-  assert.deepEqual(parseValues("3,67,131,"), [3, 67, 131]);
-  assert.deepEqual(parseValues(""), []);
+  assert.deepEqual(parseAppendedValues("3,67,131,"), [3, 67, 131]);
+  assert.deepEqual(parseAppendedValues(""), []);
 });
 
 test("replicas are equal only with one hash at one index; two hashes at one index prove a difference", () => {
@@ -84,9 +84,9 @@ const GOOD: DemoReport = {
 };
 
 test("the verdict depends on writes, number of replicas and equality, not on times", () => {
-  assert.equal(verdictOf(GOOD).ok, true);
+  assert.equal(evaluateDemoReport(GOOD).ok, true);
   const slow = { detectedMs: -1, repairedMs: -1, masterFailoverMs: -1, maxWriteGapMs: 99_999, cleanedMs: -1 };
-  assert.equal(verdictOf({ ...GOOD, ...slow }).ok, true);
+  assert.equal(evaluateDemoReport({ ...GOOD, ...slow }).ok, true);
   for (const bad of [
     { lostWrites: 1 },
     { doubleWrites: 1 },
@@ -94,7 +94,7 @@ test("the verdict depends on writes, number of replicas and equality, not on tim
     { shardsAtStrength: 15 },
     { replicasEqual: false },
   ]) {
-    const verdict = verdictOf({ ...GOOD, ...bad });
+    const verdict = evaluateDemoReport({ ...GOOD, ...bad });
     assert.equal(verdict.ok, false, JSON.stringify(bad));
     assert.equal(verdict.problems.length, 1);
   }

@@ -2,19 +2,19 @@
  * Checks the writes of the demo: compares the recorded outcomes of the writes (the ledgers) with the values that were
  * read through every replica.
  */
-import { keyOf, type ShardLedger } from "./demo-writer.js";
+import { keyForDemoValue, type ShardWriteOutcomes } from "./demo-writer.js";
 
 /**
  * The values of one shard, as read through one host. For each key, `values` lists the appended values in order,
  * including duplicates.
  */
-export interface HostRead {
+export interface ShardValuesFromHost {
   readonly address: string;
   readonly values: ReadonlyMap<string, readonly number[]>;
 }
 
 /** The result of comparing the recorded outcomes of writes with the values that were read back. */
-export interface WriteCheck {
+export interface WriteCheckResult {
   /** Number of acknowledged writes that are missing. A write counts even if only one host's read lacks it. */
   readonly lost: number;
   /**
@@ -36,7 +36,7 @@ export interface WriteCheck {
 const FINDINGS_MAX = 10;
 
 /** Compares the recorded outcomes of the demo's writes to one shard with the values that were read back. */
-export function checkShard(ledger: ShardLedger, reads: readonly HostRead[]): WriteCheck {
+export function checkShardWrites(ledger: ShardWriteOutcomes, reads: readonly ShardValuesFromHost[]): WriteCheckResult {
   const { shardId, fates } = ledger;
   const findings: string[] = [];
   const find = (value: number, what: string): void => {
@@ -50,7 +50,8 @@ export function checkShard(ledger: ShardLedger, reads: readonly HostRead[]): Wri
     for (const [key, list] of values) {
       for (const value of list) {
         const fate = fates[value];
-        const isWrong = seen.has(value) || fate === undefined || fate.kind === "refused" || keyOf(value) !== key;
+        const isWrong =
+          seen.has(value) || fate === undefined || fate.kind === "refused" || keyForDemoValue(value) !== key;
         seen.add(value);
         if (fate?.kind === "unknown") unknownApplied.add(value);
         if (!isWrong) continue;
@@ -71,7 +72,7 @@ export function checkShard(ledger: ShardLedger, reads: readonly HostRead[]): Wri
   return { lost: lost.size, double: double.size, unknownApplied: unknownApplied.size, unwitnessed, findings };
 }
 
-export function sumChecks(checks: readonly WriteCheck[]): WriteCheck {
+export function sumWriteCheckResults(checks: readonly WriteCheckResult[]): WriteCheckResult {
   const sum = (key: "lost" | "double" | "unknownApplied" | "unwitnessed"): number =>
     checks.reduce((n, check) => n + check[key], 0);
   return {
@@ -84,7 +85,7 @@ export function sumChecks(checks: readonly WriteCheck[]): WriteCheck {
 }
 
 /** Parses the value of a key into the numbers that the writers have appended to it, for example "3,67,131,". */
-export function parseValues(text: string): number[] {
+export function parseAppendedValues(text: string): number[] {
   return text
     .split(",")
     .filter((part) => part !== "")

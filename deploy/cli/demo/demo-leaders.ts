@@ -6,7 +6,7 @@ import { HostClient } from "../../../shared/client/index.js";
 import { sleep } from "../../../shared/env/real-env.js";
 
 /** The leader of a shard as reported by one replica. */
-export interface LeaderRow {
+export interface ReplicaLeaderReport {
   readonly replicaId: number;
   readonly leaderId: number;
   readonly term: number;
@@ -15,8 +15,8 @@ export interface LeaderRow {
 const RECONNECT_MS = 100;
 
 /** Returns the host addresses in the order in which to try them. The leader's address comes first. */
-export function leaderFirst(rows: ReadonlyMap<string, LeaderRow>): string[] {
-  let newest: LeaderRow | undefined;
+export function listAddressesLeaderFirst(rows: ReadonlyMap<string, ReplicaLeaderReport>): string[] {
+  let newest: ReplicaLeaderReport | undefined;
   for (const row of rows.values()) {
     if (row.leaderId !== 0 && (newest === undefined || row.term > newest.term)) newest = row;
   }
@@ -28,7 +28,7 @@ export function leaderFirst(rows: ReadonlyMap<string, LeaderRow>): string[] {
 
 /** Tracks the leader of each shard, as the hosts report it. */
 export class ShardLeaderTracker {
-  readonly #rows = new Map<number, Map<string, LeaderRow>>();
+  readonly #rows = new Map<number, Map<string, ReplicaLeaderReport>>();
   readonly #streams = new Map<string, AbortController>();
 
   /** Sets the hosts to follow. Stops following all others. */
@@ -48,7 +48,7 @@ export class ShardLeaderTracker {
 
   /** Addresses of the hosts with a replica of the shard, the leader's first. */
   route(shardId: number): string[] {
-    return leaderFirst(this.#rows.get(shardId) ?? new Map());
+    return listAddressesLeaderFirst(this.#rows.get(shardId) ?? new Map());
   }
 
   close(): void {
@@ -69,7 +69,7 @@ export class ShardLeaderTracker {
     client.close();
   }
 
-  #put(shardId: number, address: string, row: LeaderRow): void {
+  #put(shardId: number, address: string, row: ReplicaLeaderReport): void {
     let rows = this.#rows.get(shardId);
     if (rows === undefined) {
       rows = new Map();

@@ -5,7 +5,7 @@ import { HostClient } from "../../../shared/client/index.js";
 import { sleep } from "../../../shared/env/real-env.js";
 import { OpError } from "../../../shared/errors.js";
 import { ShardLeaderTracker } from "./demo-leaders.js";
-import { type ShardLedger, ShardWriter, type Write, type WriterPort } from "./demo-writer.js";
+import { type DemoWrite, type ShardWriteOutcomes, ShardWriter, type ShardWriterDependencies } from "./demo-writer.js";
 
 /**
  * Timeout of a write. The timeout is long, so that a slow answer still counts. It does not affect the measured gaps
@@ -39,7 +39,7 @@ export interface LoadTotals {
 }
 
 /** The demo's write load: one `ShardWriter` for each shard, and the connections that the writers use. */
-export class Load implements WriterPort {
+export class DemoWriteLoad implements ShardWriterDependencies {
   readonly #leaders = new ShardLeaderTracker();
   readonly #clients = new Map<string, HostClient>();
   readonly #writers: ShardWriter[] = [];
@@ -66,20 +66,20 @@ export class Load implements WriterPort {
   }
 
   /** Stops all writers. Resolves when the outcome of every write is settled. */
-  async stop(): Promise<readonly ShardLedger[]> {
+  async stop(): Promise<readonly ShardWriteOutcomes[]> {
     clearInterval(this.#timer);
     await Promise.all(this.#writers.map((writer) => writer.stop()));
     return this.ledgers;
   }
 
-  get ledgers(): readonly ShardLedger[] {
+  get ledgers(): readonly ShardWriteOutcomes[] {
     return this.#writers.map((writer) => writer.ledger);
   }
 
   totals(): LoadTotals {
     const ledgers = this.ledgers;
     const sum = (key: "acked" | "unknown" | "refusals"): number => ledgers.reduce((n, ledger) => n + ledger[key], 0);
-    const widest = ledgers.reduce<ShardLedger | undefined>(
+    const widest = ledgers.reduce<ShardWriteOutcomes | undefined>(
       (best, ledger) => (best === undefined || ledger.maxGapMs > best.maxGapMs ? ledger : best),
       undefined,
     );
@@ -101,13 +101,13 @@ export class Load implements WriterPort {
     this.#clients.clear();
   }
 
-  // Implementation of WriterPort.
+  // Implementation of ShardWriterDependencies.
 
   route(shardId: number): readonly string[] {
     return this.#leaders.route(shardId);
   }
 
-  async append(address: string, shardId: number, { key, value }: Write): Promise<void> {
+  async append(address: string, shardId: number, { key, value }: DemoWrite): Promise<void> {
     const op = this.#isChecked ? "append" : "put";
     const command = encodeKvCommand({ op, key: encodeKvText(key), value: encodeKvText(`${value},`) });
     const answer = await this.#client(address).propose(shardId, command, { timeoutMs: WRITE_TIMEOUT_MS });

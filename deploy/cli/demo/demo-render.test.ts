@@ -2,12 +2,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseReadyLine } from "../local/child-process.js";
-import { leaderFirst } from "./demo-leaders.js";
+import { listAddressesLeaderFirst } from "./demo-leaders.js";
 import {
   createStylePainter,
+  type DemoStatus,
   renderPhase,
   renderStatus,
-  type StatusSnapshot,
   withThousandsSeparators,
 } from "./demo-render.js";
 
@@ -20,7 +20,7 @@ test("phases show a check mark, a cross, or that they are in progress", () => {
 });
 
 test("the status names hosts, shards and writes", () => {
-  const status: StatusSnapshot = {
+  const status: DemoStatus = {
     hosts: [{ name: "host-1", state: "killed", replicas: 10, leaders: 3 }],
     shards: [
       {
@@ -70,9 +70,9 @@ test("the host of the leader with the newest term comes first", () => {
     ["leader", { replicaId: 3, leaderId: 3, term: 4 }],
     ["lost", { replicaId: 4, leaderId: 0, term: 5 }],
   ]);
-  assert.equal(leaderFirst(rows)[0], "leader");
-  assert.deepEqual(leaderFirst(rows).sort(), ["follower", "leader", "lost", "old"]);
-  assert.deepEqual(leaderFirst(new Map()), []);
+  assert.equal(listAddressesLeaderFirst(rows)[0], "leader");
+  assert.deepEqual(listAddressesLeaderFirst(rows).sort(), ["follower", "leader", "lost", "old"]);
+  assert.deepEqual(listAddressesLeaderFirst(new Map()), []);
 });
 
 test("only a complete ready line counts as one", () => {

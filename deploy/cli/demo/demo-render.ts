@@ -2,7 +2,7 @@
 import { styleText } from "node:util";
 
 /** The data for one host's line in the demo's live status. */
-export interface HostLine {
+export interface DemoHostStatus {
   readonly name: string;
   /** The state that masters report. "killed" if the process has ended and no master has noticed yet. */
   readonly state: string;
@@ -11,7 +11,7 @@ export interface HostLine {
 }
 
 /** The data for one shard's cell in the demo's live status. */
-export interface ShardLine {
+export interface DemoShardStatus {
   readonly shardId: number;
   readonly state: string;
   /** One entry per member, with the number of the member's host and the member's state. */
@@ -19,9 +19,9 @@ export interface ShardLine {
 }
 
 /** The data that the demo's live status shows at one moment (not a Raft snapshot). */
-export interface StatusSnapshot {
-  readonly hosts: readonly HostLine[];
-  readonly shards: readonly ShardLine[];
+export interface DemoStatus {
+  readonly hosts: readonly DemoHostStatus[];
+  readonly shards: readonly DemoShardStatus[];
   readonly operationsOpen: number;
   readonly acked: number;
   readonly unknown: number;
@@ -50,7 +50,7 @@ const SHARD_WIDTH = 30;
 const ROWS_ABOVE = 14;
 
 export function renderPhase(phase: PhaseLine, paint: Paint): string {
-  const took = phase.tookMs === undefined ? "" : paint("dim", `  ${seconds(phase.tookMs)}`);
+  const took = phase.tookMs === undefined ? "" : paint("dim", `  ${formatMsAsSeconds(phase.tookMs)}`);
   if (phase.failed) return `${paint("red", "✗")} ${phase.text}${took}`;
   return phase.tookMs === undefined
     ? `${paint("yellow", "…")} ${phase.text}`
@@ -58,13 +58,13 @@ export function renderPhase(phase: PhaseLine, paint: Paint): string {
 }
 
 /** The size of the terminal, in characters. */
-export interface Screen {
+export interface TerminalSize {
   readonly columns: number;
   readonly rows: number;
 }
 
 /** Formats the live status. On a small screen only unhealthy shards are shown, so that the lines above stay visible. */
-export function renderStatus(status: StatusSnapshot, paint: Paint, { columns, rows: screenRows }: Screen): string[] {
+export function renderStatus(status: DemoStatus, paint: Paint, { columns, rows: screenRows }: TerminalSize): string[] {
   const perLine = Math.min(4, Math.max(1, Math.floor(columns / SHARD_WIDTH)));
   const hosts = status.hosts.map((host) => {
     const state = paint(HOST_STYLE[host.state] ?? "yellow", host.state.padEnd(12));
@@ -83,7 +83,7 @@ export function renderStatus(status: StatusSnapshot, paint: Paint, { columns, ro
  * Formats one shard, for example "12 healthy ●1 ○4 ✗5". The first number is the shard id, and the others are host
  * numbers. ● marks the leader's host, ○ a follower's host, and ✗ the host of a member that is not running.
  */
-function renderShard(shard: ShardLine, paint: Paint): string {
+function renderShard(shard: DemoShardStatus, paint: Paint): string {
   const members = shard.members.map(({ host, is }) => {
     if (is === "leader") return paint("green", `●${host}`);
     return is === "running" ? `○${host}` : paint("red", `✗${host}`);
@@ -94,7 +94,7 @@ function renderShard(shard: ShardLine, paint: Paint): string {
   return text + " ".repeat(Math.max(0, 12 - width));
 }
 
-export function renderTotals(status: StatusSnapshot): string {
+export function renderTotals(status: DemoStatus): string {
   const { acked, unknown, writesPerSecond, maxGapMs, operationsOpen } = status;
   const writes = `${withThousandsSeparators(acked)} writes (${withThousandsSeparators(writesPerSecond)}/s), ${unknown} unknown`;
   return `${writes}, gaps ≤ ${maxGapMs} ms, ${operationsOpen} operations open`;
@@ -106,6 +106,6 @@ export function withThousandsSeparators(value: number): string {
 }
 
 /** Formats milliseconds as seconds, for example "1.5 s". */
-export function seconds(ms: number): string {
+export function formatMsAsSeconds(ms: number): string {
   return `${(ms / 1000).toFixed(1)} s`;
 }

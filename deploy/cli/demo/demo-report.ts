@@ -44,7 +44,7 @@ export interface DemoReport {
 }
 
 /** Whether the demo has passed, and if not, why. */
-export interface Verdict {
+export interface DemoVerdict {
   readonly ok: boolean;
   /** One line per problem. The list is empty if `ok` is true. */
   readonly problems: readonly string[];
@@ -53,7 +53,7 @@ export interface Verdict {
 const ACKED_MIN = 1_000;
 
 /** Decides whether the demo has passed. Durations are reported, but do not affect the result. */
-export function verdictOf(report: DemoReport): Verdict {
+export function evaluateDemoReport(report: DemoReport): DemoVerdict {
   const problems: string[] = [];
   const need = (holds: boolean, problem: string): void => {
     if (!holds) problems.push(problem);

@@ -2,21 +2,21 @@
 
 import type { ManagedHost, ManagedShard } from "../../../shared/client/index.js";
 import type { LocalCluster } from "../local/local-cluster.js";
-import type { Load } from "./demo-load.js";
-import type { HostLine, ShardLine, StatusSnapshot } from "./demo-render.js";
+import type { DemoWriteLoad } from "./demo-load.js";
+import type { DemoHostStatus, DemoShardStatus, DemoStatus } from "./demo-render.js";
 
-/** The options of `StatusFeed`, which collects the demo's live status. */
-export interface FeedOptions {
+/** The options of `DemoStatusPoller`, which collects the demo's live status. */
+export interface DemoStatusPollerOptions {
   readonly cluster: LocalCluster;
-  readonly load: Load;
-  show(status: StatusSnapshot): void;
+  readonly load: DemoWriteLoad;
+  show(status: DemoStatus): void;
 }
 
 const EVERY_MS = 500;
 
 /** Polls the masters and the write load, and passes each status to `show`. */
-export class StatusFeed {
-  readonly #options: FeedOptions;
+export class DemoStatusPoller {
+  readonly #options: DemoStatusPollerOptions;
   #timer: NodeJS.Timeout | undefined;
   #asking = false;
   #hosts: readonly ManagedHost[] = [];
@@ -25,7 +25,7 @@ export class StatusFeed {
   #lastAcked = 0;
   #lastMs = 0;
 
-  constructor(options: FeedOptions) {
+  constructor(options: DemoStatusPollerOptions) {
     this.#options = options;
   }
 
@@ -58,13 +58,13 @@ export class StatusFeed {
     this.#operationsOpen = (await control.operations()).length;
   }
 
-  #snapshot(): StatusSnapshot {
+  #snapshot(): DemoStatus {
     const { acked, unknown, maxGapMs } = this.#options.load.totals();
     const nowMs = performance.now();
     const writesPerSecond = ((acked - this.#lastAcked) / Math.max(1, nowMs - this.#lastMs)) * 1000;
     this.#lastAcked = acked;
     this.#lastMs = nowMs;
-    const hosts = this.#options.cluster.hosts.map((member): HostLine => {
+    const hosts = this.#options.cluster.hosts.map((member): DemoHostStatus => {
       const row = this.#hosts.find((one) => one.hostId === member.hostId);
       const seen = row?.state ?? "starting";
       const state = !member.process.running && seen === "up" ? "killed" : seen;
@@ -76,7 +76,7 @@ export class StatusFeed {
     return { hosts, shards, operationsOpen: this.#operationsOpen, acked, unknown, writesPerSecond, maxGapMs };
   }
 
-  #shardLine(row: ManagedShard): ShardLine {
+  #shardLine(row: ManagedShard): DemoShardStatus {
     const members = row.replicas.map((replica) => {
       const member = this.#options.cluster.host(replica.hostId);
       const host = member?.name.replace("host-", "") ?? "?";

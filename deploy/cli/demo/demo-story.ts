@@ -6,17 +6,17 @@
  */
 
 import { errorText } from "../../../shared/errors.js";
-import type { LocalCluster, Member } from "../local/local-cluster.js";
-import { CREATE_SHARDS_TIMEOUT_MS, statusAt } from "../local/local-cluster.js";
+import type { LocalCluster, LocalClusterNode } from "../local/local-cluster.js";
+import { CREATE_SHARDS_TIMEOUT_MS, fetchDeploymentStatus } from "../local/local-cluster.js";
 import { ClusterFailure, type Deadline } from "../local/wait.js";
-import { Load } from "./demo-load.js";
+import { DemoWriteLoad } from "./demo-load.js";
 import type { DemoReport } from "./demo-report.js";
-import { StatusFeed } from "./demo-status.js";
-import { checkWrites, HostInfoFetcher, replicasEqual, votersIfFullyReplicated } from "./demo-verify.js";
+import { DemoStatusPoller } from "./demo-status.js";
+import { checkWrites, HostInfoFetcher, votersIfFullyReplicated, waitAndCompareReplicaHashes } from "./demo-verify.js";
 import type { DemoView } from "./demo-view.js";
 
 /** The size and the timing of the deployment that the demo runs. */
-export interface StoryOptions {
+export interface DemoScenarioOptions {
   /** Number of NodeHosts. Must be larger than `voters`, or the shards could not be repaired. */
   readonly hosts: number;
   readonly shards: number;
@@ -25,10 +25,10 @@ export interface StoryOptions {
   readonly downAfterMs: number;
 }
 
-/** What `DemoStory` needs to run the steps of the demo. */
-export interface StoryContext {
+/** What `DemoScenario` needs to run the steps of the demo. */
+export interface DemoScenarioContext {
   readonly cluster: LocalCluster;
-  readonly options: StoryOptions;
+  readonly options: DemoScenarioOptions;
   readonly view: DemoView;
   readonly limit: Deadline;
 }
@@ -46,36 +46,36 @@ const WRITES_MIN = 2_000;
 const NOT_MEASURED = -1;
 
 interface HostKill {
-  readonly victim: Member;
+  readonly victim: LocalClusterNode;
   readonly atMs: number;
   readonly detectedMs: number;
 }
 
 interface Failover {
-  readonly killed: Member;
+  readonly killed: LocalClusterNode;
   readonly masterFailoverMs: number;
   readonly operations: readonly number[];
 }
 
 /** Runs the demo's scenario of failures and repairs, step by step. */
-export class DemoStory {
+export class DemoScenario {
   readonly #cluster: LocalCluster;
-  readonly #options: StoryOptions;
+  readonly #options: DemoScenarioOptions;
   readonly #view: DemoView;
   readonly #limit: Deadline;
-  readonly #load = new Load();
+  readonly #load = new DemoWriteLoad();
   readonly #views = new HostInfoFetcher();
-  readonly #feed: StatusFeed;
+  readonly #feed: DemoStatusPoller;
   #shardIds: readonly number[] = [];
   /** Start times of the demo's phases. They tell in which phase the longest gap between acknowledged writes ended. */
   readonly #marks: { readonly name: string; readonly atMs: number }[] = [];
 
-  constructor({ cluster, options, view, limit }: StoryContext) {
+  constructor({ cluster, options, view, limit }: DemoScenarioContext) {
     this.#cluster = cluster;
     this.#options = options;
     this.#view = view;
     this.#limit = limit;
-    this.#feed = new StatusFeed({ cluster, load: this.#load, show: (status) => view.status(status) });
+    this.#feed = new DemoStatusPoller({ cluster, load: this.#load, show: (status) => view.status(status) });
   }
 
   async run(): Promise<DemoReport> {
@@ -180,7 +180,7 @@ export class DemoStory {
     this.#view.done("clients write to every shard, at least one write in flight per shard");
   }
 
-  async #busiestHost(): Promise<{ readonly victim: Member; readonly leaders: number }> {
+  async #busiestHost(): Promise<{ readonly victim: LocalClusterNode; readonly leaders: number }> {
     const infos = await this.#views.infos(this.#hostAddresses());
     const [most] = infos.sort((a, b) => b.load.leaders - a.load.leaders);
     const victim = this.#cluster.host(most?.hostId ?? "");
@@ -322,7 +322,7 @@ export class DemoStory {
     if (check.unwitnessed > 0)
       throw new ClusterFailure(`${check.unwitnessed} writes were not read through another host`);
     this.#view.phase("comparing state hashes of all replicas at one index");
-    const equal = await replicasEqual(this.#shardIds, this.#views, {
+    const equal = await waitAndCompareReplicaHashes(this.#shardIds, this.#views, {
       voters,
       limit: this.#limit,
       limitMs: 20_000,
@@ -386,7 +386,7 @@ export class DemoStory {
   }
 
   /** Returns the ids of the shards for which the host runs or stores a replica that is not a member. */
-  async #nonMembersOn(host: Member): Promise<number[]> {
+  async #nonMembersOn(host: LocalClusterNode): Promise<number[]> {
     const infos = await this.#views.infos(this.#hostAddresses());
     const info = infos.find((one) => one.hostId === host.hostId);
     if (info === undefined) throw new Error(`${host.name} does not answer`);
@@ -404,9 +404,9 @@ export class DemoStory {
    * Returns the leading master, if its mode satisfies `isMode`. By default the mode must be "running", in which the
    * master plans changes.
    */
-  async #leadingMaster(isMode = (mode: string): boolean => mode === "running"): Promise<Member | undefined> {
+  async #leadingMaster(isMode = (mode: string): boolean => mode === "running"): Promise<LocalClusterNode | undefined> {
     const live = this.#cluster.masters.filter((master) => master.process.running);
-    const answers = await Promise.allSettled(live.map((master) => statusAt(master.apiAddress, 1_000)));
+    const answers = await Promise.allSettled(live.map((master) => fetchDeploymentStatus(master.apiAddress, 1_000)));
     for (const answer of answers) {
       if (answer.status === "rejected" || !isMode(answer.value.mode)) continue;
       const { leaderId, masters: rows } = answer.value;

@@ -8,7 +8,7 @@ import type { ClusterInfo, NodeHostInfo } from "../../../shared/types/control.js
 import type { Membership } from "../../../shared/types/membership.js";
 import { Deadline } from "../local/wait.js";
 import { checkWrites, type HostInfoFetcher, votersIfFullyReplicated } from "./demo-verify.js";
-import { keyOf, ShardLedger } from "./demo-writer.js";
+import { keyForDemoValue, ShardWriteOutcomes } from "./demo-writer.js";
 
 interface World {
   readonly voters?: readonly number[];
@@ -69,7 +69,7 @@ test("a replica with the right id on another host is not the member", () => {
 });
 
 test("the check of writes follows a replica that is moved while it reads", async () => {
-  const ledger = new ShardLedger(1, 0);
+  const ledger = new ShardWriteOutcomes(1, 0);
   ledger.settle(1, { kind: "acked", by: "api1" }, 1);
   ledger.settle(2, { kind: "acked", by: "api1" }, 2);
   let places = ["api1", "api2"];
@@ -80,7 +80,7 @@ test("the check of writes follows a replica that is moved while it reads", async
         places = ["api1", "api3"];
         throw new OpError("DL_ERR_SHARD_NOT_FOUND", "shard 1");
       }
-      const isFirst = Buffer.from(query).equals(encodeKvQuery({ op: "get", key: encodeKvText(keyOf(1)) }));
+      const isFirst = Buffer.from(query).equals(encodeKvQuery({ op: "get", key: encodeKvText(keyForDemoValue(1)) }));
       return isFirst ? encodeKvAnswer({ found: true, bytes: encodeKvText("1,") }) : undefined;
     },
   });

@@ -9,8 +9,15 @@ import { errorText } from "../../../shared/errors.js";
 import type { ClusterInfo, NodeHostInfo } from "../../../shared/types/control.js";
 import type { Deadline } from "../local/wait.js";
 import { ClusterFailure } from "../local/wait.js";
-import { checkShard, compareHashes, type HostRead, parseValues, sumChecks, type WriteCheck } from "./demo-check.js";
-import { KEYS, type ShardLedger } from "./demo-writer.js";
+import {
+  checkShardWrites,
+  compareHashes,
+  parseAppendedValues,
+  type ShardValuesFromHost,
+  sumWriteCheckResults,
+  type WriteCheckResult,
+} from "./demo-check.js";
+import { KEYS_PER_SHARD, type ShardWriteOutcomes } from "./demo-writer.js";
 
 const READ_TIMEOUT_MS = 5_000;
 const READS_AT_ONCE = 16;
@@ -82,22 +89,22 @@ export function votersIfFullyReplicated(
 
 /** Checks every write of every shard, through every host with a replica. */
 export async function checkWrites(
-  ledgers: readonly ShardLedger[],
+  ledgers: readonly ShardWriteOutcomes[],
   views: HostInfoFetcher,
   where: ReplicaLocator,
-): Promise<WriteCheck> {
-  const checks: WriteCheck[] = [];
+): Promise<WriteCheckResult> {
+  const checks: WriteCheckResult[] = [];
   for (const ledger of ledgers) {
     const { shardId } = ledger;
     // The masters may move a replica at any time, so each attempt looks up the replicas again.
-    const read = async (): Promise<HostRead[]> => {
+    const read = async (): Promise<ShardValuesFromHost[]> => {
       const addresses = await where.addressesOf(shardId);
       return await Promise.all(addresses.map((address) => readShard(views.client(address), shardId)));
     };
     const what = `linearizable reads of shard ${shardId} through each replica`;
-    checks.push(checkShard(ledger, await where.limit.until(what, read, { limitMs: READ_LIMIT_MS })));
+    checks.push(checkShardWrites(ledger, await where.limit.until(what, read, { limitMs: READ_LIMIT_MS })));
   }
-  return sumChecks(checks);
+  return sumWriteCheckResults(checks);
 }
 
 /** Tells `checkWrites` where a shard's replicas run, and how long it may keep trying to read them. */
@@ -108,9 +115,9 @@ export interface ReplicaLocator {
 }
 
 /** Reads all keys of one shard linearizably, through one host. */
-async function readShard(host: HostClient, shardId: number): Promise<HostRead> {
+async function readShard(host: HostClient, shardId: number): Promise<ShardValuesFromHost> {
   const values = new Map<string, readonly number[]>();
-  const keys = Array.from({ length: KEYS }, (_, i) => `k${i}`);
+  const keys = Array.from({ length: KEYS_PER_SHARD }, (_, i) => `k${i}`);
   const next = keys.values();
   const worker = async (): Promise<void> => {
     for (const key of next) values.set(key, await readKey(host, shardId, key));
@@ -124,14 +131,14 @@ async function readKey(host: HostClient, shardId: number, key: string): Promise<
   const answer = await host.read(shardId, query, { timeoutMs: READ_TIMEOUT_MS });
   if (answer === undefined) return [];
   const { found, bytes } = decodeKvAnswer(answer);
-  return found ? parseValues(Buffer.from(bytes).toString("utf8")) : [];
+  return found ? parseAppendedValues(Buffer.from(bytes).toString("utf8")) : [];
 }
 
 /**
  * True if the replicas of every shard have the same state hash at the same index. False as soon as two hashes differ at
  * one index, or if the replicas do not reach the same index in time.
  */
-export async function replicasEqual(
+export async function waitAndCompareReplicaHashes(
   shardIds: readonly number[],
   views: HostInfoFetcher,
   options: ReplicaComparisonOptions,
@@ -153,14 +160,14 @@ export async function replicasEqual(
   }
 }
 
-/** Options of `replicasEqual`. */
+/** Options of `waitAndCompareReplicaHashes`. */
 export interface ReplicaComparisonOptions {
   readonly voters: number;
   readonly limit: Deadline;
   readonly limitMs: number;
   /** API addresses of all live hosts. */
   addresses(): readonly string[];
-  /** Called with the reason if `replicasEqual` resolves to false. */
+  /** Called with the reason if `waitAndCompareReplicaHashes` resolves to false. */
   problem(text: string): void;
 }
 

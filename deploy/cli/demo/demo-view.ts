@@ -5,14 +5,14 @@
 import { stripVTControlCharacters } from "node:util";
 import {
   createStylePainter,
+  type DemoStatus,
+  formatMsAsSeconds,
   type PhaseLine,
   renderPhase,
   renderStatus,
   renderTotals,
-  type StatusSnapshot,
-  seconds,
 } from "./demo-render.js";
-import type { DemoReport, Verdict } from "./demo-report.js";
+import type { DemoReport, DemoVerdict } from "./demo-report.js";
 
 /** Prints the steps, the live status and the final report of `drumline demo`. */
 export interface DemoView {
@@ -24,8 +24,8 @@ export interface DemoView {
   failed(text?: string): void;
   note(text: string): void;
   problem(text: string): void;
-  status(status: StatusSnapshot): void;
-  report(report: DemoReport, verdict: Verdict): void;
+  status(status: DemoStatus): void;
+  report(report: DemoReport, verdict: DemoVerdict): void;
   stayUp(hints: readonly string[]): void;
   end(): void;
 }
@@ -47,7 +47,7 @@ class TextView implements DemoView {
   readonly #live: boolean;
   readonly #paint: ReturnType<typeof createStylePainter>;
   #open: { readonly text: string; readonly startMs: number } | undefined;
-  #status: StatusSnapshot | undefined;
+  #status: DemoStatus | undefined;
   #shownStatusMs = 0;
   #reported = false;
   /** Number of lines at the bottom that the next redraw replaces. */
@@ -83,7 +83,7 @@ class TextView implements DemoView {
     this.#print(`${this.#paint("red", "drumline:")} ${text}`);
   }
 
-  status(status: StatusSnapshot): void {
+  status(status: DemoStatus): void {
     this.#status = status;
     if (this.#live) this.#redraw();
     else if (this.#isStatusDue(status)) {
@@ -92,7 +92,7 @@ class TextView implements DemoView {
     }
   }
 
-  report(report: DemoReport, verdict: Verdict): void {
+  report(report: DemoReport, verdict: DemoVerdict): void {
     this.done();
     this.#reported = true;
     for (const line of reportLines(report)) this.#print(line);
@@ -113,7 +113,7 @@ class TextView implements DemoView {
     this.#erase();
   }
 
-  #isStatusDue(status: StatusSnapshot): boolean {
+  #isStatusDue(status: DemoStatus): boolean {
     return status.acked > 0 && !this.#reported && performance.now() - this.#shownStatusMs >= PLAIN_STATUS_MS;
   }
 
@@ -135,7 +135,7 @@ class TextView implements DemoView {
     const lines: string[] = [];
     if (this.#open !== undefined) {
       const phase = { text: this.#open.text, tookMs: undefined, failed: false };
-      const since = seconds(performance.now() - this.#open.startMs);
+      const since = formatMsAsSeconds(performance.now() - this.#open.startMs);
       lines.push(`${renderPhase(phase, this.#paint)} ${this.#paint("dim", since)}`);
     }
     if (this.#status !== undefined) lines.push(...renderStatus(this.#status, this.#paint, this.#out));
@@ -165,11 +165,11 @@ function reportLines(r: DemoReport): string[] {
   const writes = `${r.ackedWrites} acknowledged, ${r.unknownWrites} unknown, ${r.lostWrites} lost`;
   return [
     "",
-    `  host death detected after    ${seconds(r.detectedMs)} (down-after ${seconds(r.downAfterMs)})`,
-    `  all shards repaired after    ${seconds(r.repairedMs)}`,
-    `  master failover              ${seconds(r.masterFailoverMs)}, ${finished}`,
+    `  host death detected after    ${formatMsAsSeconds(r.detectedMs)} (down-after ${formatMsAsSeconds(r.downAfterMs)})`,
+    `  all shards repaired after    ${formatMsAsSeconds(r.repairedMs)}`,
+    `  master failover              ${formatMsAsSeconds(r.masterFailoverMs)}, ${finished}`,
     `  largest gap between writes   ${r.maxWriteGapMs} ms, at the ${r.maxWriteGapDuring} (${goal})`,
-    `  hanging host replaced after  ${seconds(r.hangRepairedMs)}, largest gap between writes ${r.hangWriteGapMs} ms`,
+    `  hanging host replaced after  ${formatMsAsSeconds(r.hangRepairedMs)}, largest gap between writes ${r.hangWriteGapMs} ms`,
     `  writes                       ${writes}, ${r.doubleWrites} double`,
     `  shards fully replicated      ${replication}`,
     "",

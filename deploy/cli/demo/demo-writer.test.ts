@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { OpError, type Outcome } from "../../../shared/errors.js";
-import { ShardWriter, type Write, type WriterPort } from "./demo-writer.js";
+import { type DemoWrite, ShardWriter, type ShardWriterDependencies } from "./demo-writer.js";
 
 interface Call {
   readonly address: string;
@@ -12,7 +12,7 @@ interface Call {
 }
 
 /** The time changes only when the test sets it. Every write waits until the test answers. */
-class Script implements WriterPort {
+class Script implements ShardWriterDependencies {
   nowMs = 0;
   hosts: readonly string[] = ["a", "b", "c"];
   readonly calls: Call[] = [];
@@ -21,7 +21,7 @@ class Script implements WriterPort {
   route(): readonly string[] {
     return this.hosts;
   }
-  append(address: string, _shardId: number, { value }: Write): Promise<void> {
+  append(address: string, _shardId: number, { value }: DemoWrite): Promise<void> {
     return new Promise((resolve, reject) => {
       const fail = (outcome: Outcome): void => reject(new OpError("DL_ERR_TIMEOUT", undefined, { outcome }));
       this.calls.push({ address, value, ack: resolve, fail });

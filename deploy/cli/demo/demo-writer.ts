@@ -9,20 +9,20 @@
 import { isOpError } from "../../../shared/errors.js";
 
 /** Number of keys per shard. */
-export const KEYS = 64;
+export const KEYS_PER_SHARD = 64;
 
 /** The routing, network and clock functions that a `ShardWriter` needs. */
-export interface WriterPort {
+export interface ShardWriterDependencies {
   /** Addresses for writes to the shard, best first; empty if none is known. */
   route(shardId: number): readonly string[];
   /** Resolves when the write is acknowledged. Rejects with OpError. */
-  append(address: string, shardId: number, write: Write): Promise<void>;
+  append(address: string, shardId: number, write: DemoWrite): Promise<void>;
   now(): number;
   pause(ms: number): Promise<void>;
 }
 
 /** One write of the demo, which appends `value` to the list under `key`. */
-export interface Write {
+export interface DemoWrite {
   readonly key: string;
   /** Unique within the shard, starting at 1. */
   readonly value: number;
@@ -36,12 +36,12 @@ const IN_FLIGHT_MAX = 8;
 const REFUSED_PAUSE_MS = 10;
 
 /** Returns the key to which the demo appends this value. */
-export function keyOf(value: number): string {
-  return `k${value % KEYS}`;
+export function keyForDemoValue(value: number): string {
+  return `k${value % KEYS_PER_SHARD}`;
 }
 
 /** Outcomes of the writes to one shard, indexed by value. */
-export class ShardLedger {
+export class ShardWriteOutcomes {
   readonly shardId: number;
   readonly fates: (WriteOutcome | undefined)[] = [undefined];
   acked = 0;
@@ -94,16 +94,16 @@ export class ShardLedger {
 
 /** Writes to one shard until it is stopped. */
 export class ShardWriter {
-  readonly ledger: ShardLedger;
-  readonly #port: WriterPort;
+  readonly ledger: ShardWriteOutcomes;
+  readonly #port: ShardWriterDependencies;
   readonly #waiting = new Set<Promise<void>>();
   #next = 1;
   #lastStartMs = 0;
   #stopped = false;
 
-  constructor(shardId: number, port: WriterPort, keepsFates = true) {
+  constructor(shardId: number, port: ShardWriterDependencies, keepsFates = true) {
     this.#port = port;
-    this.ledger = new ShardLedger(shardId, port.now(), keepsFates);
+    this.ledger = new ShardWriteOutcomes(shardId, port.now(), keepsFates);
   }
 
   /**
@@ -135,7 +135,7 @@ export class ShardWriter {
 
   async #write(value: number): Promise<WriteOutcome> {
     const { shardId } = this.ledger;
-    const write = { key: keyOf(value), value };
+    const write = { key: keyForDemoValue(value), value };
     for (let attempt = 0; ; attempt++) {
       const route = this.#port.route(shardId);
       const address = route[attempt % Math.max(1, route.length)];

@@ -13,11 +13,11 @@ import { exactDurationText } from "../../../shared/text/duration.js";
 import { exitCodeOf, withCluster } from "../local/cluster-lifecycle.js";
 import type { LocalCluster } from "../local/local-cluster.js";
 import { ClusterFailure, Deadline } from "../local/wait.js";
-import { verdictOf } from "./demo-report.js";
-import { DemoStory, type StoryOptions } from "./demo-story.js";
+import { evaluateDemoReport } from "./demo-report.js";
+import { DemoScenario, type DemoScenarioOptions } from "./demo-story.js";
 import { createDemoView, type DemoView } from "./demo-view.js";
 
-export interface DemoOptions extends StoryOptions {
+export interface DemoOptions extends DemoScenarioOptions {
   /** If true, the demo exits after it has checked the writes. If false, the deployment keeps running. */
   readonly once: boolean;
   /** Write the report as one JSON object to the last line of stdout, and progress to stderr. */
@@ -55,10 +55,10 @@ interface Frame {
 
 async function runIn(cluster: LocalCluster, options: DemoOptions, { view, stop }: Frame): Promise<number> {
   const limit = new Deadline(TOTAL_LIMIT_MS, stop);
-  const story = new DemoStory({ cluster, options, view, limit });
+  const story = new DemoScenario({ cluster, options, view, limit });
   try {
     const report = await story.run();
-    const verdict = verdictOf(report);
+    const verdict = evaluateDemoReport(report);
     view.report(report, verdict);
     if (!options.once && !stop.aborted) {
       story.resumeWrites();

@@ -30,13 +30,13 @@ const HARMLESS = /^(\.|LOCK$|lost\+found$|dev\.json\.)/;
 const ORPHANS_MS = 60_000;
 
 /** The opened data directory of `drumline dev`. It is locked until `lock` is released or the process ends. */
-export interface DevData {
+export interface DevDataDirectory {
   readonly deploymentId: number;
   readonly lock: DirectoryLock;
 }
 
 /** Creates or opens the directory. Rejects with an OpError if it is in use, or belongs to something else. */
-export async function openDevData(directory: string, app: string): Promise<DevData> {
+export async function openDevDataDirectory(directory: string, app: string): Promise<DevDataDirectory> {
   let lock: DirectoryLock | undefined;
   try {
     const names = existsSync(directory) ? readdirSync(directory) : [];
@@ -95,7 +95,7 @@ async function untilUnused(dataDir: string): Promise<void> {
  * Updates the master's address in the membership of shard 0. That address changes whenever `drumline dev` starts on
  * other ports. Hosts need no update, because memberships refer to them by host id, not by address.
  */
-export async function moveMaster(directory: string, port: number): Promise<void> {
+export async function updateMasterAddress(directory: string, port: number): Promise<void> {
   const dataDir = join(directory, "master-1");
   if (!existsSync(join(dataDir, IDENTITY_FILE_NAME))) return;
   try {
@@ -107,11 +107,11 @@ export async function moveMaster(directory: string, port: number): Promise<void>
 }
 
 /**
- * Confirms the address change that `moveMaster` has made. That change raises the lineage of shard 0, so the master
- * takes it for a recovery from a lost quorum, and waits for a confirmation. Confirming loses nothing, because
+ * Confirms the address change that `updateMasterAddress` has made. That change raises the lineage of shard 0, so the
+ * master takes it for a recovery from a lost quorum, and waits for a confirmation. Confirming loses nothing, because
  * `drumline dev` has only this one master.
  */
-export async function confirmMove(masters: MasterClient): Promise<void> {
+export async function confirmMasterAddressChange(masters: MasterClient): Promise<void> {
   const { deploymentId, lineage } = await masters.confirmRecovery({ dryRun: true });
   if (lineage > 0) await masters.confirmRecovery({ deploymentId, lineage, reason: "dev has other ports" });
 }

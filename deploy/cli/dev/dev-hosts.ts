@@ -6,7 +6,7 @@
  */
 import { errorText } from "../../../shared/errors.js";
 import type { Output } from "../common/output.js";
-import type { LocalCluster, Member } from "../local/local-cluster.js";
+import type { LocalCluster, LocalClusterNode } from "../local/local-cluster.js";
 
 /** The three hosts of `drumline dev`. Calls to the methods of this class must not overlap. */
 export class DevHosts {
@@ -21,7 +21,7 @@ export class DevHosts {
   }
 
   /** Hosts that could not start, or that exited by themselves (for example because a command did not return). */
-  get ended(): Member[] {
+  get ended(): LocalClusterNode[] {
     return this.#cluster.hosts.filter(({ process }) => !process.running);
   }
 
@@ -53,7 +53,7 @@ export class DevHosts {
     else this.#output.line(text);
   }
 
-  async #start(host: Member): Promise<boolean> {
+  async #start(host: LocalClusterNode): Promise<boolean> {
     try {
       await this.#cluster.restartHost(host);
       return true;

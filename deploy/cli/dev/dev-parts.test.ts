@@ -6,8 +6,8 @@ import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { test } from "node:test";
 import { tempDir } from "../../../test/kit/temp.js";
-import { openDevData } from "./dev-data.js";
-import { claimDefaultPorts, claimGivenPorts, parsePort } from "./dev-ports.js";
+import { openDevDataDirectory } from "./dev-data.js";
+import { claimDefaultPorts, claimGivenPorts, parsePortsFlag } from "./dev-ports.js";
 import { showHostLine } from "./host-output.js";
 
 test("ports are the first block that is free and not reserved; given ones are never replaced", async (t) => {
@@ -25,26 +25,26 @@ test("ports are the first block that is free and not reserved; given ones are ne
   t.after(() => server.close());
   await once(server, "listening");
   await assert.rejects(claimGivenPorts((server.address() as AddressInfo).port - 13), { code: "DL_ERR_ADDRESS_IN_USE" });
-  assert.deepEqual(["0", "65502"].map(parsePort), [0, 65_502]);
-  for (const text of ["", "65503", "-1", "7e3", "80.5"]) assert.throws(() => parsePort(text), /--ports is/);
+  assert.deepEqual(["0", "65502"].map(parsePortsFlag), [0, 65_502]);
+  for (const text of ["", "65503", "-1", "7e3", "80.5"]) assert.throws(() => parsePortsFlag(text), /--ports is/);
 });
 
 test("a directory keeps its deployment, and is refused while it is used or if it belongs to others", async () => {
   const directory = join(await tempDir(), "new", "my dätä");
-  const first = await openDevData(directory, "shop");
-  await assert.rejects(openDevData(directory, "shop"), { code: "DL_ERR_DIRECTORY_LOCKED" });
+  const first = await openDevDataDirectory(directory, "shop");
+  await assert.rejects(openDevDataDirectory(directory, "shop"), { code: "DL_ERR_DIRECTORY_LOCKED" });
   await first.lock.release();
-  await assert.rejects(openDevData(directory, "store"), /add export const app = "shop"/);
-  const second = await openDevData(directory, "shop");
+  await assert.rejects(openDevDataDirectory(directory, "store"), /add export const app = "shop"/);
+  const second = await openDevDataDirectory(directory, "shop");
   await second.lock.release();
   assert.equal(second.deploymentId, first.deploymentId);
   writeFileSync(join(directory, "dev.json"), "{");
-  await assert.rejects(openDevData(directory, "shop"), /dev\.json is not readable/);
+  await assert.rejects(openDevDataDirectory(directory, "shop"), /dev\.json is not readable/);
 
   const project = await tempDir();
   writeFileSync(join(project, "drumline.yaml"), "");
-  await assert.rejects(openDevData(project, "shop"), /has other files/);
-  await assert.rejects(openDevData(join(project, "drumline.yaml"), "shop"), { name: "OpError" });
+  await assert.rejects(openDevDataDirectory(project, "shop"), /has other files/);
+  await assert.rejects(openDevDataDirectory(join(project, "drumline.yaml"), "shop"), { name: "OpError" });
   assert.deepEqual(readdirSync(project), ["drumline.yaml"]);
 });
 

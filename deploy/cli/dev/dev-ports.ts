@@ -1,9 +1,9 @@
 /** The ports of `drumline dev`. They are the same at each start, so that clients and bookmarks need no change. */
 import { OpError } from "../../../shared/errors.js";
-import { claimPorts, freePortTriples } from "../local/ports.js";
+import { claimPortsOrFindConflict, freePortTriples } from "../local/ports.js";
 
 /** The first port that `drumline dev` uses if `--ports` is not given. */
-export const DEFAULT_PORT = 7_800;
+export const DEFAULT_FIRST_DEV_PORT = 7_800;
 /**
  * Distance between the first port of one process and the first port of the next. The setting `instances`, which runs
  * several hosts on one machine, uses the same distance.
@@ -35,7 +35,7 @@ export interface DevPorts {
 }
 
 /** Reads `--ports`. Throws DL_ERR_INVALID_CONFIG. */
-export function parsePort(text: string): number {
+export function parsePortsFlag(text: string): number {
   if (/^\d+$/.test(text) && Number(text) <= LAST_PORT) return Number(text);
   const what = `--ports is ${JSON.stringify(text)}, expected a port from 1 to ${LAST_PORT}, or 0 for any free ports`;
   throw new OpError("DL_ERR_INVALID_CONFIG", what);
@@ -57,7 +57,7 @@ export async function claimGivenPorts(first: number): Promise<DevPorts> {
 }
 
 /** Claims the first block of ports that is free, or any free ports if no block is. */
-export async function claimDefaultPorts(first = DEFAULT_PORT): Promise<DevPorts> {
+export async function claimDefaultPorts(first = DEFAULT_FIRST_DEV_PORT): Promise<DevPorts> {
   for (let base = first; base < first + BLOCKS * BLOCK; base += BLOCK) {
     if ((await claim(base)) === undefined) return portsFrom(base);
   }
@@ -71,7 +71,7 @@ function portsFrom(first: number): DevPorts {
 
 function claim(first: number): Promise<number | undefined> {
   const { masters, hosts, objects } = portsFrom(first);
-  return claimPorts(
+  return claimPortsOrFindConflict(
     [...[...hosts, ...masters].flatMap((port) => [port, port + 1, port + 2]), ...objects],
     first + MARK,
   );

@@ -12,11 +12,11 @@ import type { Output } from "../common/output.js";
 import { type ClusterLifecycleOptions, exitCodeOf, withCluster } from "../local/cluster-lifecycle.js";
 import type { LocalCluster } from "../local/local-cluster.js";
 import { type CheckedModule, checkModule } from "./check-module.js";
-import { confirmMove, moveMaster, openDevData } from "./dev-data.js";
+import { confirmMasterAddressChange, openDevDataDirectory, updateMasterAddress } from "./dev-data.js";
 import { DevHosts } from "./dev-hosts.js";
-import { claimDefaultPorts, claimGivenPorts, DEFAULT_PORT, parsePort } from "./dev-ports.js";
+import { claimDefaultPorts, claimGivenPorts, DEFAULT_FIRST_DEV_PORT, parsePortsFlag } from "./dev-ports.js";
 import { showHostLine } from "./host-output.js";
-import { LOADED_FILES_LOG_NAME, POLL_MS, SourceFiles } from "./source-files.js";
+import { LOADED_FILES_LOG_NAME, SOURCE_FILES_POLL_MS, SourceFileWatcher } from "./source-files.js";
 
 const PACKAGE = "drumline/objects";
 const HOSTS = 3;
@@ -46,19 +46,19 @@ export interface DevFlags {
  */
 export async function runDev(output: Output, file: string, flags: DevFlags = {}): Promise<number> {
   const allowed = allowedOf(flags);
-  const first = flags.ports === undefined ? undefined : parsePort(flags.ports);
+  const first = flags.ports === undefined ? undefined : parsePortsFlag(flags.ports);
   const keep = flags.data === undefined ? undefined : resolve(flags.data);
   const path = resolve(file);
   // In development mode, callers also get the text of exceptions in commands.
   process.env["NODE_ENV"] ??= "development";
   const module = await checkModule(path);
-  const data = keep === undefined ? undefined : await openDevData(keep, module.app);
+  const data = keep === undefined ? undefined : await openDevDataDirectory(keep, module.app);
   try {
     const ports = await (first === undefined ? claimDefaultPorts() : claimGivenPorts(first));
-    if (first === undefined && ports.hosts[0] !== DEFAULT_PORT) {
-      output.note(`The usual ports from ${DEFAULT_PORT} on are in use, so this run has others.`);
+    if (first === undefined && ports.hosts[0] !== DEFAULT_FIRST_DEV_PORT) {
+      output.note(`The usual ports from ${DEFAULT_FIRST_DEV_PORT} on are in use, so this run has others.`);
     }
-    if (keep !== undefined) await moveMaster(keep, ports.masters[0] ?? 0);
+    if (keep !== undefined) await updateMasterAddress(keep, ports.masters[0] ?? 0);
     const options: ClusterLifecycleOptions = {
       name: "dev",
       keep,
@@ -98,11 +98,11 @@ interface Running {
  */
 async function follow({ output, cluster, stop }: Running, path: string, first: CheckedModule): Promise<void> {
   const hosts = new DevHosts(cluster, output, stop);
-  const sources = new SourceFiles(join(dirname(cluster.configPath), LOADED_FILES_LOG_NAME), first.files);
+  const sources = new SourceFileWatcher(join(dirname(cluster.configPath), LOADED_FILES_LOG_NAME), first.files);
   let isOutdated = false;
   let problem = "";
   let retryMs = 0;
-  for (; !stop.aborted; await sleep(POLL_MS)) {
+  for (; !stop.aborted; await sleep(SOURCE_FILES_POLL_MS)) {
     if (sources.takeChanges()) [isOutdated, retryMs] = [true, 0];
     if (performance.now() < retryMs || (!isOutdated && hosts.ended.length === 0)) continue;
     let isDone = false;
@@ -152,7 +152,7 @@ async function start(cluster: LocalCluster, app: string, stop: AbortSignal): Pro
     // it does not know yet.
     for (const endMs = performance.now() + READY_LIMIT_MS; ; await sleep(100)) {
       try {
-        await confirmMove(masters);
+        await confirmMasterAddressChange(masters);
         await masters.createKeyspace(KEYSPACE, { app, shards: SHARDS });
         break;
       } catch (error) {

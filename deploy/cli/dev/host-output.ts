@@ -4,8 +4,8 @@
  */
 import { escapeControlChars } from "../common/escape.js";
 import type { Output } from "../common/output.js";
-import type { ProcessLine } from "../local/child-process.js";
-import { isOwnFrame } from "../process/stray-errors.js";
+import type { ProcessOutputLine } from "../local/child-process.js";
+import { isDrumlineStackFrame } from "../process/stray-errors.js";
 
 type Fields = Readonly<Record<string, unknown>>;
 
@@ -13,7 +13,7 @@ type Fields = Readonly<Record<string, unknown>>;
  * Prints one line of a host's output, if it is relevant. With --json everything goes to stderr, so that stdout has only
  * the events of `dev`.
  */
-export function showHostLine(output: Pick<Output, "json" | "line" | "note" | "paint">, line: ProcessLine): void {
+export function showHostLine(output: Pick<Output, "json" | "line" | "note" | "paint">, line: ProcessOutputLine): void {
   const { name, stream, text } = line;
   const fields = fieldsOf(text);
   if (stream === "stdout" && typeof fields["event"] === "string" && isLifeEvent(fields)) return;
@@ -56,5 +56,7 @@ function traceOf(thrown: unknown): string[] {
   if (thrown === undefined) return [];
   const { stack } = Object(thrown);
   if (typeof stack !== "string" || stack === "") return [JSON.stringify(thrown)];
-  return stack.split("\n").filter((line) => !(/^\s+at /.test(line) && (isOwnFrame(line) || /[ (]node:/.test(line))));
+  return stack
+    .split("\n")
+    .filter((line) => !(/^\s+at /.test(line) && (isDrumlineStackFrame(line) || /[ (]node:/.test(line))));
 }

@@ -9,7 +9,7 @@ import { Session } from "node:inspector";
 import { createRequire } from "node:module";
 import { dirname, isAbsolute, resolve, sep } from "node:path";
 import { fileURLToPath } from "node:url";
-import { isOwnFile, nearestFile, SOURCE_CHANNEL } from "../process/project-files.js";
+import { BUNDLED_FILE_DIAGNOSTICS_CHANNEL, findFileUpwards, isDrumlineFile } from "../process/project-files.js";
 
 /** The path of a source file, and its `fileFingerprint` at the time when it was loaded. */
 export type LoadedFile = readonly [path: string, version: string];
@@ -24,10 +24,10 @@ export function trackLoadedFiles(): () => LoadedFile[] {
   const add = (path: string): void => {
     if (known.has(path)) return;
     known.add(path);
-    if (path.includes(`${sep}node_modules${sep}`) || isOwnFile(path)) return;
+    if (path.includes(`${sep}node_modules${sep}`) || isDrumlineFile(path)) return;
     fresh.push([path, fileFingerprint(path)]);
     // Watch the nearest package.json too, because its fields `imports`, `exports` and `type` decide what is loaded.
-    const manifest = nearestFile(dirname(path), "package.json");
+    const manifest = findFileUpwards(dirname(path), "package.json");
     if (manifest !== undefined) add(manifest);
   };
   const addSettings = (path: string | undefined): void => {
@@ -35,9 +35,9 @@ export function trackLoadedFiles(): () => LoadedFile[] {
     add(path);
     for (const base of basesOf(path)) addSettings(base);
   };
-  subscribe(SOURCE_CHANNEL, (path) => {
+  subscribe(BUNDLED_FILE_DIAGNOSTICS_CHANNEL, (path) => {
     add(String(path));
-    addSettings(nearestFile(dirname(String(path)), "tsconfig.json"));
+    addSettings(findFileUpwards(dirname(String(path)), "tsconfig.json"));
   });
   const session = new Session();
   session.connect();

@@ -7,7 +7,7 @@ import { createProject } from "../../../test/kit/project.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { checkModule } from "./check-module.js";
 import { fileFingerprint } from "./loaded-files.js";
-import { SourceFiles } from "./source-files.js";
+import { SourceFileWatcher } from "./source-files.js";
 
 test("a module has the files that it loads in any way, but no installed packages and no others beside it", async () => {
   const directory = realpathSync(await tempDir());
@@ -37,7 +37,7 @@ test("a module has the files that it loads in any way, but no installed packages
 test("a change is noticed once, also in a file that only a host has loaded", async () => {
   const directory = await tempDir();
   const [list = "", checked = "", lazy = ""] = ["list", "checked.js", "lazy.js"].map((name) => join(directory, name));
-  const sources = new SourceFiles(list, [[checked, fileFingerprint(checked)]]);
+  const sources = new SourceFileWatcher(list, [[checked, fileFingerprint(checked)]]);
   writeFileSync(list, `${JSON.stringify([lazy, fileFingerprint(lazy)])}\n["half`);
   for (const path of [checked, lazy]) {
     assert.equal(sources.takeChanges(), false);

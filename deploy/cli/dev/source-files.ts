@@ -12,10 +12,10 @@ import { fileFingerprint, type LoadedFile } from "./loaded-files.js";
  */
 export const LOADED_FILES_LOG_NAME = "loaded-files.jsonl";
 /** Interval at which `drumline dev` checks its source files for changes. */
-export const POLL_MS = 250;
+export const SOURCE_FILES_POLL_MS = 250;
 
 /** Detects changes of a module's source files by polling them. */
-export class SourceFiles {
+export class SourceFileWatcher {
   readonly #listPath: string;
   readonly #versions = new Map<string, string>();
 

@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { loadConfig } from "../../../shared/config/index.js";
 import { callerForCertificate } from "../../../shared/tls/index.js";
 import { tempDir } from "../../../test/kit/temp.js";
-import { credentialsOf } from "../common/access.js";
+import { readCredentialSettings } from "../common/access.js";
 import { Output } from "../common/output.js";
 import { runCertificates } from "./certificates.js";
 
@@ -102,10 +102,10 @@ test("tlsDir is the whole directory, or the part of one machine; a file with its
 test("a command takes the operator's certificate, or the only one; the path may be relative to the file", () => {
   const file = join(base, "drumline.yaml");
   writeFileSync(file, "tlsDir: my cérts\n");
-  assert.equal(credentialsOf(file).tls?.certFile, join(certs, "admin", "tls.crt"));
+  assert.equal(readCredentialSettings(file).tls?.certFile, join(certs, "admin", "tls.crt"));
   cpSync(join(certs, "b"), join(base, "on-b", "b"), { recursive: true });
   writeFileSync(file, "tlsDir: on-b\n");
-  assert.equal(credentialsOf(file).tls?.certFile, join(base, "on-b", "b", "tls.crt"));
+  assert.equal(readCredentialSettings(file).tls?.certFile, join(base, "on-b", "b", "tls.crt"));
 });
 
 test("a renewal keeps further names and roles, unless the command gives others", async () => {

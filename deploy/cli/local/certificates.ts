@@ -14,7 +14,7 @@ import { errorText, OpError, systemErrorCode } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { splitCommaList } from "../../../shared/input/host-port.js";
 import { CALLER_ROLES, callerForCertificate, isCallerRole } from "../../../shared/tls/identity.js";
-import { shellWord } from "../common/escape.js";
+import { quoteForShell } from "../common/escape.js";
 import type { Output } from "../common/output.js";
 
 /** This file runs from dist, but the script exists only in the source folder, so the path leads out of dist. */
@@ -101,7 +101,7 @@ export async function runCertificates(
   }
   output.note("The certificates expire in 365 days; the same command renews them.");
   output.note(
-    `Give each machine its own directory, and --tls-dir ${shellWord(directory)}. Keep ca.key off the machines.`,
+    `Give each machine its own directory, and --tls-dir ${quoteForShell(directory)}. Keep ca.key off the machines.`,
   );
 }
 
@@ -143,7 +143,7 @@ function changeOfKind(directory: string, name: string, { kind, more }: Existing)
     kind === "client"
       ? ["a caller, and is now a machine, which has the role admin", "--client "]
       : ["a machine, and is now a caller", ""];
-  const undo = `drumline certificates ${shellWord(directory)} ${flag}${name}=${more.join(",")}`;
+  const undo = `drumline certificates ${quoteForShell(directory)} ${flag}${name}=${more.join(",")}`;
   return `warning: ${name} was ${change}. To undo that, run: ${undo}`;
 }
 

@@ -25,11 +25,11 @@ export interface ProcessOptions {
   /** Called for every line on stdout. */
   readonly onLine?: (line: string) => void;
   /** Called for every line on stdout and on stderr. */
-  readonly onOutput?: ((line: ProcessLine) => void) | undefined;
+  readonly onOutput?: ((line: ProcessOutputLine) => void) | undefined;
 }
 
 /** One line of output from the child process called `name`. */
-export interface ProcessLine {
+export interface ProcessOutputLine {
   readonly name: string;
   readonly stream: "stdout" | "stderr";
   readonly text: string;
@@ -130,7 +130,7 @@ export class DrumlineProcess {
 
   #awaitReady(log: number, options: ProcessOptions): Promise<ReadyLine> {
     const { name, readyLimitMs: limitMs = READY_LIMIT_MS, onLine, onOutput } = options;
-    const linesOf = (stream: ProcessLine["stream"]): Interface | undefined => {
+    const linesOf = (stream: ProcessOutputLine["stream"]): Interface | undefined => {
       const input = this.#child[stream];
       if (input === null) return undefined;
       return createInterface({ input, crlfDelay: Number.POSITIVE_INFINITY }).on("line", (text) => {

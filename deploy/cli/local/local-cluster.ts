@@ -44,7 +44,7 @@ export interface ClusterOptions {
 }
 
 /** A master or NodeHost of a `LocalCluster` (not a member of a shard). Its `process` changes when it is restarted. */
-export interface Member {
+export interface LocalClusterNode {
   /** For example "master-1" or "host-3". */
   readonly name: string;
   readonly dataDir: string;
@@ -67,10 +67,10 @@ const LAUNCHER = fileURLToPath(new URL("../../../../deploy/drumline.cjs", import
 
 /** Starts and stops the processes of a deployment on this machine, for `drumline demo`, `drumline dev` and tests. */
 export class LocalCluster {
-  readonly masters: Member[] = [];
-  readonly hosts: Member[] = [];
+  readonly masters: LocalClusterNode[] = [];
+  readonly hosts: LocalClusterNode[] = [];
   /** The master whose dashboard is shown to the user. */
-  watched: Member | undefined;
+  watched: LocalClusterNode | undefined;
   readonly #options: ClusterOptions;
   #broker: DrumlineProcess | undefined;
   #brokerPort = 0;
@@ -151,13 +151,13 @@ export class LocalCluster {
   }
 
   /** Starts the host again with its data. */
-  async restartHost(host: Member, flags: readonly string[] = []): Promise<void> {
+  async restartHost(host: LocalClusterNode, flags: readonly string[] = []): Promise<void> {
     host.process = this.#spawnHost(host, flags);
     await awaitHost(host);
   }
 
   /** Starts an additional host with the given directory. */
-  async startHostOn(dataDir: string): Promise<Member> {
+  async startHostOn(dataDir: string): Promise<LocalClusterNode> {
     const name = `host-${this.hosts.length + 1}`;
     const process = this.#spawnHost({ name, dataDir, ports: 0 });
     const host = { name, dataDir, ports: 0, process, ...UNKNOWN };
@@ -167,12 +167,12 @@ export class LocalCluster {
   }
 
   /** Starts the master again with its data and ports. */
-  async restartMaster(master: Member): Promise<void> {
+  async restartMaster(master: LocalClusterNode): Promise<void> {
     master.process = this.#spawnMaster(master.name, master.dataDir, master.ports);
     await awaitMember(master);
   }
 
-  host(hostId: string): Member | undefined {
+  host(hostId: string): LocalClusterNode | undefined {
     return this.hosts.find((host) => host.hostId === hostId);
   }
 
@@ -182,7 +182,7 @@ export class LocalCluster {
     return this.#broker === undefined ? members : [this.#broker.pid, ...members];
   }
 
-  get liveHosts(): Member[] {
+  get liveHosts(): LocalClusterNode[] {
     return this.hosts.filter((host) => host.process.running);
   }
 
@@ -257,7 +257,10 @@ export class LocalCluster {
     return this.#spawn(name, [...args, ...masterFlags, "--down-after", `${downAfterMs}ms`, "--json"]);
   }
 
-  #spawnHost(host: Pick<Member, "name" | "dataDir" | "ports">, flags: readonly string[] = []): DrumlineProcess {
+  #spawnHost(
+    host: Pick<LocalClusterNode, "name" | "dataDir" | "ports">,
+    flags: readonly string[] = [],
+  ): DrumlineProcess {
     const { name, dataDir, ports } = host;
     const own = [...(this.#options.hostFlags?.(Number(name.slice("host-".length))) ?? []), ...flags];
     const args = ["nodehost", "--config", this.configPath, "--data", dataDir, "--ports", String(ports), ...own];
@@ -276,12 +279,12 @@ export class LocalCluster {
   }
 }
 
-async function awaitMember(member: Member): Promise<void> {
+async function awaitMember(member: LocalClusterNode): Promise<void> {
   const { raftAddress, apiAddress, httpAddress } = await member.process.ready();
   Object.assign(member, { raftAddress, apiAddress, httpAddress });
 }
 
-async function awaitHost(host: Member): Promise<void> {
+async function awaitHost(host: LocalClusterNode): Promise<void> {
   await awaitMember(host);
   const client = new HostClient(host.apiAddress);
   try {
@@ -295,7 +298,7 @@ async function awaitHost(host: Member): Promise<void> {
  * Requests the deployment's status through the master at this address only. If that master is a follower, it asks the
  * leader.
  */
-export async function statusAt(apiAddress: string, timeoutMs = CALL_MS): Promise<DetailedStatus> {
+export async function fetchDeploymentStatus(apiAddress: string, timeoutMs = CALL_MS): Promise<DetailedStatus> {
   const client = new MasterClient(apiAddress);
   try {
     return await client.detailed.status({ timeoutMs });

@@ -24,7 +24,7 @@ export async function freePortTriples(count: number): Promise<number[]> {
   const bases: number[] = [];
   for (let tries = 0; bases.length < count && tries < TRIES; tries++) {
     const base = FIRST_PORT + BLOCK * Math.floor(Math.random() * blocks);
-    if ((await claimPorts([base, base + 1, base + 2], base + BLOCK - 1)) === undefined) bases.push(base);
+    if ((await claimPortsOrFindConflict([base, base + 1, base + 2], base + BLOCK - 1)) === undefined) bases.push(base);
   }
   if (bases.length < count)
     throw new ClusterFailure(`no ${count} free port triples between ${FIRST_PORT} and ${LAST_PORT}`);
@@ -36,7 +36,10 @@ export async function freePortTriples(count: number): Promise<number[]> {
  * frees `markPort` no matter how the process ends, so the reservation cannot outlive the process. Resolves to undefined
  * on success, or else to a port that is not free.
  */
-export async function claimPorts(ports: readonly number[], markPort: number): Promise<number | undefined> {
+export async function claimPortsOrFindConflict(
+  ports: readonly number[],
+  markPort: number,
+): Promise<number | undefined> {
   const mark = await tryListen(markPort);
   if (mark === undefined) return markPort;
   const servers = await Promise.all(ports.map(tryListen));

@@ -6,15 +6,15 @@ import { lockDirectory } from "../../../nodehost/datadir/host-dir.js";
 import type { FullRecordChangeBatch } from "../../../shared/client/objects/feed.js";
 import { errorText, isDiskFull, isOpError, OpError } from "../../../shared/errors.js";
 import { pluralize } from "../../../shared/text/count.js";
-import type { Call } from "../common/call.js";
+import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { withKeyspace } from "../common/objects.js";
 import { POLL_MS } from "../common/output.js";
 import { createProgressPrinter } from "../common/progress.js";
-import { changeLine, checkpointOf } from "./archive/format.js";
-import { serveMetrics } from "./archive/metrics.js";
+import { checkpointOf, formatChangeLine } from "./archive/format.js";
+import { serveArchiverMetrics } from "./archive/metrics.js";
 import { ArchiveReader } from "./archive/reader.js";
-import { parseKeep } from "./archive/time.js";
+import { parseRetentionMs } from "./archive/time.js";
 import { ArchiveWriter } from "./archive/writer.js";
 
 /** While nothing changes, the archive gets a new mark (a recoverable point in time) at this interval. */
@@ -50,7 +50,7 @@ interface Sink {
 }
 
 interface Run {
-  readonly call: Call;
+  readonly call: CliContext;
   readonly keyspace: string;
   readonly stop: AbortController;
 }
@@ -58,11 +58,11 @@ interface Run {
 /**
  * Runs `drumline object changes`, which writes a keyspace's change feed to an archive or to stdout until it is stopped.
  */
-export async function followChanges(call: Call, keyspace: string, flags: ChangesFlags): Promise<void> {
+export async function followChanges(call: CliContext, keyspace: string, flags: ChangesFlags): Promise<void> {
   const { to, keep, after, httpAddress } = flags;
   const run = { call, keyspace, stop: new AbortController() };
   if (to === undefined) return await follow(run, printer(after));
-  const keepMs = parseKeep(keep, (text) => call.output.note(escapeControlChars(text)));
+  const keepMs = parseRetentionMs(keep, (text) => call.output.note(escapeControlChars(text)));
   const onSignal = (): void => run.stop.abort();
   for (const signal of SIGNALS) process.once(signal, onSignal);
   try {
@@ -83,7 +83,7 @@ function printer(after: string | undefined): Sink {
   return {
     cursor: () => cursor,
     async add(batch) {
-      const text = `${batch.changes.map(changeLine).join("")}${JSON.stringify(checkpointOf(batch))}\n`;
+      const text = `${batch.changes.map(formatChangeLine).join("")}${JSON.stringify(checkpointOf(batch))}\n`;
       if (!process.stdout.write(text)) await once(process.stdout, "drain");
       cursor = batch.cursor;
       return true;
@@ -98,7 +98,7 @@ async function archive(run: Run, directory: string, keepMs: number, httpAddress:
   const reader = new ArchiveReader(directory, keyspace, progress);
   const writer = new ArchiveWriter(reader, { keyspace, keepMs, now: Date.now, note });
   const status = () => ({ keyspace, directory: resolve(directory), mark: writer.usableMark });
-  const server = httpAddress === undefined ? undefined : await serveMetrics(httpAddress, status);
+  const server = httpAddress === undefined ? undefined : await serveArchiverMetrics(httpAddress, status);
   if (server !== undefined) note(`metrics are at http://${server.address}/metrics`);
   let changes = 0;
   const summary = (): string =>

@@ -8,10 +8,10 @@ import { OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { appNameForStorage } from "../../../shared/types/storage.js";
-import { keyspaceIn, StoredBackup } from "../backup/stored.js";
-import type { Call } from "../common/call.js";
+import { requireKeyspaceInBackup, StoredBackup } from "../backup/stored.js";
+import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
-import { EXIT } from "../common/failure.js";
+import { EXIT_CODES } from "../common/failure.js";
 import type { Output } from "../common/output.js";
 import { WaitReporter } from "../common/waiting.js";
 import { loadApps } from "../process/apps.js";
@@ -28,10 +28,10 @@ export interface CheckFlags {
  * The checked module runs in this process, so it could otherwise make the check seem to pass by calling
  * `process.exit(0)`.
  */
-export async function checkRelease(call: Call, module: string, flags: CheckFlags): Promise<number> {
+export async function checkRelease(call: CliContext, module: string, flags: CheckFlags): Promise<number> {
   const onEarlyExit = (): void => {
     call.output.note(escapeControlChars(`drumline: ${module} has ended the process, or never finishes loading`));
-    process.exitCode = EXIT.failed;
+    process.exitCode = EXIT_CODES.failed;
   };
   // Redirect the module's output, because stdout is for the result.
   globalThis.console = new Console(process.stderr);
@@ -43,14 +43,14 @@ export async function checkRelease(call: Call, module: string, flags: CheckFlags
   }
 }
 
-async function rehearse(call: Call, module: string, flags: CheckFlags): Promise<number> {
+async function rehearse(call: CliContext, module: string, flags: CheckFlags): Promise<number> {
   const { output } = call;
   const backup = await StoredBackup.open(call, flags.from);
   backup.demandComplete(call, flags.force === true);
   const masters = await backup.masters();
   const { app, definitions } = await loadDefinitions(module);
   const names = flags.keyspace === undefined ? keyspacesFor(app, masters) : [flags.keyspace];
-  const keyspaces = names.map((name) => keyspaceIn(backup, masters, name));
+  const keyspaces = names.map((name) => requireKeyspaceInBackup(backup, masters, name));
   let failures = 0;
   for (const { name: keyspace, shardIds } of keyspaces) {
     const waiting = new WaitReporter(output);
@@ -72,7 +72,7 @@ async function rehearse(call: Call, module: string, flags: CheckFlags): Promise<
     else printReport(output, keyspace, report);
     failures += report.failures;
   }
-  return failures === 0 ? EXIT.ok : EXIT.failed;
+  return failures === 0 ? EXIT_CODES.ok : EXIT_CODES.failed;
 }
 
 /**

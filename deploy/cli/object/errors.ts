@@ -4,16 +4,16 @@ import { type FailureReport, type ObjectFailure, valueToJson } from "../../../no
 import { sleep } from "../../../shared/env/real-env.js";
 import { errorText, isOpError } from "../../../shared/errors.js";
 import { FAILED_CALLS_PER_HOST_MAX } from "../../../shared/objects/operations.js";
-import type { Call } from "../common/call.js";
+import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
-import { EXIT } from "../common/failure.js";
-import { fetchHostIdReplacer, type HostIdReplacer } from "../common/host-names.js";
+import { EXIT_CODES } from "../common/failure.js";
+import { fetchHostNameOrShortIdReplacer, type HostIdToNameReplacer } from "../common/host-names.js";
 import { withKeyspace } from "../common/objects.js";
 import { POLL_MS } from "../common/output.js";
-import { checkType, type ObjectSelector } from "./repair.js";
+import { checkObjectTypeIsKnown, type ObjectSelector } from "./repair.js";
 
 /** The flags of `drumline object errors`. */
-export interface ErrorFlags {
+export interface ObjectErrorsFlags {
   readonly command?: string;
   readonly follow?: boolean;
   /** Ends the polling of --follow. The CLI passes no signal, so the command runs until the process is interrupted. */
@@ -32,41 +32,45 @@ const SEEN_MAX = 200_000;
  * Prints the failures of objects. The exit code is 1 if a shard or host did not answer, so that an empty list is not
  * mistaken for proof that nothing has failed.
  */
-export function showErrors(call: Call, { keyspace, type, key }: ObjectSelector, flags: ErrorFlags): Promise<number> {
+export function showErrors(
+  call: CliContext,
+  { keyspace, type, key }: ObjectSelector,
+  flags: ObjectErrorsFlags,
+): Promise<number> {
   const { output } = call;
   return withKeyspace(call, keyspace, async (client) => {
     const ask = (): Promise<FailureReport> => client.errors({ type, key, name: flags.command });
     const report = await ask();
     const { failing, failingCount, givenUp = [], givenUpCount = 0, calls, unanswered } = report;
     if (type !== undefined && failingCount + givenUpCount + calls.length + unanswered.length === 0)
-      await checkType(client, type);
-    const named = await fetchHostIdReplacer(call.admin);
+      await checkObjectTypeIsKnown(client, type);
+    const named = await fetchHostNameOrShortIdReplacer(call.admin);
     if (flags.follow === true) return await follow(call, { report, ask, named }, flags.signal);
     if (output.json) output.line(valueToJson({ keyspace, ...report }));
     else {
       for (const failure of [...calls, ...givenUp, ...failing])
-        output.line(`${failureLines(failure, named).join("\n")}\n`);
+        output.line(`${formatFailureLines(failure, named).join("\n")}\n`);
       const count = (all: number, { length }: readonly unknown[]): string =>
         all > length ? `${all} (${length} shown: name a type and a key for others)` : `${all}`;
       const lost = givenUpCount === 0 ? "" : `; effects given up: ${count(givenUpCount, givenUp)}`;
       output.line(`failing tasks: ${count(failingCount, failing)}${lost}; recent failed calls: ${calls.length}`);
       for (const reason of unanswered) output.note(escapeControlChars(`no answer from ${reason}`));
     }
-    return unanswered.length === 0 ? EXIT.ok : EXIT.failed;
+    return unanswered.length === 0 ? EXIT_CODES.ok : EXIT_CODES.failed;
   });
 }
 
 interface Following {
   readonly report: FailureReport;
   readonly ask: () => Promise<FailureReport>;
-  readonly named: HostIdReplacer;
+  readonly named: HostIdToNameReplacer;
 }
 
 /**
  * Polls for failures, and prints those that are new. Polling continues while hosts restart, because it is needed most
  * at that time.
  */
-async function follow({ output }: Call, first: Following, signal: AbortSignal | undefined): Promise<number> {
+async function follow({ output }: CliContext, first: Following, signal: AbortSignal | undefined): Promise<number> {
   let seen = new Set<string>();
   let silent: readonly string[] = [];
   for (let { report } = first; signal?.aborted !== true; report = await first.ask().catch(noAnswer)) {
@@ -77,7 +81,7 @@ async function follow({ output }: Call, first: Following, signal: AbortSignal | 
       output.note("more has failed than can be shown here: the logs of the hosts have all of it");
     }
     for (const failure of fresh) {
-      output.line(output.json ? valueToJson(failure) : `${failureLines(failure, first.named).join("\n")}\n`);
+      output.line(output.json ? valueToJson(failure) : `${formatFailureLines(failure, first.named).join("\n")}\n`);
     }
     // Remember the failures of a silent shard or host, so that they are not printed again when it answers.
     seen = new Set([...(unanswered.length > 0 ? [...seen].slice(-SEEN_MAX) : []), ...all.map(idOf)]);
@@ -86,7 +90,7 @@ async function follow({ output }: Call, first: Following, signal: AbortSignal | 
     silent = unanswered.map(sourceOf);
     await sleep(POLL_MS);
   }
-  return EXIT.ok;
+  return EXIT_CODES.ok;
 }
 
 function noAnswer(error: unknown): FailureReport {
@@ -122,7 +126,7 @@ function mayHaveMissed(report: FailureReport, fresh: readonly ObjectFailure[]): 
 }
 
 /** Formats a failure as text. Each line is escaped, because keys, arguments and exceptions are user input. */
-export function failureLines(failure: ObjectFailure, named: HostIdReplacer): string[] {
+export function formatFailureLines(failure: ObjectFailure, named: HostIdToNameReplacer): string[] {
   const { kind, type, key, shardId, timeMs, hostId, caller, error, text, stack, failures, dueMs } = failure;
   const where = [
     failure.id && (kind === "timer" ? `timer ${JSON.stringify(failure.id)}` : `id ${failure.id}`),
@@ -132,9 +136,9 @@ export function failureLines(failure: ObjectFailure, named: HostIdReplacer): str
   ];
   const halt = failure.awaitsVersion === true ? "waits for its version" : "stopped";
   const end = failure.givenUp === undefined ? halt : `given up (${failure.givenUp})`;
-  const next = dueMs === undefined ? end : `next run ${timeText(dueMs)}`;
+  const next = dueMs === undefined ? end : `next run ${formatUtcTime(dueMs)}`;
   const lines = [
-    `${timeMs === undefined ? "" : `${timeText(timeMs)}  `}${kind}  ${type} ${JSON.stringify(key)}  ${callText(failure)}`,
+    `${timeMs === undefined ? "" : `${formatUtcTime(timeMs)}  `}${kind}  ${type} ${JSON.stringify(key)}  ${formatMethodCall(failure)}`,
     text && `  ${text}`,
     ...(stack ? stack.split("\n").map((frame) => `    ${frame}`) : []),
     `  ${text ? "logged as " : ""}${error}`,
@@ -144,13 +148,13 @@ export function failureLines(failure: ObjectFailure, named: HostIdReplacer): str
 }
 
 /** Formats a call as `object call` takes it, for example `cancel ["late"]`. */
-export function callText({ name, args }: Pick<ObjectFailure, "name" | "args">): string {
+export function formatMethodCall({ name, args }: Pick<ObjectFailure, "name" | "args">): string {
   if (args === undefined) return name === "alarm" ? "" : `${name} (arguments not kept)`;
   const json = valueToJson(args);
   return `${name} ${json.length > ARGUMENTS_CHARS_MAX ? `${json.slice(0, ARGUMENTS_CHARS_MAX)}… (--json has all)` : json}`;
 }
 
 /** Formats milliseconds since 1970 as an ISO 8601 time in UTC. */
-export function timeText(timeMs: number): string {
+export function formatUtcTime(timeMs: number): string {
   return new Date(timeMs).toISOString();
 }

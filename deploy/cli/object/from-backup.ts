@@ -6,8 +6,8 @@ import { OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { pluralize } from "../../../shared/text/count.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { keyspaceIn, StoredBackup } from "../backup/stored.js";
-import type { Call } from "../common/call.js";
+import { requireKeyspaceInBackup, StoredBackup } from "../backup/stored.js";
+import type { CliContext } from "../common/call.js";
 
 interface Selection {
   readonly from: string;
@@ -22,12 +22,12 @@ interface Selection {
  * Resolves to an iterable of the keyspace's objects in the backup. It verifies all shards before it resolves, so that a
  * damaged backup exports nothing.
  */
-export async function readBackupObjects(call: Call, selection: Selection): Promise<AsyncIterable<ObjectRecord>> {
+export async function readBackupObjects(call: CliContext, selection: Selection): Promise<AsyncIterable<ObjectRecord>> {
   const { keyspace, type, force, directory } = selection;
   const backup = await StoredBackup.open(call, selection.from);
   backup.demandComplete(call, force);
   const works = new Map<ShardId, SnapshotInventory>();
-  for (const shardId of keyspaceIn(backup, await backup.masters(), keyspace).shardIds) {
+  for (const shardId of requireKeyspaceInBackup(backup, await backup.masters(), keyspace).shardIds) {
     await backup.verify(shardId);
     if (!(await backup.holdsObjects(shardId)))
       throw invalidArgument(`keyspace ${keyspace} of the backup holds no objects`);

@@ -2,14 +2,14 @@
 
 import { isRefusal, type ObjectInspection, valueFromJson, valueToJson } from "../../../nodehost/objects.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
-import type { Call } from "../common/call.js";
+import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
-import { EXIT } from "../common/failure.js";
-import { fetchHostIdReplacer } from "../common/host-names.js";
+import { EXIT_CODES } from "../common/failure.js";
+import { fetchHostNameOrShortIdReplacer } from "../common/host-names.js";
 import { withKeyspace } from "../common/objects.js";
 import type { Output } from "../common/output.js";
-import { callText, failureLines, timeText } from "./errors.js";
-import { checkType } from "./repair.js";
+import { formatFailureLines, formatMethodCall, formatUtcTime } from "./errors.js";
+import { checkObjectTypeIsKnown } from "./repair.js";
 
 interface NamedObject {
   readonly keyspace: string;
@@ -21,7 +21,7 @@ interface NamedObject {
  * Prints one object. The exit code is 1 if the object does not exist and has no waiting message, failing task or
  * given-up effect.
  */
-export async function getObject(call: Call, { keyspace, type, key }: NamedObject): Promise<number> {
+export async function getObject(call: CliContext, { keyspace, type, key }: NamedObject): Promise<number> {
   const { output } = call;
   const isThere = (found: ObjectInspection): boolean =>
     found.exists || found.waitingCount + found.failingCount + (found.givenUpCount ?? 0) > 0;
@@ -29,13 +29,13 @@ export async function getObject(call: Call, { keyspace, type, key }: NamedObject
     const found = await client.inspect(type, key);
     // Check for a mistyped type name only if nothing was found. That check needs all shards, and an object must be
     // readable while another shard is down.
-    if (!isThere(found)) await checkType(client, type);
+    if (!isThere(found)) await checkObjectTypeIsKnown(client, type);
     return found;
   });
   if (output.json) output.line(valueToJson({ keyspace, ...object }));
-  else if (isThere(object)) printObject(output, object, await fetchHostIdReplacer(call.admin));
+  else if (isThere(object)) printObject(output, object, await fetchHostNameOrShortIdReplacer(call.admin));
   else output.note(escapeControlChars(`${type} ${JSON.stringify(key)} not found in keyspace ${keyspace}`));
-  return isThere(object) ? EXIT.ok : EXIT.failed;
+  return isThere(object) ? EXIT_CODES.ok : EXIT_CODES.failed;
 }
 
 function printObject(output: Output, object: ObjectInspection, named: (hostId: string) => string): void {
@@ -51,32 +51,32 @@ function printObject(output: Output, object: ObjectInspection, named: (hostId: s
     for (const [name, value] of Object.entries(object.indexes ?? {})) line("index", `${name}: ${valueToJson(value)}`);
   } else line("state", "none: the object does not exist until a command changes it");
   const isStopped = failing.some((task) => task.kind === "alarm" && task.isStopped === true);
-  line("alarm", wakeAt === undefined ? (isStopped ? "stopped" : "none") : timeText(wakeAt));
-  if (object.expireAt !== undefined) line("expires", timeText(object.expireAt));
+  line("alarm", wakeAt === undefined ? (isStopped ? "stopped" : "none") : formatUtcTime(wakeAt));
+  if (object.expireAt !== undefined) line("expires", formatUtcTime(object.expireAt));
   for (const { name, time, command, args } of object.timers ?? []) {
-    line("timer", `${JSON.stringify(name)} at ${timeText(time)}: ${callText({ name: command, args })}`);
+    line("timer", `${JSON.stringify(name)} at ${formatUtcTime(time)}: ${formatMethodCall({ name: command, args })}`);
   }
   if (object.hasMoreTimers === true) line("timer", "and more: object export has all");
   const { effects = [], effectCount = 0 } = object;
   if (effectCount > 0) line("effects", count(effectCount, effects.length));
   for (const effect of effects) {
     const attempts = effect.attempts === undefined ? "" : `, attempts: ${effect.attempts}`;
-    output.line(`  ${escapeControlChars(`${callText(effect)}  id ${effect.id}, ${effect.state}${attempts}`)}`);
+    output.line(`  ${escapeControlChars(`${formatMethodCall(effect)}  id ${effect.id}, ${effect.state}${attempts}`)}`);
   }
   line("waiting", count(waitingCount, waiting.length));
-  for (const message of waiting) output.line(`  ${escapeControlChars(callText(message))}`);
+  for (const message of waiting) output.line(`  ${escapeControlChars(formatMethodCall(message))}`);
   line("failing", count(failingCount, failing.length));
-  for (const text of failing.flatMap((task) => failureLines(task, named))) output.line(`  ${text}`);
+  for (const text of failing.flatMap((task) => formatFailureLines(task, named))) output.line(`  ${text}`);
   const { givenUp = [], givenUpCount = 0 } = object;
   if (givenUpCount > 0) line("given up", count(givenUpCount, givenUp.length));
-  for (const text of givenUp.flatMap((effect) => failureLines(effect, named))) output.line(`  ${text}`);
+  for (const text of givenUp.flatMap((effect) => formatFailureLines(effect, named))) output.line(`  ${text}`);
 }
 
 /**
  * Calls a method of an object, and prints the result. A `Refusal` counts as the object's answer, so it is printed to
  * stdout, but the exit code is 1.
  */
-export async function callObject(call: Call, named: NamedObject, method: string, json = "[]"): Promise<number> {
+export async function callObject(call: CliContext, named: NamedObject, method: string, json = "[]"): Promise<number> {
   const { keyspace, type, key } = named;
   const { output } = call;
   const args = valueFromJson(json, "the list of arguments");
@@ -91,7 +91,7 @@ export async function callObject(call: Call, named: NamedObject, method: string,
     });
     if (output.json) output.line(valueToJson({ ...named, method, ...(answer !== undefined && { answer }) }));
     else if (answer !== undefined) output.line(valueToJson(answer));
-    return EXIT.ok;
+    return EXIT_CODES.ok;
   } catch (error) {
     if (!isRefusal(error)) throw error;
     const { code: refusal, data } = error;
@@ -100,6 +100,6 @@ export async function callObject(call: Call, named: NamedObject, method: string,
         ? valueToJson({ ...named, method, refusal, data })
         : escapeControlChars(`refused: ${refusal} ${valueToJson(data)}`),
     );
-    return EXIT.failed;
+    return EXIT_CODES.failed;
   }
 }

@@ -7,10 +7,10 @@ import type { ObjectClient, TaskSelection } from "../../../nodehost/objects.js";
 import { OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { pluralize } from "../../../shared/text/count.js";
-import { confirmationExitCode, isDryRun } from "../admin/changes.js";
-import type { Call } from "../common/call.js";
+import { confirmationExitCode, isUnconfirmedOrDryRun } from "../admin/changes.js";
+import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
-import { typesOf, withKeyspace } from "../common/objects.js";
+import { listObjectTypeNames, withKeyspace } from "../common/objects.js";
 
 /**
  * The arguments of an `object` subcommand. Omitting the type selects all types, and omitting the key selects all keys.
@@ -22,7 +22,7 @@ export interface ObjectSelector {
 }
 
 /** The flags of `drumline object retry`, `drop` and `remove`. */
-export interface RepairFlags {
+export interface RetryDropRemoveFlags {
   readonly command?: string;
   readonly waiting?: boolean;
   readonly givenUp?: boolean;
@@ -37,7 +37,7 @@ export interface ListFlags {
   readonly refused?: boolean;
 }
 
-export async function listObjects(call: Call, keyspace: string, type: string, flags: ListFlags): Promise<void> {
+export async function listObjects(call: CliContext, keyspace: string, type: string, flags: ListFlags): Promise<void> {
   const keys: string[] = [];
   await withType(call, { keyspace, type, key: undefined }, async (client) => {
     for await (const key of client.storedKeys(type, flags.prefix, flags.refused)) {
@@ -49,9 +49,9 @@ export async function listObjects(call: Call, keyspace: string, type: string, fl
 }
 
 export async function retryTasks(
-  call: Call,
+  call: CliContext,
   named: ObjectSelector,
-  { command, dryRun = false }: RepairFlags,
+  { command, dryRun = false }: RetryDropRemoveFlags,
 ): Promise<void> {
   const tasks = await withType(call, named, (client) => client.retry(selectionOf(named, command), { dryRun }));
   if (call.output.json) call.output.object({ ...named, retried: tasks, dryRun });
@@ -59,11 +59,15 @@ export async function retryTasks(
 }
 
 export async function dropTasks(
-  call: Call,
+  call: CliContext,
   named: ObjectSelector & { type: string },
-  flags: RepairFlags,
+  flags: RetryDropRemoveFlags,
 ): Promise<number> {
-  const options = { waiting: flags.waiting === true, givenUp: flags.givenUp === true, dryRun: isDryRun(flags) };
+  const options = {
+    waiting: flags.waiting === true,
+    givenUp: flags.givenUp === true,
+    dryRun: isUnconfirmedOrDryRun(flags),
+  };
   const selection = { ...selectionOf(named, flags.command), type: named.type };
   const tasks = await withType(call, named, (client) => client.drop(selection, options));
   if (call.output.json) call.output.object({ ...named, dropped: tasks, dryRun: options.dryRun });
@@ -75,15 +79,15 @@ export async function dropTasks(
 }
 
 export async function removeObjects(
-  call: Call,
+  call: CliContext,
   named: ObjectSelector & { type: string },
-  flags: RepairFlags,
+  flags: RetryDropRemoveFlags,
 ): Promise<number> {
   const { type, key } = named;
   if ((key === undefined) !== (flags.all === true)) {
     throw invalidArgument("give either the key of an object, or --all for the whole type");
   }
-  const dryRun = isDryRun(flags);
+  const dryRun = isUnconfirmedOrDryRun(flags);
   const target = key === undefined ? { type, all: true as const } : { type, key };
   const { objects, tasks } = await withType(call, named, (client) => client.remove(target, { dryRun }));
   if (call.output.json) call.output.object({ ...named, removed: objects, dropped: tasks, dryRun });
@@ -98,28 +102,28 @@ function selectionOf({ type, key }: ObjectSelector, name: string | undefined): T
   return { type, key, name };
 }
 
-function finish({ output }: Call, flags: RepairFlags): number {
-  if (isDryRun(flags) && !output.json) output.note("nothing was changed: add --yes to confirm");
+function finish({ output }: CliContext, flags: RetryDropRemoveFlags): number {
+  if (isUnconfirmedOrDryRun(flags) && !output.json) output.note("nothing was changed: add --yes to confirm");
   return confirmationExitCode(flags);
 }
 
 function withType<T>(
-  call: Call,
+  call: CliContext,
   { keyspace, type }: ObjectSelector,
   use: (client: ObjectClient) => Promise<T>,
 ): Promise<T> {
   return withKeyspace(call, keyspace, async (client) => {
-    if (type !== undefined) await checkType(client, type);
+    if (type !== undefined) await checkObjectTypeIsKnown(client, type);
     return await use(client);
   });
 }
 
 /** Refuses a type that is unknown to the module and to all shards. Such a type name is most likely a typo. */
-export async function checkType(client: ObjectClient, type: string): Promise<void> {
+export async function checkObjectTypeIsKnown(client: ObjectClient, type: string): Promise<void> {
   const shards = await client.status();
   const known = [
     ...new Set([
-      ...typesOf(shards),
+      ...listObjectTypeNames(shards),
       ...shards.flatMap(({ failing, givenUp = [] }) => [...failing, ...givenUp].map((task) => task.type)),
     ]),
   ];

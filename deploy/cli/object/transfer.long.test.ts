@@ -18,7 +18,7 @@ import { MASTER_SERVICE } from "../../../shared/wire/index.js";
 import { Deployment } from "../../../test/kit/deployment.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
 import { Output } from "../common/output.js";
-import { exportObjects, importObjects, type TransferFlags } from "./transfer.js";
+import { type ExportImportFlags, exportObjects, importObjects } from "./transfer.js";
 
 const TIMEOUT = { timeoutMs: HANG_MS };
 const Account = defineObject("account", {
@@ -55,7 +55,7 @@ async function open(t: TestContext) {
   });
   const call = { output, admin, access: new Access({}), configPath: undefined, ...TIMEOUT };
   let files = 0;
-  const importLines = async (lines: readonly string[], flags: TransferFlags = {}): Promise<string> => {
+  const importLines = async (lines: readonly string[], flags: ExportImportFlags = {}): Promise<string> => {
     const file = deployment.pathOf(`${++files}.jsonl`);
     writeFileSync(file, lines.join("\n"));
     await importObjects(call, "main", file, flags);

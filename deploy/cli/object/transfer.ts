@@ -10,20 +10,20 @@ import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { splitCommaList } from "../../../shared/input/host-port.js";
 import { pluralize } from "../../../shared/text/count.js";
-import type { Call } from "../common/call.js";
+import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
-import { EXIT } from "../common/failure.js";
-import { typesOf, withKeyspace } from "../common/objects.js";
+import { EXIT_CODES } from "../common/failure.js";
+import { listObjectTypeNames, withKeyspace } from "../common/objects.js";
 import { createProgressPrinter } from "../common/progress.js";
 import { prepareArchiveExport } from "./archive/export.js";
 import type { ObjectName } from "./archive/fold.js";
-import { BASE_NAME, type Mark } from "./archive/format.js";
-import { ArchiveReader, basesIn } from "./archive/reader.js";
+import { BASE_DIRECTORY_PATTERN, type Mark } from "./archive/format.js";
+import { ArchiveReader, listBaseDirectories } from "./archive/reader.js";
 import { LineSorter } from "./archive/sorter.js";
 import { ImportFile } from "./import.js";
 
 /** The flags of `drumline object export` and `drumline object import`. */
-export interface TransferFlags {
+export interface ExportImportFlags {
   readonly from?: string;
   readonly at?: string;
   readonly changedAfter?: string;
@@ -37,10 +37,10 @@ export interface TransferFlags {
 
 /** Exports objects from a running keyspace, a backup or an archive. Without a file, the lines go to stdout. */
 export async function exportObjects(
-  call: Call,
+  call: CliContext,
   keyspace: string,
   file: string | undefined,
-  flags: TransferFlags,
+  flags: ExportImportFlags,
 ): Promise<void> {
   const { type, from, force = false } = flags;
   if (file !== undefined && (file === "" || existsSync(file))) {
@@ -69,8 +69,8 @@ export async function exportObjects(
   } else {
     await withKeyspace(call, keyspace, async (client) => {
       const shards = await client.status();
-      if (type !== undefined && !typesOf(shards).includes(type)) {
-        throw invalidArgument(`--type is "${type}", expected ${typesOf(shards).join(" or ")}`);
+      if (type !== undefined && !listObjectTypeNames(shards).includes(type)) {
+        throw invalidArgument(`--type is "${type}", expected ${listObjectTypeNames(shards).join(" or ")}`);
       }
       const messages = shards.reduce((sum, shard) => sum + shard.messages, 0);
       if (messages > 0 && !force) {
@@ -100,7 +100,7 @@ export async function exportObjects(
 
 function isArchive(from: string): boolean {
   try {
-    return BASE_NAME.test(basename(from)) || basesIn(from).length > 0;
+    return BASE_DIRECTORY_PATTERN.test(basename(from)) || listBaseDirectories(from).length > 0;
   } catch {
     // `from` is not readable here, but may name a backup that only the masters can read.
     return false;
@@ -108,8 +108,8 @@ function isArchive(from: string): boolean {
 }
 
 async function exportArchive(
-  { output }: Call,
-  request: TransferFlags & { readonly from: string; readonly keyspace: string; readonly file: string | undefined },
+  { output }: CliContext,
+  request: ExportImportFlags & { readonly from: string; readonly keyspace: string; readonly file: string | undefined },
   onExported: () => void,
 ): Promise<Mark> {
   const { from, keyspace, file, changedAfter } = request;
@@ -177,7 +177,12 @@ async function writeLines(file: string | undefined, lines: AsyncIterable<string>
  * The exit code is 1 if such an object was not replaced. A script that corrects exported objects can then export the
  * object again and repeat its correction.
  */
-export async function importObjects(call: Call, keyspace: string, file: string, flags: TransferFlags): Promise<number> {
+export async function importObjects(
+  call: CliContext,
+  keyspace: string,
+  file: string,
+  flags: ExportImportFlags,
+): Promise<number> {
   const { replace = false, dryRun = false } = flags;
   const source = new ImportFile(
     file,
@@ -197,7 +202,7 @@ export async function importObjects(call: Call, keyspace: string, file: string, 
     source.importWith(client, flags, warn, (object) => note("skipped", object)),
   );
   const { checked, leftOut } = source;
-  const exitCode = conflicts.length > 0 ? EXIT.failed : EXIT.ok;
+  const exitCode = conflicts.length > 0 ? EXIT_CODES.failed : EXIT_CODES.ok;
   if (output.json) {
     const counts = dryRun
       ? { dryRun, checked }

@@ -9,10 +9,10 @@ import { isObjectApp, isObjectDefinition, objectApp } from "../../../nodehost/ob
 import { errorText, OpError } from "../../../shared/errors.js";
 import { HOLDS_OBJECTS_MARKER } from "../../../shared/objects/port.js";
 import { CREATE_DISK_STATE_MACHINE } from "../../../shared/types/storage.js";
-import { MAIN, MAIN_APP_PREFIX } from "../../server/names.js";
-import { withOnError } from "./module-errors.js";
-import { isTypeScript, nearestFile } from "./project-files.js";
-import { isOwnFrame } from "./stray-errors.js";
+import { MAIN_APP_PREFIX, MAIN_KEYSPACE_AND_APP } from "../../server/names.js";
+import { withModuleErrorHandler } from "./module-errors.js";
+import { findFileUpwards, isTypeScript } from "./project-files.js";
+import { isDrumlineStackFrame } from "./stray-errors.js";
 
 const APP_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 
@@ -35,8 +35,8 @@ export async function loadApps(wanted: readonly string[]): Promise<App[]> {
 
 async function mainApp(path: string): Promise<App> {
   if (!existsSync(path)) throw new OpError("DL_ERR_APP_UNKNOWN", `module ${path} not found`);
-  const app = await appOfFile(path, [], MAIN);
-  if (isObjectApp(app)) return { ...app, name: MAIN };
+  const app = await appOfFile(path, [], MAIN_KEYSPACE_AND_APP);
+  if (isObjectApp(app)) return { ...app, name: MAIN_KEYSPACE_AND_APP };
   throw new OpError("DL_ERR_APP_INVALID", `${path} exports no objects: give a state machine with --app-module`);
 }
 
@@ -61,7 +61,7 @@ async function appOfFile(word: string, builtin: readonly string[], name?: string
   const named = "app" in naming && typeof naming.app === "string" ? naming.app : undefined;
   const objects = "app" in namespace && named === undefined ? undefined : objectAppOf(exported, path, name ?? named);
   const app = objects ?? withOwnObjects(appFromModule(exported, word), Reflect.get(exported, "app"));
-  return isObjectApp(app) ? withOnError(app, exported) : app;
+  return isObjectApp(app) ? withModuleErrorHandler(app, exported) : app;
 }
 
 /**
@@ -96,7 +96,7 @@ async function importModule(path: string): Promise<object> {
 /** Returns the error's message, and the location in the application's code that threw the error. */
 function whyNotLoaded(error: unknown): string {
   const lines = String(Object(error).stack).split("\n");
-  const frames = lines.filter((line) => !isOwnFrame(line) && !line.includes("/node_modules/"));
+  const frames = lines.filter((line) => !isDrumlineStackFrame(line) && !line.includes("/node_modules/"));
   const [, place] = /^\s+at (?:.*? \()?((?:file:\/\/)?\/.*:\d+:\d+)\)?$/m.exec(frames.join("\n")) ?? [];
   return place === undefined ? errorText(error) : `${errorText(error)} (${place})`;
 }
@@ -107,7 +107,7 @@ function whyNotLoaded(error: unknown): string {
  */
 function commonJsAdvice(path: string, error: unknown): string {
   if (!(error instanceof SyntaxError) || !path.endsWith(".js")) return "";
-  const manifest = nearestFile(dirname(path), "package.json");
+  const manifest = findFileUpwards(dirname(path), "package.json");
   if (manifest === undefined || !/"type"\s*:\s*"commonjs"/.test(readFileSync(manifest, "utf8"))) return "";
   return `; ${manifest} makes the file CommonJS, so if it is an ES module, name it .mjs or run: npm pkg set type=module`;
 }

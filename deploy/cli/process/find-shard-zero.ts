@@ -23,7 +23,7 @@ type Waiting = Pick<drumline.v1.IStatusRequest, "spareAddress" | "emptyAddress">
  * Asks these masters for the membership of shard 0. Resolves to the most current answer, or to undefined if no master
  * answers. Rejects with DL_ERR_DEPLOYMENT_MISMATCH if a master belongs to another deployment.
  */
-export async function askMasters(
+export async function fetchShardZeroMembership(
   apiAddresses: readonly string[],
   deploymentId: number,
   access = new Access({}),
@@ -45,7 +45,7 @@ async function ask(
   access: Access,
   waiting: Waiting,
 ): Promise<ReportedMasterMembership | undefined> {
-  const status = await askStatus(address, access, waiting);
+  const status = await tryFetchMasterStatus(address, access, waiting);
   if (status === undefined) return undefined;
   if (status.deploymentId !== deploymentId) {
     const what = `the master at ${address} is of deployment ${status.deploymentId}, this is ${deploymentId}`;
@@ -60,7 +60,7 @@ async function ask(
 }
 
 /** The status of the master with this API address; undefined if it does not answer. */
-export async function askStatus(
+export async function tryFetchMasterStatus(
   address: string,
   access: Access,
   waiting: Waiting = {},

@@ -4,7 +4,7 @@ import { SourceMap } from "node:module";
 import { test } from "node:test";
 import { transformSync } from "esbuild";
 import { fc } from "../../../test/kit/fast-check.js";
-import { inlineNames } from "./inline-names.js";
+import { inlineEsbuildNameHelper } from "./inline-names.js";
 
 test("every word keeps its place in the source, wherever the calls of the helper are", () => {
   const parameters = fc.array(fc.tuple(fc.boolean(), fc.nat(600)), { maxLength: 6 });
@@ -17,7 +17,7 @@ test("every word keeps its place in the source, wherever the calls of the helper
     });
     const compiled = transformSync(lines.join("\n"), { keepNames: true, sourcemap: true });
     const payload = JSON.parse(compiled.map);
-    const { code, mappings } = inlineNames({ code: compiled.code, mappings: payload.mappings });
+    const { code, mappings } = inlineEsbuildNameHelper({ code: compiled.code, mappings: payload.mappings });
     assert.doesNotMatch(code, /__name\(/);
     const map = new SourceMap({ ...payload, mappings });
     for (const [line, text] of code.split("\n").entries()) {

@@ -18,13 +18,13 @@ const DIGITS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/
 const MORE = 32;
 
 /** Generated code, and the `mappings` field of its source map. */
-export interface MappedCode {
+export interface SourceMappedCode {
   readonly code: string;
   readonly mappings: string;
 }
 
 /** Replaces each call of esbuild's helper `__name` in a bundle by inline code, and updates the source map to match. */
-export function inlineNames({ code, mappings }: MappedCode): MappedCode {
+export function inlineEsbuildNameHelper({ code, mappings }: SourceMappedCode): SourceMappedCode {
   const mapped = mappings.split(";");
   const lines = code.split("\n").map((line, at) => {
     const columns = [...line.matchAll(CALL)].map(({ index }) => index);

@@ -1,17 +1,17 @@
 /** A process that runs one of this machine's several NodeHosts. run-instances.ts starts the process. */
 import "./quiet-grpc.js";
 import { waitForParentConnection } from "../../../shared/instances/index.js";
-import { EXIT } from "../common/failure.js";
+import { EXIT_CODES } from "../common/failure.js";
 import { Output } from "../common/output.js";
 import { openNodeHost, readyLine } from "./open-nodehost.js";
 import { ProcessLifecycle } from "./process-lifecycle.js";
-import { type InstanceInput, settingsOfInstance } from "./run-instances.js";
+import { type HostInstanceStartMessage, settingsOfHostInstance } from "./run-instances.js";
 import { startUp } from "./start-up.js";
 
 startUp("host");
 const parent = await waitForParentConnection();
 const { json, values, hasNats } = inputOf(parent.data);
-const settings = settingsOfInstance(values, parent.instance);
+const settings = settingsOfHostInstance(values, parent.instance);
 const fields = { instance: parent.instance };
 const lifecycle = new ProcessLifecycle(json);
 
@@ -45,14 +45,14 @@ async function open(): Promise<void> {
   }
 }
 
-function inputOf(data: unknown): InstanceInput {
+function inputOf(data: unknown): HostInstanceStartMessage {
   if (!isInput(data)) throw new Error("the parent sent no settings");
   return data;
 }
 
-function isInput(data: unknown): data is InstanceInput {
+function isInput(data: unknown): data is HostInstanceStartMessage {
   return typeof data === "object" && data !== null && "json" in data && "values" in data;
 }
 
 // Exits without a message, because the parent process prints why an instance did not start.
-await lifecycle.run(settings.shutdownTimeout, open).catch(() => process.exit(EXIT.failed));
+await lifecycle.run(settings.shutdownTimeout, open).catch(() => process.exit(EXIT_CODES.failed));

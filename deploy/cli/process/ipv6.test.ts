@@ -3,7 +3,7 @@ import { Server } from "node:net";
 import { type TestContext, test } from "node:test";
 import { listenAddressesOf, loadConfig } from "../../../shared/config/index.js";
 import { silentLogger } from "../../../shared/env/env.js";
-import { withReachablePorts } from "./own-name.js";
+import { withReachableListenHost } from "./own-name.js";
 
 /** `code` is the error with which the kernel rejects an IPv6 socket. */
 async function listenAddresses(t: TestContext, code: string | undefined): Promise<unknown[]> {
@@ -14,7 +14,7 @@ async function listenAddresses(t: TestContext, code: string | undefined): Promis
   });
   const flags = { data: "d", ports: "7500", host: "pod-0", listenHost: "::", httpAddress: "[::]:7502" };
   const { values } = loadConfig("nodehost", { flags, env: {}, file: undefined });
-  const { apiAddress, httpAddress } = listenAddressesOf(await withReachablePorts(values, silentLogger));
+  const { apiAddress, httpAddress } = listenAddressesOf(await withReachableListenHost(values, silentLogger));
   return [apiAddress, httpAddress];
 }
 

@@ -10,7 +10,7 @@ import { createRealEnv } from "../../../shared/env/real-env.js";
 import { MASTER_SERVICE } from "../../../shared/wire/index.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { eventually } from "../../../test/kit/wait.js";
-import { joinMasters } from "./join-masters.js";
+import { joinDeployment } from "./join-masters.js";
 
 /** A master that answers with `answer.status`, or fails while there is none. Resolves to its Raft port. */
 async function fakeMaster(t: TestContext, answer: { status?: object }): Promise<number> {
@@ -32,7 +32,7 @@ async function join(t: TestContext, flags: Readonly<Record<string, string>>) {
   const warnings: string[] = [];
   const logger = { ...silentLogger, warn: (_fields: object, text: string) => void warnings.push(text) };
   const env = createRealEnv({ logger });
-  const joined = await joinMasters({ values, hasNats: false, env, signal: t.signal, note: () => {} });
+  const joined = await joinDeployment({ values, hasNats: false, env, signal: t.signal, note: () => {} });
   t.after(() => joined.bus.close());
   return { ...joined, warned: (text: RegExp) => warnings.some((warning) => text.test(warning)) };
 }

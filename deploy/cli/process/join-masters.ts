@@ -17,8 +17,8 @@ import type { Env } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
 import { parseHostPort, withPortOffset } from "../../../shared/input/host-port.js";
-import { securityOf } from "../../server/settings.js";
-import { askStatus } from "./find-shard-zero.js";
+import { tlsAndTokenOptionsOf } from "../../server/settings.js";
+import { tryFetchMasterStatus } from "./find-shard-zero.js";
 import { connectBus } from "./process-setup.js";
 
 const ASK_BUS_MS = 2_000;
@@ -26,8 +26,8 @@ const PAUSE_MS = 250;
 /** This file in the data directory lists the NATS servers that the masters named most recently, one per line. */
 const SERVERS_FILE = "nats-servers";
 
-/** The options of `joinMasters`. */
-export interface JoinOptions {
+/** The options of `joinDeployment`. */
+export interface JoinDeploymentOptions {
   readonly values: NodeHostConfig;
   /** True if `values.nats` was configured, and false if it is only the default. */
   readonly hasNats: boolean;
@@ -36,7 +36,7 @@ export interface JoinOptions {
   readonly note: (text: string) => void;
 }
 
-/** The result of `joinMasters`: a host's connection to NATS, and the id of its deployment. */
+/** The result of `joinDeployment`: a host's connection to NATS, and the id of its deployment. */
 export interface JoinedDeployment {
   /** The connection to NATS. The caller must close it. */
   readonly bus: Bus;
@@ -58,7 +58,7 @@ interface Answer {
  * Determines the deployment id, and connects to NATS. Rejects with DL_ERR_DEPLOYMENT_MISMATCH, DL_ERR_INVALID_CONFIG or
  * DL_ERR_ABORTED.
  */
-export async function joinMasters(options: JoinOptions): Promise<JoinedDeployment> {
+export async function joinDeployment(options: JoinDeploymentOptions): Promise<JoinedDeployment> {
   const { values, env, hasNats } = options;
   const stored = (await readIdentity(createRealFiles(), values.data))?.deploymentId;
   const masters = new Masters(options);
@@ -96,8 +96,8 @@ export async function joinMasters(options: JoinOptions): Promise<JoinedDeploymen
  * Waits until a master reports the deployment id. Asks through the masters' API first, and then over NATS (the bus).
  * NATS may reach a master even if this machine cannot reach that master's API.
  */
-async function untilNamed({ values, env, signal, note }: JoinOptions, masters: Masters): Promise<Answer> {
-  const mutualTls = securityOf(values)?.mutualTls;
+async function untilNamed({ values, env, signal, note }: JoinDeploymentOptions, masters: Masters): Promise<Answer> {
+  const mutualTls = tlsAndTokenOptionsOf(values)?.mutualTls;
   const unanswered = values.masters === undefined ? "" : `no master answers at ${masters.apiAddresses.join(", ")}`;
   let bus: Bus | undefined;
   let said = false;
@@ -136,10 +136,12 @@ class Masters {
   readonly #access: Access;
   #lastWarning = "";
 
-  constructor({ values, env }: JoinOptions) {
+  constructor({ values, env }: JoinDeploymentOptions) {
     this.apiAddresses = (values.masters ?? []).map((address) => withPortOffset(address, 1));
     this.#env = env;
-    this.#access = new Access({ tls: values.masters === undefined ? undefined : securityOf(values)?.mutualTls });
+    this.#access = new Access({
+      tls: values.masters === undefined ? undefined : tlsAndTokenOptionsOf(values)?.mutualTls,
+    });
   }
 
   /**
@@ -174,7 +176,7 @@ class Masters {
   async #answers(): Promise<Answer[]> {
     const answers = await Promise.all(
       this.apiAddresses.map(async (address) => {
-        const status = await askStatus(address, this.#access);
+        const status = await tryFetchMasterStatus(address, this.#access);
         if (status === undefined) return [];
         const master = parseHostPort(address)?.host;
         const servers = status.natsServers.flatMap((server) => [

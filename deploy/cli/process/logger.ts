@@ -7,7 +7,7 @@ import type { Output } from "../common/output.js";
 import { createPinoLogger, type LogLevel } from "./pino-logger.js";
 
 /** Writes JSON lines with --json, otherwise readable text. */
-export function loggerOf(output: Output, level: LogLevel): Logger {
+export function createProcessLogger(output: Output, level: LogLevel): Logger {
   if (output.json) return createPinoLogger({ level });
   return createPinoLogger({ level, stream: { write: (line) => process.stderr.write(formatLogLine(output, line)) } });
 }

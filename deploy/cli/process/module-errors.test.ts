@@ -3,7 +3,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { tempDir } from "../../../test/kit/temp.js";
-import { mainAppArgument } from "../../server/names.js";
+import { formatMainAppArgument } from "../../server/names.js";
 import { loadApps } from "./apps.js";
 import { combineErrorHandlers } from "./module-errors.js";
 
@@ -18,7 +18,7 @@ test("the onError of a module gets the errors of its own types, and those that n
     writeFileSync(path, text);
     return path;
   };
-  const onError = combineErrorHandlers(await loadApps([mainAppArgument(moduleOf("a")), moduleOf("b"), "kv"]));
+  const onError = combineErrorHandlers(await loadApps([formatMainAppArgument(moduleOf("a")), moduleOf("b"), "kv"]));
   const seen: string[] = [];
   await onError?.(seen, { kind: "call", type: "b" });
   await onError?.(seen, { kind: "stray" });

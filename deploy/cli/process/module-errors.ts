@@ -17,7 +17,7 @@ interface Tracker {
 }
 
 /** Attaches the module's exported `onError` handler to its app, if the module has one. */
-export function withOnError(app: App, exported: object): App {
+export function withModuleErrorHandler(app: App, exported: object): App {
   const onError: unknown = Reflect.get(exported, "onError");
   if (typeof onError !== "function") return app;
   const names = Object.values(exported).flatMap((value) => (isObjectDefinition(value) ? value.name : []));

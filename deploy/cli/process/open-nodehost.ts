@@ -7,14 +7,14 @@ import { OpError } from "../../../shared/errors.js";
 import { withPortOf } from "../../../shared/input/host-port.js";
 import { MASTER_SHARD_ID } from "../../../shared/types/ids.js";
 import { openHost, openObjectsPort } from "../../server/host.js";
-import { startHttp } from "../../server/http-server.js";
+import { startProcessHttp } from "../../server/http-server.js";
 import type { Output } from "../common/output.js";
 import { loadApps } from "./apps.js";
 import { runHostStartHooks } from "./host-start.js";
-import { joinMasters } from "./join-masters.js";
+import { joinDeployment } from "./join-masters.js";
 import { combineErrorHandlers } from "./module-errors.js";
 import type { ProcessLifecycle } from "./process-lifecycle.js";
-import { createProcessEnv, listenOption } from "./process-setup.js";
+import { createProcessEnv, listenAddressOptionOf } from "./process-setup.js";
 import { surviveStrayErrors } from "./stray-errors.js";
 
 /**
@@ -26,7 +26,7 @@ const HANDOVER_SHARE = 1 / 3;
 const HANDOVER_TICKS = 2;
 
 /** The addresses and ids of a host that is ready, as `--json` prints them. */
-export interface ReadyHost {
+export interface ReadyHostInfo {
   readonly raftAddress: string;
   readonly apiAddress: string;
   readonly httpAddress: string;
@@ -61,14 +61,14 @@ export async function openNodeHost({
   logFields = {},
   notReady,
   onCaughtUp,
-}: OpenNodeHostOptions): Promise<ReadyHost> {
+}: OpenNodeHostOptions): Promise<ReadyHostInfo> {
   const { env, registry } = createProcessEnv(output, values, logFields);
   const apps = await loadApps(values.apps);
   const addresses = advertisedAddressesOf(values);
   const late: { host?: NodeHost; readiness?: { readonly why: string } } = {};
   // The HTTP server is started first and closed last, so that the process reports "alive" while it recovers and "not
   // ready" while it stops.
-  const http = await startHttp(lifecycle, {
+  const http = await startProcessHttp(lifecycle, {
     address: listenAddressesOf(values).httpAddress,
     registry,
     onScrape: () => late.host?.writeHealthMetrics(),
@@ -78,7 +78,7 @@ export async function openNodeHost({
       (notReady?.() ?? ""),
   });
   const note = (text: string): void => output.note(text);
-  const { bus, deploymentId, onOpen } = await joinMasters({ values, hasNats, env, note, signal: lifecycle.signal });
+  const { bus, deploymentId, onOpen } = await joinDeployment({ values, hasNats, env, note, signal: lifecycle.signal });
   lifecycle.defer(() => bus.close());
   const host = await openHost(values, {
     options: { ...networkOptions(values), dataDir: values.data, apps, env, deploymentId, onFatal: lifecycle.fatal },
@@ -95,7 +95,7 @@ export async function openNodeHost({
       void readiness.whenReady.then(onCaughtUp);
       if (apps.some(isObjectApp)) lifecycle.defer(surviveStrayErrors(env, combineErrorHandlers(apps)));
       const timeoutMs = Math.max(1, values.shutdownTimeout * HANDOVER_SHARE);
-      lifecycle.defer(() => closeHost(opened, env, { rttMs: values.rttMs, timeoutMs }));
+      lifecycle.defer(() => transferLeadershipsAndClose(opened, env, { rttMs: values.rttMs, timeoutMs }));
     },
   });
   refuseMasterData(host, values.data);
@@ -110,7 +110,7 @@ export async function openNodeHost({
 }
 
 /** The line on stdout that announces a ready host: text, or a JSON object with `--json`. */
-export function readyLine(json: boolean, host: ReadyHost, fields: object = {}): string {
+export function readyLine(json: boolean, host: ReadyHostInfo, fields: object = {}): string {
   if (json) return JSON.stringify({ event: "ready", kind: "nodehost", ...fields, ...host });
   const { raftAddress, apiAddress, httpAddress, hostId, deploymentId } = host;
   const listens = [`raft ${raftAddress}`, apiAddress && `api ${apiAddress}`, httpAddress && `http ${httpAddress}`];
@@ -123,7 +123,7 @@ function networkOptions(values: NodeHostConfig): Omit<NodeHostOptions, "dataDir"
   const apiListenAddress = listenAddressesOf(values).apiAddress;
   return {
     raftAddress,
-    ...listenOption(values, raftAddress),
+    ...listenAddressOptionOf(values, raftAddress),
     ...(apiAddress === undefined ? {} : { apiAddress }),
     ...(apiListenAddress === undefined ? {} : { apiListenAddress }),
     limits: {
@@ -137,7 +137,11 @@ function networkOptions(values: NodeHostConfig): Omit<NodeHostOptions, "dataDir"
  * Closes a host. It transfers its leaderships first, so that clients wait only for a round trip and not for an
  * election.
  */
-export async function closeHost(host: NodeHost, env: Env, limits: { rttMs: number; timeoutMs: number }): Promise<void> {
+export async function transferLeadershipsAndClose(
+  host: NodeHost,
+  env: Env,
+  limits: { rttMs: number; timeoutMs: number },
+): Promise<void> {
   const { rttMs, timeoutMs } = limits;
   const { moved, steppedDown } = await host.drain({ timeoutMs });
   if (moved + steppedDown > 0) env.logger.info({ moved, steppedDown }, "leaderships handed over");

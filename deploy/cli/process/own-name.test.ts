@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { listenAddressesOf, loadConfig } from "../../../shared/config/index.js";
-import { withReachablePorts } from "./own-name.js";
+import { withReachableListenHost } from "./own-name.js";
 
 const ADDRESSES: Readonly<Record<string, string>> = { a: "127.0.1.1", b: "192.0.2.2", six: "2001:db8::1" };
 const TLS = { tlsCa: "ca", tlsCert: "cert", tlsKey: "key" };
@@ -14,7 +14,7 @@ async function outcomeOf(flags: object): Promise<string> {
   const log: string[] = [];
   const write = (level: string) => (_: object, text: string) => void log.push(`${level} ${text}`);
   const logger = { warn: write("warn"), error: write("error") };
-  const reachable = await withReachablePorts(
+  const reachable = await withReachableListenHost(
     values,
     logger,
     async (name) => ADDRESSES[name] ?? name.match(/^127.*/)?.[0],

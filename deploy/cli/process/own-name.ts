@@ -17,9 +17,9 @@ import { withIpv4Fallback } from "./ipv6.js";
  * Looks up a host name on this machine, and resolves to its IP address. The result is undefined if the name has no
  * address at the moment.
  */
-export type Resolve = (name: string) => Promise<string | undefined>;
+export type HostNameResolver = (name: string) => Promise<string | undefined>;
 
-export const resolveName: Resolve = (name) =>
+export const resolveHostName: HostNameResolver = (name) =>
   lookup(name).then(
     ({ address }) => address,
     () => undefined,
@@ -31,9 +31,9 @@ type Named = Pick<NodeHostConfig, "host" | "listenHost">;
  * If `host` does not look like a loopback address but resolves to one, returns that address. Returns undefined
  * otherwise, or if `listenHost` is set.
  */
-export async function resolveToLoopback(
+export async function detectLoopbackAlias(
   { host, listenHost }: Named,
-  resolve = resolveName,
+  resolve = resolveHostName,
 ): Promise<string | undefined> {
   if (listenHost !== undefined || isLoopback(host)) return undefined;
   const address = await resolve(host);
@@ -41,7 +41,7 @@ export async function resolveToLoopback(
 }
 
 /** Returns the warning that only this machine can reach a process, with advice on what to do about it. */
-export function loopbackWarning(host: string, address: string): string {
+export function formatLoopbackWarning(host: string, address: string): string {
   const cause = `${host} is the loopback address ${address} on this machine (see /etc/hosts), so no other machine reaches its ports`;
   return `${cause}: give --listen-host 0.0.0.0, or map ${host} to the address that the others use`;
 }
@@ -55,19 +55,19 @@ export function loopbackWarning(host: string, address: string): string {
  * If the first condition holds, that is logged even if nothing is changed. This check is skipped if the name is
  * `localhost` or `listenHost` is already set.
  */
-export async function withReachablePorts<Values extends MasterConfig | NodeHostConfig>(
+export async function withReachableListenHost<Values extends MasterConfig | NodeHostConfig>(
   values: Values,
   logger: Pick<Logger, "warn" | "error">,
-  resolve = resolveName,
+  resolve = resolveHostName,
 ): Promise<Values> {
   const { host, tlsCert } = values;
-  const address = await resolveToLoopback(values, resolve);
+  const address = await detectLoopbackAlias(values, resolve);
   if (address === undefined) return await withIpv4Fallback(values);
   const addresses = await Promise.all(peersOf(values).map(resolve));
   // A name that does not resolve counts as another machine, because DNS may not be available yet during boot.
   const remote = addresses.filter((one) => one === undefined || !isLoopback(one));
   if (remote.length === 0 || tlsCert === undefined) {
-    logger[remote.length === 0 ? "warn" : "error"]({}, loopbackWarning(host, address));
+    logger[remote.length === 0 ? "warn" : "error"]({}, formatLoopbackWarning(host, address));
     return await withIpv4Fallback(values);
   }
   const listenHost = remote.some((one) => one?.includes(":")) ? "::" : "0.0.0.0";

@@ -7,7 +7,7 @@
 import { writeSync } from "node:fs";
 import { type Logger, silentLogger } from "../../../shared/env/env.js";
 import { FatalStorageError, OpError } from "../../../shared/errors.js";
-import { EXIT, failureText, fatalText } from "../common/failure.js";
+import { EXIT_CODES, formatCliFailure, formatFatalError } from "../common/failure.js";
 
 const STDERR = 2;
 const SIGNAL_NUMBERS = { SIGINT: 2, SIGTERM: 15 } as const;
@@ -70,14 +70,14 @@ export class ProcessLifecycle {
 
   /** Reports an error after which the process cannot continue, and ends the process. */
   readonly fatal = (error: unknown): void => {
-    writeSync(STDERR, fatalText(error, this.#json));
+    writeSync(STDERR, formatFatalError(error, this.#json));
     // Use a signal, because `exit` would wait for a thread that never returns; see FatalStorageError.stuck.
     if (error instanceof FatalStorageError && error.stuck) {
       process.kill(process.pid, "SIGKILL");
       // Reached only if the process has pid 1 in a container, which ignores its own SIGKILL.
       process.abort();
     }
-    process.exit(EXIT.fatal);
+    process.exit(EXIT_CODES.fatal);
   };
 
   /**
@@ -138,17 +138,17 @@ export class ProcessLifecycle {
     clearTimeout(timer);
     if (exitCode !== undefined) return exitCode;
     const failure = new OpError("DL_ERR_TIMEOUT", `stopping took longer than ${timeoutMs} ms`);
-    process.stderr.write(failureText(failure, this.#json));
-    return EXIT.failed;
+    process.stderr.write(formatCliFailure(failure, this.#json));
+    return EXIT_CODES.failed;
   }
 
   async #closeAll(): Promise<number> {
-    let exitCode: number = EXIT.ok;
+    let exitCode: number = EXIT_CODES.ok;
     for (const step of this.#steps.splice(0).reverse()) {
       try {
-        if ((await step()) === false) exitCode = EXIT.failed;
+        if ((await step()) === false) exitCode = EXIT_CODES.failed;
       } catch (error) {
-        process.stderr.write(fatalText(error, this.#json));
+        process.stderr.write(formatFatalError(error, this.#json));
       }
     }
     return exitCode;

@@ -6,15 +6,19 @@ import { createRealEnv } from "../../../shared/env/real-env.js";
 import { formatHostPort, isLoopback, parseHostPort } from "../../../shared/input/host-port.js";
 import { ProcessMetrics } from "../../server/process-metrics.js";
 import type { Output } from "../common/output.js";
-import { loggerOf } from "./logger.js";
+import { createProcessLogger } from "./logger.js";
 
 /**
  * Creates the `Env` (clock, timers, logger and so on) and the metrics registry of a long-running process. `logFields`
  * are added to every line of its log.
  */
-export function createProcessEnv(output: Output, settings: MasterConfig | NodeHostConfig, logFields = {}): ProcessEnv {
+export function createProcessEnv(
+  output: Output,
+  settings: MasterConfig | NodeHostConfig,
+  logFields = {},
+): EnvWithMetricsRegistry {
   const registry = new ProcessMetrics();
-  const logger = loggerOf(output, settings.logLevel).child(logFields);
+  const logger = createProcessLogger(output, settings.logLevel).child(logFields);
   const open = unprotectedAddresses(settings);
   if (open.length > 0) {
     const what =
@@ -25,7 +29,7 @@ export function createProcessEnv(output: Output, settings: MasterConfig | NodeHo
 }
 
 /** The `Env` (clock, timers, logger and so on) of a master or host process, and the registry of its metrics. */
-export interface ProcessEnv {
+export interface EnvWithMetricsRegistry {
   readonly env: Env;
   readonly registry: ProcessMetrics;
 }
@@ -34,7 +38,7 @@ export interface ProcessEnv {
 export function unprotectedAddresses(settings: MasterConfig | NodeHostConfig): readonly string[] {
   if (settings.tlsCert !== undefined) return [];
   const { raftAddress, apiAddress } = advertisedAddressesOf(settings);
-  const raft = listenOption(settings, raftAddress).listenAddress ?? raftAddress;
+  const raft = listenAddressOptionOf(settings, raftAddress).listenAddress ?? raftAddress;
   return [raft, apiAddress].filter((address) => address !== undefined).filter((address) => !isLocal(address));
 }
 
@@ -56,7 +60,10 @@ export function connectBus(
  * Returns the option `listenAddress`, which combines the setting `listenHost` with the port of `address`. Without
  * `listenHost` the result is empty, and the process binds the address that others use to reach it.
  */
-export function listenOption(settings: MasterConfig | NodeHostConfig, address: string): { listenAddress?: string } {
+export function listenAddressOptionOf(
+  settings: MasterConfig | NodeHostConfig,
+  address: string,
+): { listenAddress?: string } {
   const { listenHost } = settings;
   if (listenHost === undefined) return {};
   return { listenAddress: formatHostPort(listenHost, address.slice(address.lastIndexOf(":") + 1)) };

@@ -4,7 +4,7 @@ import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 
 /** The diagnostics channel that gets the path of each file just before it is bundled. */
-export const SOURCE_CHANNEL = "drumline:source";
+export const BUNDLED_FILE_DIAGNOSTICS_CHANNEL = "drumline:source";
 
 /**
  * The folders with Drumline's compiled code. Looking for node_modules in a path is not enough to recognize that code,
@@ -13,7 +13,7 @@ export const SOURCE_CHANNEL = "drumline:source";
 const OWN = ["../../../", "../../../../proto/gen/"].map((folder) => fileURLToPath(new URL(folder, import.meta.url)));
 
 /** True if the file belongs to this copy of Drumline. */
-export function isOwnFile(path: string): boolean {
+export function isDrumlineFile(path: string): boolean {
   return OWN.some((folder) => path.startsWith(folder));
 }
 
@@ -23,8 +23,8 @@ export function isTypeScript(path: string): boolean {
 }
 
 /** Finds the file called `name` in `folder`, or else in the nearest ancestor folder that has such a file. */
-export function nearestFile(folder: string, name: string): string | undefined {
+export function findFileUpwards(folder: string, name: string): string | undefined {
   const path = join(folder, name);
   if (existsSync(path)) return path;
-  return dirname(folder) === folder ? undefined : nearestFile(dirname(folder), name);
+  return dirname(folder) === folder ? undefined : findFileUpwards(dirname(folder), name);
 }

@@ -3,7 +3,7 @@ import { startEmbeddedBroker } from "../../../shared/broker/embedded-broker.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { OpError } from "../../../shared/errors.js";
 import type { Output } from "../common/output.js";
-import { loggerOf } from "./logger.js";
+import { createProcessLogger } from "./logger.js";
 import { ProcessLifecycle } from "./process-lifecycle.js";
 
 const SHUTDOWN_TIMEOUT_MS = 5_000;
@@ -20,7 +20,7 @@ export async function runBroker(output: Output, flags: BrokerFlags): Promise<nev
   }
   const lifecycle = new ProcessLifecycle(output.json);
   return await lifecycle.run(SHUTDOWN_TIMEOUT_MS, async () => {
-    const env = createRealEnv({ logger: loggerOf(output, "warn") });
+    const env = createRealEnv({ logger: createProcessLogger(output, "warn") });
     const broker = await startEmbeddedBroker({ host: flags.host, port, env });
     lifecycle.defer(() => broker.close());
     lifecycle.becomeReady();

@@ -14,16 +14,19 @@ import {
   startChild,
 } from "../../../shared/instances/index.js";
 import type { Output } from "../common/output.js";
-import { loggerOf } from "./logger.js";
+import { createProcessLogger } from "./logger.js";
 import { ProcessLifecycle } from "./process-lifecycle.js";
 
-/** The script that runs one of several host processes (instances) on this machine. Its input is an InstanceInput. */
-export const INSTANCE_PROGRAM = new URL("./instance-program.js", import.meta.url);
+/**
+ * The script that runs one of several host processes (instances) on this machine. Its input is an
+ * HostInstanceStartMessage.
+ */
+export const HOST_INSTANCE_SCRIPT_URL = new URL("./instance-program.js", import.meta.url);
 /** Grace period after `shutdownTimeout`. A host that has not exited by then is killed. */
 export const EXIT_GRACE_MS = 5_000;
 
 /** The message with which the supervising process starts each host process (instance) on this machine. */
-export interface InstanceInput {
+export interface HostInstanceStartMessage {
   readonly json: boolean;
   /** Settings of the first instance. */
   readonly values: NodeHostConfig;
@@ -34,20 +37,20 @@ export interface InstanceInput {
 /** Starts and supervises `count` host processes on this machine, until this process is told to stop. */
 export async function runInstances(
   output: Output,
-  { values, hasNats }: Omit<InstanceInput, "json">,
+  { values, hasNats }: Omit<HostInstanceStartMessage, "json">,
   count: number,
 ): Promise<never> {
-  const logger = loggerOf(output, values.logLevel);
+  const logger = createProcessLogger(output, values.logLevel);
   const lifecycle = new ProcessLifecycle(output.json, logger);
   const limitMs = values.shutdownTimeout + EXIT_GRACE_MS;
   return await lifecycle.run(limitMs + EXIT_GRACE_MS, async () => {
-    const input: InstanceInput = { json: output.json, values, hasNats };
+    const input: HostInstanceStartMessage = { json: output.json, values, hasNats };
     warnIfHeapsExceedMemory(count, logger);
     const supervisor = new InstanceSupervisor({
       count,
       data: input,
       env: createRealEnv({ logger }),
-      startChild: (instance, listener) => startChild(INSTANCE_PROGRAM, instance, listener, count),
+      startChild: (instance, listener) => startChild(HOST_INSTANCE_SCRIPT_URL, instance, listener, count),
       onReady: (line) => output.line(String(line)),
     });
     lifecycle.defer(() => supervisor.stop(limitMs));
@@ -62,7 +65,7 @@ export async function runInstances(
  * Returns the settings of one of several host processes (instances) on this machine, with its own directories and
  * ports. The label `machine` gets the value of the setting `host`, unless the settings already have that label.
  */
-export function settingsOfInstance(values: NodeHostConfig, instance: number): NodeHostConfig {
+export function settingsOfHostInstance(values: NodeHostConfig, instance: number): NodeHostConfig {
   const { data, walDir, ports, host, labels, httpAddress, objectsPort } = values;
   return {
     ...values,

@@ -29,33 +29,33 @@ import { sleep } from "../../../shared/env/real-env.js";
 import { OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
 import { withPortOf, withPortOffset } from "../../../shared/input/host-port.js";
-import { startHttp } from "../../server/http-server.js";
+import { startProcessHttp } from "../../server/http-server.js";
 import { type MetricsScrapeState, updateMasterMetrics } from "../../server/master-metrics.js";
-import { type Security, securityOf } from "../../server/settings.js";
+import { type TlsAndTokenOptions, tlsAndTokenOptionsOf } from "../../server/settings.js";
 import type { Output } from "../common/output.js";
 import { type Flags, loadSettings } from "../common/settings.js";
 import { programVersion } from "../common/version.js";
-import { askMasters } from "./find-shard-zero.js";
-import { loggerOf } from "./logger.js";
-import { withReachablePorts } from "./own-name.js";
+import { fetchShardZeroMembership } from "./find-shard-zero.js";
+import { createProcessLogger } from "./logger.js";
+import { withReachableListenHost } from "./own-name.js";
 import { PlannerProcess } from "./planner-process.js";
 import { ProcessLifecycle } from "./process-lifecycle.js";
-import { connectBus, createProcessEnv, listenOption } from "./process-setup.js";
+import { connectBus, createProcessEnv, listenAddressOptionOf } from "./process-setup.js";
 
 export async function runMaster(output: Output, flags: Flags, configPath: string | undefined): Promise<never> {
   const { assumeNew, ...settings } = flags;
   const { values: given, warnings } = loadSettings("master", settings, configPath);
-  const logger = loggerOf(output, given.logLevel);
+  const logger = createProcessLogger(output, given.logLevel);
   for (const text of warnings) logger.warn({}, text);
-  const values = await withReachablePorts(given, logger);
+  const values = await withReachableListenHost(given, logger);
   checkSchedules(values);
-  const members = masterMembers(values);
+  const members = initialMasterMembersOf(values);
   const raftAddress = ownAddress(values, members);
   const spares = values.spareMasters ?? [];
   const all = [...members.map((m) => m.raftAddress), ...spares].filter((address) => address !== raftAddress);
-  const mutualTls = securityOf(values)?.mutualTls;
+  const mutualTls = tlsAndTokenOptionsOf(values)?.mutualTls;
   const ask = (spareAddress = "") =>
-    askMasters(
+    fetchShardZeroMembership(
       all.map((address) => withPortOffset(address, 1)),
       values.deploymentId,
       new Access({ tls: mutualTls }),
@@ -95,7 +95,7 @@ async function untilNeeded(
 }
 
 /** The arguments of `openMaster`. */
-export interface MasterContext {
+export interface OpenMasterOptions {
   readonly output: Output;
   readonly values: MasterConfig;
   readonly lifecycle: ProcessLifecycle;
@@ -119,21 +119,21 @@ export interface MasterContext {
 }
 
 /** Opens a master with its ports, and prints its ready line. `lifecycle` closes the master and the ports. */
-export async function openMaster(context: MasterContext): Promise<Master> {
+export async function openMaster(context: OpenMasterOptions): Promise<Master> {
   const { output, values, lifecycle, members, raftAddress, known, assumeNew, joining } = context;
   const { deploymentId, data, rttMs, downAfter } = values;
   const { env, registry } = createProcessEnv(output, values);
   const addresses = advertisedAddressesOf(values);
-  const listen = { ...listenAddressesOf(values), ...listenOption(values, raftAddress) };
+  const listen = { ...listenAddressesOf(values), ...listenAddressOptionOf(values, raftAddress) };
   const late: { master?: Master; api?: AdminService; readiness?: { readonly why: string } } = {};
   const scrapes: MetricsScrapeState = {};
   const bus = connectBus(values, env, `master-${raftAddress}`);
   // Always close the bus, because its connection would keep the process alive after a failed start.
   lifecycle.defer(() => bus.close());
-  const { mutualTls, tokenFile }: Partial<Security> = securityOf(values) ?? {};
+  const { mutualTls, tokenFile }: Partial<TlsAndTokenOptions> = tlsAndTokenOptionsOf(values) ?? {};
   // The HTTP server starts before the master and closes after it, so that the process reports "alive" while the master
   // recovers and "not ready" while the master stops.
-  const http: string = await startHttp(lifecycle, {
+  const http: string = await startProcessHttp(lifecycle, {
     address: listen.httpAddress,
     registry,
     notReady: () => whyNotReceiving(bus.status()) || (late.readiness?.why ?? ""),
@@ -254,7 +254,7 @@ function schedulesOf(values: MasterConfig): ScheduledJobRunnerOptions {
  * Returns the initial masters from the setting `masters`. The API port of a master is its Raft port + 1. The replica id
  * of an initial master is its position in the list.
  */
-export function masterMembers(values: MasterConfig): MasterMember[] {
+export function initialMasterMembersOf(values: MasterConfig): MasterMember[] {
   if (values.masters === undefined) {
     throw new OpError("DL_ERR_INVALID_CONFIG", "masters is missing; `drumline init` writes it");
   }

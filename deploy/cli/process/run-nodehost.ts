@@ -14,8 +14,8 @@ import {
 } from "../../../shared/instances/index.js";
 import type { Output } from "../common/output.js";
 import { type Flags, loadSettings } from "../common/settings.js";
-import { loggerOf } from "./logger.js";
-import { withReachablePorts } from "./own-name.js";
+import { createProcessLogger } from "./logger.js";
+import { withReachableListenHost } from "./own-name.js";
 import { ProcessLifecycle } from "./process-lifecycle.js";
 
 /** Highest value of the setting `ports`. It leaves room for the two ports that follow. */
@@ -23,11 +23,11 @@ const PORTS_MAX = 65_533;
 
 export async function runNodeHost(output: Output, flags: Flags, configPath: string | undefined): Promise<never> {
   const { values: given, origins, warnings } = loadSettings("nodehost", flags, configPath);
-  const logger = loggerOf(output, given.logLevel);
+  const logger = createProcessLogger(output, given.logLevel);
   for (const text of warnings) logger.warn({}, text);
-  const values = await withReachablePorts(given, logger);
+  const values = await withReachableListenHost(given, logger);
   const hasNats = origins["nats"] !== "default";
-  const count = await countInstances(values);
+  const count = await resolveHostInstanceCount(values);
   if (count > 1) {
     const { runInstances } = await import("./run-instances.js");
     return await runInstances(output, { values, hasNats }, count);
@@ -40,7 +40,7 @@ export async function runNodeHost(output: Output, flags: Flags, configPath: stri
 }
 
 /** Returns the number of hosts to run on this machine. Rejects with DL_ERR_INVALID_CONFIG. */
-export async function countInstances(values: NodeHostConfig): Promise<number> {
+export async function resolveHostInstanceCount(values: NodeHostConfig): Promise<number> {
   const count = await countOf(values);
   const { ports = 0 } = values;
   if (instancePort(ports, count) > PORTS_MAX) {

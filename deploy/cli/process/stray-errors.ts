@@ -14,7 +14,7 @@ const OWN = ["", "../shared/", "../nodehost/", "../master/", "../deploy/"]
   .flatMap((url) => [url.href, fileURLToPath(url)]);
 
 /** True if this line of a stack trace points into Drumline's code. */
-export function isOwnFrame(frame: string): boolean {
+export function isDrumlineStackFrame(frame: string): boolean {
   return OWN.some((place) => frame.includes(place));
 }
 
@@ -63,8 +63,8 @@ export function surviveStrayErrors(env: Pick<Env, "logger" | "metrics" | "now">,
  */
 export function isApplicationError(stack: string, origin: NodeJS.UncaughtExceptionOrigin): boolean {
   const frames = stack.split("\n").filter((line) => /^\s+at (.*[ (])?(file:\/\/)?\//.test(line));
-  const named = frames.filter((frame) => isOwnFrame(frame) || !frame.includes("/node_modules/"));
-  if (origin === "unhandledRejection") return named.length === 0 || !named.every(isOwnFrame);
+  const named = frames.filter((frame) => isDrumlineStackFrame(frame) || !frame.includes("/node_modules/"));
+  if (origin === "unhandledRejection") return named.length === 0 || !named.every(isDrumlineStackFrame);
   const bottom = named.at(-1);
-  return bottom !== undefined && !isOwnFrame(bottom);
+  return bottom !== undefined && !isDrumlineStackFrame(bottom);
 }

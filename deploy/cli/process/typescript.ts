@@ -21,8 +21,8 @@ import {
   stop,
   transform,
 } from "esbuild";
-import { inlineNames } from "./inline-names.js";
-import { isOwnFile, isTypeScript, nearestFile, SOURCE_CHANNEL } from "./project-files.js";
+import { inlineEsbuildNameHelper } from "./inline-names.js";
+import { BUNDLED_FILE_DIAGNOSTICS_CHANNEL, findFileUpwards, isDrumlineFile, isTypeScript } from "./project-files.js";
 
 /** The esbuild namespace of the virtual modules that load an installed package with `require`. */
 const REQUIRED = "required";
@@ -135,7 +135,7 @@ async function bundle(entry: string): Promise<string> {
     const textOf = (ending: string): string => outputFiles.find(({ path }) => path.endsWith(ending))?.text ?? "";
     warnOfMetadata(folder, textOf(".js"));
     const map = JSON.parse(textOf(".map"));
-    const { code, mappings } = inlineNames({ code: textOf(".js"), mappings: map.mappings });
+    const { code, mappings } = inlineEsbuildNameHelper({ code: textOf(".js"), mappings: map.mappings });
     const encoded = Buffer.from(JSON.stringify({ ...map, mappings })).toString("base64");
     return `${code}//# sourceMappingURL=data:application/json;base64,${encoded}\n`;
   } catch (error) {
@@ -157,7 +157,7 @@ async function bundle(entry: string): Promise<string> {
  * knows the types can emit the metadata.
  */
 function warnOfMetadata(folder: string, code: string): void {
-  const settings = nearestFile(folder, "tsconfig.json");
+  const settings = findFileUpwards(folder, "tsconfig.json");
   if (settings === undefined || !code.includes("__decorateClass(")) return;
   if (!/^[^/\n]*"emitDecoratorMetadata"\s*:\s*true/m.test(readFileSync(settings, "utf8"))) return;
   const text = `emitDecoratorMetadata in ${settings} has no effect: if a library needs it, give the file that tsc writes`;
@@ -214,7 +214,7 @@ async function locate(builder: PluginBuild, args: OnResolveArgs, entry: string):
 
 /** True for installed packages (including linked packages), for native code and for Drumline. */
 function isLoadedByNode(path: string, name: string, importer: string): boolean {
-  if (path.includes("/node_modules/") || path.endsWith(".node") || isOwnFile(path)) return true;
+  if (path.includes("/node_modules/") || path.endsWith(".node") || isDrumlineFile(path)) return true;
   const [packageName] = /^(@[^/]+\/)?[^./#][^/]*/.exec(name) ?? [];
   if (packageName === undefined) return false;
   return (createRequire(importer).resolve.paths(name) ?? []).some((folder) => existsSync(join(folder, packageName)));
@@ -222,7 +222,7 @@ function isLoadedByNode(path: string, name: string, importer: string): boolean {
 
 function isEsModule(path: string): boolean {
   if (!/\.[jt]sx?$/.test(path)) return /\.m[jt]s$/.test(path);
-  const manifest = nearestFile(dirname(path), "package.json");
+  const manifest = findFileUpwards(dirname(path), "package.json");
   return manifest !== undefined && /"type"\s*:\s*"module"/.test(readFileSync(manifest, "utf8"));
 }
 
@@ -231,7 +231,7 @@ function isEsModule(path: string): boolean {
  * refer to its original path.
  */
 async function load(path: string): Promise<OnLoadResult | undefined> {
-  channel(SOURCE_CHANNEL).publish(path);
+  channel(BUNDLED_FILE_DIAGNOSTICS_CHANNEL).publish(path);
   if (!/\.[cm]?[jt]sx?$/.test(path)) return undefined;
   const text = readFileSync(path, "utf8");
   const place = JSON.stringify([path, dirname(path)]);

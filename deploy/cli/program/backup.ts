@@ -1,16 +1,22 @@
 /** Definitions of the commands for backups, restores and restored keyspaces. Other files implement them. */
 import type { Command } from "commander";
-import { type AdminRequestFlags, audit, isDryRun, printPlan, reportConfirmation } from "../admin/changes.js";
+import {
+  type AdminRequestFlags,
+  finishIrreversibleCommand,
+  isUnconfirmedOrDryRun,
+  printPlan,
+  reasonOptionOfFlags,
+} from "../admin/changes.js";
 import { withMemberFlags } from "../admin/shard-defaults.js";
 import type { BackupFlags } from "../backup/backup.js";
 import type { RestoreFlags } from "../backup/restore.js";
-import type { Run } from "../common/call.js";
+import type { CliActionWrapper } from "../common/call.js";
 
 const BACKUP = "a directory on this machine or on the masters, or an id from `backup list`";
 const REASON = ["--reason <text>", "reason, which is recorded and shown to other operators"] as const;
 
 /** Adds the CLI commands `backup`, with its subcommands, and `restore`. */
-export function addBackupVerbs(program: Command, run: Run): void {
+export function addBackupVerbs(program: Command, run: CliActionWrapper): void {
   const backup = program.command("backup").description("create, list and verify backups");
   const load = (): Promise<typeof import("../backup/backup.js")> => import("../backup/backup.js");
   defineBackupCreateCommand(backup.command("create"), run);
@@ -33,7 +39,7 @@ export function addBackupVerbs(program: Command, run: Run): void {
  * Adds to `command` the options and the action that create a backup. `backup create` and `master backup` both use this
  * function, so they are the same command.
  */
-export function defineBackupCreateCommand(command: Command, run: Run): void {
+export function defineBackupCreateCommand(command: Command, run: CliActionWrapper): void {
   command
     .description("back up all shards and the masters' state (shard 0), and verify the backup")
     .option("--to <dir>", "create the backup under this absolute path on the leading master (default: backupDir)")
@@ -46,7 +52,7 @@ export function defineBackupCreateCommand(command: Command, run: Run): void {
     );
 }
 
-function addRestoreVerb(program: Command, run: Run): void {
+function addRestoreVerb(program: Command, run: CliActionWrapper): void {
   const restore = program
     .command("restore [shard...]")
     .description("restore shards that lost all their data (needs --yes), or restore under a new name with --as")
@@ -69,7 +75,7 @@ function addRestoreVerb(program: Command, run: Run): void {
 }
 
 /** Adds `keyspace resume` and `keyspace promote`. Both act on a keyspace that was restored from a backup. */
-export function addRestoredKeyspaceCommands(keyspace: Command, run: Run): void {
+export function addRestoredKeyspaceCommands(keyspace: Command, run: CliActionWrapper): void {
   const withOptions = (command: Command): Command =>
     command
       .option(...REASON)
@@ -77,12 +83,12 @@ export function addRestoredKeyspaceCommands(keyspace: Command, run: Run): void {
       .option("--yes", "confirm the change");
   const change = (name: string, promoteAs: string | undefined, flags: AdminRequestFlags) =>
     run(async ({ admin: { backups }, output }) => {
-      const options = { dryRun: isDryRun(flags), ...audit(flags) };
+      const options = { dryRun: isUnconfirmedOrDryRun(flags), ...reasonOptionOfFlags(flags) };
       const plan = await (promoteAs === undefined
         ? backups.resume(name, options)
         : backups.promote(name, promoteAs, options));
       await printPlan(output, { name: promoteAs ?? name, dryRun: options.dryRun, plan });
-      return reportConfirmation(output, flags);
+      return finishIrreversibleCommand(output, flags);
     })();
   withOptions(keyspace.command("resume <copy>"))
     .description("resume the paused alarms and messages of a keyspace created by `restore --as`")

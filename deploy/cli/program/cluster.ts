@@ -1,8 +1,8 @@
 /** Definitions of `drumline cluster found|grow|status`. The files in cluster/ implement them. */
 import type { Command } from "commander";
-import type { ClusterFlags } from "../cluster/found-and-grow.js";
-import type { Run } from "../common/call.js";
-import { configuredMasters } from "../common/masters.js";
+import type { FoundOrGrowFlags } from "../cluster/found-and-grow.js";
+import type { CliActionWrapper } from "../common/call.js";
+import { readMasterRaftAddresses } from "../common/masters.js";
 
 const DESCRIPTIONS = {
   found: "create a new deployment in an empty data directory on its first machine",
@@ -15,7 +15,7 @@ async function confirm(question: string): Promise<boolean> {
 }
 
 /** Adds the CLI command `cluster`, with its subcommands (verbs). */
-export function addClusterVerbs(program: Command, run: Run): void {
+export function addClusterVerbs(program: Command, run: CliActionWrapper): void {
   const cluster = program
     .command("cluster")
     .description("set up and check a deployment that runs `serve` on several machines");
@@ -27,7 +27,7 @@ export function addClusterVerbs(program: Command, run: Run): void {
       .option("--masters <list>", "name or name:port of each machine that runs a master (default port 7400)")
       .option("--nats <list>", "external NATS servers (default: `serve` runs nats-server next to each master)")
       .option("--tls-dir <dir>", "certificate directory, which must have the same path on all machines")
-      .action((flags: ClusterFlags) =>
+      .action((flags: FoundOrGrowFlags) =>
         run(async ({ output, configPath }) => {
           const { foundOrGrowCluster } = await import("../cluster/found-and-grow.js");
           const isAttended = process.stdin.isTTY && process.stderr.isTTY && !output.json;
@@ -43,7 +43,7 @@ export function addClusterVerbs(program: Command, run: Run): void {
       run(async ({ output, admin, configPath }) => {
         const { showCluster } = await import("../cluster/status.js");
         const isOfFile = program.opts()["master"] === undefined;
-        const listed = isOfFile ? configuredMasters(configPath) : [];
+        const listed = isOfFile ? readMasterRaftAddresses(configPath) : [];
         return await showCluster(output, { admin, listed, wait: flags.wait === true });
       })(),
     );

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
 import { addSettings } from "../common/settings.js";
-import { completionScript } from "./completion.js";
+import { buildCompletionScript } from "./completion.js";
 import { buildProgram } from "./program.js";
 
 const program = buildProgram(() => {}, addSettings);
@@ -11,7 +11,7 @@ const program = buildProgram(() => {}, addSettings);
 test("bash completes commands, and the options of the typed command", () => {
   const complete = (...words: readonly string[]): string[] => {
     const line = `COMP_WORDS=("$@"); COMP_CWORD=${words.length}; _drumline; printf "%s\\n" "\${COMPREPLY[@]}"`;
-    const args = ["-c", `${completionScript(program)}\n${line}`, "bash", "drumline", ...words];
+    const args = ["-c", `${buildCompletionScript(program)}\n${line}`, "bash", "drumline", ...words];
     return execFileSync("bash", args, { encoding: "utf8" }).trim().split("\n");
   };
   assert.deepEqual(complete("st"), ["status"]);

@@ -12,7 +12,7 @@ const SCRIPT = `_drumline() {
 }
 complete -o default -F _drumline drumline`;
 
-export function completionScript(program: Command): string {
+export function buildCompletionScript(program: Command): string {
   const optionsOf = ({ options }: Command): string[] => options.flatMap(({ long }) => long ?? []);
   const cases: string[] = [];
   const add = (command: Command, path: string): void => {

@@ -7,22 +7,22 @@ import { pluralize } from "../../../shared/text/count.js";
 import { byteSizeText } from "../../../shared/text/size-text.js";
 import { featureLevelNeededMessage, shardSupports } from "../../../shared/types/features.js";
 import { appNameForStorage } from "../../../shared/types/storage.js";
-import { type ChangeLogBound, parseChangeLogFlag } from "../../server/change-log.js";
+import { type ChangeLogSizeSetting, parseChangeLogFlag } from "../../server/change-log.js";
 import {
   type AdminRequestFlags,
   adminRequestOptions,
-  audit,
-  isDryRun,
+  finishIrreversibleCommand,
+  isUnconfirmedOrDryRun,
   printPlan,
-  reportConfirmation,
+  reasonOptionOfFlags,
 } from "../admin/changes.js";
-import { shouldWait, untilCreated, type WaitFlags, withWaitFlags } from "../admin/creation-wait.js";
+import { shouldWait, type WaitFlags, waitForNewShardLeaders, withWaitFlags } from "../admin/creation-wait.js";
 import { withMemberFlags } from "../admin/shard-defaults.js";
-import { growthLines, waitForKeyspaceSplits } from "../admin/split.js";
-import type { Call, Run } from "../common/call.js";
-import { type Output, stateCell } from "../common/output.js";
+import { describeKeyspaceGrowth, waitForKeyspaceSplits } from "../admin/split.js";
+import type { CliActionWrapper, CliContext } from "../common/call.js";
+import { createColouredStateCell, type Output } from "../common/output.js";
 import { parseShardsFlag } from "../common/shard-count.js";
-import { given, type MemberFlags, membersOfFlags } from "../common/words.js";
+import { type MemberFlags, omitUndefinedProperties, parseMemberFlags } from "../common/words.js";
 import { addRestoredKeyspaceCommands } from "./backup.js";
 import { addObjectVerbs } from "./object.js";
 
@@ -53,7 +53,7 @@ const COPY_TEXTS: Readonly<Record<string, string>> = {
 };
 
 /** Adds the CLI commands `keyspace` and `object`, with their subcommands (verbs). */
-export function addKeyspaceVerbs(program: Command, run: Run): void {
+export function addKeyspaceVerbs(program: Command, run: CliActionWrapper): void {
   const keyspace = program
     .command("keyspace")
     .description("create, show, change and delete keyspaces, which spread objects over shards");
@@ -111,17 +111,17 @@ export function addKeyspaceVerbs(program: Command, run: Run): void {
   addObjectVerbs(program, run);
 }
 
-async function createKeyspace(call: Call, name: string, flags: CreateFlags): Promise<void> {
+async function createKeyspace(call: CliContext, name: string, flags: CreateFlags): Promise<void> {
   const { output, admin } = call;
   const bound = parseChangeLogFlag(flags.changeLog);
   if (bound !== undefined && flags.wait === false)
     throw invalidArgument("--change-log must wait for the shards: leave out --no-wait");
   await checkChangeLogLevel(admin, bound);
   const dryRun = flags.dryRun === true;
-  const shards = given({ shards: parseShardsFlag(flags.shards), existingShards: flags.existing });
-  const options = { app: appNameForStorage(flags.app, flags.storage), ...shards, ...membersOfFlags(flags), dryRun };
+  const shards = omitUndefinedProperties({ shards: parseShardsFlag(flags.shards), existingShards: flags.existing });
+  const options = { app: appNameForStorage(flags.app, flags.storage), ...shards, ...parseMemberFlags(flags), dryRun };
   const { created, plan: steps } = await admin.detailed.createKeyspace(name, options);
-  const answers = () => untilCreated(call, async () => (await admin.keyspace(name)).shards);
+  const answers = () => waitForNewShardLeaders(call, async () => (await admin.keyspace(name)).shards);
   if (bound !== undefined && !dryRun) await answers();
   const plan = [...steps, ...(await setChangeLog(call, name, bound, dryRun))];
   if (output.json) output.object({ name, created, dryRun, plan });
@@ -136,7 +136,7 @@ async function createKeyspace(call: Call, name: string, flags: CreateFlags): Pro
  * Throws DL_ERR_VERSION if the feature level is too low for a change log. The hosts check the level too, but by then
  * the masters would already have carried out the rest of the CLI command.
  */
-async function checkChangeLogLevel(admin: MasterClient, bound: ChangeLogBound | undefined): Promise<void> {
+async function checkChangeLogLevel(admin: MasterClient, bound: ChangeLogSizeSetting | undefined): Promise<void> {
   if (bound === undefined || bound === 0 || shardSupports((await admin.status()).featureLevel, "changeLog")) return;
   const needed = featureLevelNeededMessage("the change log", "changeLog");
   throw new OpError("DL_ERR_VERSION", `${needed}; in a new deployment, wait until its hosts have joined`);
@@ -146,7 +146,7 @@ async function checkChangeLogLevel(admin: MasterClient, bound: ChangeLogBound | 
  * Sets the change log size. This function calls the shards, because the size is stored in each shard and not by the
  * masters. Resolves to the lines to print.
  */
-async function setChangeLog(call: Call, name: string, bound: ChangeLogBound | undefined, dryRun: boolean) {
+async function setChangeLog(call: CliContext, name: string, bound: ChangeLogSizeSetting | undefined, dryRun: boolean) {
   if (bound === undefined) return [];
   const { withKeyspace } = await import("../common/objects.js");
   const bytes = dryRun ? bound : await withKeyspace(call, name, (client) => client.setChangeLog(bound));
@@ -189,28 +189,28 @@ async function showKeyspace(output: Output, admin: MasterClient, name: string): 
   ];
   output.line(`keyspace ${name}: app ${app}; each shard has ${members.join(", ")}`);
   if (keyspace.copy !== undefined) output.line(COPY_TEXTS[keyspace.copy] ?? keyspace.copy);
-  for (const line of growthLines(keyspace)) output.line(line);
+  for (const line of describeKeyspaceGrowth(keyspace)) output.line(line);
   output.line("");
   output.table(
     ["SLOTS", "SHARD", "STATE", "WHY"],
     shards.map(({ firstSlot, lastSlot, shardId, state, reason }) => {
-      return [`${firstSlot}-${lastSlot}`, shardId === 0 ? "-" : shardId, stateCell(state), reason];
+      return [`${firstSlot}-${lastSlot}`, shardId === 0 ? "-" : shardId, createColouredStateCell(state), reason];
     }),
   );
 }
 
-async function changeKeyspace(call: Call, name: string, flags: ChangeFlags): Promise<void> {
+async function changeKeyspace(call: CliContext, name: string, flags: ChangeFlags): Promise<void> {
   const { output, admin } = call;
   const bound = parseChangeLogFlag(flags.changeLog);
   const shards = parseShardsFlag(flags.shards);
   if (shards === undefined && (flags.wait === true || flags.allowPause === true)) {
     throw invalidArgument(`${flags.wait === true ? "--wait" : "--allow-pause"} needs --shards`);
   }
-  const growth = given({ shards, allowPause: flags.allowPause });
-  const change = { ...membersOfFlags(flags), ...growth, force: flags.force === true, ...adminRequestOptions(flags) };
+  const growth = omitUndefinedProperties({ shards, allowPause: flags.allowPause });
+  const change = { ...parseMemberFlags(flags), ...growth, force: flags.force === true, ...adminRequestOptions(flags) };
   const dryRun = flags.dryRun === true;
   await checkChangeLogLevel(admin, bound);
-  const isOnlyLog = bound !== undefined && Object.keys({ ...membersOfFlags(flags), ...growth }).length === 0;
+  const isOnlyLog = bound !== undefined && Object.keys({ ...parseMemberFlags(flags), ...growth }).length === 0;
   const steps = isOnlyLog ? await admin.keyspace(name).then(() => []) : await admin.changeKeyspace(name, change);
   const result = { name, dryRun, plan: [...steps, ...(await setChangeLog(call, name, bound, dryRun))] };
   await printPlan(output, result);
@@ -223,10 +223,10 @@ async function changeKeyspace(call: Call, name: string, flags: ChangeFlags): Pro
  * Deletes a keyspace. Without --yes it only prints the plan, and the exit code is 1, so that a script does not assume
  * that the keyspace was deleted. With --dry-run the exit code is 0. `shard delete` has the same exit codes.
  */
-async function deleteKeyspace({ output, admin }: Call, name: string, flags: DeleteFlags): Promise<number> {
-  const dryRun = isDryRun(flags);
-  const options = { deleteShards: flags.shards === true, dryRun, ...audit(flags) };
+async function deleteKeyspace({ output, admin }: CliContext, name: string, flags: DeleteFlags): Promise<number> {
+  const dryRun = isUnconfirmedOrDryRun(flags);
+  const options = { deleteShards: flags.shards === true, dryRun, ...reasonOptionOfFlags(flags) };
   const { deleted, plan } = await admin.detailed.deleteKeyspace(name, options);
   await printPlan(output, { name, deleted, dryRun, plan });
-  return reportConfirmation(output, flags);
+  return finishIrreversibleCommand(output, flags);
 }

@@ -1,13 +1,13 @@
 /** Definitions of the `drumline master` commands, which manage the masters. Other files implement them. */
 import type { Command } from "commander";
 import { addMaster, type MasterChangeFlags, removeMaster, replaceMaster, showMasters } from "../admin/master-admin.js";
-import type { RecoverFlags } from "../admin/master-recover.js";
-import type { Run } from "../common/call.js";
+import type { RecoverMastersFlags } from "../admin/master-recover.js";
+import type { CliActionWrapper } from "../common/call.js";
 import type { Flags } from "../common/settings.js";
 import { defineBackupCreateCommand } from "./backup.js";
 
 /** Adds the subcommands (verbs) of `drumline master`, such as `add` and `recover`. */
-export function addMasterVerbs(master: Command, run: Run): void {
+export function addMasterVerbs(master: Command, run: CliActionWrapper): void {
   withRequestOptions(master.command("add <address>"))
     .description("add a master by its Raft address (host:port or port); start it afterwards")
     .option("--wait", "wait until the new master is a voter")
@@ -37,7 +37,7 @@ export function addMasterVerbs(master: Command, run: Run): void {
     .option("--confirm", "confirm the state of the running master, so that it resumes scheduling")
     .option("--deployment <id>", "with --confirm: the deployment id, which skips the prompt")
     .option("--yes", "with --from or --survivor: confirm the change")
-    .action((flags: RecoverFlags, command: Command) =>
+    .action((flags: RecoverMastersFlags, command: Command) =>
       run(async (call) => {
         const { recoverMasters } = await import("../admin/master-recover.js");
         const settings: Flags = command.parent?.opts() ?? {};

@@ -1,14 +1,14 @@
 /** Definitions of the subcommands of `object`. The files that implement them are loaded only when needed. */
 import type { Command } from "commander";
-import type { Run } from "../common/call.js";
+import type { CliActionWrapper } from "../common/call.js";
 import type { ChangesFlags } from "../object/changes.js";
 import type { CheckFlags } from "../object/check.js";
-import type { ErrorFlags } from "../object/errors.js";
-import type { ListFlags, RepairFlags } from "../object/repair.js";
-import type { TransferFlags } from "../object/transfer.js";
+import type { ObjectErrorsFlags } from "../object/errors.js";
+import type { ListFlags, RetryDropRemoveFlags } from "../object/repair.js";
+import type { ExportImportFlags } from "../object/transfer.js";
 
 /** Adds the CLI command `object`, with its subcommands (verbs). */
-export function addObjectVerbs(program: Command, run: Run): void {
+export function addObjectVerbs(program: Command, run: CliActionWrapper): void {
   const object = program
     .command("object")
     .description("inspect, call, export, import and repair the objects of a keyspace, and check a release");
@@ -18,7 +18,7 @@ export function addObjectVerbs(program: Command, run: Run): void {
   addRepairVerbs(object, run);
 }
 
-function addInspectVerbs(object: Command, run: Run): void {
+function addInspectVerbs(object: Command, run: CliActionWrapper): void {
   const load = (): Promise<typeof import("../object/inspect.js")> => import("../object/inspect.js");
   object
     .command("status <keyspace>")
@@ -53,12 +53,12 @@ function addInspectVerbs(object: Command, run: Run): void {
     )
     .option("--command <name>", 'only this command, query or effect, or "alarm"')
     .option("--follow", "keep running, and print each new failure")
-    .action((keyspace: string, type: string | undefined, key: string | undefined, flags: ErrorFlags) =>
+    .action((keyspace: string, type: string | undefined, key: string | undefined, flags: ObjectErrorsFlags) =>
       run(async (call) => (await import("../object/errors.js")).showErrors(call, { keyspace, type, key }, flags))(),
     );
 }
 
-function addTransferVerbs(object: Command, run: Run): void {
+function addTransferVerbs(object: Command, run: CliActionWrapper): void {
   const loadTransfer = (): Promise<typeof import("../object/transfer.js")> => import("../object/transfer.js");
   object
     .command("export <keyspace> [file]")
@@ -69,7 +69,7 @@ function addTransferVerbs(object: Command, run: Run): void {
     .option("--changed-after <time>", "only the objects that have changed in the archive after this time")
     .option("--revisions", "include each object's revision, for ifRevision (the default if the change log is on)")
     .option("--force", "export even if messages between objects are pending; they are left out")
-    .action((name: string, file: string | undefined, flags: TransferFlags) =>
+    .action((name: string, file: string | undefined, flags: ExportImportFlags) =>
       run(async (call) => (await loadTransfer()).exportObjects(call, name, file, flags))(),
     );
   object
@@ -79,7 +79,7 @@ function addTransferVerbs(object: Command, run: Run): void {
     .option("--keep-work", "for lines with ifRevision, keep the object's unfinished effects and awaited replies")
     .option("--type <names>", "only the objects of these types, separated by commas")
     .option("--dry-run", "check every line, and write nothing")
-    .action((name: string, file: string, flags: TransferFlags) =>
+    .action((name: string, file: string, flags: ExportImportFlags) =>
       run(async (call) => (await loadTransfer()).importObjects(call, name, file, flags))(),
     );
   object
@@ -100,7 +100,7 @@ function addTransferVerbs(object: Command, run: Run): void {
     );
 }
 
-function addCheckVerb(object: Command, run: Run): void {
+function addCheckVerb(object: Command, run: CliActionWrapper): void {
   object
     .command("check <module>")
     .description("test a module's migrations, index functions and schemas against a backup, and report failures")
@@ -117,14 +117,14 @@ function addCheckVerb(object: Command, run: Run): void {
     });
 }
 
-function addRepairVerbs(object: Command, run: Run): void {
+function addRepairVerbs(object: Command, run: CliActionWrapper): void {
   const load = (): Promise<typeof import("../object/repair.js")> => import("../object/repair.js");
   object
     .command("retry <keyspace> [type] [key]")
     .description("retry failing alarms, messages, timers and effects now, including those stopped for crashing a host")
     .option("--command <name>", 'only this command or effect, or "alarm"')
     .option("--dry-run", "count the matches, and change nothing")
-    .action((keyspace: string, type: string | undefined, key: string | undefined, flags: RepairFlags) =>
+    .action((keyspace: string, type: string | undefined, key: string | undefined, flags: RetryDropRemoveFlags) =>
       run(async (call) => (await load()).retryTasks(call, { keyspace, type, key }, flags))(),
     );
   object
@@ -135,7 +135,7 @@ function addRepairVerbs(object: Command, run: Run): void {
     .option("--given-up", "clear the list of permanently failed effects instead")
     .option("--dry-run", "count the matches, and change nothing (the default without --yes)")
     .option("--yes", "confirm the change")
-    .action((keyspace: string, type: string, key: string | undefined, flags: RepairFlags) =>
+    .action((keyspace: string, type: string, key: string | undefined, flags: RetryDropRemoveFlags) =>
       run(async (call) => (await load()).dropTasks(call, { keyspace, type, key }, flags))(),
     );
   object
@@ -146,7 +146,7 @@ function addRepairVerbs(object: Command, run: Run): void {
     .option("--all", "all objects of the type, instead of one key")
     .option("--dry-run", "count the matches, and change nothing (the default without --yes)")
     .option("--yes", "confirm the change")
-    .action((keyspace: string, type: string, key: string | undefined, flags: RepairFlags) =>
+    .action((keyspace: string, type: string, key: string | undefined, flags: RetryDropRemoveFlags) =>
       run(async (call) => (await load()).removeObjects(call, { keyspace, type, key }, flags))(),
     );
 }

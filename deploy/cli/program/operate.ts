@@ -3,35 +3,35 @@ import type { Command } from "commander";
 import {
   type AdminRequestFlags,
   type AdoptFlags,
-  acknowledge,
+  acknowledgeHostLoss,
   adoptShard,
-  type ChangeFlags,
   cancelOperation,
-  changeLimits,
   changeShard,
   deleteShard,
   drainHosts,
   type HoldFlags,
-  type HostFlags,
+  type HostChangeFlags,
   holdShard,
-  type LeadFlags,
-  type LimitFlags,
   type MaintenanceFlags,
-  type MoveFlags,
-  maintainHosts,
+  type MoveLeaderFlags,
+  type MoveReplicaFlags,
   moveLeader,
   moveReplica,
-  releaseShard,
+  releaseShardHold,
   removeHosts,
+  type SchedulerLimitFlags,
+  type ShardChangeFlags,
   setSchedulerPaused,
+  showOrChangeSchedulerLimits,
+  startHostMaintenance,
   undrainHosts,
 } from "../admin/changes.js";
 import type { RecoverShardFlags } from "../admin/recover.js";
 import { type ScrubFlags, scrubShards } from "../admin/scrub.js";
-import { changeDefaults, type DefaultsFlags, withMemberFlags } from "../admin/shard-defaults.js";
+import { type ShardDefaultsFlags, showOrChangeShardDefaults, withMemberFlags } from "../admin/shard-defaults.js";
 import {
   type HostListFlags,
-  type OperationFlags,
+  type OperationListFlags,
   type PlanFlags,
   showEvents,
   showHosts,
@@ -42,12 +42,12 @@ import {
   waitForOperation,
 } from "../admin/show.js";
 import { type SplitFlags, splitShard } from "../admin/split.js";
-import type { Run } from "../common/call.js";
+import type { CliActionWrapper } from "../common/call.js";
 import { parseIdArgument } from "../common/words.js";
 import { addBackupVerbs } from "./backup.js";
 
 /** Adds the commands with which an operator queries or changes a running deployment, such as `status` and `host`. */
-export function addOperateVerbs(program: Command, run: Run): void {
+export function addOperatorCommands(program: Command, run: CliActionWrapper): void {
   program
     .command("status")
     .description("show the health of masters, hosts and shards, and anything that blocks a repair")
@@ -64,7 +64,7 @@ export function addOperateVerbs(program: Command, run: Run): void {
     .description("list operations in progress")
     .option("--all", "include finished operations")
     .option("--shard <shard>", "show only the operations of this shard")
-    .action((flags: OperationFlags) => run(({ output, admin }) => showOperations(output, admin, flags))());
+    .action((flags: OperationListFlags) => run(({ output, admin }) => showOperations(output, admin, flags))());
   op.command("show <operation>")
     .description("show the steps and the progress of an operation")
     .action((id: string) => run(({ output, admin }) => showOperation(output, admin, id))());
@@ -98,7 +98,7 @@ export function addOperateVerbs(program: Command, run: Run): void {
       "snapshot bytes per second per host, such as 20MB; overrides the hosts' own setting",
     )
     .option("--reset", "reset all other limits to their defaults")
-    .action((flags: LimitFlags) => run((call) => changeLimits(call, flags))());
+    .action((flags: SchedulerLimitFlags) => run((call) => showOrChangeSchedulerLimits(call, flags))());
   program
     .command("events")
     .description("show recent events")
@@ -110,7 +110,7 @@ export function addOperateVerbs(program: Command, run: Run): void {
   addBackupVerbs(program, run);
 }
 
-function addRecoverVerb(program: Command, run: Run): void {
+function addRecoverVerb(program: Command, run: CliActionWrapper): void {
   explained(program.command("recover [shard...]"))
     .description("recover shards after a permanent loss of quorum, each from one survivor (default: all such shards)")
     .option(
@@ -147,39 +147,41 @@ function onHosts(host: Command, verb: string): Command {
   return host.command(`${verb} [host...]`).option("--machine <name>", "select all hosts on this machine");
 }
 
-function addHostVerbs(host: Command, run: Run): void {
+function addHostVerbs(host: Command, run: CliActionWrapper): void {
   host
     .command("list")
     .description("list all hosts with their states and problems")
     .option("--machines", "one row for each machine, which may run several hosts")
     .action((flags: HostListFlags) => run((call) => showHosts(call, flags))());
-  const act = (action: (call: Parameters<Parameters<Run>[0]>[0]) => unknown) => run(action)();
+  const act = (action: (call: Parameters<Parameters<CliActionWrapper>[0]>[0]) => unknown) => run(action)();
   planned(onHosts(host, "drain"))
     .description("move all replicas off these hosts, leaders first")
     .option("--force", "proceed even if some replicas cannot be moved")
     .option("--wait", "wait until the hosts are empty, and show the progress")
-    .action((ids: string[], flags: HostFlags) => act((call) => drainHosts(call, ids, flags)));
+    .action((ids: string[], flags: HostChangeFlags) => act((call) => drainHosts(call, ids, flags)));
   explained(onHosts(host, "undrain"))
     .description("end a drain or maintenance; moved replicas do not return")
-    .action((ids: string[], flags: HostFlags) => act((call) => undrainHosts(call, ids, flags)));
+    .action((ids: string[], flags: HostChangeFlags) => act((call) => undrainHosts(call, ids, flags)));
   planned(onHosts(host, "maintenance"))
     .description("move leaders off these hosts, and postpone the replacement of their replicas")
     .option("--for <duration>", "end automatically after this time", "30m")
     .option("--force", "proceed even if shards would lose their quorum without these hosts")
-    .action((ids: string[], flags: MaintenanceFlags) => act((call) => maintainHosts(call, ids, flags)));
+    .action((ids: string[], flags: MaintenanceFlags) => act((call) => startHostMaintenance(call, ids, flags)));
   planned(onHosts(host, "remove"))
     .description("remove hosts permanently; their ids cannot be reused (without --yes: only show the effect, and fail)")
     .option("--force", "proceed even if the host still has replicas, which then count as lost")
     .option("--yes", "confirm the change")
-    .action((ids: string[], flags: HostFlags) => act((call) => removeHosts(call, ids, flags)));
+    .action((ids: string[], flags: HostChangeFlags) => act((call) => removeHosts(call, ids, flags)));
   explained(onHosts(host, "acknowledge"))
     .description("declare unresponsive hosts lost during a large outage, so that their shards are repaired")
     .option("--undo", "withdraw the declaration")
-    .action((ids: string[], flags: HostFlags & { undo?: boolean }) => act((call) => acknowledge(call, ids, flags)));
+    .action((ids: string[], flags: HostChangeFlags & { undo?: boolean }) =>
+      act((call) => acknowledgeHostLoss(call, ids, flags)),
+    );
 }
 
 /** Adds the subcommands of `shard` that change shards. */
-export function addShardChangeCommands(shard: Command, run: Run): void {
+export function addShardChangeCommands(shard: Command, run: CliActionWrapper): void {
   planned(shard.command("change [shard]"))
     .description("change the name, replication or placement of shards; the masters apply the change step by step")
     .option("--all-named <pattern>", "change all shards whose name matches; * matches any text")
@@ -193,18 +195,18 @@ export function addShardChangeCommands(shard: Command, run: Run): void {
     .option("--no-place", "remove the placement rules")
     .option("--force", "proceed even if there are not enough hosts")
     .option("--revision <number>", "fail unless the shard's specification is at this revision; see `shard show`")
-    .action((id: string | undefined, flags: ChangeFlags) => run((call) => changeShard(call, id, flags))());
+    .action((id: string | undefined, flags: ShardChangeFlags) => run((call) => changeShard(call, id, flags))());
   planned(withMemberFlags(shard.command("defaults")))
     .description("show or change the default members and placement rules of new shards")
     .option("--reset", "reset all other defaults: three voters, no other members, no placement rules")
-    .action((flags: DefaultsFlags) => run((call) => changeDefaults(call, flags))());
+    .action((flags: ShardDefaultsFlags) => run((call) => showOrChangeShardDefaults(call, flags))());
   planned(shard.command("move <shard>"))
     .description("move one replica to a host of your choice; balancing does not move it back")
     .requiredOption("--from <host>", "host that holds the replica now")
     .requiredOption("--to <host>", "destination host")
     .option("--force", "proceed even if more members would share a zone, machine or label")
     .option("--wait", "wait until the replica has moved; exit with 1 if the move fails")
-    .action((id: string, flags: MoveFlags) => run((call) => moveReplica(call, id, flags))());
+    .action((id: string, flags: MoveReplicaFlags) => run((call) => moveReplica(call, id, flags))());
   planned(shard.command("split <shard>"))
     .description("split a shard's objects between two new shards; calls to the shard pause during the split")
     .option("--allow-pause", "allow a pause of more than 5 s")
@@ -215,7 +217,7 @@ export function addShardChangeCommands(shard: Command, run: Run): void {
       "transfer leadership to the voter on a host of your choice; balancing leaves it there for some minutes",
     )
     .requiredOption("--on <host>", "host of the new leader")
-    .action((id: string, flags: LeadFlags) => run((call) => moveLeader(call, id, flags))());
+    .action((id: string, flags: MoveLeaderFlags) => run((call) => moveLeader(call, id, flags))());
   planned(shard.command("adopt <id>"))
     .description("let the masters manage a manually started shard, keeping its current members")
     .option("--name <name>", "name of the shard")
@@ -236,5 +238,5 @@ export function addShardChangeCommands(shard: Command, run: Run): void {
     .action((ids: string[], flags: ScrubFlags) => run((call) => scrubShards(call, ids, flags))());
   explained(shard.command("release <shard>"))
     .description("resume operations on a shard after `shard hold`")
-    .action((id: string, flags: AdminRequestFlags) => run((call) => releaseShard(call, id, flags))());
+    .action((id: string, flags: AdminRequestFlags) => run((call) => releaseShardHold(call, id, flags))());
 }

@@ -8,23 +8,29 @@ import { MasterClient } from "../../../shared/client/index.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
 import { parseDuration } from "../../../shared/text/duration.js";
 import { withWaitFlags } from "../admin/creation-wait.js";
-import type { CheckDiskFlags, DataFlags, ImportFlags, ReconfigureFlags, ShrinkFlags } from "../admin/data.js";
+import type {
+  CheckDiskFlags,
+  DataDirectoryFlags,
+  ImportSnapshotFlags,
+  ReconfigureShardFlags,
+  ShrinkMembershipFlags,
+} from "../admin/data.js";
 import type { KvCall, KvFlags, KvListFlags } from "../admin/kv.js";
 import {
-  type CreateFlags,
   createShard,
-  type ExportFlags,
   exportShard,
-  type ListFlags,
   listShards,
+  type ShardCreateFlags,
+  type ShardExportFlags,
+  type ShardListFlags,
   showShard,
 } from "../admin/shard.js";
 import { withMemberFlags } from "../admin/shard-defaults.js";
-import { accessOf } from "../common/access.js";
-import type { Action, Call, Run } from "../common/call.js";
-import { EXIT, failureReportOf, parseInvocation } from "../common/failure.js";
+import { loadCliAccess } from "../common/access.js";
+import type { CliAction, CliActionWrapper, CliContext } from "../common/call.js";
+import { EXIT_CODES, failureReportOf, parseInvocation } from "../common/failure.js";
 import { enableHostNames } from "../common/host-names.js";
-import { masterAddresses } from "../common/masters.js";
+import { resolveMasterApiAddresses } from "../common/masters.js";
 import { Output } from "../common/output.js";
 import type { Flags, SettingsOptionAdder } from "../common/settings.js";
 import { programVersion } from "../common/version.js";
@@ -32,10 +38,10 @@ import type { DevFlags } from "../dev/dev.js";
 import type { InitFlags } from "../local/init.js";
 import type { BrokerFlags } from "../process/run-broker.js";
 import { addClusterVerbs } from "./cluster.js";
-import { completionScript } from "./completion.js";
+import { buildCompletionScript } from "./completion.js";
 import { addKeyspaceVerbs } from "./keyspace.js";
 import { addMasterVerbs } from "./master.js";
-import { addOperateVerbs, addShardChangeCommands } from "./operate.js";
+import { addOperatorCommands, addShardChangeCommands } from "./operate.js";
 import { installOptionChecks } from "./option-rules.js";
 import { addServeVerbs } from "./serve.js";
 
@@ -48,7 +54,7 @@ interface GlobalFlags {
 }
 
 export async function runCli(args: readonly string[]): Promise<number> {
-  const state = { code: EXIT.ok as number };
+  const state = { code: EXIT_CODES.ok as number };
   const program = buildProgram(
     (code) => {
       state.code = code;
@@ -102,11 +108,11 @@ export function buildProgram(done: Done, addSettings: SettingsOptionAdder): Comm
     .exitOverride()
     // Suppress Commander's error output, because failure.ts writes all errors in one format.
     .configureOutput({ writeErr: () => {} });
-  const run = (action: Action) => async () => done((await perform(program, action)) ?? EXIT.ok);
+  const run = (action: CliAction) => async () => done((await perform(program, action)) ?? EXIT_CODES.ok);
   addServeVerbs(program, run, addSettings);
   addClusterVerbs(program, run);
   addRunVerbs(program, run, addSettings);
-  addOperateVerbs(program, run);
+  addOperatorCommands(program, run);
   addConfigVerbs(program, run, addSettings);
   addShardVerbs(program, run);
   addKeyspaceVerbs(program, run);
@@ -115,7 +121,7 @@ export function buildProgram(done: Done, addSettings: SettingsOptionAdder): Comm
   program
     .command("completion")
     .description("print a bash completion script: source <(drumline completion)")
-    .action(() => run(({ output }) => output.line(completionScript(program)))());
+    .action(() => run(({ output }) => output.line(buildCompletionScript(program)))());
   program.hook("preAction", passTlsDir);
   installOptionChecks(program, (text) => new Output(false).note(text));
   return program;
@@ -136,7 +142,7 @@ function passTlsDir(program: Command, command: Command): void {
   if (!owners.includes(command)) process.env["DRUMLINE_TLS_DIR"] = tlsDir;
 }
 
-async function perform(program: Command, action: Action): Promise<number | undefined> {
+async function perform(program: Command, action: CliAction): Promise<number | undefined> {
   const flags = program.opts<GlobalFlags>();
   const timeoutMs = parseDuration(flags.timeout);
   if (timeoutMs === undefined || timeoutMs <= 0) {
@@ -149,17 +155,17 @@ async function perform(program: Command, action: Action): Promise<number | undef
   const output = new Output(flags.json === true);
   let admin: MasterClient | undefined;
   let access: Access | undefined;
-  const call: Call = {
+  const call: CliContext = {
     output,
     configPath,
     timeoutMs,
     get access() {
-      access ??= accessOf(configPath, (text) => output.note(`warning: ${text}`));
+      access ??= loadCliAccess(configPath, (text) => output.note(`warning: ${text}`));
       return access;
     },
     get admin() {
       if (admin !== undefined) return admin;
-      const addresses = masterAddresses(flags.master, configPath, (text) => output.note(text));
+      const addresses = resolveMasterApiAddresses(flags.master, configPath, (text) => output.note(text));
       admin = new MasterClient(addresses, call.access, { timeoutMs });
       // With --json, keep the host ids, because programs need them.
       if (!output.json) enableHostNames(output, admin);
@@ -186,7 +192,7 @@ async function perform(program: Command, action: Action): Promise<number | undef
   }
 }
 
-function addRunVerbs(program: Command, run: Run, addSettings: SettingsOptionAdder): void {
+function addRunVerbs(program: Command, run: CliActionWrapper, addSettings: SettingsOptionAdder): void {
   program
     .command("demo")
     .description("run a local cluster, and watch it recover from a crashed host and a hung host")
@@ -250,7 +256,7 @@ function addRunVerbs(program: Command, run: Run, addSettings: SettingsOptionAdde
   );
 }
 
-function addConfigVerbs(program: Command, run: Run, addSettings: SettingsOptionAdder): void {
+function addConfigVerbs(program: Command, run: CliActionWrapper, addSettings: SettingsOptionAdder): void {
   const print = program
     .command("config")
     .description("show the configuration")
@@ -297,7 +303,7 @@ function numberFlag(name: string, text: string, max: number): number {
   throw new OpError("DL_ERR_INVALID_ARGUMENT", `${name} is ${JSON.stringify(text)}, expected 1 to ${max}`);
 }
 
-function addShardVerbs(program: Command, run: Run): void {
+function addShardVerbs(program: Command, run: CliActionWrapper): void {
   const shard = program.command("shard").description("create, inspect, change and delete shards");
   withWaitFlags(withMemberFlags(shard.command("create")), "the shards accept calls")
     .description("create shards; the masters choose the hosts")
@@ -306,14 +312,14 @@ function addShardVerbs(program: Command, run: Run): void {
     .option("--name <name>", "shard name; with --count, the shards are named name-1, name-2, …")
     .option("--key <key>", "idempotency key: repeating the command with the same key returns the same shards")
     .option("--dry-run", "only show the hosts that would be chosen")
-    .action((flags: CreateFlags) => run(({ output, admin }) => createShard(output, admin, flags))());
+    .action((flags: ShardCreateFlags) => run(({ output, admin }) => createShard(output, admin, flags))());
   shard
     .command("list")
     .description("list all shards with their states and problems")
     .option("--unhealthy", "show only shards with a problem")
     .option("--host <id>", "show only shards with a replica on this host")
     .option("--sort <by>", "sort by writes, reads or size, highest first, and show those figures")
-    .action((flags: ListFlags) => run(({ output, admin }) => listShards(output, admin, flags))());
+    .action((flags: ShardListFlags) => run(({ output, admin }) => listShards(output, admin, flags))());
   shard
     .command("show <shard>")
     .description("show one shard: members, problems, current operation, and what blocks it")
@@ -323,11 +329,11 @@ function addShardVerbs(program: Command, run: Run): void {
     .description("export a shard's snapshot to a new directory on one of the shard's hosts")
     .requiredOption("--to <dir>", "absolute path of the new directory")
     .option("--api <host:port>", "address of the host to ask, instead of the masters")
-    .action((id: string, flags: ExportFlags) => run((call) => exportShard(call, id, flags))());
+    .action((id: string, flags: ShardExportFlags) => run((call) => exportShard(call, id, flags))());
   addShardChangeCommands(shard, run);
 }
 
-function addDataVerbs(program: Command, run: Run): void {
+function addDataVerbs(program: Command, run: CliActionWrapper): void {
   const data = program.command("data").description("inspect and repair the data directories of stopped hosts");
   const place = (command: Command): Command =>
     command
@@ -335,7 +341,7 @@ function addDataVerbs(program: Command, run: Run): void {
       .option("--wal-dir <dir>", "directory of the log, if it is separate");
   place(
     data.command("inspect").description("show the contents of a directory, even a damaged one; changes nothing"),
-  ).action((flags: DataFlags) =>
+  ).action((flags: DataDirectoryFlags) =>
     run(async ({ output }) => {
       const { runInspect } = await import("../admin/data.js");
       return await runInspect(output, flags);
@@ -348,7 +354,7 @@ function addDataVerbs(program: Command, run: Run): void {
     .option("--target <host>", "new address of the replica")
     .option("--dry-run", "only show the effect (the default without --yes)")
     .option("--yes", "confirm the change")
-    .action((flags: ShrinkFlags) =>
+    .action((flags: ShrinkMembershipFlags) =>
       run(async ({ output }) => {
         const { runShrink } = await import("../admin/data.js");
         return await runShrink(output, flags);
@@ -362,7 +368,7 @@ function addDataVerbs(program: Command, run: Run): void {
     .option("--force", "continue even if the survivors are not a quorum")
     .option("--dry-run", "only show the effect (the default without --yes)")
     .option("--yes", "confirm the change")
-    .action((flags: ReconfigureFlags) =>
+    .action((flags: ReconfigureShardFlags) =>
       run(async ({ output }) => {
         const { runReconfigure } = await import("../admin/data.js");
         return await runReconfigure(output, flags);
@@ -377,7 +383,7 @@ function addDataVerbs(program: Command, run: Run): void {
     .option("--replace", "first delete the shard's existing data on this host")
     .option("--dry-run", "only show the effect (the default without --yes)")
     .option("--yes", "confirm the change")
-    .action((flags: ImportFlags) =>
+    .action((flags: ImportSnapshotFlags) =>
       run(async ({ output }) => {
         const { runImport } = await import("../admin/data.js");
         return await runImport(output, flags);
@@ -395,7 +401,7 @@ function addDataVerbs(program: Command, run: Run): void {
     );
 }
 
-function addKvVerbs(program: Command, run: Run): void {
+function addKvVerbs(program: Command, run: CliActionWrapper): void {
   const kv = program.command("kv").description("read and write keys in a shard that runs the kv app");
   const act = (verb: KvCall["verb"], words: Words, flags: KvFlags) =>
     run(async ({ output, admin, access, timeoutMs }) => {

@@ -1,11 +1,11 @@
 /** Definitions of `drumline serve` and `drumline certificates`. Other files implement them. */
 import type { Command } from "commander";
-import type { Run } from "../common/call.js";
+import type { CliActionWrapper } from "../common/call.js";
 import type { Flags, SettingsOptionAdder } from "../common/settings.js";
 import type { CertificatesFlags } from "../local/certificates.js";
 
 /** Adds the CLI commands `serve` and `certificates`. `serve` has the settings of hosts and of masters. */
-export function addServeVerbs(program: Command, run: Run, addSettings: SettingsOptionAdder): void {
+export function addServeVerbs(program: Command, run: CliActionWrapper, addSettings: SettingsOptionAdder): void {
   const serve = program
     .command("serve [module]")
     .description("run a module of objects with its master and host, and keep all data in one directory")

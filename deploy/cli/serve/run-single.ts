@@ -5,20 +5,20 @@
 import { isObjectApp } from "../../../nodehost/objects.js";
 import type { LoadedConfig } from "../../../shared/config/index.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
-import type { ChangeLogBound } from "../../server/change-log.js";
+import type { ChangeLogSizeSetting } from "../../server/change-log.js";
 import { readServeFile } from "../../server/directory.js";
-import { MAIN, mainAppArgument } from "../../server/names.js";
+import { formatMainAppArgument, MAIN_KEYSPACE_AND_APP } from "../../server/names.js";
 import { ProcessMetrics } from "../../server/process-metrics.js";
-import { SINGLE_PROCESS_DEFAULTS, SINGLE_PROCESS_SETTING_KEYS, securityOf } from "../../server/settings.js";
+import { SINGLE_PROCESS_DEFAULTS, SINGLE_PROCESS_SETTING_KEYS, tlsAndTokenOptionsOf } from "../../server/settings.js";
 import { type SingleProcessDeployment, startSingleProcess } from "../../server/single.js";
-import { shellWord } from "../common/escape.js";
+import { quoteForShell } from "../common/escape.js";
 import type { Output } from "../common/output.js";
 import { loadApps } from "../process/apps.js";
 import { runHostStartHooks } from "../process/host-start.js";
 import { withIpv4Fallback } from "../process/ipv6.js";
-import { loggerOf } from "../process/logger.js";
+import { createProcessLogger } from "../process/logger.js";
 import { combineErrorHandlers } from "../process/module-errors.js";
-import { loopbackWarning, resolveToLoopback } from "../process/own-name.js";
+import { detectLoopbackAlias, formatLoopbackWarning } from "../process/own-name.js";
 import { ProcessLifecycle } from "../process/process-lifecycle.js";
 import { surviveStrayErrors } from "../process/stray-errors.js";
 
@@ -29,7 +29,7 @@ interface Serving {
   readonly module: string | undefined;
   readonly shards: number | "auto" | undefined;
   readonly storage: ObjectStorage | undefined;
-  readonly changeLog: ChangeLogBound | undefined;
+  readonly changeLog: ChangeLogSizeSetting | undefined;
   readonly config: LoadedConfig<"serve">;
 }
 
@@ -45,14 +45,14 @@ const USED: ReadonlySet<string> = new Set([
 export async function runSingle(serving: Serving): Promise<never> {
   const { output, module, shards, storage, changeLog, config } = serving;
   const { values } = config;
-  const logger = loggerOf(output, values.logLevel);
+  const logger = createProcessLogger(output, values.logLevel);
   const lifecycle = new ProcessLifecycle(output.json, logger);
   return await lifecycle.run(values.shutdownTimeout, async () => {
-    const apps = await loadApps(module === undefined ? values.apps : [...values.apps, mainAppArgument(module)]);
-    const hasMain = apps.some(({ name }) => name === MAIN);
+    const apps = await loadApps(module === undefined ? values.apps : [...values.apps, formatMainAppArgument(module)]);
+    const hasMain = apps.some(({ name }) => name === MAIN_KEYSPACE_AND_APP);
     for (const text of warningsOf(serving, hasMain)) logger.warn({}, text);
-    const loopback = await resolveToLoopback(values);
-    if (loopback !== undefined) logger.warn({}, loopbackWarning(values.host, loopback));
+    const loopback = await detectLoopbackAlias(values);
+    if (loopback !== undefined) logger.warn({}, formatLoopbackWarning(values.host, loopback));
     const isNamed = values.host !== SINGLE_PROCESS_DEFAULTS.host;
     if (isNamed && (await readServeFile(values.data)) === undefined) logger.warn({}, foundingText(values));
     const settings = await withIpv4Fallback(values);
@@ -119,17 +119,17 @@ function tell(
   const { api, admin, http, objects } = addresses;
   if (output.json) {
     const bound = { apiAddress: api, httpAddress: http, masterAddress: admin, objectsAddress: objects };
-    const ids = { keyspace: hasMain ? MAIN : undefined, hostId, deploymentId, pid: process.pid };
+    const ids = { keyspace: hasMain ? MAIN_KEYSPACE_AND_APP : undefined, hostId, deploymentId, pid: process.pid };
     output.object({ event: "ready", kind: "serve", ...bound, ...ids });
     return;
   }
   const { data } = config.values;
-  const master = `--master ${shellWord(data.includes("/") ? data : `./${data}`)}`;
+  const master = `--master ${quoteForShell(data.includes("/") ? data : `./${data}`)}`;
   output.line(`deployment ${deploymentId} ready, with one copy of its data in ${data}`);
   if (hasMain) output.line(`Programs:  connect(${JSON.stringify(api)})`);
   else output.line(`A shard:   npx drumline shard create --app kv --voters 1 ${master}`);
-  const scheme = securityOf(config.values) === undefined ? "http" : "https";
-  if (objects !== undefined) output.line(`Over HTTP: ${scheme}://${objects}/${MAIN}/TYPE/KEY/METHOD`);
+  const scheme = tlsAndTokenOptionsOf(config.values) === undefined ? "http" : "https";
+  if (objects !== undefined) output.line(`Over HTTP: ${scheme}://${objects}/${MAIN_KEYSPACE_AND_APP}/TYPE/KEY/METHOD`);
   output.line(`Dashboard: http://${http}/`);
   output.line(`Commands:  npx drumline status ${master}`);
 }

@@ -8,6 +8,7 @@ import { readMembership, writeMembership } from "../../../shared/raft/membership
 import type { ReplicaSettings } from "../../../shared/types/control.js";
 import type {
   EventRecord,
+  EventSeverity,
   HostFacts,
   HostRecord,
   MasterLimits,
@@ -19,7 +20,6 @@ import type {
   Quarantine,
   ReplicaLocation,
   SchedulerPauseState,
-  Severity,
   ShardDefaults,
   ShardRecord,
   ShardSpec,
@@ -58,7 +58,7 @@ const STEP_KINDS: readonly OperationStepKind[] = [
   "handOver",
 ];
 const STATES: readonly OperationState[] = ["open", "done", "canceled", "failed"];
-const SEVERITIES: readonly Severity[] = ["info", "warning", "alert"];
+const SEVERITIES: readonly EventSeverity[] = ["info", "warning", "alert"];
 
 /** Reads one byte, and returns the value at that index of `words`. */
 export function readEnumValue<T>(r: ByteReader, words: readonly T[]): T {
@@ -277,10 +277,10 @@ export function readOperation(r: ByteReader): Operation {
   return { ...plan, step, attempt, attempts, state, note, createdAtMs, updatedAtMs, history };
 }
 
-export function writeSeverity(w: ByteWriter, severity: Severity): void {
+export function writeSeverity(w: ByteWriter, severity: EventSeverity): void {
   w.u8(SEVERITIES.indexOf(severity));
 }
-export function readSeverity(r: ByteReader): Severity {
+export function readSeverity(r: ByteReader): EventSeverity {
   return readEnumValue(r, SEVERITIES);
 }
 

@@ -222,13 +222,13 @@ export interface OperationNote {
   readonly text: string;
 }
 
-export type Severity = "info" | "warning" | "alert";
+export type EventSeverity = "info" | "warning" | "alert";
 
 /** One entry of the masters' event log. */
 export interface EventRecord {
   readonly sequence: number;
   readonly atMs: number;
-  readonly severity: Severity;
+  readonly severity: EventSeverity;
   /** A dotted name, for example `host.wiped`. */
   readonly kind: string;
   /** A host id, `shard:7`, or empty. */

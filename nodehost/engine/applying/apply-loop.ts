@@ -6,7 +6,7 @@ import type { TimerHandle } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { ReplicaStateMachine } from "../../rsm/types.js";
-import type { ReplicaPorts } from "../common/ports.js";
+import type { ReplicaDeps } from "../common/ports.js";
 
 /** The replica whose entries an `ApplyLoop` applies. The loop reports its progress to this replica. */
 export interface ApplyLoopListener {
@@ -25,10 +25,10 @@ export interface ApplyLoopListener {
 export class ApplyLoop {
   readonly #rsm: ReplicaStateMachine;
   readonly #owner: ApplyLoopListener;
-  readonly #ports: Pick<ReplicaPorts, "env" | "logger">;
+  readonly #ports: Pick<ReplicaDeps, "env" | "logger">;
   #busy = false;
 
-  constructor(rsm: ReplicaStateMachine, owner: ApplyLoopListener, ports: Pick<ReplicaPorts, "env" | "logger">) {
+  constructor(rsm: ReplicaStateMachine, owner: ApplyLoopListener, ports: Pick<ReplicaDeps, "env" | "logger">) {
     this.#rsm = rsm;
     this.#owner = owner;
     this.#ports = ports;

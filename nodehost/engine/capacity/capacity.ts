@@ -31,7 +31,7 @@ import {
 import { HeapMonitor } from "./heap-monitor.js";
 import { LogSizeMonitor } from "./log-monitor.js";
 import { LogShrinker } from "./log-shrinker.js";
-import type { CapacityGuardParts, CapacityGuardReplica } from "./ports.js";
+import type { CapacityGuardDeps, CapacityGuardReplica } from "./ports.js";
 import { SnapshotSpaceGuard } from "./snapshot-space.js";
 import { InFlightWriteBudget } from "./write-budget.js";
 
@@ -56,7 +56,7 @@ export class CapacityGuard {
   readonly copies: SnapshotSpaceGuard;
   readonly shrinker: LogShrinker;
   readonly writes: InFlightWriteBudget;
-  readonly #parts: CapacityGuardParts;
+  readonly #parts: CapacityGuardDeps;
   readonly #log: LogSizeMonitor;
   readonly #diskGauge: Gauge;
   readonly #held: Counter;
@@ -70,7 +70,7 @@ export class CapacityGuard {
   /** The last "only deletions" error. It is reused, because every waiting task asks for it repeatedly. */
   #onlyDeletions: { readonly shardId: ShardId; readonly error: OpError } | undefined;
 
-  constructor(parts: CapacityGuardParts) {
+  constructor(parts: CapacityGuardDeps) {
     const { env, logDb, replicas } = parts;
     this.#parts = parts;
     this.heap = new HeapMonitor(parts);

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { noMetrics, silentLogger } from "../../../shared/env/env.js";
 import { DISK_SHARD_OBJECT_CACHE, MEMORY_USE } from "../../../shared/types/heap.js";
 import { HeapMonitor } from "./heap-monitor.js";
-import type { CapacityGuardParts, CapacityGuardReplica } from "./ports.js";
+import type { CapacityGuardDeps, CapacityGuardReplica } from "./ports.js";
 import { InFlightWriteBudget } from "./write-budget.js";
 
 const MIB = 2 ** 20;
@@ -20,7 +20,7 @@ test("large writes wait while the entries of another leader, once applied, would
   const monitor = new HeapMonitor({
     env,
     replicas: new Map([led, followed].entries()),
-  } as unknown as CapacityGuardParts);
+  } as unknown as CapacityGuardDeps);
   const budget = new InFlightWriteBudget(monitor);
   const passing = (): number[] => {
     nowMs += 1_000;
@@ -49,7 +49,7 @@ test("the cache of shards on disk keeps its bound, yields to a full heap, and is
     logger: silentLogger,
     now: () => 0,
   };
-  const monitor = new HeapMonitor({ env, replicas: new Map() } as unknown as CapacityGuardParts);
+  const monitor = new HeapMonitor({ env, replicas: new Map() } as unknown as CapacityGuardDeps);
   monitor.start();
   monitor.started({
     rsm: { onDisk: true, machine: { [DISK_SHARD_OBJECT_CACHE]: cache } },

@@ -26,7 +26,7 @@ import {
 import type { HostId, ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/ids.js";
 import { membersOf, roleOf } from "../../../shared/types/membership.js";
 import { type Hello, WIRE_VERSION_WITH_HEAP_USAGE } from "../../transport/port.js";
-import type { CapacityGuardParts, CapacityGuardReplica } from "./ports.js";
+import type { CapacityGuardDeps, CapacityGuardReplica } from "./ports.js";
 import { ProcessMemoryMonitor } from "./process-memory.js";
 
 /** The heap figures in a host's report. */
@@ -120,7 +120,7 @@ export interface MemoryFullHost {
   readonly error: OpError;
 }
 
-type HeapMonitorParts = Pick<CapacityGuardParts, "env" | "transport" | "replicas" | "giveUp">;
+type HeapMonitorParts = Pick<CapacityGuardDeps, "env" | "transport" | "replicas" | "giveUp">;
 
 /** Measures the heap and memory of this process, and tracks whether this host or a peer has run out of either. */
 export class HeapMonitor {

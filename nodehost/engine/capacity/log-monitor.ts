@@ -30,7 +30,7 @@ interface Failure {
 }
 
 /** The dependencies of a `LogSizeMonitor`. `replica` looks up this host's replica of a shard. */
-export interface LogSizeMonitorPorts {
+export interface LogSizeMonitorDeps {
   readonly logDb: LogDb & LogDiskUsageReporter;
   readonly logger: Logger;
   readonly now: () => TimeMs;
@@ -49,7 +49,7 @@ export interface LogSizeMonitorPorts {
  * little of it is still needed. That means that compaction is not keeping up.
  */
 export class LogSizeMonitor {
-  readonly #ports: LogSizeMonitorPorts;
+  readonly #ports: LogSizeMonitorDeps;
   readonly #relieving = new Set<CapacityGuardReplica>();
   readonly #failures = new Map<CapacityGuardReplica, Failure>();
   /** The replicas that use more than their fair share of the log. */
@@ -60,7 +60,7 @@ export class LogSizeMonitor {
   /** The replicas that had entries in the oldest segment at the last check, and have not been asked to compact yet. */
   #waiting: ReplicaKey[] = [];
 
-  constructor(ports: LogSizeMonitorPorts) {
+  constructor(ports: LogSizeMonitorDeps) {
     this.#ports = ports;
   }
 

@@ -28,7 +28,7 @@ const SEGMENTS_MIN = 3;
 const PAUSE_FACTOR = 2;
 const RETRY_MS = 3_000;
 
-export interface LogShrinkerPorts {
+export interface LogShrinkerDeps {
   readonly env: Pick<Env, "now" | "logger">;
   readonly logDb: Pick<LogDb, "metrics" | "durableSequence"> & LogDiskUsageReporter & ShrinkableLog;
   running(key: ReplicaKey): CapacityGuardReplica | undefined;
@@ -36,7 +36,7 @@ export interface LogShrinkerPorts {
 
 /** Makes a host's log return disk space to the file system, when the disk fills up or on request. */
 export class LogShrinker {
-  readonly #ports: LogShrinkerPorts;
+  readonly #ports: LogShrinkerDeps;
   #isRequested = false;
   #isRunning = false;
   #isOnReserve = false;
@@ -48,7 +48,7 @@ export class LogShrinker {
   #last = { sequence: -1, roomBytes: 0 };
   #lastError = "";
 
-  constructor(ports: LogShrinkerPorts) {
+  constructor(ports: LogShrinkerDeps) {
     this.#ports = ports;
   }
 

@@ -5,7 +5,7 @@ import type { ReplicaId, ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { RaftCore, RaftStatus } from "../../raft/types.js";
 import type { ReplicaStateMachine } from "../../rsm/types.js";
 import type { FullReplicaConfig } from "../common/config.js";
-import type { ReplicaPorts } from "../common/ports.js";
+import type { ReplicaDeps } from "../common/ports.js";
 import type { Snapshotter } from "../snapshots/snapshotter.js";
 
 /** The part of a replica that the capacity checks need. See `Replica` in replica.ts for the meaning of each field. */
@@ -30,7 +30,7 @@ export interface CapacityGuardReplica {
 }
 
 /** The parts of the engine that `CapacityGuard` and its monitors use. */
-export interface CapacityGuardParts extends Pick<ReplicaPorts, "env" | "logDb" | "wal" | "transport"> {
+export interface CapacityGuardDeps extends Pick<ReplicaDeps, "env" | "logDb" | "wal" | "transport"> {
   readonly replicas: ReadonlyMap<ShardId, CapacityGuardReplica>;
   readonly handovers: { begin(replica: CapacityGuardReplica): void };
   /** Stops a new replica that does not fit on this host, and reports `error` as the replica's fault. */

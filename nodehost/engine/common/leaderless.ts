@@ -43,7 +43,7 @@ const UNITS = [
 /**
  * What `LeaderlessShardMonitor` needs from its host: addresses, connections, and when each other host was last heard.
  */
-export interface LeaderlessShardMonitorPorts {
+export interface LeaderlessShardMonitorDeps {
   readonly env: { readonly now: () => TimeMs; readonly logger: Logger; readonly metrics: Metrics };
   readonly hostId: HostId;
   readonly addressOf: (target: Target) => string | undefined;
@@ -70,13 +70,13 @@ export interface LeaderlessShardMonitorReplica {
 
 /** Explains why a replica has no leader, and counts and logs the shards that stay without one. */
 export class LeaderlessShardMonitor {
-  readonly #ports: LeaderlessShardMonitorPorts;
+  readonly #ports: LeaderlessShardMonitorDeps;
   /** Time at which each shard was last logged. */
   readonly #loggedMs = new Map<ShardId, TimeMs>();
   readonly #gauge: Gauge;
   #polledMs: TimeMs = Number.NEGATIVE_INFINITY;
 
-  constructor(ports: LeaderlessShardMonitorPorts) {
+  constructor(ports: LeaderlessShardMonitorDeps) {
     this.#ports = ports;
     const help = `Running replicas that have had no leader for ${LONG_MS / 1000} seconds, excluding shard 0`;
     this.#gauge = ports.env.metrics.gauge("drumline_replicas_leaderless", help);

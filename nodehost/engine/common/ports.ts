@@ -89,7 +89,7 @@ export interface EngineStats {
 }
 
 /** The parts of the engine that are used by a replica and by the replica's components. */
-export interface ReplicaPorts {
+export interface ReplicaDeps {
   readonly env: Env;
   readonly logger: Logger;
   readonly logDb: LogDb;

@@ -2,7 +2,7 @@
 import { OpError } from "../../../shared/errors.js";
 import type { Index } from "../../../shared/types/ids.js";
 import type { ReplicaKey } from "../../logdb/port.js";
-import type { ReplicaPorts } from "../common/ports.js";
+import type { ReplicaDeps } from "../common/ports.js";
 
 /** The replica for which a log compaction was requested. */
 export interface CompactionRequest extends ReplicaKey {
@@ -15,7 +15,7 @@ export interface CompactionRequest extends ReplicaKey {
  * have left such space. Resolves to the last index that those compactions removed. Rejects with DL_ERR_REJECTED if
  * there was no unused space either.
  */
-export async function releaseUnusedLogSpace({ logDb }: ReplicaPorts, request: CompactionRequest): Promise<Index> {
+export async function releaseUnusedLogSpace({ logDb }: ReplicaDeps, request: CompactionRequest): Promise<Index> {
   const { shardId, replicaId, first } = request;
   const before = logDb.metrics().diskBytes;
   await logDb.returnDisk();

@@ -5,7 +5,7 @@
 
 import { HostMessageType, type IdentityQueryMessage, type IdentityRespMessage } from "../../../shared/raft/message.js";
 import type { ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
-import type { ReplicaPorts } from "../common/ports.js";
+import type { ReplicaDeps } from "../common/ports.js";
 import type { IdentityCheckedReplica } from "./identity-check.js";
 
 const RETRY_MS = 200;
@@ -28,11 +28,11 @@ interface OpenProbe extends NewMemberHostProbe {
 
 /** Sends queries to the hosts of future members, to find out whether these hosts are running. */
 export class NewMemberHostProber {
-  readonly #ports: Pick<ReplicaPorts, "env" | "transport">;
+  readonly #ports: Pick<ReplicaDeps, "env" | "transport">;
   /** The probes that are waiting for an answer, by the nonce of their query. */
   readonly #open = new Map<number, OpenProbe>();
 
-  constructor(ports: Pick<ReplicaPorts, "env" | "transport">) {
+  constructor(ports: Pick<ReplicaDeps, "env" | "transport">) {
     this.#ports = ports;
   }
 

@@ -14,7 +14,7 @@ import { HostMessageType, type IdentityRespMessage, type WireMessage } from "../
 import type { ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/ids.js";
 import type { Membership } from "../../../shared/types/membership.js";
 import type { Hello } from "../../transport/port.js";
-import type { ReplicaPorts } from "../common/ports.js";
+import type { ReplicaDeps } from "../common/ports.js";
 
 const RETRY_MS = 200;
 const RETRY_MAX_MS = 10_000;
@@ -81,7 +81,7 @@ interface Introduction {
 }
 
 export interface IdentityCheckOptions {
-  readonly ports: Pick<ReplicaPorts, "env" | "logger" | "peers" | "send">;
+  readonly ports: Pick<ReplicaDeps, "env" | "logger" | "peers" | "send">;
   readonly replica: (shardId: ShardId) => IdentityCheckedReplica | undefined;
   readonly flush: () => void;
 }

@@ -18,7 +18,7 @@ import type { ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/i
 import type { Membership } from "../../../shared/types/membership.js";
 import type { LogDb, RecoveredReplica } from "../../logdb/port.js";
 import type { Hello, SnapshotHeader } from "../../transport/port.js";
-import type { ReplicaPorts } from "../common/ports.js";
+import type { ReplicaDeps } from "../common/ports.js";
 
 /**
  * When a replica's messages are dropped because it is known on another data directory, the replica gets a notice that
@@ -34,7 +34,7 @@ export interface LocalReplicaView {
 }
 
 export interface PeerDataDirGuardOptions {
-  readonly ports: Pick<ReplicaPorts, "env" | "logger" | "logDb" | "peers" | "send">;
+  readonly ports: Pick<ReplicaDeps, "env" | "logger" | "logDb" | "peers" | "send">;
   readonly replica: (shardId: ShardId) => LocalReplicaView | undefined;
   /** Delivers a message that was buffered until its sender's data directory was recorded. */
   readonly deliver: (from: Hello, message: Message) => void;

@@ -7,7 +7,7 @@
 import type { TimerHandle } from "../../../shared/env/env.js";
 import type { ErrorCode } from "../../../shared/errors.js";
 import type { FenceReason, ReplicaKey } from "../../logdb/port.js";
-import type { ReplicaPorts } from "../common/ports.js";
+import type { ReplicaDeps } from "../common/ports.js";
 
 const LINGER_ELECTION_TIMEOUTS = 10;
 
@@ -20,10 +20,10 @@ export const FENCE_CODES: Readonly<Record<FenceReason, ErrorCode>> = {
 /** Fences a replica that leaves its shard, after a grace period if it has applied its own removal. */
 export class RemovedReplicaFencer {
   readonly #key: ReplicaKey;
-  readonly #ports: Pick<ReplicaPorts, "wal" | "env">;
+  readonly #ports: Pick<ReplicaDeps, "wal" | "env">;
   #lingerEnd: TimerHandle | undefined;
 
-  constructor(key: ReplicaKey, ports: Pick<ReplicaPorts, "wal" | "env">) {
+  constructor(key: ReplicaKey, ports: Pick<ReplicaDeps, "wal" | "env">) {
     this.#key = key;
     this.#ports = ports;
   }

@@ -23,7 +23,7 @@ import type { DroppedRequests, RaftCore, ReadState } from "../../raft/types.js";
 import { decompressedEntriesOf } from "../../rsm/index.js";
 import type { FullReplicaConfig } from "../common/config.js";
 import { LogAdmissionWindow } from "../common/log-window.js";
-import type { ReplicaPorts } from "../common/ports.js";
+import type { ReplicaDeps } from "../common/ports.js";
 import { RequestLatencySampler } from "../common/request-latency.js";
 import { PendingTransferAndPromotions } from "./leader-requests.js";
 import { PendingProposals, PendingReads } from "./pending.js";
@@ -52,9 +52,9 @@ export interface RequestTrackerReplica {
   readonly trouble?: ApplyTrouble | undefined;
 }
 
-interface TrackerPorts extends Pick<ReplicaPorts, "incarnation" | "notifyCommit" | "latency" | "builder" | "logger"> {
-  readonly env: Pick<ReplicaPorts["env"], "now">;
-  readonly wal: Pick<ReplicaPorts["wal"], "flushCost">;
+interface TrackerPorts extends Pick<ReplicaDeps, "incarnation" | "notifyCommit" | "latency" | "builder" | "logger"> {
+  readonly env: Pick<ReplicaDeps["env"], "now">;
+  readonly wal: Pick<ReplicaDeps["wal"], "flushCost">;
 }
 
 /** The counters that a replica keeps when it frees its idle `RequestTracker`, and passes to the next tracker. */

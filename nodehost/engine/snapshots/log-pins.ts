@@ -28,7 +28,7 @@ interface Pin {
 }
 
 /** What `SnapshotLogRetention` needs from the replica that sends the snapshots. */
-export interface SnapshotLogRetentionPorts {
+export interface SnapshotLogRetentionDeps {
   now(): TimeMs;
   status(): Pick<RaftStatus, "last" | "peers">;
   electionTimeoutMs(): number;
@@ -38,10 +38,10 @@ export interface SnapshotLogRetentionPorts {
 
 /** Tracks, for each receiver of a snapshot, the index after which compaction must keep the log's entries. */
 export class SnapshotLogRetention {
-  readonly #owner: SnapshotLogRetentionPorts;
+  readonly #owner: SnapshotLogRetentionDeps;
   readonly #pins = new Map<ReplicaId, Pin>();
 
-  constructor(owner: SnapshotLogRetentionPorts) {
+  constructor(owner: SnapshotLogRetentionDeps) {
     this.#owner = owner;
   }
 

@@ -15,7 +15,7 @@ import { isCorruptionError } from "../../rsm/index.js";
 import type { ReplicaStateMachine, SnapshotStream } from "../../rsm/types.js";
 import type { SnapshotRange } from "../../transport/port.js";
 import type { FullReplicaConfig } from "../common/config.js";
-import type { ReplicaPorts } from "../common/ports.js";
+import type { ReplicaDeps } from "../common/ports.js";
 import { isSystemBusyError } from "../common/send-slots.js";
 import { SnapshotLogRetention } from "./log-pins.js";
 
@@ -71,14 +71,14 @@ export interface SnapshotOutboxHooks {
 export class SnapshotOutbox {
   readonly pins: SnapshotLogRetention;
   readonly #replica: SnapshottingReplica;
-  readonly #ports: ReplicaPorts;
+  readonly #ports: ReplicaDeps;
   readonly #signal: AbortSignal;
   readonly #damaged: (meta: SnapshotMeta, why: string) => void;
   /** Transfers in progress. */
   readonly #sending = new Map<ReplicaId, Sending>();
   readonly #backoffs = new Map<ReplicaId, Backoff>();
 
-  constructor(replica: SnapshottingReplica, ports: ReplicaPorts, hooks: SnapshotOutboxHooks) {
+  constructor(replica: SnapshottingReplica, ports: ReplicaDeps, hooks: SnapshotOutboxHooks) {
     this.#replica = replica;
     this.#ports = ports;
     this.#signal = hooks.signal;

@@ -14,7 +14,7 @@ import type { LogUpdate } from "../../logdb/port.js";
 import type { SnapshotSendRequest } from "../../raft/types.js";
 import type { SnapshotStream } from "../../rsm/types.js";
 import { isSnapshotSettingUserSpecified } from "../common/config.js";
-import type { ReplicaPorts } from "../common/ports.js";
+import type { ReplicaDeps } from "../common/ports.js";
 import { releaseUnusedLogSpace } from "../disk/return-disk.js";
 import { SnapshotOutbox, type SnapshottingReplica } from "./snapshot-outbox.js";
 
@@ -31,7 +31,7 @@ export interface SnapshotOptions {
 /** Creates, records, removes and sends the snapshots of one replica, and compacts its log. */
 export class Snapshotter {
   readonly #replica: SnapshottingReplica;
-  readonly #ports: ReplicaPorts;
+  readonly #ports: ReplicaDeps;
   /** This field and the next are created on demand, because an idle replica needs neither. */
   #cancel: AbortController | undefined;
   #outbox: SnapshotOutbox | undefined;
@@ -64,7 +64,7 @@ export class Snapshotter {
   #syncTimer: TimerHandle | undefined;
   #pruning: Promise<void> | undefined;
 
-  constructor(replica: SnapshottingReplica, ports: ReplicaPorts, newest: SnapshotMeta | undefined) {
+  constructor(replica: SnapshottingReplica, ports: ReplicaDeps, newest: SnapshotMeta | undefined) {
     this.#replica = replica;
     this.#ports = ports;
     this.#newest = newest;

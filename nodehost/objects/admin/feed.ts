@@ -13,7 +13,7 @@ import type { EncodedChange } from "../../../shared/objects/operations.js";
 import type { ObjectWatchOptions } from "../../../shared/objects/port.js";
 import { featureLevelNeededMessage, shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
-import type { Application } from "../run/application.js";
+import type { ApplicationCodeInvoker } from "../run/application.js";
 import { canRunInShardState, checkCanStillRunInShardState } from "../run/gate.js";
 import { commitEntry, ensureFeatureLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { encodeChangeLogSizeEntry } from "../state/change-log.js";
@@ -32,7 +32,7 @@ type ObjectName = Pick<BacklogItem, "type" | "key">;
 
 interface Request {
   readonly replica: ReplicaPort;
-  readonly application: Pick<Application, "random">;
+  readonly application: Pick<ApplicationCodeInvoker, "random">;
   readonly options: CallOptions;
 }
 

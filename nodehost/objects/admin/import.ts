@@ -40,7 +40,12 @@ import {
 import { featureLevelNeededMessage, REQUIRED_FEATURE_LEVELS, shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { Result } from "../../rsm/state-machine.js";
-import { type Application, failedAnswer, indexesTooNewReason, initialOrMigratedStateOf } from "../run/application.js";
+import {
+  type ApplicationCodeInvoker,
+  failedAnswer,
+  indexesTooNewReason,
+  initialOrMigratedStateOf,
+} from "../run/application.js";
 import { checkAlarmTime } from "../run/context.js";
 import { indexDeclarationOf } from "../run/declarations.js";
 import { checkCanStillRunInShardState } from "../run/gate.js";
@@ -78,7 +83,7 @@ const TRIES_MAX = 20;
 interface Request {
   readonly replica: ReplicaPort;
   readonly machine: BaseObjectMachine;
-  readonly application: Application;
+  readonly application: ApplicationCodeInvoker;
   readonly call: ObjectCall;
   readonly options: CallOptions;
 }

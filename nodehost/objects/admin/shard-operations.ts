@@ -26,7 +26,7 @@ import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import { EXACT_ENCODING, encodeValue, encodeWith } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
-import type { Application } from "../run/application.js";
+import type { ApplicationCodeInvoker } from "../run/application.js";
 import { withoutIndexVersions } from "../run/declarations.js";
 import { parseStoredTaskError } from "../run/failures.js";
 import { type ActivityKind, canRunInShardState, checkCanStillRunInShardState } from "../run/gate.js";
@@ -68,7 +68,7 @@ import { exportedDueTimeOf, readTimerPage, toExportedAlarmFields } from "./timer
 export interface ShardOperationDeps {
   readonly replica: ReplicaPort;
   readonly inbox: Inbox;
-  readonly application: Application;
+  readonly application: ApplicationCodeInvoker;
   delays(): Iterable<Delay>;
   readonly expiry: Pick<ExpiredObjectCallWaits, "serve">;
   /** The operations that run application code, as calls of objects do. */
@@ -89,7 +89,7 @@ export interface ShardOperationDeps {
 
 /** The parts of a host that are used by operations that need no replica. */
 export interface HostOperationDeps {
-  readonly application: Application;
+  readonly application: ApplicationCodeInvoker;
   methodsOf(app: string): ShardOperationSignatures["methods"][1];
 }
 

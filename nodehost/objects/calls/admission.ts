@@ -8,7 +8,7 @@ import { checkObjectKey, type ObjectDefinition } from "../../../shared/objects/d
 import type { FollowPageRequest } from "../../../shared/objects/follow.js";
 import type { BatchCallRef } from "../../../shared/objects/port.js";
 import { encodeValue, type PlainObjectOrArray } from "../../../shared/objects/value.js";
-import { type Application, AuthorizeFailure, initialOrMigratedStateOf } from "../run/application.js";
+import { type ApplicationCodeInvoker, AuthorizeFailure, initialOrMigratedStateOf } from "../run/application.js";
 import type { MethodCall } from "../run/executor.js";
 import { checkObjectNotTooNew, objectTooNewReason } from "../run/gate.js";
 import { type Method, type MethodTarget, publicMethodNames } from "../run/method.js";
@@ -43,11 +43,11 @@ export interface AdmittedCall<Given extends Call = Call> extends BatchCallRef {
 /** Checks the calls of one replica before they run: finds the method, checks the limits, and asks `authorize`. */
 export class CallAdmission {
   readonly #replica: ReplicaPort;
-  readonly #application: Application;
+  readonly #application: ApplicationCodeInvoker;
   readonly #counters: MethodCounters;
   readonly #rights: ObjectAuthorizer;
 
-  constructor(replica: ReplicaPort, application: Application, counters: MethodCounters) {
+  constructor(replica: ReplicaPort, application: ApplicationCodeInvoker, counters: MethodCounters) {
     this.#replica = replica;
     this.#application = application;
     this.#counters = counters;

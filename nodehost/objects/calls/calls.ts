@@ -64,7 +64,7 @@ interface BatchPart {
 /** If a command's `authorize` uses the state, `round` counts the command's runs, starting at 1. */
 type Accepted = AdmittedCall<MethodCall> & { readonly round?: number };
 
-/** The components of a replica that `Calls` uses. */
+/** The components of a replica that `ObjectCallDispatcher` uses. */
 export interface ObjectCallDispatcherDeps {
   readonly admission: CallAdmission;
   readonly election: RunnerElection;
@@ -127,7 +127,7 @@ class SingleCall implements Batch {
 /**
  * The entry point for the calls of one replica. It admits each call, and passes it on as a command, query or operation.
  */
-export class Calls {
+export class ObjectCallDispatcher {
   readonly #replica: ReplicaPort;
   readonly #parts: ObjectCallDispatcherDeps;
   /** The calls that wait for a time slice in which to call `authorize`. */

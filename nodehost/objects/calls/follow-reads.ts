@@ -21,7 +21,7 @@ import {
   type UsersByLastAuthorizedState,
 } from "../../../shared/objects/follow.js";
 import type { ObjectCall } from "../../../shared/objects/port.js";
-import { type Application, initialOrMigratedStateOf } from "../run/application.js";
+import { type ApplicationCodeInvoker, initialOrMigratedStateOf } from "../run/application.js";
 import { checkObjectNotTooNew } from "../run/gate.js";
 import type { BaseObjectMachine } from "../state/machine.js";
 import { checkFollowable, collectionTailOf, readFollowPage } from "./data-reads.js";
@@ -32,7 +32,7 @@ type Sender = Pick<ObjectCall, "caller" | "needsAuthorize">;
 /** Serves one read of `follow`: a request for a page of a collection's rows, or a watch of the collection's end. */
 export class FollowRequestHandler {
   readonly #rights: ObjectAuthorizer;
-  readonly #application: Application;
+  readonly #application: ApplicationCodeInvoker;
   readonly #definition: ObjectDefinition;
   readonly #request: FollowPageRequest;
   readonly #question: AuthorizeArgs;
@@ -46,7 +46,7 @@ export class FollowRequestHandler {
 
   /** Throws if the request is invalid, or is refused regardless of the state. */
   constructor(
-    { rights, application }: { rights: ObjectAuthorizer; application: Application },
+    { rights, application }: { rights: ObjectAuthorizer; application: ApplicationCodeInvoker },
     definition: ObjectDefinition,
     request: FollowPageRequest,
     { caller, needsAuthorize }: Sender,

@@ -27,7 +27,7 @@ import { isSlowCall } from "../../../shared/scheduling/slow-calls.js";
 import { WATCH_ANSWER_UNCHANGED, type WatchedValue } from "../../../shared/types/watched-value.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { watchChangeLogEnd } from "../admin/feed.js";
-import { type Application, initialOrMigratedStateOf } from "../run/application.js";
+import { type ApplicationCodeInvoker, initialOrMigratedStateOf } from "../run/application.js";
 import { objectRemovedError } from "../run/executor.js";
 import {
   type ActivityKind,
@@ -61,7 +61,7 @@ const PAGE_MS = 25;
 /** The components of a replica that `ObjectReads` uses. */
 export interface ObjectReadsDeps {
   readonly slices: CallScheduler;
-  readonly application: Application;
+  readonly application: ApplicationCodeInvoker;
   readonly admission: CallAdmission;
   readonly counters: MethodCounters;
   readonly expiry: ExpiredObjectCallWaits;

@@ -12,7 +12,7 @@ import { OpError } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import type { AuthorizeContext } from "../../../shared/objects/definition.js";
 import type { PlainObjectOrArray } from "../../../shared/objects/value.js";
-import type { Application } from "../run/application.js";
+import type { ApplicationCodeInvoker } from "../run/application.js";
 import { Draft } from "../state/draft.js";
 import type { StoredObject } from "../state/stored-object.js";
 
@@ -23,7 +23,7 @@ export interface AuthorizeArgs {
   readonly name: string;
 }
 
-type Verdict = ReturnType<Application["authorize"]>;
+type Verdict = ReturnType<ApplicationCodeInvoker["authorize"]>;
 
 /**
  * The last argument of `authorize`. It builds the state only on first access, because that may run `initial` or
@@ -41,7 +41,7 @@ export function lazyAuthorizeContext(state: () => PlainObjectOrArray): Authorize
 
 /** Calls the `authorize` function of an object type, with the object's state only if the function uses it. */
 export class ObjectAuthorizer {
-  readonly #application: Application;
+  readonly #application: ApplicationCodeInvoker;
   /**
    * `authorize` gets the state through its fourth parameter. These are the types whose `authorize` has read the state
    * although it does not declare that parameter, as happens with a wrapper function that takes `...args`.
@@ -55,7 +55,7 @@ export class ObjectAuthorizer {
   readonly #probe: AuthorizeContext<PlainObjectOrArray>;
   #probes = 0;
 
-  constructor(application: Application) {
+  constructor(application: ApplicationCodeInvoker) {
     this.#application = application;
     this.#probe = lazyAuthorizeContext(() => {
       this.#probes += 1;

@@ -14,7 +14,7 @@ import { isGiveUp, isRetryAfter } from "../../../shared/objects/retry.js";
 import { EFFECT_TRACER } from "../../../shared/objects/tracing.js";
 import { decodeValue } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import { type Application, EMPTY_ANSWER, failedAnswer } from "../run/application.js";
+import { type ApplicationCodeInvoker, EMPTY_ANSWER, failedAnswer } from "../run/application.js";
 import type { EffectAttemptScope } from "../run/effect-scope.js";
 import type { FailureRecorder } from "../run/failures.js";
 import { drumlineErrorMessageOf } from "../run/failures.js";
@@ -41,7 +41,7 @@ const BLOCKS_MS = 1_000;
 
 /** The parts of a replica that an attempt uses. */
 export interface EffectAttemptDeps {
-  readonly application: Application;
+  readonly application: ApplicationCodeInvoker;
   readonly inside: Pick<EffectObjectCalls, "call" | "optionsOf">;
   readonly timers: Pick<Timers, "after">;
   readonly machine: Pick<BaseObjectMachine, "level" | "find" | "definitions">;

@@ -6,7 +6,7 @@ import { defineObject } from "../../../shared/objects/define.js";
 import { encodeValue } from "../../../shared/objects/value.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { HeldJobs } from "../../../test/sim/hosts/held-jobs.js";
-import { Application } from "../run/application.js";
+import { ApplicationCodeInvoker } from "../run/application.js";
 import { EffectLease } from "../run/effect-host.js";
 import type { ReplicaPort } from "../run/replica-port.js";
 import { type EffectTask, qualifiedMethodName } from "../state/task-store.js";
@@ -66,7 +66,7 @@ test("an attempt that blocks is named in the log and for object errors, before a
     const shards = new ObjectShards([defineObject("job", { initial: () => ({}), commands: {} })]);
     const logger = { ...silentLogger, warn: (_: object, text: string) => void lines.push(text) };
     const env = { ...shards.world.hostEnv(logger).env, now: () => nowMs };
-    const application = new Application(env, {});
+    const application = new ApplicationCodeInvoker(env, {});
     const replica = { env, shardId: 1, machine: shards.machine(), time: () => nowMs } as unknown as ReplicaPort;
     const running = new Set<RunningEffectAttempt>();
     const watch = new EffectStallDetector(replica, application, running, () => {});

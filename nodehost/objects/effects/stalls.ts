@@ -9,7 +9,7 @@
  */
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { type Application, failedAnswer } from "../run/application.js";
+import { type ApplicationCodeInvoker, failedAnswer } from "../run/application.js";
 import { EFFECT_LEASE_MS } from "../run/effect-host.js";
 import { type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { effectBackoffOf } from "../run/retry-delays.js";
@@ -34,7 +34,7 @@ export class EffectStallDetector {
    */
   graceEndMs = Number.NEGATIVE_INFINITY;
   readonly #replica: ReplicaPort;
-  readonly #application: Application;
+  readonly #application: ApplicationCodeInvoker;
   readonly #attempts: ReadonlySet<RunningEffectAttempt>;
   readonly #onStall: () => void;
   /** The attempts that have blocked the event loop since the last check. */
@@ -45,7 +45,7 @@ export class EffectStallDetector {
   /** `attempts` is the live set of running attempts. */
   constructor(
     replica: ReplicaPort,
-    application: Application,
+    application: ApplicationCodeInvoker,
     attempts: ReadonlySet<RunningEffectAttempt>,
     onStall: () => void,
   ) {

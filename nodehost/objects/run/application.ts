@@ -55,11 +55,11 @@ import {
 } from "./failures.js";
 import {
   decodeAndCheckArguments,
-  type Invocation,
   type Method,
   type MethodRunResult,
   type Methods,
   type MethodTarget,
+  type MethodTrigger,
   methodsOf,
 } from "./method.js";
 import type { CollectionRowsDraft } from "./row-draft.js";
@@ -76,7 +76,7 @@ const NO_COLLECTIONS = Object.freeze({});
  */
 const QUERIES_PER_CHECK = 100;
 
-/** The settings of an `Application`: how it reports errors, and how it limits the application's code. */
+/** The settings of an `ApplicationCodeInvoker`: how it reports errors, and how it limits the application's code. */
 export interface ApplicationOptions {
   /** Tells callers the text of the application's exceptions. For development. Default false. */
   readonly showErrors?: boolean;
@@ -113,7 +113,7 @@ export class AuthorizeFailure extends OpError {
 export const EMPTY_ANSWER: Answer = { kind: AnswerKind.Returned, code: "", value: NOTHING };
 
 /** Runs the application's code on a host, such as commands, queries and `authorize`, and catches its exceptions. */
-export class Application {
+export class ApplicationCodeInvoker {
   readonly failures: FailureRecorder;
   readonly countsKeys: boolean;
   readonly effects: EffectLimiter;
@@ -185,7 +185,7 @@ export class Application {
    */
   run(
     method: Method,
-    invocation: Invocation,
+    invocation: MethodTrigger,
     subject: MethodTarget,
     sendBlockReason?: MethodRun["sendBlockReason"],
   ): MethodRunResult {

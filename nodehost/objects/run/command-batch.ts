@@ -35,7 +35,7 @@ import {
   taskSizeBytes,
 } from "../state/task-store.js";
 import {
-  type Application,
+  type ApplicationCodeInvoker,
   EMPTY_ANSWER,
   failedAnswer,
   indexesTooNewReason,
@@ -320,7 +320,7 @@ function indexedBytes(indexed: ObjectIndexValues | undefined): number {
 
 /** The parts of a replica that a task needs. */
 export interface TaskRunDeps {
-  readonly application: Application;
+  readonly application: ApplicationCodeInvoker;
   readonly courier: { blockReason(message: Envelope, sender: number): string | undefined };
   readonly crashGuard: Pick<TaskCrashGuard, "blockReason" | "begin">;
 }

@@ -25,10 +25,10 @@ import type { TaskChange } from "../state/task-changes.js";
 import { taskSizeBytes } from "../state/task-store.js";
 import { thrownValueText } from "./failures.js";
 import {
-  type Invocation,
   type Method,
   type MethodRunResult,
   type MethodTarget,
+  type MethodTrigger,
   storedVersionOfTask,
 } from "./method.js";
 import type { CollectionRowsDraft } from "./row-draft.js";
@@ -51,7 +51,7 @@ export const ENCODER_BYTES_MAX = 8 * LIMITS.objectStateBytesMax;
 /** The state of one run of a method. */
 export interface MethodRun {
   readonly method: Method;
-  readonly invocation: Invocation;
+  readonly invocation: MethodTrigger;
   readonly subject: MethodTarget;
   readonly draft: Draft;
   /** Undefined if the type has no collections. */

@@ -45,7 +45,7 @@ import {
 import type { StoredObject } from "../state/stored-object.js";
 import { type Envelope, TaskKind, taskDisplayName } from "../state/task.js";
 import { objectIdOf, type Task, taskSizeBytes } from "../state/task-store.js";
-import { type Application, indexesTooNewReason } from "./application.js";
+import { type ApplicationCodeInvoker, indexesTooNewReason } from "./application.js";
 import { type BackpressureCheck, MessageSenderKind } from "./backpressure.js";
 import { isFailedAnswer, OutcomeBuilder, runTask, type TaskRunDeps } from "./command-batch.js";
 import {
@@ -180,7 +180,7 @@ interface Group {
 export class CommandExecutor {
   readonly #replica: ReplicaPort;
   readonly #election: RunnerElection;
-  readonly #application: Application;
+  readonly #application: ApplicationCodeInvoker;
   readonly #courier: CommandExecutorDeps["courier"];
   readonly #parts: CommandExecutorDeps;
   readonly #counters: CommandExecutorDeps["counters"];

@@ -178,7 +178,8 @@ export function thrownTextAndStack(thrown: unknown): NonNullable<Answer["thrown"
   const frames = stackOf(thrown).match(/(?<=^ +)at .*/gm) ?? [];
   // Find the frame from which Drumline has called the application's code. That frame and all later ones are dropped.
   const own = frames.findIndex(
-    (frame) => frame.includes(ATTEMPT_URL) || (frame.includes(RUN_URL) && frame.startsWith("at Application.")),
+    (frame) =>
+      frame.includes(ATTEMPT_URL) || (frame.includes(RUN_URL) && frame.startsWith("at ApplicationCodeInvoker.")),
   );
   return {
     text: thrownValueText(thrown),

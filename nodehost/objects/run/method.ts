@@ -46,7 +46,7 @@ export interface Method {
 }
 
 /** The reason why a method runs: either a call or a task. A call has no `kind`, and a task has no `caller`. */
-export type Invocation =
+export type MethodTrigger =
   | (Pick<EffectCallMessage, "key" | "args" | "from"> & {
       readonly kind?: undefined;
       readonly caller?: string | undefined;
@@ -151,7 +151,10 @@ export function storedVersionOfTask({ provenance }: Task, stored: StoredObject |
 /**
  * Decodes and validates the arguments that a method gets after its context. Throws WrongArguments or MalformedError.
  */
-export function decodeAndCheckArguments(invocation: Invocation, { what, kind, schemas }: Method): readonly unknown[] {
+export function decodeAndCheckArguments(
+  invocation: MethodTrigger,
+  { what, kind, schemas }: Method,
+): readonly unknown[] {
   let args = kind === "alarm" ? [] : decodeValue(invocation.args);
   if (!Array.isArray(args)) throw new WrongArguments(`the arguments of ${what} must be an array`);
   if (invocation.kind === TaskKind.Result) return [resultOf(invocation.completion), ...args];

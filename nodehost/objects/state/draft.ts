@@ -36,7 +36,7 @@ import {
   ValueReader,
   ValueWriter,
 } from "../../../shared/objects/value.js";
-import { datesIn, epochMsOfDate } from "../../../shared/objects/value-kinds.js";
+import { epochMsOfDate, findDates } from "../../../shared/objects/value-kinds.js";
 import { DraftNode, type DraftNodeOwner, Mistake, shallowCopy } from "./draft-part.js";
 import { INITIAL_FEATURE_LEVEL } from "./entry.js";
 
@@ -152,7 +152,7 @@ export class Draft implements DraftNodeOwner {
       const before = encodeWith(value, "state", EXACT_ENCODING);
       copy = { value: decodeValue(before) as object, before };
       this.#copies.set(value, copy);
-      for (const date of this.#closed !== undefined && mayHoldDate(before) ? datesIn(copy.value) : EMPTY_LIST) {
+      for (const date of this.#closed !== undefined && mayHoldDate(before) ? findDates(copy.value) : EMPTY_LIST) {
         this.#dates ??= [];
         this.#dates.push({ date, timeMs: epochMsOfDate(date), parent, key });
       }

@@ -33,7 +33,7 @@
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
-import type { Entry, TableView } from "../table/port.js";
+import type { TableEntry, TableView } from "../table/port.js";
 import type { TableCache } from "../table/slot-cache.js";
 import { type ClientAnswersSnapshot, writeClientAnswers } from "./answers.js";
 import { type ChangeLogHead, readChangeLogHead, writeChangeLogHead } from "./change-log.js";
@@ -198,7 +198,7 @@ export function readSnapshotHead(r: ValueReader): SnapshotHeadWithCounts {
 }
 
 /** Reads one row from a snapshot frame. Its value stays encoded, as a string with one character per byte. */
-export function readRow(r: ValueReader): Entry<string> {
+export function readRow(r: ValueReader): TableEntry<string> {
   return { prefix: r.text(), key: r.text(), value: r.latin1() };
 }
 

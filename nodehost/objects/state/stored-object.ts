@@ -21,7 +21,7 @@ import {
 } from "../../../shared/objects/value.js";
 import { estimateMemoryUse } from "../table/heap-size.js";
 import type { ObjectCodec } from "../table/object-table.js";
-import { type Entry, latin1Of, type ValueCodec } from "../table/port.js";
+import { latin1Of, type TableEntry, type ValueCodec } from "../table/port.js";
 
 /** A state up to this size stays encoded until it is used. A larger state gains little from staying encoded. */
 const LAZY_BYTES_MAX = 4_096;
@@ -160,7 +160,7 @@ interface Chunk extends Pick<Uint8Array, "buffer" | "byteOffset"> {
 }
 
 /** An object that was read from a snapshot. The object's body is still encoded, and `prefix` is its type. */
-export interface EncodedObject extends Entry<Uint8Array> {
+export interface EncodedObject extends TableEntry<Uint8Array> {
   /** The decoded object would take at least this much of the heap. */
   readonly leastHeapBytes: number;
 }

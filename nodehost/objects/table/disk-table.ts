@@ -12,7 +12,7 @@ import type { KeyRange } from "../../../shared/objects/order.js";
 import { mergeSortedKeys, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
 import { estimateSnapshotRecordPageBytes } from "../../../shared/types/change-budget.js";
 import { DeletedKeyRanges } from "./key-gaps.js";
-import { type Entry, estimateDecodedHeapBytes, type Table, type TableView, type ValueCodec } from "./port.js";
+import { estimateDecodedHeapBytes, type Table, type TableEntry, type TableView, type ValueCodec } from "./port.js";
 import { encodeRecordName, type LmdbRecordStore, type LmdbTableRecord, RecordNameReader } from "./records.js";
 import { type TableCache, TableCacheEntry } from "./slot-cache.js";
 
@@ -154,7 +154,7 @@ export class DiskTable<Value> implements Table<Value> {
    * Bulk-loads a key that is not in the table yet, without decoding or caching its value. Nothing may read or change
    * the table until the next `write` is durable. The caller must not modify the bytes afterwards.
    */
-  load({ prefix, key, value: body }: Entry<Uint8Array>, hash: number): void {
+  load({ prefix, key, value: body }: TableEntry<Uint8Array>, hash: number): void {
     this.#loaded.push({ name: encodeRecordName(this.#place.number, prefix, key), hash, body });
     this.#prefix(prefix).count += 1;
     this.#sum = (this.#sum + hash) | 0;
@@ -205,7 +205,7 @@ export class DiskTable<Value> implements Table<Value> {
     }
     const length = [...this.counts().values()].reduce((sum, count) => sum + count, 0);
     const transaction = records.beginRead();
-    function* entries(): Generator<Entry<Uint8Array>> {
+    function* entries(): Generator<TableEntry<Uint8Array>> {
       const names = new RecordNameReader();
       let count = 0;
       for (const { name, body } of records.all(number, transaction)) {

@@ -17,7 +17,14 @@ import { type KeyRange, mergeSortedKeys, SortedKeys, takeFirstKeys } from "../..
 import { heapPageGapBytesPerValue } from "../../../shared/types/heap.js";
 import { type MemoryFootprint, MemoryFootprintTotals } from "./footprint.js";
 import { PackedSortedMap } from "./pages.js";
-import { type Entry, estimateDecodedHeapBytes, latin1Of, type Table, type TableView, type ValueCodec } from "./port.js";
+import {
+  estimateDecodedHeapBytes,
+  latin1Of,
+  type Table,
+  type TableEntry,
+  type TableView,
+  type ValueCodec,
+} from "./port.js";
 import { type TableCache, TableCacheEntry } from "./slot-cache.js";
 
 /** Bytes that are hashed in one step. */
@@ -288,7 +295,7 @@ export class MemoryObjectTable<Value> implements Table<Value> {
    * already shows that the encoding is the better form to store, the value is not decoded. Small values load fastest in
    * key order.
    */
-  load({ prefix, key, value: bytes }: Entry<Uint8Array>, leastHeapBytes: number): void {
+  load({ prefix, key, value: bytes }: TableEntry<Uint8Array>, leastHeapBytes: number): void {
     const [kind, found, { length }] = [this.#kind, this.#prefix(prefix), bytes];
     const isString = length <= Math.max(SMALL_BYTES, leastHeapBytes / TREE_RATIO_MAX);
     const tree = isString ? undefined : treeOf(kind, kind.decode(prefix, key, bytes), length);
@@ -385,7 +392,7 @@ export class MemoryObjectTable<Value> implements Table<Value> {
  * Returns a point-in-time view of a prefix's entries: those in the pages in key order, then the others. A `Slot` (a
  * decoded value in the cache) is mutable, so the current values of the slots are captured now.
  */
-function entriesOf<Value>({ name: prefix, kind, pages, items }: Prefix<Value>): Iterable<Entry<Uint8Array>> {
+function entriesOf<Value>({ name: prefix, kind, pages, items }: Prefix<Value>): Iterable<TableEntry<Uint8Array>> {
   const paged = pages.view();
   const changed = new Map<string, Value>();
   const keys: string[] = [];

@@ -10,7 +10,7 @@ import type { StepScheduler } from "../../../shared/scheduling/sliced.js";
 import type { MemoryUse } from "../../../shared/types/heap.js";
 
 /** One value of a table, with its prefix and key. */
-export interface Entry<Value> {
+export interface TableEntry<Value> {
   readonly prefix: string;
   readonly key: string;
   readonly value: Value;
@@ -20,7 +20,7 @@ export interface Entry<Value> {
  * A point-in-time view of a table's entries, in any order, with encoded values. Each value is valid only until the
  * iterator advances.
  */
-export interface TableView extends Iterable<Entry<Uint8Array>> {
+export interface TableView extends Iterable<TableEntry<Uint8Array>> {
   readonly length: number;
   /** Releases the view. Must be called exactly once. */
   close(): void;

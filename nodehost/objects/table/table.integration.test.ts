@@ -6,7 +6,7 @@ import { seededRandom } from "../../testkit/seeded-random.js";
 import { ROW_CODEC } from "../state/stored-object.js";
 import { DiskStore } from "./disk-store.js";
 import { MemoryObjectTable } from "./object-table.js";
-import { type Entry, latin1Of, type Table } from "./port.js";
+import { latin1Of, type Table, type TableEntry } from "./port.js";
 import { MemoryRowTable } from "./row-table.js";
 import { TableCache } from "./slot-cache.js";
 
@@ -63,7 +63,7 @@ const BEGINNINGS = [
   "x".repeat(1_790),
 ];
 
-const lineOf = ({ prefix, key, value }: Entry<string>): string => `${prefix} ${key} ${value}`;
+const lineOf = ({ prefix, key, value }: TableEntry<string>): string => `${prefix} ${key} ${value}`;
 
 for (const [name, open] of Object.entries(KINDS)) {
   test(`a table ${name} agrees with sorted Maps, and its views and hashes ignore later changes`, async (t) => {

@@ -8,7 +8,7 @@
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { successorKey } from "../../../shared/objects/order.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import { type Application, initialOrMigratedStateOf } from "../run/application.js";
+import { type ApplicationCodeInvoker, initialOrMigratedStateOf } from "../run/application.js";
 import { indexDeclarationOf, indexSourceChecksumsOf } from "../run/declarations.js";
 import { objectTooNewReason } from "../run/gate.js";
 import type { ReplicaPort } from "../run/replica-port.js";
@@ -35,14 +35,14 @@ export interface IndexBuildStep {
 /** Creates the log entries that declare and build a shard's indexes, one step at a time. */
 export class IndexBuilder {
   readonly #replica: ReplicaPort;
-  readonly #application: Application;
+  readonly #application: ApplicationCodeInvoker;
   /**
    * The progress of retrying the objects that are left out of an index. The map's key is the index's key prefix. The
    * value is the next object key to retry, or null if the retry is done.
    */
   readonly #retries = new Map<string, string | null>();
 
-  constructor(replica: ReplicaPort, application: Application) {
+  constructor(replica: ReplicaPort, application: ApplicationCodeInvoker) {
     this.#replica = replica;
     this.#application = application;
   }

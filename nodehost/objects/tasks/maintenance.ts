@@ -10,7 +10,7 @@
  * index is declared only when the code of all replicas defines it.
  */
 import { shardSupports } from "../../../shared/types/features.js";
-import type { Application } from "../run/application.js";
+import type { ApplicationCodeInvoker } from "../run/application.js";
 import { BackgroundJob } from "../run/background-job.js";
 import { canRunInShardState, conditionBlocks } from "../run/gate.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
@@ -39,7 +39,7 @@ export class ShardMaintenanceJob {
   /** Time of the next search for abandoned rows. */
   #searchMs = 0;
 
-  constructor(replica: ReplicaPort, election: RunnerElection, application: Application) {
+  constructor(replica: ReplicaPort, election: RunnerElection, application: ApplicationCodeInvoker) {
     this.#replica = replica;
     this.#election = election;
     this.#filler = new IndexBuilder(replica, application);

@@ -1,7 +1,7 @@
 /** A browser client's calls under overload, against a model of a web server that runs each object's calls in order. */
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { Calls } from "./calls.js";
+import { BrowserCallQueue } from "./calls.js";
 import type { GatewayLink } from "./link.js";
 import type { CallRequest } from "./protocol.js";
 import { decodeBrowserValue } from "./values.js";
@@ -25,7 +25,7 @@ function open(t: TestContext, stepMs: number, objectsPerStep = Number.POSITIVE_I
     assert.ok([...queues.values()].flat().length <= 64);
   };
   const welcome = { openCalls: 64, messageBytes: 100_000, takesDates: true };
-  const calls = new Calls({ welcome, timeMs: 0, reason: "", flush } as unknown as GatewayLink);
+  const calls = new BrowserCallQueue({ welcome, timeMs: 0, reason: "", flush } as unknown as GatewayLink);
   const call = (key: string, args = NOTHING, name = "say"): void => {
     const one = { key, startMs: nowMs, tookMs: 0, result: "open", hasRun: false };
     const end = (result: string) => Object.assign(one, { result, tookMs: nowMs - one.startMs });

@@ -50,7 +50,7 @@ interface Call {
 }
 
 /** Queues, sends and retries the calls of one browser client until each has a result. */
-export class Calls {
+export class BrowserCallQueue {
   readonly #link: GatewayLink;
   /** The random id of this client. It does not come from `randomUUID`, which web pages without HTTPS lack. */
   readonly #page = crypto.getRandomValues(new Uint32Array(4)).join("-");

@@ -9,7 +9,7 @@ import { invalidArgument } from "../../input/arguments.js";
 import { FOLLOW_OPTION_NAMES, parseFollowStartPosition } from "../../objects/cursor.js";
 import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../../objects/definition.js";
 import type { CollectionName, FollowedRow, FollowOptions } from "../../objects/follow.js";
-import { Calls } from "./calls.js";
+import { BrowserCallQueue } from "./calls.js";
 import { HANDLE_IDENTITY, type HandleIdentity, IS_LOGGED_OUT } from "./internals.js";
 import { type Address, type ConnectionState, GatewayLink, type SocketClass } from "./link.js";
 import { BROWSER_CALL_TIMEOUT_MAX_MS, type ObjectMethodInvocation, type WelcomeMessage } from "./protocol.js";
@@ -87,7 +87,7 @@ export function connect(url: Address, options: BrowserOptions = {}): BrowserClie
 /** The browser client, which `connect` returns. It reconnects automatically until it is closed or refused. */
 export class BrowserClient {
   readonly #link: GatewayLink;
-  readonly #calls: Calls;
+  readonly #calls: BrowserCallQueue;
   readonly #subscriptions: BrowserSubscriptions;
   readonly #timeoutMs: number;
   readonly #keepsLoops: boolean | undefined;
@@ -133,7 +133,7 @@ export class BrowserClient {
       },
       onChange,
     });
-    this.#calls = new Calls(this.#link);
+    this.#calls = new BrowserCallQueue(this.#link);
     this.#subscriptions = new BrowserSubscriptions(this.#link, () => ++this.#lastId);
     onChange();
   }

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { LocalCluster, type Member } from "../../../deploy/cli/local/local-cluster.js";
+import { LocalCluster, type LocalClusterNode } from "../../../deploy/cli/local/local-cluster.js";
 import { connect } from "../../../nodehost/objects.js";
 import { HostClient, type ManagedShard } from "../../../shared/client/index.js";
 import { isOpError } from "../../../shared/errors.js";
@@ -107,7 +107,7 @@ export async function backup({ control }: LocalCluster, to: string): Promise<voi
 /** Each host saves all its replicas. */
 async function snapshot(cluster: LocalCluster): Promise<void> {
   const shards = await cluster.control.shards();
-  const save = async ({ apiAddress }: Member): Promise<void> => {
+  const save = async ({ apiAddress }: LocalClusterNode): Promise<void> => {
     const host = new HostClient(apiAddress);
     const request = ({ shardId }: ManagedShard) =>
       host.requestSnapshot(shardId, {}, LONG_TIMEOUT).catch((error: unknown) => {

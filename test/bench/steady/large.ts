@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { crc32 } from "node:zlib";
-import type { LocalCluster, Member } from "../../../deploy/cli/local/local-cluster.js";
+import type { LocalCluster, LocalClusterNode } from "../../../deploy/cli/local/local-cluster.js";
 import { isOpError } from "../../../shared/errors.js";
 import { eventually } from "../../kit/wait.js";
 import { type DiskUsage, diskUsageOf, privateMiB } from "../accounts/usage.js";
@@ -125,17 +125,17 @@ async function restartCold(cluster: LocalCluster): Promise<void> {
   await Promise.all(hosts.map((host) => start(cluster, host)));
 }
 
-async function start(cluster: LocalCluster, host: Member): Promise<void> {
+async function start(cluster: LocalCluster, host: LocalClusterNode): Promise<void> {
   await cluster.restartHost(host);
   await until(async () => (await fetch(`http://${host.httpAddress}/readyz`)).ok);
 }
 
 /** Drops only the files of this host from the page cache. */
-async function evict(host: Member): Promise<void> {
+async function evict(host: LocalClusterNode): Promise<void> {
   for (const file of filesOf(host)) await promisify(execFile)("dd", [`if=${file}`, "iflag=nocache", "count=0"]);
 }
 
-function filesOf({ dataDir }: Member): string[] {
+function filesOf({ dataDir }: LocalClusterNode): string[] {
   const machines = join(dataDir, "machines");
   const names = readdirSync(machines, { recursive: true, encoding: "utf8" });
   return names.filter((name) => name.endsWith("data.mdb")).map((name) => join(machines, name));

@@ -6,7 +6,7 @@
  *   node host-process.js '<HostSettings as JSON>'
  */
 
-import { EXIT, fatalText } from "../../../deploy/cli/common/failure.js";
+import { EXIT_CODES, formatFatalError } from "../../../deploy/cli/common/failure.js";
 import { kvApp } from "../../../nodehost/apps/index.js";
 import { FatalStorageError, NodeHost } from "../../../nodehost/index.js";
 
@@ -38,9 +38,9 @@ function say(message: FromHost): void {
 }
 
 function fatal(error: unknown): never {
-  process.stderr.write(fatalText(error));
+  process.stderr.write(formatFatalError(error));
   if (error instanceof FatalStorageError && error.stuck) process.kill(process.pid, "SIGKILL");
-  process.exit(EXIT.fatal);
+  process.exit(EXIT_CODES.fatal);
 }
 
 async function main(settings: HostSettings): Promise<void> {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { askStatus } from "../../../deploy/cli/process/find-shard-zero.js";
+import { tryFetchMasterStatus } from "../../../deploy/cli/process/find-shard-zero.js";
 import { Access } from "../../../shared/access/index.js";
 import { Callers, until } from "../../kit/callers.js";
 import { MACHINE_TEST, type Machines, withMachines } from "../../kit/machines.js";
@@ -50,7 +50,7 @@ test("the machine gets its master and its replicas back, and no alert stays on",
 
     const file = (name: string): string => join(a.dir, "certs", "client", name);
     const client = new Access({ tls: { caFile: file("ca.crt"), certFile: file("tls.crt"), keyFile: file("tls.key") } });
-    const ask = (emptyAddress: string) => askStatus(`${b.address}:7401`, client, { emptyAddress });
+    const ask = (emptyAddress: string) => tryFetchMasterStatus(`${b.address}:7401`, client, { emptyAddress });
     assert.notEqual(await ask(""), undefined);
     assert.equal(await ask(`${a.address}:7400`), undefined, "an application cannot have a master replaced");
 

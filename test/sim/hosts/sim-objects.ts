@@ -1,7 +1,7 @@
 /** Replicated objects on three simulated hosts: a keyspace of two shards, a client, and faults. */
 
 import assert from "node:assert/strict";
-import { closeHost } from "../../../deploy/cli/process/open-nodehost.js";
+import { transferLeadershipsAndClose } from "../../../deploy/cli/process/open-nodehost.js";
 import type { HostObjectRuntime } from "../../../nodehost/api/host-calls.js";
 import { type App, isOpError, type NodeHost, OpError } from "../../../nodehost/index.js";
 import { hostEnvOrDefault } from "../../../nodehost/objects/host.js";
@@ -207,7 +207,7 @@ export class SimObjects {
     const machine = cluster.machine(number);
     const host = cluster.host(number);
     this.#stopping.add(host);
-    await closeHost(host, hostEnvOrDefault(host), { rttMs: RTT_MS, timeoutMs: HANDOVER_MS });
+    await transferLeadershipsAndClose(host, hostEnvOrDefault(host), { rttMs: RTT_MS, timeoutMs: HANDOVER_MS });
     // It may have crashed meanwhile.
     if (machine.host !== host) return;
     machine.kill();

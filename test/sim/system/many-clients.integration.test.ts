@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { encodeKvQuery, encodeKvText } from "../../../nodehost/apps/index.js";
-import { Calls } from "../../../nodehost/objects/calls/calls.js";
+import { ObjectCallDispatcher } from "../../../nodehost/objects/calls/calls.js";
 import { defined } from "../../../shared/assert.js";
 import { ShardClient, ShardRegistry } from "../../../shared/client/index.js";
 import { connectWithAccess } from "../../../shared/client/objects/connect.js";
@@ -56,7 +56,7 @@ test("a command that waits on responsive hosts for its whole timeout ends reject
   const { run, callers } = await start("command", 1);
   const { cluster, world } = run.system;
   // The client abandons each attempt after two seconds, long before its host says that it has not run.
-  t.mock.method(Calls.prototype, "callAll", (batch: CallBatch) => {
+  t.mock.method(ObjectCallDispatcher.prototype, "callAll", (batch: CallBatch) => {
     const error = new OpError("DL_ERR_TIMEOUT", "it is being split", { outcome: "rejected" });
     cluster.env.timers.after((batch.timeoutMs ?? 0) + 50, () => batch.fail(0, error));
   });

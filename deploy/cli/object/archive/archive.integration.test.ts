@@ -15,8 +15,8 @@ import { tempDir } from "../../../../test/kit/temp.js";
 import { seedsOf } from "../../../../test/kit/volume.js";
 import { LAST_MARK_FILE, OPEN_FILE_SUFFIX } from "./format.js";
 import { findMark } from "./mark-search.js";
-import { ArchiveReader, basesIn } from "./reader.js";
-import { isoOf } from "./time.js";
+import { ArchiveReader, listBaseDirectories } from "./reader.js";
+import { formatIsoTime } from "./time.js";
 import { ArchiveWriter } from "./writer.js";
 
 const DAY_MS = 86_400_000;
@@ -65,7 +65,7 @@ async function open(t: TestContext, keepMs = Number.POSITIVE_INFINITY) {
     ...{ directory, objects, notes, marks },
     writer: () => writer,
     files: () =>
-      basesIn(directory).flatMap((base) =>
+      listBaseDirectories(directory).flatMap((base) =>
         fs.readdirSync(join(directory, base)).map((name) => join(directory, base, name)),
       ),
     restart() {
@@ -79,8 +79,8 @@ async function open(t: TestContext, keepMs = Number.POSITIVE_INFINITY) {
         writer.add({ ...batch, ...(mark && !isLost && { mark: { fromMs: nowMs, toMs: nowMs } }) });
         if (mark) break;
       }
-      if (!isLost) marks.set(isoOf(nowMs), joined(await all(objects.export())));
-      return isoOf(nowMs);
+      if (!isLost) marks.set(formatIsoTime(nowMs), joined(await all(objects.export())));
+      return formatIsoTime(nowMs);
     },
   };
 }
@@ -99,12 +99,12 @@ async function filled(t: TestContext) {
 
 test("an archiver that crashed before the first checkpoint of a base continues the base before", async (t) => {
   const { directory, writer, mark, restart } = await filled(t);
-  const [bases, cursor] = [basesIn(directory), writer().beginFeed()];
+  const [bases, cursor] = [listBaseDirectories(directory), writer().beginFeed()];
   writer().endBase();
   await mark(1, true);
-  assert.equal(basesIn(directory).length, bases.length + 1);
+  assert.equal(listBaseDirectories(directory).length, bases.length + 1);
   restart();
-  assert.deepEqual([basesIn(directory), writer().beginFeed()], [bases, cursor]);
+  assert.deepEqual([listBaseDirectories(directory), writer().beginFeed()], [bases, cursor]);
 });
 
 test("every mark exports the objects of its time, and knows which changed later, across crashes and bases", async (t) => {
@@ -138,7 +138,7 @@ test("every mark exports the objects of its time, and knows which changed later,
     for (const [round, [at, expected]] of [...marks].entries()) {
       const what = `seed ${seed}, round ${round}`;
       assert.deepEqual(
-        exportOf(directory, { at: isoOf(Date.parse(at) + below(25_000)) }, 1_000).objects,
+        exportOf(directory, { at: formatIsoTime(Date.parse(at) + below(25_000)) }, 1_000).objects,
         expected,
         what,
       );
@@ -194,7 +194,7 @@ test("a file that is missing, cut off or changed gives an error, and never anoth
       let errors = 0;
       for (const [at, expected] of marks) {
         try {
-          assert.deepEqual(exportOf(directory, { at: isoOf(Date.parse(at) + 1) }).objects, expected);
+          assert.deepEqual(exportOf(directory, { at: formatIsoTime(Date.parse(at) + 1) }).objects, expected);
         } catch (error) {
           assert.equal(Object(error).code, DAMAGED.code, `${error}`);
           const [, valid] = /--at (\S+)$/.exec(`${error}`) ?? [];
@@ -205,7 +205,7 @@ test("a file that is missing, cut off or changed gives an error, and never anoth
     }
     fs.writeFileSync(file, whole);
   }
-  fs.rmSync(join(directory, basesIn(directory)[1] ?? ""), { recursive: true });
+  fs.rmSync(join(directory, listBaseDirectories(directory)[1] ?? ""), { recursive: true });
   assert.throws(() => exportOf(directory, {}), DAMAGED);
 });
 
@@ -219,7 +219,10 @@ test("a copy of the finished files exports its last mark, and says how old that 
   assert.throws(() => exportOf(directory, { at: "2019-01-01 10:00" }), /first mark is at 2020-01-01T00:00:25/);
   assert.match(exportOf(directory, { at: before, changedAfter: before }).notes.join(), /warning: .* are missing/);
   assert.match(exportOf(directory, { at: "2999-01-01 10:00" }).notes.join(), /warning: --at is in the future/);
-  assert.throws(() => exportOf(join(directory, basesIn(directory)[0] ?? ""), {}), /expected the directory above/);
+  assert.throws(
+    () => exportOf(join(directory, listBaseDirectories(directory)[0] ?? ""), {}),
+    /expected the directory above/,
+  );
   assert.throws(() => exportOf(directory, { type: "bag" }), /has box/);
   assert.throws(() => findMark(new ArchiveReader(directory, "other", () => {}), Date.now()), /of keyspace main/);
 });
@@ -284,7 +287,7 @@ test("a time that the clock showed twice means the later mark, and the loss of t
   await mark(8_000);
   writer().finishFile();
   const second = await mark(-7_000);
-  const { mark: found, notes } = exportOf(directory, { at: isoOf(Date.parse(second) + 500) });
+  const { mark: found, notes } = exportOf(directory, { at: formatIsoTime(Date.parse(second) + 500) });
   assert.equal(found.to, second);
   assert.match(notes.join(), new RegExp(`clock was set back.* --at ${first}`));
   fs.rmSync(files().at(-1) ?? "");
@@ -315,7 +318,7 @@ test("keep deletes only bases that no time within it needs, and never the last o
     restart();
     assert.deepEqual(exportOf(directory, {}).objects, [...marks.values()].at(-1));
   }
-  assert.equal(basesIn(directory).length, 2);
+  assert.equal(listBaseDirectories(directory).length, 2);
 });
 
 const FORMAT_1 = `{"archive":1,"keyspace":"main","base":"base-2020-01-01T00-00-00.000Z","file":1,"crc":"9ac983ea"}

@@ -6,7 +6,7 @@
  */
 import { closeSync, fstatSync, openSync, readdirSync, readSync } from "node:fs";
 import { join } from "node:path";
-import { FILE_NAME, timeOfBase } from "./format.js";
+import { ARCHIVE_FILE_PATTERN, parseBaseDirectoryTime } from "./format.js";
 import { undefinedIfMissing } from "./reader.js";
 
 /** Bytes to read from the end of a file: enough for the end of the last checkpoint, and the line that ends the file. */
@@ -17,10 +17,10 @@ const LAST_MARK_TIME = /"to":"([^"]+)"},"crc":"\w{8}"}\n(?:{"end".*\n)?$/;
  * Yields sample times of one base directory: the time in its name, and then the time of each file that ends with a
  * mark. That is about one time per minute.
  */
-export function* sampleTimes(directory: string, base: string): Generator<number> {
-  yield timeOfBase(base);
+export function* sampleBaseDirectoryTimes(directory: string, base: string): Generator<number> {
+  yield parseBaseDirectoryTime(base);
   const names = undefinedIfMissing(() => readdirSync(join(directory, base))) ?? [];
-  for (const name of names.filter((one) => FILE_NAME.test(one)).sort()) {
+  for (const name of names.filter((one) => ARCHIVE_FILE_PATTERN.test(one)).sort()) {
     const tail = undefinedIfMissing(() => readTail(join(directory, base, name))) ?? "";
     const timeMs = Date.parse(LAST_MARK_TIME.exec(tail)?.[1] ?? "");
     if (!Number.isNaN(timeMs)) yield timeMs;
@@ -43,8 +43,8 @@ export function isOldestBaseExpired(
   const [first = "", ...later] = bases;
   const isKept = (timeMs: number): boolean => nowMs - keepMs < timeMs && timeMs <= nowMs;
   for (const base of later) {
-    for (const timeMs of sampleTimes(directory, base)) {
-      if (timeMs <= nowMs) return !isKept(timeMs) && ![...sampleTimes(directory, first)].some(isKept);
+    for (const timeMs of sampleBaseDirectoryTimes(directory, base)) {
+      if (timeMs <= nowMs) return !isKept(timeMs) && ![...sampleBaseDirectoryTimes(directory, first)].some(isKept);
     }
   }
   return false;

@@ -5,11 +5,11 @@ import type { FullRecordChange } from "../../../../shared/client/objects/feed.js
 import { invalidArgument } from "../../../../shared/input/arguments.js";
 import { roundedDurationText } from "../../../../shared/text/duration.js";
 import { ArchiveExportBuilder } from "./fold.js";
-import { BASE_NAME, type Mark, timeOfBase } from "./format.js";
-import { findLastMark, findMark, STALE_MS } from "./mark-search.js";
+import { BASE_DIRECTORY_PATTERN, type Mark, parseBaseDirectoryTime } from "./format.js";
+import { findLastMark, findMark, MARK_STALE_AFTER_MS } from "./mark-search.js";
 import { type ArchiveReader, isMarked, type MarkedPosition } from "./reader.js";
 import type { LineSorter } from "./sorter.js";
-import { parseTime, timeText } from "./time.js";
+import { formatUtcAndLocalTime, parseTime } from "./time.js";
 
 /** The flags that select what is exported from an archive: --at, --changed-after and --type. */
 export interface ArchiveSelection {
@@ -45,7 +45,7 @@ export function prepareArchiveExport(
     const ends = archive.bases.flatMap((base) => (base < since.header.base ? [] : (lastMarkOf(archive, base) ?? [])));
     note(`only objects that changed between the marks at ${since.mark.to} and ${ends.at(-1)?.mark.to} are exported`);
     const ageMs = Date.now() - Date.parse((ends.at(-1) ?? since).mark.from);
-    if (ageMs > STALE_MS) {
+    if (ageMs > MARK_STALE_AFTER_MS) {
       note(
         `warning: the changes of the last ${roundedDurationText(ageMs)} are missing: check that object changes is running`,
       );
@@ -71,7 +71,7 @@ function chooseMark(archive: ArchiveReader, flag: string, word: string, note: No
   const timeMs = parseTime(flag, word, Date.now());
   const [oldest] = archive.bases;
   if (oldest === undefined) {
-    if (BASE_NAME.test(basename(archive.directory))) {
+    if (BASE_DIRECTORY_PATTERN.test(basename(archive.directory))) {
       throw invalidArgument(
         `--from is one base of an archive, expected the directory above it: ${dirname(archive.directory)}`,
       );
@@ -80,21 +80,26 @@ function chooseMark(archive: ArchiveReader, flag: string, word: string, note: No
       `--from is "${archive.directory}", but ${flag} needs an archive, as object changes --to writes it`,
     );
   }
-  if (word !== "now") note(`${flag} is read as ${timeText(timeMs)}`);
+  if (word !== "now") note(`${flag} is read as ${formatUtcAndLocalTime(timeMs)}`);
   // For "now", take the last mark whatever its time, because the archiver's clock may be ahead of this machine's.
   const found = word === "now" ? findLastMark(archive) : findMark(archive, timeMs);
   if (found === undefined) {
     for (const { mark } of archive.checkpoints(oldest)) {
       if (mark)
-        throw invalidArgument(`${flag} is too early: the archive's first mark is at ${timeText(Date.parse(mark.to))}`);
+        throw invalidArgument(
+          `${flag} is too early: the archive's first mark is at ${formatUtcAndLocalTime(Date.parse(mark.to))}`,
+        );
     }
-    throw invalidArgument(`the archive has no mark yet: its first listing began at ${timeText(timeOfBase(oldest))}`);
+    throw invalidArgument(
+      `the archive has no mark yet: its first listing began at ${formatUtcAndLocalTime(parseBaseDirectoryTime(oldest))}`,
+    );
   }
   const { from, to } = found.position.mark;
   note(`its mark has all that was acknowledged before ${from}, and nothing from after ${to}`);
   const ageMs = timeMs - Date.parse(from);
-  if (timeMs - Date.now() > STALE_MS) note(`warning: ${flag} is in the future: check its date and its time zone`);
-  else if (ageMs > STALE_MS) {
+  if (timeMs - Date.now() > MARK_STALE_AFTER_MS)
+    note(`warning: ${flag} is in the future: check its date and its time zone`);
+  else if (ageMs > MARK_STALE_AFTER_MS) {
     note(
       `warning: the archive has no mark in the ${roundedDurationText(ageMs)} before ${word === "now" ? word : flag}`,
     );

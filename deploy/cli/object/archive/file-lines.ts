@@ -5,7 +5,7 @@ const CHUNK_BYTES = 64 * 1024;
 const LINE_FEED = 10;
 
 /** Yields each line with its line feed. If the file was truncated, the last line has no line feed. */
-export function* fileLines(file: number): Generator<Buffer, undefined> {
+export function* readFileLines(file: number): Generator<Buffer, undefined> {
   let begun: Buffer[] = [];
   for (let position = 0; ; ) {
     const buffer = Buffer.allocUnsafe(CHUNK_BYTES);

@@ -9,10 +9,10 @@
 import { crc32 } from "node:zlib";
 import { valueToJson } from "../../../../nodehost/objects.js";
 import type { FullRecordChange, FullRecordChangeBatch } from "../../../../shared/client/objects/feed.js";
-import { isoOf } from "./time.js";
+import { formatIsoTime } from "./time.js";
 
 /** The version of the archive's file format. */
-export const FORMAT = 1;
+export const ARCHIVE_FORMAT_VERSION = 1;
 /** Suffix of the one file that is still being written. */
 export const OPEN_FILE_SUFFIX = ".open";
 /**
@@ -21,9 +21,9 @@ export const OPEN_FILE_SUFFIX = ".open";
  */
 export const LAST_MARK_FILE = "last-mark.json";
 /** Matches the name of a base: a directory of an archive, with a listing of all objects and the changes after it. */
-export const BASE_NAME = /^base-(\d{4}-\d\d-\d\dT\d\d)-(\d\d)-(\d\d\.\d{3}Z)$/;
+export const BASE_DIRECTORY_PATTERN = /^base-(\d{4}-\d\d-\d\dT\d\d)-(\d\d)-(\d\d\.\d{3}Z)$/;
 /** Matches the name of a numbered file of an archive, whether it is finished or still open. */
-export const FILE_NAME = /^(\d{6})\.jsonl(?:\.open)?$/;
+export const ARCHIVE_FILE_PATTERN = /^(\d{6})\.jsonl(?:\.open)?$/;
 
 const CHANGE_START = Buffer.from('{"type":');
 const SEAL_BYTES = sealOf(0).length;
@@ -63,16 +63,16 @@ export interface Checkpoint {
 /**
  * The content of a line that ends with a checksum (is "sealed"): a file's header, a checkpoint, or the end of a file.
  */
-export type SealedLineContent = Header | Checkpoint | { readonly end: true };
+export type ChecksummedLineContent = Header | Checkpoint | { readonly end: true };
 
 /** Returns the name of the base directory that begins at this time. */
-export function baseName(timeMs: number): string {
-  return `base-${isoOf(timeMs).replaceAll(":", "-")}`;
+export function formatBaseDirectoryName(timeMs: number): string {
+  return `base-${formatIsoTime(timeMs).replaceAll(":", "-")}`;
 }
 
 /** Returns the time in the name of a base directory, in milliseconds since 1970. */
-export function timeOfBase(base: string): number {
-  return Date.parse(base.replace(BASE_NAME, "$1:$2:$3"));
+export function parseBaseDirectoryTime(base: string): number {
+  return Date.parse(base.replace(BASE_DIRECTORY_PATTERN, "$1:$2:$3"));
 }
 
 /** Returns the name of the finished archive file with this number, such as "000012.jsonl". */
@@ -81,24 +81,24 @@ export function fileName(number: number): string {
 }
 
 /** Formats a change of an object as one line of an archive, with its line feed. */
-export function changeLine({ type, ...fields }: FullRecordChange): string {
+export function formatChangeLine({ type, ...fields }: FullRecordChange): string {
   return `${valueToJson({ type, ...fields })}\n`;
 }
 
 /** True if this line of an archive records a change of an object, and is not a header, checkpoint or end line. */
-export function isChange(line: Buffer): boolean {
+export function isChangeLine(line: Buffer): boolean {
   return CHANGE_START.every((byte, at) => line[at] === byte);
 }
 
 /** Returns the checkpoint to write after this batch of the change feed. */
 export function checkpointOf({ cursor, mark }: FullRecordChangeBatch): Checkpoint {
-  return { cursor, ...(mark && { mark: { from: isoOf(mark.fromMs), to: isoOf(mark.toMs) } }) };
+  return { cursor, ...(mark && { mark: { from: formatIsoTime(mark.fromMs), to: formatIsoTime(mark.toMs) } }) };
 }
 
 /**
  * Formats a line that ends with the CRC-32 of the file so far. `checksum` is the CRC-32 of the file before this line.
  */
-export function sealedLine(content: SealedLineContent, checksum: number): string {
+export function formatChecksummedLine(content: ChecksummedLineContent, checksum: number): string {
   const start = JSON.stringify(content).slice(0, -1);
   return start + sealOf(crc32(start, checksum));
 }
@@ -107,7 +107,7 @@ export function sealedLine(content: SealedLineContent, checksum: number): string
  * Verifies the checksum at the end of a line, and parses the line. Returns undefined if the line, or any earlier part
  * of the file, has changed since it was written.
  */
-export function unseal(line: Buffer, checksum: number): SealedLineContent | undefined {
+export function parseChecksummedLine(line: Buffer, checksum: number): ChecksummedLineContent | undefined {
   const start = line.subarray(0, -SEAL_BYTES);
   if (start.length === 0 || line.toString("latin1", start.length) !== sealOf(crc32(start, checksum))) return undefined;
   return JSON.parse(`${start}}`);

@@ -5,11 +5,11 @@
  * time.
  */
 import { copyError, errorDetailOf, type OpError } from "../../../../shared/errors.js";
-import { sampleTimes } from "./base-times.js";
+import { sampleBaseDirectoryTimes } from "./base-times.js";
 import { type ArchiveReader, isArchiveDamage, isMarked, type MarkedPosition } from "./reader.js";
 
 /** A mark that is older than this counts as stale, because a running archiver writes marks more often. */
-export const STALE_MS = 10_000;
+export const MARK_STALE_AFTER_MS = 10_000;
 /**
  * A margin for the estimate of which times a base (one directory of the archive) covers. The estimate samples only one
  * mark per file (base-times.ts). If the clock has jumped, the other marks of a file can lie outside the estimate, by up
@@ -71,9 +71,9 @@ export function findMark(archive: ArchiveReader, timeMs: number): FoundMark | un
     damage ??= search.damage;
     closestMs = Math.max(closestMs, ...search.candidates.map(({ toMs }) => toMs));
   }
-  const close = candidates.filter(({ toMs }) => closestMs - toMs <= STALE_MS);
+  const close = candidates.filter(({ toMs }) => closestMs - toMs <= MARK_STALE_AFTER_MS);
   const chosen = close.find(({ toMs }) => toMs === timeMs) ?? close[0];
-  if (damage !== undefined && !(chosen?.isFinal && timeMs - chosen.toMs <= STALE_MS)) throw damage;
+  if (damage !== undefined && !(chosen?.isFinal && timeMs - chosen.toMs <= MARK_STALE_AFTER_MS)) throw damage;
   if (chosen === undefined) return undefined;
   const writtenLater = candidates.slice(0, candidates.indexOf(chosen));
   const others = new Set([...writtenLater, ...close.filter((one) => one !== chosen && one.isFinal)]);
@@ -81,7 +81,7 @@ export function findMark(archive: ArchiveReader, timeMs: number): FoundMark | un
 }
 
 function mayHaveMarks({ directory }: ArchiveReader, base: string, fromMs: number, toMs: number): boolean {
-  const times = [...sampleTimes(directory, base)];
+  const times = [...sampleBaseDirectoryTimes(directory, base)];
   const sorted = times.toSorted((a, b) => a - b);
   const errorMs = times.every((timeMs, at) => timeMs === sorted[at]) ? 0 : SAMPLE_ERROR_MS;
   return (sorted[0] ?? 0) - errorMs <= toMs && fromMs <= (sorted.at(-1) ?? 0) + errorMs;

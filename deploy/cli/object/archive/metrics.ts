@@ -11,7 +11,7 @@ export interface ArchiverStatus {
   readonly mark: Mark | undefined;
 }
 
-export function renderMetrics({ keyspace, directory, mark }: ArchiverStatus, nowMs: number): string {
+export function renderArchiverMetrics({ keyspace, directory, mark }: ArchiverStatus, nowMs: number): string {
   const metrics = new PrometheusTextMetrics();
   const help = "Age of the archive's latest recovery point (mark); infinite if there is none";
   // Use the absolute value: after the clock was set back, a negative age would hide a stuck archiver.
@@ -21,12 +21,12 @@ export function renderMetrics({ keyspace, directory, mark }: ArchiverStatus, now
 }
 
 /** Starts the archiver's HTTP server. Rejects with DL_ERR_ADDRESS_IN_USE or DL_ERR_INVALID_ADDRESS. */
-export async function serveMetrics(address: string, status: () => ArchiverStatus): Promise<HttpServer> {
+export async function serveArchiverMetrics(address: string, status: () => ArchiverStatus): Promise<HttpServer> {
   // Import the HTTP server only here, because it loads host code that an archiver needs for nothing else.
   const { startHttpServer } = await import("../../../server/http-server.js");
   return await startHttpServer({
     address,
-    registry: { scrape: async () => renderMetrics(status(), Date.now()) },
+    registry: { scrape: async () => renderArchiverMetrics(status(), Date.now()) },
     notReady: () => (status().mark === undefined ? "the archive has no usable mark" : ""),
     onScrape() {},
   });

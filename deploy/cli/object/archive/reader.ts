@@ -10,28 +10,28 @@ import { isOpError, OpError, systemErrorCode } from "../../../../shared/errors.j
 import { invalidArgument } from "../../../../shared/input/arguments.js";
 import { byteSizeText } from "../../../../shared/text/size-text.js";
 import type { ProgressPrinter } from "../../common/progress.js";
-import { fileLines } from "./file-lines.js";
+import { readFileLines } from "./file-lines.js";
 import {
-  BASE_NAME,
+  ARCHIVE_FILE_PATTERN,
+  ARCHIVE_FORMAT_VERSION,
+  BASE_DIRECTORY_PATTERN,
   type Checkpoint,
-  FILE_NAME,
-  FORMAT,
   fileName,
   type Header,
-  isChange,
+  isChangeLine,
   LAST_MARK_FILE,
   type Mark,
   OPEN_FILE_SUFFIX,
-  timeOfBase,
-  unseal,
+  parseBaseDirectoryTime,
+  parseChecksummedLine,
 } from "./format.js";
-import { isoOf } from "./time.js";
+import { formatIsoTime } from "./time.js";
 
 /**
  * The position in an archive just after a checkpoint line (format.ts). `offset` counts the bytes of that line's file up
  * to here, and `checksum` is their CRC-32. `bytes` counts from the start of the base directory, across its files.
  */
-export interface Position extends Checkpoint {
+export interface CheckpointPosition extends Checkpoint {
   readonly header: Header;
   readonly offset: number;
   readonly checksum: number;
@@ -39,9 +39,9 @@ export interface Position extends Checkpoint {
 }
 
 /** The position in an archive just after a checkpoint line that has a mark. */
-export type MarkedPosition = Position & { readonly mark: Mark };
+export type MarkedPosition = CheckpointPosition & { readonly mark: Mark };
 
-export function isMarked(position: Position): position is MarkedPosition {
+export function isMarked(position: CheckpointPosition): position is MarkedPosition {
   return position.mark !== undefined;
 }
 
@@ -67,8 +67,10 @@ export function undefinedIfMissing<T>(read: () => T): T | undefined {
  * Returns the names of the base directories of an archive, oldest first. A base holds a listing of all objects, and the
  * changes that followed it.
  */
-export function basesIn(directory: string): string[] {
-  return (undefinedIfMissing(() => readdirSync(directory)) ?? []).filter((name) => BASE_NAME.test(name)).sort();
+export function listBaseDirectories(directory: string): string[] {
+  return (undefinedIfMissing(() => readdirSync(directory)) ?? [])
+    .filter((name) => BASE_DIRECTORY_PATTERN.test(name))
+    .sort();
 }
 
 /** Reads the files of an archive and verifies their checksums, even while the archive is being written. */
@@ -86,7 +88,7 @@ export class ArchiveReader {
     // Read the last mark before listing the files, so that the files contain that mark even if the archiver keeps
     // writing.
     this.#lastMarkText = undefinedIfMissing(() => readFileSync(join(directory, LAST_MARK_FILE), "utf8"));
-    this.bases = basesIn(directory);
+    this.bases = listBaseDirectories(directory);
   }
 
   /**
@@ -101,9 +103,9 @@ export class ArchiveReader {
   }
 
   /** Like `checkpoints`, but throws after the last checkpoint if the end of the base directory is missing. */
-  *allCheckpoints(base: string): Generator<Position> {
+  *allCheckpoints(base: string): Generator<CheckpointPosition> {
     const times = new Set<string | undefined>();
-    let earliest = isoOf(timeOfBase(base));
+    let earliest = formatIsoTime(parseBaseDirectoryTime(base));
     for (const position of this.checkpoints(base)) {
       const { mark, header } = position;
       times.add(mark?.to).add(header.previous?.to);
@@ -133,15 +135,15 @@ export class ArchiveReader {
    * Passes the changes of a base directory, up to the position `end`, to `onChange`. `bytes` is the offset of the
    * change within the base.
    */
-  replay(end: Position, onChange: (line: Buffer, bytes: number) => void): void {
+  replay(end: CheckpointPosition, onChange: (line: Buffer, bytes: number) => void): void {
     const { base } = end.header;
     for (const { bytes } of this.checkpoints(base, onChange)) if (bytes === end.bytes) return;
     throw damaged(`${join(this.directory, base)} was deleted while it was read`);
   }
 
-  *checkpoints(base: string, onChange?: (line: Buffer, bytes: number) => void): Generator<Position> {
+  *checkpoints(base: string, onChange?: (line: Buffer, bytes: number) => void): Generator<CheckpointPosition> {
     const names = readdirSync(join(this.directory, base));
-    const count = names.reduce((most, name) => Math.max(most, Number(FILE_NAME.exec(name)?.[1] ?? 0)), 0);
+    const count = names.reduce((most, name) => Math.max(most, Number(ARCHIVE_FILE_PATTERN.exec(name)?.[1] ?? 0)), 0);
     let bytes = 0;
     for (let number = 1; number <= count; number++) {
       const path = join(this.directory, base, fileName(number));
@@ -151,7 +153,7 @@ export class ArchiveReader {
       const progress = () =>
         `${onChange ? "reading" : "checking"} ${base}: file ${number} of ${count}, ${byteSizeText(bytes)} so far`;
       try {
-        for (const line of fileLines(file)) {
+        for (const line of readFileLines(file)) {
           const before = checksum;
           checksum = crc32(line, checksum);
           offset += line.length;
@@ -159,11 +161,11 @@ export class ArchiveReader {
           lines += 1;
           isEnded = false;
           this.#progress(progress);
-          if (isChange(line)) {
+          if (isChangeLine(line)) {
             onChange?.(line, bytes - line.length);
             continue;
           }
-          const sealed = unseal(line, before);
+          const sealed = parseChecksummedLine(line, before);
           if (sealed === undefined) break;
           verifiedLines = lines;
           if ("archive" in sealed) header = this.#checkHeader(sealed, base, number);
@@ -184,8 +186,8 @@ export class ArchiveReader {
 
   #checkHeader(header: Header, base: string, number: number): Header {
     const path = join(this.directory, base, fileName(number));
-    if (header.archive !== FORMAT) {
-      throw new OpError("DL_ERR_VERSION", `${path} has format ${header.archive}, expected ${FORMAT}`);
+    if (header.archive !== ARCHIVE_FORMAT_VERSION) {
+      throw new OpError("DL_ERR_VERSION", `${path} has format ${header.archive}, expected ${ARCHIVE_FORMAT_VERSION}`);
     }
     if (header.keyspace !== this.#keyspace) {
       throw invalidArgument(

@@ -5,7 +5,7 @@
 import { closeSync, openSync, unlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { errorText, OpError } from "../../../../shared/errors.js";
-import { fileLines } from "./file-lines.js";
+import { readFileLines } from "./file-lines.js";
 
 /** Limit for the number of characters that are buffered in memory. */
 const MEMORY_CHARS = 24 * 1024 * 1024;
@@ -82,7 +82,7 @@ export class LineSorter {
 }
 
 function* linesOfRun(file: number): Generator<string, undefined> {
-  for (const line of fileLines(file)) yield line.toString("utf8", 0, line.length - 1);
+  for (const line of readFileLines(file)) yield line.toString("utf8", 0, line.length - 1);
 }
 
 function merged(sources: readonly Lines[]): Lines {

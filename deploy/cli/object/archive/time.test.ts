@@ -2,11 +2,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isOpError } from "../../../../shared/errors.js";
 import { fc } from "../../../../test/kit/fast-check.js";
-import { isoOf, parseKeep, parseTime, timeText } from "./time.js";
+import { formatIsoTime, formatUtcAndLocalTime, parseRetentionMs, parseTime } from "./time.js";
 
 process.env["TZ"] = "Europe/Berlin";
 const NOW = Date.parse("2030-07-01T23:00:00Z");
-const read = (word: string): string => isoOf(parseTime("--at", word, NOW));
+const read = (word: string): string => formatIsoTime(parseTime("--at", word, NOW));
 
 test("a time without a zone is local, and one without a day is today in its zone", () => {
   for (const [word, expected] of Object.entries({
@@ -19,7 +19,7 @@ test("a time without a zone is local, and one without a day is today in its zone
     now: "2030-07-01T23:00:00.000Z",
   }))
     assert.equal(read(word), expected, word);
-  assert.equal(timeText(NOW), "2030-07-01T23:00:00.000Z (2030-07-02 01:00:00 local time)");
+  assert.equal(formatUtcAndLocalTime(NOW), "2030-07-01T23:00:00.000Z (2030-07-02 01:00:00 local time)");
 });
 
 test("a time that does not exist, or could mean several, is refused", () => {
@@ -38,7 +38,7 @@ test("a time that does not exist, or could mean several, is refused", () => {
 });
 
 test("a printed time is read back, and one with a wrong character is read or refused", () => {
-  const times = fc.integer({ min: 0, max: 4e12 }).map(isoOf);
+  const times = fc.integer({ min: 0, max: 4e12 }).map(formatIsoTime);
   fc.assert(
     fc.property(times, fc.nat(23), fc.constantFrom("", ..."0139:-+ TZ."), (iso, at, character) => {
       assert.equal(read(iso), iso);
@@ -54,7 +54,7 @@ test("a printed time is read back, and one with a wrong character is read or ref
 test("--keep says how it was read, and deletes nothing if it could mean months", () => {
   const keep = (word: string): string => {
     const notes: string[] = [];
-    return `${parseKeep(word, (text) => notes.push(text)) / 60_000} ${notes}`;
+    return `${parseRetentionMs(word, (text) => notes.push(text)) / 60_000} ${notes}`;
   };
   for (const word of ["4w", "4 Weeks", "3w7d"]) assert.equal(keep(word), "40320 --keep is read as 28 days");
   for (const word of ["1m", "1Min", "1 MIN"]) assert.equal(keep(word), "1 --keep is read as 1 minute");

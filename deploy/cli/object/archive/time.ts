@@ -14,18 +14,18 @@ const MONTHS_OR_MINUTES = /^\s*[\d.]+ ?M(?![a-zA-Z])/;
 const UNITS_MS = { day: 86_400_000, hour: 3_600_000, minute: MINUTE_MS };
 
 /** Formats milliseconds since 1970 as an ISO 8601 time in UTC. */
-export function isoOf(timeMs: number): string {
+export function formatIsoTime(timeMs: number): string {
   return new Date(timeMs).toISOString();
 }
 
 /** Formats the time for a zone that is `offset` minutes ahead of UTC. Default: the local zone. */
 function clockAt(timeMs: number, offset = -new Date(timeMs).getTimezoneOffset()): string {
-  return isoOf(timeMs + offset * MINUTE_MS).slice(0, -1);
+  return formatIsoTime(timeMs + offset * MINUTE_MS).slice(0, -1);
 }
 
 /** Formats a time for people, both in UTC and in the local time zone. */
-export function timeText(timeMs: number): string {
-  return `${isoOf(timeMs)} (${clockAt(timeMs).slice(0, 19).replace("T", " ")} local time)`;
+export function formatUtcAndLocalTime(timeMs: number): string {
+  return `${formatIsoTime(timeMs)} (${clockAt(timeMs).slice(0, 19).replace("T", " ")} local time)`;
 }
 
 /**
@@ -48,7 +48,7 @@ export function parseTime(flag: string, word: string, nowMs: number): number {
 }
 
 /** Returns `--keep` in milliseconds, or infinity to delete nothing. Throws DL_ERR_INVALID_ARGUMENT. */
-export function parseKeep(word: string | undefined, note: (text: string) => void): number {
+export function parseRetentionMs(word: string | undefined, note: (text: string) => void): number {
   if (word === undefined) return Number.POSITIVE_INFINITY;
   const keepMs = parseDuration(word) ?? 0;
   if (keepMs <= 0) throw invalidArgument(describeMismatch("--keep", word, "a duration such as 12h, 30d or 4w"));

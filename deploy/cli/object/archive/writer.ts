@@ -12,22 +12,28 @@ import { crc32 } from "node:zlib";
 import type { FullRecordChangeBatch } from "../../../../shared/client/objects/feed.js";
 import { isOldestBaseExpired } from "./base-times.js";
 import {
-  baseName,
+  ARCHIVE_FILE_PATTERN,
+  ARCHIVE_FORMAT_VERSION,
   type Checkpoint,
-  changeLine,
+  type ChecksummedLineContent,
   checkpointOf,
-  FILE_NAME,
-  FORMAT,
   fileName,
+  formatBaseDirectoryName,
+  formatChangeLine,
+  formatChecksummedLine,
   type Header,
   LAST_MARK_FILE,
   type Mark,
   OPEN_FILE_SUFFIX,
-  type SealedLineContent,
-  sealedLine,
-  timeOfBase,
+  parseBaseDirectoryTime,
 } from "./format.js";
-import { type ArchiveReader, basesIn, isArchiveDamage, type Position, undefinedIfMissing } from "./reader.js";
+import {
+  type ArchiveReader,
+  type CheckpointPosition,
+  isArchiveDamage,
+  listBaseDirectories,
+  undefinedIfMissing,
+} from "./reader.js";
 
 const MIB = 1024 * 1024;
 /**
@@ -48,7 +54,7 @@ const FILE = { ageMs: 60_000, bytes: 64 * MIB };
 const BASE = { ageMs: 86_400_000, bytes: 1024 * MIB, growth: 5 };
 
 /** The options of an `ArchiveWriter`. */
-export interface WriterOptions {
+export interface ArchiveWriterOptions {
   readonly keyspace: string;
   /** How long to keep history. Infinity keeps all base directories. */
   readonly keepMs: number;
@@ -79,7 +85,7 @@ interface OpenFile {
 /** Writes the batches of a keyspace's change feed into the files of an archive, and deletes expired history. */
 export class ArchiveWriter {
   readonly #directory: string;
-  readonly #options: WriterOptions;
+  readonly #options: ArchiveWriterOptions;
   #base: Base | undefined;
   #file: OpenFile | undefined;
   /** The checkpoint of the last batch, if it has not been written yet. */
@@ -93,7 +99,7 @@ export class ArchiveWriter {
    */
   #mustRestart = false;
 
-  constructor(archive: ArchiveReader, options: WriterOptions) {
+  constructor(archive: ArchiveReader, options: ArchiveWriterOptions) {
     this.#directory = archive.directory;
     this.#options = options;
     try {
@@ -138,7 +144,7 @@ export class ArchiveWriter {
     if (this.#mustRestart) return false;
     const base = this.#base ?? this.#beginBase(batch.cursor);
     const file = this.#file ?? this.#beginFile(base);
-    this.#write(file, batch.changes.map(changeLine).join(""));
+    this.#write(file, batch.changes.map(formatChangeLine).join(""));
     this.#pending = checkpointOf(batch);
     base.cursor = batch.cursor;
     if (file.bytes >= FILE.bytes) this.finishFile();
@@ -230,7 +236,7 @@ export class ArchiveWriter {
   #resume(archive: ArchiveReader): void {
     this.#lastMark = archive.recordedMark();
     for (const name of archive.bases.toReversed()) {
-      let [last, mark, listed]: [Position?, (Mark | undefined)?, Base["listed"]?] = [];
+      let [last, mark, listed]: [CheckpointPosition?, (Mark | undefined)?, Base["listed"]?] = [];
       for (last of archive.allCheckpoints(name)) {
         mark = last.mark ?? mark;
         listed ??= mark && { timeMs: Date.parse(mark.to), bytes: last.bytes };
@@ -266,12 +272,22 @@ export class ArchiveWriter {
     const { keyspace, now, note } = this.#options;
     // The new name must sort after all earlier names even if the clock was set back, because readers rely on that
     // order.
-    const earlier = [...basesIn(this.#directory).map(timeOfBase), Date.parse(this.#lastMark?.to ?? "") || 0];
-    const base = baseName(Math.max(now(), Math.max(...earlier) + 1));
+    const earlier = [
+      ...listBaseDirectories(this.#directory).map(parseBaseDirectoryTime),
+      Date.parse(this.#lastMark?.to ?? "") || 0,
+    ];
+    const base = formatBaseDirectoryName(Math.max(now(), Math.max(...earlier) + 1));
     fs.mkdirSync(join(this.#directory, base), { mode: 0o700 });
     syncDirectory(this.#directory);
     note(`beginning ${base} with all objects of keyspace ${keyspace}`);
-    const header = { archive: FORMAT, keyspace, base, file: 0, previous: this.#lastMark, gap: this.#gap };
+    const header = {
+      archive: ARCHIVE_FORMAT_VERSION,
+      keyspace,
+      base,
+      file: 0,
+      previous: this.#lastMark,
+      gap: this.#gap,
+    };
     this.#base = { header, cursor, bytes: 0, listed: undefined, finished: new Map() };
     this.#gap = undefined;
     return this.#base;
@@ -303,8 +319,8 @@ export class ArchiveWriter {
     this.#isLastMarkUsable = true;
   }
 
-  #seal(file: OpenFile, content: SealedLineContent): void {
-    this.#write(file, sealedLine(content, file.checksum));
+  #seal(file: OpenFile, content: ChecksummedLineContent): void {
+    this.#write(file, formatChecksummedLine(content, file.checksum));
   }
 
   #write(file: OpenFile, text: string): void {
@@ -324,7 +340,7 @@ export class ArchiveWriter {
 
   #deleteOldBases(isLastUsable: boolean): void {
     const { now, keepMs, note } = this.#options;
-    const bases = basesIn(this.#directory).slice(0, isLastUsable ? undefined : -1);
+    const bases = listBaseDirectories(this.#directory).slice(0, isLastUsable ? undefined : -1);
     for (const [at, base] of bases.entries()) {
       if (!isOldestBaseExpired(this.#directory, bases.slice(at), now(), keepMs)) return;
       this.#deleteBase(base);
@@ -345,7 +361,9 @@ export class ArchiveWriter {
 }
 
 function finishedFilesIn(path: string): Map<string, number> {
-  const names = fs.readdirSync(path).filter((name) => FILE_NAME.test(name) && !name.endsWith(OPEN_FILE_SUFFIX));
+  const names = fs
+    .readdirSync(path)
+    .filter((name) => ARCHIVE_FILE_PATTERN.test(name) && !name.endsWith(OPEN_FILE_SUFFIX));
   return new Map(names.map((name) => [name, fs.statSync(join(path, name)).size]));
 }
 
