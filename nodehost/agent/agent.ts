@@ -165,8 +165,8 @@ export class HostAgent {
 
   /**
    * Reports again soon while the masters wait for one of two events: the first leader of a new shard, or the result of
-   * connecting to a new peer. The host reports early after each successful request of the masters, but neither event
-   * is the end of a request. So the masters might otherwise have to wait for the next regular report.
+   * connecting to a new peer. The host reports early whenever it has carried out a request from the masters, but these
+   * events do not coincide with the end of a request. So the masters might otherwise wait for the next regular report.
    */
   #reportAgainIfStarting({ clusterInfo, contacts = [] }: NodeHostInfo): void {
     const { env, reportIntervalMs } = this.#options;

@@ -485,7 +485,7 @@ export interface EffectOptions {
   /**
    * After this many attempts, the effect fails with an unknown outcome. Default: no limit.
    *
-   * An attempt that a planned shutdown aborts normally does not count. With `attempts: 1` it does count, so that `run`
+   * Normally an attempt does not count if a planned shutdown aborts it. With `attempts: 1` it does count, so that `run`
    * never begins twice. With that limit, it is also possible that `run` never begins at all.
    */
   readonly attempts?: number | undefined;

@@ -4,8 +4,9 @@ import type { ValueReader, ValueWriter } from "./value.js";
 const NOTHING = new Uint8Array(0);
 
 /**
- * Warns that after a restore from a backup, new effects can get the ids of effects that have run since that backup. If
- * an admin request lets restored objects run, the plan that it shows to the operator should include this warning.
+ * Warns that effect ids can repeat after a restore. For example, a timer fires after the backup and starts an effect.
+ * After the restore, the timer fires again, and starts an effect with the same id. Show this warning to the operator in
+ * the plan of every admin request that lets the timers of restored objects run.
  */
 export const REPEATED_EFFECT_IDS_WARNING =
   "warning: timers of objects give new effects the ids of those since the backup, so a provider that gets only the id as its idempotency key may skip them";

@@ -71,7 +71,7 @@ export interface ShardOperationDeps {
   readonly application: ApplicationCodeInvoker;
   delays(): Iterable<Delay>;
   readonly expiry: Pick<ExpiredObjectCallWaits, "serve">;
-  /** The operations that run application code, as calls of objects do. */
+  /** The read operations. They run application code, such as `authorize`, in the same way as an object call. */
   readonly reads: {
     find(request: ShardOperationSignatures["find"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
     follow(

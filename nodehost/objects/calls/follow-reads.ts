@@ -1,12 +1,12 @@
 /**
  * Serves the two reads of `follow` to the callers that `authorize` allows. One read returns a page of rows, and the
- * other returns the end of a collection.
+ * other is a watch that reports how far a collection has grown (`CollectionTail`).
  *
  * A web server reads each page of rows once, and shares it among many users (shared/web/gateway/feeds.ts).
  *
  * Invariant: if `authorize` uses the object's state to decide who may follow, each shared page says which users must
  * not get it. For that, the web server must list its users in the request. A web server that is too old to list them is
- * refused a shared stream.
+ * refused the watch that it needs in order to share pages.
  */
 
 import { OpError } from "../../../shared/errors.js";

@@ -3,9 +3,9 @@
  * thawed (it serves calls) or retired (its children have taken over). A retired shard forwards them to the child that
  * owns their key.
  *
- * Invariant: a forwarded call keeps the id, the caller and the checks with which it arrived. The call is forwarded with
- * the host's certificate, which may name any caller and send any operation. Forwarding must not give an object call
- * those privileges.
+ * Invariant: a forwarded call keeps its id and its caller, and must pass the same checks as before, such as argument
+ * schemas and `authorize`. The call is forwarded with the host's certificate, and a host is allowed to name any caller
+ * and to send any operation. Forwarding must not give an object call those privileges.
  */
 
 import { type ErrorCode, isOpError, OpError } from "../../../shared/errors.js";

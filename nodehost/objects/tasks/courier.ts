@@ -52,8 +52,8 @@ const REPLY_FACTOR = 2;
  */
 const SMALL_SHARE = 1 / 256;
 /**
- * A target shard's queue counts as backlogged once its oldest message has waited this long. That wait serves as the
- * estimate of how long the queue needs to deliver its newest message, and so to drain.
+ * A target shard's queue counts as backlogged once its oldest message has waited this long. The age of the oldest
+ * message serves as the estimate of how long the queue needs to drain.
  */
 const BACKLOG_MS = 1_000;
 

@@ -99,8 +99,8 @@ export interface ImportCounts {
    */
   readonly conflicts?: readonly { readonly type: string; readonly key: string }[];
   /**
-   * The replaced objects that have lost unfinished effects or awaited replies. Absent if there are none, and always
-   * absent below feature level 8.
+   * The replaced objects that have lost work: unfinished effects, or replies for which they were waiting. Absent if
+   * there are none, and always absent below feature level 8.
    */
   readonly droppedWork?: readonly { readonly type: string; readonly key: string }[];
 }
