@@ -67,8 +67,9 @@ class LeaderWork {
 
   constructor(seed: number) {
     this.#seed = seed;
-    // A log with many segments would force snapshots.
-    const segmentSizes = { firstBytes: 1024 * 1024, maxBytes: 2 * 1024 * 1024 };
+    // A log with many segments forces compaction, which could remove entries from all hosts before `#readLog` has
+    // collected them. With these sizes, the log of a whole run stays below `LIMITS.logSegmentsMax`.
+    const segmentSizes = { firstBytes: 1024 * 1024, maxBytes: 8 * 1024 * 1024 };
     this.#cluster = new SimCluster({ seed, segmentSizes, knobs: { delayMinMs: 0.2, delayMaxMs: 6 } });
   }
 
