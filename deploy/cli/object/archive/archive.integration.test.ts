@@ -281,6 +281,16 @@ test("every mark is found by its time, however the clock was corrected", async (
   }
 });
 
+test("a mark is found if the clock was set back within the last file of its base", async (t) => {
+  const { directory, mark, writer } = await open(t);
+  await mark(5_000);
+  const wanted = await mark(3_600_000);
+  await mark(-30_000);
+  writer().endBase();
+  await mark(1_000);
+  assert.equal(exportOf(directory, { at: wanted }).mark.to, wanted);
+});
+
 test("a time that the clock showed twice means the later mark, and the loss of that mark is noticed", async (t) => {
   const { directory, mark, files, writer } = await open(t);
   const first = await mark();

@@ -13,8 +13,8 @@ export const MARK_STALE_AFTER_MS = 10_000;
 /**
  * A margin for the estimate of which times a base (one directory of the archive) covers. The estimate samples only one
  * mark per file (base-times.ts). If the clock has jumped, the other marks of a file can lie outside the estimate, by up
- * to the time for which a file stays open. So if the sampled times are out of order, which shows such a jump, the
- * estimate is widened by this margin at both ends.
+ * to the time for which a file stays open. The samples need not show such a jump, so the search always widens the
+ * estimate by this margin at both ends.
  */
 const SAMPLE_ERROR_MS = 120_000;
 
@@ -65,10 +65,13 @@ export function findMark(archive: ArchiveReader, timeMs: number): FoundMark | un
   let damage: OpError | undefined;
   let closestMs = Number.NEGATIVE_INFINITY;
   for (const base of archive.bases.toReversed()) {
-    if (!mayHaveMarks(archive, base, closestMs, timeMs)) continue;
+    const times = [...sampleBaseDirectoryTimes(archive.directory, base)];
+    if (!overlaps(times, closestMs - SAMPLE_ERROR_MS, timeMs + SAMPLE_ERROR_MS)) continue;
     const search = searchBase(archive, base, timeMs);
     candidates.push(...search.candidates);
-    damage ??= search.damage;
+    // Damage in a neighbouring base must not prevent the export, unless its times show that the clock has jumped.
+    const hasJumped = times.some((sampleMs, at) => sampleMs < (times[at - 1] ?? sampleMs));
+    if (hasJumped || overlaps(times, closestMs, timeMs)) damage ??= search.damage;
     closestMs = Math.max(closestMs, ...search.candidates.map(({ toMs }) => toMs));
   }
   const close = candidates.filter(({ toMs }) => closestMs - toMs <= MARK_STALE_AFTER_MS);
@@ -80,11 +83,9 @@ export function findMark(archive: ArchiveReader, timeMs: number): FoundMark | un
   return { position: chosen.position, alternatives: Array.from(others, ({ position }) => position) };
 }
 
-function mayHaveMarks({ directory }: ArchiveReader, base: string, fromMs: number, toMs: number): boolean {
-  const times = [...sampleBaseDirectoryTimes(directory, base)];
-  const sorted = times.toSorted((a, b) => a - b);
-  const errorMs = times.every((timeMs, at) => timeMs === sorted[at]) ? 0 : SAMPLE_ERROR_MS;
-  return (sorted[0] ?? 0) - errorMs <= toMs && fromMs <= (sorted.at(-1) ?? 0) + errorMs;
+/** True if the period between the earliest and the latest of `times` overlaps the period from `fromMs` to `toMs`. */
+function overlaps(times: readonly number[], fromMs: number, toMs: number): boolean {
+  return times.some((timeMs) => timeMs <= toMs) && times.some((timeMs) => fromMs <= timeMs);
 }
 
 function searchBase(archive: ArchiveReader, base: string, timeMs: number): BaseSearch {
