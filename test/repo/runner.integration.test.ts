@@ -10,7 +10,8 @@ import { eventually } from "../kit/wait.js";
 import { ROOT } from "./scan.js";
 
 const FILES = {
-  passes: 'test("fine", () => {});',
+  // The line separator in this title must not split the line with its result.
+  passes: 'test("fine\\u2028", () => {});',
   fails: 'test("wrong", () => { console.log("a clue"); throw new Error("expected"); });',
   skips: 'test("left out", { skip: "no tool" }, () => {});',
   empty: "",

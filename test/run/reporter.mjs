@@ -14,8 +14,13 @@ export default async function* report(source) {
     if (type === "test:diagnostic" && data.message.startsWith("Error")) yield `${data.message}\n`;
     const result = type === "test:pass" ? passed(data) : type === "test:fail" ? failed(data) : undefined;
     if (result === undefined) continue;
-    writeFileSync(RESULTS_FD, `${JSON.stringify({ file: data.file, name: data.name, ...result })}\n`);
+    writeFileSync(RESULTS_FD, `${toJsonLine({ file: data.file, name: data.name, ...result })}\n`);
   }
+}
+
+/** Also escapes U+2028 and U+2029, which `readline` takes for line breaks in Node 24. */
+function toJsonLine(value) {
+  return JSON.stringify(value).replaceAll("\u2028", "\\u2028").replaceAll("\u2029", "\\u2029");
 }
 
 function passed(data) {

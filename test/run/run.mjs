@@ -95,8 +95,9 @@ async function runGroup({ name, files, processes, atOnce, hasLongVolume }, { nod
   if (ended) {
     counts.failed += 1;
     counts.failures.push(overBudget(Math.min(budget, HANG_MS / 1000), counts));
-  } else if (code !== 0 && counts.failed === 0) {
-    Object.assign(counts, { failed: 1, failures: [`runner: exit code ${code}`] });
+  } else if (code !== 0 && (counts.failed === 0 || counts.files.length < processes.length)) {
+    counts.failed += 1;
+    counts.failures.push(`runner: exit code ${code} after ${counts.files.length} of ${processes.length} processes`);
   }
   if (counts.skipped > 0 && process.env.DRUMLINE_TEST_NO_SKIP === "1") {
     counts.failed += counts.skipped;
