@@ -35,8 +35,8 @@ export interface NodeHostOptions {
   /** UUID of the host. Default: generated at the first start and stored in `dataDir`. */
   readonly hostId?: HostId;
   /**
-   * The id of the host's deployment, an integer ≥ 1. The host refuses messages and data of other deployments. Default:
-   * the value stored in `dataDir`.
+   * The id of the host's deployment. Integer ≥ 1. The host refuses messages and data of other deployments. Default: the
+   * value stored in `dataDir`.
    *
    * A new directory gets the deployment id of the masters, or 1 without masters. If the masters do not answer in time,
    * the host opens with the id 1, and adopts their id when they answer. But if a replica starts before that answer, the
