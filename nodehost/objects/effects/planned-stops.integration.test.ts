@@ -50,6 +50,21 @@ test("an attempt that is requeued without a quorum is reported after the next st
   }
 });
 
+for (const hasDone of [true, false]) {
+  test(`a success that a stopping host cannot commit uses up no attempt, ${hasDone ? "with" : "without"} done`, async () => {
+    const jobs = await HeldJobs.open({ attempts: 2, hasDone });
+    await jobs.go("a");
+    const host = jobs.hostOf("a");
+    for (const other of [1, 2]) await jobs.stop((host + other) % 3);
+    jobs.runs[0]?.finish();
+    await jobs.world.run(10);
+    await jobs.stop(host);
+    await jobs.world.until(Promise.all([0, 1, 2].map((number) => jobs.objects.reopen(number))));
+    await jobs.begun(2);
+    assert.deepEqual([jobs.effectOf("a").uncounted, jobs.effectOf("a").failures], [1, 0]);
+  });
+}
+
 test("a damaged file of attempts is refused, or read as attempts", () => {
   const random = seededRandom(1);
   const good = Buffer.from(JSON.stringify([[1, 2, 3, 4, "id"]]));

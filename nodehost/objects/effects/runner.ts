@@ -93,6 +93,11 @@ interface StoppedAttempt {
   readonly hasBegun: boolean;
 }
 
+interface UncommittedReport extends EffectAttemptReport {
+  /** True if `run` has returned. `completion` cannot tell this, because it is omitted if the effect has no `done`. */
+  readonly hasReturned?: boolean;
+}
+
 /** The components of a replica that an `EffectRunner` uses. */
 export interface EffectRunnerDeps extends Pick<EffectAttemptDeps, "application" | "inside"> {
   readonly slices: CallScheduler;
@@ -133,7 +138,7 @@ export class EffectRunner {
   /** The number of attempts in `#holding` for each object (identified by its incarnation) and effect name. */
   readonly #slots = new Map<string, number>();
   #unclaimed: RunningEffectAttempt[] = [];
-  readonly #reports: EffectAttemptReport[] = [];
+  readonly #reports: UncommittedReport[] = [];
   /** The waiting effects. Used only on the runner. */
   #queue: EffectQueue | undefined;
   /** The time of the last heartbeat of each attempt that runs on another replica. Used only on the runner. */
@@ -269,15 +274,14 @@ export class EffectRunner {
    * planned stop has interrupted an attempt.
    *
    * Other uncommitted reports are handled as follows:
-   * - A result is too large to save, so a requeue is saved in its place, unless the effect has `attempts: 1`.
+   * - A result may be too large to save, so a requeue is saved for a success, unless the effect has `attempts: 1`.
    * - A failure is not saved, because the attempt counts as failed whether or not it is reported.
    */
   #keepUnsent(): void {
     const { shardId, machine } = this.#replica;
-    const items = this.#reports.flatMap(({ id, attempt, completion, requeuedBy }): InterruptedAttempt[] => {
+    const items = this.#reports.flatMap(({ id, attempt, hasReturned = false, requeuedBy }): InterruptedAttempt[] => {
       const task = this.#isForwarding ? this.#attempts.get(id)?.task : this.#stored(id);
       if (task === undefined) return [];
-      const hasReturned = completion?.kind === EffectOrAskResultKind.Returned;
       const mayRepeat = requeuedBy !== undefined || (hasReturned && this.#effectOf(task)?.attempts !== 1);
       return mayRepeat ? [[shardId, requeuedBy ?? machine.replicaId, id, attempt, task.label]] : [];
     });
@@ -670,7 +674,7 @@ export class EffectRunner {
     const { failures } = this.#parts.application;
     const failed = { task, attempt, answer };
     const givenUp = hasReturned || isWanted ? undefined : giveUpEffect(this.#replica, failures, failed, completion);
-    this.#reports.push({ id: task.id, attempt, completion: isWanted ? completion : undefined, givenUp });
+    this.#reports.push({ id: task.id, attempt, completion: isWanted ? completion : undefined, givenUp, hasReturned });
     // Pass the attempt to the application's `onError` if its outcome is unknown, or if it ended with a refusal and the
     // effect has no `failed` handler. A refusal that `failed` handles is an answer, not an error.
     if (completion.kind === EffectOrAskResultKind.Unknown || !(hasReturned || isWanted))

@@ -14,6 +14,11 @@ export interface HeldRun extends EffectContext {
   finish(): void;
 }
 
+interface HeldJobOptions extends EffectOptions {
+  /** Whether the effect has a `done` handler. Default true. */
+  readonly hasDone?: boolean;
+}
+
 export class HeldJobs {
   readonly runs: readonly HeldRun[];
   readonly objects: SimObjects;
@@ -28,8 +33,14 @@ export class HeldJobs {
     this.runs = runs;
   }
 
-  static define(options: EffectOptions): { readonly definition: ObjectDefinition; readonly runs: HeldRun[] } {
+  static define({ hasDone = true, ...options }: HeldJobOptions): {
+    readonly definition: ObjectDefinition;
+    readonly runs: HeldRun[];
+  } {
     const runs: HeldRun[] = [];
+    const done = ({ state }: { state: { log: string[] } }): void => {
+      state.log.push("done");
+    };
     const definition = defineObject("job", {
       initial: () => ({ log: [] as string[] }),
       commands: {
@@ -45,9 +56,7 @@ export class HeldJobs {
         work: {
           ...options,
           run: (context) => new Promise<void>((finish) => runs.push({ ...context, finish })),
-          done({ state }) {
-            state.log.push("done");
-          },
+          ...(hasDone ? { done } : {}),
           failed({ state }, { outcome, code, message }) {
             state.log.push(`${outcome} ${code}: ${message}`);
           },
@@ -57,7 +66,7 @@ export class HeldJobs {
     return { definition, runs };
   }
 
-  static async open(options: EffectOptions, storage: ObjectStorage = "memory"): Promise<HeldJobs> {
+  static async open(options: HeldJobOptions, storage: ObjectStorage = "memory"): Promise<HeldJobs> {
     const { definition, runs } = HeldJobs.define(options);
     const objects = await SimObjects.open(1, definition, { storage });
     await objects.cluster.world.when("level 4", () => objects.machines().every(({ level }) => level >= 4));
