@@ -7,6 +7,7 @@
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { Socket } from "node:net";
+import { escapeJsonForDisplay } from "../../shared/codec/json-text.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { LmdbCheckRequest } from "./live-reader.js";
 import { findFirstErrorLine, type LmdbCheckResult, verdictOfChildExit } from "./walk.js";
@@ -63,7 +64,8 @@ export class LmdbCheckProcess {
     [this.#stdout, this.#stderr] = ["", ""];
     this.#killAfter(LIMITS.lmdbWalkMs, "ref");
     signal.addEventListener("abort", this.#kill);
-    this.#child.stdin?.write(`${JSON.stringify(request)}\n`);
+    // The child reads lines with `readline`, which in Node 24 also ends a line at an unescaped U+2028 in the path.
+    this.#child.stdin?.write(`${escapeJsonForDisplay(JSON.stringify(request))}\n`);
     const result = await new Promise<LmdbCheckResult>((resolve) => {
       this.#settle = resolve;
     });

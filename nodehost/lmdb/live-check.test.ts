@@ -18,8 +18,8 @@ const PAGE_BYTES = 4_096;
 const LEAF = 2;
 const BRANCH = 1;
 
-async function filled(t: TestContext, shared = {}) {
-  const directory = await tempDir();
+async function filled(t: TestContext, shared = {}, name = "table") {
+  const directory = join(await tempDir(), name);
   const table = await KvDiskTable.open(directory, { env: { logger: silentLogger, now: () => 0, shared } });
   t.after(() => table.close());
   const put = async (from: number, count: number, value: string): Promise<void> => {
@@ -54,6 +54,12 @@ test("a table that grows during its check passes it", async (t) => {
   });
   for (let n = 500; !isDone; n += 5) await put(n % 1_500, 5, "x".repeat(20_000));
   await checked;
+});
+
+// In Node 24, `readline` ends a line at U+2028 and U+2029 too.
+test("a table passes its check if its path contains line separators", async (t) => {
+  const { table } = await filled(t, {}, "a\u2028b\u2029c\nd");
+  await table.check(NEVER);
 });
 
 test("consecutive checks share one child, which sees the current content of each file", async (t) => {
