@@ -61,8 +61,8 @@ export class ProcessLifecycle {
   }
 
   /**
-   * Registers a step for the shutdown. Steps run in reverse order. If a step resolves to false, something did not shut
-   * down gracefully, and the exit code is 1.
+   * Registers a step for the shutdown. Steps run in reverse order. If a step throws or resolves to false, something did
+   * not shut down gracefully. The remaining steps still run, and the exit code is 1.
    */
   defer(step: () => unknown): void {
     this.#steps.push(step);
@@ -149,6 +149,7 @@ export class ProcessLifecycle {
         if ((await step()) === false) exitCode = EXIT_CODES.failed;
       } catch (error) {
         process.stderr.write(formatFatalError(error, this.#json));
+        exitCode = EXIT_CODES.failed;
       }
     }
     return exitCode;
