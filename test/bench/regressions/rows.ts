@@ -33,7 +33,8 @@ export const REGRESSION_ROWS: readonly RegressionRow[] = [
   { id: "disk-writes", setUp: diskWrites, starts: 2, warmups: 3, turns: 10, needsLinux: true },
   { id: "distant-writes", setUp: distantWrites, starts: 1, warmups: 3, turns: 8, needsLinux: true },
   { id: "cold-rows", setUp: coldRows, starts: 1, warmups: 0, turns: 5, needsLinux: true },
-  { id: "watches", setUp: watchLatency, starts: 1, warmups: 0, turns: 3 },
+  // In either build, the first turn can have ten times the latency of later turns, which would decide the ratio.
+  { id: "watches", setUp: watchLatency, starts: 1, warmups: 1, turns: 3 },
   { id: "burst-small", setUp: smallBurst, starts: 2, warmups: 1, turns: 5 },
   { id: "burst-large", setUp: largeBurst, starts: 1, warmups: 1, turns: 6 },
   { id: "burst-embedded", setUp: embeddedBurst, starts: 3, warmups: 0, turns: 3, execArgv: SMALL_HEAP },
