@@ -129,7 +129,7 @@ export interface DetectorHostView {
 }
 
 /**
- * How far this master may act:
+ * How far this master may act, as decided by its failure detector:
  * - standby: it is not the leader.
  * - warming, observer: it plans no changes. `DetectorView.reasons` says why.
  * - braked: it runs only a few repairs at a time, because many hosts are silent.
@@ -138,8 +138,8 @@ export interface DetectorHostView {
 export type DetectorMode = "standby" | "warming" | "normal" | "braked" | "observer";
 
 /**
- * Why the masters stop or limit their changes. The planner shows these reasons in its list of what it is waiting for
- * (master/plan/waits.ts).
+ * Why the failure detector makes the masters stop or limit their changes (see `DetectorMode`). The planner shows these
+ * reasons in its list of what it is waiting for (master/plan/waits.ts).
  */
 export type DetectorModeReason =
   | { readonly kind: "standby" | "reconnected" | "warmUp" | "braked" }

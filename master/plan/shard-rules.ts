@@ -1,8 +1,11 @@
 /**
- * Applies all rules to one shard, and derives its status. The rules first confirm the membership. Only then do they
- * create the shard, continue an operation, or open an operation. The rules also restart replicas and remove zombies
- * (replicas that are not members). plan.ts puts the resulting actions in order. Nothing here looks at another shard, so
- * no shard can block another.
+ * Applies all rules to one shard, and derives its status.
+ *
+ * If the shard's leader reports a newer membership than the masters have recorded, the rules first record (confirm)
+ * that membership in shard 0. Only when the record is up to date do they create the shard, continue an operation, or
+ * open an operation. The rules also restart replicas and remove zombies (replicas that are not members).
+ *
+ * plan.ts puts the resulting actions in order. Nothing here looks at another shard, so no shard can block another.
  */
 
 import type { ReplicaId } from "../../shared/types/ids.js";

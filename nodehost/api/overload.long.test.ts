@@ -8,7 +8,7 @@ import type { QueuedCall } from "../../shared/client/hosts/call-lane.js";
 import { HostCallQueue } from "../../shared/client/hosts/call-queue.js";
 import type { Random } from "../../shared/env/env.js";
 import { volume } from "../../test/kit/volume.js";
-import { CALL_START_BUDGET_MS, CALLS_PER_START_BATCH, CallStartScheduler } from "../grpc/call-turns.js";
+import { CALL_START_BUDGET_MS, CallStartScheduler, CONSECUTIVE_CALLS_PER_STREAM } from "../grpc/call-turns.js";
 import { OpenCallsLimit } from "../grpc/call-window.js";
 import { seededRandom } from "../testkit/seeded-random.js";
 
@@ -80,7 +80,7 @@ class World {
       for (const call of this.#soon.splice(0)) call();
       for (const client of this.clients) if (!client.isPaused) this.#start(client);
       assert.ok(
-        this.#nowMs - beganMs <= CALL_START_BUDGET_MS + (CALLS_PER_START_BATCH + 1) / this.capacity,
+        this.#nowMs - beganMs <= CALL_START_BUDGET_MS + (CONSECUTIVE_CALLS_PER_STREAM + 1) / this.capacity,
         "Raft waits for too many calls",
       );
       this.#answer();
@@ -120,7 +120,7 @@ class World {
     client.isPaused = true;
     this.#turns.run(() => {
       const startedMs = this.#nowMs;
-      for (const call of client.sent.splice(0, CALLS_PER_START_BATCH / this.batch)) {
+      for (const call of client.sent.splice(0, CONSECUTIVE_CALLS_PER_STREAM / this.batch)) {
         call.startedMs = startedMs;
         this.#nowMs += this.batch / this.capacity;
         this.#running.push({ call, dueMs: this.#nowMs + this.#latencyMs });

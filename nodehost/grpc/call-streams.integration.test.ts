@@ -15,7 +15,7 @@ import { CALLS_STREAM_METHOD, type OutgoingAnswer, type OutgoingCallsReply } fro
 import { createSteadyEnv } from "../../test/kit/steady.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { CallStreams, type CallStreamsOptions } from "./call-streams.js";
-import { CALL_START_BUDGET_MS, CALLS_PER_START_BATCH } from "./call-turns.js";
+import { CALL_START_BUDGET_MS, CONSECUTIVE_CALLS_PER_STREAM } from "./call-turns.js";
 import { OpenCallsLimit } from "./call-window.js";
 import { bindServer } from "./grpc-service.js";
 
@@ -310,7 +310,7 @@ test("the event loop gets a turn between the calls of a burst, and all of them a
   stream.on("error", () => {});
   const answered: unknown[] = [];
   stream.on("data", ({ answers }: OutgoingCallsReply) => answered.push(...(answers ?? []).map(({ id }) => id)));
-  const commands = new Array<Uint8Array>(CALLS_PER_START_BATCH).fill(new Uint8Array(0));
+  const commands = new Array<Uint8Array>(CONSECUTIVE_CALLS_PER_STREAM).fill(new Uint8Array(0));
   const ids = Array.from({ length: 14 }, (_, i) => 1 + i);
   for (const part of [ids.slice(0, 7), ids.slice(7)])
     stream.write({ calls: part.map((id) => ({ id, proposeBatch: { commands } })) });

@@ -25,7 +25,7 @@ import {
 } from "../../shared/wire/calls.js";
 import { errorToWire } from "../../shared/wire/grpc-status.js";
 import type { CallBlockAnswers, CallBlockStream } from "./block-answers.js";
-import { CALLS_PER_START_BATCH, CallStartScheduler } from "./call-turns.js";
+import { CallStartScheduler, CONSECUTIVE_CALLS_PER_STREAM } from "./call-turns.js";
 import { OPEN_CALLS_LIMIT_MIN, OpenCallsLimit } from "./call-window.js";
 import type { ObjectService } from "./object-calls.js";
 import type { RoutedShardCalls } from "./routed-calls.js";
@@ -255,7 +255,7 @@ class CallStream implements CallBlockStream {
       this.lastCallMs = sinceMs;
       let weight = 0;
       for (let call = calls[next]; call !== undefined && !this.#isLeaving && !this.#isEnded; call = calls[++next]) {
-        if (weight >= CALLS_PER_START_BATCH) return true;
+        if (weight >= CONSECUTIVE_CALLS_PER_STREAM) return true;
         weight += openCallSlotsOf(call);
         this.#lastId = Math.max(this.#lastId, call.id ?? 0);
         if (call.objectBlock) this.#runBlock(call, call.objectBlock, sinceMs);

@@ -11,9 +11,9 @@ export const CALL_START_BUDGET_MS = 10;
  * The number of calls that one stream may start before the next stream is served. A call that carries a batch of
  * commands counts as that many calls.
  */
-export const CALLS_PER_START_BATCH = 256;
+export const CONSECUTIVE_CALLS_PER_STREAM = 256;
 
-/** A callback that starts up to CALLS_PER_START_BATCH calls of a stream. Returns true if more calls are waiting. */
+/** Starts a batch of up to `CONSECUTIVE_CALLS_PER_STREAM` calls of a stream. Returns true if more calls are waiting. */
 export type CallBatchStarter = () => boolean;
 
 /** Starts the calls of all call streams round-robin, within a time budget for each event loop iteration. */

@@ -206,8 +206,8 @@ export class WalBlockRelocator {
   }
 
   /**
-   * True if the log is far too long (`HURRY_SEGMENTS`) and moving frees enough space (`HURRY_GAIN_PART`). Appends may
-   * then be waiting for that space, so moves are not rate-limited.
+   * True if the log is far too long (`HURRY_SEGMENTS`), and moving the live blocks out of its oldest segments frees
+   * enough space (`HURRY_GAIN_PART`). Appends may then be waiting for that space, so blocks are moved at full speed.
    */
   get #isHurried(): boolean {
     return this.#ports.used.length > this.#ports.above + HURRY_SEGMENTS && this.#gains(HURRY_GAIN_PART);

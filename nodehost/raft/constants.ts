@@ -23,7 +23,7 @@ export const REMOVAL_NOTICE_RECIPIENTS_MAX = 1024;
  * follower's randomized timeout is at most 2 election timeouts. This interval must be longer, so that a follower times
  * out even if it still gets the heartbeats. The followers can then elect another leader.
  */
-export const ISOLATED_HEARTBEAT_ELECTION_TIMEOUTS = 3;
+export const CUT_OFF_HEARTBEAT_INTERVAL_IN_ELECTION_TIMEOUTS = 3;
 /** A leader abandons a snapshot stream that has not ended after this number of election timeouts. */
 export const SNAPSHOT_SEND_ELECTION_TIMEOUTS_MAX = 600;
 

@@ -3,7 +3,7 @@
  * other members have the election timeout.
  */
 import type { TimeMs } from "../../shared/types/ids.js";
-import { ISOLATED_HEARTBEAT_ELECTION_TIMEOUTS } from "./constants.js";
+import { CUT_OFF_HEARTBEAT_INTERVAL_IN_ELECTION_TIMEOUTS } from "./constants.js";
 import { startElection } from "./election.js";
 import { askForLease } from "./lease.js";
 import { earliestPromotionDeadlineMs, expirePromotions } from "./promotion.js";
@@ -45,7 +45,7 @@ function leaderTick(s: RaftState): void {
   // sends heartbeats so rarely that the followers which still receive them can elect another leader between two
   // heartbeats (P17 in docs/internals/pitfalls.md).
   const intervalMs = s.cutOff
-    ? ISOLATED_HEARTBEAT_ELECTION_TIMEOUTS * s.config.electionTimeoutMs
+    ? CUT_OFF_HEARTBEAT_INTERVAL_IN_ELECTION_TIMEOUTS * s.config.electionTimeoutMs
     : s.config.heartbeatIntervalMs;
   // Add the interval to the due time, not to the current time. Ticks are handled slightly late. If the interval were
   // counted from now, the next heartbeat would be due just after the next tick, and so would wait for the tick after

@@ -79,6 +79,6 @@ export function estimateDirtyPageBytes(changes: number, storeBytes: number): num
  * order, so consecutive records share a page, and a record costs only its own size instead of a whole page. A value
  * that spans several pages does not count, because LMDB does not keep its copy.
  */
-export function estimateSnapshotRecordPageBytes(keyBytes: number, valueBytes: number): number {
+export function estimateBytesCopiedForSnapshotRecord(keyBytes: number, valueBytes: number): number {
   return RECORD_BYTES + keyBytes + (valueBytes > PAGE_BYTES ? 0 : valueBytes);
 }

@@ -31,7 +31,10 @@ export type RestoredKeyspaceCommand =
        * `spec.name` is the name of the new keyspace. If `isKeyspace` is false, it is the name of the single new shard.
        */
       readonly spec: ShardSpec;
-      /** The first replica of each shard, in the order of the slots. `replicaId` is ignored. */
+      /**
+       * The location of the first replica of each shard. The shards are ordered by the slots (key hashes) that they
+       * serve. `replicaId` is ignored.
+       */
       readonly places: readonly ReplicaLocation[];
       readonly isKeyspace: boolean;
       /** Identifies the backup, and which part of the backup is restored. */

@@ -9,7 +9,7 @@
  */
 import { ByteReader, ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
 import { asBytes } from "../../../shared/input/input-bytes.js";
-import { estimateSnapshotRecordPageBytes } from "../../../shared/types/change-budget.js";
+import { estimateBytesCopiedForSnapshotRecord } from "../../../shared/types/change-budget.js";
 import { ESTIMATE_STATE_BYTES, REPLAY_COST_BYTES, VERIFY_CHECKSUMS } from "../../../shared/types/storage.js";
 import type { App, OnDiskStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/index.js";
 import type { OnDiskStateMachineEnv, PartialBatchUpdater } from "../../rsm/state-machine.js";
@@ -215,7 +215,7 @@ class WaitingPairs {
   add(key: string, value: Buffer): void {
     this.#pairs.push({ key, value: Buffer.from(value) });
     this.bytes += key.length + value.length;
-    this.pageBytes += estimateSnapshotRecordPageBytes(key.length, value.length);
+    this.pageBytes += estimateBytesCopiedForSnapshotRecord(key.length, value.length);
   }
 
   takeAll(): readonly { readonly key: string; readonly value: Buffer }[] {

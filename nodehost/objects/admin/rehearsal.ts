@@ -32,7 +32,10 @@ const OWNER_BYTES = 200;
 const SLICE_MS = 100;
 const NOT_STORED = { id: 0, dueMs: 0, failures: 0, error: "" };
 
-/** The result of a `ReleaseDataCheck`: how many stored items were checked against the new code, and what was found. */
+/**
+ * The result of rehearsing a new release of the application (`ReleaseDataCheck`): how many stored items were checked
+ * against the new code, and what was found.
+ */
 export interface ReleaseDataCheckReport {
   /** `work` counts alarms, timers, messages, replies, effects and their results. */
   readonly checked: Readonly<StoredDataChecker["checked"]>;

@@ -1,6 +1,6 @@
 /**
- * Reads an object's timers in pages for an operator's export or inspection, and converts the timers that an import
- * sets.
+ * Reads an object's timers in pages for an operator's export or inspection. For an import, it validates the timers of
+ * each imported record, and converts them to changes of the shard's tasks.
  */
 
 import { checkTimerVersionAndSeed } from "../../../shared/client/objects/timer-transfer.js";

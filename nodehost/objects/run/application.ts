@@ -516,7 +516,7 @@ export function indexesTooNewReason(
  * Returns an error message if a shard at this feature level cannot store the state. `initialOrMigratedStateOf` does not
  * check that, because a query or an index may use an initial or migrated state that is never stored.
  */
-export function levelTooLowForStateReason(level: number, state: PlainObjectOrArray, type: string): string | undefined {
+export function explainUnstorableState(level: number, state: PlainObjectOrArray, type: string): string | undefined {
   try {
     if (!shardSupports(level, "dates")) encodeWith(state, `${type}: state`, EXACT_ENCODING, level);
     return undefined;

@@ -37,10 +37,10 @@ import {
 import {
   type ApplicationCodeInvoker,
   EMPTY_ANSWER,
+  explainUnstorableState,
   failedAnswer,
   indexesTooNewReason,
   initialOrMigratedStateOf,
-  levelTooLowForStateReason,
   mustStoreState,
   unchangedRunResult,
 } from "./application.js";
@@ -280,7 +280,7 @@ export class OutcomeBuilder implements MethodTarget {
     // `size` is an upper bound that only grows, so measure the real size when it exceeds the limit.
     if (isNew || size > LIMITS.objectStateBytesMax) {
       const next = changes === undefined ? this.#state : applyChanges(this.#state, changes);
-      const reason = levelTooLowForStateReason(this.machine.level, next, this.#type);
+      const reason = explainUnstorableState(this.machine.level, next, this.#type);
       if (reason !== undefined) return failedAnswer(reason);
       size = encodeWith(next, "state", EXACT_ENCODING).length;
     }

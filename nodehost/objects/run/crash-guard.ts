@@ -38,7 +38,10 @@ export class TaskCrashGuard {
   readonly #marker: CrashMarker | undefined;
   readonly #onReported: () => void;
   readonly #codes = new Map<string, number>();
-  /** The crash record that the previous process left for this shard. Cleared once the crash is reported in the log. */
+  /**
+   * The crash record that the previous process left for this shard. Cleared once the crash has been reported to the
+   * other replicas through the shard's Raft log, or once the task that crashed no longer exists.
+   */
   #unreported: CrashRecord | undefined;
   readonly job: BackgroundJob;
 

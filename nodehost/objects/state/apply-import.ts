@@ -138,7 +138,8 @@ function importOne(
   const dropsWork = effects.length > 0 || (!keepsWork && countAwaitedReplies(state, outcome) > 0);
   if (!(keepsWork ? update(state, outcome, write) : write(outcome))) return ImportRecordResult.Skipped;
   for (const effect of effects.sort((a, b) => a.id - b.id)) givenUp.add(effect, failure);
-  // If an earlier import has suspended the object's timers, they stay suspended when this import corrects the object.
+  // Suspend (hold) the object's timers if this import asks for that by setting `missingPages`. If an earlier import has
+  // suspended them, they stay suspended, although this import has overwritten the object.
   if (missingPages !== undefined || held !== undefined) {
     hold(state, outcome, tasks.alarmOf(outcome.type, outcome.key)?.id ?? 0, missingPages ?? 0);
   }

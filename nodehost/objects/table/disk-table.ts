@@ -10,7 +10,7 @@
 
 import type { KeyRange } from "../../../shared/objects/order.js";
 import { mergeSortedKeys, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
-import { estimateSnapshotRecordPageBytes } from "../../../shared/types/change-budget.js";
+import { estimateBytesCopiedForSnapshotRecord } from "../../../shared/types/change-budget.js";
 import { DeletedKeyRanges } from "./key-gaps.js";
 import { estimateDecodedHeapBytes, type Table, type TableEntry, type TableView, type ValueCodec } from "./port.js";
 import { encodeRecordName, type LmdbRecordStore, type LmdbTableRecord, RecordNameReader } from "./records.js";
@@ -159,7 +159,7 @@ export class DiskTable<Value> implements Table<Value> {
     this.#prefix(prefix).count += 1;
     this.#sum = (this.#sum + hash) | 0;
     this.#changedBytes += CHANGE_BYTES + key.length + body.length;
-    this.#loadedPageBytes += estimateSnapshotRecordPageBytes(prefix.length + key.length, body.length);
+    this.#loadedPageBytes += estimateBytesCopiedForSnapshotRecord(prefix.length + key.length, body.length);
   }
 
   delete(prefix: string, key: string): boolean {

@@ -135,7 +135,7 @@ export class LmdbRecordStore {
   readonly #prefetcher: LmdbKeyPrefetcher;
   /** Counts the records that `all` has read. */
   #scanned = 0;
-  /** The highest key that LMDB has or is about to get. Undefined unless records are being appended. */
+  /** The highest key that is stored in LMDB or queued for writing. Set only in append mode (see `appendAfter`). */
   #highest: Buffer | undefined;
   /** True while LMDB has records that the next transaction will drop. `get` and `keys` do not see those records. */
   areDiscarded = false;

@@ -109,7 +109,7 @@ export class SilenceError extends OpError {
     return this.#isResponsive();
   }
 
-  /** True once the answer has arrived after all. Then the host, or this process, was only slow. */
+  /** True if the host's answer has arrived since the timeout. In that case, the host or this process was only slow. */
   get isAnswered(): boolean {
     return this.#call.isAnswered;
   }

@@ -42,9 +42,9 @@ const ROW_BYTES = 200;
  */
 const CONCURRENT_STAGES = 32;
 /**
- * The largest window, in pages, for one request that stages rows (sends them ahead of their object). A request may
- * exceed the window by one page (`partsOf`). Such a request still fits into one log entry, even if its last row is 1
- * MiB in size.
+ * An import sends an object's rows ahead of the object, in requests called parts. The target size of a part adapts to
+ * the latency, up to this many pages of `EXPORT_PAGE_LIMITS.bytes`. A part is filled until it reaches the target size
+ * plus one page (`partsOf`). The largest part still fits into one log entry, even if its last row is 1 MiB in size.
  */
 const PART_PAGES_MAX = 10;
 

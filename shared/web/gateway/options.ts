@@ -8,7 +8,10 @@ import { checkOptionsObject } from "../../objects/collection.js";
 import { isObjectDefinition, type ObjectDefinition } from "../../objects/define.js";
 import { describeWithoutContent } from "../../objects/order.js";
 
-/** The limits of one connection of a browser client. The client obeys the first three automatically. */
+/**
+ * The limits of one connection of a browser client, such as an open web page. The client obeys the first three
+ * automatically.
+ */
 export interface PageLimits {
   /**
    * The maximum size of one message from the client. A call is one message, so this limits the size of its arguments.
