@@ -446,6 +446,7 @@ export const RAFT: readonly Mutant[] = [
     find: "const index = Math.min(highestValueReachedByQuorum(scratch), commitLimitDuringSelfRemoval(s));",
     replace: "const index = highestValueReachedByQuorum(scratch);",
     invariant: "a leader is removed while only it and a witness have the committed entries (L1)",
+    seed: ["simulation", 310],
   },
   {
     id: "witness-reads",
@@ -500,6 +501,7 @@ export const RAFT: readonly Mutant[] = [
     find: "      await awaitRequestCompletion(this.#calls.only(replica).read(shardId, { ...rest, signal: reader.ended }));\n",
     replace: "",
     invariant: "a watch begins with old state, so a reader that changes the replica goes back in time",
+    seed: ["hosts", 1],
   },
   {
     id: "unreachable-host-is-ready",
