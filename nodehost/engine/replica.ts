@@ -538,7 +538,7 @@ export class Replica
   /**
    * If this replica cannot get entries because its disk or log is full, fails the reads that wait for those entries.
    * Their callers then try another replica immediately. A read continues if the replica already has all the entries
-   * that the read needs.
+   * that the read needs. If the state machine itself is stuck, only the entries that it has applied count.
    */
   #refuseStuckReads(): void {
     const { capacity, handovers } = this.#ports;

@@ -88,9 +88,9 @@ export interface OpenOptions extends LmdbRewriteOptions {
   readonly inTurn?: LmdbRewriteQueue | undefined;
   readonly coding?: LmdbEncoding;
   /**
-   * Allows a file that was left by a crash to be opened without checking it first. The result then has `isUnchecked`
-   * set, and the caller must run the result's `check` soon. Without this option, such a file is checked before it is
-   * opened.
+   * Allows a file that was left by a crash to be opened without checking it first, unless damage may have caused the
+   * crash (use-mark.ts). If the result's `isUnchecked()` returns true, the caller must run the result's `check` soon.
+   * Without this option, every file that was left by a crash is checked before it is opened.
    */
   readonly checksLater?: boolean;
 }

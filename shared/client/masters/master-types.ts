@@ -190,7 +190,7 @@ export interface MastersStatus {
   readonly shardsNotSpread?: number;
   /**
    * True if no leading master could be asked, or if the leading master is cut off from NATS. `shardsDegraded`,
-   * `shardsUnavailable`, `shardsRefusingWrites` and `shardsNotSpread` are then 0.
+   * `shardsUnavailable` and `shardsRefusingWrites` are then 0. Without a leading master, `shardsNotSpread` is 0 too.
    */
   readonly shardsUnknown?: boolean;
   readonly operationsOpen: number;

@@ -42,9 +42,10 @@ const ROW_BYTES = 200;
  */
 const CONCURRENT_STAGES = 32;
 /**
- * An import sends an object's rows ahead of the object, in requests called parts. The target size of a part adapts to
- * the latency, up to this many pages of `EXPORT_PAGE_LIMITS.bytes`. A part is filled until it reaches the target size
- * plus one page (`partsOf`). The largest part still fits into one log entry, even if its last row is 1 MiB in size.
+ * An import can send an object's rows ahead of the object, for example if they exceed one page. It sends them in
+ * requests called parts. The target size of a part adapts to the latency, up to this many pages of
+ * `EXPORT_PAGE_LIMITS.bytes`. A part is filled until it reaches the target size plus one page (`partsOf`). The largest
+ * part still fits into one log entry, even if its last row is 1 MiB in size.
  */
 const PART_PAGES_MAX = 10;
 
