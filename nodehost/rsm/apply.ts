@@ -366,7 +366,8 @@ export class Applier {
         if (i > 0) this.sessions.begin(entry.session, entry.index);
         this.sessions.record(entry.session, result);
       }
-      // Only built-in state machines have `partialUpdate`. They never reuse a result, so no copy is needed for them.
+      // Only built-in state machines and the proxy for a worker thread have `partialUpdate`. They never reuse a result,
+      // so no copy is needed for them.
       if (this.#isOwn(entry)) sink.onResult(entry.key.sequence, entry.index, isPartial ? result : copyResult(result));
     }
   }

@@ -5,9 +5,10 @@
  *
  * If a thread dies, the host continues. Each state machine of the thread then either fails, as if it had thrown, or is
  * only "lost", which means that its replica starts again. Which ones fail depends on what was running:
- * - An update: that state machine fails, and the others are lost. Restarting the culprit would not help, because it
- *   would apply the same entry again, and kill one thread after another.
- * - A lookup: the caller of the lookup gets the error, but no state machine fails.
+ * - An update, or any other call that is not a read: that state machine fails, and the others are lost. Restarting the
+ *   culprit of an update would not help, because it would apply the same entry again, and kill one thread after
+ *   another.
+ * - A read (`lookup` or `getHash`): no state machine fails. The caller of a lookup gets the error.
  * - No state machine's code: the culprit is unknown, so all state machines with an open request fail. If no request is
  *   open, all state machines of the thread fail.
  */

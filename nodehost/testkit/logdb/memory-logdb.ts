@@ -68,7 +68,7 @@ export interface MemoryLogDbOptions {
   readonly onFatal?: (error: FatalStorageError) => void;
   /**
    * Called before each append. If it returns "full", the append is refused (DL_ERR_DISK_FULL). With "broken", the log
-   * fails. With "stuck", the append never settles.
+   * fails. With "stuck", the append hangs until the log fails at the write deadline. Without `env`, it never settles.
    */
   readonly fault?: () => "full" | "broken" | "stuck" | undefined;
 }
