@@ -62,7 +62,7 @@ export function startChild(program: URL, instance: number, listener: ChildListen
     if (child.pid === undefined) exited({ code: null, signal: null });
   });
   return {
-    // The empty callback is needed: without it, a failure to send would be thrown.
+    // The empty callback ignores a failure to send. Without it, Node would emit the failure as an "error" event.
     send: (message) => void (child.connected && child.send(message, () => {})),
     release: () => void (child.connected && child.disconnect()),
     kill: () => void child.kill("SIGKILL"),
