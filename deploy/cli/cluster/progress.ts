@@ -20,7 +20,10 @@ type Shard = Pick<ManagedShard, "shardId" | "state" | "reason" | "voters"> & {
 /** The state of the deployment, as the leading master reports it. */
 export interface DeploymentFacts {
   readonly masters: readonly Pick<DetailedStatus["masters"][number], "raftAddress" | "role" | "reachable">[];
-  /** Describes what the replacement or addition of a master is waiting for. Empty if nothing is pending. */
+  /**
+   * Describes what the replacement of a lost master is waiting for. If spare masters are configured, it also describes
+   * a pending addition of a master. Empty otherwise.
+   */
   readonly replacement?: string;
   readonly hosts: readonly Host[];
   readonly shards: readonly Shard[];
