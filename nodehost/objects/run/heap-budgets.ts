@@ -7,8 +7,9 @@
  * shard already uses. For example, on a host that is at 120% of its budget, the shards are at 120% of theirs (but see
  * `slope`). A shard that is above its budget refuses its largest users first, such as the object with the most effects.
  *
- * Invariant: these budgets affect only the runner's decisions, such as whether to accept new commands, messages and
- * effects. Applying an entry never depends on them, because replicas have different heaps.
+ * Invariant: these budgets affect only decisions that a replica makes before it proposes an entry, such as whether to
+ * accept new commands, messages and effects. Applying an entry never depends on them, because replicas have different
+ * heaps.
  */
 
 import type { Heap, TimerHandle, Timers } from "../../../shared/env/env.js";

@@ -131,8 +131,8 @@ export interface LegacyIndexBuildPage extends IndexDeclaration {
 }
 
 /**
- * The content of a `stage` entry: one part of an imported object's rows. An import uploads the rows before it writes
- * the object.
+ * The content of a `stage` entry: one part of an imported object's rows. An import uploads the rows of a large
+ * collection before it writes the object.
  */
 export interface StagedRowsPart {
   readonly timeMs: number;
