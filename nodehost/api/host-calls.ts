@@ -433,9 +433,10 @@ export abstract class HostCalls {
    * Adds a witness, which votes but stores no data. Start it on its host with `isWitness` and `join`. All hosts of the
    * shard must run version 0.2 or later.
    *
-   * Fails with DL_ERR_UNSAFE unless the members that respond would still be a quorum after the change, not counting the
-   * new witness. A shard with one voter and no witness can never meet that condition. For such a shard it is enough
-   * that the new witness's host answers, and the shard then pauses until the witness runs.
+   * With `strictReconfig` (the default), fails with DL_ERR_UNSAFE unless the members that respond would still be a
+   * quorum after the change, not counting the new witness. A shard with one voter and no witness can never meet that
+   * condition. For such a shard it is enough that the new witness's host answers, and the shard then pauses until the
+   * witness runs.
    *
    * A witness cannot become another kind of member, and no other member can become a witness: both changes fail with
    * DL_ERR_REJECTED.

@@ -84,8 +84,8 @@ export class RegistryFeed {
   /**
    * Returns the keyspace of a shard, or "" if it has none.
    *
-   * If the shard is unknown here, asks the masters in the background, and does not wait for their answer. The result is
-   * then "" if this host already has the whole registry. Otherwise it is undefined, which means "not known yet".
+   * If the shard is unknown here although this host already has the whole registry, the result is "". Without the whole
+   * registry, asks the masters in the background and returns undefined, which means "not known yet".
    */
   keyspaceOf(shardId: ShardId): string | undefined {
     const shard = this.#table.shards.get(shardId);
