@@ -77,7 +77,8 @@ export function updateFailingHosts(
   const crashed = members.filter(({ failureHistory }) => nowMs - failureHistory.lastCrashMs <= timing.steadyMs);
   if (areMany(hosts, crashed)) return [];
   // An isolated host reports its healthy peers as unreachable. Until its isolation is detected, these complaints are
-  // recorded as outages of the peers. So do not mark a host as failing if only isolated hosts complain about it.
+  // recorded as outages of the peers. So do not mark a host as failing if only isolated hosts complain about it, unless
+  // that host is isolated itself or has crashed recently.
   const isolated = new Set(troubled.filter(({ isolation }) => isolation !== "").map(({ hostId }) => hostId));
   for (const host of troubled.filter(({ failureHistory }) => failureHistory.isFailing(nowMs))) {
     const reportedBy = isolated.has(host.hostId) || crashed.includes(host) ? [] : host.reportedBy(nowMs);

@@ -158,6 +158,7 @@ function fixNonVoters(ctx: PlanContext, facts: ShardFacts): RepairDecision | und
   const surplus = surplusOf(facts).at(-1);
   const what = `${pluralize(actual, "non-voting member")}, wanted ${wanted}`;
   // First add a member that the placement rules ask for, and only then remove a member that they do not ask for.
+  // The removal comes first only if the shard already has more non-voting members than it should have.
   if (surplus !== undefined && (missing.length === 0 || actual > wanted)) return removing(facts, surplus, what);
   if (missing.length === 0) return undefined;
   const names = [...new Set(missing.map((slot) => slot.name))].join(", ");
