@@ -128,16 +128,21 @@ async function halfway({ client }: Opened): Promise<void> {
 
 async function lostAnswer(t: TestContext, { host, client }: Opened): Promise<void> {
   const account = client.object<typeof Account>("account", "alice");
+  // A lone host runs no commands in its first 5 s, while it waits for the masters' time. Wait for that here. Otherwise
+  // the client would retry the import before the command below has run.
+  await account.add();
+  let added: Promise<number> | undefined;
   const call = host.calls.call.bind(host.calls);
   const lossy = t.mock.method(host.calls, "call", async (...args: Parameters<typeof call>) => {
     const answer = await call(...args);
     if (args[0].name !== "import") return answer;
     lossy.mock.restore();
-    await account.add();
+    added = account.add();
+    await added;
     throw new OpError("DL_ERR_TIMEOUT");
   });
   const counts = await client.import([{ type: "account", key: "alice", state: { n: 10 } }], { replace: true });
-  assert.deepEqual([counts, await account.n()], [{ imported: 1, skipped: 0 }, 11]);
+  assert.deepEqual([counts, await added, await account.n()], [{ imported: 1, skipped: 0 }, 11, 11]);
 }
 
 async function typeIsGone({ deployment, openHost, importLines, exportLines }: Opened): Promise<void> {
