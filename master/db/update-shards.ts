@@ -2,9 +2,9 @@
  * Applies commands to shard records: create, change the spec, delete, confirm the membership.
  *
  * Invariants: the initial members are written once, by the command that creates the shard, so that two masters can
- * never start a shard with different members (invariant M3 in test/sim/system/invariants). The confirmed membership is
- * never replaced by an older one (simulator invariant M6). Memberships are ordered by lineage and then by config change
- * index. Replica ids come from one counter, which is always above every id ever reported.
+ * never start a shard with different members. The confirmed membership is never replaced by an older one (M6 in
+ * test/sim/system/invariants). Memberships are ordered by lineage and then by config change index. Replica ids come
+ * from one counter, which is always above every id ever reported, so no id is used twice (M3).
  */
 import { ByteWriter } from "../../shared/codec/bytes.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";

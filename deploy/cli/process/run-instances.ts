@@ -18,7 +18,7 @@ import { createProcessLogger } from "./logger.js";
 import { ProcessLifecycle } from "./process-lifecycle.js";
 
 /**
- * The script that runs one of several host processes (instances) on this machine. Its input is an
+ * The script that runs one of several host processes (instances) on this machine. Its input is a
  * HostInstanceStartMessage.
  */
 export const HOST_INSTANCE_SCRIPT_URL = new URL("./instance-program.js", import.meta.url);
