@@ -9,8 +9,8 @@
  *   culprit of an update would not help, because it would apply the same entry again, and kill one thread after
  *   another.
  * - A read (`lookup` or `getHash`): no state machine fails. The caller of a lookup gets the error.
- * - No state machine's code: the culprit is unknown, so all state machines with an open request fail. If no request is
- *   open, all state machines of the thread fail.
+ * - Anything else, for example a timer or the code after an `await`: the culprit is unknown, so all state machines with
+ *   an open request fail. If no request is open, all state machines of the thread fail.
  */
 import { Worker } from "node:worker_threads";
 import { OpError } from "../../shared/errors.js";

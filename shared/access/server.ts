@@ -234,8 +234,8 @@ export class Guard {
 
   #review(): void {
     for (const review of [...this.#streams]) review();
-    // The close is graceful: it only prevents new calls. The connection's open calls continue, as long as their
-    // caller's credentials pass the later reviews.
+    // The close is graceful: it only prevents new calls. The connection's open calls continue. Those with a response
+    // stream are still reviewed, and end if their caller's credentials no longer pass.
     for (const session of this.#sessions.keys()) if (this.#sessions.needsHandshake(session)) session.close();
   }
 

@@ -238,7 +238,10 @@ export interface EventRecord {
 
 /** Limits on concurrent repairs, and on concurrent requests from the masters to hosts. */
 export interface MasterLimits {
-  /** Maximum number of open repair operations in the deployment. */
+  /**
+   * Maximum number of open repair operations in the deployment. While this limit and `repairsPerHostMax` have their
+   * default values, the repair of a small shard counts only as a fraction of an operation.
+   */
   readonly repairsMax: number;
   /** Maximum number of open operations that add a replica to the same host. */
   readonly repairsPerHostMax: number;
