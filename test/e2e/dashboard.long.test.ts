@@ -82,8 +82,9 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
     t.after(() => {
       head = {};
     });
-    await show("hosts", "Hosts");
     await show("", "unavailable");
+    // The server caches each answer for half a second, so the reason may appear only with the page's next refresh.
+    await page.locator(".verdict", { hasText: "Masters" }).waitFor();
     assert.match(await page.locator(".verdict").innerText(), /per second\. Masters: new leader, waiting for reports$/);
   });
 
