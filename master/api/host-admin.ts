@@ -50,7 +50,7 @@ type Chosen = readonly HostRecord[];
 
 /**
  * Puts hosts into maintenance, drains them, removes them, or returns them to normal use. Rejects with
- * DL_ERR_INVALID_ARGUMENT, DL_ERR_HOST_NOT_FOUND, DL_ERR_HOST_REMOVED or DL_ERR_UNSAFE.
+ * DL_ERR_INVALID_ARGUMENT, DL_ERR_HOST_NOT_FOUND, DL_ERR_HOST_REMOVED, DL_ERR_UNSAFE or DL_ERR_WARMING_UP.
  */
 export async function setHostState(context: AdminContext, request: HostStateRequest) {
   const given = request.hostId === "" ? request.hostIds : [request.hostId, ...request.hostIds];
@@ -58,10 +58,17 @@ export async function setHostState(context: AdminContext, request: HostStateRequ
   if (Object.keys(request.labels).length > 0)
     throw invalidArgument("labels cannot be set by this request: set them in the host's configuration");
   const { commands, plan, against } = await context.master.slicer.run(changeOf(context, request, hosts), "urgent");
-  if (against !== "" && !request.force && !request.dryRun) throw new OpError("DL_ERR_UNSAFE", against);
+  // Until a new leading master has the hosts' reports, healthy shards can appear to have no quorum. A drain directly
+  // after `master replace` must not fail for that reason, so the error is one that clients retry. A removal is
+  // different: it is refused because members are placed on the host, which no report can change.
+  const isUncertain = against !== "" && context.view.detector.mode === "warming" && request.wanted !== "removed";
+  const risk = isUncertain ? `based on the reports so far, ${against}` : against;
+  if (risk !== "" && !request.force && !request.dryRun) {
+    throw new OpError(isUncertain ? "DL_ERR_WARMING_UP" : "DL_ERR_UNSAFE", risk);
+  }
   if (!request.dryRun) await give(context, commands);
   const lines =
-    against === "" ? [...plan] : [...plan, `${request.force ? "forced despite this risk" : "refused"}: ${against}`];
+    risk === "" ? [...plan] : [...plan, `${request.force ? "forced despite this risk" : "refused"}: ${risk}`];
   const view = context.master.loop.view() ?? context.view;
   const shown = toHostMessages(view, hosts);
   return { host: shown[0] ?? {}, hosts: shown, plan: lines };

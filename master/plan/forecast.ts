@@ -252,7 +252,10 @@ function moveUnfit({ ctx, facts, spec, taken, staying }: Changing): Findings {
   return findings;
 }
 
-/** Returns the shards that have a quorum now, but would lose it while these hosts are down. */
+/**
+ * Returns the shards that have a quorum now, but would lose it while these hosts are down. While a new leading master
+ * waits for reports, a shard that appears to have no quorum is also returned, because it may well have one.
+ */
 export function* forecastQuorumLoss(
   view: PlanView,
   nowMs: number,
@@ -267,7 +270,8 @@ export function* forecastQuorumLoss(
     const { members, quorum } = deriveShardFacts(ctx, shard, shard.confirmed);
     const live = members.filter((m) => m.live && m.role !== "nonVoting");
     const left = live.filter((m) => !away.has(m.hostId)).length;
-    if (live.length < quorum || left >= quorum) continue;
+    const isLostAlready = live.length < quorum && view.detector.mode !== "warming";
+    if (isLostAlready || left >= quorum) continue;
     lost.push({ shardId: shard.shardId, text: `${pluralize(left, "live voter")} would be left, quorum is ${quorum}` });
   }
   return lost;

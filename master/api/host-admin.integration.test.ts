@@ -1,0 +1,68 @@
+/** Tests commands for hosts that reach a new leading master before the hosts' reports do. */
+import assert from "node:assert/strict";
+import { describe, it } from "node:test";
+import { createRealEnv } from "../../shared/env/real-env.js";
+import { TimeSlicer } from "../../shared/scheduling/slicer.js";
+import { TIMING, World } from "../../test/sim/planner/planner-world.js";
+import { ReportStore } from "../detect/index.js";
+import type { Master } from "../loop/index.js";
+import { forecastSpecChange } from "../plan/index.js";
+import { setHostState } from "./host-admin.js";
+
+const REQUEST = { hostId: "", durationMs: 60_000, labels: {}, dryRun: false, force: false, reason: "", by: "test" };
+const WARMING_UP = { code: "DL_ERR_WARMING_UP", retryable: true };
+
+/** Four hosts and six shards, whose leading master has just been elected and has no reports of replicas yet. */
+function afterElection() {
+  const world = World.ready(4, [{}, {}, {}, {}, {}, {}]);
+  Object.assign(world.master(1), { reports: new ReportStore(TIMING.reportIntervalMs) });
+  world.failover(1);
+  assert.equal(world.view().detector.mode, "warming");
+  return world;
+}
+
+function set(world: World, hostIds: string[], wanted: string, more: Partial<typeof REQUEST> = {}) {
+  const env = createRealEnv();
+  const master = {
+    slicer: new TimeSlicer(env, 500),
+    store: { commit: world.commit.bind(world) },
+    loop: { view: () => world.view(), poke: () => {} },
+  } as unknown as Master;
+  return setHostState({ env, master, view: world.view() }, { ...REQUEST, hostIds, wanted, ...more });
+}
+
+function endWarmUp(world: World) {
+  assert.ok(world.runUntil(() => world.view().detector.mode === "normal", TIMING.warmUpCapMs));
+}
+
+describe("commands for hosts during the warm-up of a new leading master", () => {
+  it("a safe drain gets a retryable error, and is accepted once the reports have arrived", async () => {
+    const world = afterElection();
+    await assert.rejects(set(world, ["h1"], "draining"), WARMING_UP);
+    endWarmUp(world);
+    await set(world, ["h1"], "draining");
+    assert.equal(world.view().db.hosts.get("h1")?.draining, true);
+  });
+
+  it("an unsafe maintenance is not accepted, and is refused for good once the reports have arrived", async () => {
+    const world = afterElection();
+    await assert.rejects(set(world, ["h1", "h2"], "maintenance"), WARMING_UP);
+    endWarmUp(world);
+    await assert.rejects(set(world, ["h1", "h2"], "maintenance"), { code: "DL_ERR_UNSAFE" });
+  });
+
+  it("a dry run and a forced command do not wait, and say that reports are missing", async () => {
+    const world = afterElection();
+    const preview = await set(world, ["h1"], "draining", { dryRun: true });
+    assert.match(preview.plan.at(-1) ?? "", /^refused: based on the reports so far, /);
+    await set(world, ["h1"], "draining", { force: true });
+    assert.equal(world.view().db.hosts.get("h1")?.draining, true);
+  });
+
+  it("verdicts that do not depend on reports are given at once", async () => {
+    const world = afterElection();
+    await assert.rejects(set(world, ["h1"], "removed"), { code: "DL_ERR_UNSAFE" });
+    const shard = world.view().db.shards.get(1) ?? assert.fail();
+    assert.equal(forecastSpecChange(world.view(), shard, { ...shard.spec, nonVotings: 1 }).against, "");
+  });
+});
