@@ -54,6 +54,7 @@ describe("commands for hosts during the warm-up of a new leading master", () => 
   it("a dry run and a forced command do not wait, and say that reports are missing", async () => {
     const world = afterElection();
     const preview = await set(world, ["h1"], "draining", { dryRun: true });
+    assert.match(preview.plan[0] ?? "", /^warning: the leading master is new/);
     assert.match(preview.plan.at(-1) ?? "", /^refused: based on the reports so far, /);
     await set(world, ["h1"], "draining", { force: true });
     assert.equal(world.view().db.hosts.get("h1")?.draining, true);

@@ -21,6 +21,8 @@ import { type AuditFields, formatAuditReason, formatCountWithReasons } from "./a
 const HOSTS_MAX = 1_000;
 const MAINTENANCE_MAX_MS = 7 * 24 * 3_600_000;
 const LINES_MAX = 50;
+const REPORTS_MISSING =
+  "warning: the leading master is new and still waits for reports, so this forecast may count running replicas as down";
 
 /** What the handler of an admin request gets: the leading master, and its view of the deployment. */
 export interface AdminContext {
@@ -67,8 +69,8 @@ export async function setHostState(context: AdminContext, request: HostStateRequ
     throw new OpError(isUncertain ? "DL_ERR_WARMING_UP" : "DL_ERR_UNSAFE", risk);
   }
   if (!request.dryRun) await give(context, commands);
-  const lines =
-    risk === "" ? [...plan] : [...plan, `${request.force ? "forced despite this risk" : "refused"}: ${risk}`];
+  const lines = isUncertain ? [REPORTS_MISSING, ...plan] : [...plan];
+  if (risk !== "") lines.push(`${request.force ? "forced despite this risk" : "refused"}: ${risk}`);
   const view = context.master.loop.view() ?? context.view;
   const shown = toHostMessages(view, hosts);
   return { host: shown[0] ?? {}, hosts: shown, plan: lines };
