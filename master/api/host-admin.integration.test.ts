@@ -12,11 +12,15 @@ import { setHostState } from "./host-admin.js";
 const REQUEST = { hostId: "", durationMs: 60_000, labels: {}, dryRun: false, force: false, reason: "", by: "test" };
 const WARMING_UP = { code: "DL_ERR_WARMING_UP", retryable: true };
 
+function electWithoutReports(world: World) {
+  Object.assign(world.master(1), { reports: new ReportStore(TIMING.reportIntervalMs) });
+  world.failover(1);
+}
+
 /** Four hosts and six shards, whose leading master has just been elected and has no reports of replicas yet. */
 function afterElection() {
   const world = World.ready(4, [{}, {}, {}, {}, {}, {}]);
-  Object.assign(world.master(1), { reports: new ReportStore(TIMING.reportIntervalMs) });
-  world.failover(1);
+  electWithoutReports(world);
   assert.equal(world.view().detector.mode, "warming");
   return world;
 }
@@ -44,23 +48,45 @@ describe("commands for hosts during the warm-up of a new leading master", () => 
     assert.equal(world.view().db.hosts.get("h1")?.draining, true);
   });
 
-  it("an unsafe maintenance is not accepted, and is refused for good once the reports have arrived", async () => {
+  it("an unsafe maintenance is not accepted, and is refused as unsafe once the reports have arrived", async () => {
     const world = afterElection();
     await assert.rejects(set(world, ["h1", "h2"], "maintenance"), WARMING_UP);
     endWarmUp(world);
     await assert.rejects(set(world, ["h1", "h2"], "maintenance"), { code: "DL_ERR_UNSAFE" });
   });
 
+  it("a new leader that has just reconnected to NATS also waits for reports", async () => {
+    const world = World.ready(4, [{}, {}, {}, {}, {}, {}]);
+    world.linkMasters(false);
+    world.run(2 * TIMING.linkGapMs);
+    world.linkMasters(true);
+    world.step();
+    electWithoutReports(world);
+    assert.deepEqual(world.view().detector.reasons, [{ kind: "reconnected" }]);
+    await assert.rejects(set(world, ["h1"], "draining"), WARMING_UP);
+    await assert.rejects(set(world, ["h1", "h2"], "maintenance"), WARMING_UP);
+  });
+
+  it("dead hosts can be put into maintenance while they prolong the warm-up", async () => {
+    const world = afterElection();
+    world.kill(1);
+    world.kill(2);
+    world.run(TIMING.warmUpMs + 1_000);
+    assert.equal(world.view().detector.mode, "warming");
+    await set(world, ["h1", "h2"], "maintenance");
+    assert.ok((world.view().db.hosts.get("h1")?.maintenanceUntilMs ?? 0) > 0);
+  });
+
   it("a dry run and a forced command do not wait, and say that reports are missing", async () => {
     const world = afterElection();
     const preview = await set(world, ["h1"], "draining", { dryRun: true });
     assert.match(preview.plan[0] ?? "", /^warning: the leading master is new/);
-    assert.match(preview.plan.at(-1) ?? "", /^refused: based on the reports so far, /);
+    assert.match(preview.plan.at(-1) ?? "", /^refused: \d+ members .* could not leave/);
     await set(world, ["h1"], "draining", { force: true });
     assert.equal(world.view().db.hosts.get("h1")?.draining, true);
   });
 
-  it("verdicts that do not depend on reports are given at once", async () => {
+  it("verdicts that do not depend on reports are given immediately", async () => {
     const world = afterElection();
     await assert.rejects(set(world, ["h1"], "removed"), { code: "DL_ERR_UNSAFE" });
     const shard = world.view().db.shards.get(1) ?? assert.fail();

@@ -14,7 +14,7 @@ import { pluralize } from "../../shared/text/count.js";
 import type { HostId } from "../../shared/types/ids.js";
 import type { HostRecord, MasterCommand } from "../db/index.js";
 import type { Master } from "../loop/index.js";
-import { type DrainForecast, forecastDrain, forecastQuorumLoss, type PlanView } from "../plan/index.js";
+import { type DrainForecast, forecastDrain, forecastQuorumLoss, mayLackReports, type PlanView } from "../plan/index.js";
 import { toHostMessages } from "../views/views.js";
 import { type AuditFields, formatAuditReason, formatCountWithReasons } from "./audit.js";
 
@@ -60,17 +60,16 @@ export async function setHostState(context: AdminContext, request: HostStateRequ
   if (Object.keys(request.labels).length > 0)
     throw invalidArgument("labels cannot be set by this request: set them in the host's configuration");
   const { commands, plan, against } = await context.master.slicer.run(changeOf(context, request, hosts), "urgent");
-  // Until a new leading master has the hosts' reports, healthy shards can appear to have no quorum. A drain directly
-  // after `master replace` must not fail for that reason, so the error is one that clients retry. A removal is
-  // different: it is refused because members are placed on the host, which no report can change.
-  const isUncertain = against !== "" && context.view.detector.mode === "warming" && request.wanted !== "removed";
-  const risk = isUncertain ? `based on the reports so far, ${against}` : against;
-  if (risk !== "" && !request.force && !request.dryRun) {
-    throw new OpError(isUncertain ? "DL_ERR_WARMING_UP" : "DL_ERR_UNSAFE", risk);
+  // A drain directly after `master replace` must not fail only because reports are missing, so the error is one that
+  // clients retry. A removal is refused because members are placed on the host, which no report can change.
+  const isUncertain = against !== "" && mayLackReports(context.view) && request.wanted !== "removed";
+  if (against !== "" && !request.force && !request.dryRun) {
+    if (isUncertain) throw new OpError("DL_ERR_WARMING_UP", `based on the reports so far, ${against}`);
+    throw new OpError("DL_ERR_UNSAFE", against);
   }
   if (!request.dryRun) await give(context, commands);
   const lines = isUncertain ? [REPORTS_MISSING, ...plan] : [...plan];
-  if (risk !== "") lines.push(`${request.force ? "forced despite this risk" : "refused"}: ${risk}`);
+  if (against !== "") lines.push(`${request.force ? "forced despite this risk" : "refused"}: ${against}`);
   const view = context.master.loop.view() ?? context.view;
   const shown = toHostMessages(view, hosts);
   return { host: shown[0] ?? {}, hosts: shown, plan: lines };

@@ -253,8 +253,17 @@ function moveUnfit({ ctx, facts, spec, taken, staying }: Changing): Findings {
 }
 
 /**
- * Returns the shards that have a quorum now, but would lose it while these hosts are down. While a new leading master
- * waits for reports, a shard that appears to have no quorum is also returned, because it may well have one.
+ * True while a new leading master may still lack the reports of running hosts, so that healthy shards can appear to
+ * have no quorum. This ends after `warmUpMs` even if the warm-up continues: hosts that have not reported by then are
+ * really silent, and an operator must be able to put them into maintenance.
+ */
+export function mayLackReports({ detector }: PlanView): boolean {
+  return detector.connected && detector.isNew && !detector.mayPlan;
+}
+
+/**
+ * Returns the shards that have a quorum now, but would lose it while these hosts are down. While `mayLackReports` is
+ * true, a shard that appears to have no quorum is also returned, because it may well have one.
  */
 export function* forecastQuorumLoss(
   view: PlanView,
@@ -270,7 +279,7 @@ export function* forecastQuorumLoss(
     const { members, quorum } = deriveShardFacts(ctx, shard, shard.confirmed);
     const live = members.filter((m) => m.live && m.role !== "nonVoting");
     const left = live.filter((m) => !away.has(m.hostId)).length;
-    const isLostAlready = live.length < quorum && view.detector.mode !== "warming";
+    const isLostAlready = live.length < quorum && !mayLackReports(view);
     if (isLostAlready || left >= quorum) continue;
     lost.push({ shardId: shard.shardId, text: `${pluralize(left, "live voter")} would be left, quorum is ${quorum}` });
   }

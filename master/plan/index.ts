@@ -17,6 +17,7 @@ export {
   forecastDrain,
   forecastQuorumLoss,
   forecastSpecChange,
+  mayLackReports,
   type SpecChangeForecast,
 } from "./forecast.js";
 export { EMPTY_PLAN_MEMORY, type PlanMemory } from "./memory.js";
