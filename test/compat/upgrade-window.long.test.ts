@@ -26,7 +26,7 @@ import { releases } from "./pack.js";
 const TIMING = deriveDetectorTiming(4_000);
 const SETTINGS = { electionTicks: 10, heartbeatTicks: 1, snapshotEntries: 100, compactionOverhead: 10 };
 const LONG_TIMEOUT = { timeoutMs: HANG_MS };
-const WAYS_OUT = /upgrade one release at a time, or stop all processes and start them with 0\.\d/;
+const WAYS_OUT = /upgrade one release at a time, or stop all processes and start them with 0\.\d+/;
 const MACHINES = [0, 1, 2];
 const TODAY = { library, masters, admin };
 
