@@ -14,9 +14,9 @@ test("light traffic before a burst does not lower the limit for that burst", () 
   for (let i = 0; i < 40; i++) pass(1_000, 130);
   // The log shows that it can process 7.5 MB per second.
   pass(4_500_000, 600);
-  const call = { timeoutMs: 1_000, deadlineMs: nowMs + 1_000 };
+  const call = { timeoutMs: 2_000, deadlineMs: nowMs + 2_000 };
   window.enter(++position, 3_000_000, nowMs);
   assert.equal(window.hasCapacity(call, 300_000, nowMs), true);
-  window.enter(++position, 4_500_000, nowMs);
+  window.enter(++position, 12_000_000, nowMs);
   assert.equal(window.hasCapacity(call, 300_000, nowMs), false);
 });

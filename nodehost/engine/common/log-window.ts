@@ -34,10 +34,13 @@ const QUEUE_MS = 250;
  */
 const TARGET_MS = { host: 250, replica: 1_000 };
 /**
- * For a caller with a short timeout, this fraction of the timeout replaces `QUEUE_MS` and `TARGET_MS`. A delay below
- * `DELAY_MS_MIN` is always tolerated.
+ * The window treats a shorter timeout as this one. All callers share the limit, so a limit that followed a very short
+ * timeout would shrink until the log is idle, while the calls expire in front of it.
  */
+const TIMEOUT_MS_MIN = 2_000;
+/** For a caller with little time left, this fraction of that time replaces `TARGET_MS`. */
 const TIMEOUT_SHARE = 1 / 4;
+/** A delay below this is always tolerated. */
 const DELAY_MS_MIN = 100;
 /** A measurement or a flush that is shorter than this does not matter to callers. */
 const NOTICEABLE_MS = 25;
@@ -68,7 +71,8 @@ const BATCHING_FACTOR = 40;
 /**
  * When the log has a queue, the limit is at most what the log is expected to process within this fraction of the
  * caller's remaining time. For example, for a command with 1 s left, the limit is at most 900 ms of work. The rest of
- * the time is a margin for errors in the estimate.
+ * the time is a margin for errors in the estimate. This cap never goes below `PIPELINE_FACTOR`: a log that is not kept
+ * busy makes calls wait longer, which would lower the cap further.
  */
 const SAFE_SHARE = 0.9;
 /**
@@ -190,7 +194,7 @@ export class LogAdmissionWindow {
    * this command.
    */
   hasCapacity(call: CallDeadline, size: number, nowMs: TimeMs, stretch = 1): boolean {
-    return this.isQuick(nowMs) || this.#fitsSlowLog(call, size, nowMs, stretch);
+    return this.isQuick(nowMs) || this.#fitsSlowLog(withTimeoutMin(call), size, nowMs, stretch);
   }
 
   /** Begins limiting without waiting for a measurement, because the caller knows that the log has a queue. */
@@ -290,7 +294,8 @@ export class LogAdmissionWindow {
     const perMs = Math.min(this.#measuredSize / this.#measuredMs, this.#meanSize / this.#meanMs);
     const wantedSize = this.#wantedMs(call.deadlineMs - nowMs, isOverloaded) * perMs;
     const usualSize = stretch * Math.min(GROWTH_MAX * this.#measuredSize, wantedSize);
-    const safeSize = SAFE_SHARE * (Math.min(this.#urgentMs, call.deadlineMs) - nowMs) * perMs;
+    const safeMs = SAFE_SHARE * (Math.min(this.#urgentMs, call.deadlineMs) - nowMs);
+    const safeSize = Math.max(PIPELINE_FACTOR * this.#baseMs, safeMs) * perMs;
     if (isOverloaded) return Math.min(safeSize, usualSize);
     const aging = 1 + (AGING_FACTOR[this.#owner] - 1) * waitedShareOf(call, nowMs);
     return Math.min(safeSize, Math.max(usualSize, aging * (this.#owner === "host" ? usualSize : size)));
@@ -322,7 +327,7 @@ export class LogAdmissionWindow {
     // queue. Subtract two flushes first, because even without a queue an entry can take two flushes longer than the
     // base delay.
     if (delayMs - 2 * this.#flush.ms >= PIPELINE_FACTOR * this.#baseMs && contentsMs >= timeoutMs) return true;
-    const toleratedMs = Math.max(QUEUE_FACTOR * this.#baseMs, Math.min(QUEUE_MS, TIMEOUT_SHARE * timeoutMs));
+    const toleratedMs = Math.max(QUEUE_FACTOR * this.#baseMs, QUEUE_MS);
     return delayMs >= Math.min(timeoutMs, toleratedMs);
   }
 
@@ -406,6 +411,12 @@ export class LogAdmissionWindow {
     this.#baseMs = ms;
     this.#baseSize = size;
   }
+}
+
+function withTimeoutMin(call: CallDeadline): CallDeadline {
+  const { timeoutMs, deadlineMs } = call;
+  if (timeoutMs >= TIMEOUT_MS_MIN) return call;
+  return { timeoutMs: TIMEOUT_MS_MIN, deadlineMs: deadlineMs - timeoutMs + TIMEOUT_MS_MIN };
 }
 
 /** The fraction of its timeout for which a call has waited. */

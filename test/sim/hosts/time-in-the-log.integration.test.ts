@@ -74,6 +74,14 @@ for (const flushMs of [200, 300]) {
   });
 }
 
+test("commits that suddenly take half of a short timeout fail no write", async () => {
+  const { cluster, world, host } = await open(3);
+  const load = offer(cluster, 200, 8_000, () => write(host, {}, { timeoutMs: 300 }));
+  await world.run(1_000);
+  cluster.network.setKnobs({ delayMinMs: 74, delayMaxMs: 75 });
+  assert.equal(countCompleted(await world.until(load)), 1_600);
+});
+
 test("a burst that takes longer to write than the log's deadline does not stop the host", async () => {
   const { cluster, world, host } = await open(1);
   cluster.machine(0).disk.durableWriteMs = (bytes) => bytes / SLOW_BYTES_PER_MS;
