@@ -185,7 +185,7 @@ class Gateway {
         new Route(shards, timeoutMs, action === undefined ? { caller, needsSchema: true } : { caller });
       const shardId = await this.#shardOf(slots, keyspace, key);
       const call = { shardId, type, key, name, args, id: undefined, caller, needsSchema: true };
-      if (watch === undefined) endCall = this.#open.addCall(call);
+      if (watch === undefined) endCall = this.#addCall(call);
       if (action !== undefined) await this.#serveData(read, { route: routeOf(this.#timeoutMs), slots, call }, exchange);
       else if (watch !== undefined)
         await this.#stream({ request, response, watch }, answersOf(routeOf(this.#timeoutMs), call, watch.signal));
@@ -199,6 +199,16 @@ class Gateway {
       endCall?.();
       endRequest?.();
       this.#waiting.endCall(socket);
+    }
+  }
+
+  #addCall(call: Pick<ObjectCall, "shardId" | "type" | "key">): () => void {
+    try {
+      return this.#open.addCall(call);
+    } catch (error) {
+      // The limit on open calls can keep a shard's backlog below the timeout, so that the shard itself rejects nothing.
+      this.#hangUps.onRejected(call.shardId);
+      throw error;
     }
   }
 

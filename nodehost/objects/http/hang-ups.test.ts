@@ -46,26 +46,45 @@ function open() {
       await call.end(error);
     }
   };
-  return { clock, meter, begin, serve };
+  const reject = (shardId = 1) => begin(shardId).end(new BacklogError());
+  /** The timeout that the next call gets if its shard has just rejected a call. */
+  const timeoutUnderOverload = async (shardId = 1): Promise<number> => {
+    await reject(shardId);
+    return begin(shardId).timeoutMs;
+  };
+  return { clock, meter, begin, serve, reject, timeoutUnderOverload };
 }
 
 const times = <T>(count: number, ...items: T[]): T[] => Array.from({ length: count }, () => items).flat();
 
-test("sustained hang-ups set the timeout of their shard, for a limited time", async () => {
-  const { begin, serve } = open();
+test("sustained hang-ups set the timeout of their overloaded shard, for a limited time", async () => {
+  const { serve, timeoutUnderOverload } = open();
   await serve(times(5, 3_000));
-  assert.equal(begin().timeoutMs, TIMEOUT_MS);
+  assert.equal(await timeoutUnderOverload(), TIMEOUT_MS);
   await serve([3_000]);
-  assert.deepEqual([begin().timeoutMs, begin(2).timeoutMs], [2_700, TIMEOUT_MS]);
+  assert.deepEqual([await timeoutUnderOverload(), await timeoutUnderOverload(2)], [2_700, TIMEOUT_MS]);
   await serve(times(15, undefined));
+  assert.equal(await timeoutUnderOverload(), TIMEOUT_MS);
+});
+
+test("hang-ups shorten no timeout before their shard rejects calls, or after the rejections have ended", async () => {
+  const { begin, serve, reject } = open();
+  await serve(times(10, 300));
+  assert.equal(begin().timeoutMs, TIMEOUT_MS);
+  await reject();
+  await serve(times(3, 300));
+  assert.equal(begin().timeoutMs, 750);
+  // This call had the short timeout, so its rejection hardly prolongs the overload.
+  await reject();
+  await serve([300]);
   assert.equal(begin().timeoutMs, TIMEOUT_MS);
 });
 
 test("a shard that has become fast again forgets the timeout", async () => {
-  const { clock, begin, serve } = open();
+  const { clock, serve, timeoutUnderOverload } = open();
   await serve(times(6, 3_000));
   clock.nowMs += 5_000;
-  assert.equal(begin().timeoutMs, TIMEOUT_MS);
+  assert.equal(await timeoutUnderOverload(), TIMEOUT_MS);
 });
 
 for (const [who, waitsMs, error] of [
@@ -74,10 +93,10 @@ for (const [who, waitsMs, error] of [
   ["hang-ups during an outage", times(20, 3_000), new OpError("DL_ERR_NOT_LEADER")],
 ] as const) {
   test(`${who} do not shorten the timeout`, async () => {
-    const { begin, serve, meter } = open();
+    const { serve, meter, timeoutUnderOverload } = open();
     await serve([undefined]);
     await serve(waitsMs, error);
-    assert.deepEqual([begin().timeoutMs, meter.droppedHttpCalls], [TIMEOUT_MS, 0]);
+    assert.deepEqual([await timeoutUnderOverload(), meter.droppedHttpCalls], [TIMEOUT_MS, 0]);
   });
 }
 

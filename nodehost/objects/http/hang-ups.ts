@@ -3,12 +3,15 @@
  * caller waits.
  *
  * If a shard keeps answering after most callers have left, the time that those callers waited becomes the timeout of
- * the shard's calls. The ordinary load shedding then rejects the excess early. Only answered calls count, so an outage
- * does not change the timeout.
+ * the shard's calls while the shard is overloaded. The ordinary load shedding then rejects the excess early. Only
+ * answered calls count, so an outage does not change the timeout.
  *
- * Invariant: a disconnect cancels a call only while its shard rejects calls for overload, and only if the caller waited
- * at least `SLOW_MS` before it disconnected. The reason is that a caller may send a command and close the connection on
- * purpose, and still expect the command to run.
+ * Invariants:
+ * - Hang-ups alone fail no call. An overload begins only when a call is rejected although it had the full timeout.
+ *   Until then the callers that have left may just be impatient, and the others must not pay for that.
+ * - A disconnect cancels a call only while its shard rejects calls for overload, and only if the caller waited at least
+ *   `SLOW_MS` before it disconnected. The reason is that a caller may send a command and close the connection on
+ *   purpose, and still expect the command to run.
  */
 import { BacklogError } from "../../../shared/client/hosts/call-stream.js";
 import { hasErrorReason, isOpError } from "../../../shared/errors.js";
@@ -22,6 +25,11 @@ import type { ShardId, TimeMs } from "../../../shared/types/ids.js";
 const SLOW_MS = 250;
 /** A shard is forgotten when it has had no slow call and no rejection for this long. */
 const FORGET_MS = 5_000;
+/**
+ * A shard counts as overloaded for this multiple of a rejected call's timeout. So under a short inferred timeout, only
+ * rejections in close succession prolong the overload. They show that calls still arrive faster than they are served.
+ */
+const OVERLOAD_TIMEOUTS = 1.5;
 /** A timeout is inferred only after this many callers have disconnected, over at least this much time. */
 const SUSTAINED = { hangUps: 5, ms: 1_000 };
 /**
@@ -59,6 +67,7 @@ export interface HttpCallTimeout {
  */
 class SlowShard {
   forgetMs: TimeMs = 0;
+  overloadEndMs: TimeMs = 0;
   /** The open calls whose callers have hung up. */
   readonly abandoned = new Set<AbortController>();
   /** For each caller that has hung up since `#sinceMs`, how long the caller had waited. */
@@ -69,7 +78,7 @@ class SlowShard {
   #learned: { readonly timeoutMs: number; readonly untilMs: TimeMs } | undefined;
 
   timeoutAt(nowMs: TimeMs): number {
-    return this.#learned !== undefined && nowMs < this.#learned.untilMs
+    return this.#learned !== undefined && nowMs < Math.min(this.#learned.untilMs, this.overloadEndMs)
       ? this.#learned.timeoutMs
       : Number.POSITIVE_INFINITY;
   }
@@ -98,7 +107,7 @@ class SlowShard {
   }
 }
 
-/** Infers for each shard how long HTTP callers wait before they disconnect, and uses that as their timeout. */
+/** Infers for each shard how long HTTP callers wait before they disconnect, and uses that under overload. */
 export class CallerTimeoutEstimator {
   readonly #now: () => TimeMs;
   readonly #meter: Pick<OverloadMeter, "droppedHttpCalls">;
@@ -120,27 +129,32 @@ export class CallerTimeoutEstimator {
   ): Promise<T> {
     const startMs = this.#now();
     const shard = this.#slowShard(shardId, startMs);
+    const timeoutMs = Math.min(this.#timeoutMs, shard?.timeoutAt(startMs) ?? this.#timeoutMs);
     try {
       const answer = await (shard === undefined
-        ? send({ timeoutMs: this.#timeoutMs, signal: undefined })
-        : this.#callSlowShard(shard, connection, send));
+        ? send({ timeoutMs, signal: undefined })
+        : this.#callSlowShard(shard, connection, (signal) => send({ timeoutMs, signal })));
       if (this.#now() - startMs >= SLOW_MS) this.#markSlow(shardId);
       return answer;
     } catch (error) {
       if (connection.destroyed && wasShed(error)) this.#meter.droppedHttpCalls += 1;
-      if (isOverload(error)) {
-        const { abandoned } = this.#markSlow(shardId);
-        for (const call of abandoned) call.abort();
-        abandoned.clear();
-      }
+      if (isOverload(error)) this.onRejected(shardId, timeoutMs);
       throw error;
     }
+  }
+
+  /** Records that the shard has rejected a call for overload, and cancels the calls whose callers have given up. */
+  onRejected(shardId: ShardId, timeoutMs = this.#timeoutMs): void {
+    const shard = this.#markSlow(shardId);
+    shard.overloadEndMs = Math.max(shard.overloadEndMs, this.#now() + OVERLOAD_TIMEOUTS * timeoutMs);
+    for (const call of shard.abandoned) call.abort();
+    shard.abandoned.clear();
   }
 
   async #callSlowShard<T>(
     shard: SlowShard,
     connection: CallerConnection,
-    send: (limit: HttpCallTimeout) => Promise<T>,
+    send: (signal: AbortSignal) => Promise<T>,
   ): Promise<T> {
     const startMs = this.#now();
     const call = new AbortController();
@@ -151,10 +165,7 @@ export class CallerTimeoutEstimator {
     };
     connection.once("close", onClose);
     try {
-      const answer = await send({
-        timeoutMs: Math.min(this.#timeoutMs, shard.timeoutAt(startMs)),
-        signal: call.signal,
-      });
+      const answer = await send(call.signal);
       const nowMs = this.#now();
       if (waitedMs >= SLOW_MS) shard.onAnswerAfterHangUp(waitedMs, nowMs);
       else if (!connection.destroyed && nowMs - startMs >= SLOW_MS) shard.onAnswerInTime();

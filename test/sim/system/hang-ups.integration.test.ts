@@ -20,11 +20,11 @@ const COST_MS = 25;
 /** Callers hang up after this time. */
 const WAIT_MS = 2_000;
 
-async function openGateway(run: LoadRun): Promise<(number: number) => Request> {
+async function openGateway(run: LoadRun): Promise<(number: number, waitMs?: number) => Request> {
   const { world, apiAddresses, cluster } = run.system;
   const client = await connectWithAccess(run.system.clientAccess(), apiAddresses, {});
   const hangUps = new CallerTimeoutEstimator(() => world.nowMs, { droppedHttpCalls: 0 }, 10_000);
-  return (number) => {
+  return (number, waitMs = WAIT_MS) => {
     const key = `key${number}`;
     const connection = new PassThrough();
     const request: Request = { startedMs: world.nowMs, result: "open", latencyMs: 0 };
@@ -33,7 +33,7 @@ async function openGateway(run: LoadRun): Promise<(number: number) => Request> {
       Object.assign(request, { result, latencyMs: world.nowMs - request.startedMs });
       if (result === "hung up") connection.destroy().emit("close");
     };
-    cluster.env.timers.after(WAIT_MS, () => end("hung up"));
+    cluster.env.timers.after(waitMs, () => end("hung up"));
     hangUps
       .call(1, connection, ({ timeoutMs, signal }) =>
         client
@@ -48,6 +48,20 @@ async function openGateway(run: LoadRun): Promise<(number: number) => Request> {
   };
 }
 
+test("callers that hang up while commits are slow fail no call, and their commands run", async (t) => {
+  const run = await LoadRun.open(1, { hosts: 3, rttMs: 200 });
+  const { world, hostMachines } = run.system;
+  const send = await world.until(openGateway(run));
+  for (const { disk } of hostMachines) disk.durableWriteMs = () => 500;
+  const block = t.mock.method(run.system, "block");
+  const requests: Request[] = [];
+  for (; requests.length < 120; await world.run(80))
+    requests.push(send(requests.length, requests.length % 5 === 0 ? 30_000 : 300));
+  await world.run(10_000);
+  assert.equal(block.mock.callCount(), 120);
+  assert.deepEqual(new Set(requests.filter((_, i) => i % 5 === 0).map(({ result }) => result)), new Set(["answered"]));
+});
+
 test("callers that hang up are rejected early under a lasting overload, and no work is wasted", async (t) => {
   const run = await LoadRun.open(1, { hosts: 3 });
   const { world } = run.system;
@@ -61,7 +75,8 @@ test("callers that hang up are rejected early under a lasting overload, and no w
       for (const send of gateways) requests.push(send(made++));
     return requests;
   };
-  await offer(6 * WAIT_MS);
+  // The overload begins when calls have waited for 80 % of the gateway's timeout, which takes 12 s.
+  await offer(10 * WAIT_MS);
   const runsBefore = block.mock.callCount();
   const lasting = await offer(3 * WAIT_MS);
   const runs = block.mock.callCount() - runsBefore;
