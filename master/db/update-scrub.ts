@@ -10,7 +10,8 @@
  * the states themselves are probably equal. More likely, the app hashes the same state differently on different hosts,
  * for example during an upgrade.
  */
-import { quorumSize, roleOf } from "../../shared/types/membership.js";
+import { roleOf } from "../../shared/types/membership.js";
+import { isQuorum } from "../../shared/types/quorum.js";
 import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
 import type { ScrubCommand } from "./scrub-commands.js";
 import type { MasterState } from "./state/state.js";
@@ -63,8 +64,8 @@ function unfit(
     return refusedResult("DL_ERR_INVALID_ARGUMENT", `replicas ${replicaIds.join(", ")} of shard ${shardId}`);
   }
   const voters = roles.filter((role) => role === "voter").length;
-  const left = m.voters.size + m.witnesses.size - voters;
-  if (voters > 0 && (2 * voters >= m.voters.size || left < quorumSize(m))) {
+  const keepsQuorum = isQuorum(m, (id) => !replicaIds.includes(id));
+  if (voters > 0 && (2 * voters >= m.voters.size || !keepsQuorum)) {
     return refusedResult("DL_ERR_UNSAFE", `${voters} of ${m.voters.size} voters of shard ${shardId} are no minority`);
   }
   return undefined;

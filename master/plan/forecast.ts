@@ -9,6 +9,7 @@
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import { pluralize } from "../../shared/text/count.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
+import { countVotes, isAmong } from "../../shared/types/quorum.js";
 import type { HostRecord, MasterStateView, ReadonlyTable, ShardRecord, ShardSpec } from "../db/index.js";
 import { PlanContext } from "./context.js";
 import type { MemberFacts } from "./member-facts.js";
@@ -276,10 +277,9 @@ export function* forecastQuorumLoss(
   for (const shard of view.db.shards.values()) {
     yield;
     if (shard.tombstone || shard.confirmed === undefined || membersOn(ctx, shard, away).length === 0) continue;
-    const { members, quorum } = deriveShardFacts(ctx, shard, shard.confirmed);
-    const live = members.filter((m) => m.live && m.role !== "nonVoting");
-    const left = live.filter((m) => !away.has(m.hostId)).length;
-    const isLostAlready = live.length < quorum && !mayLackReports(view);
+    const { members, quorum, margin } = deriveShardFacts(ctx, shard, shard.confirmed);
+    const left = countVotes(shard.confirmed, isAmong(members.filter((m) => m.live && !away.has(m.hostId))));
+    const isLostAlready = margin < 0 && !mayLackReports(view);
     if (isLostAlready || left >= quorum) continue;
     lost.push({ shardId: shard.shardId, text: `${pluralize(left, "live voter")} would be left, quorum is ${quorum}` });
   }

@@ -65,7 +65,8 @@ function guardFacts(voters: number, live: number, learnerLive: boolean): ShardFa
     margin: live - quorum,
   };
   const { verdict } = deriveShardFacts(new PlanContext(world.view(), 0, 0), shard, shard.confirmed);
-  return { shard, membership: shard.confirmed, leader, verdict, ...lists, ...rest };
+  const membership = { ...shard.confirmed, voters: new Map(list.map((m) => [m.replicaId, m.hostId])) };
+  return { shard, membership, leader, verdict, ...lists, ...rest };
 }
 
 test("M1: the guard allows a step exactly if live voters are a quorum before and after (1 to 6 voters)", () => {

@@ -10,7 +10,8 @@
  */
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import { type Membership, quorumSize } from "../../shared/types/membership.js";
+import { type Membership, memberAddressOf } from "../../shared/types/membership.js";
+import { isQuorum } from "../../shared/types/quorum.js";
 import { membersOfShard, type ShardRecord } from "../db/index.js";
 import type { PlanContext } from "./context.js";
 import { TombstoneCollector } from "./deleted-shards.js";
@@ -154,7 +155,7 @@ function isAwaited({ view }: PlanContext, shard: ShardRecord): boolean {
 function needsSilentMachine({ db, detector, config }: PlanView, membership: Membership): boolean {
   const voting = [...membership.voters.values(), ...membership.witnesses.values()];
   const silent = voting.filter((hostId) => (detector.hosts.get(hostId)?.ageMs ?? 0) > config.timing.suspectMs);
-  if (voting.length - silent.length >= quorumSize(membership)) return false;
+  if (isQuorum(membership, (id) => !silent.includes(memberAddressOf(membership, id) ?? ""))) return false;
   return new Set(silent.map((hostId) => db.hosts.get(hostId)?.labels["machine"] || hostId)).size === 1;
 }
 

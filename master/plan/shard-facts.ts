@@ -5,7 +5,8 @@
 
 import { isFencedFault } from "../../shared/codec/older-peers.js";
 import type { HostId } from "../../shared/types/ids.js";
-import { type Membership, quorumSize } from "../../shared/types/membership.js";
+import type { Membership } from "../../shared/types/membership.js";
+import { countVotes, isAmong, quorumSize } from "../../shared/types/quorum.js";
 import { compareMembershipVersions, type Operation, type ShardRecord } from "../db/index.js";
 import type { LeaderClaim } from "../detect/index.js";
 import type { PlanContext } from "./context.js";
@@ -38,9 +39,9 @@ export interface ShardFacts {
   readonly witnesses: readonly MemberFacts[];
   /** Missing and surplus non-voting members. */
   readonly nonVoterSlots: NonVoterSlotMatchResult;
-  /** The number of voters and witnesses that form a quorum. */
+  /** The number of votes that form a quorum. */
   readonly quorum: number;
-  /** Number of live voters and witnesses minus the quorum. */
+  /** The number of votes of live members, minus the quorum. */
   readonly margin: number;
   readonly verdict: ShardAssessment;
 }
@@ -79,8 +80,8 @@ export function deriveShardFacts(ctx: PlanContext, shard: ShardRecord, membershi
     witnesses: members.filter((m) => m.role === "witness"),
     nonVoterSlots: matchNonVoterSlots(ctx, shard, membership),
     quorum,
-    margin: members.filter((m) => m.live && m.role !== "nonVoting").length - quorum,
-    verdict: assessShard(ctx, { shard, leader, members, quorum }),
+    margin: countVotes(membership, isAmong(members.filter((m) => m.live))) - quorum,
+    verdict: assessShard(ctx, { shard, leader, members, membership }),
   };
 }
 

@@ -14,7 +14,8 @@ import type { WriteRefusal } from "../../shared/types/capacity.js";
 import type { ClusterInfo } from "../../shared/types/control.js";
 import type { RunningReplica } from "../../shared/types/host-answer.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
-import type { Role } from "../../shared/types/membership.js";
+import type { Membership, Role } from "../../shared/types/membership.js";
+import { isAmong, isQuorum } from "../../shared/types/quorum.js";
 import type { ShardRecord } from "../db/index.js";
 import type { LeaderClaim } from "../detect/index.js";
 import type { PlanContext } from "./context.js";
@@ -67,7 +68,7 @@ interface Evidence {
   readonly shard: ShardRecord;
   readonly leader: LeaderClaim | undefined;
   readonly members: readonly Member[];
-  readonly quorum: number;
+  readonly membership: Membership;
 }
 
 /** Assesses a shard's leader and quorum, whether it accepts writes, and whether its voters are well spread. */
@@ -91,7 +92,7 @@ export function assessShard(ctx: PlanContext, evidence: Evidence): ShardAssessme
  * Returns why the shard refuses writes, or "" if it accepts them. A shard refuses writes if its leader does, or if so
  * many hosts are full that the voters and witnesses that can still store entries are not a quorum.
  */
-function refusalOf(ctx: PlanContext, { shard, members, quorum }: Evidence, leaderHostId: HostId): string {
+function refusalOf(ctx: PlanContext, { shard, members, membership }: Evidence, leaderHostId: HostId): string {
   const rowOn = (hostId: HostId): ClusterInfo | undefined => {
     const replicaId = members.find((member) => member.hostId === hostId)?.replicaId ?? 0;
     return ctx.view.reports.replicaOn(hostId, shard.shardId, replicaId);
@@ -113,7 +114,7 @@ function refusalOf(ctx: PlanContext, { shard, members, quorum }: Evidence, leade
   }
   const voting = members.filter((member) => member.role !== "nonVoting" && mayVote(member));
   const full = voting.filter(({ hostId }) => refusalOn(hostId)?.takesEntries === false).map(({ hostId }) => hostId);
-  if (full[0] === undefined || voting.length - full.length >= quorum) return "";
+  if (full[0] === undefined || isQuorum(membership, isAmong(voting.filter((m) => !full.includes(m.hostId))))) return "";
   return `its quorum needs the full ${refusalOn(full[0])?.cause} of host ${full[0]}`;
 }
 
@@ -241,9 +242,9 @@ function mayVote(m: Member): boolean {
  * Returns whether the shard's quorum is confirmed, presumed or lost. A presumed quorum also counts members whose
  * reports are merely missing, and members whose hosts are being probed or have answered a probe.
  */
-function quorumOf(ctx: PlanContext, { leader, shard, members, quorum }: Evidence, isLed: boolean): EvidenceLevel {
+function quorumOf(ctx: PlanContext, { leader, shard, members, membership }: Evidence, isLed: boolean): EvidenceLevel {
   const voting = members.filter(({ role }) => role !== "nonVoting");
-  if (voting.filter(mayVote).length >= quorum) return "confirmed";
+  if (isQuorum(membership, isAmong(voting.filter(mayVote)))) return "confirmed";
   if (voting.some((member) => member.role === "voter" && isSilentLeaderStillFollowed(ctx, shard, member)))
     return "presumed";
   const counted = voting.filter((member) => {
@@ -265,5 +266,5 @@ function quorumOf(ctx: PlanContext, { leader, shard, members, quorum }: Evidence
     const host = ctx.host(member.hostId);
     return host?.unheard === true && (isLed || host.liveness === "unknown");
   });
-  return counted.length < quorum ? "lost" : "presumed";
+  return isQuorum(membership, isAmong(counted)) ? "presumed" : "lost";
 }

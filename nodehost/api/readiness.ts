@@ -11,7 +11,8 @@
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import type { ReplicaId, ShardId, Target, TimeMs } from "../../shared/types/ids.js";
-import { quorumSize } from "../../shared/types/membership.js";
+import { memberAddressOf } from "../../shared/types/membership.js";
+import { isQuorum } from "../../shared/types/quorum.js";
 import type { Engine, PeerConnectionState, Replica } from "../engine/index.js";
 import type { LogDb } from "../logdb/port.js";
 import type { Calls } from "./calls.js";
@@ -204,17 +205,20 @@ export class HostReadinessTracker {
   #leaderWaitMs(replica: Replica, isIsolated: boolean): number {
     const peers = votingPeers(replica);
     if (peers.length === 0) return 0;
-    const states = peers.map((peer) => this.#stateOf(peer));
-    const quorum = quorumSize(replica.raft.membership);
-    const stopped = states.filter((state) => state === "stopped").length;
+    const { membership } = replica.raft;
+    const states = new Map(peers.map((peer) => [peer, this.#stateOf(peer)]));
+    // This replica has no entry in `states`.
+    const stateOf = (id: ReplicaId) => states.get(memberAddressOf(membership, id) ?? "");
+    const isAnyStopped = [...states.values()].includes("stopped");
     // Do not wait if so many peers are stopped that no leader can exist. When a whole cluster starts, those peers may
     // be started only after this host is ready, so waiting would be a deadlock.
     //
     // A single stopped peer can cause the same deadlock if `replica.hold` is set. At its first start, a replica may be
     // kept out of Raft until its identity is checked, and that check may need an answer from every member.
-    if (1 + peers.length - stopped < quorum || (stopped > 0 && replica.hold !== "")) return 0;
-    const running = states.filter((state) => state !== "stopped" && state !== "silent").length;
-    const isCutOffFromLeader = running >= quorum && peers.some((peer) => this.#isOneWay(peer));
+    if (!isQuorum(membership, (id) => stateOf(id) !== "stopped") || (isAnyStopped && replica.hold !== "")) return 0;
+    const isRunningPeer = (id: ReplicaId): boolean =>
+      id !== replica.replicaId && stateOf(id) !== "stopped" && stateOf(id) !== "silent";
+    const isCutOffFromLeader = isQuorum(membership, isRunningPeer) && peers.some((peer) => this.#isOneWay(peer));
     return isIsolated || isCutOffFromLeader ? Number.POSITIVE_INFINITY : READINESS_PEER_WAIT_MS;
   }
 

@@ -10,7 +10,7 @@ import { BlockBuilder, EntryType, sealBlock } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import type { LogEnd } from "../../shared/types/control.js";
 import type { Target } from "../../shared/types/ids.js";
-import { type Membership, quorumSize, roleOf } from "../../shared/types/membership.js";
+import { type Membership, roleOf } from "../../shared/types/membership.js";
 import type { LogDb, LogUpdate, RecoveredReplica, ReplicaKey } from "../logdb/port.js";
 import { applyConfigChange } from "../rsm/index.js";
 import type { ReplicaDeps } from "./common/ports.js";
@@ -67,7 +67,7 @@ function checkSurvivor(membership: Membership, replicaId: number, target: Target
   if (membership.removed.has(replicaId)) {
     throw new OpError("DL_ERR_REJECTED", `replica ${replicaId} was removed from its shard: it must not come back`);
   }
-  const alone = membership.voters.size === 1 && quorumSize(membership) === 1 && membership.nonVotings.size === 0;
+  const alone = membership.voters.size === 1 && membership.witnesses.size === 0 && membership.nonVotings.size === 0;
   const moves = target !== "" && target !== membership.voters.get(replicaId);
   if (alone && !moves && roleOf(membership, replicaId) === "voter") {
     throw new OpError("DL_ERR_REJECTED", `replica ${replicaId} is the only member already`);

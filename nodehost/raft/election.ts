@@ -14,10 +14,10 @@ import {
   type VoteRespMessage,
 } from "../../shared/raft/message.js";
 import type { ReplicaId } from "../../shared/types/ids.js";
+import { isQuorum } from "../../shared/types/quorum.js";
 import { sendLogAheadOfCandidate } from "./blocked-reason.js";
 import { exchangeCommitIndex } from "./commit-exchange.js";
 import { isVotingBarredByLease } from "./lease.js";
-import { voteResult } from "./quorum.js";
 import {
   becomeCandidate,
   becomeFollower,
@@ -75,10 +75,11 @@ function runForLeader(s: RaftState, transfer: boolean): void {
  */
 export function tallyVotes(s: RaftState): void {
   if (s.role !== "candidate" && s.role !== "preCandidate") return;
-  const result = voteResult(s.voterIds, s.votes);
-  if (result === "lost") becomeFollower(s, s.term, 0);
-  else if (result === "won" && s.role === "preCandidate") runForLeader(s, false);
-  else if (result === "won" && isVoteDurable(s)) becomeLeader(s);
+  const hasWon = isQuorum(s.membership, (id) => s.votes.get(id) === true);
+  const canWin = isQuorum(s.membership, (id) => s.votes.get(id) !== false);
+  if (!canWin) becomeFollower(s, s.term, 0);
+  else if (hasWon && s.role === "preCandidate") runForLeader(s, false);
+  else if (hasWon && isVoteDurable(s)) becomeLeader(s);
 }
 
 /**

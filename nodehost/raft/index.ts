@@ -1,7 +1,6 @@
 /** Public interface of nodehost/raft, the pure Raft core of one replica. */
 
 export { explainWhyCannotLeadOrFollow } from "./blocked-reason.js";
-export { quorumSizeOf } from "./quorum.js";
 export { Raft } from "./raft.js";
 export { isFirstWitness } from "./reconfig.js";
 export type * from "./types.js";

@@ -12,8 +12,8 @@
  */
 import { defined } from "../../shared/assert.js";
 import { type LeaseAskMessage, type LeaseGrantMessage, MessageType } from "../../shared/raft/message.js";
-import type { TimeMs } from "../../shared/types/ids.js";
-import { highestValueReachedByQuorum } from "./quorum.js";
+import type { ReplicaId, TimeMs } from "../../shared/types/ids.js";
+import { highestValueReachedByQuorum } from "../../shared/types/quorum.js";
 import { send } from "./send.js";
 import type { RaftState } from "./state.js";
 
@@ -78,11 +78,8 @@ export function handleLeaseGrant(s: RaftState, m: LeaseGrantMessage): void {
  */
 export function leaseUntilMs(s: RaftState): TimeMs {
   if (s.role !== "leader" || s.leaseBarred || !usesLease(s)) return NEVER;
-  const scratch: number[] = [];
-  for (const id of s.voterIds) {
-    scratch.push(id === s.id ? Number.POSITIVE_INFINITY : s.peer(id).leaseUntilMs);
-  }
-  return highestValueReachedByQuorum(scratch);
+  const promiseOf = (id: ReplicaId): TimeMs => (id === s.id ? Number.POSITIVE_INFINITY : s.peer(id).leaseUntilMs);
+  return highestValueReachedByQuorum(s.membership, promiseOf);
 }
 
 /** True if this leader can answer reads without a heartbeat round. */

@@ -7,10 +7,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MessageType } from "../../shared/raft/message.js";
+import { majorityOf } from "../../shared/types/quorum.js";
 import { inspect } from "../../test/kit/raft/invariants.js";
 import { heartbeatOf, replicateOf, voteOf } from "../../test/kit/raft/raft-logs.js";
 import { HEARTBEAT, membershipOf, Net, T } from "../../test/kit/raft/raft-net.js";
-import { quorumSizeOf } from "./quorum.js";
 
 function led(voters = [1, 2, 3]): Net {
   const net = new Net({ voters });
@@ -30,8 +30,8 @@ test("4.1: one server is added or removed at a time, so that old and new majorit
   for (let n = 1; n <= 5; n++) {
     const old = Array.from({ length: n }, (_, i) => i + 1);
     const next = [...old, n + 1];
-    for (const a of subsets(old, quorumSizeOf(n))) {
-      for (const b of subsets(next, quorumSizeOf(n + 1)))
+    for (const a of subsets(old, majorityOf(n))) {
+      for (const b of subsets(next, majorityOf(n + 1)))
         assert.ok(
           a.some((id) => b.includes(id)),
           `${a} ${b}`,

@@ -11,11 +11,11 @@
 
 import { type Message, MessageType, type QuiesceMessage } from "../../shared/raft/message.js";
 import type { ReplicaId, TimeMs } from "../../shared/types/ids.js";
+import { isQuorum } from "../../shared/types/quorum.js";
 import { startElection } from "./election.js";
 import { acceptLeader } from "./follower.js";
 import type { Progress } from "./progress.js";
 import { isPromoting } from "./promotion.js";
-import { highestValueReachedByQuorum } from "./quorum.js";
 import { sendHeartbeats } from "./replication.js";
 import { canCampaign, resetElectionTimer, setLeader } from "./roles.js";
 import { send } from "./send.js";
@@ -58,9 +58,7 @@ export function quiesceIfPossible(s: RaftState, hostOf: (member: ReplicaId) => M
     if (host === "watching" && talks && isAtEnd(s, peer)) idleIds.add(peer.id);
     else if (host !== "silent" || talks) return false;
   }
-  const scratch: number[] = [];
-  for (const id of s.voterIds) scratch.push(id === s.id || idleIds.has(id) ? 1 : 0);
-  if (highestValueReachedByQuorum(scratch) === 0) return false;
+  if (!isQuorum(s.membership, (id) => id === s.id || idleIds.has(id))) return false;
   const { shardId, id: from, term, lineage } = s;
   for (const to of idleIds) send(s, { type: MessageType.Quiesce, shardId, from, to, term, lineage, index: s.log.last });
   s.quiesced = true;

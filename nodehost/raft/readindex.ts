@@ -6,11 +6,11 @@
  */
 import { EMPTY_LIST, pushOrCreate } from "../../shared/lazy-list.js";
 import { MessageType, type ReadIndexMessage, type ReadIndexRespMessage } from "../../shared/raft/message.js";
-import type { Index, RequestKey } from "../../shared/types/ids.js";
+import type { Index, ReplicaId, RequestKey } from "../../shared/types/ids.js";
+import { highestValueReachedByQuorum } from "../../shared/types/quorum.js";
 import { READ_REQUESTS_MAX, READ_ROUNDS_MAX } from "./constants.js";
 import { holdsLease } from "./lease.js";
 import type { Progress } from "./progress.js";
-import { highestValueReachedByQuorum } from "./quorum.js";
 import type { ReadRequest } from "./read-queue.js";
 import { dropRead, send } from "./send.js";
 import type { RaftState } from "./state.js";
@@ -91,11 +91,8 @@ export function startReadRound(s: RaftState): void {
 export function confirmReadRounds(s: RaftState): void {
   const { reads } = s;
   if (reads.rounds.length === 0) return;
-  const scratch: number[] = [];
-  for (const id of s.voterIds) {
-    scratch.push(id === s.id ? Number.MAX_SAFE_INTEGER : s.peer(id).confirmedRound);
-  }
-  const confirmed = highestValueReachedByQuorum(scratch);
+  const roundOf = (id: ReplicaId): number => (id === s.id ? Number.MAX_SAFE_INTEGER : s.peer(id).confirmedRound);
+  const confirmed = highestValueReachedByQuorum(s.membership, roundOf);
   for (let round = reads.rounds[0]; round !== undefined && round.round <= confirmed; round = reads.rounds[0]) {
     reads.rounds.shift();
     reads.inRounds -= round.requests.length;

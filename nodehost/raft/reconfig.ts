@@ -10,7 +10,7 @@ import {
   normalizedTarget,
   roleOf,
 } from "../../shared/types/membership.js";
-import { quorumSizeOf } from "./quorum.js";
+import { isQuorum, totalVotes, votingAfter } from "../../shared/types/quorum.js";
 import type { RaftState } from "./state.js";
 
 /**
@@ -40,8 +40,7 @@ export function toSafeConfigChange(s: RaftState, change: ConfigChange): ConfigCh
  * shard cannot commit without that witness.
  */
 export function isFirstWitness(membership: Membership, change: ConfigChange): boolean {
-  const isSole = membership.voters.size + membership.witnesses.size === 1;
-  return change.kind === "addWitness" && isSole && isAddition(membership, change);
+  return change.kind === "addWitness" && totalVotes(membership) === 1 && isAddition(membership, change);
 }
 
 /** True if `change` would leave the shard without a reachable quorum. */
@@ -50,10 +49,9 @@ export function wouldLoseQuorum(s: RaftState, change: ConfigChange): boolean {
   if (!s.config.strictReconfig) return false;
   const isMember = s.voterIds.includes(replicaId);
   if (kind === "remove" ? !isMember : !isAddition(s.membership, change)) return false;
-  const others = isMember ? s.voterIds.filter((id) => id !== replicaId) : [...s.voterIds, replicaId];
-  const heard = others.filter((id) => id === s.id || isPeerReachable(s, id));
-  // An empty `others` means the removal of the last voter, which is refused when the change is applied.
-  return others.length > 0 && heard.length < quorumSizeOf(others.length);
+  const after = votingAfter(s.membership, change);
+  // No vote is left only after the removal of the last voter, which is refused when the change is applied.
+  return totalVotes(after) > 0 && !isQuorum(after, (id) => id === s.id || isPeerReachable(s, id));
 }
 
 /**

@@ -17,10 +17,10 @@ import {
   type ReplicateRespMessage,
 } from "../../shared/raft/message.js";
 import type { Index, Term } from "../../shared/types/ids.js";
+import { highestValueReachedByQuorum } from "../../shared/types/quorum.js";
 import { SNAPSHOT_SEND_ELECTION_TIMEOUTS_MAX } from "./constants.js";
 import type { Progress } from "./progress.js";
 import { advancePromotion, isPromoting } from "./promotion.js";
-import { highestValueReachedByQuorum } from "./quorum.js";
 import { confirmReadRounds, sendHeartbeat } from "./readindex.js";
 import { send } from "./send.js";
 import type { RaftState } from "./state.js";
@@ -31,9 +31,8 @@ import { commitLimitDuringSelfRemoval, lastSendableIndex } from "./witness.js";
  * leader's durable index or the membership has changed.
  */
 export function maybeCommit(s: RaftState): void {
-  const scratch: number[] = [];
-  for (const id of s.voterIds) scratch.push(id === s.id ? s.log.durable : s.peer(id).match);
-  const index = Math.min(highestValueReachedByQuorum(scratch), commitLimitDuringSelfRemoval(s));
+  const stored = highestValueReachedByQuorum(s.membership, (id) => (id === s.id ? s.log.durable : s.peer(id).match));
+  const index = Math.min(stored, commitLimitDuringSelfRemoval(s));
   if (index >= s.termStart && s.log.commitTo(index)) s.replicateDue = true;
 }
 
@@ -238,9 +237,8 @@ function seemsLost(s: RaftState, peer: Progress): boolean {
  * docs/internals/pitfalls.md).
  */
 export function hasQuorumContact(s: RaftState): boolean {
-  const scratch: number[] = [];
-  for (const id of s.voterIds) scratch.push(id === s.id ? s.nowMs : s.peer(id).contactMs);
-  return Math.max(highestValueReachedByQuorum(scratch), s.contactSinceMs) >= s.nowMs - s.config.electionTimeoutMs;
+  const contactMs = highestValueReachedByQuorum(s.membership, (id) => (id === s.id ? s.nowMs : s.peer(id).contactMs));
+  return Math.max(contactMs, s.contactSinceMs) >= s.nowMs - s.config.electionTimeoutMs;
 }
 
 export function handleHeartbeatResp(s: RaftState, m: HeartbeatRespMessage): void {

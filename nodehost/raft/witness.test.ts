@@ -5,12 +5,12 @@ import { test } from "node:test";
 import { EntryType, entriesOf } from "../../shared/raft/block.js";
 import { decodeConfigChange } from "../../shared/raft/membership-codec.js";
 import { type Message, MessageType } from "../../shared/raft/message.js";
-import { emptyMembership, quorumSize } from "../../shared/types/membership.js";
+import { emptyMembership } from "../../shared/types/membership.js";
+import { highestValueReachedByQuorum, quorumSize } from "../../shared/types/quorum.js";
 import { inspect } from "../../test/kit/raft/invariants.js";
 import { members } from "../../test/kit/raft/raft-disk.js";
 import { HEARTBEAT, membershipOf, Net, SHARD, T } from "../../test/kit/raft/raft-net.js";
 import { explainWhyCannotLeadOrFollow } from "./blocked-reason.js";
-import { highestValueReachedByQuorum } from "./quorum.js";
 
 /** Voters 1 and 2 and witness 3, with leader 1. */
 function twoAndOne(): Net {
@@ -84,8 +84,8 @@ function allSets(v: number, l: number, w: number): void {
     net.elapse(2 * HEARTBEAT);
     assert.equal(leader.raft.commit, leader.raft.last);
   }
-  const marks = Array.from({ length: counting }, (_, i) => i);
-  assert.equal(highestValueReachedByQuorum(marks), counting - (Math.floor(counting / 2) + 1));
+  const markOf = (id: number) => [...voters, ...witnesses].indexOf(id);
+  assert.equal(highestValueReachedByQuorum(leader.raft.membership, markOf), counting - (Math.floor(counting / 2) + 1));
 }
 
 test("P23: 2 voters + 1 witness: one voter dies, the other continues with the witness", () => {

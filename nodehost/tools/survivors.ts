@@ -8,6 +8,7 @@ import type { Crc32 } from "../../shared/codec/crc32.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import type { Index, ReplicaId, ShardId, Target, Term } from "../../shared/types/ids.js";
 import { normalizedTarget } from "../../shared/types/membership.js";
+import { majorityOf } from "../../shared/types/quorum.js";
 import { checkMembers, checkMemberTarget } from "../api/index.js";
 
 /** A replica that still has its data: where its log ends, and the shard's membership at that point. */
@@ -95,7 +96,7 @@ export function planRecoveryMembership(
   const members = new Map([...wanted].map(([id, target]) => [newIds.get(id) ?? id, target]));
   checkMembers("members", members);
   const votes = source.votingIds.filter((id) => newIds.has(id)).length;
-  return { source, newIds, members, hasQuorum: 2 * votes > source.votingIds.length };
+  return { source, newIds, members, hasQuorum: votes >= majorityOf(source.votingIds.length) };
 }
 
 function checkWanted(wanted: ReadonlyMap<ReplicaId, Target>, ids: readonly ReplicaId[], highestId: ReplicaId): void {

@@ -128,8 +128,3 @@ function isSameGroup(a: ReadonlyMap<ReplicaId, Target>, b: ReadonlyMap<ReplicaId
   for (const [id, target] of a) if (b.get(id) !== target) return false;
   return true;
 }
-
-/** Majority of the members that vote: voters and witnesses. */
-export function quorumSize(m: Membership): number {
-  return Math.floor((m.voters.size + m.witnesses.size) / 2) + 1;
-}

@@ -3,7 +3,8 @@
  * the planner.
  */
 import type { ReplicaId } from "../../shared/types/ids.js";
-import { type Membership, membersOf, quorumSize } from "../../shared/types/membership.js";
+import { type Membership, membersOf } from "../../shared/types/membership.js";
+import { quorumSize } from "../../shared/types/quorum.js";
 
 /**
  * A set of further failures that `before` survives and `after` does not; undefined = there is none. The members in

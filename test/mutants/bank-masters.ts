@@ -85,8 +85,8 @@ export const MASTERS: readonly Mutant[] = [
   {
     id: "guard-counts-new-witness",
     file: "master/plan/repair/quorum-guard.ts",
-    find: 'if (step.kind === "addWitness") voters += 1;',
-    replace: 'if (step.kind === "addWitness") live += 1;',
+    find: "return votingAfter(m, { ...step, replicaId: 0 });",
+    replace: "return m;",
     invariant: "a witness that does not run yet counts as live (M1)",
     tests: ["master/plan/rules.integration.test.ts"],
   },
@@ -302,8 +302,8 @@ export const MASTERS: readonly Mutant[] = [
   {
     id: "stalled-restart-costs-quorum",
     file: "master/plan/repair/stalled.ts",
-    find: "if (facts.margin < (live ? 1 : 0)) {",
-    replace: "if (facts.margin < 0) {",
+    find: "(m) => m.live && m !== member",
+    replace: "(m) => m.live",
     invariant: "a stalled replica that the quorum needs is restarted (M12)",
     tests: ["test/sim/system/unhealthy-host.integration.test.ts"],
   },

@@ -5,6 +5,7 @@
  * so it does not depend on any other decision.
  */
 import type { ReplicaId } from "../../../shared/types/ids.js";
+import { countVotes, isAmong, quorumSize, totalVotes, type Voting, votingAfter } from "../../../shared/types/quorum.js";
 import { isNotApplyingOrServing } from "../member-condition.js";
 import type { ShardFacts } from "../shard-facts.js";
 import type { QuorumGuardObstacle, QuorumGuardWait } from "../waits.js";
@@ -26,27 +27,26 @@ export function checkQuorumForStep(facts: ShardFacts, step: MembershipStep): Quo
 function obstacleOf(facts: ShardFacts, step: MembershipStep): QuorumGuardObstacle | undefined {
   if (facts.leader === undefined) return { kind: "noLeader" };
   if (facts.margin < 0) return { kind: "noQuorum", live: facts.margin + facts.quorum, quorum: facts.quorum };
-  let voters = facts.voters.length + facts.witnesses.length;
-  let live = facts.margin + facts.quorum;
   if (step.kind === "promote") {
     const member = facts.members.find((m) => m.replicaId === step.replicaId);
     if (member === undefined || !member.live) return { kind: "notLive", replicaId: step.replicaId };
     if (member.role !== "nonVoting") return { kind: "votes", replicaId: step.replicaId };
-    voters += 1;
-    live += 1;
   }
-  if (step.kind === "addWitness") voters += 1;
   if (step.kind === "remove") {
-    const member = facts.members.find((m) => m.replicaId === step.replicaId);
-    if (member !== undefined && member.role !== "nonVoting") {
-      voters -= 1;
-      if (member.live) live -= 1;
-    }
     if (!facts.voters.some((m) => m.live && !isNotApplyingOrServing(m) && m.replicaId !== step.replicaId))
       return { kind: "noLiveVoter" };
   }
-  const quorum = Math.floor(voters / 2) + 1;
+  const after = votingAfterStep(facts.membership, step);
+  const [voters, quorum] = [totalVotes(after), quorumSize(after)];
+  const live = countVotes(after, isAmong(facts.members.filter((m) => m.live)));
   if (voters < 1) return { kind: "lastVoter" };
   if (live < quorum) return { kind: "noQuorumAfter", live, voters, quorum };
   return undefined;
+}
+
+function votingAfterStep(m: Voting, step: MembershipStep): Voting {
+  if (step.kind === "addNonVoting") return m;
+  // The witness may have no id yet. No member has the id 0, so it does not count as live.
+  if (step.kind === "addWitness") return votingAfter(m, { ...step, replicaId: 0 });
+  return votingAfter(m, { ...step, kind: step.kind === "promote" ? "addVoter" : "remove" });
 }

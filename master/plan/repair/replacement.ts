@@ -13,6 +13,7 @@
  * voter may die or return during the transfer, and masters of versions 0.1 and 0.2 always record the promotion first.
  */
 import { OpError } from "../../../shared/errors.js";
+import { totalVotes } from "../../../shared/types/quorum.js";
 import {
   type MasterStateView,
   type Operation,
@@ -27,8 +28,8 @@ import type { WaitReason } from "../waits.js";
 import { whyCannotReplaceYet } from "./stalled.js";
 
 /** True if one more voter raises the quorum. */
-export function promotionRaisesQuorum({ voters, witnesses }: ShardFacts): boolean {
-  return (voters.length + witnesses.length) % 2 === 1;
+export function promotionRaisesQuorum({ membership }: ShardFacts): boolean {
+  return totalVotes(membership) % 2 === 1;
 }
 
 /**

@@ -9,6 +9,7 @@
 
 import { pluralize } from "../../../shared/text/count.js";
 import type { HostAction } from "../../../shared/types/control.js";
+import { majorityOf } from "../../../shared/types/quorum.js";
 import type { Operation, ReplicaLocation, ShardRecord } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
@@ -121,6 +122,6 @@ function readiness(
  * automatically.
  */
 function isHopeless(shard: ShardRecord, missing: number): boolean {
-  const quorum = Math.floor(shard.bootstrap.length / 2) + 1;
+  const quorum = majorityOf(shard.bootstrap.length);
   return shard.confirmed === undefined && shard.bootstrap.length - missing < quorum;
 }

@@ -14,6 +14,7 @@
  * - A replica is restarted only while the other members form a quorum without it.
  */
 import { applyTroubleText } from "../../../shared/types/control.js";
+import { isAmong, isQuorum } from "../../../shared/types/quorum.js";
 import type { PlanContext } from "../context.js";
 import { buildHousekeepingRequestAction } from "../housekeeping.js";
 import { isNotApplyingOrServing } from "../member-condition.js";
@@ -77,15 +78,15 @@ export interface MemberRestartPlan {
  * The member keeps its log and its votes.
  */
 export function planStalledMemberRestart(ctx: PlanContext, facts: ShardFacts, member: MemberFacts): MemberRestartPlan {
-  const { replicaId, hostId, trouble, live } = member;
+  const { replicaId, hostId, trouble } = member;
   const wait = { kind: "stalledRestart", replicaId, hostId } as const;
   if (trouble?.kind !== "stalled" || !trouble.canRestart)
     return { action: undefined, wait: { ...wait, state: "impossible" } };
-  if (facts.margin < (live ? 1 : 0)) {
+  if (!isQuorum(facts.membership, isAmong(facts.members.filter((m) => m.live && m !== member)))) {
     return { action: undefined, wait: { ...wait, state: "noQuorum" } };
   }
   // Restart only one member at a time. Just after a restart is requested, the reports still show that member as live,
-  // so `margin` (the number of live voting members beyond the quorum) is too high.
+  // so the check above counts too many votes.
   const { shardId } = facts.shard;
   const blindMs = 2 * ctx.view.config.memberSilentMs;
   const other = facts.members.find(

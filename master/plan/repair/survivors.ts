@@ -15,6 +15,7 @@ import type { ErrorCode } from "../../../shared/errors.js";
 import type { LogEnd } from "../../../shared/types/control.js";
 import type { DataSetId, HostId, Index, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { type Membership, membersOf, type Role } from "../../../shared/types/membership.js";
+import { isAmong, isQuorum } from "../../../shared/types/quorum.js";
 import { compareMembershipVersions, type ShardRecord } from "../../db/index.js";
 import { CurrentReports } from "../../detect/index.js";
 import { PlanContext } from "../context.js";
@@ -119,7 +120,7 @@ export function assessQuorumLoss(
   if (facts.leader !== undefined || facts.toConfirm !== undefined) return no("it has a leader", true);
   const statuses = facts.members.map((member) => withProbeResult(ctx, shard, statusOf(ctx, facts, member)));
   const voting = statuses.filter((s) => s.member.role !== "nonVoting");
-  if (voting.filter((s) => s.state === "here").length >= facts.quorum) {
+  if (isQuorum(membership, isAmong(voting.filter((s) => s.state === "here").map((s) => s.member)))) {
     return no(`${facts.quorum} of ${voting.length} voting members are available, which is a quorum`, true);
   }
   const lost = statuses.flatMap((s) => s.lost ?? []);
@@ -136,7 +137,7 @@ export function assessQuorumLoss(
   if (best === undefined) {
     return { ...no("no member with data is left: drumline restore brings it back from a backup", true), allLost: lost };
   }
-  const holding = survivors.filter((s) => s.role === "voter").length;
+  const holdsData = isAmong(survivors.filter((s) => s.role === "voter"));
   const known = Math.max(0, ...facts.members.map((m) => commitOf(ctx, shardId, m)));
   return {
     shardId,
@@ -144,7 +145,7 @@ export function assessQuorumLoss(
     membership,
     survivors,
     lost,
-    mayLose: voting.length - holding >= facts.quorum,
+    mayLose: isQuorum(membership, (id) => !holdsData(id)),
     knownLost: Math.max(0, known - best.logEnd.index),
   };
 }

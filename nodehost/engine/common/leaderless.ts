@@ -13,7 +13,8 @@ import {
   type Target,
   type TimeMs,
 } from "../../../shared/types/ids.js";
-import { memberAddressOf, quorumSize } from "../../../shared/types/membership.js";
+import { memberAddressOf } from "../../../shared/types/membership.js";
+import { countVotes, quorumSize, totalVotes } from "../../../shared/types/quorum.js";
 import { explainWhyCannotLeadOrFollow } from "../../raft/index.js";
 import type { LeaderlessStatus, RaftStatus } from "../../raft/types.js";
 
@@ -140,7 +141,7 @@ export class LeaderlessShardMonitor {
     // A missing answer to a vote request means something only if this replica is a voter and the members can reach it.
     // Otherwise judge each member by whether its host responds.
     const isAnswered = voters.has(replicaId) && moved === "";
-    const missing: string[] = [];
+    const missing = new Map<ReplicaId, string>();
     for (const [id, target] of [...voters, ...witnesses]) {
       if (id === replicaId) continue;
       const atMs = answeredMs.get(id) ?? Number.NEGATIVE_INFINITY;
@@ -149,14 +150,15 @@ export class LeaderlessShardMonitor {
       if (isAnswered ? nowMs - atMs < graceMs : isHostHeard) continue;
       const silentMs = nowMs - Math.max(atMs, hostMs, sinceMs);
       const how = isHostHeard ? "silent though its host answers" : `silent for ${silenceText(silentMs)}`;
-      missing.push(`replica ${id} at ${this.#ports.addressOf(target) ?? `host ${target}, address not known`}, ${how}`);
+      const address = this.#ports.addressOf(target) ?? `host ${target}, address not known`;
+      missing.set(id, `replica ${id} at ${address}, ${how}`);
     }
-    const count = voters.size + witnesses.size;
-    const heard = count - missing.length;
+    const count = totalVotes(membership);
+    const heard = countVotes(membership, (id) => !missing.has(id));
     const quorum = quorumSize(membership);
     if (heard >= quorum) return moved === "" ? `${heard} of ${count} voters answer, and none is elected yet` : moved;
     const wait = voters.has(replicaId) ? "waits for votes" : "waits for a leader, who needs votes";
-    const votes = `${wait} of ${missing.join("; ")} (voters: ${count}, heard: ${heard}, needed: ${quorum})`;
+    const votes = `${wait} of ${[...missing.values()].join("; ")} (voters: ${count}, heard: ${heard}, needed: ${quorum})`;
     return moved === "" ? votes : `${moved}; ${votes}`;
   }
 

@@ -13,6 +13,7 @@ import type { ErrorCode } from "../../../shared/errors.js";
 import { HostMessageType, type IdentityRespMessage, type WireMessage } from "../../../shared/raft/message.js";
 import type { ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/ids.js";
 import type { Membership } from "../../../shared/types/membership.js";
+import { majorityOf } from "../../../shared/types/quorum.js";
 import type { Hello } from "../../transport/port.js";
 import type { ReplicaDeps } from "../common/ports.js";
 
@@ -112,8 +113,7 @@ export class IdentityCheck {
       return;
     }
     const introduction = this.#add(replica, others, kind);
-    const quorum = Math.floor(members.size / 2) + 1;
-    introduction.needed = Math.min(others.size, members.size - quorum + 1);
+    introduction.needed = Math.min(others.size, members.size - majorityOf(members.size) + 1);
     if (kind !== "free") this.#hold(introduction);
     this.#ask(introduction);
   }

@@ -3,7 +3,7 @@
  */
 import { OpError } from "../../../shared/errors.js";
 import type { Index, ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
-import { quorumSize } from "../../../shared/types/membership.js";
+import { isQuorum } from "../../../shared/types/quorum.js";
 import type { LeaderTransferRefusal, LeaderTransferResult, RaftCore, RaftStatus } from "../../raft/types.js";
 import type { RequestCode, RequestState } from "./requests.js";
 
@@ -123,7 +123,7 @@ export function pickLeadershipTransferTarget(
  * `index`.
  */
 export function hasQuorumWithoutLeader({ peers, membership }: RaftStatus, index: Index): boolean {
-  const votes = (id: ReplicaId): boolean => membership.voters.has(id) || membership.witnesses.has(id);
-  const able = peers.filter(({ replicaId, active, match }) => active && match >= index && votes(replicaId));
-  return able.length >= quorumSize(membership);
+  return isQuorum(membership, (id) =>
+    peers.some((peer) => peer.replicaId === id && peer.active && peer.match >= index),
+  );
 }

@@ -10,12 +10,12 @@
  * R16 (reads).
  */
 
-import { quorumSizeOf } from "../../../nodehost/raft/index.js";
 import type { RaftConfig, RaftRole } from "../../../nodehost/raft/types.js";
 import { assert } from "../../../shared/assert.js";
 import { type Message, MessageType } from "../../../shared/raft/message.js";
 import type { Index, ReplicaId, Term } from "../../../shared/types/ids.js";
 import type { ConfigChangeKind, Membership } from "../../../shared/types/membership.js";
+import { majorityOf } from "../../../shared/types/quorum.js";
 import { describeMessage } from "../../kit/raft/describe.js";
 import { fingerprint } from "../../kit/raft/invariants.js";
 import { type InitialDisk, netOfDisks } from "../../kit/raft/raft-logs.js";
@@ -221,7 +221,7 @@ class World {
     // A membership change is committed by a quorum of the previous membership, so either membership counts.
     const enough = [before?.membership, node.raft.membership].some((members) => {
       const voters = [...(members?.voters.keys() ?? [])];
-      return voters.length > 0 && voters.filter(holds).length >= quorumSizeOf(voters.length);
+      return voters.length > 0 && voters.filter(holds).length >= majorityOf(voters.length);
     });
     assert(enough, `R5: ${node.id} commits ${index}, not durable on a quorum`);
   }

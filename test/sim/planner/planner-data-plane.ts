@@ -22,7 +22,8 @@ import {
 } from "../../../shared/types/control.js";
 import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
-import { type Membership, memberAddressOf, membersOf, quorumSize, roleOf } from "../../../shared/types/membership.js";
+import { type Membership, memberAddressOf, membersOf, roleOf } from "../../../shared/types/membership.js";
+import { quorumSize } from "../../../shared/types/quorum.js";
 import { VERSION } from "../../../shared/version.js";
 import { newlyFatal } from "../../kit/survival.js";
 

@@ -8,7 +8,8 @@
 import { type ShardRecord, stepTargetOf } from "../../../master/db/index.js";
 import { describeWaitReasons } from "../../../master/plan/index.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
-import { membersOf, quorumSize } from "../../../shared/types/membership.js";
+import { membersOf } from "../../../shared/types/membership.js";
+import { quorumSize } from "../../../shared/types/quorum.js";
 import { type CalmSight, records } from "./calm.js";
 import type { Lasting, LastingByMachine } from "./lasting-faults.js";
 import { textOf } from "./ledger.js";

@@ -4,7 +4,7 @@
  */
 
 import type { ReplicaId } from "../../../../shared/types/ids.js";
-import { quorumSize } from "../../../../shared/types/membership.js";
+import { quorumSize } from "../../../../shared/types/quorum.js";
 import { type Invariant, Violation, type World } from "../model.js";
 
 export function committedIsDurable(world: World): Invariant {

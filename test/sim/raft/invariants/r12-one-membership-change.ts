@@ -2,7 +2,8 @@
  * R12: a leader appends a membership change only if its log has no unapplied one and it has committed an entry of its
  * own term. Quorums of consecutive memberships intersect.
  */
-import { quorumSize } from "../../../../shared/types/membership.js";
+
+import { quorumSize } from "../../../../shared/types/quorum.js";
 import { type Invariant, Violation, type World } from "../model.js";
 
 export function oneChangeAtATime(world: World): Invariant {

@@ -6,7 +6,7 @@
  */
 
 import { MessageType } from "../../../../shared/raft/message.js";
-import { quorumSize } from "../../../../shared/types/membership.js";
+import { quorumSize } from "../../../../shared/types/quorum.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 
 export function onlyVotersCount(world: World): Invariant {

@@ -5,7 +5,7 @@
 
 import { MessageType } from "../../../../shared/raft/message.js";
 import type { RequestKey } from "../../../../shared/types/ids.js";
-import { quorumSize } from "../../../../shared/types/membership.js";
+import { quorumSize } from "../../../../shared/types/quorum.js";
 import { keyNumber } from "../machine.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 import { leaseOf } from "../options-protocol.js";

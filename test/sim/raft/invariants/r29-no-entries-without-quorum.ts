@@ -7,7 +7,7 @@
 
 import { MessageType } from "../../../../shared/raft/message.js";
 import type { ReplicaId, TimeMs } from "../../../../shared/types/ids.js";
-import { quorumSize } from "../../../../shared/types/membership.js";
+import { quorumSize } from "../../../../shared/types/quorum.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 import { protocolConfig } from "../options-protocol.js";
 

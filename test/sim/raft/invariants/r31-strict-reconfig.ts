@@ -4,7 +4,8 @@
  */
 import { applyConfigChange } from "../../../../nodehost/rsm/members.js";
 import type { Index, ReplicaId, Term } from "../../../../shared/types/ids.js";
-import { type Membership, quorumSize } from "../../../../shared/types/membership.js";
+import type { Membership } from "../../../../shared/types/membership.js";
+import { quorumSize } from "../../../../shared/types/quorum.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 
 /** The members that a leader heard when its log grew. */

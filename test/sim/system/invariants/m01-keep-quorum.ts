@@ -3,7 +3,7 @@
  * when the command is sent, against the real state of the shard, except for events of the last `blindMs`.
  */
 
-import { quorumSize } from "../../../../shared/types/membership.js";
+import { quorumSize } from "../../../../shared/types/quorum.js";
 import { textOfRequest } from "../tap.js";
 import { applied } from "./change.js";
 import type { Invariant, Sight } from "./invariant.js";

@@ -4,7 +4,8 @@
  * one has applied that entry, and restart it only while the others are a quorum.
  */
 import type { HostId, Index, ReplicaId, ShardId } from "../../../../shared/types/ids.js";
-import { type Membership, quorumSize } from "../../../../shared/types/membership.js";
+import type { Membership } from "../../../../shared/types/membership.js";
+import { quorumSize } from "../../../../shared/types/quorum.js";
 import { textOfRequest } from "../tap.js";
 import type { Invariant, Sight } from "./invariant.js";
 
