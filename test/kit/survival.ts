@@ -4,7 +4,7 @@
  */
 import type { ReplicaId } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
-import { quorumSize } from "../../shared/types/quorum.js";
+import { isTextbookQuorum } from "./majority.js";
 
 /**
  * A set of further failures that `before` survives and `after` does not; undefined = there is none. The members in
@@ -21,7 +21,8 @@ export function newlyFatal(before: Membership, after: Membership, lost: readonly
   return undefined;
 }
 
-function survives(m: Membership, gone: readonly ReplicaId[]): boolean {
-  const left = (group: Membership["voters"]): number => [...group.keys()].filter((id) => !gone.includes(id)).length;
-  return left(m.voters) > 0 && left(m.voters) + left(m.witnesses) >= quorumSize(m);
+/** True if the members outside `gone` are a quorum, and one of them has the data. */
+export function survives(m: Membership, gone: readonly ReplicaId[]): boolean {
+  const isLeft = (id: ReplicaId): boolean => !gone.includes(id);
+  return [...m.voters.keys()].some(isLeft) && isTextbookQuorum(m, isLeft);
 }

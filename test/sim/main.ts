@@ -8,6 +8,7 @@ const SIMULATORS = {
   system: "./system/main.js",
   "system-splits": "./system/splits-main.js",
   "system-lasting": "./system/lasting-main.js",
+  "system-moves": "./system/moves-main.js",
   "system-load": "./system/load-main.js",
   balance: "./planner/balance-main.js",
   golden: "./golden/main.js",

@@ -250,7 +250,7 @@ export class AdminRequests {
       app: "kv",
       voters,
       nonVotings: this.#nonVotings(),
-      witnesses: 0,
+      witnesses: this.#system.options.witnesses ?? 0,
       placement,
       region: "",
       settings,

@@ -45,6 +45,7 @@ function whyShardNotWhole(
   if (confirmed?.configChangeIndex !== m.configChangeIndex) return "its membership is not confirmed";
   if (m.voters.size !== spec.voters) return `${m.voters.size} voters, wanted ${spec.voters}: ${textOf(m)}`;
   if (m.nonVotings.size !== spec.nonVotings) return `${m.nonVotings.size} non-voting members: ${textOf(m)}`;
+  if (m.witnesses.size !== spec.witnesses) return `${m.witnesses.size} witnesses: ${textOf(m)}`;
   let leaders = 0;
   for (const [replicaId, hostId] of membersOf(m)) {
     const stats = ledger.stats(hostId, shardId, replicaId);

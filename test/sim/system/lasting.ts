@@ -9,7 +9,7 @@ import { type ShardRecord, stepTargetOf } from "../../../master/db/index.js";
 import { describeWaitReasons } from "../../../master/plan/index.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { membersOf } from "../../../shared/types/membership.js";
-import { quorumSize } from "../../../shared/types/quorum.js";
+import { survives } from "../../kit/survival.js";
 import { type CalmSight, records } from "./calm.js";
 import type { Lasting, LastingByMachine } from "./lasting-faults.js";
 import { textOf } from "./ledger.js";
@@ -72,7 +72,7 @@ export function isPromised(sight: CalmSight, faults: LastingByMachine, shardId: 
   if (db === undefined || shard === undefined || shard.tombstone) return false;
   const isHealthy = (hostId: HostId): boolean => !faults.has(system.numberOf(hostId));
   const usable = [...db.hosts.values()].filter(({ hostId, draining }) => isHealthy(hostId) && !draining);
-  if (usable.length < shard.spec.voters + shard.spec.nonVotings) return false;
+  if (usable.length < shard.spec.voters + shard.spec.nonVotings + shard.spec.witnesses) return false;
   if (seemsToCrashHosts(sight, faults, shardId)) return false;
   const m = ledger.newest(shardId);
   if (m === undefined) {
@@ -83,7 +83,22 @@ export function isPromised(sight: CalmSight, faults: LastingByMachine, shardId: 
   }
   const hasData = ([id, hostId]: readonly [ReplicaId, HostId]): boolean =>
     isHealthy(hostId) && shard.dataSets.get(id) === system.host(hostId)?.identity.dataSetId;
-  return [...m.voters].filter(hasData).length >= quorumSize(m);
+  const gone = [...membersOf(m)].filter((member) => !hasData(member)).map(([id]) => id);
+  return survives(m, gone) && !missedPromotion(sight, shardId, gone);
+}
+
+/**
+ * The documented limit of a repair: a voter failed while the shard was one voter short and needed it, and no healthy
+ * member has learned that the promotion of the replacement is committed.
+ */
+function missedPromotion({ ledger }: CalmSight, shardId: ShardId, gone: readonly ReplicaId[]): boolean {
+  const [before, now] = [ledger.previous(shardId), ledger.newest(shardId)];
+  if (before === undefined || now === undefined) return false;
+  if (before.voters.size >= now.voters.size || survives(before, gone)) return false;
+  return [...membersOf(now)].every(
+    ([id, hostId]) =>
+      gone.includes(id) || (ledger.stats(hostId, shardId, id)?.commitIndex ?? 0) < now.configChangeIndex,
+  );
 }
 
 /** The masters cannot tell a shard that crashes its hosts from one whose hosts have really failed one after the other. */
@@ -95,10 +110,10 @@ function seemsToCrashHosts({ system }: CalmSight, faults: LastingByMachine, shar
 }
 
 /** Why a promised shard is under-replicated; "" if none is. */
-export function whyUnderReplicated(sight: CalmSight, faults: LastingByMachine): string {
+export function whyUnderReplicated(sight: CalmSight, faults: LastingByMachine, excused: ReadonlySet<ShardId>): string {
   const shards = records(sight);
   if (shards === undefined) return "V11: no master leads";
-  for (const shard of shards) {
+  for (const shard of shards.filter(({ shardId }) => !excused.has(shardId))) {
     const why = isPromised(sight, faults, shard.shardId) ? whyShardIsWeak(sight, faults, shard) : "";
     if (why === "") continue;
     const status = sight.system.leader()?.master.loop.lastPlan?.shards.find(({ shardId }) => shardId === shard.shardId);
@@ -119,7 +134,8 @@ function whyShardIsWeak({ system, ledger }: CalmSight, faults: LastingByMachine,
   const crawling = hasSlowLink && m.nonVotings.has(target?.replicaId ?? 0) ? target?.replicaId : undefined;
   if (operationId !== 0 && crawling === undefined) return `operation ${operationId} goes on: ${textOf(m)}`;
   const nonVotings = m.nonVotings.size - Number(crawling !== undefined);
-  if (m.voters.size !== spec.voters || nonVotings !== spec.nonVotings) return `its members are ${textOf(m)}`;
+  if (m.voters.size !== spec.voters || nonVotings !== spec.nonVotings || m.witnesses.size !== spec.witnesses)
+    return `its members are ${textOf(m)}`;
   for (const [replicaId, hostId] of membersOf(m)) {
     if (replicaId === crawling) continue;
     const fault = faults.get(system.numberOf(hostId));

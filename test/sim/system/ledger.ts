@@ -52,6 +52,12 @@ export class Ledger {
     return this.#memberships.get(shardId)?.get(configChangeIndex);
   }
 
+  /** The membership before the newest one, if it was seen. */
+  previous(shardId: ShardId): Membership | undefined {
+    const all = [...(this.#memberships.get(shardId)?.values() ?? [])];
+    return all.sort((a, b) => a.configChangeIndex - b.configChangeIndex).at(-2);
+  }
+
   /**
    * Records that a replica applied a membership change. Returns undefined if the change is not newer than all known
    * ones.
@@ -143,6 +149,23 @@ export class Ledger {
   isCutOff(hostId: HostId, shardId: ShardId): boolean {
     const leader = this.leaderOf(shardId);
     return leader !== undefined && !this.#reach(leader, hostId);
+  }
+
+  /** True if the member is dead, cut off, not running or choked right now. */
+  isFailing(shardId: ShardId, replicaId: ReplicaId, hostId: HostId): boolean {
+    const isAway =
+      this.#system.awaySince(this.#system.numberOf(hostId)) !== undefined || this.isCutOff(hostId, shardId);
+    return isAway || this.#isChoked(shardId, replicaId, hostId) || this.stats(hostId, shardId, replicaId) === undefined;
+  }
+
+  /** True if a slow link or a very slow disk has held back all answers of the member to its leader for long. */
+  #isChoked(shardId: ShardId, replicaId: ReplicaId, hostId: HostId): boolean {
+    const { copyFactors, slowRtts, cluster, timing } = this.#system;
+    const number = this.#system.numberOf(hostId);
+    const leader = copyFactors.has(number) || slowRtts.has(number) ? this.leaderOf(shardId) : undefined;
+    if (leader === undefined) return false;
+    const { progress } = cluster.host(leader).getShardInfo(shardId, { skipStateHash: true });
+    return progress.some((member) => member.replicaId === replicaId && member.silentMs > timing.suspectMs);
   }
 
   /** True if both can send to each other. */

@@ -56,6 +56,10 @@ export interface SystemOptions {
   readonly shards: number;
   /** Voters of each new shard. By default most have 3, and some have 1. */
   readonly voters?: number;
+  /** Witnesses of each new shard. Default: 0. */
+  readonly witnesses?: number;
+  /** Switches M21 on. */
+  readonly checksDomains?: boolean;
   readonly rttMs: number;
   readonly downAfterMs: number;
   /** Length of the phase with faults, in events: timers, deliveries, disk operations. */

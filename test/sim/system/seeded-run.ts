@@ -337,8 +337,11 @@ export class SystemRun {
     this.#stopIfBroken();
   }
 
-  /** Ends the faults of a healthy core, gives the other machines faults that stay, and checks the promise (V11). */
-  async last(faults = drawLasting(this)): Promise<void> {
+  /**
+   * Ends the faults of a healthy core, gives the other machines faults that stay, and checks the promise (V11) for all
+   * shards but the `excused` ones.
+   */
+  async last(faults = drawLasting(this), excused: ReadonlySet<ShardId> = new Set()): Promise<void> {
     const { system, clients } = this;
     const { world, timing, sizes, heaps } = system;
     this.#lasting = { faults, promised: 0, shards: 0, took: 0 };
@@ -351,8 +354,8 @@ export class SystemRun {
     const startMs = world.nowMs;
     // A host that may keep its replicas must also do no harm.
     await world.run(timing.downMs);
-    await this.#until(() => whyUnderReplicated(this, faults), deadlineMs(this, faults) - timing.downMs);
-    const promised = this.#living().filter((shardId) => isPromised(this, faults, shardId));
+    await this.#until(() => whyUnderReplicated(this, faults, excused), deadlineMs(this, faults) - timing.downMs);
+    const promised = this.#living().filter((shardId) => !excused.has(shardId) && isPromised(this, faults, shardId));
     const took = (world.nowMs - startMs) / timing.downMs;
     this.#lasting = { faults, promised: promised.length, shards: this.#living().length, took };
     clients.stop();

@@ -172,6 +172,17 @@ export class SimSystem {
     return this.options.zones === 0 ? "" : `z${number % this.options.zones}`;
   }
 
+  /**
+   * The failure domains of a machine: its zone, and the machine that it shares with other instances. Each of the first
+   * masters is in another domain, and the spare master is in that of the first one.
+   */
+  domainsOf(number: number): string[] {
+    const { machineLabels = [], hosts, masters } = this.options;
+    const beside = this.isMaster(number) ? (number - hosts) % masters : number;
+    const [zone, machine] = [this.zoneOf(beside), machineLabels[beside]];
+    return [...(zone === "" ? [] : [`zone ${zone}`]), ...(machine === undefined ? [] : [`machine ${machine}`])];
+  }
+
   /** Time since which its peers cannot reach a machine; undefined = they can. */
   awaySince(number: number): number | undefined {
     return earlier(this.deadSince.get(number), this.isolatedSince.get(number));

@@ -20,11 +20,11 @@ import { m17 } from "./m17-rejected-writes-are-shown.js";
 import { m18 } from "./m18-load-is-not-failure.js";
 import { m19 } from "./m19-leaders-return.js";
 import { m20 } from "./m20-automatic-removal.js";
+import { m21 } from "./m21-moves-survive-domains.js";
 
 export type { Invariant, Sight } from "./invariant.js";
 
 export function allInvariants(sight: Sight): readonly Invariant[] {
-  return [m1, m2, m3, m4, m5, m6, m7, m8, m9, m10, m11, m12, m13, m14, m15, m16, m17, m18, m19, m20].map((make) =>
-    make(sight),
-  );
+  const all = [m1, m2, m3, m4, m5, m6, m7, m8, m9, m10, m11, m12, m13, m14, m15, m16, m17, m18, m19, m20, m21];
+  return all.map((make) => make(sight));
 }

@@ -4,7 +4,7 @@
  * replacement), or if it does not work and its replacement is live and caught up (M9).
  */
 import { type Operation, stepTargetOf } from "../../../../master/db/index.js";
-import type { HostId, ReplicaId, ShardId, TimeMs } from "../../../../shared/types/ids.js";
+import type { ReplicaId, ShardId, TimeMs } from "../../../../shared/types/ids.js";
 import { membersOf, roleOf } from "../../../../shared/types/membership.js";
 import { textOf } from "../ledger.js";
 import { textOfRequest } from "../tap.js";
@@ -33,20 +33,10 @@ export function m4({ system, ledger, blindMs, fail }: Sight): Invariant {
     const alone = { ...now, voters: new Map([[successor.replicaId, successor.hostId]]), witnesses: new Map() };
     return ledger.liveOf(shardId, alone, blindMs) === 1;
   };
-  /** True if a slow link or a very slow disk has held back all answers of the member to its leader for long. */
-  const isChoked = (shardId: ShardId, replicaId: ReplicaId, hostId: HostId): boolean => {
-    const leader = isSlow(system, system.numberOf(hostId)) ? ledger.leaderOf(shardId) : undefined;
-    if (leader === undefined) return false;
-    const { progress } = system.cluster.host(leader).getShardInfo(shardId, { skipStateHash: true });
-    return progress.some((member) => member.replicaId === replicaId && member.silentMs > system.timing.suspectMs);
-  };
   const note = (): void => {
     for (const shardId of ledger.shards) {
-      for (const [id, hostId] of ledger.newest(shardId)?.voters ?? []) {
-        const isAway = system.awaySince(system.numberOf(hostId)) !== undefined || ledger.isCutOff(hostId, shardId);
-        if (isAway || isChoked(shardId, id, hostId) || ledger.stats(hostId, shardId, id) === undefined)
-          failedMs.set(id, system.world.nowMs);
-      }
+      for (const [id, hostId] of ledger.newest(shardId)?.voters ?? [])
+        if (ledger.isFailing(shardId, id, hostId)) failedMs.set(id, system.world.nowMs);
     }
     for (const master of system.masters.values()) {
       for (const { shardId, spec } of master.store.view().shards.values()) {
@@ -103,8 +93,4 @@ export function m4({ system, ledger, blindMs, fail }: Sight): Invariant {
       }
     },
   };
-}
-
-function isSlow({ copyFactors, slowRtts }: Sight["system"], number: number): boolean {
-  return copyFactors.has(number) || slowRtts.has(number);
 }
