@@ -109,6 +109,7 @@ function inconsistency(leader: LeaderClaim | undefined, m: Membership, members: 
 function sameMembers(a: Membership, b: Membership): boolean {
   const same = (x: ReadonlyMap<number, string>, y: ReadonlyMap<number, string>): boolean =>
     x.size === y.size && [...x].every(([id, target]) => y.get(id) === target);
+  if (a.joint?.outgoing !== b.joint?.outgoing || a.joint?.incoming !== b.joint?.incoming) return false;
   return same(a.voters, b.voters) && same(a.nonVotings, b.nonVotings) && same(a.witnesses, b.witnesses);
 }
 

@@ -11,6 +11,7 @@ import { type ErrorCode, errorText, isOpError, OpError } from "../../shared/erro
 import { type Files, readWholeFile } from "../../shared/files/port.js";
 import type { ClusterInfo, HostAction, HostRequest, HostResult, ReplicaSettings } from "../../shared/types/control.js";
 import { isSafeUint, type ReplicaId, type ShardId, type Target } from "../../shared/types/ids.js";
+import type { MembershipChangeArgs } from "../api/calls.js";
 import type { HostCalls } from "../api/host-calls.js";
 import { uploadPlaceholderPath } from "../api/uploads.js";
 import { type HostIdentity, replaceFileDurably } from "../datadir/host-dir.js";
@@ -171,8 +172,10 @@ export class MasterRequestExecutor {
       case "addNonVoting":
         return host.syncRequestAddNonVoting(shardId, replicaId, action.target, action.configChangeIndex, STEP);
       case "addWitness":
+        if (action.replaces !== undefined) return this.#beginJoint("addWitness", shardId, action, action.replaces);
         return host.syncRequestAddWitness(shardId, replicaId, action.target, action.configChangeIndex, STEP);
       case "promote":
+        if (action.replaces !== undefined) return this.#beginJoint("addVoter", shardId, action, action.replaces);
         return host.syncRequestAddReplica(shardId, replicaId, action.target, action.configChangeIndex, STEP);
       case "remove":
         return host.syncRequestDeleteReplica(shardId, replicaId, action.configChangeIndex, STEP);
@@ -199,6 +202,18 @@ export class MasterRequestExecutor {
         if (host.hasNodeInfo(shardId, replicaId)) await host.removeData(shardId, replicaId);
         return;
     }
+  }
+
+  /** The masters' request may arrive before the reply from which this host learns the feature level. */
+  async #beginJoint(
+    kind: "addVoter" | "addWitness",
+    shardId: ShardId,
+    { replicaId, target, configChangeIndex }: Omit<MembershipChangeArgs, "shardId">,
+    replaces: ReplicaId,
+  ): Promise<void> {
+    const { host } = this.#options;
+    await host.level.requireJointConsensus();
+    await host.beginJointConsensus(kind, { shardId, replicaId, target, configChangeIndex, replaces }, STEP);
   }
 
   async #startOrRestart(

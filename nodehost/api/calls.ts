@@ -38,7 +38,7 @@ import {
   requestErrorOf,
   type SnapshotOptions,
 } from "../engine/index.js";
-import { isFirstWitness } from "../raft/index.js";
+import { needsWitnessProbe } from "../raft/index.js";
 import { STATE_HASH_COMMAND, witnessHasNoDataError, witnessRoleChangeRefusal } from "../rsm/index.js";
 import type { CallOptions, ProposalOptions, ReadOptions } from "./call-options.js";
 import { traceRequest } from "./diagnostics.js";
@@ -61,6 +61,8 @@ export interface MembershipChangeArgs {
   readonly target: Target;
   /** Config change index that must be current. 0 disables the check. */
   readonly configChangeIndex: number;
+  /** See `ConfigChange.replaces`. */
+  readonly replaces?: ReplicaId | undefined;
 }
 
 /** A function that saves a snapshot of a replica and exports it. It resolves to the snapshot's index. */
@@ -340,7 +342,7 @@ export class Calls {
   }
 
   change(kind: ConfigChangeKind, step: MembershipChangeArgs, options?: CallOptions): RequestState {
-    const { shardId, replicaId, target, configChangeIndex } = step;
+    const { shardId, replicaId, target, configChangeIndex, replaces } = step;
     if (!isSafeUint(replicaId) || replicaId < 1) {
       throw new OpError("DL_ERR_INVALID_ARGUMENT", `replicaId is ${String(replicaId)}, expected an integer from 1`);
     }
@@ -352,7 +354,7 @@ export class Calls {
     }
     if (kind !== "remove") checkMemberTarget(target);
     const expectedConfigChangeIndex = configChangeIndex;
-    const change: ConfigChange = { kind, replicaId, target, expectedConfigChangeIndex, bootstrap: false };
+    const change: ConfigChange = { kind, replicaId, target, expectedConfigChangeIndex, bootstrap: false, replaces };
     const { request, replica } = this.#open("configChange", shardId, options);
     if (replica === undefined) return request;
     const never = witnessRoleChangeRefusal(replica.rsm.membership, change);
@@ -361,25 +363,24 @@ export class Calls {
       const what = `configChangeIndex is 0, but shard ${shardId} requires the index that the change is based on`;
       this.#refuse(request, new OpError("DL_ERR_INVALID_ARGUMENT", what));
     } else if (never !== undefined) this.#refuse(request, new OpError("DL_ERR_REJECTED", never));
-    else if (replica.config.strictReconfig && isFirstWitness(replica.rsm.membership, change)) {
-      this.#addFirstWitness(request, replica, change);
+    else if (replica.config.strictReconfig && needsWitnessProbe(replica.rsm.membership, change)) {
+      this.#addProbedWitness(request, replica, change);
     } else this.#proposeChange(request, replica, change);
     return request;
   }
 
   /**
-   * Adds the first witness to a shard with one voter. After this change every quorum needs the witness, so the shard is
-   * unavailable until the witness runs. The change is therefore proposed only after the witness's host has answered a
-   * probe.
+   * Adds a witness on which the shard will depend immediately (`needsWitnessProbe`). The change is proposed only after
+   * the witness's host has answered a probe.
    */
-  #addFirstWitness(request: RequestState, asker: Replica, change: ConfigChange): void {
+  #addProbedWitness(request: RequestState, asker: Replica, change: ConfigChange): void {
     const { replicaId, target } = change;
     const nowMs = this.#env.now();
     // The probe times out before the request does, so that the caller learns why the request failed.
     const deadlineMs = nowMs + Math.min(PROBE_MS, (request.deadlineMs - nowMs) / 2);
     const done = (hasAnswered: boolean): void => {
       if (request.settled) return;
-      const what = `host ${target} does not answer, and shard ${asker.shardId} would need its witness for every quorum`;
+      const what = `host ${target} does not answer, and shard ${asker.shardId} would depend on its witness`;
       if (hasAnswered) this.#proposeChange(request, asker, { ...change, bootstrap: true });
       else this.#refuse(request, new OpError("DL_ERR_UNSAFE", `${what}: start that host first`));
     };

@@ -41,7 +41,7 @@ import type {
 } from "../rsm/index.js";
 import { copyIfBytes } from "../rsm/index.js";
 import type { CallOptions, ProposalOptions, ReadOptions } from "./call-options.js";
-import { awaitRequestCompletion, Calls, queryDeadlineOptions } from "./calls.js";
+import { awaitRequestCompletion, Calls, type MembershipChangeArgs, queryDeadlineOptions } from "./calls.js";
 import type { DataCheckResult } from "./data-reader.js";
 import type { EventObserver, EventStats, ObserveOptions } from "./event-hub.js";
 import {
@@ -461,6 +461,18 @@ export abstract class HostCalls {
    */
   requestLeaderTransfer(shardId: ShardId, targetReplicaId: ReplicaId, options?: CallOptions): RequestState {
     return this.calls.transfer(shardId, targetReplicaId, options);
+  }
+
+  /**
+   * Begins a joint configuration, in which a promoted member or a new witness replaces `step.replaces`. The caller must
+   * have checked the feature level (`jointConsensus`). Resolves when the change is applied here. @internal
+   */
+  async beginJointConsensus(
+    kind: "addVoter" | "addWitness",
+    step: MembershipChangeArgs & { readonly replaces: ReplicaId },
+    options?: CallOptions,
+  ): Promise<void> {
+    await awaitRequestCompletion(this.calls.change(kind, step, options));
   }
 
   /** Like `requestAddReplica`; resolves when the change is applied here. */

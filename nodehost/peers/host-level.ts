@@ -5,20 +5,27 @@
  *
  * Invariants: a level never falls. The level in force is durable before `of` returns it, so that neither a restart nor
  * an older version can fall below the level at which data was written.
+ *
+ * A host with masters proposes or stores a joint configuration only once the level of joint consensus is durable on that
+ * host. From then on it neither starts with an older version nor talks to one. So no joint configuration reaches a
+ * version that would count a wrong quorum, even if some hosts have not heard from the masters since the level rose.
  */
 import type { Env } from "../../shared/env/env.js";
 import { createOncePerMinuteLogLimiter } from "../../shared/env/line-budget.js";
-import { errorText } from "../../shared/errors.js";
+import { errorText, OpError } from "../../shared/errors.js";
+import { MessageType, type WireMessage } from "../../shared/raft/message.js";
 import {
   FEATURE_LEVEL_MAX,
   FEATURE_LEVEL_MIN,
   FIRST_LEVEL_NEEDING_ALL_HOSTS,
   newerVersionNeededMessage,
+  REQUIRED_FEATURE_LEVELS,
   versionOfLevel,
 } from "../../shared/types/features.js";
 import type { ReplicaId } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
 import type { StoredLevels } from "../datadir/host-dir.js";
+import { decodeBlockConfigChanges } from "../raft/index.js";
 import { PeerFeatureLevels } from "./peer-rules.js";
 
 export interface HostFeatureLevelOptions {
@@ -48,7 +55,7 @@ export class HostFeatureLevel {
     this.#stored = options.stored;
     this.#wanted = options.stored;
     const requiredLevel = (): number => (options.hasMasters ? this.#wanted.levelInForce : 0);
-    this.peers = new PeerFeatureLevels({ requiredLevel, onPeer: () => {} });
+    this.peers = new PeerFeatureLevels({ requiredLevel, onPeer: () => {}, ...(options.hasMasters && { gate: this }) });
   }
 
   /** Returns the feature level that all replicas of a shard are known to support. `replica` is this host's replica. */
@@ -73,6 +80,32 @@ export class HostFeatureLevel {
     }
     this.#told = Math.max(this.#told, Math.min(level, FEATURE_LEVEL_MAX));
     return this.#raise(this.#told, this.#told);
+  }
+
+  /**
+   * Makes the level of joint consensus durable, and rejects if that fails. Call this only for a joint change from the
+   * masters or from a peer: either proves that the deployment has reached that level.
+   */
+  async requireJointConsensus(): Promise<void> {
+    if (!this.#hasJointConsensus()) await this.learn(REQUIRED_FEATURE_LEVELS.jointConsensus);
+    if (this.#hasJointConsensus()) return;
+    throw new OpError("DL_ERR_SHARD_NOT_READY", "this host has not stored the feature level of joint consensus yet");
+  }
+
+  /** Drops the messages that would put a joint change into the log too early. The leader sends their entries again. */
+  admitMessages(messages: readonly WireMessage[]): readonly WireMessage[] {
+    if (this.#hasJointConsensus() || !messages.some(hasJointChange)) return messages;
+    void this.learn(REQUIRED_FEATURE_LEVELS.jointConsensus);
+    return messages.filter((message) => !hasJointChange(message));
+  }
+
+  /** Returns what a snapshot with this membership must wait for, if anything. */
+  admitSnapshot({ joint }: Membership): Promise<void> | undefined {
+    return joint && this.requireJointConsensus();
+  }
+
+  #hasJointConsensus(): boolean {
+    return this.#stored.levelInForce >= REQUIRED_FEATURE_LEVELS.jointConsensus;
   }
 
   /** Records that a replica has stored data of this feature level, so that older versions do not open the directory. */
@@ -112,4 +145,11 @@ export class HostFeatureLevel {
       if (this.#mayLog("store")) env.logger.warn({ error: errorText(error) }, "feature level not stored");
     }
   }
+}
+
+function hasJointChange(message: WireMessage): boolean {
+  if (message.type !== MessageType.Replicate) return false;
+  return message.blocks.some(
+    (block) => block.hasConfigChange && decodeBlockConfigChanges(block)?.some(({ replaces }) => replaces !== undefined),
+  );
 }

@@ -3,8 +3,10 @@
  * a connection is open, so it is checked for every message, not only in the handshake.
  */
 import { OpError } from "../../shared/errors.js";
+import type { WireMessage } from "../../shared/raft/message.js";
 import { BUILD_IF_UNREPORTED, type Build, FEATURE_LEVEL_MAX, versionOfLevel } from "../../shared/types/features.js";
 import type { HostId, Target } from "../../shared/types/ids.js";
+import type { Membership } from "../../shared/types/membership.js";
 import { VERSION } from "../../shared/version.js";
 import type { TransportFactory } from "../transport/index.js";
 import {
@@ -23,6 +25,14 @@ export interface PeerRules {
   readonly onPeer: (peer: PeerBuild) => void;
   /** Wall-clock time at which this process started, for display only. The handshake reports it to the peers. */
   readonly startedAtMs?: number | undefined;
+  readonly gate?: FeatureLevelGate;
+}
+
+/** Holds back incoming data until this host has stored the feature level that the data needs. */
+export interface FeatureLevelGate {
+  /** Returns the messages that may be handled now. */
+  admitMessages(messages: readonly WireMessage[]): readonly WireMessage[];
+  admitSnapshot(membership: Membership): Promise<void> | undefined;
 }
 
 /** Version and feature levels of a peer, as its handshake reports them. */
@@ -48,12 +58,14 @@ export function withPeerFeatureLevelCheck(levels: PeerFeatureLevels, make: Trans
 
 /** Remembers the feature level of each peer, and checks it against the required level. */
 export class PeerFeatureLevels {
+  readonly gate: FeatureLevelGate | undefined;
   readonly #rules: PeerRules;
   /** Feature levels of peers in their last handshake, by host id and by address. */
   readonly #levels = new Map<HostId | Target, number>();
 
   constructor(rules: PeerRules) {
     this.#rules = rules;
+    this.gate = rules.gate;
   }
 
   /** The version, feature levels and start time that this process reports in a handshake. */
@@ -151,7 +163,8 @@ function guardedHandler(handler: TransportHandler, levels: PeerFeatureLevels): T
       handler.onHello(hello);
     },
     onMessages: (from, messages, durableSequence) => {
-      if (levels.mayTalkTo(from.hostId)) handler.onMessages(from, messages, durableSequence);
+      if (!levels.mayTalkTo(from.hostId)) return;
+      handler.onMessages(from, levels.gate?.admitMessages(messages) ?? messages, durableSequence);
     },
     onPulse: (from, pulse) => {
       if (levels.mayTalkTo(from.hostId)) handler.onPulse(from, pulse);
@@ -162,6 +175,9 @@ function guardedHandler(handler: TransportHandler, levels: PeerFeatureLevels): T
       handler.onConnected?.(target, peer);
     },
     onRefused: (peer, error, byPeer) => handler.onRefused?.(peer, error, byPeer),
-    onSnapshot: (from, header, chunks) => handler.onSnapshot(from, header, chunks),
+    onSnapshot: (from, header, chunks) => {
+      const receive = (): Promise<void> => handler.onSnapshot(from, header, chunks);
+      return levels.gate?.admitSnapshot(header.snapshot.membership)?.then(receive) ?? receive();
+    },
   };
 }

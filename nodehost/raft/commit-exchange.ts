@@ -11,12 +11,16 @@ import { send } from "./send.js";
 import type { RaftState } from "./state.js";
 
 /**
- * Sends this replica's commit index to all members before a campaign. Members with a higher commit index reply with
+ * Sends this replica's commit index to all members during an election. Members with a higher commit index reply with
  * theirs. Does nothing unless the log contains a membership change that is not known to be committed.
  */
 export function exchangeCommitIndex(s: RaftState): void {
   const newest = s.log.pendingConfigs.at(-1);
-  if (newest === undefined || newest <= s.log.commit) return;
+  if (newest !== undefined && newest > s.log.commit) announceCommitIndex(s);
+}
+
+/** Sends this replica's commit index to all members. */
+export function announceCommitIndex(s: RaftState): void {
   for (const [id] of membersOf(s.membership)) if (id !== s.id) tellCommit(s, id);
 }
 

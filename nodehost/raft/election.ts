@@ -114,7 +114,19 @@ export function handleVote(s: RaftState, m: VoteMessage): void {
     return;
   }
   refuseVote(s, m.from);
-  if (!s.log.isUpToDate(m.lastIndex, m.lastTerm)) sendLogAheadOfCandidate(s, m.from);
+  if (!s.log.isUpToDate(m.lastIndex, m.lastTerm)) handleOutdatedCandidate(s, m.from);
+}
+
+/**
+ * Called after a vote or pre-vote was refused because this replica's log is more up to date than the candidate's.
+ *
+ * A candidate asks only the members that vote. So if this replica takes itself for a non-voting member, the candidate
+ * has applied a promotion that this replica does not know to be committed. The candidate may be unable to win without
+ * this replica, which in turn never campaigns until it learns of the commit.
+ */
+function handleOutdatedCandidate(s: RaftState, candidate: ReplicaId): void {
+  sendLogAheadOfCandidate(s, candidate);
+  if (!s.isVoter && !s.config.witness) exchangeCommitIndex(s);
 }
 
 /** Refuses a vote. Also used for a candidate of a lower term, which learns the current term from the response. */
@@ -147,7 +159,7 @@ export function handlePreVote(s: RaftState, m: PreVoteMessage): void {
   const granted = (m.term > s.term || canVoteFor(s, m.from)) && isUpToDate;
   if (!granted) {
     refusePreVote(s, m.from);
-    if (!isUpToDate) sendLogAheadOfCandidate(s, m.from);
+    if (!isUpToDate) handleOutdatedCandidate(s, m.from);
     return;
   }
   const { shardId, id: from, lineage } = s;

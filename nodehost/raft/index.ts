@@ -2,5 +2,6 @@
 
 export { explainWhyCannotLeadOrFollow } from "./blocked-reason.js";
 export { Raft } from "./raft.js";
-export { isFirstWitness } from "./reconfig.js";
+export { needsWitnessProbe } from "./reconfig.js";
 export type * from "./types.js";
+export { decodeBlockConfigChanges } from "./validate.js";

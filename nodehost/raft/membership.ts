@@ -6,6 +6,7 @@
  * is no longer a member.
  */
 
+import { assert } from "../../shared/assert.js";
 import {
   type Message,
   MessageType,
@@ -14,7 +15,14 @@ import {
   type SupersededMessage,
 } from "../../shared/raft/message.js";
 import type { Index, ReplicaId } from "../../shared/types/ids.js";
-import { type ConfigChange, type Membership, roleOf } from "../../shared/types/membership.js";
+import {
+  type ConfigChange,
+  hasValidJointPair,
+  isInJointPair,
+  type Membership,
+  roleOf,
+} from "../../shared/types/membership.js";
+import { announceCommitIndex } from "./commit-exchange.js";
 import { REMOVAL_NOTICE_RECIPIENTS_MAX } from "./constants.js";
 import { campaignIfTimeoutNowPending, tallyVotes } from "./election.js";
 import { transferLeadershipAfterOwnRemoval } from "./leaving.js";
@@ -35,11 +43,15 @@ export function setMembership(s: RaftState, membership: Membership): void {
   s.membership = membership;
   updateMembershipDependentState(s);
   if (!wasVoter && s.isVoter) resetElectionTimer(s);
+  // This replica is about to stop. If the leader fails now, a member that does not know that the removal is committed
+  // would wait forever for this replica's half of the pair's vote.
+  if (isInJointPair(old, s.id) && membership.removed.has(s.id)) announceCommitIndex(s);
 }
 
 /** Recomputes `isVoter` and `voterIds` from the current membership. */
 export function updateVoterFields(s: RaftState): void {
   const { membership } = s;
+  assert(hasValidJointPair(membership), "a joint configuration pairs two voters or two witnesses");
   s.isVoter = membership.voters.has(s.id);
   s.voterIds = [...membership.voters.keys(), ...membership.witnesses.keys()];
 }

@@ -95,6 +95,8 @@ export function advancePromotion(s: RaftState, peer: Progress): void {
  */
 function append(s: RaftState, replicaId: ReplicaId, promotion: PromotionProgress): void {
   if (isTransferringLeadership(s) || s.log.pendingConfigs.length > 0 || s.log.commit < s.termStart) return;
+  // The state machine would refuse the promotion, and a refused promotion is not tried again.
+  if (s.membership.joint !== undefined) return;
   const change: ConfigChange = {
     kind: "addVoter",
     replicaId,

@@ -36,11 +36,13 @@ export function toSafeConfigChange(s: RaftState, change: ConfigChange): ConfigCh
 }
 
 /**
- * True if `change` adds the first witness to a shard that has only one voter. The quorum is then two of two, so the
- * shard cannot commit without that witness.
+ * True if the host of a new witness must answer a probe before the witness is added. There are two such cases:
+ * - The shard has only one voter. The quorum is then two of two, so the shard cannot commit without the witness.
+ * - The witness replaces another one by joint consensus. The old witness's vote then counts only with the new one's.
  */
-export function isFirstWitness(membership: Membership, change: ConfigChange): boolean {
-  return change.kind === "addWitness" && totalVotes(membership) === 1 && isAddition(membership, change);
+export function needsWitnessProbe(membership: Membership, change: ConfigChange): boolean {
+  const isNeeded = totalVotes(membership) === 1 || change.replaces !== undefined;
+  return change.kind === "addWitness" && isNeeded && isAddition(membership, change);
 }
 
 /** True if `change` would leave the shard without a reachable quorum. */

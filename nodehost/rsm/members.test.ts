@@ -215,3 +215,45 @@ test("every sequence of changes up to 4 steps agrees with the model", () => {
   assert.ok(compared > 1000, `${compared} steps compared`);
   assert.ok(refused > 100 && refused < compared, `${refused} of ${compared} refused`);
 });
+
+const BEFORE_MOVE = membership({
+  nonVotings: new Map([
+    [4, "d"],
+    [5, "e"],
+  ]),
+  witnesses: new Map([[6, "f"]]),
+});
+
+test("a promotion or a new witness that names the member it replaces begins a joint configuration", () => {
+  const voters = accepted(BEFORE_MOVE, { ...change("addVoter", 4), replaces: 1 });
+  assert.deepEqual([voters.joint, [...voters.voters.keys()]], [{ outgoing: 1, incoming: 4 }, [1, 2, 3, 4]]);
+  const witnesses = accepted(BEFORE_MOVE, { ...change("addWitness", 7, "g"), replaces: 6 });
+  assert.deepEqual([witnesses.joint, [...witnesses.witnesses.keys()]], [{ outgoing: 6, incoming: 7 }, [6, 7]]);
+});
+
+test("a pair of mixed roles is refused, and so is a replacement by anything but a promotion or a new witness", () => {
+  for (const replaces of [4, 5, 6, 9])
+    assert.match(refusal(BEFORE_MOVE, { ...change("addVoter", 4), replaces }), /is not a voter/);
+  assert.match(refusal(BEFORE_MOVE, { ...change("addWitness", 7, "g"), replaces: 1 }), /is not a witness/);
+  const others = [change("addVoter", 7, "g"), change("addNonVoting", 7, "g"), change("remove", 2), change("shrink", 2)];
+  for (const other of [...others, { ...change("addVoter", 4), bootstrap: true }])
+    assert.match(refusal(BEFORE_MOVE, { ...other, replaces: 1 }), /only a promoted member or a new witness/);
+});
+
+test("during a joint configuration, the votes change only by its end", () => {
+  const joint = accepted(BEFORE_MOVE, { ...change("addVoter", 4), replaces: 1 });
+  const additions = [change("addVoter", 5), change("addVoter", 7, "g"), change("addWitness", 7, "g")];
+  for (const third of [
+    ...additions,
+    ...additions.map((addition) => ({ ...addition, bootstrap: true })),
+    { ...change("addVoter", 5), replaces: 2 },
+    { ...change("addNonVoting", 2, "b"), bootstrap: true },
+    change("remove", 2),
+    change("remove", 6),
+  ])
+    assert.match(refusal(joint, third), /one of the two must be removed first/);
+  for (const harmless of [change("addNonVoting", 7, "g"), change("remove", 5)])
+    assert.deepEqual(accepted(joint, harmless).joint, joint.joint);
+  for (const id of [1, 4]) assert.equal(accepted(joint, change("remove", id)).joint, undefined);
+  assert.equal(applyConfigChange(joint, change("shrink", 4), 50).membership.joint, undefined);
+});

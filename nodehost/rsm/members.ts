@@ -9,16 +9,21 @@
  *   `removed`.
  * - A witness stays a witness until it is removed.
  * - A shard that has voters keeps at least one.
+ * - A joint configuration pairs two voters or two witnesses. While it lasts, the voters and witnesses change only by
+ *   the removal of one of the two, or by a shrink. Both end the joint configuration.
  * - No two members have the same target. The initial members are checked when the shard is started.
  */
 
-import { assertNever, defined } from "../../shared/assert.js";
+import { assert, assertNever, defined } from "../../shared/assert.js";
 import { errorText } from "../../shared/errors.js";
 import type { Entry } from "../../shared/raft/block.js";
 import { decodeConfigChange } from "../../shared/raft/membership-codec.js";
 import type { Index, ReplicaId, Target } from "../../shared/types/ids.js";
 import {
   type ConfigChange,
+  hasValidJointPair,
+  isInJointPair,
+  jointPairAfter,
   type Membership,
   memberAddressOf,
   membersOf,
@@ -38,9 +43,14 @@ export interface ConfigChangeOutcome {
 
 /** Applies the change at log index `index`. */
 export function applyConfigChange(membership: Membership, change: ConfigChange, index: Index): ConfigChangeOutcome {
-  const refusal = change.bootstrap ? bootstrapRefusal(membership, change) : refusalOf(membership, change);
+  const refusal =
+    (change.bootstrap ? bootstrapRefusal(membership, change) : refusalOf(membership, change)) ??
+    duringJointRefusal(membership, change) ??
+    replacementRefusal(membership, change);
   if (refusal !== undefined) return { membership, refusal };
-  return { membership: changed(membership, change, index), refusal: undefined };
+  const next = changed(membership, change, index);
+  assert(hasValidJointPair(next), "a joint configuration pairs two voters or two witnesses");
+  return { membership: next, refusal: undefined };
 }
 
 /**
@@ -109,6 +119,32 @@ function refusalOf(m: Membership, change: ConfigChange): string | undefined {
   return addRefusal(m, change);
 }
 
+/**
+ * Refuses a third change of the votes during a joint configuration. The safety of joint consensus rests on the next
+ * membership being either the old one or the new one. If a third voter could be removed, for example, two replicas
+ * with different applied memberships could find disjoint quorums.
+ */
+function duringJointRefusal(m: Membership, { kind, replicaId }: ConfigChange): string | undefined {
+  if (m.joint === undefined || kind === "shrink") return undefined;
+  if (kind === "remove" && isInJointPair(m, replicaId)) return undefined;
+  const hasVote = m.voters.has(replicaId) || m.witnesses.has(replicaId);
+  if (!hasVote && kind !== "addVoter" && kind !== "addWitness") return undefined;
+  const { outgoing, incoming } = m.joint;
+  return `replica ${incoming} is replacing replica ${outgoing}: one of the two must be removed first`;
+}
+
+/** Checks a change that begins a joint configuration. */
+function replacementRefusal(m: Membership, { kind, replicaId, replaces, bootstrap }: ConfigChange): string | undefined {
+  if (replaces === undefined) return undefined;
+  const isPromotion = kind === "addVoter" && m.nonVotings.has(replicaId);
+  if (bootstrap || (!isPromotion && kind !== "addWitness"))
+    return "only a promoted member or a new witness can replace a member";
+  const role: Role = isPromotion ? "voter" : "witness";
+  return roleOf(m, replaces) === role
+    ? undefined
+    : `replica ${replaces} is not a ${role}, so it cannot be replaced by one`;
+}
+
 function removeRefusal(m: Membership, replicaId: ReplicaId): string | undefined {
   if (m.removed.has(replicaId)) return `replica ${replicaId} is removed already`;
   if (roleOf(m, replicaId) === undefined) return `replica ${replicaId} is not a member`;
@@ -164,6 +200,7 @@ function changed(m: Membership, change: ConfigChange, index: Index): Membership 
       assertNever(change.kind);
   }
   const target = promotedTarget ?? change.target;
+  const joint = jointPairAfter(m, change);
   return {
     lineage: m.lineage,
     configChangeIndex: index,
@@ -171,6 +208,7 @@ function changed(m: Membership, change: ConfigChange, index: Index): Membership 
     nonVotings: withMember(m.nonVotings, replicaId, role === "nonVoting" ? target : undefined),
     witnesses: withMember(m.witnesses, replicaId, role === "witness" ? target : undefined),
     removed: role === undefined ? new Set([...m.removed, replicaId]) : m.removed,
+    ...(joint && { joint }),
   };
 }
 

@@ -509,6 +509,8 @@ export type HostAction =
       readonly replicaId: ReplicaId;
       readonly target: Target;
       readonly configChangeIndex: Index;
+      /** Only for `addWitness`: the witness that the new one replaces by joint consensus. */
+      readonly replaces?: ReplicaId;
     }
   /** Promotes a non-voting member that has caught up. */
   | {
@@ -516,6 +518,8 @@ export type HostAction =
       readonly replicaId: ReplicaId;
       readonly target: Target;
       readonly configChangeIndex: Index;
+      /** The voter that the member replaces by joint consensus. */
+      readonly replaces?: ReplicaId;
     }
   | { readonly kind: "remove"; readonly replicaId: ReplicaId; readonly configChangeIndex: Index }
   /** Stops a replica that is not a member any more. Its data stays until `removeData`. */

@@ -29,6 +29,20 @@ export interface Membership {
   readonly witnesses: ReadonlyMap<ReplicaId, Target>;
   /** Ids of former members. They can never be added again. */
   readonly removed: ReadonlySet<ReplicaId>;
+  /** Set while the masters replace one voter or witness by joint consensus. */
+  readonly joint?: JointPair | undefined;
+}
+
+/**
+ * The two members of a joint configuration: either both are in `voters`, or both are in `witnesses`. They share one
+ * vote, which counts only if both agree. The removal of either member ends the joint configuration. Until then, no
+ * other voter or witness can be added or removed.
+ */
+export interface JointPair {
+  /** The member that is being replaced. */
+  readonly outgoing: ReplicaId;
+  /** The member that replaces it. */
+  readonly incoming: ReplicaId;
 }
 
 /**
@@ -60,6 +74,11 @@ export interface ConfigChange {
    *   the log (nodehost/raft/reconfig.ts).
    */
   readonly bootstrap: boolean;
+  /**
+   * Only for a promotion or `addWitness`: the voter or witness that the new member replaces. The change then begins a
+   * joint configuration (`Membership.joint`). It needs feature level 10, and only the masters use it.
+   */
+  readonly replaces?: ReplicaId | undefined;
 }
 
 /**
@@ -105,6 +124,27 @@ export function* membersOf({ voters, nonVotings, witnesses }: Membership): Gener
   yield* witnesses;
 }
 
+/** True if the replica is one of the two members of the joint configuration. */
+export function isInJointPair({ joint }: Pick<Membership, "joint">, id: ReplicaId): boolean {
+  return joint !== undefined && (id === joint.outgoing || id === joint.incoming);
+}
+
+/** Returns the pair of the joint configuration after a change that the state machine accepts, if there is one. */
+export function jointPairAfter(
+  m: Pick<Membership, "joint">,
+  { kind, replicaId, replaces }: Pick<ConfigChange, "kind" | "replicaId" | "replaces">,
+): JointPair | undefined {
+  if (replaces !== undefined) return { outgoing: replaces, incoming: replicaId };
+  return kind === "remove" && isInJointPair(m, replicaId) ? undefined : m.joint;
+}
+
+/** True if there is no joint configuration, or if its pair is two different voters or two different witnesses. */
+export function hasValidJointPair({ joint, voters, witnesses }: Membership): boolean {
+  if (joint === undefined) return true;
+  const { outgoing, incoming } = joint;
+  return outgoing !== incoming && [voters, witnesses].some((group) => group.has(outgoing) && group.has(incoming));
+}
+
 export function isSameMembership(a: Membership, b: Membership): boolean {
   if (a === b) return true;
   return (
@@ -113,7 +153,9 @@ export function isSameMembership(a: Membership, b: Membership): boolean {
     isSameGroup(a.voters, b.voters) &&
     isSameGroup(a.nonVotings, b.nonVotings) &&
     isSameGroup(a.witnesses, b.witnesses) &&
-    isSameSet(a.removed, b.removed)
+    isSameSet(a.removed, b.removed) &&
+    a.joint?.outgoing === b.joint?.outgoing &&
+    a.joint?.incoming === b.joint?.incoming
   );
 }
 

@@ -13,10 +13,15 @@ function* sequences(length: number, base: number): Generator<number[]> {
   }
 }
 
-/** Every division of the ids 1 … n into voters and witnesses. */
+/** Every division of the ids 1 … n into voters and witnesses, also with a pair of voters and a pair of witnesses. */
 function* votings(n: number): Generator<Voting> {
   const members = Array.from({ length: n }, (_, i) => [i + 1, `h${i + 1}`] as const);
-  for (let v = 1; v <= n; v++) yield { voters: new Map(members.slice(0, v)), witnesses: new Map(members.slice(v)) };
+  for (let v = 1; v <= n; v++) {
+    const plain = { voters: new Map(members.slice(0, v)), witnesses: new Map(members.slice(v)) };
+    yield plain;
+    if (v >= 2) yield { ...plain, joint: { outgoing: 1, incoming: v } };
+    if (n - v >= 2) yield { ...plain, joint: { outgoing: n, incoming: v + 1 } };
+  }
 }
 
 test("any two majorities intersect, and a majority is no larger than needed", () => {

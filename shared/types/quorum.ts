@@ -2,13 +2,17 @@
  * Answers every question about a quorum, for the Raft core, the engine and the masters. No other code counts votes.
  *
  * Each voter and each witness has one vote. No other member counts (invariant R13 in test/sim/raft/invariants/).
+ *
+ * In a joint configuration, a quorum needs a majority of the old members and a majority of the new members. The two
+ * sets differ only in one pair of members. So the same rule can be put more simply: the pair shares one vote, which
+ * counts only as far as both members have come. docs/internals/consensus.md explains why this is safe.
  */
 import { defined } from "../assert.js";
 import type { ReplicaId } from "./ids.js";
-import type { ConfigChange, Membership } from "./membership.js";
+import { type ConfigChange, isInJointPair, jointPairAfter, type Membership } from "./membership.js";
 
 /** The part of a membership that decides what a quorum is. */
-export type Voting = Pick<Membership, "voters" | "witnesses">;
+export type Voting = Pick<Membership, "voters" | "witnesses" | "joint">;
 
 /** The size of a majority of `votes`: the smallest size at which any two sets of votes overlap. */
 export function majorityOf(votes: number): number {
@@ -16,8 +20,8 @@ export function majorityOf(votes: number): number {
 }
 
 /** The number of all votes. */
-export function totalVotes({ voters, witnesses }: Voting): number {
-  return voters.size + witnesses.size;
+export function totalVotes({ voters, witnesses, joint }: Voting): number {
+  return voters.size + witnesses.size - (joint === undefined ? 0 : 1);
 }
 
 /** The number of votes that form a quorum. */
@@ -65,15 +69,17 @@ function at(values: readonly number[], index: number): number {
   return defined(values[index], "an index within the values");
 }
 
-function valuePerVote({ voters, witnesses }: Voting, valueOfMember: (id: ReplicaId) => number): number[] {
+function valuePerVote(m: Voting, valueOfMember: (id: ReplicaId) => number): number[] {
   const values: number[] = [];
-  for (const id of voters.keys()) values.push(valueOfMember(id));
-  for (const id of witnesses.keys()) values.push(valueOfMember(id));
+  for (const id of m.voters.keys()) if (!isInJointPair(m, id)) values.push(valueOfMember(id));
+  for (const id of m.witnesses.keys()) if (!isInJointPair(m, id)) values.push(valueOfMember(id));
+  if (m.joint !== undefined) values.push(Math.min(valueOfMember(m.joint.outgoing), valueOfMember(m.joint.incoming)));
   return values;
 }
 
 /** Returns who votes after `change`, provided that the state machine accepts it. Addresses are not kept up to date. */
-export function votingAfter(m: Voting, { kind, replicaId }: Pick<ConfigChange, "kind" | "replicaId">): Voting {
+export function votingAfter(m: Voting, change: Pick<ConfigChange, "kind" | "replicaId" | "replaces">): Voting {
+  const { kind, replicaId } = change;
   const [voters, witnesses] = [new Map(m.voters), new Map(m.witnesses)];
   if (kind === "addVoter") voters.set(replicaId, "");
   if (kind === "addWitness") witnesses.set(replicaId, "");
@@ -81,5 +87,5 @@ export function votingAfter(m: Voting, { kind, replicaId }: Pick<ConfigChange, "
     voters.delete(replicaId);
     witnesses.delete(replicaId);
   }
-  return { voters, witnesses };
+  return { voters, witnesses, joint: jointPairAfter(m, change) };
 }

@@ -2,6 +2,7 @@
 import { drumline } from "#gen/drumline.js";
 import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
+import { withJointPair } from "../raft/membership-codec.js";
 import type { ReplicaId, Target } from "../types/ids.js";
 import { type Membership, NO_MEMBERS, NO_REMOVED_REPLICAS, type Role } from "../types/membership.js";
 import { checkListField, checkNameField, checkPositiveField, checkUintField } from "./check.js";
@@ -63,6 +64,7 @@ export function membershipToWire(m: Membership): drumline.v1.Membership.$Propert
     nonVotings: membersToWire(m.nonVotings),
     witnesses: membersToWire(m.witnesses),
     removed: [...m.removed],
+    joint: m.joint ?? null,
   };
 }
 
@@ -76,7 +78,11 @@ export function membershipFromWire(m: drumline.v1.Membership.$Properties): Membe
     if (known.has(id)) throw new MalformedError(`replica ${id} is a member and removed`);
     removed.add(checkPositiveField(id, "removed replica"));
   }
-  return {
+  const joint = m.joint && {
+    outgoing: checkPositiveField(m.joint.outgoing, "joint.outgoing"),
+    incoming: checkPositiveField(m.joint.incoming, "joint.incoming"),
+  };
+  const members = {
     lineage: checkUintField(m.lineage, "lineage"),
     configChangeIndex: checkUintField(m.configChangeIndex, "configChangeIndex"),
     voters,
@@ -84,4 +90,5 @@ export function membershipFromWire(m: drumline.v1.Membership.$Properties): Membe
     witnesses,
     removed: removed.size === 0 ? NO_REMOVED_REPLICAS : removed,
   };
+  return withJointPair(members, joint ?? undefined);
 }

@@ -259,6 +259,7 @@ function memberFromWire(m: drumline.v1.MemberAction.$Properties) {
     replicaId: checkPositiveField(m.replicaId, "replicaId"),
     target: checkNameField(m.target, "target"),
     configChangeIndex: checkUintField(m.configChangeIndex, "configChangeIndex"),
+    ...(m.replaces ? { replaces: checkPositiveField(m.replaces, "replaces") } : {}),
   };
 }
 

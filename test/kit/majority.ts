@@ -2,8 +2,13 @@
 import type { ReplicaId } from "../../shared/types/ids.js";
 import type { Voting } from "../../shared/types/quorum.js";
 
-/** True if `has` holds for more than half of the voters and witnesses. */
-export function isTextbookQuorum({ voters, witnesses }: Voting, has: (id: ReplicaId) => boolean): boolean {
-  const ids = [...voters.keys(), ...witnesses.keys()];
-  return 2 * ids.filter(has).length > ids.length;
+/**
+ * True if `has` holds for more than half of the voters and witnesses. In a joint configuration, it must hold for more
+ * than half of the old members, and for more than half of the new members.
+ */
+export function isTextbookQuorum({ voters, witnesses, joint }: Voting, has: (id: ReplicaId) => boolean): boolean {
+  const all = [...voters.keys(), ...witnesses.keys()];
+  const sets =
+    joint === undefined ? [all] : [joint.incoming, joint.outgoing].map((not) => all.filter((id) => id !== not));
+  return sets.every((ids) => 2 * ids.filter(has).length > ids.length);
 }

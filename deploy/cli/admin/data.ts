@@ -277,8 +277,8 @@ function membersText({ voters, nonVotings, witnesses }: Membership): string {
 
 /** Converts the maps and sets of a membership into plain objects and arrays, which can be printed as JSON. */
 function plain(m: Membership): object {
-  const { lineage, configChangeIndex, voters, nonVotings, witnesses, removed } = m;
+  const { lineage, configChangeIndex, voters, nonVotings, witnesses, removed, joint } = m;
   const members = (group: ReadonlyMap<number, string>): object => Object.fromEntries(group);
   const groups = { voters: members(voters), nonVotings: members(nonVotings), witnesses: members(witnesses) };
-  return { lineage, configChangeIndex, ...groups, removed: [...removed] };
+  return { lineage, configChangeIndex, ...groups, removed: [...removed], ...(joint && { joint }) };
 }

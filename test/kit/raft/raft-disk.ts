@@ -1,6 +1,7 @@
 /** The disk of a test replica, and the memberships, blocks and random numbers that tests of the Raft core share. */
 
 import type { LogReader, RaftUpdate } from "../../../nodehost/raft/types.js";
+import { applyConfigChange } from "../../../nodehost/rsm/members.js";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { assert } from "../../../shared/assert.js";
 import { BlockBuilder, type EntryBlock, EntryType, sealBlock } from "../../../shared/raft/block.js";
@@ -33,6 +34,7 @@ export function bootstrapBlock(ids: readonly ReplicaId[]): EntryBlock {
 }
 
 export function withChange(m: Membership, change: ConfigChange, index: Index): Membership {
+  if (m.joint !== undefined || change.replaces !== undefined) return applyConfigChange(m, change, index).membership;
   const voters = new Map(m.voters);
   const nonVotings = new Map(m.nonVotings);
   const witnesses = new Map(m.witnesses);

@@ -346,10 +346,17 @@ export class Net {
     this.node(id).raft.propose(this.body(id, ...texts), this.nowMs);
   }
 
-  change(id: ReplicaId, kind: ConfigChangeKind, replicaId: ReplicaId): void {
+  change(id: ReplicaId, kind: ConfigChangeKind, replicaId: ReplicaId, replaces?: ReplicaId): void {
     this.#sequence += 1;
     const target = kind === "remove" ? "" : `h${replicaId}`;
-    const cmd = encodeConfigChange({ kind, replicaId, target, expectedConfigChangeIndex: 0, bootstrap: false });
+    const cmd = encodeConfigChange({
+      kind,
+      replicaId,
+      target,
+      expectedConfigChangeIndex: 0,
+      bootstrap: false,
+      replaces,
+    });
     const key = { replicaId: id, incarnation: 1, sequence: this.#sequence };
     this.node(id).raft.propose(buildSingleEntryBlockBody(EntryType.ConfigChange, key, cmd), this.nowMs);
   }
