@@ -10,9 +10,8 @@ import { type ErrorCode, errorText, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { type EntrySession, EntryType } from "../../shared/raft/block.js";
 import { type Message, MessageType, type SnapshotMeta } from "../../shared/raft/message.js";
-import { QueueLoadShedder } from "../../shared/scheduling/queue-wait.js";
 import { ShardJobQueue } from "../../shared/scheduling/shard-queue.js";
-import type { CallDeadline, WriteRefusal } from "../../shared/types/capacity.js";
+import type { WriteRefusal } from "../../shared/types/capacity.js";
 import { type ApplyTrouble, applyTroubleText } from "../../shared/types/control.js";
 import type { Index, ReplicaId, RequestKey, ShardId, Target, TimeMs } from "../../shared/types/ids.js";
 import {
@@ -26,10 +25,11 @@ import type { SessionErrorCode } from "../../shared/types/session.js";
 import type { RaftCore, RaftOutput, RaftStatus, RaftUpdate } from "../raft/types.js";
 import type { Result } from "../rsm/state-machine.js";
 import { MachineFailure, MachineLost, type ReplicaStateMachine, type RsmListener } from "../rsm/types.js";
+import type { UnsequencedProposal } from "./admission/held-proposals.js";
+import { type AdmissionReplica, bytesOf, ReplicaAdmission } from "./admission/replica-admission.js";
 import { ApplyDelayMeter } from "./applying/apply-delay.js";
 import { ApplyLoop, type ApplyLoopListener } from "./applying/apply-loop.js";
 import { type CapacityGuard, writerKindOf } from "./capacity/capacity.js";
-import { DelayedProposals, type ProposalDelayReason, type UnsequencedProposal } from "./capacity/held-proposals.js";
 import type { FullReplicaConfig } from "./common/config.js";
 import { type ItemWithDeadline, NO_DEADLINE_SLOT } from "./common/deadlines.js";
 import type { ReplicaEvent } from "./common/events.js";
@@ -41,7 +41,6 @@ import { ReplicaQuiescenceState, type WatchedReplica } from "./quiesce/host-tabl
 import type { PendingTransferAndPromotions } from "./requests/leader-requests.js";
 import { checkWitnessProposal } from "./requests/proposal-queue.js";
 import {
-  admissionBytesOf,
   INITIAL_RETAINED_REQUEST_STATE,
   RequestTracker,
   type RetainedRequestState,
@@ -50,15 +49,6 @@ import { NewProposal, type RequestState } from "./requests/requests.js";
 import type { SnapshottingReplica } from "./snapshots/snapshot-outbox.js";
 import { type SnapshotRestoreListener, SnapshotRestorer } from "./snapshots/snapshot-restorer.js";
 import { Snapshotter } from "./snapshots/snapshotter.js";
-
-/**
- * The number of unapplied commands from which proposals with `notifyCommit` wait for the state machine, too. This wait
- * bounds the backlog of the state machine.
- *
- * Below this number, such proposals are admitted even if the state machine is slow, because their callers wait only for
- * the commit, and not for `update`.
- */
-const UNAPPLIED_COMMANDS_FREE = 1024;
 
 /** The parts of a replica. start.ts creates them before the replica first runs. */
 export interface ReplicaParts {
@@ -93,6 +83,7 @@ interface BeatPort {
 /** One replica on this host: its Raft core, its state machine and its pending requests. */
 export class Replica
   implements
+    AdmissionReplica,
     RsmListener,
     ApplyLoopListener,
     SnapshotRestoreListener,
@@ -145,7 +136,7 @@ export class Replica
   readonly #applyLoop: ApplyLoop;
   /** This field and the next three are created on demand, because most replicas never need them. */
   #lookups: ShardJobQueue | undefined;
-  #held: DelayedProposals | undefined;
+  #admission: ReplicaAdmission | undefined;
   #restorer: SnapshotRestorer | undefined;
   #removalGrace: RemovedReplicaFencer | undefined;
   #stopped = false;
@@ -172,6 +163,12 @@ export class Replica
 
   get #name(): string {
     return `shard ${this.shardId} replica ${this.replicaId}`;
+  }
+
+  /** Decides when proposals may enter the log. `pack` frees it. */
+  get admission(): ReplicaAdmission {
+    this.#admission ??= new ReplicaAdmission(this, this.#ports);
+    return this.#admission;
   }
 
   #tracker(): RequestTracker {
@@ -209,7 +206,7 @@ export class Replica
 
   /** True while proposals are waiting for capacity before they may enter the log. */
   get isHoldingBack(): boolean {
-    return this.#held !== undefined && this.#held.size > 0;
+    return this.#admission?.isHoldingBack === true;
   }
 
   get openReads(): number {
@@ -309,6 +306,7 @@ export class Replica
   pack(): void {
     if (this.scheduled || this.#requests?.idle === false || !this.raft.pack()) return;
     if (this.trouble === undefined) this.applyDelay = undefined;
+    if (!this.isHoldingBack) this.#admission = undefined;
     if (this.#requests === undefined) return;
     const { nextSequence, droppedProposals, droppedReads, freshMs } = this.#requests;
     this.#counts = { nextSequence, droppedProposals, droppedReads, freshMs };
@@ -378,139 +376,38 @@ export class Replica
     if (!this.serving) return this.whyNotWorking();
     if (this.trouble !== undefined && this.#isTurnedAway(request, type)) return this.stalledError();
     const tracker = this.#tracker();
-    const { capacity } = this.#ports;
+    const { admission } = this;
     const nowMs = request.deadlineMs - request.timeoutMs;
-    if (type === EntryType.Application && nowMs < tracker.ampleUntilMs) {
+    if (type === EntryType.Application && admission.hasFastPath(nowMs)) {
       const refusal = tracker.refusal(commands) ?? tracker.limitRefusal(commands);
       if (refusal !== undefined) return refusal;
-      this.reserveLog(commands.length, bytesOf(commands));
-      this.#enqueue(request, type, commands, session);
+      admission.reserveLog(commands.length, bytesOf(commands));
+      this.enqueue(request, type, commands, session);
       return undefined;
     }
     const refusal =
       checkWitnessProposal(this.config, type) ??
       tracker.refusal(commands) ??
-      capacity.check(this, request, type, commands) ??
+      this.#ports.capacity.check(this, request, type, commands) ??
       // Membership changes are exempt from the queue limits, because a repair must not wait for a burst of writes. They
       // cannot flood the log, which holds at most one pending membership change.
       (type === EntryType.ConfigChange ? undefined : tracker.limitRefusal(commands));
-    if (refusal !== undefined) return refusal;
-    // If earlier proposals are waiting, queue this proposal behind them, so that commands and barriers keep their
-    // order.
-    if (this.isHoldingBack && type !== EntryType.ConfigChange)
-      return this.#holdProposal({ request, type, commands, session }, undefined);
-    const obstacle = this.#admit(request, type, commands, nowMs);
-    if (obstacle !== undefined) return this.#holdProposal({ request, type, commands, session }, obstacle);
-    if (type === EntryType.Application && tracker.queue.waits && this.#hasAmpleCapacity(nowMs))
-      tracker.ampleUntilMs = nowMs + AMPLE_MS;
-    this.#enqueue(request, type, commands, session);
-    return undefined;
+    return refusal ?? admission.submit({ request, type, commands, session }, tracker.queue.waits, nowMs);
   }
 
-  /** True if the host and the log would accept any command of this replica without delay. */
-  #hasAmpleCapacity(nowMs: TimeMs): boolean {
-    const { capacity, wal } = this.#ports;
-    return capacity.isUnlimited(this) && this.#tracker().window.isQuick(nowMs) && wal.window.isQuick(nowMs);
+  /** Repeats the checks for a proposal that had to wait, because earlier writes may have filled the heap or the disk. */
+  recheck({ request, type, commands }: UnsequencedProposal): OpError | undefined {
+    if (!this.serving) return this.whyNotWorking();
+    if (this.#isTurnedAway(request, type)) return this.stalledError();
+    return this.#ports.capacity.check(this, request, type, commands);
   }
 
-  /**
-   * True if these additional commands fit in the log. They do not fit while the log is so busy that they would wait in
-   * it for too long.
-   */
-  fitsInLog(call: CallDeadline, count: number, bytes: number, nowMs: TimeMs): boolean {
-    const { window } = this.#tracker();
-    // The admission window learns the normal latency (its base delay) from the first commands that it times. A new
-    // leader of an overloaded shard inherits a backlog, whose delay would pass for normal. So if entries are already
-    // applied late, tell the window that the log has a queue.
-    if (!window.isMeasured && this.applyDelay?.isOftenLate(nowMs) === true) window.expectQueue(nowMs);
-    if (!window.hasCapacity(call, admissionBytesOf(count, bytes), nowMs)) return this.#needsNoWindow(nowMs);
-    // Now check the host's log, which all shards share. A shard with nothing in flight may fill that log to twice the
-    // usual limit, so that it can overtake the busy shards that have filled the log.
-    return this.#ports.wal.window.hasCapacity(call, bytes, nowMs, window.isEmpty ? 2 : 1) || this.#needsNoWindow(nowMs);
-  }
-
-  /**
-   * Reserves log capacity for commands that are admitted, but enter the log only in the engine's next turn. Until then,
-   * `fitsInLog` counts them as if they were already in the log.
-   */
-  reserveLog(count: number, bytes: number): void {
-    this.#tracker().window.reserve(admissionBytesOf(count, bytes));
-    this.#ports.wal.window.reserve(bytes);
-  }
-
-  /**
-   * True if proposals are exempt from the log's admission control. There are two such cases:
-   * - This is shard 0, the masters' own shard, which must work under any load.
-   * - The shard has no leader, so the core drops the proposals immediately. This case excludes a leadership transfer.
-   *   During a transfer, proposals wait for the new leader instead of being dropped, so without admission control a
-   *   whole backlog would enter the new leader's log together.
-   */
-  #needsNoWindow(nowMs: TimeMs): boolean {
-    return this.shardId === 0 || (this.raft.leaderId === 0 && !this.raft.isChangingLeader(nowMs));
-  }
-
-  /** Reserves capacity for a proposal, or returns what the proposal must wait for. */
-  #admit(
-    request: RequestState,
-    type: EntryType,
-    commands: readonly Uint8Array[],
-    nowMs: TimeMs,
-  ): ProposalDelayReason | undefined {
-    if (type !== EntryType.Application) return undefined;
-    const { capacity, wal } = this.#ports;
-    const { window, proposals } = this.#tracker();
-    const bytes = bytesOf(commands);
-    // Object commands skip this check: they have already run, and their executor checked the log's capacity before it
-    // ran them.
-    if (!this.holdsObjects) {
-      const waitsForUpdate = !request.notifyCommit || proposals.size >= UNAPPLIED_COMMANDS_FREE;
-      const fits = waitsForUpdate
-        ? this.fitsInLog(request, commands.length, bytes, nowMs)
-        : wal.window.hasCapacity(request, bytes, nowMs);
-      if (!fits) {
-        const isStalled = (window.isEmpty ? wal.window : window).isStalled(nowMs);
-        return isStalled || this.trouble !== undefined ? "stall" : "backlog";
-      }
-    }
-    if (!capacity.reserve(this, request, bytes)) return "memory";
-    this.reserveLog(commands.length, bytes);
-    return undefined;
-  }
-
-  #enqueue(request: RequestState, type: EntryType, commands: readonly Uint8Array[], session?: EntrySession): void {
+  enqueue(request: RequestState, type: EntryType, commands: readonly Uint8Array[], session?: EntrySession): void {
     const tracker = this.#tracker();
     const proposal = new NewProposal(request, type, commands, session);
     proposal.firstSequence = tracker.proposals.add(request);
     tracker.queue.add(proposal);
     this.ready();
-  }
-
-  #holdProposal(proposal: UnsequencedProposal, obstacle: ProposalDelayReason | undefined): OpError | undefined {
-    const { capacity, env, slicer } = this.#ports;
-    this.#held ??= new DelayedProposals(
-      (next, nowMs) => this.#submitHeld(next, nowMs),
-      new QueueLoadShedder(slicer.calls.meter, this.shardId),
-      env.now,
-    );
-    const held = this.#held;
-    if (held.size === 0) capacity.writes.wait(this, () => held.release());
-    return held.add(proposal, obstacle);
-  }
-
-  /**
-   * Submits a proposal that had to wait. Repeats the checks, because the writes ahead of it may have filled the heap or
-   * the disk.
-   */
-  #submitHeld(
-    { request, type, commands, session }: UnsequencedProposal,
-    nowMs: TimeMs,
-  ): OpError | ProposalDelayReason | undefined {
-    if (!this.serving) return this.whyNotWorking();
-    if (this.#isTurnedAway(request, type)) return this.stalledError();
-    const refusal = this.#ports.capacity.check(this, request, type, commands);
-    const verdict = refusal ?? this.#admit(request, type, commands, nowMs);
-    if (verdict === undefined) this.#enqueue(request, type, commands, session);
-    return verdict;
   }
 
   read(request: RequestState): OpError | undefined {
@@ -742,7 +639,7 @@ export class Replica
 
   #failAll(error: OpError): void {
     this.#inbox = undefined;
-    this.#held?.rejectAll(this.whyNotWorking());
+    this.#admission?.rejectHeld(this.whyNotWorking());
     this.#requests?.dropWaiting(this.whyNotWorking());
     this.#requests?.terminateAll(error);
     this.onLeadershipChange?.();
@@ -848,7 +745,7 @@ export class Replica
     this.applyDelay?.onApplied(applied, this.#ports.env.now, this.rsm.backlog > 0);
     this.#requests?.applied(this.rsm.appliedTerm);
     this.raft.appliedTo(applied);
-    if (this.#requests?.measureWindow() === true) this.#ports.capacity.writes.wakeOne(this);
+    if (this.#requests !== undefined) this.#admission?.onApplied(this.#requests.lastApplied);
     this.#requests?.reads.release(applied);
     if (this.#requests?.isWaiting === true) this.ready();
     this.snapshotter.applied(applied);
@@ -856,19 +753,6 @@ export class Replica
     this.onStateChange?.();
     this.#readyForOutput();
   }
-}
-
-/**
- * For how long further commands skip the capacity checks, after one command has found ample capacity
- * (`#hasAmpleCapacity`). Only commands that join the same proposal queue skip them. With many small commands, checking
- * each one would cost a tenth of the peak throughput.
- */
-const AMPLE_MS = 1;
-
-function bytesOf(commands: readonly Uint8Array[]): number {
-  let bytes = 0;
-  for (const command of commands) bytes += command.length;
-  return bytes;
 }
 
 /** Maximum number of remembered peers outside of the membership. A peer that invents ids must not fill the memory. */

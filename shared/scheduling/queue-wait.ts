@@ -14,6 +14,7 @@
  * just around its deadline, and many would be applied although their callers had given up.
  */
 import { OpError } from "../errors.js";
+import { OVERLOAD_THRESHOLDS } from "../overload-thresholds.js";
 import type { ShardId, TimeMs } from "../types/ids.js";
 import type { OverloadMeter } from "./overload-meter.js";
 
@@ -22,25 +23,10 @@ const SAMPLES = 3;
 /** A wait shorter than this is normal batching, and never a reason to reject a call. */
 const WAIT_MIN_MS = 50;
 /**
- * Unless the queue is already shedding load, it rejects a new call only if recent calls have waited for this fraction
- * of the new call's timeout.
- */
-const TIMEOUT_SHARE = 0.8;
-/**
- * After its last rejection, the queue keeps shedding load for this multiple of the call timeout. A mild overload needs
- * that long to fill the queue again.
- */
-const SHEDDING_TIMEOUTS = 1.5;
-/**
  * While it sheds load, a queue estimates waiting times from a moving average of the throughput. Each new sample
  * multiplies the weight of the earlier ones by this factor.
  */
 const MEAN_KEPT = 0.85;
-/**
- * While the queue is shedding load, it accepts a call only if the expected wait is at most this fraction of the call's
- * timeout.
- */
-const SHEDDING_WAIT_SHARE = 0.4;
 /**
  * While the queue is shedding load, a call runs only if its remaining time exceeds both this fraction of its timeout
  * and the time that the call needs (see `SHEDDING_FINISHES`).
@@ -140,10 +126,10 @@ export class QueueLoadShedder {
   /** True if a new call would wait for longer than its timeout allows. `ahead` is the number of calls before it. */
   exceeds(ahead: number, timeoutMs: number, nowMs: TimeMs): boolean {
     const estimate = this.#estimate;
-    if (estimate === undefined || nowMs - this.#estimatedMs > SHEDDING_TIMEOUTS * timeoutMs) return false;
+    if (estimate === undefined || nowMs - this.#estimatedMs > OVERLOAD_THRESHOLDS.hostPeriod * timeoutMs) return false;
     const { ms, calls } = this.#mean;
-    if (this.#sheds(timeoutMs, nowMs)) return (ahead * ms) / calls > SHEDDING_WAIT_SHARE * timeoutMs;
-    return estimate.longestWaitMs >= TIMEOUT_SHARE * timeoutMs && ahead * estimate.msPerCall > timeoutMs;
+    if (this.#sheds(timeoutMs, nowMs)) return (ahead * ms) / calls > OVERLOAD_THRESHOLDS.hostWait * timeoutMs;
+    return estimate.longestWaitMs >= OVERLOAD_THRESHOLDS.waited * timeoutMs && ahead * estimate.msPerCall > timeoutMs;
   }
 
   /** True if a call has spent most of its timeout in the queue, and would not finish in the remaining time. */
@@ -151,14 +137,15 @@ export class QueueLoadShedder {
     const leftMs = deadlineMs - nowMs;
     if (nowMs - arrivedMs < Math.max(WAIT_MIN_MS, leftMs)) return false;
     const timeoutMs = deadlineMs - arrivedMs;
-    if (!this.#sheds(timeoutMs, nowMs)) return leftMs <= Math.min(this.#finishMs, (1 - TIMEOUT_SHARE) * timeoutMs);
+    if (!this.#sheds(timeoutMs, nowMs))
+      return leftMs <= Math.min(this.#finishMs, (1 - OVERLOAD_THRESHOLDS.waited) * timeoutMs);
     return leftMs <= Math.max(SHEDDING_MARGIN * timeoutMs, SHEDDING_FINISHES * this.#finishMs + REPLY_MS);
   }
 
   /** Counts rejected calls, and returns their error. */
   reject(calls: number, timeoutMs: number, nowMs: TimeMs): OpError {
     const shedTimeoutMs = this.#sheds(this.#shedTimeoutMs, nowMs) ? this.#shedTimeoutMs : 0;
-    // Shedding ends `SHEDDING_TIMEOUTS * #shedTimeoutMs` after `#rejectedMs`, so updating `#rejectedMs` prolongs it.
+    // Shedding ends `OVERLOAD_THRESHOLDS.hostPeriod * #shedTimeoutMs` after `#rejectedMs`, so updating `#rejectedMs` prolongs it.
     // Skip the update for a call with a much shorter timeout. For example, rejecting calls with a timeout of 1 s must
     // not prolong the shedding of calls with a timeout of 10 s.
     if (timeoutMs >= shedTimeoutMs / 2) {
@@ -180,7 +167,10 @@ export class QueueLoadShedder {
    * calls that were sent with the same timeout.
    */
   #sheds(timeoutMs: number, nowMs: TimeMs): boolean {
-    return nowMs - this.#rejectedMs < SHEDDING_TIMEOUTS * timeoutMs && timeoutMs <= this.#shedTimeoutMs + WAIT_MIN_MS;
+    return (
+      nowMs - this.#rejectedMs < OVERLOAD_THRESHOLDS.hostPeriod * timeoutMs &&
+      timeoutMs <= this.#shedTimeoutMs + WAIT_MIN_MS
+    );
   }
 
   #beginSample(nowMs: TimeMs): void {

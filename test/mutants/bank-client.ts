@@ -89,7 +89,7 @@ export const CLIENT: readonly Mutant[] = [
   },
   {
     id: "admission-never-limits-the-log",
-    file: "nodehost/engine/common/log-window.ts",
+    file: "nodehost/engine/admission/log-window.ts",
     find: "this.#delayMs(nowMs) < DELAY_MS_MIN &&",
     replace: "this.#delayMs(nowMs) < 1_000 * DELAY_MS_MIN &&",
     invariant: "commands are applied after their callers have given up (O2)",
@@ -97,7 +97,7 @@ export const CLIENT: readonly Mutant[] = [
   },
   {
     id: "admission-limits-a-log-without-a-queue",
-    file: "nodehost/engine/common/log-window.ts",
+    file: "nodehost/engine/admission/log-window.ts",
     find: "if (isFlushBound && !isOverloaded) return true;\n    if (!this.#isLimiting(nowMs) &&",
     replace: "if (nowMs < 0 &&",
     invariant: "a burst over slow flushes needs more round trips than its timeout allows (O1)",
@@ -106,14 +106,14 @@ export const CLIENT: readonly Mutant[] = [
   {
     id: "admission-runs-objects-into-a-full-log",
     file: "nodehost/engine/capacity/capacity.ts",
-    find: "replica.fitsInLog(call, 1, bytes, nowMs)",
-    replace: "replica.fitsInLog(call, 1, bytes, nowMs) || true",
+    find: "replica.admission.fitsInLog(call, 1, bytes, nowMs)",
+    replace: "replica.admission.fitsInLog(call, 1, bytes, nowMs) || true",
     invariant: "the commands of objects are applied after their callers have given up (O2)",
     tests: ORACLE,
   },
   {
     id: "admission-takes-a-backlog-for-a-stall",
-    file: "nodehost/engine/replica.ts",
+    file: "nodehost/engine/admission/replica-admission.ts",
     find: '? "stall" : "backlog"',
     replace: '? "backlog" : "stall"',
     invariant: "an overload of proposals is rejected only at the timeout, and operators do not see it (O3, O4)",

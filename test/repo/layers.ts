@@ -80,7 +80,7 @@ export const LAYERS: readonly Layer[] = [
   },
   {
     folder: "shared/scheduling/",
-    may: [...PURE, ...PORTS, "shared/env/line-budget.ts"],
+    may: [...PURE, ...PORTS, "shared/env/line-budget.ts", "shared/overload-thresholds.ts"],
     packages: ["node:async_hooks"],
   },
   { folder: "shared/broker/", may: [...PURE, ...PORTS, "shared/env/real-env.ts"], packages: NODE },
@@ -141,6 +141,7 @@ export const LAYERS: readonly Layer[] = [
       "shared/kinds.ts",
       "shared/backoff.ts",
       "shared/overload-period.ts",
+      "shared/overload-thresholds.ts",
       ...["refusal", "cursor", "definition", "follow"].map((name) => `shared/objects/${name}.ts`),
     ],
     packages: [],

@@ -128,8 +128,8 @@ export class CapacityGuard {
       accepts: () => this.answerOf(replica).accepts,
       refuse: () => this.#refuse(replica, this.answerOf(replica)),
       hasRoom: (bytes) => this.#hasRoom(replica, bytes),
-      fitsInLog: (call, bytes, nowMs) => replica.fitsInLog(call, 1, bytes, nowMs),
-      reserveLog: (bytes) => replica.reserveLog(0, bytes),
+      fitsInLog: (call, bytes, nowMs) => replica.admission.fitsInLog(call, 1, bytes, nowMs),
+      reserveLog: (bytes) => replica.admission.reserveLog(0, bytes),
       wait: (resume) => this.writes.wait(replica, resume),
     };
   }

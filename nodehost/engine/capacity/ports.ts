@@ -22,8 +22,10 @@ export interface CapacityGuardReplica {
   readonly isStateStuck: boolean;
   readonly lacksRoom: boolean;
   readonly electionTimeoutMs: number;
-  fitsInLog(call: CallDeadline, count: number, bytes: number, nowMs: TimeMs): boolean;
-  reserveLog(count: number, bytes: number): void;
+  readonly admission: {
+    fitsInLog(call: CallDeadline, count: number, bytes: number, nowMs: TimeMs): boolean;
+    reserveLog(count: number, bytes: number): void;
+  };
   cannotFollowError(): OpError;
   status(): RaftStatus;
   ready(): void;

@@ -11,8 +11,8 @@ import { isOpError, OpError } from "../../../shared/errors.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { LogDb, LogUpdate, ReplicaKey } from "../../logdb/port.js";
 import type { LogSpaceReporter, LogSpaceState } from "../../logdb/types.js";
-import { AppendFixedCostEstimator } from "./flush-cost.js";
-import { LogAdmissionWindow } from "./log-window.js";
+import { AppendFixedCostEstimator } from "../admission/flush-cost.js";
+import { LogAdmissionWindow } from "../admission/log-window.js";
 
 /** How `WalQueue.add` treats an update that cannot be written. */
 export interface WalQueueAddOptions {
@@ -211,7 +211,7 @@ export class WalQueue {
   /** Receives the size and duration of each append. */
   readonly flushCost = new AppendFixedCostEstimator();
   /**
-   * The admission control for the host's log (log-window.ts). It times entries from the call of `start` until they are
+   * The admission control for the host's log (admission/log-window.ts). It times entries from the call of `start` until they are
    * durable.
    */
   readonly window = new LogAdmissionWindow("host", this.flushCost);

@@ -6,7 +6,6 @@ import { noMetrics, silentLogger } from "../../../shared/env/env.js";
 import { BlockBuilder } from "../../../shared/raft/block.js";
 import { OverloadMeter } from "../../../shared/scheduling/overload-meter.js";
 import { Net, SHARD, T } from "../../../test/kit/raft/raft-net.js";
-import { AppendFixedCostEstimator } from "../common/flush-cost.js";
 import { createLatencyMeters } from "../common/request-latency.js";
 import { INITIAL_RETAINED_REQUEST_STATE, RequestTracker } from "./request-tracker.js";
 import { RequestState } from "./requests.js";
@@ -20,8 +19,8 @@ test("a lease that ends during a turn answers no read in the rest of that turn",
   const replica = { shardId: SHARD, replicaId: 1, config: { entryCompression: "none" }, electionTimeoutMs: T } as const;
   const host = { incarnation: 1, notifyCommit: false, builder: new BlockBuilder(), logger: silentLogger };
   const tracker = new RequestTracker(
-    { ...replica, raft, waiting: "" },
-    { ...host, env, latency: createLatencyMeters(noMetrics), wal: { flushCost: new AppendFixedCostEstimator() } },
+    { ...replica, raft, waiting: "", admission: { onQueueTaken() {}, onProposed() {}, onLost() {} } },
+    { ...host, env, latency: createLatencyMeters(noMetrics) },
     INITIAL_RETAINED_REQUEST_STATE,
     new OverloadMeter(env.now),
   );

@@ -22,7 +22,6 @@ import { roleOf } from "../../../shared/types/membership.js";
 import type { DroppedRequests, RaftCore, ReadState } from "../../raft/types.js";
 import { decompressedEntriesOf } from "../../rsm/index.js";
 import type { FullReplicaConfig } from "../common/config.js";
-import { LogAdmissionWindow } from "../common/log-window.js";
 import type { ReplicaDeps } from "../common/ports.js";
 import { RequestLatencySampler } from "../common/request-latency.js";
 import { PendingTransferAndPromotions } from "./leader-requests.js";
@@ -38,6 +37,16 @@ import { ProposalsAwaitingLeaderTransfer } from "./waiting-proposals.js";
  */
 const CHECKS_PER_ELECTION_TIMEOUT = 10;
 
+/** Learns how a replica's proposals pass through the log. Admission control implements this interface. */
+export interface ProposalObserver {
+  /** All queued proposals are leaving the queue. */
+  onQueueTaken(): void;
+  /** A block of commands, which has `bytes` in total, goes to the Raft core. */
+  onProposed(firstSequence: number, count: number, bytes: number, nowMs: TimeMs): void;
+  /** These commands will never be applied here. */
+  onLost(firstSequence: number, count: number): void;
+}
+
 /** The part of a replica that its `RequestTracker` needs. */
 export interface RequestTrackerReplica {
   readonly shardId: ShardId;
@@ -48,13 +57,13 @@ export interface RequestTrackerReplica {
     RaftCore,
     "propose" | "readIndex" | "role" | "term" | "leaderId" | "membership" | "isChangingLeader"
   >;
+  readonly admission: ProposalObserver;
   readonly waiting: string;
   readonly trouble?: ApplyTrouble | undefined;
 }
 
 interface TrackerPorts extends Pick<ReplicaDeps, "incarnation" | "notifyCommit" | "latency" | "builder" | "logger"> {
   readonly env: Pick<ReplicaDeps["env"], "now">;
-  readonly wal: Pick<ReplicaDeps["wal"], "flushCost">;
 }
 
 /** The counters that a replica keeps when it frees its idle `RequestTracker`, and passes to the next tracker. */
@@ -80,39 +89,21 @@ export const INITIAL_RETAINED_REQUEST_STATE: RetainedRequestState = {
   freshMs: Number.NEGATIVE_INFINITY,
 };
 
-/** The fixed cost of applying a command, expressed as an equivalent number of bytes. */
-const COMMAND_BYTES = 1024;
-
-/**
- * Returns the size that the replica's admission control (`LogAdmissionWindow`) counts for `count` commands, which have
- * `bytes` in total.
- */
-export function admissionBytesOf(count: number, bytes: number): number {
-  return count * COMMAND_BYTES + bytes;
-}
-
 /** Tracks one replica's pending proposals, reads and other requests, from their arrival to their result. */
 export class RequestTracker implements RetainedRequestState {
   readonly proposals: PendingProposals;
   readonly reads: PendingReads;
   readonly queue: ProposalQueue;
   readonly leading: PendingTransferAndPromotions;
-  /**
-   * Admission control for this replica's log. It times commands from their proposal until they are applied, even if
-   * their requests time out earlier.
-   */
-  readonly window: LogAdmissionWindow;
   droppedProposals: number;
   droppedReads: number;
-  /** Until this time, commands that join the queue skip the replica's capacity checks. See `AMPLE_MS` in replica.ts. */
-  ampleUntilMs: TimeMs = Number.NEGATIVE_INFINITY;
+  /** The sequence number of the last applied entry that this replica proposed. */
+  lastApplied = 0;
   readonly #owner: RequestTrackerReplica;
   readonly #ports: TrackerPorts;
   readonly #meter: OverloadMeter;
   readonly #probe: RequestLatencySampler;
   readonly #handed: LostProposalDetector;
-  /** The sequence number of the last applied entry that this replica proposed. */
-  #lastApplied = 0;
   /** The proposals that wait for a leadership transfer to end. Created when the first proposal has to wait. */
   #waiting: ProposalsAwaitingLeaderTransfer | undefined;
   /** True while queued reads wait for the next leader. */
@@ -129,7 +120,6 @@ export class RequestTracker implements RetainedRequestState {
     this.#owner = owner;
     this.#ports = ports;
     this.#meter = meter;
-    this.window = new LogAdmissionWindow("replica", ports.wal.flushCost);
     this.proposals = new PendingProposals(nextSequence);
     this.reads = new PendingReads(owner.electionTimeoutMs, nextSequence);
     this.reads.freshMs = counts.freshMs;
@@ -257,8 +247,7 @@ export class RequestTracker implements RetainedRequestState {
 
   /** Passes all queued proposals to the core, except those that must wait for a leader transfer. */
   proposeAll(nowMs: TimeMs): void {
-    this.window.unreserve();
-    this.ampleUntilMs = Number.NEGATIVE_INFINITY;
+    this.#owner.admission.onQueueTaken();
     this.#pack(this.#waitingCount() > 0 || this.#mustWait(nowMs), nowMs);
   }
 
@@ -377,7 +366,7 @@ export class RequestTracker implements RetainedRequestState {
     const { sequence } = body.firstKey;
     this.#probe.proposed(sequence, nowMs);
     this.#handed.note(raft.term, sequence + body.count);
-    this.window.enter(sequence + body.count - 1, admissionBytesOf(body.count, body.bytes.length), nowMs);
+    this.#owner.admission.onProposed(sequence, body.count, body.bytes.length, nowMs);
     raft.propose(body, nowMs);
   }
 
@@ -395,7 +384,7 @@ export class RequestTracker implements RetainedRequestState {
   /** Called when the state machine has applied the command with this sequence number. */
   answered(sequence: number): void {
     this.#probe.answered(sequence);
-    this.#lastApplied = sequence;
+    this.lastApplied = sequence;
   }
 
   /**
@@ -403,15 +392,7 @@ export class RequestTracker implements RetainedRequestState {
    * that its session refuses.
    */
   passed(sequence: number): void {
-    this.#lastApplied = sequence;
-  }
-
-  /**
-   * Tells the log's admission control which entries are now applied. Returns true if waiting commands should try again
-   * (see `LogAdmissionWindow.leave`).
-   */
-  measureWindow(): boolean {
-    return this.window.leave(this.#lastApplied, this.#ports.env.now);
+    this.lastApplied = sequence;
   }
 
   committed(blocks: readonly EntryBlock[]): void {
@@ -428,7 +409,7 @@ export class RequestTracker implements RetainedRequestState {
   applied(term: Term): void {
     const lost = this.#handed.applied(term);
     if (lost === undefined) return;
-    this.window.forget(lost.firstSequence, lost.firstSequence + lost.count - 1);
+    this.#owner.admission.onLost(lost.firstSequence, lost.count);
     this.proposals.drop(lost.firstSequence, lost.count, droppedRequestError("leaderChanged"), (...kept) =>
       this.#keep(...kept),
     );
@@ -437,7 +418,7 @@ export class RequestTracker implements RetainedRequestState {
   /** A snapshot replaced entries that were not applied here. */
   skipped(): void {
     this.#handed.skipped();
-    this.window.forget(0, Number.POSITIVE_INFINITY);
+    this.#owner.admission.onLost(0, Number.POSITIVE_INFINITY);
     // The outcome of the pending proposals may never be known. Clear their `resubmittable` mark, because later
     // proposals wait for proposals that have this mark.
     for (const request of this.proposals.open()) request.resubmittable = undefined;
@@ -458,7 +439,7 @@ export class RequestTracker implements RetainedRequestState {
     this[kind === "readIndex" ? "droppedReads" : "droppedProposals"] += count;
     const error = droppedRequestError(reason, reason === "noLeader" ? this.#owner.waiting : "");
     const nowMs = this.#ports.env.now();
-    if (kind !== "readIndex") this.window.forget(firstKey.sequence, firstKey.sequence + count - 1);
+    if (kind !== "readIndex") this.#owner.admission.onLost(firstKey.sequence, count);
     if (kind === "readIndex") {
       const isLeaderChange = reason === "leaderChanged" || (reason === "noLeader" && this.#isElectingSuccessor(nowMs));
       reads.drop(firstKey.sequence, error, isLeaderChange);

@@ -15,6 +15,7 @@
  */
 import { BacklogError } from "../../../shared/client/hosts/call-stream.js";
 import { hasErrorReason, isOpError } from "../../../shared/errors.js";
+import { OVERLOAD_THRESHOLDS } from "../../../shared/overload-thresholds.js";
 import type { OverloadMeter } from "../../../shared/scheduling/overload-meter.js";
 import type { ShardId, TimeMs } from "../../../shared/types/ids.js";
 
@@ -25,11 +26,6 @@ import type { ShardId, TimeMs } from "../../../shared/types/ids.js";
 const SLOW_MS = 250;
 /** A shard is forgotten when it has had no slow call and no rejection for this long. */
 const FORGET_MS = 5_000;
-/**
- * A shard counts as overloaded for this multiple of a rejected call's timeout. So under a short inferred timeout, only
- * rejections in close succession prolong the overload. They show that calls still arrive faster than they are served.
- */
-const OVERLOAD_TIMEOUTS = 1.5;
 /** A timeout is inferred only after this many callers have disconnected, over at least this much time. */
 const SUSTAINED = { hangUps: 5, ms: 1_000 };
 /**
@@ -146,7 +142,9 @@ export class CallerTimeoutEstimator {
   /** Records that the shard has rejected a call for overload, and cancels the calls whose callers have given up. */
   onRejected(shardId: ShardId, timeoutMs = this.#timeoutMs): void {
     const shard = this.#markSlow(shardId);
-    shard.overloadEndMs = Math.max(shard.overloadEndMs, this.#now() + OVERLOAD_TIMEOUTS * timeoutMs);
+    // Under a short inferred timeout, only rejections in close succession prolong the overload. They show that calls
+    // still arrive faster than they are served.
+    shard.overloadEndMs = Math.max(shard.overloadEndMs, this.#now() + OVERLOAD_THRESHOLDS.hostPeriod * timeoutMs);
     for (const call of shard.abandoned) call.abort();
     shard.abandoned.clear();
   }

@@ -8,34 +8,16 @@
  */
 
 import { OverloadPeriod } from "../../overload-period.js";
+import { OVERLOAD_THRESHOLDS } from "../../overload-thresholds.js";
 import type { ShardId } from "../../types/ids.js";
 import { ANSWER_GRACE_MS } from "./timing.js";
 
-/**
- * A lane (a queue of unsent calls to one shard) that is not overloaded yet trusts its estimate of a new call's wait
- * only after its oldest call has actually waited for this fraction of the timeout. For example, with a timeout of 10 s,
- * the estimate rejects no call until the oldest call has waited 8 s.
- *
- * The estimate alone is not enough: it extrapolates from the earlier calls, so it would reject a burst of cheap calls
- * that arrives behind expensive calls.
- */
-const WAITED_SHARE = 0.8;
-/** An overload ends when no call has been rejected for this fraction of a call's timeout. */
-const OVERLOAD_SHARE = 0.5;
 /**
  * At the start of an overload, a queued call may wait only for this fraction of its timeout, because the queue is
  * already too long to serve. Otherwise each call would be sent with hardly any time left, and be applied after its
  * caller has given up.
  */
 const BACKLOG_WAIT_SHARE = 0.5;
-/**
- * While the lane is overloaded, it accepts a new call only if the expected wait is at most this fraction of the call's
- * timeout: for example, 1 s for a timeout of 10 s.
- *
- * The limit is a fraction so that callers can wait longer by raising their timeout. With a fixed time instead, a large
- * pool of callers that retry would keep the lane overloaded forever, however long their timeout.
- */
-const OVERLOAD_WAIT_SHARE = 0.1;
 /**
  * An object counts as hot if at least 16 calls to it wait in one lane (queue), and they make up at least 1/16 of that
  * lane. This constant is the 16 in both conditions.
@@ -104,7 +86,7 @@ export class ShardCallQueue<Call extends QueuedCall> {
   #weight = 0;
   /** The number of queued calls for each object key. The map is created lazily, because most lanes stay empty. */
   #counts: Map<string, number> | undefined;
-  readonly overload = new OverloadPeriod(OVERLOAD_SHARE);
+  readonly overload = new OverloadPeriod(OVERLOAD_THRESHOLDS.clientPeriod);
   /**
    * The initial phase of an overload, in which queued calls expire early (`BACKLOG_WAIT_SHARE`). A lane that was only
    * stalled does not enter this phase, because it may still serve its whole backlog.
@@ -176,10 +158,10 @@ export class ShardCallQueue<Call extends QueuedCall> {
     const waitedMs = nowMs - first.askedMs;
     const expectedMs = (waitedMs * (open + this.#weight)) / Math.max(1, first.ahead ?? 0);
     const isOverloaded = this.overload.covers(timeoutMs, nowMs);
-    if (isOverloaded) return expectedMs > timeoutMs * OVERLOAD_WAIT_SHARE;
+    if (isOverloaded) return expectedMs > timeoutMs * OVERLOAD_THRESHOLDS.clientWait;
     // Trust the estimate only if the oldest call has waited long enough, and the queue has made progress meanwhile. A
     // queue that is stalled, as during an election, says nothing about the throughput that follows.
-    const isMeasured = waitedMs > timeoutMs * WAITED_SHARE && progressMs > first.askedMs;
+    const isMeasured = waitedMs > timeoutMs * OVERLOAD_THRESHOLDS.waited && progressMs > first.askedMs;
     if (!isMeasured || expectedMs <= waitMaxMs(timeoutMs)) return false;
     this.#onset.noteRejection(timeoutMs, nowMs);
     return true;

@@ -10,7 +10,9 @@
  * an overload period, which lasts half a timeout. During that period, the backlog accepts only calls whose expected
  * wait is short.
  */
+
 import { OverloadPeriod } from "../../overload-period.js";
+import { OVERLOAD_THRESHOLDS } from "../../overload-thresholds.js";
 
 /**
  * The time per call is estimated as the median of this many intervals between replies, so one election or one slow call
@@ -19,8 +21,6 @@ import { OverloadPeriod } from "../../overload-period.js";
 const INTERVALS = 5;
 /** An overload period does not begin until the backlog's oldest call has waited for this fraction of its timeout. */
 const OBSERVED_SHARE = 0.25;
-/** The fraction of its timeout that a call may wait during an overload. */
-export const OVERLOAD_WAIT_TIMEOUT_FRACTION = 0.1;
 
 /**
  * What a backlog needs to know about a call. `endMs` is the time of `performance.now()` at which the call times out.
@@ -45,7 +45,7 @@ export class ObjectCallBacklog<Call extends BacklogCall> {
    */
   readonly #paces = new Map<string, { readonly intervals: readonly number[]; readonly ms: number }>();
   #repliedMs: number | undefined;
-  readonly #overload = new OverloadPeriod(0.5);
+  readonly #overload = new OverloadPeriod(OVERLOAD_THRESHOLDS.clientPeriod);
 
   constructor(object: string) {
     this.object = object;
@@ -79,13 +79,13 @@ export class ObjectCallBacklog<Call extends BacklogCall> {
   /**
    * True if a new call would wait too long and must be rejected. Normally a call may wait for its whole timeout. If an
    * overload period is active and applies to the call's timeout (see `OverloadPeriod`), the call may wait only for
-   * `OVERLOAD_WAIT_TIMEOUT_FRACTION` of its timeout.
+   * `OVERLOAD_THRESHOLDS.clientWait` of its timeout.
    *
    * As a side effect, this method records the rejection, which normally begins or extends the overload period.
    */
   rejectsNew(timeoutMs: number, nowMs: number): boolean {
     const isTooLong = this.#overload.covers(timeoutMs, nowMs)
-      ? this.#totalCost() > OVERLOAD_WAIT_TIMEOUT_FRACTION * timeoutMs
+      ? this.#totalCost() > OVERLOAD_THRESHOLDS.clientWait * timeoutMs
       : this.#hasLasted(nowMs) && this.#totalCost() > timeoutMs;
     return isTooLong && this.#noteRejection(timeoutMs, nowMs);
   }

@@ -10,7 +10,8 @@
  */
 import { type ErrorCode, errorDetailOf, OpError } from "../../errors.js";
 import { OverloadPeriod } from "../../overload-period.js";
-import { ObjectCallBacklog, OVERLOAD_WAIT_TIMEOUT_FRACTION } from "./backlog.js";
+import { OVERLOAD_THRESHOLDS } from "../../overload-thresholds.js";
+import { ObjectCallBacklog } from "./backlog.js";
 import type { GatewayLink } from "./link.js";
 import {
   type Answer,
@@ -67,7 +68,7 @@ export class BrowserCallQueue {
    * before it was sent. Unlike a backlog's period, this period applies to the whole client, so it also handles an
    * overload that is spread over many objects.
    */
-  readonly #overload = new OverloadPeriod(0.5);
+  readonly #overload = new OverloadPeriod(OVERLOAD_THRESHOLDS.clientPeriod);
   #answers = 0;
   /**
    * How many small calls may still overtake the waiting large calls. For the rate limit, a large call counts as several
@@ -179,7 +180,7 @@ export class BrowserCallQueue {
 
   #isTooLate(call: Call, nowMs: number): boolean {
     const { timeoutMs, endMs, backlog } = call;
-    if (!this.#overload.covers(timeoutMs, nowMs) || endMs - nowMs > (1 - OVERLOAD_WAIT_TIMEOUT_FRACTION) * timeoutMs)
+    if (!this.#overload.covers(timeoutMs, nowMs) || endMs - nowMs > (1 - OVERLOAD_THRESHOLDS.clientWait) * timeoutMs)
       return backlog.rejectsLate(call, nowMs);
     this.#overload.noteRejection(timeoutMs, nowMs);
     return true;

@@ -1,6 +1,6 @@
 /**
  * Delays ("holds") the proposals of one replica before they enter the log, so that a burst is delayed and not rejected.
- * The proposals wait for the write budget (write-budget.ts), or until the log is short enough (common/log-window.ts). A
+ * The proposals wait for the write budget (capacity/write-budget.ts), or until the log is short enough (log-window.ts). A
  * held proposal has not reached the log, so every failure here has the outcome `rejected`.
  *
  * Invariant: proposals leave in the order of their arrival.
@@ -33,7 +33,7 @@ type Submit = (proposal: UnsequencedProposal, nowMs: TimeMs) => OpError | Propos
 /**
  * Maximum total size of the waiting proposals while they wait for the log (`backlog` or `stall`). Proposals that wait
  * for `memory` get only `LIMITS.proposalQueueBytesMax`. More is allowed here because admission control keeps the log
- * short meanwhile (common/log-window.ts), so the waiting proposals may use the memory that the log does not need.
+ * short meanwhile (log-window.ts), so the waiting proposals may use the memory that the log does not need.
  */
 const BACKLOG_BYTES_MAX = 3 * LIMITS.proposalQueueBytesMax;
 
