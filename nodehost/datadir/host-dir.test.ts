@@ -47,17 +47,31 @@ test("the locking process is also named if version 0.1 wrote the file", async ()
   await lock.release();
 });
 
-/** Program that locks the given directory, prints a line, and waits to be killed. */
+test("releasing a lock twice does not release a later lock", async () => {
+  const dir = await tempDir();
+  const first = await lockDirectory(dir);
+  await first.release();
+  const second = await lockDirectory(dir);
+  await first.release();
+  await assert.rejects(lockDirectory(dir), code("DL_ERR_DIRECTORY_LOCKED"));
+  await second.release();
+});
+
+/** Program that locks the given directory, drops the lock object, prints a line, and waits to be killed. */
 const HOLDER = `
   import { lockDirectory } from ${JSON.stringify(new URL("./host-dir.js", import.meta.url).href)};
-  await lockDirectory(process.argv[1]);
+  const lock = await lockDirectory(process.argv[1]).then((held) => new WeakRef(held));
+  do {
+    await new Promise(setImmediate);
+    gc();
+  } while (lock.deref() !== undefined);
   console.log("locked");
   setInterval(() => {}, 60000);
 `;
 
-test("a killed process leaves no lock behind (P50)", async () => {
+test("a lock outlasts garbage collection, and a killed process leaves no lock behind (P50)", async () => {
   const dir = await tempDir();
-  const child = spawn(process.execPath, ["--input-type=module", "-e", HOLDER, dir], {
+  const child = spawn(process.execPath, ["--expose-gc", "--input-type=module", "-e", HOLDER, dir], {
     stdio: ["ignore", "pipe", "inherit"],
   });
   try {

@@ -6,6 +6,7 @@
  */
 
 import { execFile } from "node:child_process";
+import { appendFile, close, fstat, ftruncate, open, readFile } from "node:fs";
 import * as fs from "node:fs/promises";
 import { readdir, statfs } from "node:fs/promises";
 import * as path from "node:path";
@@ -75,40 +76,50 @@ export const DEFAULT_DEPLOYMENT_ID = 1;
 export const IDENTITY_FILE_NAME = "host.json";
 
 /**
- * Locks the directory for this process. Throws DL_ERR_DIRECTORY_LOCKED, which names the process that holds the lock.
+ * Locks the directory for this process, until `release` is called. Throws DL_ERR_DIRECTORY_LOCKED, which names the
+ * process that holds the lock.
  */
 export async function lockDirectory(dataDir: string): Promise<DirectoryLock> {
   await createRealFiles().makeDirectory(dataDir);
   await writeInPlace(dataDir);
-  const file = path.join(dataDir, "LOCK");
-  const handle = await fs.open(file, "a+");
-  if (!tryLock(handle.fd)) {
-    const holder = await holderOf(handle).catch(() => "");
-    await handle.close();
-    throw new OpError("DL_ERR_DIRECTORY_LOCKED", `${dataDir}${holder === "" ? "" : ` is used by ${holder}`}`);
-  }
+  // Use a plain descriptor. Garbage collection closes a FileHandle, and would release the lock of a running host whose
+  // program no longer refers to it.
+  const fd = await promisify(open)(path.join(dataDir, "LOCK"), "a+");
+  // Close only once, because the number of a closed descriptor may belong to another file.
+  let closing: Promise<void> | undefined;
+  const release = (): Promise<void> => (closing ??= promisify(close)(fd));
   try {
-    await handle.truncate(0);
+    if (!tryLock(fd)) {
+      const holder = await holderOf(fd).catch(() => "");
+      throw new OpError("DL_ERR_DIRECTORY_LOCKED", `${dataDir}${holder === "" ? "" : ` is used by ${holder}`}`);
+    }
+    await writeHolder(fd);
+  } catch (error) {
+    await release();
+    throw error;
+  }
+  return { release };
+}
+
+async function writeHolder(fd: number): Promise<void> {
+  try {
+    await promisify(ftruncate)(fd, 0);
     // Write only the process id, so that `kill $(cat LOCK)` works. The file's mtime shows when the lock was taken.
-    await handle.appendFile(`${process.pid}\n`);
+    await promisify(appendFile)(fd, `${process.pid}\n`);
   } catch (error) {
     // Ignore a full disk: the lock works without the process id, and a host must be able to start on a full disk.
-    if (!isDiskFull(error)) {
-      await handle.close();
-      throw error;
-    }
+    if (!isDiskFull(error)) throw error;
   }
-  return { release: () => handle.close() };
 }
 
 /**
  * Describes the lock holder as "process … since …". The lock file normally contains only a process id. If the holder
  * runs Drumline 0.1, the file contains the whole description, which is returned as it is.
  */
-async function holderOf(handle: fs.FileHandle): Promise<string> {
-  const text = (await handle.readFile("utf8")).trim();
+async function holderOf(fd: number): Promise<string> {
+  const text = (await promisify(readFile)(fd, "utf8")).trim();
   if (!/^\d+$/.test(text)) return text;
-  return `process ${text} since ${(await handle.stat()).mtime.toISOString()}`;
+  return `process ${text} since ${(await promisify(fstat)(fd)).mtime.toISOString()}`;
 }
 
 /** Adds the file's owner and mode to a permission error (EACCES, EPERM). Returns other errors unchanged. */

@@ -78,7 +78,7 @@ export async function openHostParts(options: NodeHostOptions): Promise<Parts> {
     const { identity, levels } = await writeReleasingReserveIfFull(files, options.dataDir, openIdentity);
     const isChosen = expected.deploymentId !== undefined || levels.levelInForce > 0;
     const takeDeployment = isChosen ? undefined : deploymentTaker(files, options.dataDir, identity);
-    const fatal = new FatalRelay(options);
+    const fatal = new FatalRelay(options, cleanup);
     const logDb = await openLogDb(options, { env, files, identity, fatal });
     cleanup.add("log", () => logDb.close());
     const snapshots = createSnapshotStore({
@@ -231,11 +231,17 @@ async function checkLogDirectory(files: Files, dataDir: string): Promise<void> {
  * once the engine exists, the engine must be stopped too.
  */
 class FatalRelay {
+  /**
+   * The running engine refers to this relay, so this field keeps all resources of the host reachable, even if the
+   * program no longer refers to the host. Otherwise garbage collection could close the file of a custom lock.
+   */
+  readonly resources: CleanupStack;
   readonly #onFatal: (error: unknown) => void;
   #engine: Engine | undefined;
   #isReported = false;
 
-  constructor(options: NodeHostOptions) {
+  constructor(options: NodeHostOptions, resources: CleanupStack) {
+    this.resources = resources;
     this.#onFatal = options.onFatal ?? rethrowOutside;
   }
 

@@ -4,10 +4,13 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
 import { silentLogger } from "../../shared/env/env.js";
 import { APPS, Hosts, KV, kvPut, SHARD } from "../../test/kit/hosts.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { eventually, insist } from "../../test/kit/wait.js";
+import { SimCluster } from "../../test/sim/hosts/sim-cluster.js";
 import { NodeHost, noOpSession, OpError } from "../index.js";
 
 function code(expected: string, text = /./): (error: unknown) => boolean {
@@ -237,4 +240,23 @@ test("an aborted request that did not reach the log certainly has no effect", as
   const outcome = await state.completed;
   assert.equal(outcome.code, "aborted");
   assert.equal(await cluster.get(1, "a"), "1");
+});
+
+test("a running host keeps its custom lock, even if the program no longer refers to the host", async () => {
+  const cluster = new SimCluster({ hosts: 1 });
+  const machine = cluster.machine(0);
+  const options = cluster.newProcess(machine);
+  let held: WeakRef<object> | undefined;
+  const lock = async (directory: string) => {
+    await machine.disk.makeDirectory(directory);
+    const taken = { release: async () => {} };
+    held = new WeakRef(taken);
+    return taken;
+  };
+  await cluster.world.until(NodeHost.open({ ...options, factories: { ...options.factories, lock } }).then(() => {}));
+  await new Promise(setImmediate);
+  setFlagsFromString("--expose-gc");
+  runInNewContext("gc")();
+  assert.notEqual(held?.deref(), undefined);
+  cluster.crash(0);
 });
