@@ -231,3 +231,24 @@ test("a frame larger than a segment gets a segment of its own size", async () =>
   assert.equal(await dumpLogDb(again), text);
   assert.ok(host.used().some(({ length }) => length > 200_000));
 });
+
+test("a log with a large last frame opens on a disk that cannot write that frame within the deadline", async () => {
+  const host = new Host();
+  const { db } = await sixFrames(host);
+  await db.append([entry(A, 3, 6_000_000)]);
+  const text = await dumpLogDb(db);
+  host.kill();
+  const open = host.disk.open.bind(host.disk);
+  host.disk.open = async (...args) => {
+    const handle = await open(...args);
+    const write = handle.write.bind(handle);
+    // The disk writes 500 kB per second.
+    handle.write = async (bytes, position) => {
+      await runPendingCallbacks();
+      host.clock.advance(bytes.length / 500);
+      await write(bytes, position);
+    };
+    return handle;
+  };
+  assert.equal(await dumpLogDb(await host.open()), text);
+});

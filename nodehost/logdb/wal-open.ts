@@ -37,6 +37,7 @@ import {
   type SegmentSizes,
 } from "./wal-segments.js";
 import { IoDeadlineWatchdog } from "./wal-watch.js";
+import { PIECE_BYTES_MIN } from "./wal-writer.js";
 
 const MIB = 1024 * 1024;
 const PROGRESS_MS = 1_000;
@@ -244,7 +245,12 @@ async function syncRecoveredLog(opening: Opening, found: WalScanResult): Promise
     await watch.during("clearing a torn frame", segment.handle.write(new Uint8Array(WAL_BLOCK_BYTES), at));
   }
   if (current?.handle !== undefined && lastFrame !== undefined) {
-    await watch.during("rewriting the last frame", current.handle.write(lastFrame.restored(), lastFrame.at));
+    // Each write has a deadline, so a slow disk must get a large frame in pieces, as it did the first time.
+    const bytes = lastFrame.restored();
+    for (let from = 0; from < bytes.length; from += PIECE_BYTES_MIN) {
+      const piece = bytes.subarray(from, from + PIECE_BYTES_MIN);
+      await watch.during("rewriting the last frame", current.handle.write(piece, lastFrame.at + from));
+    }
   }
   for (const { handle } of segments.used) {
     if (handle !== undefined) await watch.during("syncing a segment", handle.sync());

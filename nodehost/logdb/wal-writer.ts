@@ -30,7 +30,7 @@ const FRAME_BYTES_MAX = 1024 * 1024 * 1024;
  * Minimum size of the pieces in which a large frame is written. Each piece costs a flush. A disk must be able to write
  * this much within the write deadline.
  */
-const PIECE_BYTES_MIN = 2 * 1024 * 1024;
+export const PIECE_BYTES_MIN = 2 * 1024 * 1024;
 const PREPARE_RETRY_MS = 1000;
 /**
  * While the disk has no space for the next segment, this fraction of the current segment is reserved for terms, votes
