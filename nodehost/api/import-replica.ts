@@ -21,7 +21,7 @@ import {
   type Target,
   type Term,
 } from "../../shared/types/ids.js";
-import type { Membership } from "../../shared/types/membership.js";
+import { firstTermOfLineage, type Membership } from "../../shared/types/membership.js";
 import { EXPORT_SNAPSHOT_FILE, type ExportDescription, readExportDescription } from "../datadir/exported.js";
 import type { StoppedShardStorage } from "../engine/index.js";
 import { readChunks, readSnapshotHeader } from "../rsm/index.js";
@@ -38,7 +38,8 @@ export interface ImportedReplica {
   /**
    * Minimum lineage of the new membership. The import raises the export's lineage by 1. That is not enough if the shard
    * was recovered from a lost quorum after the export, by making a surviving replica the only voter, because that
-   * recovery has raised the lineage too. In that case, pass the surviving replica's lineage + 1.
+   * recovery has raised the lineage too. The same is true after an earlier import. In these cases, pass the shard's last
+   * lineage + 1.
    */
   readonly lineage?: number;
   /** Removes the shard's data on this host first. Default false: the import fails if such data exists. */
@@ -198,6 +199,7 @@ async function land(place: ImportDestination, options: ImportedReplica, plan: Im
     replicaId,
     bootstrap: { join: true, kind, app, initial, config },
     snapshot: { meta: { ...stored, membership: plan.after }, reset: true },
-    hardState: { term, vote: 0, commit: index },
+    // The snapshot keeps its term, which log matching and `checkSameImport` rely on.
+    hardState: { term: firstTermOfLineage(plan.after.lineage, term), vote: 0, commit: index },
   });
 }

@@ -10,7 +10,7 @@ import { BlockBuilder, EntryType, sealBlock } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import type { LogEnd } from "../../shared/types/control.js";
 import type { Target } from "../../shared/types/ids.js";
-import { type Membership, roleOf } from "../../shared/types/membership.js";
+import { firstTermOfLineage, type Membership, roleOf } from "../../shared/types/membership.js";
 import type { LogDb, LogUpdate, RecoveredReplica, ReplicaKey } from "../logdb/port.js";
 import { applyConfigChange } from "../rsm/index.js";
 import type { ReplicaDeps } from "./common/ports.js";
@@ -54,8 +54,7 @@ export async function buildSoleMemberUpdate(
   const index = last + 1;
   const { membership: after, refusal } = applyConfigChange(before, change, index);
   if (refusal !== undefined) throw new OpError("DL_ERR_REJECTED", refusal);
-  // Use a new term, in which no other leader has written an entry.
-  const term = hardState.term + 1;
+  const term = firstTermOfLineage(after.lineage, hardState.term);
   const builder = new BlockBuilder();
   builder.add(EntryType.ConfigChange, { replicaId: 0, incarnation: 0, sequence: 1 }, encodeConfigChange(change));
   const block = sealBlock(builder.finish(), { shardId, firstIndex: index, term }, crc32);

@@ -63,6 +63,7 @@ async function recover(cluster: SimCluster, plan: Plan, left = ALL): Promise<voi
     return lineage === 1 && voters === plan.members.size;
   };
   await cluster.world.when("all members vote", () => left.every(isWhole));
+  for (const i of left) assert.ok(cluster.host(i).stats(SHARD).term > 2 ** 21, "above every term of lineage 0");
 }
 
 for (const from of ["the log", "a snapshot", "a machine on disk"]) {

@@ -19,7 +19,13 @@ import { OpError } from "../../shared/errors.js";
 import { BlockBuilder, EntryType, sealBlock } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import { isUuid, MASTER_SHARD_ID, type ReplicaId, type ShardId, type Target } from "../../shared/types/ids.js";
-import { type ConfigChange, emptyMembership, membersOf, roleOf } from "../../shared/types/membership.js";
+import {
+  type ConfigChange,
+  emptyMembership,
+  firstTermOfLineage,
+  membersOf,
+  roleOf,
+} from "../../shared/types/membership.js";
 import { throwIfDirectoryRefused, usedReplicaIds } from "../api/index.js";
 import { readMembershipAtLogEnd } from "../engine/index.js";
 import type { LogUpdate, RecoveredReplica } from "../logdb/port.js";
@@ -195,7 +201,7 @@ async function isInstalled(
  * The entries are marked as committed from the start. This is safe because the first entry makes the source the only
  * voter, so no other member has to acknowledge them.
  */
-function sourceUpdate(replica: RecoveredReplica, { members }: RecoveryMembershipPlan, crc32: Crc32): LogUpdate {
+function sourceUpdate(replica: RecoveredReplica, { members, source }: RecoveryMembershipPlan, crc32: Crc32): LogUpdate {
   const { shardId, replicaId, hardState, last } = replica;
   const changes: ConfigChange[] = [];
   for (const [id, target] of members) {
@@ -204,7 +210,7 @@ function sourceUpdate(replica: RecoveredReplica, { members }: RecoveryMembership
     // On an "addNonVoting" change, `bootstrap` marks a future voter, which the leader promotes automatically.
     else changes.push({ ...member, kind: "addNonVoting", bootstrap: true });
   }
-  const term = hardState.term + 1;
+  const term = firstTermOfLineage(source.lineage + 1, hardState.term);
   const blocks = changes.map((change, i) => {
     const builder = new BlockBuilder();
     builder.add(EntryType.ConfigChange, { replicaId: 0, incarnation: 0, sequence: i }, encodeConfigChange(change));

@@ -4,7 +4,7 @@
  * `configChangeIndex` (CCI) is the log index of the last applied change. It serves as a compare-and-set token: a change
  * can require that the CCI still has a given value.
  */
-import type { Index, ReplicaId, Target } from "./ids.js";
+import type { Index, ReplicaId, Target, Term } from "./ids.js";
 
 /** Voters vote and can lead. Non-voting members only follow and serve reads. Witnesses vote, but store no data. */
 export type Role = "voter" | "nonVoting" | "witness";
@@ -169,4 +169,18 @@ function isSameGroup(a: ReadonlyMap<ReplicaId, Target>, b: ReadonlyMap<ReplicaId
   if (a.size !== b.size) return false;
   for (const [id, target] of a) if (b.get(id) !== target) return false;
   return true;
+}
+
+/** The number of terms that are reserved for each lineage. A thousand lineages stay within 31 bits. */
+const TERMS_PER_LINEAGE = 2 ** 21;
+/** An import may name any lineage, but peers accept only terms up to 2^52. */
+const FIRST_TERM_MAX = 2 ** 51;
+
+/**
+ * Returns the term with which a replica begins a new lineage. `knownTerm` is the highest term that the replica knows.
+ * Lost members may have led in later terms, and programs fence side effects with the term of `whileLeader`. So the new
+ * term must also be above those unknown terms.
+ */
+export function firstTermOfLineage(lineage: number, knownTerm: Term): Term {
+  return Math.max(knownTerm + 1, Math.min(lineage * TERMS_PER_LINEAGE, FIRST_TERM_MAX));
 }

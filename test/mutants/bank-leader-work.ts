@@ -54,6 +54,22 @@ export const LEADER_WORK: readonly Mutant[] = [
     ...BY_LEADER_WORK,
   },
   {
+    id: "term-falls-after-recovery",
+    file: "nodehost/engine/sole-member.ts",
+    find: "firstTermOfLineage(after.lineage, hardState.term)",
+    replace: "firstTermOfLineage(before.lineage, hardState.term)",
+    invariant: "a survivor leads in a lower term than a lost member did",
+    ...BY_LEADER_WORK,
+  },
+  {
+    id: "term-falls-after-restore",
+    file: "nodehost/api/import-replica.ts",
+    find: "firstTermOfLineage(plan.after.lineage, term)",
+    replace: "firstTermOfLineage(plan.before.lineage, term)",
+    invariant: "a restored replica leads in a lower term than a lost member did",
+    ...BY_LEADER_WORK,
+  },
+  {
     id: "resubmitted-after-later-one",
     file: TRACKER,
     find: "if (isOvertaken || mayHaveGap)",

@@ -22,9 +22,9 @@ function burnt(): World {
   return world;
 }
 
-function give(world: World): void {
+function give(world: World, lost = ["h1", "h2", "h3"]): void {
   const { commands, silentHosts } = planRestore(world.view(), REQUEST);
-  assert.deepEqual([...silentHosts].sort(), ["h1", "h2", "h3"]);
+  assert.deepEqual([...silentHosts].sort(), lost);
   const acknowledged = { kind: "acknowledgeLoss", hostIds: silentHosts, acknowledged: true, reason: "" } as const;
   assert.equal(world.commit({ ...acknowledged, atMs: world.nowMs }).code, "ok");
   for (const command of commands) assert.equal(world.commit(command).code, "ok");
@@ -50,6 +50,19 @@ test("one restored replica begins the next lineage, also across a failover; then
   quiet(world);
   const named = world.requests.flatMap(({ action }) => (action.kind === "restore" ? [action.lineage] : []));
   assert.deepEqual(new Set(named), new Set([1]), "the backup may be of an older lineage, so the request names it");
+});
+
+test("a second restore from the same backup begins another lineage", () => {
+  const world = burnt();
+  give(world);
+  settled(world, 2 * LONG_MS);
+  for (const i of [4, 5, 6]) world.kill(i);
+  for (const i of [7, 8, 9]) join(world, i);
+  world.run(4 * TIMING.downMs);
+  give(world, ["h4", "h5", "h6"]);
+  settled(world, 2 * LONG_MS);
+  const named = world.requests.flatMap(({ action }) => (action.kind === "restore" ? [action.lineage] : []));
+  assert.deepEqual([...new Set(named)], [1, 2]);
 });
 
 test("a member with data that returns before the replica is restored continues, and the restore ends", () => {

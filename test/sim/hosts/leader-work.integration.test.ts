@@ -5,7 +5,7 @@ import { seedsOf } from "../../kit/volume.js";
 import { leaderWorkRun } from "./leader-work.js";
 
 for (const seed of seedsOf(3, 60)) {
-  test(`whileLeader keeps its rules through elections, transfers, partitions and restarts (seed ${seed})`, async (t) => {
+  test(`whileLeader keeps its rules through elections, transfers, faults and recoveries (seed ${seed})`, async (t) => {
     const { problems, ...counts } = await leaderWorkRun(seed);
     t.diagnostic(JSON.stringify(counts));
     assert.deepEqual(problems.slice(0, 10), []);

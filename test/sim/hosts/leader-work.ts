@@ -1,11 +1,13 @@
 /**
- * One seeded run of an app with `whileLeader`, through elections, transfers, partitions and restarts. Its runs behave in
- * all the ways that the contract allows: they return, throw, or ignore their signal and keep proposing.
+ * One seeded run of an app with `whileLeader`, through elections, transfers, partitions and restarts, and then through
+ * recoveries and restores. Its runs behave in all the ways that the contract allows: they return, throw, or ignore
+ * their signal and keep proposing.
  *
  * The invariants:
  * - A run's proposals are appended only in its term. The Raft log is the witness, and not what the host has answered.
  * - A replica has at most one run that is not aborted.
  * - A run begins on the leader of its term, once that has applied all earlier entries.
+ * - The terms of the runs never fall, except on a leader that has been replaced or superseded and does not know it yet.
  * - When the faults have ended, the leader has a run, and no other replica has one that is not aborted.
  */
 import { encodeKvQuery, encodeKvText } from "../../../nodehost/apps/index.js";
@@ -34,6 +36,7 @@ interface Run {
   readonly context: LeaderContext;
   /** Applied index of its replica at the beginning. */
   readonly applied: number;
+  readonly lineage: number;
 }
 
 interface Proposal {
@@ -90,6 +93,7 @@ class LeaderWork {
     this.#isOver = true;
     await world.run(1_000);
     await this.#checkLog(cluster.host(await cluster.leader()));
+    for (let i = 0; i < 3; i++) await this.#beginLineage((this.#seed + i) % 3 === 0 ? "recovery" : "restore");
     await cluster.close();
     const count = (wanted: string): number => this.#proposals.filter(({ outcome }) => outcome === wanted).length;
     const terms = new Set(this.#runs.map(({ context }) => context.term)).size;
@@ -146,10 +150,69 @@ class LeaderWork {
     }
   }
 
+  /**
+   * Stops one replica, and lets the other two lead in later terms. Then the stopped replica's host continues alone, with
+   * its log or with an export. Finally the shard gets new replicas on the other hosts.
+   */
+  async #beginLineage(way: "recovery" | "restore"): Promise<void> {
+    const cluster = this.#cluster;
+    const { world } = cluster;
+    const number = world.random.int(3);
+    const others = [(number + 1) % 3, (number + 2) % 3];
+    const [host, app] = [cluster.host(number), cluster.appOf(number)];
+    await world.until(host.barrier(SHARD));
+    const from = `/export-${this.#runs.length}`;
+    if (way === "restore") await world.until(host.syncRequestSnapshot(SHARD, { exportPath: from }));
+    const { replicaId, lineage, logEnd = { index: 0, term: 0 } } = host.getShardInfo(SHARD);
+    await world.until(host.stopShard(SHARD));
+    const transfer = async (): Promise<void> => {
+      for (const [i, other] of others.entries()) {
+        const target = cluster.host(others[1 - i] ?? other).getShardInfo(SHARD).replicaId;
+        await world.until(cluster.host(other).requestLeaderTransfer(SHARD, target).completed);
+        await world.run(300);
+      }
+    };
+    for (let i = 0; i < 3; i++) await transfer();
+    const newId = (on: number): number => 10 * (lineage + 1) + on;
+    if (way === "recovery") await world.until(host.makeSoleMember(SHARD, replicaId, { lineage, logEnd }));
+    else {
+      const members = new Map([[newId(number), cluster.machine(number).address]]);
+      await world.until(host.importReplica({ from, replicaId: newId(number), members, replace: true }));
+    }
+    const survivorId = way === "recovery" ? replicaId : newId(number);
+    await world.until(host.restartReplica(SHARD, survivorId, new Map([[app.name, app]])));
+    await world.when("a run in the new lineage", () => this.#runs.some((run) => run.lineage > lineage));
+    await transfer();
+    for (const other of others) await this.#replaceReplica(other, newId(other), host);
+  }
+
+  async #replaceReplica(number: number, replicaId: number, leader: NodeHost): Promise<void> {
+    const cluster = this.#cluster;
+    const { world } = cluster;
+    const [host, { address }] = [cluster.host(number), cluster.machine(number)];
+    const oldId = host.getShardInfo(SHARD).replicaId;
+    await world.until(host.stopShard(SHARD));
+    await world.until(host.syncRemoveData(SHARD, oldId));
+    await world.until(leader.syncRequestAddNonVoting(SHARD, replicaId, address, 0));
+    await world.until(host.startApp(new Map(), true, cluster.appOf(number), { shardId: SHARD, replicaId }));
+    await world.until(host.waitReady(SHARD));
+    await world.until(leader.syncRequestAddReplica(SHARD, replicaId, address, 0));
+  }
+
+  #checkTermRises({ context: { term }, lineage, applied }: Run): void {
+    const earlier = this.#runs.find((run) =>
+      run.lineage === lineage
+        ? run.context.term > term && run.applied <= applied
+        : run.context.term >= term && run.lineage < lineage,
+    );
+    if (earlier === undefined) return;
+    this.#problem(`a run of lineage ${lineage} has term ${term}, after a run of term ${earlier.context.term}`);
+  }
+
   async #whileLeader({ number, host }: SimMachine, context: LeaderContext): Promise<void> {
     const env = this.#envs.get(number);
     if (env === undefined || host === undefined) throw this.#problem(`a run began on host ${number} before it opened`);
-    const { state, term, appliedIndex } = host.stats(SHARD);
+    const { state, term, appliedIndex, lineage } = host.stats(SHARD);
     if (state !== "leader" || term !== context.term) this.#problem(`a run of term ${context.term} began on a ${state}`);
     for (const other of this.#runs) {
       if (other.env !== env || other.context.signal.aborted) continue;
@@ -157,7 +220,9 @@ class LeaderWork {
         `host ${number} began a run in term ${term}, and its run of term ${other.context.term} is not aborted`,
       );
     }
-    this.#runs.push({ number, env, context, applied: appliedIndex });
+    const run = { number, env, context, applied: appliedIndex, lineage };
+    this.#checkTermRises(run);
+    this.#runs.push(run);
     const kind = this.#isCalm ? 1 : env.random.next();
     // This work continues after the run has ended, and for a while after its abort.
     const work = this.#keepProposing(context, env);
