@@ -141,6 +141,11 @@ export class Raft implements RaftCore {
     return s.role === "leader" ? isTransferringLeadership(s) || isRemovingSelf(s) : nowMs < s.successorDueMs;
   }
 
+  hasCommitInTerm(): boolean {
+    const s = this.#kept;
+    return (s.packed ? s.lastTerm : s.termAt(s.log.commit)) === s.term;
+  }
+
   mayWait(message: Message): boolean {
     return isDeferrableAck(this.#state(), message);
   }

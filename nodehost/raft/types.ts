@@ -420,6 +420,8 @@ export interface RaftCore {
    * proposal would be dropped now, but a leader will accept it soon.
    */
   isChangingLeader(nowMs: TimeMs): boolean;
+  /** True once this replica knows that an entry of its current term is committed. */
+  hasCommitInTerm(): boolean;
   /**
    * True if receiving `message` now would have no immediate effect. The caller may then queue the message, and pass it
    * to `receive` together with the next input.

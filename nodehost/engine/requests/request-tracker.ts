@@ -55,7 +55,7 @@ export interface RequestTrackerReplica {
   readonly electionTimeoutMs: number;
   readonly raft: Pick<
     RaftCore,
-    "propose" | "readIndex" | "role" | "term" | "leaderId" | "membership" | "isChangingLeader"
+    "propose" | "readIndex" | "role" | "term" | "leaderId" | "membership" | "isChangingLeader" | "hasCommitInTerm"
   >;
   readonly admission: ProposalObserver;
   readonly waiting: string;
@@ -248,7 +248,7 @@ export class RequestTracker implements RetainedRequestState {
   /** Passes all queued proposals to the core, except those that must wait for a leader transfer. */
   proposeAll(nowMs: TimeMs): void {
     this.#owner.admission.onQueueTaken();
-    this.#pack(this.#waitingCount() > 0 || this.#mustWait(nowMs), nowMs);
+    this.#pack(this.#mustWait(nowMs), nowMs);
   }
 
   #pack(mustWait: boolean, nowMs: TimeMs): void {
@@ -261,8 +261,8 @@ export class RequestTracker implements RetainedRequestState {
 
   /**
    * The last check before the Raft core gets a proposal. Returns false if the proposal was rejected because its
-   * `leaderTerm` has ended. Also returns false if the proposal must wait, either for a leadership transfer or for
-   * earlier proposals that may be resubmitted.
+   * `leaderTerm` has ended. Also returns false if the proposal must wait: for a leadership transfer, for a new leader's
+   * first commit, or for earlier proposals that wait or may be resubmitted.
    */
   #admit(proposal: QueuedProposal, mustWait: boolean): boolean {
     const { request, firstSequence, commands } = proposal;
@@ -274,7 +274,9 @@ export class RequestTracker implements RetainedRequestState {
       return false;
     }
     if (!request.awaitsTransfer) return true;
-    if (mustWait) {
+    // A new leader refuses membership changes until it has committed an entry of its own term.
+    const isEarly = request.kind === "configChange" && raft.leaderId !== 0 && !raft.hasCommitInTerm();
+    if (mustWait || isEarly || this.#waitingCount() > 0) {
       this.proposals.withdraw(firstSequence, commands.length);
       this.#wait(proposal, firstSequence, commands.length);
       return false;

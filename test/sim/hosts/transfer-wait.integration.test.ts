@@ -101,6 +101,26 @@ for (const seed of seedsOf(1, 20)) {
   });
 }
 
+test("a membership change during or right after a transfer succeeds on every host, in order with proposals", async () => {
+  const cluster = await started(8);
+  const { world } = cluster;
+  for (let round = 0; round < 8; round++) {
+    const leader = await cluster.leader();
+    const host = cluster.host((leader + round) % 4);
+    const transfer = cluster.host(leader).requestLeaderTransfer(SHARD, ((leader + 1) % 3) + 1);
+    if (round < 4) await world.run(0.1);
+    else
+      await world.when("the new leader is known", () => host.getLeaderId(SHARD)?.leaderId === ((leader + 1) % 3) + 1);
+    const change = host.requestAddNonVoting(SHARD, 10 + round, `absent-${round}.sim:7500`, 0);
+    const requests = [change, host.propose(NO_SESSION, "after"), transfer];
+    const [changed, proposed] = await world.until(Promise.all(requests.map(({ completed }) => completed)));
+    assert.deepEqual([changed?.error, proposed?.error], [undefined, undefined], `round ${round}`);
+    assert.ok(Number(changed?.index) < Number(proposed?.index), `round ${round}`);
+    await world.run(ELECTION_MS / 2);
+  }
+  await cluster.close();
+});
+
 test("proposals outlast an abandoned transfer, also a batch of several blocks", async () => {
   const cluster = await started(2);
   const { leader, follower } = await hopelessTransfer(cluster);
