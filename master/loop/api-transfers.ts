@@ -4,11 +4,13 @@
  * transfer only costs the time of an election, and changes no membership.
  */
 import type { ClientAccess } from "../../shared/access/index.js";
+import { createCallTimeLimits } from "../../shared/client/hosts/host-link.js";
 import { HostClient } from "../../shared/client/index.js";
 import { ASK_MS } from "../../shared/client/port.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
+import { NODE_HOST_SERVICE } from "../../shared/wire/index.js";
 import type { HostRecord } from "../db/index.js";
 import type { Plan, PlanView } from "../plan/index.js";
 
@@ -68,9 +70,10 @@ export class LeaderTransferApiFallback {
 export function createApiLeaderTransferSender(access: ClientAccess): LeaderTransferSender {
   return async ({ apiAddress }, transfers) => {
     const client = new HostClient(apiAddress, access);
-    const calls = transfers.map(({ shardId, replicaId }) =>
-      client.transferLeader(shardId, replicaId, { timeoutMs: ASK_MS }),
-    );
+    const calls = transfers.map(({ shardId, replicaId: targetReplicaId }) => {
+      const request = { shardId, targetReplicaId, timeoutMs: ASK_MS, isPlanned: true };
+      return client.link.call(NODE_HOST_SERVICE.requestLeaderTransfer, request, createCallTimeLimits(ASK_MS));
+    });
     await Promise.allSettled(calls);
     client.close();
     return await Promise.all(calls);

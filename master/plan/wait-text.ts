@@ -331,7 +331,7 @@ const LEADER_BALANCE_TEXTS: Readonly<Record<LeaderBalanceObstacle, string>> = {
   hostsFailing: "many hosts keep failing",
   limit: "the limit of concurrent transfers is reached",
   held: "shards are held",
-  chosen: "an operator has recently chosen leaders",
+  chosen: "an operator or a program has recently chosen leaders",
   failed: "transfers have recently failed",
   changing: "shards are changing their members or sending snapshots",
   notReady: "followers are behind or unhealthy",

@@ -180,7 +180,7 @@ export class MasterRequestExecutor {
       case "remove":
         return host.syncRequestDeleteReplica(shardId, replicaId, action.configChangeIndex, STEP);
       case "transferLeader":
-        await host.syncRequestLeaderTransfer(shardId, replicaId, STEP);
+        await host.syncRequestLeaderTransfer(shardId, replicaId, { ...STEP, isPlanned: true });
         return;
       case "goOnAlone":
         return this.#goOnAlone(shardId, action);

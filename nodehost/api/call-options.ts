@@ -9,6 +9,8 @@ export interface CallOptions {
    * fails instead of waiting for a stalled replica or for the end of a leader transfer. @internal
    */
   readonly isRemote?: boolean;
+  /** True if the masters request this leader transfer. Balancing may then move the new leader again. @internal */
+  readonly isPlanned?: boolean;
 }
 
 /** Options of a read. */

@@ -396,6 +396,9 @@ export class Calls {
       request,
       replica.askLeader((requests) => requests.transfer(request, target)),
     );
+    const { role, term: fromTerm } = replica.raft;
+    if (!request.settled && role === "leader")
+      replica.leaderChoice = options?.isPlanned ? undefined : { request, target, fromTerm, atMs: this.#env.now() };
     return request;
   }
 

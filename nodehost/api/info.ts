@@ -4,6 +4,7 @@ import type { Target, TimeMs } from "../../shared/types/ids.js";
 import { memberAddressOf, roleOf } from "../../shared/types/membership.js";
 import type { HostIdentity } from "../datadir/host-dir.js";
 import type { Engine, Replica, UnstartableReplica } from "../engine/index.js";
+import { chosenLeaderOf } from "../engine/index.js";
 import type { LogDb } from "../logdb/port.js";
 import type { PeerStatus } from "../raft/types.js";
 import type { Transport } from "../transport/index.js";
@@ -70,6 +71,7 @@ export function collectReplicaInfo(replica: Replica, nowMs: TimeMs, options: Sha
   const pending = membership.configChangeIndex === 0;
   const isLeader = replica.working && status.role === "leader";
   const hash = options.skipStateHash === true ? undefined : replica.rsm.hash();
+  const chosenLeaderId = chosenLeaderOf(replica.leaderChoice, status.term, nowMs);
   const info: ClusterInfo = {
     shardId: replica.shardId,
     replicaId: replica.replicaId,
@@ -91,6 +93,7 @@ export function collectReplicaInfo(replica: Replica, nowMs: TimeMs, options: Sha
     waiting: replica.waiting,
     stateHash: hash === undefined ? "" : `${replica.rsm.applied}:${hash}`,
     ...(replica.rsm.isUnchecked === true && { unchecked: true }),
+    ...(chosenLeaderId !== undefined && { chosenLeaderId }),
   };
   const { refusal } = replica;
   const trouble = replica.working ? replica.trouble : undefined;

@@ -31,6 +31,7 @@ export { Engine } from "./engine.js";
 export type { PeerConnectionState } from "./reachability.js";
 export type { ReloadableConfig } from "./reload.js";
 export { Replica } from "./replica.js";
+export { chosenLeaderOf } from "./requests/leader-choice.js";
 export { notLeaderError } from "./requests/leader-transfer.js";
 export { checkLogQueryRange, type LogQueryResult, type LogRange, readableLogRangeOf } from "./requests/log-query.js";
 export {

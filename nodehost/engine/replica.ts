@@ -38,6 +38,7 @@ import type { ReplicaDeps } from "./common/ports.js";
 import type { LeadershipHandovers } from "./hand-over.js";
 import { FENCE_CODES, RemovedReplicaFencer } from "./identity/removal-grace.js";
 import { ReplicaQuiescenceState, type WatchedReplica } from "./quiesce/host-table.js";
+import type { LeaderChoice } from "./requests/leader-choice.js";
 import type { PendingTransferAndPromotions } from "./requests/leader-requests.js";
 import { checkWitnessProposal } from "./requests/proposal-queue.js";
 import {
@@ -125,6 +126,8 @@ export class Replica
    * `whileLeader`.
    */
   onLeadershipChange: (() => void) | undefined;
+  /** The last leader transfer that a program has requested from this replica. */
+  leaderChoice: LeaderChoice | undefined;
   readonly #ports: ReplicaEngineDeps;
   readonly #routes: Routes;
   /** The messages that wait for the next `step`; undefined if there are none. Usually there is only one. */

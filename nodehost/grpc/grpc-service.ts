@@ -355,7 +355,8 @@ function membershipHandlers(host: HostCalls): Pick<Service, MembershipCalls> {
     },
     requestLeaderTransfer(request, { signal }) {
       const { shardId, targetReplicaId, timeoutMs } = request;
-      return host.syncRequestLeaderTransfer(shardId, targetReplicaId, toRemoteCallOptions(timeoutMs, { signal }));
+      const options = { ...toRemoteCallOptions(timeoutMs, { signal }), isPlanned: request.isPlanned };
+      return host.syncRequestLeaderTransfer(shardId, targetReplicaId, options);
     },
   };
 }

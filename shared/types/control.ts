@@ -60,6 +60,11 @@ export interface ClusterInfo {
    * voter with checked data can.
    */
   readonly unchecked?: boolean | undefined;
+  /**
+   * Set for ten minutes on a former leader, if a program has made it transfer the leadership of `term` to this replica
+   * id. Leader balancing does not move such a leader.
+   */
+  readonly chosenLeaderId?: ReplicaId | undefined;
 }
 
 /**

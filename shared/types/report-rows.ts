@@ -50,6 +50,7 @@ export function hasSameUnchecksummedFields(was: ClusterInfo, row: ClusterInfo): 
     was.trouble?.kind === row.trouble?.kind &&
     was.trouble?.servesOn === row.trouble?.servesOn &&
     was.unchecked === row.unchecked &&
+    was.chosenLeaderId === row.chosenLeaderId &&
     was.split?.splitId === row.split?.splitId &&
     was.split?.phase === row.split?.phase &&
     was.refusal?.cause === row.refusal?.cause &&

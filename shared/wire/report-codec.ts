@@ -310,6 +310,7 @@ function clusterInfoToWire(c: ClusterInfo): drumline.v1.ClusterInfo.$Properties 
     trouble: c.trouble?.damage ? { ...c.trouble, damage: truncateForWire(c.trouble.damage) } : (c.trouble ?? null),
     refusal: c.refusal ?? null,
     ...(c.unchecked === true && { unchecked: true }),
+    ...(c.chosenLeaderId !== undefined && { chosenLeaderId: c.chosenLeaderId }),
     split: c.split
       ? {
           splitId: c.split.splitId,
@@ -353,6 +354,7 @@ function clusterInfoFromWire(m: drumline.v1.ClusterInfo.$Properties): ClusterInf
     ...(m.trouble ? { trouble: troubleFromWire(m.trouble) } : {}),
     ...(m.split ? { split: splitFromWire(m.split) } : {}),
     ...(m.unchecked ? { unchecked: true } : {}),
+    ...(m.chosenLeaderId ? { chosenLeaderId: checkUintField(m.chosenLeaderId, "chosenLeaderId") } : {}),
     ...(m.refusal ? { refusal: refusalFromWire(m.refusal) } : {}),
   };
 }

@@ -8,10 +8,12 @@
  * within `coolMs`, so a module that keeps changing its answer causes only a limited number of snapshot transfers and
  * elections.
  */
+
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { ShardPlacement } from "../../../shared/types/placement.js";
 import type { HostRecord } from "../../db/index.js";
+import { isLeaderChosenByProgram } from "../balance/chosen-leaders.js";
 import { planReplicaMove } from "../balance/moves.js";
 import type { PlanContext } from "../context.js";
 import { buildHousekeepingRequestAction } from "../housekeeping.js";
@@ -142,7 +144,8 @@ function lead(ctx: PlanContext, facts: ShardFactsWithLeader, hostId: HostId, why
   const blocked = (obstacle: LeaderTransferObstacle): Step => ({ blocked: { kind: "lead", hostId, obstacle } });
   const target = facts.voters.find((m) => m.hostId === hostId);
   if (target === undefined) return blocked({ kind: "noVoter" });
-  if (ctx.memory.isCooling(["leaderChosen", shard.shardId])) return blocked({ kind: "chosenLately" });
+  if (ctx.memory.isCooling(["leaderChosen", shard.shardId]) || isLeaderChosenByProgram(ctx, leader))
+    return blocked({ kind: "chosenLately" });
   if (ctx.memory.isCooling(["leaderLeft", shard.shardId, hostId])) return blocked({ kind: "justLeft" });
   const against = whyMemberCannotLead(ctx, facts, target);
   if (against !== undefined) return blocked(against);

@@ -68,6 +68,22 @@ test("leaders are spread within seconds, however they became uneven", () => {
   assert.ok(world.runUntil(() => apart(leaders(world)) === 0, 3_000));
 });
 
+test("a new leader stays until the former leader has reported whether a program chose it", () => {
+  const world = ready();
+  world.run(60_000);
+  world.host(1).linked = false;
+  const before = leaders(world).get("h2") ?? 0;
+  for (const shard of world.shards.values()) {
+    if (shard.membership.voters.get(shard.leader) !== "h1") continue;
+    shard.leader = [...shard.membership.voters].find(([, at]) => at === "h2")?.[0] ?? 0;
+    shard.term += 1;
+  }
+  world.run(1_200);
+  assert.equal(leaders(world).get("h2"), 2 * before);
+  world.host(1).linked = true;
+  assert.ok(world.runUntil(() => apart(leaders(world)) === 0, 3_000));
+});
+
 test("leaders stay while overloaded hosts write their logs too slowly for an election", () => {
   const overload = { rejectedPerSecond: 100, busyPercent: 5, shardIds: [] };
   const isSpreadWith = (load: object): boolean => {
@@ -143,7 +159,7 @@ const OBSTACLES: Record<string, readonly [(world: World) => unknown, RegExp]> = 
       Object.assign(world, {
         requestedLeaders: new Map([...world.shards].map(([shardId, { leader }]) => [shardId, leader])),
       }),
-    /uneven .* an operator has recently chosen leaders/,
+    /uneven .* an operator or a program has recently chosen leaders/,
   ],
 };
 

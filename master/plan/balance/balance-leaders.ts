@@ -3,7 +3,7 @@
  * Replica moves wait until all hosts have been healthy for a while. The leader balancer does not wait for that, because
  * a leadership transfer copies no data. Where the balancer's goals conflict, they have this priority:
  *
- * 1. An operator's choice of a leader stays (leader-round.ts).
+ * 1. An operator's or a program's choice of a leader stays (chosen-leaders.ts).
  * 2. Leaders follow their placement rules, as far as healthy hosts (../eligibility.ts) allow.
  * 3. Hot shards leave busy hosts, and do not return (hot-shards.ts).
  * 4. All hosts lead equally many shards (even-leaders.ts).

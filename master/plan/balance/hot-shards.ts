@@ -10,11 +10,13 @@
  *   and moving it back would not help.
  * - Evening out the numbers of leaders does not bring the load back (`CpuLoadEstimates.wouldUndoRelief`).
  */
+
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { ShardRecord } from "../../db/index.js";
 import { isPreferredLeaderHost } from "../eligibility.js";
 import { balanceToleranceOf } from "./balance-counts.js";
+import { isLeaderChosen } from "./chosen-leaders.js";
 import { HOT_SHARD_CPU_PERCENT, shardRequestRate } from "./cpu-loads.js";
 import type { LeaderBalancingRun } from "./leader-round.js";
 import type { ShardLeadership } from "./leader-tally.js";
@@ -56,7 +58,7 @@ export function* planHotShardLeaderTransfers(
   for (const led of hot.sort((a, b) => cpu.percentOf(b) - cpu.percentOf(a))) {
     yield;
     const { shard, leader } = led;
-    if (ctx.heldBack(shard) !== undefined || ctx.isLeaderChosen(leader)) continue;
+    if (ctx.heldBack(shard) !== undefined || isLeaderChosen(ctx, leader)) continue;
     if (ctx.memory.isCooling(["hotShardMoved", shard.shardId, leader.info.replicaId])) continue;
     const keepsRule = (hostId: HostId): boolean =>
       isPreferredLeaderHost(ctx, shard.spec, hostId) || !isPreferredLeaderHost(ctx, shard.spec, leader.hostId);

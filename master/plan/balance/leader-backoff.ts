@@ -6,9 +6,11 @@
  *
  * A restart of the host, or the end of its maintenance, clears its backoff.
  */
+
 import type { HostId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
 import type { BalancingLeaderTransfer, LeaderBalanceMemory, LeaderTransferBackoff } from "../memory.js";
+import { isLeaderChosen } from "./chosen-leaders.js";
 
 const BACKOFF_FACTOR = 4;
 
@@ -49,7 +51,7 @@ export function updateLeaderTransferBackoffs(
     // leader would not mean that the transfer has failed.
     if (shard?.confirmed?.voters.has(replicaId) !== true || shard.tombstone || ctx.isChanging(shardId)) continue;
     if (leader === undefined || leader.info.replicaId === replicaId) watched.push(transfer);
-    else if (!ctx.isLeaderChosen(leader)) recordFailure(ctx, backoffs, transfer);
+    else if (!isLeaderChosen(ctx, leader)) recordFailure(ctx, backoffs, transfer);
   }
   return { watched, backoffs };
 }

@@ -16,6 +16,12 @@ import { deriveShardFacts, type ShardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 import type { LeaderBalanceObstacle } from "../waits.js";
 import { createBalanceGroupNamer } from "./balance-counts.js";
+import {
+  type ChosenLeaderCounts,
+  countChosenLeaders,
+  isLeaderChosen,
+  mayChoiceBeUnreported,
+} from "./chosen-leaders.js";
 import { CpuLoadEstimates } from "./cpu-loads.js";
 import { LeaderCountsByHost, type ShardLeadership } from "./leader-tally.js";
 
@@ -42,6 +48,7 @@ export class LeaderBalancingRun {
   /** The hosts that may get leaders. */
   readonly receivers: ReadonlySet<HostId>;
   readonly #facts = new Map<ShardLeadership, ShardFacts>();
+  readonly #chosen = new Map<HostId, ChosenLeaderCounts>();
 
   constructor(ctx: PlanContext, receivers: ReadonlySet<HostId>) {
     this.ctx = ctx;
@@ -106,7 +113,9 @@ export class LeaderBalancingRun {
     const { ctx } = this;
     const { shard, leader } = led;
     if (ctx.holdOf(shard) !== undefined) return "held";
-    if (ctx.isLeaderChosen(leader)) return "chosen";
+    if (isLeaderChosen(ctx, leader)) return "chosen";
+    const choice = isPreferredLeaderHost(ctx, shard.spec, leader.hostId) ? this.#findChoiceObstacle(leader) : undefined;
+    if (choice !== undefined) return choice;
     if (ctx.memory.isCooling(["transferFailed", shard.shardId, to, ctx.host(to)?.returnedMs])) return "failed";
     if (shard.confirmed === undefined || ctx.isChanging(shard.shardId)) return "changing";
     // A member that was away may be catching up from a snapshot, although the shard has no open operation. A new leader
@@ -120,6 +129,20 @@ export class LeaderBalancingRun {
     return member === undefined || findConcernBarringMemberAsLeader(ctx, facts, member, "balance") !== undefined
       ? "notReady"
       : undefined;
+  }
+
+  /**
+   * A program that gathers leaders on a host transfers only those that are not there yet. So the host must also keep its
+   * usual share of other leaders, or balancing would move these away to make up for the chosen ones.
+   */
+  #findChoiceObstacle(leader: LeaderClaim): LeaderBalanceObstacle | undefined {
+    const { ctx, total } = this;
+    if (mayChoiceBeUnreported(ctx, leader)) return "changing";
+    const counts = this.#chosen.get(leader.hostId) ?? countChosenLeaders(ctx, leader.hostId);
+    this.#chosen.set(leader.hostId, counts);
+    const extra = counts.chosen + counts.unknown;
+    if (extra === 0 || total.count(leader.hostId) - extra > Math.ceil(total.mean)) return undefined;
+    return counts.chosen > 0 ? "chosen" : "changing";
   }
 
   /**

@@ -57,7 +57,7 @@ export function transferLeadersFrom(system: Machines, master: number): LeaderTra
     const host = system.cluster.host(number);
     return await Promise.all(
       transfers.map(({ shardId, replicaId }) =>
-        host.syncRequestLeaderTransfer(shardId, replicaId, { timeoutMs: ASK_MS }),
+        host.syncRequestLeaderTransfer(shardId, replicaId, { timeoutMs: ASK_MS, isPlanned: true }),
       ),
     );
   };

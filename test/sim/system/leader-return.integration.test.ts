@@ -1,6 +1,7 @@
 /** Graceful restarts with the default `downAfter`, in the whole system on virtual time. M19 checks the leaders. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { CallOptions } from "../../../nodehost/index.js";
 import { seedsOf } from "../../kit/volume.js";
 import { LEADERS_RETURN_MS } from "./invariants/m19-leaders-return.js";
 import { drawOptions } from "./options.js";
@@ -60,4 +61,28 @@ test("M19: the host that is last in a cold start gets its share of the leaders",
     system.start(3);
     await verify();
   }
+});
+
+test("balancing leaves the leaders that a program has chosen, but not those of the masters or of a drain", async () => {
+  const { run, system, world } = await begin(1);
+  const { cluster } = system;
+  const { ledger } = run;
+  const ledBy = (number: number): number[] => [...ledger.shards].filter((id) => ledger.leaderOf(id) === number);
+  const gatherOn = async (number: number, options: CallOptions): Promise<number> => {
+    for (const { shardId, replicaId, isLeader } of cluster.host(number).getNodeHostInfo().clusterInfo) {
+      if (isLeader) continue;
+      const leader = cluster.host(ledger.leaderOf(shardId) ?? -1);
+      await world.until(leader.syncRequestLeaderTransfer(shardId, replicaId, options));
+      await world.run(world.random.int(300));
+    }
+    await world.run(3 * LEADERS_RETURN_MS);
+    return ledBy(number).length;
+  };
+  await world.run(2 * LEADERS_RETURN_MS);
+  assert.equal(await gatherOn(0, { isPlanned: true }), 3);
+  assert.equal(await gatherOn(1, {}), cluster.host(1).getNodeHostInfo().clusterInfo.length);
+  await world.until(cluster.host(1).drain());
+  cluster.host(1).undrain();
+  await world.run(3 * LEADERS_RETURN_MS);
+  assert.equal(ledBy(1).length, 3);
 });
