@@ -76,17 +76,18 @@ export class CpuLoadEstimates {
     const { hostId, info } = led.leader;
     // A new leader takes some seconds to measure its load, and looks idle until then. So a hot shard that has just
     // moved is left where it is.
-    if (memory.isCooling(["hotShardMoved", info.shardId, info.replicaId])) return true;
+    const hasJustMoved = memory.isCooling(["hotShardMoved", info.shardId, info.replicaId]);
     const percent = this.percentOf(led);
     const [here, there] = [this.#expected(hostId), this.#expected(to) + percent];
-    if (percent < IDLE_PERCENT || there <= here) return false;
-    if (percent >= HOT_SHARD_CPU_PERCENT && there - (here - percent) >= CPU_GAP_PERCENT) return true;
+    if (!hasJustMoved && (percent < IDLE_PERCENT || there <= here)) return false;
     // The target may be a slower machine, on which the shard would cost more than estimated. So after a hot shard has
     // moved away from a host, that host takes no load from a less busy host during a cooldown. The cooldown is renewed
-    // for as long as balancing keeps trying to give the host such load.
+    // for as long as balancing keeps trying to give the host such load, even if the transfer is refused for another
+    // reason. Otherwise this cooldown would end together with the shard's, and the shard would return.
     const relieved = ["hostRelieved", to, this.#ctx.host(to)?.returnedMs] as const;
     if (memory.isCooling(relieved)) memory.startCooldown(relieved);
-    return memory.isCooling(relieved);
+    const opensGap = percent >= HOT_SHARD_CPU_PERCENT && there - (here - percent) >= CPU_GAP_PERCENT;
+    return hasJustMoved || opensGap || memory.isCooling(relieved);
   }
 
   #reported(hostId: HostId): number {
