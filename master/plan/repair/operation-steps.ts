@@ -196,7 +196,7 @@ function whyEnd(running: RunningOperation): OperationEnd | undefined {
 }
 
 /**
- * Cancels the operation if another voter or witness is lost. A shard has one operation at a time, and only the
+ * Cancels the operation if a witness or another voter is lost. A shard has one operation at a time, and only the
  * replacement of a lost voter is urgent, so the lost member must come first. The next operation reuses the data that
  * was already transferred.
  *
@@ -214,7 +214,7 @@ function cancelForLostVoter(
   const old = oldMember === undefined ? undefined : memberOf(facts, oldMember);
   if (old?.role === "voter" && old.lost) return undefined;
   if (oldMember !== undefined && old === undefined && !promotionRaisesQuorum(facts)) return undefined;
-  const other = lostVotingMembers(facts).find((m) => m.replicaId !== newMember.replicaId && m !== old);
+  const other = lostVotingMembers(facts).find((m) => m.replicaId !== newMember.replicaId);
   if (other === undefined) return undefined;
   return { state: "canceled", note: `replica ${other.replicaId} on ${other.hostId} is lost and comes first` };
 }
