@@ -66,7 +66,7 @@ export function updateMasterMetrics(master: Master, metrics: Metrics, scrapes: M
   );
   set(
     "shards_not_spread",
-    "Shards whose voters share a machine, zone or label although they could be spread out",
+    "Shards whose voters or witnesses share a machine, zone or label although they could be spread out",
     found?.shardsNotSpread ?? 0,
   );
   updateCapacityMetrics(master, metrics, view && plan && { view, plan }, scrapes);

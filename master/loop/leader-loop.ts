@@ -25,7 +25,7 @@ import {
   type PlanView,
   planHostRecordUpdates,
   runPlanningPassInSteps,
-  VoterSpreadTracker,
+  SpreadTracker,
 } from "../plan/index.js";
 import type { MasterSplitBrainGuard } from "./bootstrap-guard.js";
 import { StateChangeEventBuilder } from "./event-detector.js";
@@ -119,7 +119,7 @@ export class LeaderLoop {
   readonly #leaderEvents = new LeaderTransferEventBuilder();
   readonly #log: EventLogger;
   readonly #dirtyShards = new DirtyShards();
-  #spread = new VoterSpreadTracker();
+  #spread = new SpreadTracker();
   #spreading: Promise<void> | undefined;
   readonly #intake = new InitialReportPhase();
   readonly #requestedLeaders: RequestedLeaderTransfers;
@@ -329,10 +329,10 @@ export class LeaderLoop {
    * Checks how well the voters of each shard are spread over failure domains. The first check of all shards takes a
    * second in a large deployment, so it runs in the background and no plan waits for it.
    */
-  #watchSpread({ db }: PlanView): void {
+  #watchSpread({ db, detector }: PlanView): void {
     const { slicer, env } = this.#options;
     this.#spreading ??= slicer
-      .run(this.#spread.update(db), "background")
+      .run(this.#spread.update(db, detector), "background")
       .catch((error: unknown) =>
         env.logger.error({ error: errorText(error) }, "the spread of the shards was not checked"),
       )
@@ -347,7 +347,7 @@ export class LeaderLoop {
     this.#plan = undefined;
     this.#memory = EMPTY_PLAN_MEMORY;
     this.#dirtyShards.clear();
-    this.#spread = new VoterSpreadTracker();
+    this.#spread = new SpreadTracker();
     this.#intake.clear();
     this.#requestedLeaders.clear();
     this.#givenUp.clear();

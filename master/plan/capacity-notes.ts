@@ -141,7 +141,8 @@ function canTakeOver(ctx: PlanContext, { name }: HostResource, lost: readonly Ho
     if (shard?.confirmed?.removed.has(replicaId) === true) continue;
     if (shard === undefined || role === "witness" || reports.lastLeaderOf(shardId)?.info.load === undefined) continue;
     const taken = new Set(reports.replicasOf(shardId).map(({ hostId }) => hostId));
-    const staying = [...taken].filter((hostId) => !lost.includes(hostId));
+    const voters = [...(shard.confirmed?.voters.values() ?? [])].filter((hostId) => !lost.includes(hostId));
+    const staying = voters.map((hostId) => ({ hostId, role: "voter" as const }));
     const request = { role, shardId, spec: shard.spec, taken, staying, avoid: "", limited: false };
     const to = others.find((host) => whyHostCannotTakeReplica(ctx, host, request) === undefined);
     if (to !== undefined) ctx.capacity.assume(to.hostId, shardId);

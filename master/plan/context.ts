@@ -13,6 +13,7 @@ import { findSlowHosts, type SlowHosts } from "./balance/slow-hosts.js";
 import { isNotApplyingOrServing } from "./member-condition.js";
 import { PlanMemoryBuilder } from "./memory.js";
 import { HostCapacityTracker } from "./placement/capacity.js";
+import { PlacementCosts } from "./placement/placement-cost.js";
 import { type PlacementRules, parsePlacementRules } from "./placement/placement-rules.js";
 import { ReplicaAdditionSummary } from "./repair/replica-additions.js";
 import { LARGE_SNAPSHOT_TRANSFER_BYTES, shardRepairWeight } from "./repair/transfer-weight.js";
@@ -59,6 +60,7 @@ export class PlanContext {
   readonly #leadersGiven = new Map<HostId, number>();
   #transfersTaken = 0;
   readonly #rules = new WeakMap<ShardSpec, PlacementRules>();
+  readonly #costs = new WeakMap<ShardSpec, PlacementCosts>();
   readonly #outgoing = new Map<HostId, number>();
   readonly #moving = new Map<HostId, number>();
   #moves = 0;
@@ -129,6 +131,16 @@ export class PlanContext {
       this.#rules.set(spec, rules);
     }
     return rules;
+  }
+
+  /** The costs of placements for the shards of a spec. */
+  costs(spec: ShardSpec): PlacementCosts {
+    let costs = this.#costs.get(spec);
+    if (costs === undefined) {
+      costs = new PlacementCosts(spec, this.rules(spec), (hostId) => this.view.db.hosts.get(hostId));
+      this.#costs.set(spec, costs);
+    }
+    return costs;
   }
 
   /** Records that a replica on the host has been stalled, slow or behind for so long that it must be replaced. */

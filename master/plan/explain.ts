@@ -49,7 +49,8 @@ export function explainShard(view: PlanView, nowMs: number, shardId: ShardId): r
       `leader ${leader}; membership ${configChangeIndex}, lineage ${lineage}; quorum ${quorum}, margin ${margin}`,
       `the leader is ${verdict.leader}, and the quorum is ${verdict.quorum}`,
     );
-    if (verdict.crowdedLabel !== "") lines.push(`not spread: too many voters have the same ${verdict.crowdedLabel}`);
+    if (verdict.crowdedLabel !== "")
+      lines.push(`not spread: too many voting members have the same ${verdict.crowdedLabel}`);
     for (const m of facts.members) {
       const words = [
         m.condition,

@@ -14,20 +14,11 @@ import type { HostRecord, MasterStateView, ReadonlyTable, ShardRecord, ShardSpec
 import { PlanContext } from "./context.js";
 import type { MemberFacts } from "./member-facts.js";
 import { matchNonVoterSlots } from "./placement/non-voter-slots.js";
-import {
-  findBrokenPlacementRule,
-  type PlacementFailure,
-  placeReplica,
-  scoreSharedFailureDomains,
-} from "./placement/placement.js";
+import { findBrokenPlacementRule, type PlacementFailure, placeReplica } from "./placement/placement.js";
+import { addCosts, type PlacedMember, stayingMembers } from "./placement/placement-cost.js";
 import { DISK_RESOURCE } from "./placement/resources.js";
-import {
-  deriveShardFacts,
-  hostsWithReplicaOf,
-  remainingVotingMemberHosts,
-  type ShardFacts,
-  type ShardWithMembers,
-} from "./shard-facts.js";
+import { chooseNonVoterToPromote } from "./repair/repair.js";
+import { deriveShardFacts, hostsWithReplicaOf, type ShardFacts, type ShardWithMembers } from "./shard-facts.js";
 import type { PlanView, ShardExplanationLine } from "./types.js";
 import { describeWaitReasons } from "./wait-text.js";
 
@@ -36,7 +27,7 @@ interface Found {
   readonly blocked: ShardExplanationLine[];
   /** Members that can leave as soon as an obstacle is gone, with that obstacle. */
   readonly delayed: ShardExplanationLine[];
-  /** Shards whose members would be spread worse over machines, zones and regions. */
+  /** Shards whose members would be spread worse over failure domains. */
   readonly crowded: ShardId[];
   /** The replicas that each host would receive, and the sum of their reported sizes. */
   readonly arrivals: Map<HostId, { readonly replicas: number; readonly bytes: number }>;
@@ -78,9 +69,8 @@ export function* forecastDrain(
     // A temporary obstacle (`passing`) only delays the drain of this shard. So look for new hosts for its members
     // anyway: if there are none, the forecast must report that instead of the delay.
     const held = { shard, members: facts?.members ?? shard.bootstrap };
-    const voting =
-      facts === undefined ? shard.bootstrap.map(({ hostId }) => hostId) : remainingVotingMemberHosts(facts);
-    const isPlaced = placeAll({ ctx, held, voting, found }, moving);
+    const voting = stayingMembers<PlacedMember>(facts?.members ?? initialVoters(shard));
+    const isPlaced = placeAll({ ctx, held, facts, voting, found }, moving);
     if (isPlaced && passing !== undefined) found.delayed.push({ shardId, text: passing });
   }
   return { members, ...found };
@@ -88,11 +78,13 @@ export function* forecastDrain(
 
 type Moving = Pick<MemberFacts, "hostId" | "replicaId" | "role">;
 
+function initialVoters({ bootstrap }: ShardRecord): Moving[] {
+  return bootstrap.map((place) => ({ ...place, role: "voter" }));
+}
+
 function membersOn(ctx: PlanContext, shard: ShardRecord, hosts: ReadonlySet<HostId>): readonly Moving[] {
   const m = shard.confirmed;
-  if (m === undefined) {
-    return shard.bootstrap.filter((p) => hosts.has(p.hostId)).map((p) => ({ ...p, role: "voter" as const }));
-  }
+  if (m === undefined) return initialVoters(shard).filter(({ hostId }) => hosts.has(hostId));
   const on = [m.voters, m.nonVotings, m.witnesses].some((group) => [...group.values()].some((h) => hosts.has(h)));
   return on ? deriveShardFacts(ctx, shard, m).members.filter((member) => hosts.has(member.hostId)) : [];
 }
@@ -116,22 +108,24 @@ function whyFixed(facts: ShardFacts): string | undefined {
 interface Placing {
   readonly ctx: PlanContext;
   readonly held: ShardWithMembers;
-  /**
-   * The hosts of the voters and witnesses that are not lost. A repair prefers to put a new member on a host that shares
-   * no machine, zone or region with them.
-   */
-  readonly voting: readonly HostId[];
+  readonly facts: ShardFacts | undefined;
+  /** The voters and witnesses that are not lost. */
+  readonly voting: readonly PlacedMember[];
   readonly found: Found;
 }
 
 /** Chooses a new host for each moving member. Returns true if a host is available for all of them now. */
-function placeAll({ ctx, held, voting, found }: Placing, moving: readonly Moving[]): boolean {
+function placeAll({ ctx, held, facts, voting, found }: Placing, moving: readonly Moving[]): boolean {
   const { shardId, spec } = held.shard;
   const taken = hostsWithReplicaOf(ctx, held);
-  const staying = voting.filter((hostId) => !moving.some((m) => m.hostId === hostId));
-  let worse = false;
+  const staying = voting.filter(({ hostId }) => !moving.some((m) => m.hostId === hostId));
   let isPlaced = true;
-  for (const { role, hostId, replicaId } of moving) {
+  // The drain may promote a non-voting member. A new host is then needed for that member's successor instead.
+  const voter = facts?.voters.find(({ replicaId }) => moving.some((m) => m.replicaId === replicaId));
+  const promoted = facts && voter && chooseNonVoterToPromote(ctx, facts, voter, false);
+  if (promoted !== undefined) staying.push({ role: "voter", hostId: promoted.hostId });
+  for (const { hostId, replicaId, ...member } of moving) {
+    const role = promoted !== undefined && replicaId === voter?.replicaId ? "nonVoting" : member.role;
     const request = { role, shardId, spec, taken, staying, avoid: "", limited: false, waitsForBetterSpread: true };
     const placement = placeReplica(ctx, request);
     // If no host was found, try again with the more generous capacity limits of the command `shard move`
@@ -147,16 +141,20 @@ function placeAll({ ctx, held, voting, found }: Placing, moving: readonly Moving
       continue;
     }
     const to = placement.place.hostId;
-    worse ||= scoreSharedFailureDomains(ctx, to, staying) > scoreSharedFailureDomains(ctx, hostId, staying);
     taken.add(to);
-    if (role !== "nonVoting") staying.push(to);
+    if (role !== "nonVoting") staying.push({ role, hostId: to });
     ctx.notePlaced(to);
     if (role !== "witness") ctx.capacity.assume(to, shardId);
     const { replicas = 0, bytes = 0 } = found.arrivals.get(to) ?? {};
     const sizeBytes = role === "witness" ? 0 : (ctx.view.reports.lastLeaderOf(shardId)?.info.load?.sizeBytes ?? 0);
     found.arrivals.set(to, { replicas: replicas + 1, bytes: bytes + sizeBytes });
   }
-  if (worse) found.crowded.push(shardId);
+  const costs = ctx.costs(spec);
+  const before = [
+    ...voting,
+    ...moving.filter((m) => m.role !== "nonVoting" && !voting.some((v) => v.hostId === m.hostId)),
+  ];
+  if (costs.worseLabel(addCosts(costs.ofLayout(staying), costs.ofLayout(before), -1))) found.crowded.push(shardId);
   return isPlaced;
 }
 
@@ -176,7 +174,7 @@ export function forecastSpecChange(view: PlanView, shard: ShardRecord, spec: Sha
   if (confirmed === undefined) return { lines: ["after it has been created"], against: "" };
   const facts = deriveShardFacts(ctx, shard, confirmed);
   const taken = hostsWithReplicaOf(ctx, facts);
-  const staying = facts.members.map((m) => m.hostId);
+  const staying = stayingMembers<PlacedMember>(facts.members);
   const { lines, against } = moveUnfit({ ctx, facts, spec, taken, staying });
   const nonVoterSlots = matchNonVoterSlots(ctx, { ...shard, spec }, confirmed);
   const counts = [
@@ -202,7 +200,7 @@ export function forecastSpecChange(view: PlanView, shard: ShardRecord, spec: Sha
       lines.push(`one more of role ${role}, for example on ${hostId}`);
       if (role !== "witness") lines.push(...ctx.capacity.warnings(hostId, shardId));
       taken.add(hostId);
-      staying.push(hostId);
+      staying.push({ role, hostId });
     }
   }
   return { lines: lines.length === 0 ? ["no member is added or removed"] : lines, against: against.join("; ") };
@@ -223,7 +221,7 @@ interface Changing {
   readonly facts: ShardFacts;
   readonly spec: ShardSpec;
   readonly taken: Set<HostId>;
-  readonly staying: HostId[];
+  readonly staying: PlacedMember[];
 }
 
 /** Predicts the moves of the voters whose hosts the new placement rules do not allow. */
@@ -231,7 +229,7 @@ function moveUnfit({ ctx, facts, spec, taken, staying }: Changing): Findings {
   const findings: Findings = { lines: [], against: [] };
   for (const { replicaId, hostId } of facts.voters) {
     const host = ctx.view.db.hosts.get(hostId);
-    const others = staying.filter((other) => other !== hostId);
+    const others = staying.filter((other) => other.hostId !== hostId);
     const request = { role: "voter" as const, shardId: facts.shard.shardId, spec, taken, staying: others };
     if (host === undefined || findBrokenPlacementRule(ctx, host, request) === undefined) continue;
     const placement = placeReplica(ctx, { ...request, ...ADMIN_LIMITS });
@@ -242,7 +240,7 @@ function moveUnfit({ ctx, facts, spec, taken, staying }: Changing): Findings {
         ...ctx.capacity.warnings(to, request.shardId),
       );
       taken.add(to);
-      staying.splice(staying.indexOf(hostId), 1, to);
+      staying.splice(0, staying.length, ...others, { role: "voter", hostId: to });
     } else
       tellUnplaced(
         findings,

@@ -23,7 +23,7 @@ export {
 export { EMPTY_PLAN_MEMORY, type PlanMemory } from "./memory.js";
 export { findPlacementRulesProblem, usesPlannerModule } from "./placement/placement-rules.js";
 export { capacityWarning } from "./placement/resources.js";
-export { VoterSpreadTracker } from "./placement/spread.js";
+export { SpreadTracker } from "./placement/spread.js";
 export { planHostRecordUpdates, runPlanningPass, runPlanningPassInSteps } from "./plan.js";
 export { EXPORT_DIRECTORY_PATTERN, planRestore, type RestorePlan } from "./repair/restore.js";
 export { compareStateHashes, type ReplicaStateHash, type StateHashVerdict } from "./repair/state-verdict.js";
@@ -41,6 +41,7 @@ export { countOversizedShards, initialShardCount, largeShardWarnings } from "./s
 export { explainKeyspaceGrowth, forecastKeyspaceGrowth, planRequestedSplit } from "./split/growth.js";
 export { findUnrecordedSplitParent } from "./split/unknown-split.js";
 export {
+  type Crowding,
   derivePlanConfig,
   type Plan,
   type PlanConfig,

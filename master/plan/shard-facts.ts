@@ -125,11 +125,3 @@ export function hostsWithReplicaOf(ctx: PlanContext, { shard, members }: ShardWi
   for (const seen of ctx.view.reports.replicasOf(shard.shardId)) hosts.add(seen.hostId);
   return hosts;
 }
-
-/**
- * Returns the hosts of the voters and witnesses that are neither lost nor `leaving`. A new member should avoid their
- * machines and zones.
- */
-export function remainingVotingMemberHosts({ voters, witnesses }: ShardFacts, leaving?: MemberFacts): HostId[] {
-  return [...voters, ...witnesses].filter((m) => m !== leaving && !m.lost).map((m) => m.hostId);
-}

@@ -140,11 +140,8 @@ export interface PlanView {
    */
   readonly givenUp?: ReadonlyMap<ShardId, ReadonlySet<HostId>> | undefined;
   readonly planner?: PlannerModuleResult | undefined;
-  /**
-   * The shards whose voters are not spread well enough, each with the label that too many of its voters share (see
-   * `VoterSpreadTracker.crowded`). Default: none.
-   */
-  readonly crowded?: ReadonlyMap<ShardId, string> | undefined;
+  /** The shards that are not spread as well as the hosts allow (`SpreadTracker.crowded`). Default: none. */
+  readonly crowded?: ReadonlyMap<ShardId, Crowding> | undefined;
   /**
    * When the hosts' clocks make a large jump, the time that objects see does not follow immediately
    * (detect/deployment-clock.ts). This is the size of the jump that has not been followed yet. Default 0.
@@ -299,4 +296,15 @@ export interface Plan {
   readonly memory: PlanMemory;
   /** The nearly full hosts from which no replica can be moved away, each with the reasons. */
   readonly unrelieved?: ReadonlyMap<HostId, readonly FullHostReliefObstacle[]>;
+}
+
+/** Why a shard is not spread, and what to expect. */
+export interface Crowding {
+  /** Too many members of the shard have the same value for this label. */
+  readonly label: string;
+  /**
+   * Why balancing will not spread the shard: it has a `balance` rule, the better hosts are down, or no move that
+   * balancing may make leads to a better layout. Undefined if balancing will.
+   */
+  readonly obstacle: "balanceRule" | "hostsDown" | "noMove" | undefined;
 }

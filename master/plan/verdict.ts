@@ -49,8 +49,8 @@ export interface ShardAssessment {
    */
   readonly refusal: string;
   /**
-   * A label, such as `zone`, over which the voters are badly spread: more voters than necessary have the same value for
-   * this label. Empty if the voters are well spread.
+   * A label, such as `zone`, over which the shard is badly spread: more voters and witnesses than necessary have the same
+   * value for this label. Empty if the shard is well spread.
    */
   readonly crowdedLabel: string;
 }
@@ -84,7 +84,7 @@ export function assessShard(ctx: PlanContext, evidence: Evidence): ShardAssessme
     awaitedHostId,
     quorum: quorumOf(ctx, evidence, isLed),
     refusal: leaderHostId === undefined ? "" : refusalOf(ctx, evidence, leaderHostId),
-    crowdedLabel: ctx.view.crowded?.get(shard.shardId) ?? "",
+    crowdedLabel: ctx.view.crowded?.get(shard.shardId)?.label ?? "",
   };
 }
 

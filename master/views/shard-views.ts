@@ -8,6 +8,7 @@ import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type Role, roleOf } from "../../shared/types/membership.js";
 import { findSplitThatRetiredShard, membersOfShard, type ShardRecord } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
+import type { Crowding } from "../plan/index.js";
 import {
   describeWaitReasons,
   explainShard,
@@ -153,32 +154,52 @@ export function describeTroubledReplicas({ shards }: Plan): string[] {
 }
 
 /**
- * Collects the problems that a shard's state does not show. A shard may refuse writes, have too many voters in one
+ * Collects the problems that a shard's state does not show. A shard may refuse writes, have too many votes in one
  * failure domain, be large, or have a new replica that does not catch up.
  */
 export function collectShardWarnings({ view, plan: { shards } }: LeadingMasterState) {
-  const { crowded = new Map() } = view;
   const refusing = shards
     .filter(({ refusal }) => refusal)
     .map((s) => `shard ${s.shardId} refuses writes: ${s.refusal}`);
   const lagging = shards.filter(({ lag }) => lag).map(({ shardId, lag }) => `shard ${shardId}: ${lag}`);
-  const [[shardId, label] = []] = crowded;
-  const which = crowded.size === 1 ? `shard ${shardId} is` : `shard ${shardId} and ${crowded.size - 1} more are`;
-  const remedy = `balancing fixes this once all hosts have been healthy for a while, and another ${label} has capacity`;
-  const spread = `${which} not spread: too many voters have the same ${label}; ${remedy}`;
   return {
     shardsRefusingWrites: refusing.length,
-    shardsNotSpread: crowded.size,
+    shardsNotSpread: view.crowded?.size ?? 0,
     shardNotes: [
       ...firstOf(refusing, "more shards refuse writes; see drumline shard list"),
       ...firstOf(lagging, "more; see drumline op list"),
-      ...(crowded.size > 0 ? [spread] : []),
+      ...spreadNotes(view),
       ...firstOf(
         largeShardWarnings(view).map(({ line }) => line),
         "more keyspaces have large shards",
       ),
     ],
   };
+}
+
+const REMEDIES: Readonly<Record<NonNullable<Crowding["obstacle"]> | "held" | "paused", string>> = {
+  balanceRule: "a balance rule keeps balancing from fixing this: use drumline shard move",
+  hostsDown: "the better hosts are down: start them, or add others",
+  noMove: "balancing has no safe move that fixes this: add a host, or use drumline shard move",
+  held: "balancing waits until the shard is released",
+  paused: "balancing waits until the scheduler is resumed",
+};
+
+/** Returns a note for the shards that balancing will spread, and one for each obstacle that keeps it from the others. */
+function spreadNotes({ crowded = new Map(), db, wallClockMs }: PlanView): string[] {
+  const groups = new Map<keyof typeof REMEDIES | undefined, { shardId: ShardId; label: string; more: number }>();
+  for (const [shardId, { label, obstacle }] of crowded) {
+    const isHeld = (db.shards.get(shardId)?.holdUntilMs ?? 0) > wallClockMs;
+    const cause = obstacle ?? (isHeld ? "held" : db.scheduler.paused ? "paused" : undefined);
+    const group = groups.get(cause);
+    if (group === undefined) groups.set(cause, { shardId, label, more: 0 });
+    else group.more += 1;
+  }
+  return [...groups].map(([cause, { shardId, label, more }]) => {
+    const which = more === 0 ? `shard ${shardId} is` : `shard ${shardId} and ${more} more are`;
+    const promise = `balancing fixes this once all hosts have been healthy for a while, and another ${label} has capacity`;
+    return `${which} not spread: too many voting members have the same ${label}; ${cause ? REMEDIES[cause] : promise}`;
+  });
 }
 
 interface StateText {
@@ -194,7 +215,7 @@ interface StateText {
 export function shardStateWithReason(view: PlanView, shard: ShardRecord, status: ShardStatus | undefined): StateText {
   const { state, reason } = stateOfMembers(shard, status);
   const children = splitInto(view, shard.shardId);
-  const label = view.crowded?.get(shard.shardId);
+  const label = view.crowded?.get(shard.shardId)?.label;
   const isLost = children.length > 0 && status?.health === "quorumLost";
   const wayOut = isLost
     ? `it has no objects, so if its hosts are lost, run drumline shard delete ${shard.shardId}`
@@ -203,7 +224,7 @@ export function shardStateWithReason(view: PlanView, shard: ShardRecord, status:
     children.length > 0 && `retired: split into shards ${children.join(" and ")}`,
     reason,
     wayOut,
-    label && `not spread: too many voters have the same ${label}`,
+    label && `not spread: too many voting members have the same ${label}`,
   ];
   return { state, reason: parts.filter(Boolean).join("; "), refusal: status?.refusal };
 }
@@ -283,7 +304,7 @@ export function toShardMessage(view: PlanView, shard: ShardRecord, { state, reas
     revision: shard.specRevision,
     splitInto: splitInto(view, shardId),
     writeRefusal: refusal,
-    crowdedLabel: view.crowded?.get(shardId) ?? "",
+    crowdedLabel: view.crowded?.get(shardId)?.label ?? "",
     ...(load === undefined ? {} : { load }),
   };
 }

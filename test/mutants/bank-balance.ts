@@ -37,6 +37,55 @@ const BUGS: readonly Mutant[] = [
     replace: "if (action === undefined) sources.length = 0;",
     invariant: "a new host stays empty, because the fullest host is in another zone (B4)",
   },
+  {
+    id: "witness-counts-as-a-copy",
+    file: "master/plan/placement/placement-cost.ts",
+    find: "if (isVoter && other.hasData) copies += 1;",
+    replace: "if (isVoter && other.hasData) copies += 0;",
+    invariant: "balancing puts both copies of the data into one zone (B8)",
+  },
+  {
+    id: "moves-ignore-leader-rule",
+    file: "master/plan/placement/placement-cost.ts",
+    find: "cost[cost.length - 1] = -1;",
+    replace: "cost[cost.length - 1] = 0;",
+    invariant: "the last voter leaves the hosts that should lead, or none moves there (B8, B9)",
+  },
+  {
+    id: "witnesses-stay",
+    file: "master/plan/placement/layout-search.ts",
+    find: "isMovable: mayMoveWitness(db, shard, replicaId) };",
+    replace: "isMovable: !mayMoveWitness(db, shard, replicaId) };",
+    invariant: "a witness stays beside a voter although another zone is free (B9)",
+  },
+  {
+    id: "making-way-exposes-a-zone",
+    file: "master/plan/placement/layout-search.ts",
+    find: "if (this.costs.exposesDomain(first.change, costThere)) continue;",
+    replace: "if (this.costs.exposesDomain(costThere, [])) continue;",
+    invariant: "the first of two moves makes the loss of a zone fatal (B8)",
+  },
+  {
+    id: "status-promises-every-move",
+    file: "master/plan/placement/spread.ts",
+    find: 'return { label, obstacle: "balanceRule" };',
+    replace: "return { label, obstacle: undefined };",
+    invariant: "status promises balancing that will not happen (B10)",
+  },
+  {
+    id: "covered-shards-keep-non-voters",
+    file: "master/plan/placement/non-voter-slots.ts",
+    find: "if (isCovered(rules, from) || isCovered(rules, to)) return false;",
+    replace: "if (rules.cover.length > 0) return false;",
+    invariant: "the non-voting members of a shard with a cover rule stay uneven (B4)",
+  },
+  {
+    id: "relieved-host-is-forgotten",
+    file: "master/plan/balance/cpu-loads.ts",
+    find: "if (memory.isCooling(relieved)) memory.startCooldown(relieved);",
+    replace: "if (memory.isCooling(relieved) && !hasJustMoved) memory.startCooldown(relieved);",
+    invariant: "a hot shard returns to the slow host that it has left, again and again (B5)",
+  },
 ];
 
 export const BALANCE: readonly Mutant[] = BUGS.map((bug) => ({

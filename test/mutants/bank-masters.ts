@@ -53,8 +53,8 @@ export const MASTERS: readonly Mutant[] = [
   {
     id: "relief-gives-up-spread",
     file: "master/plan/balance/moves.ts",
-    find: "computeColocationCosts(ctx, about, oldMember.hostId)) <= 0;",
-    replace: "computeColocationCosts(ctx, about, to.hostId)) <= 0;",
+    find: "ofMove(oldMember, staying, to.hostId))) <= 0;",
+    replace: "ofMove(oldMember, staying, hostId))) <= 0;",
     invariant: "a replica leaves a full host for the zone of another voter",
     tests: ["master/plan/placement/capacity.integration.test.ts"],
   },

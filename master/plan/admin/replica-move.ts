@@ -13,10 +13,11 @@ import { type HostRecord, type MasterCommand, stepTargetOf } from "../../db/inde
 import { PlanContext } from "../context.js";
 import type { MemberFacts } from "../member-facts.js";
 import { matchNonVoterSlots } from "../placement/non-voter-slots.js";
-import { compareLexicographically, computeColocationCosts, whyHostCannotTakeReplica } from "../placement/placement.js";
+import { whyHostCannotTakeReplica } from "../placement/placement.js";
+import { signOf, stayingMembers } from "../placement/placement-cost.js";
 import { checkQuorumForStep } from "../repair/quorum-guard.js";
 import { buildReplicaAdditionSteps } from "../repair/repair.js";
-import { hostsWithReplicaOf, remainingVotingMemberHosts, type ShardFacts } from "../shard-facts.js";
+import { hostsWithReplicaOf, type ShardFacts } from "../shard-facts.js";
 import type { PlanView } from "../types.js";
 import { moveObstacleText } from "../wait-text.js";
 import type { MoveObstacle } from "../waits.js";
@@ -85,7 +86,9 @@ export function prepareReplicaMove(view: PlanView, moveRequest: ReplicaMoveReque
     why: `move to ${to} requested: ${why}`,
     atMs: view.wallClockMs,
   });
-  return { replicaId, operationId: 0, command, lines, against: whyWorse(ctx, facts, oldMember, host) };
+  const against = whyWorse(ctx, facts, oldMember, host);
+  if (against === "") lines.push(...warnOfHigherCost(ctx, facts, oldMember, host));
+  return { replicaId, operationId: 0, command, lines, against };
 }
 
 /** Makes the request idempotent: returns a result if this move is already in progress or done, otherwise undefined. */
@@ -132,7 +135,7 @@ export function whyMoveForbidden(
   if (voters.length !== spec.voters) return { kind: "voterCount", voters: voters.length, wanted: spec.voters };
   const taken = hostsWithReplicaOf(ctx, facts);
   if (taken.has(host.hostId)) return { kind: "taken", hostId: host.hostId };
-  const staying = remainingVotingMemberHosts(facts, oldMember);
+  const staying = stayingMembers(facts.members, oldMember);
   const request = { role, shardId, spec, taken, staying, avoid: "", limited: false, mark: "admin" as const };
   const unfit = whyHostCannotTakeReplica(ctx, host, request);
   if (unfit !== undefined) return { kind: "unfit", hostId: host.hostId, obstacle: unfit };
@@ -165,15 +168,23 @@ function whyWorse(ctx: PlanContext, facts: ShardFacts, oldMember: MemberFacts, {
   const { balance } = ctx.rules(spec);
   if (balance === "off") return "";
   if (balance === "planner") return "the shard has the rule balance=planner, so the planner module may move it back";
-  const about = { spec, role: oldMember.role, staying: remainingVotingMemberHosts(facts, oldMember) };
-  if (
-    compareLexicographically(
-      computeColocationCosts(ctx, about, hostId),
-      computeColocationCosts(ctx, about, oldMember.hostId),
-    ) <= 0
-  )
-    return "";
+  // `vary` rules are about voters, so they do not stand against the move of a witness.
+  const costs = ctx.costs(oldMember.role === "voter" ? spec : { ...spec, placement: [] });
+  const change = costs.ofMove(oldMember, stayingMembers(facts.members, oldMember), hostId);
+  if (signOf(change) <= 0 || signOf(costs.sharedVotes(change)) <= 0) return "";
   return `on ${hostId} it shares a label, machine, zone or region with more members than on ${oldMember.hostId}`;
+}
+
+/** Warns of a move that is allowed without force, although balancing would not make it. */
+function warnOfHigherCost(ctx: PlanContext, facts: ShardFacts, oldMember: MemberFacts, to: HostRecord): string[] {
+  const costs = ctx.costs(facts.shard.spec);
+  const change = costs.ofMove(oldMember, stayingMembers(facts.members, oldMember), to.hostId);
+  if (signOf(change) <= 0) return [];
+  const label = costs.worseLabel(change);
+  const harm =
+    label === undefined ? "no voter matches the rule for leaders" : `it is spread worse over the label ${label}`;
+  const undone = costs.rules.balance === "on" ? ", so balancing may move the replica back" : "";
+  return [`warning: the shard is placed worse afterwards: ${harm}${undone}`];
 }
 
 interface Move {
@@ -195,8 +206,7 @@ export function buildMoveCommand(
   const place = { replicaId: member?.replicaId ?? 0, hostId: host.hostId, dataSetId: host.dataSetId };
   const kind = role === "voter" ? "move" : role === "nonVoting" ? "addNonVoting" : "addWitness";
   const steps = buildReplicaAdditionSteps(kind, place, { replicaId, hostId, dataSetId: dataSets.get(replicaId) ?? "" });
-  const operation = role === "witness" ? "addWitness" : "move";
   const reason = `replica ${replicaId} on ${hostId}: ${why}`;
   const { lineage, configChangeIndex: cci } = membership;
-  return { kind: "openOperation", operation, shardId, reason, steps, lineage, cci, atMs };
+  return { kind: "openOperation", operation: "move", shardId, reason, steps, lineage, cci, atMs };
 }

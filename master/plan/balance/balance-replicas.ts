@@ -1,6 +1,6 @@
 /**
  * Moves replicas in a healthy deployment. There are three kinds of moves:
- * - Voters go to hosts that fit the placement rules better, or spread the shard better over failure domains.
+ * - Voters and witnesses go to hosts that give the shard a better layout (placement/layout-search.ts).
  * - Replicas go from hosts with many to hosts with few (even-replicas.ts).
  * - Followers of hot (CPU-intensive) shards go to less busy hosts.
  *
@@ -10,18 +10,15 @@
 
 import { filterInSteps, type SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
+import type { Role } from "../../../shared/types/membership.js";
 import { compareByTableOrder, type HostRecord, type ShardRecord } from "../../db/index.js";
 import { HOST_STATE_TRAITS } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
-import {
-  compareLexicographically,
-  computeColocationCosts,
-  placeReplica,
-  scoreSharedFailureDomainsBetween,
-} from "../placement/placement.js";
-import { chooseNonVoterToPromote } from "../repair/repair.js";
+import { type LayoutMove, LayoutSearches } from "../placement/layout-search.js";
+import { placeReplica, whyHostCannotTakeReplica } from "../placement/placement.js";
+import { type Cost, compareLexicographically, safetyOf, signOf, stayingMembers } from "../placement/placement-cost.js";
 import { shardRepairWeight } from "../repair/transfer-weight.js";
-import { hostsWithReplicaOf, remainingVotingMemberHosts, type ShardFacts } from "../shard-facts.js";
+import { hostsWithReplicaOf, type ShardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 import type { ReplicaBalancePauseReason } from "../waits.js";
 import { findCountImbalance, forecastReplicaCounts } from "./balance-counts.js";
@@ -73,8 +70,8 @@ export function* balanceReplicas(
   }
   memory.startCooldown(["balanceRound"]);
   const recent = collectRecentMovesByShard(ctx);
-  yield* improveSpread(ctx, recent, actions);
-  const round = new ReplicaBalancingRun(ctx, hosts, recent);
+  const awaited = yield* improveLayouts(ctx, hosts, recent, actions);
+  const round = new ReplicaBalancingRun(ctx, hosts, recent, awaited);
   actions.push(...(yield* round.evenOut()));
   if (actions.some(({ shardId }) => shardRepairWeight(view, shardId) < 1)) memory.startCooldown(["smallMoves"]);
   if (actions.length === 0) memory.replicaWaits = round.explain();
@@ -104,20 +101,28 @@ function whyNotCalm(ctx: PlanContext, isBusy: boolean): ReplicaBalancePauseReaso
   return ctx.memory.cluster.hasLasted("calm", calmMs) ? undefined : { kind: "notCalm", calmMs };
 }
 
-/** Moves voters to hosts that fit the placement rules better, or that spread the shard better over failure domains. */
-function* improveSpread(
+/** Starts the moves that give shards a better layout. Returns the shards whose move has to wait. */
+function* improveLayouts(
   ctx: PlanContext,
+  hosts: readonly HostRecord[],
   recent: ReadonlyMap<ShardId, ShardMoveHistory>,
   actions: PlannedAction[],
-): SteppedComputation<void> {
-  for (const shardId of yield* patrol(ctx)) {
+): SteppedComputation<ReadonlySet<ShardId>> {
+  const emptiestFirst = hosts.toSorted((a, b) => ctx.weightOf(a.hostId) - ctx.weightOf(b.hostId));
+  const searches = new LayoutSearches(ctx.view.db, emptiestFirst);
+  const awaited = new Set<ShardId>();
+  for (const shardId of yield* patrol(ctx, searches)) {
     yield;
     const shard = recent.get(shardId)?.isCooling === true ? undefined : ctx.view.db.shards.get(shardId);
-    if (shard === undefined) continue;
+    if (shard === undefined || ctx.isChanging(shardId) || ctx.heldBack(shard) !== undefined) continue;
+    const move = searches.of(shard)?.findMove(shard, (role, to, change) => canTake(ctx, shard, to, { role, change }));
+    if (move === undefined) continue;
     const facts = shardFactsIfMovable(ctx, shard);
-    const action = facts === undefined ? undefined : betterPlace(ctx, facts);
-    if (action !== undefined) actions.push(action);
+    const action = facts && startMove(ctx, facts, move);
+    if (action === undefined) awaited.add(shardId);
+    else actions.push(action);
   }
+  return awaited;
 }
 
 /**
@@ -127,70 +132,57 @@ function* improveSpread(
  * A round checks about `PATROL_MAX` shards at most. For example, with three times as many shards it checks every third
  * id. The first id depends on the pass's random seed, so that different rounds check different shards.
  */
-function* patrol(ctx: PlanContext): SteppedComputation<readonly ShardId[]> {
+function* patrol(ctx: PlanContext, searches: LayoutSearches): SteppedComputation<readonly ShardId[]> {
   const { shards, nextShardId } = ctx.view.db;
   const parts = Math.max(1, Math.ceil(shards.size / PATROL_MAX));
   function* ids(): Generator<ShardId> {
     for (let shardId = ctx.seed % parts; shardId < nextShardId; shardId += parts) yield shardId;
   }
-  // This scan is most of an idle master's work. So copy the hosts into a plain map, in which a lookup is faster than in
-  // shard 0's table of hosts.
-  const hosts = new Map(ctx.hosts.map((host) => [host.hostId, host]));
-  const found = yield* filterInSteps(ids(), (shardId) => isCrowded(ctx, shards.get(shardId), hosts));
+  const found = yield* filterInSteps(ids(), (shardId) => {
+    const shard = shards.get(shardId);
+    return shard !== undefined && searches.of(shard) !== undefined;
+  });
   return found.sort(compareByTableOrder);
 }
 
-/**
- * A cheap first check. True if two voters of the shard share a failure domain, or a voter may break a placement rule.
- */
-function isCrowded(ctx: PlanContext, shard: ShardRecord | undefined, byId: ReadonlyMap<HostId, HostRecord>): boolean {
-  if (shard?.confirmed === undefined) return false;
-  const { spec, confirmed } = shard;
-  const hostIds = [...confirmed.voters.values(), ...confirmed.witnesses.values()];
-  // A fast path for the common case of a shard without placement rules: it looks up each host only once.
-  if (spec.placement.length === 0) {
-    const hosts = hostIds.map((hostId) => byId.get(hostId));
-    return hosts.some(
-      (host, at) => !host || hosts.some((other, i) => i > at && scoreSharedFailureDomainsBetween(host, other) > 0),
-    );
-  }
-  return hostIds.some((hostId) => {
-    const staying = hostIds.filter((other) => other !== hostId);
-    return computeColocationCosts(ctx, { spec, role: "voter", staying }, hostId).some((cost) => cost > 0);
-  });
+/** Only a move that makes the shard safer may fill its target beyond the threshold for balancing. */
+function thresholdFor(change: Cost): "relief" | "balance" {
+  return signOf(safetyOf(change)) < 0 ? "relief" : "balance";
 }
 
-function betterPlace(ctx: PlanContext, facts: ShardFacts): PlannedAction | undefined {
+/** True if the host can take a replica now, or once its transfers have ended and it has removed the shard's old data. */
+function canTake(
+  ctx: PlanContext,
+  { shardId, spec }: ShardRecord,
+  to: HostRecord,
+  { role, change }: { readonly role: Role; readonly change: Cost },
+): boolean {
+  const request = { shardId, spec, role, taken: new Set<HostId>(), staying: [], avoid: "", limited: false };
+  const obstacle = whyHostCannotTakeReplica(ctx, to, { ...request, mark: thresholdFor(change) });
+  return obstacle === undefined || obstacle.kind === "filling";
+}
+
+/** Opens the move, unless it has to wait for its target or for a limit. */
+function startMove(ctx: PlanContext, facts: ShardFacts, { member, to, change }: LayoutMove): PlannedAction | undefined {
   const { spec, shardId } = facts.shard;
-  const taken = hostsWithReplicaOf(ctx, facts);
-  for (const oldMember of facts.voters) {
-    const about = { spec, role: "voter" as const, staying: remainingVotingMemberHosts(facts, oldMember) };
-    const cost = computeColocationCosts(ctx, about, oldMember.hostId);
-    if (cost.every((c) => c === 0)) continue;
-    const placement = placeReplica(ctx, { ...about, shardId, taken, avoid: "", limited: true, mark: "relief" });
-    // Try a new host first, and then the host of a non-voting member, which may be the only better host. In that case
-    // the non-voting member becomes the voter, and a repair adds a new non-voting member elsewhere.
-    for (const place of [
-      "place" in placement ? placement.place : undefined,
-      chooseNonVoterToPromote(ctx, facts, oldMember),
-    ]) {
-      const host = place && ctx.view.db.hosts.get(place.hostId);
-      if (host === undefined) continue;
-      const to = host.hostId;
-      if (
-        ctx.isAvoided(to) ||
-        compareLexicographically(computeColocationCosts(ctx, about, to), cost) >= 0 ||
-        !ctx.mayMove(oldMember.hostId, to)
-      )
-        continue;
-      return planReplicaMove(ctx, facts, {
-        oldMember,
-        host,
-        why: `better spread or fit with the placement rules on ${to}`,
-      });
-    }
+  const oldMember = facts.members.find(({ hostId }) => hostId === member.hostId);
+  if (oldMember === undefined) return undefined;
+  const [taken, staying] = [hostsWithReplicaOf(ctx, facts), stayingMembers(facts.members, oldMember)];
+  const { role } = member;
+  const request = { shardId, spec, role, taken, staying, avoid: "", limited: true, mark: thresholdFor(change) };
+  const start = (host: HostRecord, why: string): PlannedAction | undefined =>
+    ctx.mayMove(oldMember.hostId, host.hostId) ? planReplicaMove(ctx, facts, { oldMember, host, why }) : undefined;
+  if (role === "nonVoting" || signOf(change) >= 0) {
+    const isFree = whyHostCannotTakeReplica(ctx, to, request) === undefined;
+    return isFree ? start(to, "it makes way for a better placement of another member") : undefined;
   }
-  return undefined;
+  // The search names one of the best hosts. A placement chooses among them as a repair would.
+  const isPromotion = facts.nonVotings.some(({ hostId }) => hostId === to.hostId);
+  const placement = isPromotion ? { place: to } : placeReplica(ctx, request);
+  const host = "place" in placement ? ctx.view.db.hosts.get(placement.place.hostId) : undefined;
+  if (host === undefined || ctx.isAvoided(host.hostId)) return undefined;
+  if (compareLexicographically(ctx.costs(spec).ofMove(oldMember, staying, host.hostId), change) > 0) return undefined;
+  return start(host, `better spread or fit with the placement rules on ${host.hostId}`);
 }
 
 /**

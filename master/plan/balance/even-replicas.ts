@@ -11,7 +11,7 @@ import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { findSplitThatRetiredShard, type HostRecord, type ShardRecord, stepTargetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import type { MemberFacts } from "../member-facts.js";
-import { compareLexicographically, computeColocationCosts } from "../placement/placement.js";
+import { type PlacedMember, signOf } from "../placement/placement-cost.js";
 import { DISK_RESOURCE } from "../placement/resources.js";
 import type { ShardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
@@ -48,6 +48,8 @@ export class ReplicaBalancingRun {
   readonly #ctx: PlanContext;
   readonly #hosts: readonly HostRecord[];
   readonly #recent: ReadonlyMap<ShardId, ShardMoveHistory>;
+  /** The shards that wait for a move to a better layout. Another move would delay that one by `coolMs`. */
+  readonly #awaited: ReadonlySet<ShardId>;
   readonly #counts: Map<HostId, number>;
   readonly #tolerance: number;
   /**
@@ -57,10 +59,16 @@ export class ReplicaBalancingRun {
   readonly #groups = new Map<HostId, Map<string, ShardId[]>>();
   #groupOf: ((shard: ShardRecord) => string) | undefined;
 
-  constructor(ctx: PlanContext, hosts: readonly HostRecord[], recent: ReadonlyMap<ShardId, ShardMoveHistory>) {
+  constructor(
+    ctx: PlanContext,
+    hosts: readonly HostRecord[],
+    recent: ReadonlyMap<ShardId, ShardMoveHistory>,
+    awaited: ReadonlySet<ShardId>,
+  ) {
     this.#ctx = ctx;
     this.#hosts = hosts;
     this.#recent = recent;
+    this.#awaited = awaited;
     ({ counts: this.#counts, tolerance: this.#tolerance } = forecastReplicaCounts(ctx, hosts));
   }
 
@@ -194,11 +202,12 @@ export class ReplicaBalancingRun {
     if (ctx.heldBack(shard) !== undefined) return "heldBack";
     const moved = this.#recent.get(shardId);
     if (moved?.isCooling === true || moved?.from.has(to.hostId) === true) return "movedRecently";
-    const facts = shardFactsIfMovable(ctx, shard);
+    const facts = this.#awaited.has(shardId) ? undefined : shardFactsIfMovable(ctx, shard);
     if (facts === undefined) return "changing";
-    const oldMember = facts.members.find(({ hostId, role }) => hostId === from.hostId && role !== "witness");
+    const oldMember = facts.members.find(({ hostId }) => hostId === from.hostId);
     if (oldMember !== undefined && mayMoveForBalance(ctx, facts, oldMember, to)) return { facts, oldMember };
-    return ctx.capacity.lackOf(to.hostId, shardId, "balance") === undefined ? "placement" : "capacity";
+    const isTooFull = oldMember?.role !== "witness" && ctx.capacity.lackOf(to.hostId, shardId, "balance") !== undefined;
+    return isTooFull ? "capacity" : "placement";
   }
 
   #start({ facts, oldMember }: Candidate, to: HostRecord): PlannedAction {
@@ -233,17 +242,23 @@ export class ReplicaBalancingRun {
 }
 
 /**
- * True if `to` has no voter of the shard, and suits the shard at least as well as `from`, judged first by the placement
- * rules and then by the spread over failure domains. This cheap first check rules out most moves between zones, without
- * the cost of computing the shard's `ShardFacts`.
+ * True if `to` has no vote in the shard, and the move does not raise the cost of the shard's layout. This cheap first
+ * check rules out most moves between zones, without the cost of computing the shard's `ShardFacts`.
  */
 function keepsSpread(ctx: PlanContext, { spec, confirmed }: ShardRecord, from: HostId, to: HostId): boolean {
-  const voters = [...(confirmed?.voters.values() ?? [])];
-  if (voters.includes(to)) return false;
-  const staying = [...voters.filter((hostId) => hostId !== from), ...(confirmed?.witnesses.values() ?? [])];
-  const member = { spec, role: voters.includes(from) ? "voter" : "nonVoting", staying } as const;
+  const voting: PlacedMember[] = [];
+  for (const hostId of confirmed?.voters.values() ?? []) voting.push({ hostId, role: "voter" });
+  for (const hostId of confirmed?.witnesses.values() ?? []) voting.push({ hostId, role: "witness" });
+  if (voting.some(({ hostId }) => hostId === to)) return false;
+  const member = voting.find(({ hostId }) => hostId === from) ?? { hostId: from, role: "nonVoting" };
   return (
-    compareLexicographically(computeColocationCosts(ctx, member, to), computeColocationCosts(ctx, member, from)) <= 0
+    signOf(
+      ctx.costs(spec).ofMove(
+        member,
+        voting.filter((m) => m !== member),
+        to,
+      ),
+    ) <= 0
   );
 }
 

@@ -16,7 +16,7 @@ import {
 import { buildHousekeepingRequestAction, type HousekeepingResult, NO_HOUSEKEEPING } from "../housekeeping.js";
 import type { MemberFacts } from "../member-facts.js";
 import type { PreStepLeaderTransferReason } from "../memory.js";
-import { compareLexicographically } from "../placement/placement.js";
+import { compareLexicographically } from "../placement/placement-cost.js";
 import { deriveShardFacts, type ShardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 import type { WaitReason } from "../waits.js";

@@ -3,21 +3,18 @@
  * move, and how a move is opened.
  */
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
-import { type HostRecord, type ShardRecord, type ShardSpec, stepTargetOf } from "../../db/index.js";
+import { type HostRecord, type ShardRecord, stepTargetOf } from "../../db/index.js";
 import { buildMoveCommand } from "../admin/replica-move.js";
 import type { PlanContext } from "../context.js";
 import { isHostInService } from "../eligibility.js";
 import type { MemberFacts } from "../member-facts.js";
-import {
-  compareLexicographically,
-  computeColocationCosts,
-  countHostsOnSameMachine,
-  whyHostCannotTakeReplica,
-} from "../placement/placement.js";
-import { matchesHostFilters } from "../placement/placement-rules.js";
+import { mayMoveWitness } from "../placement/layout-search.js";
+import { fillsSameSlots, isCovered } from "../placement/non-voter-slots.js";
+import { countHostsOnSameMachine, whyHostCannotTakeReplica } from "../placement/placement.js";
+import { safetyOf, signOf, stayingMembers } from "../placement/placement-cost.js";
 import { buildMasterCommandAction } from "../repair/host-requests.js";
 import { checkQuorumForStep } from "../repair/quorum-guard.js";
-import { deriveShardFacts, hostsWithReplicaOf, remainingVotingMemberHosts, type ShardFacts } from "../shard-facts.js";
+import { deriveShardFacts, hostsWithReplicaOf, type ShardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 
 /** Returns the hosts that are healthy and in service, so that optional moves may give them replicas. */
@@ -99,22 +96,24 @@ export function planReplicaMove(ctx: PlanContext, facts: ShardFacts, { oldMember
  */
 export function mayMoveMemberTo(ctx: PlanContext, facts: ShardFacts, oldMember: MemberFacts, to: HostRecord): boolean {
   const { spec, shardId } = facts.shard;
-  const about = { spec, role: oldMember.role, staying: remainingVotingMemberHosts(facts, oldMember) };
-  const taken = hostsWithReplicaOf(ctx, facts);
-  if (oldMember.role === "nonVoting" && !fillsSameSlots(ctx, spec, oldMember.hostId, to)) return false;
-  if (
-    whyHostCannotTakeReplica(ctx, to, { ...about, shardId, taken, avoid: "", limited: true, mark: "balance" }) !==
-    undefined
-  )
-    return false;
-  const newCosts = computeColocationCosts(ctx, about, to.hostId);
-  return compareLexicographically(newCosts, computeColocationCosts(ctx, about, oldMember.hostId)) <= 0;
+  const { role, replicaId, hostId } = oldMember;
+  const [from, rules] = [ctx.view.db.hosts.get(hostId), ctx.rules(spec)];
+  // A covered host would get a new member, so the move would take nothing off that host.
+  if (from === undefined || isCovered(rules, from)) return false;
+  if (role === "nonVoting" && !fillsSameSlots(rules, from, to)) return false;
+  if (role === "witness" && !mayMoveWitness(ctx.view.db, facts.shard, replicaId)) return false;
+  const [taken, staying] = [hostsWithReplicaOf(ctx, facts), stayingMembers(facts.members, oldMember)];
+  const request = { spec, role, staying, shardId, taken, avoid: "", limited: true, mark: "balance" } as const;
+  if (whyHostCannotTakeReplica(ctx, to, request) !== undefined) return false;
+  return signOf(safetyOf(ctx.costs(spec).ofMove(oldMember, staying, to.hostId))) <= 0;
 }
 
 /**
- * Like `mayMoveMemberTo`, but also refuses the move if the member would share its new machine with more of the shard's
- * members than it shares its current machine with. Non-voting members count too. Such a move is acceptable to relieve a
- * nearly full host, but not just to even out the load.
+ * Like `mayMoveMemberTo`, but also refuses two moves that are acceptable to relieve a nearly full host, and not just to
+ * even out the load:
+ * - The move takes the last voter off the hosts that the rule `leader=` prefers.
+ * - The member would share its new machine with more of the shard's members than it shares its current machine with.
+ *   Non-voting members count too.
  */
 export function mayMoveForBalance(
   ctx: PlanContext,
@@ -124,19 +123,8 @@ export function mayMoveForBalance(
 ): boolean {
   const from = ctx.view.db.hosts.get(oldMember.hostId);
   if (from === undefined || !mayMoveMemberTo(ctx, facts, oldMember, to)) return false;
+  const change = ctx.costs(facts.shard.spec).ofMove(oldMember, stayingMembers(facts.members, oldMember), to.hostId);
+  if (signOf(change) > 0) return false;
   const others = facts.members.filter((m) => m !== oldMember).map((m) => m.hostId);
   return countHostsOnSameMachine(ctx, to, others) <= countHostsOnSameMachine(ctx, from, others);
-}
-
-/**
- * True if a non-voting member would still satisfy the same placement rules after moving from `hostId` to `to`. A
- * `replica:` rule asks for non-voting members on hosts with certain labels, so `to` must match every such rule that the
- * current host matches. Always false for a shard with a `cover` rule: that rule asks for a member on each matching
- * host, which ties the members to their hosts.
- */
-function fillsSameSlots(ctx: PlanContext, spec: ShardSpec, hostId: HostId, to: HostRecord): boolean {
-  const { groups, cover } = ctx.rules(spec);
-  const from = ctx.view.db.hosts.get(hostId);
-  if (from === undefined || cover.length > 0) return false;
-  return groups.every(({ filters }) => !matchesHostFilters(from, filters) || matchesHostFilters(to, filters));
 }

@@ -10,7 +10,7 @@ import type { Membership } from "../../../shared/types/membership.js";
 import type { HostRecord, ShardRecord } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import { isHostTooOld } from "../host-levels.js";
-import { formatHostFilters, type HostFilter, matchesHostFilters } from "./placement-rules.js";
+import { formatHostFilters, type HostFilter, matchesHostFilters, type PlacementRules } from "./placement-rules.js";
 
 /** One non-voting member that the shard should have, with the conditions for its host. */
 export interface NonVoterSlot {
@@ -70,6 +70,21 @@ function isCoverable(ctx: PlanContext, host: HostRecord, app: string): boolean {
   const lost = liveness === undefined || liveness === "down";
   const isInUse = !lost && !host.removed && !host.draining && host.admitted && !isHostTooOld(ctx.view, host.hostId);
   return isInUse && host.apps.includes(app);
+}
+
+/** True if a `cover` rule asks for a member on this host. If its member leaves, the host gets a new one. */
+export function isCovered({ cover }: PlacementRules, host: HostRecord): boolean {
+  return cover.some((filters) => matchesHostFilters(host, filters));
+}
+
+/**
+ * True if a non-voting member would still satisfy the same placement rules after moving between these hosts. A `cover`
+ * rule ties a member to its host. A `replica:` rule asks for members on hosts with certain labels, so `to` must match
+ * every such rule that `from` matches.
+ */
+export function fillsSameSlots(rules: PlacementRules, from: HostRecord, to: HostRecord): boolean {
+  if (isCovered(rules, from) || isCovered(rules, to)) return false;
+  return rules.groups.every(({ filters }) => !matchesHostFilters(from, filters) || matchesHostFilters(to, filters));
 }
 
 function suits(ctx: PlanContext, slot: NonVoterSlot, hostId: HostId): boolean {

@@ -1,7 +1,7 @@
 /**
  * Chooses the host for a new replica. Hosts that cannot take the replica are filtered out. The others are ranked by the
- * shard's placement rules, the spread over machines and zones, their free capacity, and their number of replicas
- * (including planned replicas). Ties are broken randomly, by the plan's seed. Every rejected host gets a reason, so
+ * cost of the placement (placement-cost.ts), their free capacity, and their number of replicas (including planned
+ * replicas). Ties are broken randomly, by the plan's seed. Every rejected host gets a reason, so
  * that the status "unplaceable" can be explained.
  */
 
@@ -16,9 +16,11 @@ import {
 } from "../../db/index.js";
 import { HOST_STATE_TRAITS, type HostState } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
+import { isPreferredLeaderHost } from "../eligibility.js";
 import { isHostTooOld } from "../host-levels.js";
 import type { HostPlacementObstacle, HostShortage, WaitReason } from "../waits.js";
 import type { NonVoterSlot } from "./non-voter-slots.js";
+import { compareLexicographically, type PlacedMember, safetyOf } from "./placement-cost.js";
 import { formatHostFilters, hostLabelValue, matchesHostFilters } from "./placement-rules.js";
 import type { CapacityThresholdName, HostResourceName } from "./resources.js";
 
@@ -28,10 +30,8 @@ export interface PlacementRequest {
   readonly role: Role;
   /** Hosts that already have a replica of the shard, whether it runs or not, or that store a replica's data. */
   readonly taken: ReadonlySet<HostId>;
-  /**
-   * The hosts of the members that stay in the shard. The new replica should share no machine, zone or region with them.
-   */
-  readonly staying: readonly HostId[];
+  /** The voters and witnesses that stay in the shard. The new replica should share no failure domain with them. */
+  readonly staying: readonly PlacedMember[];
   /** A host that is chosen only if there is no other; "" for none. */
   readonly avoid: HostId;
   /** If true, hosts that are at their limit of incoming repairs are rejected. */
@@ -76,7 +76,9 @@ const LARGE_PART = 1 / 2;
 
 /** Chooses one host for one new replica. */
 export function placeReplica(ctx: PlanContext, request: PlacementRequest): PlacementResult {
-  const near = ctx.hosts.length > MANY_HOSTS ? bestOfSome(ctx, request) : undefined;
+  // A sample could miss the few hosts that a rule for leaders prefers.
+  const maySample = ctx.hosts.length > MANY_HOSTS && !needsPreferredHost(ctx, request);
+  const near = maySample ? bestOfSome(ctx, request) : undefined;
   if (near !== undefined) return placeOn(near);
   const rejected: { readonly obstacle: HostPlacementObstacle; hosts: number }[] = [];
   const candidates: HostRecord[] = [];
@@ -118,10 +120,9 @@ export function placeReplica(ctx: PlanContext, request: PlacementRequest): Place
  * as the busy host keeps finishing transfers.
  */
 function isWorthWaiting(ctx: PlanContext, request: PlacementRequest, busy: HostRecord, free: HostRecord): boolean {
-  const costOf = (host: HostRecord) => [
-    countHostsOnSameMachine(ctx, host, request.staying),
-    ...computeColocationCosts(ctx, request, host.hostId),
-  ];
+  const costOn = ctx.costs(request.spec).ofAdding(request.role, request.staying);
+  // A shard that is short of a member does not wait for the sake of the rule `leader=`.
+  const costOf = ({ hostId }: HostRecord) => (request.waitsForBetterSpread ? costOn(hostId) : safetyOf(costOn(hostId)));
   if (aversionTo(ctx, request, busy) > 0 || compareLexicographically(costOf(busy), costOf(free)) >= 0) return false;
   return request.waitsForBetterSpread === true || !ctx.areSnapshotTransfersStalled(busy.hostId);
 }
@@ -150,6 +151,12 @@ function bestOfSome(ctx: PlanContext, request: PlacementRequest): HostRecord | u
   }
   const best = choose(ctx, request, some);
   return best?.isIdeal === true ? best.host : undefined;
+}
+
+/** True if the new member is a voter, and no voter that stays is on a host that the rule `leader=` prefers. */
+function needsPreferredHost(ctx: PlanContext, { spec, role, staying }: PlacementRequest): boolean {
+  if (role !== "voter" || ctx.rules(spec).leader === undefined) return false;
+  return !staying.some((m) => m.role === "voter" && isPreferredLeaderHost(ctx, spec, m.hostId));
 }
 
 function placeOn({ hostId, dataSetId }: HostRecord): PlacementResult {
@@ -244,7 +251,7 @@ export function isAtIncomingRepairLimit(
 /** True if the host is alive and its data of the shard belongs to no member. housekeeping.ts will remove that data. */
 function isClearing(ctx: PlanContext, hostId: HostId, { shardId, staying }: PlacementRequest): boolean {
   const shard = ctx.view.db.shards.get(shardId);
-  if (shard === undefined || staying.includes(hostId) || !ctx.current.has(hostId)) return false;
+  if (shard === undefined || staying.some((m) => m.hostId === hostId) || !ctx.current.has(hostId)) return false;
   return !currentAndPlannedHostsOf(shard, ctx.view.db.operations.get(shard.operationId)).has(hostId);
 }
 
@@ -264,19 +271,13 @@ export function findBrokenPlacementRule(
     if (!strict) continue;
     const value = hostLabelValue(host, key);
     if (value === undefined) return { kind: "noLabel", name: key };
-    if (alike(ctx, key, value, staying) > 0) return { kind: "sameLabel", name: key };
+    const isAlike = (member: PlacedMember): boolean => {
+      const other = member.role === "voter" ? ctx.view.db.hosts.get(member.hostId) : undefined;
+      return other !== undefined && hostLabelValue(other, key) === value;
+    };
+    if (staying.some(isAlike)) return { kind: "sameLabel", name: key };
   }
   return undefined;
-}
-
-/** Counts the hosts that have this value of the label. Hosts without the label all count as having the same value. */
-function alike(ctx: PlanContext, key: string, value: string | undefined, hostIds: readonly HostId[]): number {
-  let count = 0;
-  for (const hostId of hostIds) {
-    const other = ctx.view.db.hosts.get(hostId);
-    if (other !== undefined && hostLabelValue(other, key) === value) count += 1;
-  }
-  return count;
 }
 
 interface Choice {
@@ -288,16 +289,19 @@ interface Choice {
 function choose(ctx: PlanContext, request: PlacementRequest, candidates: readonly HostRecord[]): Choice | undefined {
   let best: HostRecord[] = [];
   let bestRank: readonly number[] = [];
+  const costOn = ctx.costs(request.spec).ofAdding(request.role, request.staying);
   for (const host of candidates) {
+    const cost = costOn(host.hostId);
     const rank = [
       Number(!ctx.current.has(host.hostId)),
       aversionTo(ctx, request, host),
-      countHostsOnSameMachine(ctx, host, request.staying),
-      ...computeColocationCosts(ctx, request, host.hostId),
+      ...safetyOf(cost),
       // Avoids a host that has just joined, until it is known that its peers reach it.
       Number(ctx.host(host.hostId)?.reached === false),
       countHostsOnSameMachine(ctx, host, request.taken),
       Number(ctx.capacity.isLow(host.hostId, request.shardId)),
+      // The rule `leader=` is not worth a full disk.
+      cost.at(-1) ?? 0,
       Number(ctx.capacity.lackOf(host.hostId, request.shardId, "balance") !== undefined),
       ctx.replicaCount(host.hostId),
     ];
@@ -308,39 +312,7 @@ function choose(ctx: PlanContext, request: PlacementRequest, candidates: readonl
     } else if (order === 0) best.push(host);
   }
   const host = best[best.length === 0 ? 0 : ctx.pick(request.shardId, best.length)];
-  return host === undefined ? undefined : { host, isIdeal: bestRank.slice(0, -2).every((cost) => cost === 0) };
-}
-
-/** Compares two lists of numbers lexicographically, for sorting in ascending order. */
-export function compareLexicographically(a: readonly number[], b: readonly number[]): number {
-  for (let i = 0; i < a.length; i++) {
-    const difference = (a[i] ?? 0) - (b[i] ?? 0);
-    if (difference !== 0) return difference;
-  }
-  return 0;
-}
-
-/**
- * Returns a list of costs that says how badly a replica on this host would be placed, given the members that stay.
- * Compare two such lists with `compareLexicographically`; lower is better. For a voter, the costs of the placement
- * rules come first: the voter filters, then each `vary` rule in order. The last cost is for shared machines, zones and
- * regions.
- */
-export function computeColocationCosts(
-  ctx: PlanContext,
-  request: Pick<PlacementRequest, "spec" | "role" | "staying">,
-  hostId: HostId,
-): readonly number[] {
-  const { spec, role, staying } = request;
-  const costs: number[] = [];
-  const host = ctx.view.db.hosts.get(hostId);
-  const ruled = role === "voter" && spec.placement.length > 0 ? ctx.rules(spec) : undefined;
-  if (ruled !== undefined && host !== undefined) {
-    costs.push(matchesHostFilters(host, ruled.voters) ? 0 : 1);
-    for (const { key } of ruled.vary) costs.push(alike(ctx, key, hostLabelValue(host, key), staying));
-  }
-  costs.push(scoreSharedFailureDomains(ctx, hostId, staying));
-  return costs;
+  return host === undefined ? undefined : { host, isIdeal: bestRank.slice(0, -3).every((cost) => cost === 0) };
 }
 
 /** Counts how many of `hostIds` run on the same machine as the given host. */
@@ -350,35 +322,6 @@ export function countHostsOnSameMachine(ctx: PlanContext, { labels }: HostRecord
   if (machine === undefined || machine === "") return count;
   for (const hostId of hostIds) if (ctx.view.db.hosts.get(hostId)?.labels["machine"] === machine) count += 1;
   return count;
-}
-
-const MACHINE_WEIGHT = 10_000;
-const ZONE_WEIGHT = 100;
-
-/**
- * Scores how many failure domains the host shares with the other hosts. A shared machine weighs the most, then a zone,
- * then a region.
- */
-export function scoreSharedFailureDomains(ctx: PlanContext, hostId: HostId, others: readonly HostId[]): number {
-  const host = ctx.view.db.hosts.get(hostId);
-  if (host === undefined) return Number.MAX_SAFE_INTEGER;
-  let score = 0;
-  for (const id of others) score += scoreSharedFailureDomainsBetween(host, ctx.view.db.hosts.get(id));
-  return score;
-}
-
-/** Scores the failure domains (machine, zone, region) that two hosts share. It is 0 if they share none. */
-export function scoreSharedFailureDomainsBetween(host: HostRecord, other: HostRecord | undefined): number {
-  if (other === undefined) return 0;
-  let score = 0;
-  if (shares(host.labels["machine"], other.labels["machine"])) score += MACHINE_WEIGHT;
-  if (shares(host.labels["zone"], other.labels["zone"])) score += ZONE_WEIGHT;
-  if (shares(host.region, other.region)) score += 1;
-  return score;
-}
-
-function shares(a: string | undefined, b: string | undefined): boolean {
-  return a !== undefined && a !== "" && a === b;
 }
 
 /**
@@ -394,13 +337,13 @@ export function chooseInitialVoterHosts(
 ): { readonly places: readonly ReplicaLocation[] } | HostShortage {
   const places: ReplicaLocation[] = [];
   for (let i = 0; i < spec.voters; i++) {
-    const staying = places.map((p) => p.hostId);
+    const staying = places.map(({ hostId }) => ({ hostId, role: "voter" as const }));
     const shardId = ctx.view.db.nextShardId;
     const request = {
       shardId,
       spec,
       role: "voter" as const,
-      taken: new Set(staying),
+      taken: new Set(places.map(({ hostId }) => hostId)),
       staying,
       avoid: "",
       limited: false,

@@ -5,7 +5,7 @@ import { runAllSteps } from "../../../shared/scheduling/sliced.js";
 import { join, LONG_MS, many } from "../../../test/sim/planner/balance-kit.js";
 import { TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import { buildShardListReply, collectShardWarnings } from "../../views/shard-views.js";
-import { forecastDrain, VoterSpreadTracker } from "../index.js";
+import { type Crowding, forecastDrain, SpreadTracker } from "../index.js";
 
 const ZONES = ["", "a", "a", "b", "b", "c"];
 const zoneOf = (i: number) => ({ zone: ZONES[i] ?? "" });
@@ -25,8 +25,8 @@ function sites(entries: number): World {
   return world;
 }
 
-function crowded(world: World, watch = new VoterSpreadTracker()): ReadonlyMap<number, string> {
-  runAllSteps(watch.update(world.state.view()));
+function crowded(world: World, watch = new SpreadTracker()): ReadonlyMap<number, Crowding> {
+  runAllSteps(watch.update(world.state.view(), world.view().detector));
   return watch.crowded;
 }
 
@@ -85,14 +85,14 @@ test("a non-voting member on the only host of a site becomes the voter of that s
 
 test("a shard counts as not spread only while the hosts allow better, and stays healthy", () => {
   const world = World.ready(4, [{}, { voters: 1 }], zoneOf);
-  const watch = new VoterSpreadTracker();
+  const watch = new SpreadTracker();
   assert.equal(crowded(world, watch).size, 0, "two sites cannot do better");
   join(world, 5, zoneOf(5));
   world.run(1_000);
   const leading = { view: { ...world.view(), crowded: crowded(world, watch) }, plan: world.lastPlan ?? assert.fail() };
   assert.match(
     collectShardWarnings(leading).shardNotes.join(),
-    /^shard 1 is not spread: too many voters have the same zone/,
+    /^shard 1 is not spread: too many voting members have the same zone/,
   );
   const [first] = buildShardListReply(leading, { unhealthyOnly: false, hostId: "", name: "", afterShardId: 0 }).shards;
   assert.deepEqual([first?.state, first?.crowdedLabel], ["healthy", "zone"]);

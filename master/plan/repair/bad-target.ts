@@ -11,7 +11,8 @@ import type { PlanContext } from "../context.js";
 import { hasLostData, type MemberFacts } from "../member-facts.js";
 import { matchNonVoterSlots, type NonVoterSlot } from "../placement/non-voter-slots.js";
 import { placeReplica } from "../placement/placement.js";
-import { hostsWithReplicaOf, remainingVotingMemberHosts, type ShardFacts } from "../shard-facts.js";
+import { stayingMembers } from "../placement/placement-cost.js";
+import { hostsWithReplicaOf, type ShardFacts } from "../shard-facts.js";
 import { hostsCrashedByShard } from "./crash-spread.js";
 
 /**
@@ -62,11 +63,15 @@ function hasOtherHost(
   excludeFailedTargets: boolean,
 ): boolean {
   const { shardId, spec } = facts.shard;
-  const role = stepTargetOf(operation, "promote") ? "voter" : operation.kind === "addWitness" ? "witness" : "nonVoting";
+  const role = stepTargetOf(operation, "promote")
+    ? "voter"
+    : stepTargetOf(operation, "addWitness")
+      ? "witness"
+      : "nonVoting";
   const slot = role === "nonVoting" ? slotOf(ctx, facts, operation) : undefined;
   const old = facts.members.find(({ replicaId }) => replicaId === stepTargetOf(operation, "remove")?.replicaId);
   if (!excludeFailedTargets && canReuseOldMemberHost(ctx, old)) return true;
-  const [taken, staying] = [hostsWithReplicaOf(ctx, facts), remainingVotingMemberHosts(facts, old)];
+  const [taken, staying] = [hostsWithReplicaOf(ctx, facts), stayingMembers(facts.members, old)];
   const placement = placeReplica(ctx, {
     shardId,
     spec,

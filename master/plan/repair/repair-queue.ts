@@ -1,10 +1,12 @@
 /** Opens the operations that shards need, most urgent first, within the limits for concurrent repairs. */
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import type { MasterCommand } from "../../db/index.js";
+import type { MasterCommand, OperationStep } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import { isAtIncomingRepairLimit } from "../placement/placement.js";
+import { stayingMembers } from "../placement/placement-cost.js";
 import type { ShardChecker } from "../shard-checks.js";
+import type { ShardFacts } from "../shard-facts.js";
 import type { ShardCheckResult } from "../shard-rules.js";
 import type { PlannedAction, PlanView, RepairQueueEntry, ShardStatus } from "../types.js";
 import { createNonBlockingNote, NO_WAITS } from "../waits.js";
@@ -132,9 +134,24 @@ function openWanted(
     ctx.noteIncoming(joins.hostId, shardId);
     ctx.countSnapshotTransfer({ shardId, kind: built.kind }, joins.hostId);
   }
-  setStatus({ doing: `opening ${built.kind}: ${reason}` });
+  const why = reason + describeWorseSpread(ctx, facts, built.steps);
+  setStatus({ doing: `opening ${built.kind}: ${why}` });
   const { lineage, configChangeIndex: cci } = facts.membership;
-  const base = { operation: built.kind, shardId, reason, steps: built.steps };
+  const base = { operation: built.kind, shardId, reason: why, steps: built.steps };
   const command: MasterCommand = { kind: "openOperation", ...base, lineage, cci, atMs: ctx.view.wallClockMs };
-  return buildMasterCommandAction(shardId, command, reason);
+  return buildMasterCommandAction(shardId, command, why);
+}
+
+/** Returns an addition to the reason of an operation that replaces a member by a worse placed one, and otherwise "". */
+function describeWorseSpread(
+  ctx: PlanContext,
+  { shard, members }: ShardFacts,
+  steps: readonly OperationStep[],
+): string {
+  const [added, removed] = ["join", "remove"].map((kind) => steps.find((step) => step.kind === kind)?.targets[0]);
+  const old = members.find(({ replicaId }) => replicaId === removed?.replicaId);
+  if (added === undefined || old === undefined) return "";
+  const costs = ctx.costs(shard.spec);
+  const label = costs.worseLabel(costs.ofMove(old, stayingMembers(members, old), added.hostId));
+  return label === undefined ? "" : `; no better host is available, so more members will have the same ${label}`;
 }

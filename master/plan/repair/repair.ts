@@ -21,16 +21,14 @@ import {
   mayRemoveBeforeReplacement,
 } from "../member-facts.js";
 import {
-  compareLexicographically,
-  computeColocationCosts,
   findBrokenPlacementRule,
   type PlacementFailure,
   type PlacementRequest,
   type PlacementResult,
   placeReplica,
-  scoreSharedFailureDomains,
 } from "../placement/placement.js";
-import { hostsWithReplicaOf, remainingVotingMemberHosts, type ShardFacts } from "../shard-facts.js";
+import { compareLexicographically, safetyOf, stayingMembers } from "../placement/placement-cost.js";
+import { hostsWithReplicaOf, type ShardFacts } from "../shard-facts.js";
 import { createNonBlockingNote, NO_WAITS, type WaitReason } from "../waits.js";
 import { canReuseOldMemberHost } from "./bad-target.js";
 import { hostsCrashedByShard } from "./crash-spread.js";
@@ -141,7 +139,7 @@ function fixWitnesses(ctx: PlanContext, facts: ShardFacts): RepairDecision | und
   const failed = ours.find((m) => m.replicaId === shard.failure?.replicaId);
   if (failed !== undefined) return removing(facts, failed, `lost witness ${describe(failed)}`);
   const evicted = ours.find((m) => m.eviction !== undefined);
-  const extra = evicted ?? ours.at(-1);
+  const extra = evicted ?? (actual > wanted ? costliestMember(ctx, facts, ours) : undefined);
   if (actual > wanted && extra !== undefined)
     return removing(facts, extra, `${pluralize(actual, "witness", "witnesses")}, wanted ${wanted}`);
   if (evicted === undefined && actual >= wanted) return undefined;
@@ -150,6 +148,13 @@ function fixWitnesses(ctx: PlanContext, facts: ShardFacts): RepairDecision | und
       ? `${actual} of ${pluralize(wanted, "witness", "witnesses")}`
       : `leaving witness ${describe(evicted)}`;
   return adding(ctx, facts, { kind: "addWitness", reason, oldMember: evicted });
+}
+
+/** Returns the member whose removal leaves the best layout. In a tie, that is the newest member. */
+function costliestMember(ctx: PlanContext, facts: ShardFacts, among: readonly MemberFacts[]): MemberFacts | undefined {
+  const costOf = (m: MemberFacts) =>
+    ctx.costs(facts.shard.spec).ofAdding(m.role, stayingMembers(facts.members, m))(m.hostId);
+  return among.toSorted((a, b) => compareLexicographically(costOf(a), costOf(b))).at(-1);
 }
 
 function fixNonVoters(ctx: PlanContext, facts: ShardFacts): RepairDecision | undefined {
@@ -193,20 +198,20 @@ function evictionText(eviction: EvictionReason): string {
  * Chooses the surplus voter to remove. Each of these criteria breaks the ties of the one before. Prefer the voter:
  * 1. that is not live;
  * 2. that is unhealthy;
- * 3. that is not the leader;
- * 4. whose removal improves the spread over machines, zones and regions the most;
+ * 3. whose removal leaves the best layout (placement-cost.ts);
+ * 4. that is not the leader;
  * 5. whose host has the most replicas;
  * 6. that is the oldest.
  */
 function extraVoter(ctx: PlanContext, facts: ShardFacts): MemberFacts | undefined {
   const rank = (m: MemberFacts): readonly number[] => {
-    const others = facts.voters.filter((o) => o !== m).map((o) => o.hostId);
+    const cost = ctx.costs(facts.shard.spec).ofAdding("voter", stayingMembers(facts.members, m))(m.hostId);
     const leads = facts.leader?.info.replicaId === m.replicaId ? 1 : 0;
     return [
       m.live ? 1 : 0,
       isMemberUnhealthy(m) ? 0 : 1,
+      ...cost.map((part) => -part),
       leads,
-      -scoreSharedFailureDomains(ctx, m.hostId, others),
       -ctx.replicaCount(m.hostId),
       m.replicaId,
     ];
@@ -259,10 +264,10 @@ function reuseNonVoter(ctx: PlanContext, facts: ShardFacts, need: Need): BuiltOp
   const { oldMember } = need;
   // Promoting a surplus non-voting member costs nothing. But a non-voting member that the spec asks for must be
   // replaced after its promotion. That extra work is worth it only in an emergency, when the old voter is lost or
-  // unreliable.
+  // unreliable, or if every free host would spread the shard worse.
   const needsQuickReplacement = oldMember !== undefined && (oldMember.lost || isMemberVoteUnreliable(oldMember));
   const reused =
-    findReusableNonVoter(facts) ?? (needsQuickReplacement ? chooseNonVoterToPromote(ctx, facts, oldMember) : undefined);
+    findReusableNonVoter(facts) ?? (oldMember && chooseNonVoterToPromote(ctx, facts, oldMember, needsQuickReplacement));
   return reused && buildAddition(facts, need, placeOf(facts, reused));
 }
 
@@ -288,7 +293,7 @@ function chooseHost(ctx: PlanContext, facts: ShardFacts, need: Need): PlacementR
     shardId,
     spec,
     taken: hostsWithReplicaOf(ctx, facts),
-    staying: remainingVotingMemberHosts(facts, oldMember),
+    staying: stayingMembers(facts.members, oldMember),
     limited: true,
     waitsForBetterSpread,
     isUrgent: !waitsForBetterSpread,
@@ -399,7 +404,7 @@ function placeOf(facts: ShardFacts, m: { readonly replicaId: ReplicaId; readonly
 type Placed = Pick<MemberFacts, "hostId">;
 
 /**
- * Chooses a non-voting member to promote in place of a lost or unreliable voter, or returns undefined if none is
+ * Chooses a non-voting member to promote in place of a voter, or returns undefined if none is
  * suitable. The member has the data already, so the shard has all its voters again within seconds. A new non-voting
  * member is added afterwards.
  *
@@ -409,17 +414,20 @@ type Placed = Pick<MemberFacts, "hostId">;
  *   selected for those members, and not for voters.
  * - No member is chosen while a free host would spread the voters better. Without this rule, the non-voting member that
  *   is added after the promotion could take that free host, and no voter could move there any more.
+ * - Unless the replacement `isUrgent`, a member is chosen only if there are free hosts, and all of them are worse.
  * - Among the remaining candidates, the member that shares the fewest failure domains with the other voters is chosen.
  */
 export function chooseNonVoterToPromote(
   ctx: PlanContext,
   facts: ShardFacts,
-  lost: MemberFacts,
+  oldMember: MemberFacts,
+  isUrgent: boolean,
 ): MemberFacts | undefined {
   const { spec } = facts.shard;
-  if (ctx.rules(spec).groups.length > 0) return undefined;
-  const request = { spec, role: "voter", staying: remainingVotingMemberHosts(facts, lost) } as const;
-  const costOf = ({ hostId }: Placed): readonly number[] => computeColocationCosts(ctx, request, hostId);
+  if (facts.nonVotings.length === 0 || ctx.rules(spec).groups.length > 0) return undefined;
+  const request = { spec, role: "voter", staying: stayingMembers(facts.members, oldMember) } as const;
+  const costOn = ctx.costs(spec).ofAdding("voter", request.staying);
+  const costOf = ({ hostId }: Placed): readonly number[] => costOn(hostId);
   const best = facts.nonVotings
     .filter((m) => isUsable(ctx, facts, m) && fitsRules(ctx, m, request))
     .sort(
@@ -430,11 +438,12 @@ export function chooseNonVoterToPromote(
     ctx.host(hostId)?.state === "Up" &&
     ctx.evacuationReason(hostId) === undefined &&
     !facts.members.some((m) => m.hostId === hostId);
-  const cost = costOf(best);
-  const hasBetter = ctx.hosts.some(
-    (host) => isFree(host) && compareLexicographically(costOf(host), cost) < 0 && fitsRules(ctx, host, request),
-  );
-  return hasBetter ? undefined : best;
+  const cost = safetyOf(costOf(best));
+  const orders = ctx.hosts
+    .filter((host) => isFree(host) && fitsRules(ctx, host, request))
+    .map((host) => compareLexicographically(cost, costOf(host)));
+  if (isUrgent) return orders.every((order) => order <= 0) ? best : undefined;
+  return orders.length > 0 && orders.every((order) => order < 0) ? best : undefined;
 }
 
 function isUsable(ctx: PlanContext, { shard }: ShardFacts, { hostId, replicaId, live }: MemberFacts): boolean {

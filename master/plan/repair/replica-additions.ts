@@ -89,7 +89,7 @@ export class ReplicaAdditionSummary {
   }
 
   #noteSample({ reports, config }: PlanView, { operation, to, ageMs, endedMs }: ReplicaAddition): void {
-    if (operation.kind === "addWitness") return;
+    if (stepTargetOf(operation, "addWitness") !== undefined) return;
     const sizeBytes = reports.lastLeaderOf(operation.shardId)?.info.load?.sizeBytes ?? 0;
     const tookMs = Math.max(config.timing.reportIntervalMs, ageMs - endedMs);
     this.samples.push({ to, tookMs, bytesPerSecond: (1_000 * sizeBytes) / tookMs });

@@ -184,8 +184,8 @@ export interface MastersStatus {
   /** Shards that refuse writes because a disk or a heap is full. They may be healthy otherwise. */
   readonly shardsRefusingWrites?: number;
   /**
-   * The number of shards whose voters are not spread as widely as possible: more of them than necessary share a
-   * machine, a zone, or the label of a `vary` placement rule.
+   * The number of shards that are not spread as widely as possible: more votes or copies of the data than necessary
+   * share a machine, a zone, a region, or the label of a `vary` placement rule.
    */
   readonly shardsNotSpread?: number;
   /**

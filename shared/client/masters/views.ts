@@ -79,8 +79,8 @@ export interface ManagedShard {
   /** Set while the shard refuses writes because a disk or a heap is full. It says which disk or heap is full. */
   readonly writeRefusal?: string;
   /**
-   * The name of a host label over which the shard's voters could be spread better. For example, "zone" means that more
-   * voters than necessary are in the same zone. Absent if there is no such label.
+   * The name of a host label over which the shard could be spread better. For example, "zone" means that more
+   * votes, or more copies of the data, are in the same zone than necessary. Absent if there is no such label.
    */
   readonly crowdedLabel?: string;
 }

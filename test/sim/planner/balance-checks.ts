@@ -6,8 +6,11 @@
  * - B5: a balanced cluster is quiet.
  * - B6: `plan` explains an imbalance that remains.
  * - B7: a repair or a drain ends in time.
+ *
+ * balance-safety.ts adds B8 to B10.
  */
 import { BalanceOracle, healthyHosts } from "./balance-oracle.js";
+import { BalanceSafety } from "./balance-safety.js";
 import type { BalanceWorld } from "./balance-world.js";
 
 export const LEADERS_LIMIT_MS = 30_000;
@@ -18,6 +21,7 @@ export class Violation extends Error {}
 
 export class BalanceChecks {
   readonly #world: BalanceWorld;
+  readonly #safety: BalanceSafety;
   #situation = "";
   #changedMs = 0;
   /** The number of transfers at the moment when the oracle accepted the leaders of the current situation. */
@@ -25,6 +29,7 @@ export class BalanceChecks {
 
   constructor(world: BalanceWorld) {
     this.#world = world;
+    this.#safety = new BalanceSafety(world);
   }
 
   /** Restarts the time limit for leaders, after a change that the state of the world does not show. */
@@ -60,8 +65,9 @@ export class BalanceChecks {
   settle(): void {
     const world = this.#world;
     const { calmMs, coolMs } = world.config;
-    // A shard moves only once in `coolMs`, and all three of its voters may have to move.
-    const endMs = world.nowMs + calmMs + 3 * coolMs + this.movesLimitMs;
+    // A shard moves only once in `coolMs`, and all of its members may have to move.
+    const sizes = world.livingShards().map(({ spec }) => spec.voters + spec.witnesses + spec.nonVotings);
+    const endMs = world.nowMs + calmMs + Math.max(3, ...sizes) * coolMs + this.movesLimitMs;
     for (;;) {
       this.run(5_000);
       const problem = new BalanceOracle(world).findBetterReplicas();
@@ -82,7 +88,7 @@ export class BalanceChecks {
       before = activity();
     }
     const oracle = new BalanceOracle(world);
-    const problem = oracle.findBetterReplicas();
+    const problem = oracle.findBetterReplicas() ?? this.#safety.findBetterLayout() ?? this.#safety.findFalseStatus();
     if (problem !== undefined) throw new Violation(problem);
     const kinds: string[] = world.lastPlan?.notDone.flatMap(({ waits }) => waits.map(({ kind }) => kind)) ?? [];
     const explanations = { leaders: ["unevenLeaders"], replicas: ["unevenReplicas", "balancing"] };
@@ -94,7 +100,8 @@ export class BalanceChecks {
 
   #step(): void {
     const world = this.#world;
-    world.step();
+    const harm = this.#safety.findHarmfulMove(world.step());
+    if (harm !== undefined) throw new Violation(harm);
     if (world.violations.length > 0) throw new Violation(world.violations.join("; "));
     for (const [shardId, untilMs] of world.pinnedUntilMs)
       if (untilMs <= world.nowMs) world.pinnedUntilMs.delete(shardId);

@@ -13,9 +13,20 @@ export interface Scene {
   readonly random: Random;
   /** A single empty string if the hosts have no zones. */
   readonly zones: readonly string[];
+  /** If true, hosts get further labels, and shards get witnesses, non-voting members and rules about those labels. */
+  readonly isMixed: boolean;
 }
 
 const LARGE_DISK_SHARDS = 10_000;
+const MEMBER_COUNTS: readonly Partial<ShardSpec>[] = [
+  { voters: 3 },
+  { voters: 5 },
+  { voters: 2, witnesses: 1 },
+  { voters: 2, witnesses: 1 },
+  { voters: 3, witnesses: 2 },
+  { voters: 3, nonVotings: 1 },
+  { voters: 2, witnesses: 1, nonVotings: 1 },
+];
 
 export function pick<T>({ random }: Pick<Scene, "random">, items: readonly T[]): T {
   const item = items[random.int(items.length)];
@@ -23,8 +34,20 @@ export function pick<T>({ random }: Pick<Scene, "random">, items: readonly T[]):
   return item;
 }
 
-export function addHost(scene: Scene, zone: string, diskShards = LARGE_DISK_SHARDS): BalanceHost {
-  const machine: Machine = { zone, diskShards, slowness: pick(scene, [1, 1, 1, 2, 4]) };
+function drawLabels({ world, random }: Scene, zone: string): Record<string, string> {
+  const neighbour = world.hostsInUse.findLast(({ machine }) => machine.zone === zone)?.labels["machine"];
+  return {
+    ...(random.next() < 0.8 && { class: "data" }),
+    ...(random.next() < 0.25 && { disk: "fast" }),
+    ...(random.next() < 0.15 && { edge: "yes" }),
+    ...(random.next() < 0.2 && neighbour !== undefined && { machine: neighbour }),
+  };
+}
+
+export function addHost(scene: Scene, zone: string, given: Partial<Machine> = {}): BalanceHost {
+  const slowness = pick(scene, [1, 1, 1, 2, 4]);
+  const labels = scene.isMixed ? { labels: given.labels ?? drawLabels(scene, zone) } : {};
+  const machine: Machine = { zone, diskShards: given.diskShards ?? LARGE_DISK_SHARDS, slowness, ...labels };
   const host = scene.world.addHost(machine);
   host.backoffUntilMs = scene.world.nowMs + scene.world.config.coldMs;
   return host;
@@ -34,7 +57,26 @@ function drawSpec(scene: Scene): Partial<ShardSpec> {
   const zone = pick(scene, scene.zones);
   const leaderRule = zone === "" ? [] : [`leader=zone=${zone}`];
   const placement = pick(scene, [[], [], [], [], [], leaderRule, leaderRule, ["balance=off"]]);
-  return { app: pick(scene, APPS), placement };
+  const plain = { app: pick(scene, APPS), placement };
+  if (!scene.isMixed) return plain;
+  const { voters = 3, ...others } = pick<Partial<ShardSpec>>(scene, MEMBER_COUNTS);
+  const rules = [
+    pick(scene, [placement, placement, ["leader=disk=fast"]]),
+    pick(scene, [[], [], [`member=${voters};class=data`], zone === "" ? [] : ["vary=zone"]]),
+    others.nonVotings === undefined ? [] : pick(scene, [[], [], ["cover=edge"], ["replica:read=1;disk=fast"]]),
+  ];
+  const mixed = { ...plain, voters, ...others, placement: rules.flat() };
+  return fitsOn(specOf(mixed), scene.world.hostsInUse) ? mixed : plain;
+}
+
+/** True if there are so many hosts that a voter finds a place, wherever the other members are. */
+function fitsOn({ voters, witnesses, nonVotings, placement }: ShardSpec, hosts: readonly BalanceHost[]): boolean {
+  const hasRule = (name: string): boolean => placement.some((rule) => rule.startsWith(`${name}=`));
+  const able = hosts.filter(({ machine: { diskShards }, labels }) => {
+    const isReserved = hasRule("cover") && "edge" in labels;
+    return diskShards === LARGE_DISK_SHARDS && !isReserved && (!hasRule("member") || "class" in labels);
+  });
+  return able.length >= voters + witnesses + nonVotings;
 }
 
 export function createKeyspace(scene: Scene): void {
@@ -109,17 +151,19 @@ function anyHost(scene: Scene): BalanceHost {
   return pick(scene, scene.world.hostsInUse);
 }
 
-/** Returns a host whose replicas fit on three others, if there is one. */
+/** Returns a host whose replicas fit on the others, if there is one. */
 function spareHost(scene: Scene): BalanceHost | undefined {
   const large = scene.world.hostsInUse.filter(({ machine }) => machine.diskShards === LARGE_DISK_SHARDS);
-  return large.length > 3 ? anyHost(scene) : undefined;
+  const host = large.length > 3 ? anyHost(scene) : undefined;
+  const others = large.filter((other) => other !== host);
+  return scene.world.livingShards().every(({ spec }) => fitsOn(spec, others)) ? host : undefined;
 }
 
 function replaceDeadHost(scene: Scene, host: BalanceHost): BalanceHost {
   const { world } = scene;
   world.note(`${host.hostId} dies`);
   world.kill(world.numberOf(host));
-  const replacement = addHost(scene, host.machine.zone);
+  const replacement = addHost(scene, host.machine.zone, { labels: host.machine.labels ?? {} });
   awaitEmpty(scene, host, world.config.timing.downMs);
   return replacement;
 }
@@ -170,7 +214,7 @@ export const OPERATIONS = {
   },
   replace(scene) {
     for (const host of scene.world.hostsInUse.slice(0, 1 + scene.random.int(3))) {
-      addHost(scene, host.machine.zone);
+      addHost(scene, host.machine.zone, { labels: host.machine.labels ?? {} });
       scene.checks.run(5_000);
       decommission(scene, host);
     }
@@ -191,7 +235,7 @@ export const OPERATIONS = {
     const zone = pick(scene, scene.zones);
     for (let added = scene.random.int(2); added < 2; added++) addHost(scene, zone);
   },
-  addSmallHost: (scene) => void addHost(scene, pick(scene, scene.zones), 12),
+  addSmallHost: (scene) => void addHost(scene, pick(scene, scene.zones), { diskShards: 12 }),
   scaleIn(scene) {
     const host = spareHost(scene);
     if (host !== undefined) decommission(scene, host);
@@ -255,6 +299,16 @@ export const OPERATIONS = {
       shard.writesPerSecond = pick(scene, rates);
     }
     scene.checks.noteChange();
+  },
+  /** The preferred hosts may then have only witnesses and non-voting members, which have to make way. */
+  preferFastLeaders({ world, checks }) {
+    world.note("the shards without a rule for leaders get one");
+    for (const { shardId, spec } of world.livingShards()) {
+      if (spec.placement.some((rule) => rule.startsWith("leader="))) continue;
+      const placement = [...spec.placement, "leader=disk=fast"];
+      world.commit({ kind: "updateSpec", shardId, spec: { ...spec, placement }, atMs: world.nowMs });
+    }
+    checks.noteChange();
   },
   refuseLeaders: (scene) => misbehave(scene, "refuses"),
   returnLeaders: (scene) => misbehave(scene, "returns"),

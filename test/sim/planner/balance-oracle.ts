@@ -4,18 +4,18 @@
  */
 import type { ShardSpec } from "../../../master/db/index.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
+import { type Layout, matchesRule, mayHold, sharingOf } from "./balance-layouts.js";
 import { type BalanceHost, type BalanceWorld, leaderHostOf } from "./balance-world.js";
 
 /** Balancing fills a disk to 75 %. The oracle stays below that, because a snapshot takes space too. */
-const DISK_SHARE_MAX = 0.6;
+export const DISK_SHARE_MAX = 0.6;
 
-interface Shard {
+interface Shard extends Layout {
   readonly shardId: ShardId;
   readonly spec: ShardSpec;
   /** Its keyspace, or else its app. */
   readonly group: string;
   readonly leader: BalanceHost | undefined;
-  readonly voters: readonly BalanceHost[];
   readonly members: readonly BalanceHost[];
   /** An operator has told the masters not to balance it. */
   readonly isExempt: boolean;
@@ -38,7 +38,7 @@ export class BalanceOracle {
       [...hostIds].flatMap((hostId) => world.machines.filter((host) => host.hostId === hostId));
     this.#shards = world.livingShards().map(({ shardId, spec, shard }) => {
       const keyspace = keyspaces.find(({ ranges }) => ranges.some((range) => range.shardId === shardId));
-      const { voters, nonVotings } = shard.membership;
+      const { voters, witnesses, nonVotings } = shard.membership;
       const isHeld = (world.state.shards.get(shardId)?.holdUntilMs ?? 0) > world.nowMs;
       return {
         shardId,
@@ -46,7 +46,9 @@ export class BalanceOracle {
         group: keyspace === undefined ? `app ${spec.app}` : `keyspace ${keyspace.name}`,
         leader: hostsOf([leaderHostOf(shard)])[0],
         voters: hostsOf(voters.values()),
-        members: hostsOf([...voters.values(), ...nonVotings.values()]),
+        witnesses: hostsOf(witnesses.values()),
+        nonVoters: hostsOf(nonVotings.values()),
+        members: hostsOf([...voters.values(), ...witnesses.values(), ...nonVotings.values()]),
         isExempt: isHeld || spec.placement.includes("balance=off"),
         hasLoad: (shard.writesPerSecond ?? 0) > 0,
       };
@@ -82,13 +84,13 @@ export class BalanceOracle {
     return undefined;
   }
 
-  /** Describes a move of a voter that would improve the cluster. Undefined if there is none. */
+  /** Describes a move of a member that would improve the cluster. Undefined if there is none. */
   findBetterReplicas(): string | undefined {
     const counts = this.#replicaCounts();
     const tolerance = toleranceOf([...counts.values()], 2);
     for (const shard of this.#shards) {
       if (shard.isExempt || !shard.members.every((host) => counts.has(host))) continue;
-      for (const from of shard.voters) {
+      for (const from of shard.members) {
         const to = [...counts.keys()].find(
           (host) => (counts.get(from) ?? 0) - (counts.get(host) ?? 0) > tolerance && this.#mayMove(shard, from, host),
         );
@@ -113,18 +115,21 @@ export class BalanceOracle {
     return new Map(this.#world.hostsInUse.map((host) => [host, countOf(host)]));
   }
 
-  #mayMove({ shardId, spec, voters, members }: Shard, from: BalanceHost, to: BalanceHost): boolean {
-    if (members.includes(to) || this.#world.diskShareWithOneMore(to) > DISK_SHARE_MAX) return false;
-    if (!spec.placement.every((rule) => !rule.startsWith("member=") || rule.endsWith(`;zone=${to.machine.zone}`)))
-      return false;
+  #mayMove(shard: Shard, from: BalanceHost, to: BalanceHost): boolean {
+    const { shardId, spec, voters, witnesses, members } = shard;
+    const isFull = !witnesses.includes(from) && this.#world.diskShareWithOneMore(to) > DISK_SHARE_MAX;
+    if (members.includes(to) || isFull || !mayHold(spec, shard, from, to)) return false;
+    // A covered host would get a new member.
+    if (matchesRule(spec, "cover", from) === true) return false;
+    const preferred = voters.filter((host) => isPreferred(shard, host));
+    if (preferred.length === 1 && preferred[0] === from && !isPreferred(shard, to)) return false;
     // Balancing never takes a replica back to a host from which it was moved.
     const hasLeft = this.#world.state.history.some(
       ({ kind, steps, ...operation }) =>
         operation.shardId === shardId && kind === "move" && steps.at(-1)?.targets[0]?.hostId === to.hostId,
     );
-    const zoneMates = ({ machine: { zone } }: BalanceHost): number =>
-      voters.filter((voter) => voter !== from && zone !== "" && voter.machine.zone === zone).length;
-    return !hasLeft && zoneMates(to) <= zoneMates(from);
+    const [here, there] = [sharingOf(shard, from, from), sharingOf(shard, from, to)];
+    return !hasLeft && there.every((count, index) => count <= at(here, index));
   }
 
   /** The hosts to which the leadership of the shard may be transferred. */
@@ -172,8 +177,8 @@ export function healthyHosts(world: BalanceWorld): BalanceHost[] {
   return world.hostsInUse.filter(({ backoffUntilMs, defect }) => world.nowMs >= backoffUntilMs && defect === undefined);
 }
 
-function isPreferred({ spec }: Shard, { machine }: BalanceHost): boolean {
-  return spec.placement.every((rule) => !rule.startsWith("leader=") || rule === `leader=zone=${machine.zone}`);
+function isPreferred({ spec }: Shard, host: BalanceHost): boolean {
+  return matchesRule(spec, "leader", host) ?? true;
 }
 
 function toleranceOf(counts: readonly number[], least: number): number {

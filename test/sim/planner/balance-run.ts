@@ -31,8 +31,10 @@ export function balanceRun({ seed, steps, faults = OPERATION_NAMES }: ClusterSpe
   const world = new BalanceWorld(random.next() < 0.04 ? 300_000 : 30_000, random.next() < 0.3);
   const layout = pick({ random }, LAYOUTS);
   const zones = layout.length === 1 ? [""] : ["a", "b", "c", "d"].slice(0, layout.length);
-  const scene: Scene = { world, checks: new BalanceChecks(world), random, zones };
-  const allowed = Object.entries(OPERATIONS).filter(([name]) => faults.includes(name));
+  // A third of the seeds have only shards of three voters, on hosts that differ only in their zones.
+  const scene: Scene = { world, checks: new BalanceChecks(world), random, zones, isMixed: seed % 3 !== 1 };
+  const isDrawn = (name: string): boolean => scene.isMixed || name !== "preferFastLeaders" || faults.length === 1;
+  const allowed = Object.entries(OPERATIONS).filter(([name]) => faults.includes(name) && isDrawn(name));
   const done: string[] = [];
   const problems: string[] = [];
   try {

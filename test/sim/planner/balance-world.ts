@@ -23,6 +23,8 @@ export interface Machine {
   readonly diskShards: number;
   /** The CPU time that it needs for a write, as a multiple of a normal machine's. */
   readonly slowness: number;
+  /** Further labels. With `machine`, the host shares a machine with others. */
+  readonly labels?: Readonly<Record<string, string>>;
 }
 
 export class BalanceHost extends WorldHost {
@@ -40,7 +42,7 @@ export class BalanceHost extends WorldHost {
     super(hostId);
     this.machine = machine;
     this.apps = APPS;
-    this.labels = { machine: hostId, ...(machine.zone !== "" && { zone: machine.zone }) };
+    this.labels = { machine: hostId, ...(machine.zone !== "" && { zone: machine.zone }), ...machine.labels };
   }
 }
 
@@ -61,6 +63,7 @@ export class BalanceWorld extends World {
     this.comparesPlans = false;
     // One standby master is enough for a failover.
     this.masters.pop();
+    this.raiseFeatureLevel();
   }
 
   note(text: string): void {

@@ -23,6 +23,7 @@ import {
 } from "../../../master/plan/index.js";
 import { assert } from "../../../shared/assert.js";
 import type { HostRequest, HostResult } from "../../../shared/types/control.js";
+import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import type { ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import type { ShardPlacement } from "../../../shared/types/placement.js";
 import { CONFIG, DEPLOYMENT, specOf, WorldHost, WorldModel } from "./planner-data-plane.js";
@@ -119,6 +120,12 @@ export class World extends WorldModel {
     this.commands.push(command);
     this.results.push(result);
     return result;
+  }
+
+  /** The world has no master loop, which would raise the level by itself. */
+  raiseFeatureLevel(): void {
+    Object.assign(this.state, { featureLevel: FEATURE_LEVEL_MAX });
+    this.commit({ kind: "setLimits", limits: this.state.limits });
   }
 
   kill(i: number): void {
