@@ -25,7 +25,7 @@ export type {
   RegistryView,
 } from "../shared/types/control.js";
 export type { HostId, Index, ReplicaId, ShardId, Target, Term } from "../shared/types/ids.js";
-export type { ConfigChangeKind, Membership, Role } from "../shared/types/membership.js";
+export type { ConfigChangeKind, JointPair, Membership, Role } from "../shared/types/membership.js";
 export type { SessionState } from "../shared/types/session.js";
 export type { WatchedValue } from "../shared/types/watched-value.js";
 export { VERSION } from "../shared/version.js";

@@ -16,7 +16,7 @@ export function shardNeedsNoAction(ctx: PlanContext, shard: ShardRecord): boolea
   const { confirmed: m, spec } = shard;
   if (m === undefined || shard.tombstone || shard.operationId !== 0 || shard.failure !== undefined) return false;
   if (m.voters.size !== spec.voters || m.nonVotings.size !== spec.nonVotings) return false;
-  if (ctx.view.db.quarantines.has(shard.shardId)) return false;
+  if (m.joint !== undefined || ctx.view.db.quarantines.has(shard.shardId)) return false;
   // Shards with witnesses or placement rules are rare, so this shortcut leaves them to the planner's full rules.
   if (m.witnesses.size > 0 || spec.witnesses > 0 || spec.placement.length > 0) return false;
   const { reports } = ctx.view;

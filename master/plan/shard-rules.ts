@@ -10,6 +10,7 @@
 
 import type { ReplicaId } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
+import { countVotes, isAmong } from "../../shared/types/quorum.js";
 import { isShardOfUnfinishedRestore, type MembershipToConfirm, type Operation, type ShardRecord } from "../db/index.js";
 import { planLeaderEvacuation } from "./balance/leader-transfers.js";
 import type { PlanContext } from "./context.js";
@@ -21,11 +22,12 @@ import {
 } from "./housekeeping.js";
 import { formatHostFilters, hostLabelValue, matchesHostFilters } from "./placement/placement-rules.js";
 import { planTransferFromCutOffLeader } from "./repair/cut-off-leaders.js";
+import { describeJointPair } from "./repair/joint.js";
 import { describeNewMemberLag, recordBrokenLinks } from "./repair/lagging.js";
 import { IDLE_OPERATION_RESULT, type OperationPassResult, type WantedOperation } from "./repair/operation-outcome.js";
 import { continueOperation } from "./repair/operation-steps.js";
 import { planQuarantinedReplicaStops } from "./repair/quarantine.js";
-import { decideLeftoverNonVoterRemoval, decideRepair } from "./repair/repair.js";
+import { decideLeftoverRemoval, decideRepair } from "./repair/repair.js";
 import { continueRestore, isRestore } from "./repair/restore.js";
 import { continueShardCreation } from "./repair/shard-creation.js";
 import { continueShardRecovery } from "./repair/shard-recovery.js";
@@ -110,7 +112,7 @@ function passMembers(ctx: PlanContext, shard: ShardRecord): ShardCheckResult {
   const [refusal, lag] = [facts?.verdict.refusal ?? "", facts === undefined ? "" : describeNewMemberLag(ctx, facts)];
   if (refusal !== "") waits.push(createNonBlockingNote("refusal", `it refuses writes: ${refusal}`));
   if (lag !== "") waits.push(createNonBlockingNote("lag", lag));
-  waits.push(...notLive(facts), ...findViolatedRules(ctx, facts));
+  waits.push(...describeJointPair(facts), ...notLive(facts), ...findViolatedRules(ctx, facts));
   if (facts !== undefined) recordBrokenLinks(ctx, facts);
   const health = healthOf(isRecordingMove(facts) ? deriveShardFacts(ctx, shard, facts.toConfirm) : facts, step);
   const status: ShardStatus = {
@@ -227,7 +229,7 @@ function stepOf(ctx: PlanContext, shard: ShardRecord, facts: ShardFacts | undefi
   if (facts.leader === undefined) return idle(leaderWait(facts.verdict));
   const decision = decideRepair(ctx, facts);
   if (hold !== undefined) {
-    const clearing = decideLeftoverNonVoterRemoval(facts);
+    const clearing = decideLeftoverRemoval(ctx, facts);
     if ("wantedOperation" in clearing) return { ...IDLE, wantedOperation: clearing.wantedOperation };
     const wanted =
       "wantedOperation" in decision
@@ -241,10 +243,12 @@ function stepOf(ctx: PlanContext, shard: ShardRecord, facts: ShardFacts | undefi
 
 /**
  * True if the operation continues while its shard is on hold. That applies to the creation of the shard, and to the
- * removal of a non-voting member that a canceled operation left behind. Recoveries, restores and splits also continue,
+ * removal of a non-voting member that a canceled operation left behind. It also applies during a joint configuration,
+ * which would otherwise block the changes that an operator makes by hand. Recoveries, restores and splits also continue,
  * but do not depend on this check.
  */
 function continuesWhileHeld({ kind, steps }: Operation, facts: ShardFacts | undefined): boolean {
+  if (facts?.membership.joint !== undefined) return true;
   const target = steps[0]?.targets[0];
   if (kind !== "remove" || target === undefined) return kind === "create";
   return facts?.membership.voters.has(target.replicaId) === false;
@@ -285,7 +289,7 @@ function healthOf(facts: ShardFacts | undefined, step: Step): ShardHealth {
   const read = facts.nonVotings.length === wanted && missing.length === 0;
   const exact = facts.voters.length === spec.voters && read && witnessed;
   // A move changes where replicas are, not how many are live.
-  const live = facts.voters.filter((m) => m.live).length;
+  const live = countVotes(facts.membership, isAmong(facts.voters.filter((m) => m.live)));
   if (facts.operation?.kind === "move" && live >= spec.voters && missing.length === 0 && witnessed) return "healthy";
   const isIdle = step.wantedOperation === undefined && step.actions.length === 0 && step.doing === "";
   return exact && isIdle && facts.members.every((m) => m.live && m.eviction === undefined) ? "healthy" : "degraded";

@@ -263,6 +263,7 @@ const guardText = renderer<QuorumGuardObstacle>({
   noLeader: NO_LEADER.membership,
   noLiveVoter: "no live voter would be left",
   lastVoter: "the last voter cannot be removed",
+  joint: "the joint configuration of an earlier move must end first",
   noQuorum: ({ live, quorum }) => `${pluralize(live, "live voter")}, quorum is ${quorum}`,
   notLive: ({ replicaId }) => `replica ${replicaId} is down or has not caught up`,
   votes: ({ replicaId }) => `replica ${replicaId} already votes`,

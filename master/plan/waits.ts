@@ -113,7 +113,7 @@ type OperationWait =
  */
 type Finding = Case<
   "finding",
-  { about: "wanted" | "trouble" | "refusal" | "lag" | "rule" | "slowHost" | "isolatedHost"; text: string }
+  { about: "wanted" | "joint" | "trouble" | "refusal" | "lag" | "rule" | "slowHost" | "isolatedHost"; text: string }
 >;
 
 /** Creates a note about a shard that is shown among its reasons for waiting, but delays nothing. */
@@ -147,7 +147,7 @@ export interface HostShortage {
 
 /** Why a membership change is not safe for the shard's quorum at the moment. */
 export type QuorumGuardObstacle =
-  | Case<"noLeader" | "noLiveVoter" | "lastVoter">
+  | Case<"noLeader" | "noLiveVoter" | "lastVoter" | "joint">
   | Case<"noQuorum", { live: number; quorum: number }>
   | Case<"notLive" | "votes", { replicaId: ReplicaId }>
   | Case<"noQuorumAfter", { live: number; voters: number; quorum: number }>;

@@ -55,7 +55,7 @@ export class HostFeatureLevel {
     this.#stored = options.stored;
     this.#wanted = options.stored;
     const requiredLevel = (): number => (options.hasMasters ? this.#wanted.levelInForce : 0);
-    this.peers = new PeerFeatureLevels({ requiredLevel, onPeer: () => {}, ...(options.hasMasters && { gate: this }) });
+    this.peers = new PeerFeatureLevels({ requiredLevel, onPeer: () => {} }, options.hasMasters ? this : undefined);
   }
 
   /** Returns the feature level that all replicas of a shard are known to support. `replica` is this host's replica. */

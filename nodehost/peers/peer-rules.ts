@@ -25,7 +25,6 @@ export interface PeerRules {
   readonly onPeer: (peer: PeerBuild) => void;
   /** Wall-clock time at which this process started, for display only. The handshake reports it to the peers. */
   readonly startedAtMs?: number | undefined;
-  readonly gate?: FeatureLevelGate;
 }
 
 /** Holds back incoming data until this host has stored the feature level that the data needs. */
@@ -63,9 +62,9 @@ export class PeerFeatureLevels {
   /** Feature levels of peers in their last handshake, by host id and by address. */
   readonly #levels = new Map<HostId | Target, number>();
 
-  constructor(rules: PeerRules) {
+  constructor(rules: PeerRules, gate?: FeatureLevelGate) {
     this.#rules = rules;
-    this.gate = rules.gate;
+    this.gate = gate;
   }
 
   /** The version, feature levels and start time that this process reports in a handshake. */

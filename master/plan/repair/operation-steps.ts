@@ -7,7 +7,7 @@
 
 import { applyTroubleText, type HostAction } from "../../../shared/types/control.js";
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
-import { roleOf } from "../../../shared/types/membership.js";
+import { isInJointPair, roleOf } from "../../../shared/types/membership.js";
 import { type Operation, type OperationStep, type ReplicaLocation, stepTargetOf } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
 import { hasLeaderCandidate, planLeaderTransfer, shouldAwaitLeaderTransfer } from "../balance/leader-transfers.js";
@@ -30,6 +30,7 @@ import {
   stepRequestId,
   whyTargetHostLost,
 } from "./host-requests.js";
+import { isBlockedByJointPair, memberToReplaceJointly } from "./joint.js";
 import { type OperationPassResult, operationResultWithAction, operationResultWithWaits } from "./operation-outcome.js";
 import { hasDivergedLeader } from "./quarantine.js";
 import { checkQuorumForStep } from "./quorum-guard.js";
@@ -161,6 +162,8 @@ function memberOf(facts: ShardFacts, place: ReplicaLocation): MemberFacts | unde
 /** Returns why the operation must end now, or undefined if it continues. Every pass checks this. */
 function whyEnd(running: RunningOperation): OperationEnd | undefined {
   const { facts, operation } = running;
+  if (isBlockedByJointPair(facts, operation))
+    return { state: "canceled", note: "the joint configuration of an earlier move must end first" };
   const newMember = stepTargetOf(operation, "join");
   const oldMember = stepTargetOf(operation, "remove");
   if (newMember === undefined) return whyNotRemove(running, oldMember);
@@ -308,7 +311,7 @@ function whyNotRemove(
   oldMember: ReplicaLocation | undefined,
 ): OperationEnd | undefined {
   const member = oldMember === undefined ? undefined : memberOf(facts, oldMember);
-  if (member === undefined || operation.step > 0) return undefined;
+  if (member === undefined || operation.step > 0 || isInJointPair(facts.membership, member.replicaId)) return undefined;
   const { spec, failure } = facts.shard;
   const mustGo = member.lost || member.eviction !== undefined || member.replicaId === failure?.replicaId;
   if (member.role === "nonVoting") {
@@ -337,33 +340,24 @@ function perform(running: RunningOperation, step: OperationStep): OperationPassR
   const cci = { configChangeIndex: facts.membership.configChangeIndex };
   switch (step.kind) {
     case "addWitness":
-    case "addNonVoting": {
+    case "addNonVoting":
+    case "promote": {
       const { kind } = step;
-      if (!ctx.current.has(target.hostId))
+      if (kind !== "promote" && !ctx.current.has(target.hostId))
         return operationResultWithWaits(doing, { kind: "targetSilent", hostId: target.hostId });
-      const refusal = checkQuorumForStep(facts, { kind });
+      const replaces = kind === "addNonVoting" ? undefined : memberToReplaceJointly(ctx, facts, operation);
+      const change = { kind, replicaId, ...(replaces !== undefined && { replaces }) };
+      const refusal = checkQuorumForStep(facts, change);
       if (refusal !== undefined) return operationResultWithWaits(doing, refusal);
-      return planCurrentStepRequest(running, leader.hostId, replicaId, {
-        kind,
-        replicaId,
-        target: target.hostId,
-        ...cci,
-      });
+      const first = kind === "addWitness" && replaces !== undefined ? startWitnessFirst(running, target) : undefined;
+      return (
+        first ?? planCurrentStepRequest(running, leader.hostId, replicaId, { ...change, target: target.hostId, ...cci })
+      );
     }
     case "join":
       return join(running, target);
     case "catchUp":
       return catchUp(running, target);
-    case "promote": {
-      const refusal = checkQuorumForStep(facts, { kind: "promote", replicaId });
-      if (refusal !== undefined) return operationResultWithWaits(doing, refusal);
-      return planCurrentStepRequest(running, leader.hostId, replicaId, {
-        kind: "promote",
-        replicaId,
-        target: target.hostId,
-        ...cci,
-      });
-    }
     case "remove": {
       const refusal = checkQuorumForStep(facts, { kind: "remove", replicaId });
       if (refusal !== undefined) return operationResultWithWaits(doing, refusal);
@@ -377,6 +371,20 @@ function perform(running: RunningOperation, step: OperationStep): OperationPassR
         doing,
       );
   }
+}
+
+/**
+ * Starts a witness that will share a vote with the witness that it replaces. That vote counts only if the new witness
+ * answers, so the new witness must run before it is added. Returns undefined once it runs.
+ */
+function startWitnessFirst(
+  running: RunningOperation,
+  { hostId, replicaId }: ReplicaLocation,
+): OperationPassResult | undefined {
+  const { shardId, spec } = running.facts.shard;
+  if (running.ctx.view.reports.replicaOn(hostId, shardId, replicaId)?.fault === "") return undefined;
+  // The step's own request, the addition, has the witness's id in its request id. So this request uses 0.
+  return planCurrentStepRequest(running, hostId, 0, { kind: "joinWitness", replicaId, settings: spec.settings });
 }
 
 /**

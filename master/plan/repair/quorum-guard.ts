@@ -1,10 +1,12 @@
 /**
  * The last check before every membership change (simulator invariant M1). It refuses a step if the live, caught-up
  * voters and witnesses are fewer than the quorum, now or in the resulting configuration. It also refuses to remove the
- * last live voter that applies entries, because witnesses hold no data. It uses only the shard's facts and the change,
+ * last live voter that applies entries, because witnesses hold no data. During a joint configuration, it allows only the
+ * step that ends it. It uses only the shard's facts and the change,
  * so it does not depend on any other decision.
  */
 import type { ReplicaId } from "../../../shared/types/ids.js";
+import { isInJointPair } from "../../../shared/types/membership.js";
 import { countVotes, isAmong, quorumSize, totalVotes, type Voting, votingAfter } from "../../../shared/types/quorum.js";
 import { isNotApplyingOrServing } from "../member-condition.js";
 import type { ShardFacts } from "../shard-facts.js";
@@ -14,8 +16,8 @@ import type { QuorumGuardObstacle, QuorumGuardWait } from "../waits.js";
 export type MembershipStep =
   | { readonly kind: "addNonVoting" }
   /** A new witness counts towards the quorum size as soon as it is added, although it does not run yet. */
-  | { readonly kind: "addWitness" }
-  | { readonly kind: "promote"; readonly replicaId: ReplicaId }
+  | { readonly kind: "addWitness"; readonly replaces?: ReplicaId }
+  | { readonly kind: "promote"; readonly replicaId: ReplicaId; readonly replaces?: ReplicaId }
   | { readonly kind: "remove"; readonly replicaId: ReplicaId };
 
 /** Returns why the step must not be taken now, or undefined if the step is safe. */
@@ -26,7 +28,11 @@ export function checkQuorumForStep(facts: ShardFacts, step: MembershipStep): Quo
 
 function obstacleOf(facts: ShardFacts, step: MembershipStep): QuorumGuardObstacle | undefined {
   if (facts.leader === undefined) return { kind: "noLeader" };
-  if (facts.margin < 0) return { kind: "noQuorum", live: facts.margin + facts.quorum, quorum: facts.quorum };
+  const endsPair = step.kind === "remove" && isInJointPair(facts.membership, step.replicaId);
+  if (facts.membership.joint !== undefined && !endsPair) return { kind: "joint" };
+  // Ending a joint configuration never makes a quorum harder to reach, so only the result is checked.
+  if (facts.margin < 0 && !endsPair)
+    return { kind: "noQuorum", live: facts.margin + facts.quorum, quorum: facts.quorum };
   if (step.kind === "promote") {
     const member = facts.members.find((m) => m.replicaId === step.replicaId);
     if (member === undefined || !member.live) return { kind: "notLive", replicaId: step.replicaId };

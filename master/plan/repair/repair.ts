@@ -33,6 +33,7 @@ import { createNonBlockingNote, NO_WAITS, type WaitReason } from "../waits.js";
 import { canReuseOldMemberHost } from "./bad-target.js";
 import { hostsCrashedByShard } from "./crash-spread.js";
 import { stepRetryDelayMs } from "./host-requests.js";
+import { chooseMemberToLeavePair } from "./joint.js";
 import type { BuiltOperation, UnplacedOperation, WantedOperation } from "./operation-outcome.js";
 import { hasDivergedLeader } from "./quarantine.js";
 import { checkQuorumForStep } from "./quorum-guard.js";
@@ -55,6 +56,7 @@ type Check = (ctx: PlanContext, facts: ShardFacts) => RepairDecision | undefined
 
 /** The most urgent problem comes first. A shard has one operation at a time, so only the first finding counts. */
 const CHECKS: readonly Check[] = [
+  endJointConfiguration,
   removeStrayNonVoter,
   replaceLostMember,
   addMissingVoter,
@@ -72,8 +74,14 @@ export function decideRepair(ctx: PlanContext, facts: ShardFacts): RepairDecisio
   return NOTHING;
 }
 
+/** Ends a joint configuration that a canceled operation left behind. No other change of the votes is possible before. */
+function endJointConfiguration(_ctx: PlanContext, facts: ShardFacts): RepairDecision | undefined {
+  const leaving = chooseMemberToLeavePair(facts);
+  return leaving && removing(facts, leaving, `ending the joint configuration: ${describe(leaving)}`);
+}
+
 /**
- * Removes a non-voting member that is lost, must leave, or has just failed. This check comes first, because the member
+ * Removes a non-voting member that is lost, must leave, or has just failed. This check comes early, because the member
  * may occupy the only host that could take a new voter, and removing it risks nothing.
  */
 function removeStrayNonVoter(_ctx: PlanContext, facts: ShardFacts): RepairDecision | undefined {
@@ -130,7 +138,7 @@ function removeExtraVoter(ctx: PlanContext, facts: ShardFacts): RepairDecision |
  *
  * A new witness counts towards the quorum size before it runs. So a lost witness is removed before its replacement is
  * added, because adding first would make the quorum harder to reach. A live witness is removed after its replacement is
- * added.
+ * added (joint.ts).
  */
 function fixWitnesses(ctx: PlanContext, facts: ShardFacts): RepairDecision | undefined {
   const { witnesses, shard } = facts;
@@ -170,8 +178,13 @@ function fixNonVoters(ctx: PlanContext, facts: ShardFacts): RepairDecision | und
   return adding(ctx, facts, { kind: "addNonVoting", reason: `${what}: missing ${names}` });
 }
 
-/** Removes a non-voting member that a canceled operation left behind. This is done even while the shard is on hold. */
-export function decideLeftoverNonVoterRemoval(facts: ShardFacts): RepairDecision {
+/**
+ * Removes what a canceled operation left behind: one member of a joint configuration, or a non-voting member. This is
+ * done even while the shard is on hold.
+ */
+export function decideLeftoverRemoval(ctx: PlanContext, facts: ShardFacts): RepairDecision {
+  const ending = endJointConfiguration(ctx, facts);
+  if (ending !== undefined) return ending;
   const ours = surplusOf(facts)
     .filter((m) => facts.shard.dataSets.has(m.replicaId))
     .at(-1);

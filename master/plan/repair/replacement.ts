@@ -3,7 +3,8 @@
  *
  * Invariant (M9 in the simulator): while a lost voter is replaced, no step makes the shard vulnerable to failures that
  * it would have survived before that step. This gives the following order:
- * - If the old voter is running, the promotion comes first, because the shard would be weaker without that voter.
+ * - If the old voter is running, the promotion comes first, because the shard would be weaker without that voter. If
+ *   the promotion would raise the quorum, it begins a joint configuration (joint.ts).
  * - If the old voter is lost and the number of voters and witnesses is odd, the removal comes first. A removal never
  *   raises the quorum, but the promotion would. For example, three voters of which one is lost would become four with a
  *   quorum of three, and the shard would depend on the new member.

@@ -23,8 +23,8 @@ import {
 import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { type Membership, memberAddressOf, membersOf, roleOf } from "../../../shared/types/membership.js";
-import { quorumSize } from "../../../shared/types/quorum.js";
 import { VERSION } from "../../../shared/version.js";
+import { isTextbookQuorum } from "../../kit/majority.js";
 import { newlyFatal } from "../../kit/survival.js";
 
 export const TIMING = deriveDetectorTiming(5_000);
@@ -111,6 +111,8 @@ export interface WorldShard {
   items?: number;
 }
 
+type ChangeAction = Extract<HostAction, { readonly kind: "addNonVoting" | "addWitness" | "promote" | "remove" }>;
+
 export class WorldModel {
   nowMs = 0;
   /** Settings of masters and data plane. Tests may replace CONFIG to use other times. */
@@ -158,6 +160,8 @@ export class WorldModel {
       case "transferLeader":
         return this.#transfer(host, shardId, action.replicaId);
       case "joinWitness":
+        if (replica !== undefined) replica.running = true;
+        return this.#begin(host, shardId, action.replicaId);
       case "join":
         return this.#begin(host, shardId, action.replicaId);
       case "restart":
@@ -197,7 +201,7 @@ export class WorldModel {
     if (survives) this.violations.push(`shard ${shardId} is restored although a member has its data`);
     const removed = new Set([...m.removed, ...[...membersOf(m)].map(([id]) => id)]);
     const alone = { voters: new Map([[replicaId, host.hostId]]), nonVotings: new Map(), witnesses: new Map(), removed };
-    shard.membership = { ...m, ...alone, lineage: Math.max(m.lineage + 1, lineage) };
+    shard.membership = { ...alone, configChangeIndex: m.configChangeIndex, lineage: Math.max(m.lineage + 1, lineage) };
     replica.match = shard.commit;
     return "";
   }
@@ -234,11 +238,7 @@ export class WorldModel {
     }
   }
 
-  #change(
-    host: WorldHost,
-    shardId: ShardId,
-    action: Extract<HostAction, { readonly kind: "addNonVoting" | "addWitness" | "promote" | "remove" }>,
-  ): string {
+  #change(host: WorldHost, shardId: ShardId, action: ChangeAction): string {
     const shard = this.shards.get(shardId);
     const leads = shard !== undefined && shard.leader !== 0 && host.replica(shardId, shard.leader)?.running === true;
     if (shard === undefined || !leads) return "DL_ERR_SHARD_NOT_READY";
@@ -267,12 +267,30 @@ export class WorldModel {
         this.violations.push(`witness ${replicaId} of shard ${shardId} is removed`);
       removed.add(replicaId);
     }
-    const next = { ...m, voters, nonVotings, witnesses, removed, configChangeIndex: shard.commit + 1 };
+    const joint = this.#pairAfter(shardId, m, action);
+    const groups = { voters, nonVotings, witnesses, removed };
+    const next = { lineage: m.lineage, configChangeIndex: shard.commit + 1, ...groups, ...(joint && { joint }) };
     this.#checkSafe(shardId, shard, next, action.kind);
     this.#checkNotWeaker(shardId, m, next, action.kind);
     shard.membership = next;
     shard.commit += 1;
     return "";
+  }
+
+  /** The planner must not ask for anything that the real state machine would refuse because of a pair. */
+  #pairAfter(shardId: ShardId, m: Membership, action: ChangeAction): Membership["joint"] {
+    const { kind, replicaId } = action;
+    const fail = (what: string) => this.violations.push(`${kind} of replica ${replicaId} of shard ${shardId} ${what}`);
+    if (m.joint !== undefined) {
+      if (kind === "remove" && Object.values(m.joint).includes(replicaId)) return undefined;
+      fail("during a joint configuration");
+    }
+    if (kind === "remove" || action.replaces === undefined) return m.joint;
+    if (this.state.featureLevel < 10) fail("uses joint consensus too early");
+    if (!(kind === "promote" ? m.voters : m.witnesses).has(action.replaces)) fail("replaces another role");
+    if (this.hosts.get(action.target)?.replica(shardId, replicaId) === undefined)
+      fail("shares a vote before its start");
+    return { outgoing: action.replaces, incoming: replicaId };
   }
 
   #transfer(host: WorldHost, shardId: ShardId, replicaId: ReplicaId): string {
@@ -303,7 +321,7 @@ export class WorldModel {
    * excused.
    */
   #checkSafe(shardId: ShardId, shard: WorldShard, next: Membership, kind: string): void {
-    let live = 0;
+    const live = new Set<ReplicaId>();
     const counting = new Map([...next.voters, ...next.witnesses]);
     for (const [id, hostId] of counting) {
       const host = this.hosts.get(hostId);
@@ -312,10 +330,10 @@ export class WorldModel {
       const unnoticed = this.nowMs - goneMs < this.config.timing.suspectMs + 1_000;
       const works =
         host?.up === true && host.isolatedMs === undefined && replica?.running === true && replica.fault === "";
-      if (unnoticed || (works && replica.match + this.config.catchUpEntries >= shard.commit)) live += 1;
+      if (unnoticed || (works && replica.match + this.config.catchUpEntries >= shard.commit)) live.add(id);
     }
-    if (live < quorumSize(next))
-      this.violations.push(`M1: ${kind} leaves ${live} live of ${counting.size} voters of shard ${shardId}`);
+    if (!isTextbookQuorum(next, (id) => live.has(id)))
+      this.violations.push(`M1: ${kind} leaves ${live.size} live of ${counting.size} voters of shard ${shardId}`);
   }
 
   /** M9: while a lost voter is replaced, each step survives all further failures that the shard survived before it. */
@@ -345,8 +363,7 @@ export class WorldModel {
       return replica?.running === true && replica.fault === "" ? replica : undefined;
     };
     const voting = [...m.voters.keys()].filter((id) => runs(id) !== undefined);
-    const witnesses = [...m.witnesses.keys()].filter((id) => runs(id) !== undefined);
-    if (voting.length + witnesses.length < quorumSize(m) || voting.length === 0) {
+    if (!isTextbookQuorum(m, (id) => runs(id) !== undefined) || voting.length === 0) {
       shard.leader = 0;
       return;
     }
@@ -548,7 +565,12 @@ function goOnAlone(
   if (moved || target === undefined) return "DL_ERR_FENCED";
   const others = [...membersOf(m)].map(([id]) => id).filter((id) => id !== replicaId);
   const alone = { voters: new Map([[replicaId, target]]), nonVotings: new Map(), witnesses: new Map() };
-  shard.membership = { ...m, ...alone, lineage: lineage + 1, removed: new Set([...m.removed, ...others]) };
+  shard.membership = {
+    ...alone,
+    lineage: lineage + 1,
+    configChangeIndex: m.configChangeIndex,
+    removed: new Set([...m.removed, ...others]),
+  };
   replica.match += 1;
   shard.commit = replica.match;
   return "";

@@ -1,0 +1,71 @@
+/**
+ * Decides when a replacement uses joint consensus, and how a joint configuration ends.
+ *
+ * Invariant: if a shard survives the loss of a failure domain before and after a move, it survives that loss at every
+ * step of the move. A plain addition breaks this rule if it raises the quorum. For example, a move within one of three
+ * zones would pass through four voters with a quorum of three, two of them in that zone. In a joint configuration, the
+ * old and the new member share one vote instead.
+ */
+import type { ReplicaId } from "../../../shared/types/ids.js";
+import { isInJointPair } from "../../../shared/types/membership.js";
+import { isFeatureEnabled, type Operation, stepTargetOf } from "../../db/index.js";
+import type { PlanContext } from "../context.js";
+import type { MemberFacts } from "../member-facts.js";
+import type { ShardFacts } from "../shard-facts.js";
+import { createNonBlockingNote, NO_WAITS, type WaitReason } from "../waits.js";
+import { promotionRaisesQuorum } from "./replacement.js";
+
+/**
+ * Returns the member that the operation's new voter or witness must share a vote with, or undefined if the addition is
+ * a plain one. A plain addition is better if it leaves the quorum unchanged, because it is safe and a pair is less
+ * available. A lost member cannot share a vote, and is removed first (replacement.ts).
+ */
+export function memberToReplaceJointly(
+  ctx: PlanContext,
+  facts: ShardFacts,
+  operation: Operation,
+): ReplicaId | undefined {
+  if (!isFeatureEnabled(ctx.view.db, "jointConsensus") || !promotionRaisesQuorum(facts)) return undefined;
+  const peers = stepTargetOf(operation, "addWitness") === undefined ? facts.voters : facts.witnesses;
+  const oldId = stepTargetOf(operation, "remove")?.replicaId;
+  return peers.some((m) => m.replicaId === oldId && !m.lost) ? oldId : undefined;
+}
+
+/**
+ * True if the shard has a joint configuration that this operation will not end. That happens if the request of a
+ * canceled operation takes effect after the next operation was opened.
+ */
+export function isBlockedByJointPair({ membership }: ShardFacts, operation: Operation): boolean {
+  const { joint } = membership;
+  if (joint === undefined) return false;
+  const [added, removed = 0] = [
+    stepTargetOf(operation, "join")?.replicaId,
+    stepTargetOf(operation, "remove")?.replicaId,
+  ];
+  if (added === undefined) return !isInJointPair(membership, removed);
+  return added !== joint.incoming || removed !== joint.outgoing;
+}
+
+/**
+ * Chooses the member whose removal ends a joint configuration that no operation owns. The member in the worse state
+ * leaves. If both are alike, the new member leaves, because its move was canceled. Undefined without a pair.
+ */
+export function chooseMemberToLeavePair({ membership: { joint }, members }: ShardFacts): MemberFacts | undefined {
+  const outgoing = members.find((m) => m.replicaId === joint?.outgoing);
+  const incoming = members.find((m) => m.replicaId === joint?.incoming);
+  if (outgoing === undefined || incoming === undefined) return undefined;
+  return fitnessOf(outgoing) < fitnessOf(incoming) ? outgoing : incoming;
+}
+
+function fitnessOf({ lost, live, eviction }: MemberFacts): number {
+  if (lost) return 0;
+  return (live ? 3 : 1) + (eviction === undefined ? 1 : 0);
+}
+
+/** Returns the note with which the shard's status and its operation show a joint configuration. */
+export function describeJointPair(facts: ShardFacts | undefined): readonly WaitReason[] {
+  const joint = facts?.membership.joint;
+  if (joint === undefined) return NO_WAITS;
+  const text = `joint consensus: replica ${joint.incoming} replaces replica ${joint.outgoing}, and the two share one vote`;
+  return [createNonBlockingNote("joint", text)];
+}
