@@ -16,11 +16,7 @@ import type { RaftState } from "./state.js";
  */
 export function exchangeCommitIndex(s: RaftState): void {
   const newest = s.log.pendingConfigs.at(-1);
-  if (newest !== undefined && newest > s.log.commit) announceCommitIndex(s);
-}
-
-/** Sends this replica's commit index to all members. */
-export function announceCommitIndex(s: RaftState): void {
+  if (newest === undefined || newest <= s.log.commit) return;
   for (const [id] of membersOf(s.membership)) if (id !== s.id) tellCommit(s, id);
 }
 

@@ -23,16 +23,10 @@ function duringMove(leader: number): Net {
   return net;
 }
 
-/** Like the engine, stops a replica once it has sent its last output. */
-function stopRemoved(net: Net): void {
-  for (const node of net.nodes.values()) if (node.alive && node.removed !== undefined) net.crash(node.id);
-}
-
 /** Delivers at most `count` messages. Returns false if there were fewer. */
 function deliver(net: Net, count: number): boolean {
   for (let i = 0; i <= count; i++) {
     for (const node of net.nodes.values()) while (net.step(node));
-    stopRemoved(net);
     const next = i < count ? net.messages.shift() : undefined;
     if (next !== undefined) net.deliver(next);
     else if (i < count) return false;
@@ -40,16 +34,16 @@ function deliver(net: Net, count: number): boolean {
   return true;
 }
 
+/** A removed replica keeps answering for this long, too (engine/identity/removal-grace.ts). */
 function commitsWithinTenTimeouts(net: Net): boolean {
   for (let ms = 0; ms < 10 * T; ms += HEARTBEAT) {
-    deliver(net, Number.POSITIVE_INFINITY);
     net.elapse(HEARTBEAT);
     const leader = net.leader();
     if (leader === undefined) continue;
     const { last } = leader.raft;
     net.propose(leader.id, "x");
-    deliver(net, Number.POSITIVE_INFINITY);
-    if (leader.alive && leader.raft.commit > last) return true;
+    net.run();
+    if (leader.raft.commit > last) return true;
   }
   return false;
 }
@@ -83,7 +77,7 @@ test("a zone is lost after any message of a move, and the other two zones contin
           const net = prepare(leader);
           begin(net, leader);
           isInFlight = deliver(net, count);
-          for (const id of zone) if (net.node(id).alive) net.crash(id);
+          for (const id of zone) net.crash(id);
           net.messages = net.messages.filter(({ from }) => !zone.includes(from));
           assert.ok(
             commitsWithinTenTimeouts(net),

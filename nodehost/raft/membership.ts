@@ -15,14 +15,7 @@ import {
   type SupersededMessage,
 } from "../../shared/raft/message.js";
 import type { Index, ReplicaId } from "../../shared/types/ids.js";
-import {
-  type ConfigChange,
-  hasValidJointPair,
-  isInJointPair,
-  type Membership,
-  roleOf,
-} from "../../shared/types/membership.js";
-import { announceCommitIndex } from "./commit-exchange.js";
+import { type ConfigChange, hasValidJointPair, type Membership, roleOf } from "../../shared/types/membership.js";
 import { REMOVAL_NOTICE_RECIPIENTS_MAX } from "./constants.js";
 import { campaignIfTimeoutNowPending, tallyVotes } from "./election.js";
 import { transferLeadershipAfterOwnRemoval } from "./leaving.js";
@@ -43,9 +36,6 @@ export function setMembership(s: RaftState, membership: Membership): void {
   s.membership = membership;
   updateMembershipDependentState(s);
   if (!wasVoter && s.isVoter) resetElectionTimer(s);
-  // This replica is about to stop. If the leader fails now, a member that does not know that the removal is committed
-  // would wait forever for this replica's half of the pair's vote.
-  if (isInJointPair(old, s.id) && membership.removed.has(s.id)) announceCommitIndex(s);
 }
 
 /** Recomputes `isVoter` and `voterIds` from the current membership. */
