@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
-import { batchResultsProblem } from "./results.js";
+import { batchResultsProblem, copyResult } from "./results.js";
 
 test("a result may hold bytes of another realm", () => {
   assert.equal(batchResultsProblem(runInNewContext("[{ value: 1, data: new Uint8Array(1) }]"), 1), undefined);
@@ -24,4 +24,30 @@ test("the problem with a result shows the invalid value and its type", () => {
     [[{ value: 1, data: "x".repeat(1_000) }], /data is the string "x{59}…", expected bytes/],
   ];
   for (const [results, problem] of cases) assert.match(batchResultsProblem(results, 1) ?? "", problem);
+});
+
+test("the copy of a result keeps its class, and is safe from the reuse of the result and of its buffer", () => {
+  class Priced {
+    readonly #cents = 250;
+    get cents(): number {
+      return this.#cents;
+    }
+    times(count: number): number {
+      return count * this.#cents;
+    }
+  }
+  class Receipt extends Priced {
+    value = 1;
+    readonly #bytes = Buffer.from("a");
+    get data(): Buffer {
+      return this.#bytes;
+    }
+  }
+  const receipt = new Receipt();
+  const copy = copyResult(receipt);
+  receipt.value = 2;
+  receipt.data.write("b");
+  assert.ok(copy instanceof Receipt);
+  assert.deepEqual([copy.value, String(copy.data), copy.cents, copy.times(2)], [1, "a", 250, 500]);
+  assert.deepEqual(structuredClone(copy), { value: 1, data: Uint8Array.of(97) });
 });

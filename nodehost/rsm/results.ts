@@ -78,12 +78,33 @@ function describeValue(value: unknown): string {
 
 /**
  * Copies a result that is kept beyond the next update. The state machine may reuse the object or its buffer, and `data`
- * may be a view of the command, which is part of the log. Extra fields are kept, because callers in the same process
- * see them.
+ * may be a view of the command, which is part of the log. Extra fields and the class are kept, because callers in the
+ * same process see them.
  */
 export function copyResult(result: Result): Result {
   const { value, data } = result;
-  return data === undefined ? { ...result, value } : { ...result, value, data: copyBytes(data) };
+  const copy = data === undefined ? { ...result, value } : { ...result, value, data: copyBytes(data) };
+  if (Object.getPrototypeOf(result) !== Object.prototype) inheritMembers(copy, result);
+  return copy;
+}
+
+/**
+ * Gives `copy` the class of `original`. The methods and getters of that class run on the original, because they may use
+ * private fields, which cannot be copied.
+ */
+function inheritMembers(copy: object, original: object): void {
+  Object.setPrototypeOf(copy, Object.getPrototypeOf(original));
+  // The loop skips the last prototype, `Object.prototype`, whose methods work on the copy.
+  for (let owner = original; Object.getPrototypeOf(owner) !== null; owner = Object.getPrototypeOf(owner)) {
+    for (const key of Reflect.ownKeys(owner)) {
+      if (key === "constructor" || Object.hasOwn(copy, key)) continue;
+      const get = (): unknown => {
+        const member: unknown = Reflect.get(original, key);
+        return typeof member === "function" ? member.bind(original) : member;
+      };
+      Object.defineProperty(copy, key, { get, set: (value) => Reflect.set(original, key, value), configurable: true });
+    }
+  }
 }
 
 /** Copies a query or an answer of `lookup` if it consists of bytes. Other values are passed by reference. */
