@@ -26,6 +26,8 @@ export class MonitoredHostConnection {
   /** True if the caller can use other hosts, so calls do not wait for this host while it is silent. */
   readonly leavesSilent: boolean;
   readonly #closed = new AbortController();
+  /** Cancels the open server streams. Closing a gRPC channel does not end them, and they keep the process alive. */
+  readonly streams = new Set<AbortController>();
   #silence: SilentHostError | undefined;
 
   /**
@@ -65,9 +67,13 @@ export class MonitoredHostConnection {
     return this.#silence;
   }
 
+  throwIfClosed(): void {
+    if (this.isClosed) throw new OpError("DL_ERR_CLOSED", "the client is closed", { outcome: "rejected" });
+  }
+
   /** Connects if necessary. Rejects with the outcome `rejected` if no connection is established. */
   async ready(timeoutMs: number): Promise<void> {
-    if (this.isClosed) throw new OpError("DL_ERR_CLOSED", "the client is closed", { outcome: "rejected" });
+    this.throwIfClosed();
     if (this.isConnected) return;
     const problem = await this.awaiting(this.channel.connect(Math.min(timeoutMs, HOST_CONNECT_TIMEOUT_MS)));
     if (problem === undefined) return;
@@ -85,6 +91,7 @@ export class MonitoredHostConnection {
   close(): void {
     if (this.isClosed) return;
     this.#closed.abort();
+    for (const stream of this.streams) stream.abort();
     // A graceful close would wait for the silent host.
     if (this.liveness.isSilent()) this.channel.destroy();
     else this.channel.close();

@@ -227,16 +227,27 @@ export class HostCallSender {
 
   /**
    * Calls a server-streaming method, and yields its replies. Ends when `signal` aborts. Leaving the loop cancels the
-   * call.
+   * call. Throws DL_ERR_CLOSED when the connection is closed.
    */
   async *follow<Request, Reply>(
     method: Method<Request, unknown, never, Reply, true>,
     request: Request,
     signal?: AbortSignal,
   ): AsyncGenerator<Reply> {
-    await this.connection.ready(DEFAULT_TIMEOUT_MS);
-    const options = { metadata: this.#metadata.clone(), ...(signal === undefined ? {} : { signal }) };
-    yield* this.connection.channel.stream(method, request, options);
+    const { connection } = this;
+    await connection.ready(DEFAULT_TIMEOUT_MS);
+    const stop = new AbortController();
+    const leave = (): void => stop.abort();
+    if (signal?.aborted === true || connection.isClosed) leave();
+    signal?.addEventListener("abort", leave, { once: true });
+    connection.streams.add(stop);
+    try {
+      yield* connection.channel.stream(method, request, { metadata: this.#metadata.clone(), signal: stop.signal });
+    } finally {
+      connection.streams.delete(stop);
+      signal?.removeEventListener("abort", leave);
+    }
+    if (signal?.aborted !== true) connection.throwIfClosed();
   }
 
   /**

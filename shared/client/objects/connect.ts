@@ -195,6 +195,7 @@ export class KeyspaceClient extends Administration implements FeedClient {
     this.#shards = shards;
     this.#shards.locate = slots.locate;
     this.#shards.isRetired = slots.isRetired;
+    this.#shards.deletionOf = slots.deletionOf;
     // When a restored keyspace takes over the name of this keyspace, reopen the watches that serve browser clients.
     // They would otherwise stay on the shards of the former keyspace.
     slots.onPromotion = () => {

@@ -107,6 +107,8 @@ export interface ClientViewOfHosts {
    * be outdated.
    */
   forget(shardId: ShardId): void;
+  /** Returns the error for a shard that was deleted with its keyspace (`SlotMap.deletionOf`). */
+  deletionOf?(shardId: ShardId, canWait: boolean): OpError | undefined;
   readonly retries: RetryScheduler;
   readonly quickMethods: QuickMethodTracker;
   readonly overloaded: OverloadedShards;
@@ -323,7 +325,9 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
   #endRound(hosts: readonly HostClient[], asked: number, leftMs: number): void {
     const isCutOff = asked > 0 && this.#unreached === asked && this.#attempt.forward === undefined;
     const outsider = isCutOff ? this.#hosts.forwarders(hosts).find((host) => !hosts.includes(host)) : undefined;
-    if (outsider !== undefined) this.#ask([...hosts, outsider], asked, leftMs);
+    const deletion = this.#hosts.deletionOf?.(this.#shardId, true);
+    if (deletion !== undefined) this.#reject(deletion);
+    else if (outsider !== undefined) this.#ask([...hosts, outsider], asked, leftMs);
     else if (asked > 0 && this.#isDenied) this.#reject(this.#last);
     else if (this.#tooNew !== undefined && !this.#mayBeServed) this.#reject(this.#tooNew);
     else if (this.#overload !== undefined) this.#reject(this.#overload);
@@ -464,7 +468,9 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
       this.#hosts.env.timers.after(ANSWER_GRACE_MS + leftMs, () => this.#endIfOver(-ANSWER_GRACE_MS));
     else if (leftMs <= 0) {
       this.#reject(
-        this.#last ?? new OpError("DL_ERR_UNREACHABLE", `no host known for shard ${this.#shardId}`, REJECTED),
+        this.#hosts.deletionOf?.(this.#shardId, false) ??
+          this.#last ??
+          new OpError("DL_ERR_UNREACHABLE", `no host known for shard ${this.#shardId}`, REJECTED),
       );
     } else return false;
     return true;

@@ -103,6 +103,8 @@ export class ShardClient {
   locate: ((shardId: ShardId, key: string) => ShardId) | undefined;
   /** True for a shard that was split. Set together with `locate`. @internal */
   isRetired: ((shardId: ShardId) => boolean) | undefined;
+  /** Returns the error for a shard that was deleted with its keyspace. Set by object clients. @internal */
+  deletionOf: ClientViewOfHosts["deletionOf"];
 
   /**
    * Creates a client. `access` defaults to the registry's `access`. Closing the client does not close the registry.
@@ -192,7 +194,7 @@ export class ShardClient {
    * Watches a query: yields its answer now, and again whenever the answer changes. Use it with `for await`. The first
    * value is a linearizable read. A slow reader only gets the newest value, and no reader ever gets an older value than
    * before. If a replica loses its leader or stops responding, the client continues with another replica. Throws if no
-   * replica answers within `timeoutMs`. Leave the loop with `break` or `signal`.
+   * replica answers within `timeoutMs`, and DL_ERR_CLOSED after `close`. Leave the loop with `break` or `signal`.
    */
   watch(
     shardId: ShardId,
@@ -356,6 +358,8 @@ export class ShardClient {
       },
       onTimeout: (shardId, address) => this.#ranking.onTimeout(address, shardId),
       forget: (shardId) => this.#addresses.delete(shardId),
+      deletionOf: (shardId, canWait) =>
+        this.deletionOf?.(shardId, canWait) ?? this.#keyspaces?.deletionOf(shardId, canWait),
       retries: new RetryScheduler(env),
       quickMethods: new QuickMethodTracker(),
       overloaded: new OverloadedShards(),

@@ -114,6 +114,12 @@ export class OpenedKeyspaces {
     }
   }
 
+  /** See `SlotMap.deletionOf`. Each map knows all keyspaces, and the oldest map has seen the most deletions. */
+  deletionOf(shardId: ShardId, canWait: boolean): OpError | undefined {
+    const [oldest] = this.#opened.values();
+    return oldest?.deletionOf(shardId, canWait);
+  }
+
   poolOf(shardId: ShardId): SessionPool {
     let pool = this.#pools.get(shardId);
     if (pool === undefined) {
@@ -161,6 +167,10 @@ class RoutedKeyspace implements ShardKeyspace {
     };
   }
 
+  deletionOf(shardId: ShardId, canWait: boolean): OpError | undefined {
+    return this.#slots.deletionOf(shardId, canWait);
+  }
+
   get isUnused(): boolean {
     return this.#users === 0;
   }
@@ -179,9 +189,6 @@ class RoutedKeyspace implements ShardKeyspace {
 
   close(): void {
     this.#slots.close();
-    // Closing a connection does not end its streams, so abort the watches. An aborted watch tries to reopen as if its
-    // shard had moved, and that attempt fails with DL_ERR_CLOSED.
-    for (const { moved } of this.#watches) moved.abort();
   }
 
   get shardIds(): readonly ShardId[] {

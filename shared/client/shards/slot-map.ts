@@ -37,6 +37,8 @@ export class SlotMap {
   /** The current slot range of each shard, or its last range if the shard no longer has one. */
   readonly #ranges = new Map<ShardId, ShardSlots>();
   readonly #retired = new Set<ShardId>();
+  /** The shards that had slots, and that the registry no longer lists. */
+  readonly #deleted = new Set<ShardId>();
   /**
    * The keyspaces that were restored from a backup, and have not been promoted since. They are ignored when the map
    * looks for the deployment's only keyspace.
@@ -113,6 +115,20 @@ export class SlotMap {
   readonly isRetired = (shardId: ShardId): boolean => this.#retired.has(shardId);
 
   /**
+   * Returns an error if the shard was deleted together with its keyspace, and no other keyspace has taken the name.
+   *
+   * A rollback deletes a keyspace, and then gives its name to a keyspace that was restored from a backup. Calls should
+   * outlast that gap. So while a restored keyspace exists, a caller that `canWait` gets no error.
+   */
+  readonly deletionOf = (shardId: ShardId, canWait: boolean): OpError | undefined => {
+    const name = this.#deleted.has(shardId) ? this.#ranges.get(shardId)?.keyspace : undefined;
+    if (name === undefined || this.#creating.includes(name)) return undefined;
+    for (const owner of this.#owners.values())
+      if (owner === name || (canWait && this.#copies.has(owner))) return undefined;
+    return new OpError("DL_ERR_KEYSPACE_NOT_FOUND", `${JSON.stringify(name)} was deleted`);
+  };
+
+  /**
    * Returns a function that finds the children of a split shard. The returned function waits up to `timeoutMs` for the
    * registry to learn of the split.
    */
@@ -137,7 +153,8 @@ export class SlotMap {
     if (!this.#isCurrent) await this.#changed(new AbortController().signal);
     if (this.#creating.includes(keyspace)) await this.#created(keyspace, timeoutMs, slot);
     const shardId = this.#slots(keyspace)?.[slot] ?? 0;
-    if (shardId === 0) throw this.#unusableError(keyspace);
+    const error = shardId === 0 ? this.#unusableError(keyspace) : this.deletionOf(shardId, true);
+    if (error !== undefined) throw error;
     return shardId;
   }
 
@@ -246,7 +263,10 @@ export class SlotMap {
   async #follow(): Promise<void> {
     for await (const change of { [Symbol.asyncIterator]: () => this.#changes }) {
       const { shards, removedShardIds, isCurrent, isComplete } = change;
-      for (const shardId of removedShardIds) this.#owners.delete(shardId);
+      for (const shardId of removedShardIds) {
+        this.#owners.delete(shardId);
+        if (this.#ranges.has(shardId)) this.#deleted.add(shardId);
+      }
       const isPromotion = shards.some(({ shardId, slots }) => {
         const former = this.#ranges.get(shardId)?.keyspace;
         return (
@@ -277,6 +297,7 @@ export class SlotMap {
   #clear(): void {
     for (const known of [this.#keyspaces, this.#byShard, this.#owners, this.#ranges, this.#retired, this.#copies])
       known.clear();
+    this.#deleted.clear();
     this.#isComplete = false;
   }
 
@@ -302,6 +323,7 @@ export class SlotMap {
   }
 
   #put({ shardId, slots: ordinary, copySlots, retiredSlots }: RegistryShard): void {
+    this.#deleted.delete(shardId);
     if (retiredSlots !== undefined) this.#retired.add(shardId);
     else this.#retired.delete(shardId);
     const own = ordinary ?? copySlots;

@@ -73,3 +73,19 @@ test("errors of a watch are typed, and it ends by itself when nobody answers", a
   });
   await assert.rejects(client.watch(9, GET, { timeoutMs: 50 }).next(), { code: "DL_ERR_SHARD_NOT_FOUND" });
 });
+
+test("closing a client ends its watches and its other streams", async (t) => {
+  const cluster = await Hosts.open(t, 1, { apiAddress: "127.0.0.1:0", apps: [kvApp()] });
+  await cluster.startKv(1);
+  const { apiAddress } = cluster.host(0);
+  const [shards, host] = [new ShardClient(async () => [apiAddress]), new HostClient(apiAddress)];
+  const signal = AbortSignal.timeout(HANG_MS);
+  const options = { ...LONG_TIMEOUT, signal };
+  const streams = [shards.watch(SHARD, GET, options), host.watch(SHARD, GET, options), host.watchLeaders({ signal })];
+  for (const stream of streams) await stream.next();
+  const ended = streams.map((stream) => assert.rejects(stream.next(), { code: "DL_ERR_CLOSED" }));
+  shards.close();
+  host.close();
+  await cluster.put(0, "a", "late");
+  await Promise.all(ended);
+});
