@@ -57,7 +57,10 @@ export const ERROR_CODES = {
     "the session cannot be used for this call",
     "see the message for the session's state",
   ),
-  DL_ERR_INVALID_OPERATION: rejected("this replica cannot do that", "ask a replica whose role allows it"),
+  DL_ERR_INVALID_OPERATION: rejected(
+    "the operation is not possible",
+    "correct the call or the app, as the message says",
+  ),
   DL_ERR_NOT_IMPLEMENTED: rejected(
     "this process does not offer the call",
     "check the address and the version: masters and NodeHosts have different APIs, and older versions lack some calls",

@@ -263,7 +263,8 @@ function foundToWire(answer: unknown): Omit<ReadReply, "applied"> {
   if (isBytes(answer) || typeof answer === "string") {
     return { data: inputToBytes(answer, "what the app's lookup answers"), found: true };
   }
-  throw new OpError("DL_ERR_INVALID_OPERATION", "over gRPC an app's lookup must answer bytes, a string, or nothing");
+  const what = `the app's lookup returned a value of type ${typeof answer}`;
+  throw new OpError("DL_ERR_INVALID_OPERATION", `${what}, but over gRPC it must return bytes, a string, or nothing`);
 }
 
 function resultToWire(result: Result, index: number): { value: number; data: Uint8Array; index: number } {

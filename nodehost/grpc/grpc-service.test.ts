@@ -176,6 +176,8 @@ test("an app whose lookup returns nothing, and one that returns neither bytes no
   assert.equal(nothing["found"], false);
   const odd = await failure("Read", { shardId: 2, query: new Uint8Array(1) });
   assert.equal(odd.code, "DL_ERR_INVALID_OPERATION");
+  assert.match(JSON.stringify(odd), /the app's lookup returned a value of type/);
+  assert.doesNotMatch(JSON.stringify(odd), /replica/, "every replica would answer alike");
   const negative = await call("Propose", { shardId: 2, command: new Uint8Array(0) });
   assert.equal(negative["value"], -1);
 });

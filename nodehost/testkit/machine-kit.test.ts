@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { text as readText } from "node:stream/consumers";
 import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { BatchMachine, LogMachine, textOf } from "../../test/kit/rsm/rsm-kit.js";
 import type { App, Result, SmEntry, SnapshotSink, SnapshotSource, StateMachine } from "../rsm/state-machine.js";
 import { checkStateMachine } from "./machine-kit.js";
@@ -453,4 +454,21 @@ test("a machine whose states cannot be compared gets a warning, and no problem",
     warn.mock.calls.map((call) => String(call.arguments[0]).split(", because ")[1]),
     ["its machine has no getHash", "the commands do not change its getHash"],
   );
+});
+
+test("a lookup whose answer cannot be sent over gRPC gets a warning, and no problem", async (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => {});
+  const cases = [
+    [() => ({ count: 1 }), 1],
+    [async () => 1, 1],
+    [() => "1", 0],
+    [() => assert.fail("an unknown query"), 0],
+    [() => new Promise(() => {}), 0],
+  ] as const;
+  for (const [lookup, warnings] of cases) {
+    warn.mock.resetCalls();
+    assert.deepEqual(await checkTally(() => Object.assign(new Tally(), { lookup })), []);
+    await setImmediate();
+    assert.equal(warn.mock.calls.filter((call) => /over gRPC/.test(String(call.arguments[0]))).length, warnings);
+  }
 });

@@ -19,6 +19,7 @@
  */
 import { OpError } from "../../shared/errors.js";
 import { type BytesInput, inputListToBytes } from "../../shared/input/input-bytes.js";
+import { isBytes } from "../../shared/kinds.js";
 import { STATE_MACHINE_KINDS } from "../api/check-options.js";
 import { checkStateMachineMethods, createAppStateMachine } from "../rsm/create-machine.js";
 import {
@@ -75,7 +76,8 @@ const NOWHERE: KitDisk = {
 /**
  * Tests a state machine against its contract: determinism, snapshots and recovery. Resolves to the problems that it
  * finds, or to an empty array. It needs no test runner. If the state machine has no `getHash`, the check can compare
- * only the results of commands, and says so in a process warning.
+ * only the results of commands, and says so in a process warning. It also warns if it sees `lookup` return a value that
+ * cannot be sent over gRPC.
  *
  * `commands` should contain every kind of command. On-disk state machines, and state machines that add files to their
  * snapshots, need a `disk` from `kitDirectories`. Without a `disk`, the check of an on-disk state machine rejects with
@@ -152,6 +154,7 @@ class Check {
     await this.#recovered(middle, { after: 0, chunkBytes: 65_536 }, run);
     await this.#recovered(end, { after: half, chunkBytes: 65_536 }, run);
     await this.#pointInTime(half, middle.hash);
+    this.#warnIfAnswerIsLocal(reference);
     await reference.close();
     if (this.#app.kind === "onDisk") await this.#onDisk();
   }
@@ -166,6 +169,23 @@ class Check {
     const why = hashes[0] === undefined ? "its machine has no getHash" : "the commands do not change its getHash";
     const text = `checkStateMachine cannot tell whether a snapshot of app "${this.#app.name}" loses state, because ${why}`;
     process.emitWarning(text, "DrumlineWarning");
+  }
+
+  /**
+   * Warns if `lookup` returns a value that cannot be sent over gRPC. The check does not know the app's queries, so it
+   * tries empty bytes and a command, as any client could. It ignores errors, and does not wait for an answer.
+   */
+  #warnIfAnswerIsLocal({ machine: { machine } }: StateMachineTestDriver): void {
+    const isSendable = async (query: Uint8Array): Promise<boolean> => {
+      const answer: unknown = await machine.lookup(Buffer.from(query));
+      return answer === undefined || answer === null || typeof answer === "string" || isBytes(answer);
+    };
+    const queries = [new Uint8Array(0), ...this.#commands.slice(0, 1)];
+    void Promise.all(queries.map((query) => isSendable(query).catch(() => true))).then((verdicts) => {
+      const text = `the lookup of app "${this.#app.name}" returns a value that only callers in the host's process can get`;
+      if (verdicts.includes(false))
+        process.emitWarning(`${text}: over gRPC it must return bytes, a string, or nothing`, "DrumlineWarning");
+    });
   }
 
   /**

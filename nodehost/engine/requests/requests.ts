@@ -265,7 +265,10 @@ export function droppedRequestError(reason: RequestDropReason, waiting = ""): Op
     case "busy":
       return new OpError("DL_ERR_SYSTEM_BUSY");
     case "notMember":
-      return new OpError("DL_ERR_INVALID_OPERATION", "this replica is not a member of the shard (yet)");
+      return new OpError(
+        "DL_ERR_INVALID_OPERATION",
+        "this replica is not a member of the shard (yet): ask another replica",
+      );
     case "notCaughtUp":
       return new OpError("DL_ERR_NOT_CAUGHT_UP");
     case "unsafe":
