@@ -47,7 +47,8 @@ export function handleReadIndexResp(s: RaftState, m: ReadIndexRespMessage): void
   const key = s.reads.forwarded.get(m.key.sequence);
   if (key === undefined || key.incarnation !== m.key.incarnation || key.replicaId !== m.key.replicaId) return;
   s.reads.forwarded.delete(key.sequence);
-  if (m.index === 0) dropRead(s, key, "noLeader");
+  // The leader answers with index 0 if its queue of reads is full.
+  if (m.index === 0) dropRead(s, key, "busy");
   else s.out.readStates = pushOrCreate(s.out.readStates, { key, index: m.index });
 }
 
