@@ -37,6 +37,9 @@ test("a wrong option is named, and a secret is not shown", async () => {
   for (const [given, message] of [
     [{ natsCreds: await tempDir() }, /natsCreds .* cannot be read/],
     [{ natsTlsFirst: "yes" }, /master\.natsTlsFirst is "yes"/],
+    [{ natsInboxPrefix: "my inbox" }, /master\.natsInboxPrefix is "my inbox", expected a NATS subject/],
+    [{ natsInboxPrefix: "_INBOX." }, /master\.natsInboxPrefix is "_INBOX\."/],
+    [{ natsInboxPrefix: "_INBOX.*" }, /master\.natsInboxPrefix is "_INBOX\.\*"/],
     [{ natsUser: "host" }, /must be used together/],
     [{ natsToken: "one", natsNkey: "seed" }, /mutually exclusive/],
     [{ natsPassword: 1234 }, /master\.natsPassword is not valid, expected a non-empty string$/],

@@ -230,6 +230,10 @@ function checkMaster(master: MasterLink, isSigning: boolean): void {
   }
   if (controlSignatures === "require" && !isSigning) bad("mutualTls", undefined, "certificates to verify signatures");
   checkNatsAccess(given);
+  // The NATS server drops a connection that subscribes to an invalid subject, so the host would reconnect forever.
+  const { natsInboxPrefix = "_INBOX" } = master;
+  if (areServers && natsInboxPrefix.split(".").some((token) => /^[*>]?$|\s/.test(token)))
+    bad("master.natsInboxPrefix", natsInboxPrefix, "a NATS subject without spaces or wildcards, such as _INBOX.host1");
   for (const [name, value] of [
     ["reportIntervalMs", reportIntervalMs],
     ["peerSilenceMs", peerSilenceMs],

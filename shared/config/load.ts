@@ -20,7 +20,7 @@ import {
 import { formatMaskedValue } from "./secrets.js";
 import { deriveControlPlaneTiming, findControlPlaneTimingProblems } from "./timing.js";
 import { findTlsFiles } from "./tls-directory.js";
-import { collectConfigWarnings } from "./warnings.js";
+import { collectConfigWarnings, type WrittenSetting } from "./warnings.js";
 
 /** The inputs from which the settings of a process are read: flags, environment variables and the file. */
 export interface ConfigSources {
@@ -55,7 +55,7 @@ export class ConfigError extends OpError {
 export function loadConfig<Kind extends ProcessKind>(kind: Kind, sources: ConfigSources): LoadedConfig<Kind> {
   const problems: string[] = [];
   const raw: Record<string, unknown> = {};
-  const entries = new Map<string, Entry>();
+  const entries = new Map<string, WrittenSetting>();
   const origins: Record<string, string> = {};
   const layers = [flagLayer(sources.flags), envLayer(sources.env, problems), fileLayer(sources.file, problems)];
   for (const { key } of settingsOf(kind)) {
@@ -85,7 +85,10 @@ export function loadConfig<Kind extends ProcessKind>(kind: Kind, sources: Config
     if (mistake !== undefined) problems.unshift(`${sources.file?.path}, ${mistake}`);
     throw new ConfigError(problems, missing);
   }
-  const warnings = [...collectConfigWarnings(kind, parsed.data, origins), ...ofOtherKind(kind, layers, origins)];
+  const warnings = [
+    ...collectConfigWarnings(kind, parsed.data, origins, entries),
+    ...ofOtherKind(kind, layers, origins),
+  ];
   return { kind, values: parsed.data as ConfigByProcessKind[Kind], origins, warnings };
 }
 
@@ -112,16 +115,10 @@ function ofOtherKind(kind: ProcessKind, layers: readonly Layer[], origins: objec
     .map(([key, { origin }]) => `${key} (from ${origin}) has no effect on a ${kind}: it is a setting of ${other}`);
 }
 
-interface Entry {
-  readonly value: unknown;
-  readonly origin: string;
-  /** Path and line, for values from a file. */
-  readonly place?: string;
-}
-type Layer = ReadonlyMap<string, Entry>;
+type Layer = ReadonlyMap<string, WrittenSetting>;
 
 function flagLayer(flags: Readonly<Record<string, unknown>>): Layer {
-  const layer = new Map<string, Entry>();
+  const layer = new Map<string, WrittenSetting>();
   for (const { key, flag } of allSettings()) {
     if (flags[key] !== undefined) layer.set(key, { value: flags[key], origin: flag });
   }
@@ -142,7 +139,7 @@ function isOfService(name: string, value: string): boolean {
 }
 
 function envLayer(env: Readonly<Record<string, string | undefined>>, problems: string[]): Layer {
-  const layer = new Map<string, Entry>();
+  const layer = new Map<string, WrittenSetting>();
   const known = new Map(allSettings().map(({ env: name, key }) => [name, key]));
   for (const [name, value] of Object.entries(env)) {
     if (!name.startsWith("DRUMLINE_") || value === undefined) continue;
@@ -160,7 +157,7 @@ function envLayer(env: Readonly<Record<string, string | undefined>>, problems: s
 }
 
 function fileLayer(file: ConfigFile | undefined, problems: string[]): Layer {
-  const layer = new Map<string, Entry>();
+  const layer = new Map<string, WrittenSetting>();
   if (file === undefined) return layer;
   const keys = allSettings().map(({ key }) => key);
   for (const [key, { value, line }] of parseConfigEntries(yaml, file)) {
@@ -182,7 +179,7 @@ function suggestion(word: string, known: readonly string[]): string {
   return meant === undefined ? "" : `, did you mean ${meant}?`;
 }
 
-function describeProblem(key: string, found: Entry | undefined, message: string): string {
+function describeProblem(key: string, found: WrittenSetting | undefined, message: string): string {
   if (found === undefined) return `${key} is missing, ${message}`;
   return `${key} is ${formatMaskedValue(key, found.value)} (from ${found.place ?? found.origin}), ${message}`;
 }

@@ -29,9 +29,10 @@ test("each kind of process names the settings that it accepts and does not use",
   const shared = "data: d\nwalDir: w\nsnapshotEntries: 5\nbackupKeep: 3\nlabels: zone=a";
   const heads = (kind: ProcessKind) =>
     load(kind, shared, { DRUMLINE_REGION: "eu" }).warnings.map((text) => text.split(":")[0]);
-  assert.deepEqual(heads("nodehost"), ["snapshotEntries (from d.yaml) has no effect on a nodehost"]);
+  assert.deepEqual(heads("nodehost"), [], "the masters use the snapshotEntries of the shared file");
+  const [own = ""] = load("nodehost", "data: d", { DRUMLINE_SNAPSHOT_ENTRIES: "5" }).warnings;
+  assert.match(own, /^snapshotEntries \(from DRUMLINE_SNAPSHOT_ENTRIES\) has no effect on a nodehost/);
   assert.deepEqual(heads("master"), [
-    "walDir (from d.yaml) has no effect on a master",
     "backupKeep (from d.yaml) has no effect without backupDir",
     "region (from DRUMLINE_REGION) has no effect on a master",
   ]);
@@ -41,4 +42,15 @@ test("each kind of process names the settings that it accepts and does not use",
 
 test("passwords are never quoted", () => {
   assert.deepEqual(load("master", "data: d\nnatsToken: a$b\nnats: nats://u:p$w@n:1").warnings, []);
+});
+
+test("a duration that could mean months is read as minutes, with a warning", () => {
+  const { values, warnings } = load(
+    "master",
+    "data: 1M\nremoveDownAfter: 1M\nbalanceWindow: 0 3 * * *\nbalanceWindowLength: 1H30M",
+  );
+  assert.equal(values.removeDownAfter, 60_000);
+  assert.deepEqual(warnings, [
+    "removeDownAfter (from d.yaml) is 1M, which means minutes and not months: write it like 30min or 30d",
+  ]);
 });

@@ -5,6 +5,7 @@
  * restart with that setting, and find its data in the same place.
  */
 import { parseHostPort } from "../input/host-port.js";
+import { describeMonthsOrMinutes, isMonthsOrMinutes, parseDuration } from "../text/duration.js";
 import { type ConfigByProcessKind, type ProcessKind, settingsOf, UNUSED_SETTINGS } from "./schema.js";
 import { SECRET_SETTINGS } from "./secrets.js";
 
@@ -28,6 +29,14 @@ const VARIABLE = /\$\{[^}]*\}?|\$\([^)]*\)?|\$[A-Za-z_]\w*|%[A-Za-z_]\w+%|^~[^/]
 const COMMENT = /\s#/;
 const SECOND_PAIR = /(^|\s)[\w./-]+=/;
 
+/** A setting as its author wrote it, before it is parsed. */
+export interface WrittenSetting {
+  readonly value: unknown;
+  readonly origin: string;
+  /** Path and line, for values from a file. */
+  readonly place?: string;
+}
+
 /**
  * Returns one line for each warning. Settings whose entry in `origins` is "default" were not given, and are skipped.
  */
@@ -35,15 +44,20 @@ export function collectConfigWarnings(
   kind: ProcessKind,
   config: ConfigByProcessKind[ProcessKind],
   origins: Readonly<Record<string, string>>,
+  written: ReadonlyMap<string, WrittenSetting>,
 ): string[] {
   const values: Readonly<Record<string, unknown>> = { ...config };
   return Object.entries(origins).flatMap(([key, origin]) => {
     if (origin === "default") return [];
     const needed = NEEDS[key];
-    const unused = UNUSED_SETTINGS[kind][key];
+    const { value, place } = written.get(key) ?? {};
+    // Masters and hosts share the file, so a setting in it may be meant for the other kind of process.
+    const unused = place === undefined ? UNUSED_SETTINGS[kind][key] : undefined;
+    const isDuration = typeof value === "string" && parseDuration(value) === values[key];
     const found = [
       ...(unused === undefined ? [] : [`has no effect on a ${kind}: ${unused}`]),
       ...(needed === undefined || values[needed] !== undefined ? [] : [`has no effect without ${needed}`]),
+      ...(isDuration && isMonthsOrMinutes(value) ? [describeMonthsOrMinutes(value)] : []),
       ...(key === "listenHost" ? unboundAddresses(config) : []),
       ...(SECRET_SETTINGS.has(key) || key === "nats" ? [] : textWarnings(values[key])),
       ...(origin.startsWith("--") && holdsSecret(key, values[key]) ? [visibleSecret(kind, key)] : []),

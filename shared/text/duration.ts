@@ -26,6 +26,19 @@ export function parseDuration(text: string): number | undefined {
   return Number.isSafeInteger(ms) ? ms : undefined;
 }
 
+/**
+ * True for a duration such as 1M, whose author may mean months, although `parseDuration` reads minutes. False for 1H30M:
+ * after a larger unit, a capital M can only mean minutes.
+ */
+export function isMonthsOrMinutes(text: string): boolean {
+  return /^\s*[\d.]+ ?M(?![a-zA-Z])/.test(text);
+}
+
+/** Returns the warning for such a duration. It follows the name of the setting or option. */
+export function describeMonthsOrMinutes(text: string): string {
+  return `is ${text.trim()}, which means minutes and not months: write it like 30min or 30d`;
+}
+
 /** Formats a duration in the largest unit that needs no fraction. For example, 5000 becomes "5s". */
 export function exactDurationText(ms: number): string {
   for (const unit of ["d", "h", "m", "s"]) {

@@ -82,3 +82,8 @@ test("options that take effect cause no warning", async () => {
   ];
   for (const line of lines) assert.equal(await verdictOf(line), "", line);
 });
+
+test("a duration that could mean months gets a warning", async () => {
+  assert.match(await verdictOf("shard hold 1 --for 1M"), /^warning: --for is 1M, which means minutes and not months/);
+  assert.equal(await verdictOf("shard hold 1 --for 1H30M"), "");
+});

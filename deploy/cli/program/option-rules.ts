@@ -8,6 +8,7 @@
  */
 import type { Command } from "commander";
 import { OpError } from "../../../shared/errors.js";
+import { describeMonthsOrMinutes, isMonthsOrMinutes } from "../../../shared/text/duration.js";
 
 /** Maps each option's name, without dashes, to its values in command-line order. A switch has the value "". */
 type Given = ReadonlyMap<string, readonly string[]>;
@@ -187,8 +188,17 @@ function findingsOf(command: Command, givenTo: (command: Command) => Given): Fin
       ? [refusal("the name of the keyspace is empty")]
       : []),
     ...chain.flatMap((one) => repeated(one, givenTo(one), one === command && !PROCESSES.has(path))),
+    ...(PROCESSES.has(path) ? [] : ambiguousDurations(given)),
     ...(master === null ? [] : settingsBesideVerb(path, givenTo(master), given)),
   ];
+}
+
+/** Finds durations such as 1M. The settings of a process, and `--keep`, have warnings of their own. */
+function ambiguousDurations(given: Given): Finding[] {
+  return ["for", "hold", "timeout", "down-after"].flatMap((name) => {
+    const value = last(given, name) ?? "";
+    return isMonthsOrMinutes(value) ? warning(`--${name} ${describeMonthsOrMinutes(value)}`) : [];
+  });
 }
 
 /**

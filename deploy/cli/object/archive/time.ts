@@ -1,16 +1,11 @@
 /** Parses the times and durations that users give to the archive commands, and formats times for output. */
 import { describeMismatch, invalidArgument } from "../../../../shared/input/arguments.js";
-import { parseDuration } from "../../../../shared/text/duration.js";
+import { isMonthsOrMinutes, parseDuration } from "../../../../shared/text/duration.js";
 
 const TIME =
   /^(?:(\d{4}-\d\d-\d\d)[T ])?(\d\d?:\d\d)(?::(\d\d)(?:[.,](\d+))?)? ?(?:(Z|UTC)|([+-]\d\d)(?::?(\d\d))?)?$/i;
 const FORMS = 'a time such as "2030-01-31 14:05", 2030-01-31T13:05:00Z, 14:05 for today, or now';
 const MINUTE_MS = 60_000;
-/**
- * Matches an ambiguous duration such as 3M, which could mean 3 minutes or, as in rclone and systemd, 3 months. A
- * duration such as 1H30M does not match: after a larger unit, a capital M can only mean minutes.
- */
-const MONTHS_OR_MINUTES = /^\s*[\d.]+ ?M(?![a-zA-Z])/;
 const UNITS_MS = { day: 86_400_000, hour: 3_600_000, minute: MINUTE_MS };
 
 /** Formats milliseconds since 1970 as an ISO 8601 time in UTC. */
@@ -52,7 +47,7 @@ export function parseRetentionMs(word: string | undefined, note: (text: string) 
   if (word === undefined) return Number.POSITIVE_INFINITY;
   const keepMs = parseDuration(word) ?? 0;
   if (keepMs <= 0) throw invalidArgument(describeMismatch("--keep", word, "a duration such as 12h, 30d or 4w"));
-  if (MONTHS_OR_MINUTES.test(word)) {
+  if (isMonthsOrMinutes(word)) {
     note(`warning: --keep ${word} could mean months or minutes, so nothing is deleted: write it like 30d, 4w or 30min`);
     return Number.POSITIVE_INFINITY;
   }
