@@ -6,12 +6,12 @@
 import { spawn, spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { delimiter, join, resolve } from "node:path";
-import { createInterface } from "node:readline";
 import type { Logger } from "../../../shared/env/env.js";
 import { OpError, systemErrorCode } from "../../../shared/errors.js";
 import { formatHostPort, parseHostPort, withPortOffset } from "../../../shared/input/host-port.js";
 import type { ChildHandle, ChildListener, StartChild } from "../../../shared/instances/index.js";
 import type { MutualTls } from "../../../shared/tls/index.js";
+import { readLines } from "../common/read-lines.js";
 import { NATS_PORT_OFFSETS } from "./machines.js";
 import { checkPortBindable } from "./ports.js";
 
@@ -112,8 +112,8 @@ function start(path: string, { tls, logger }: NatsServerOptions, listener: Child
     stdio: ["pipe", "ignore", "pipe"],
   });
   child.stdin.on("error", () => {});
-  createInterface({ input: child.stderr }).on("line", (line) => {
-    const [, level = "FTL", text = line] = /^\[\d+\] \[(\w+)\] (.*)$/.exec(line) ?? [];
+  void readLines(child.stderr, (line) => {
+    const [, level = "FTL", text = line] = /^\[\d+\] \[(\w+)\] (.*)$/s.exec(line) ?? [];
     if (text === "Server is ready") listener.ready(undefined);
     if (level === "FTL") listener.failed(new OpError("DL_ERR_INVALID_CONFIG", `${PROGRAM}: ${text}`));
     // Hosts of Drumline 0.8 and older probe the server and hang up before they connect. The server logs that as a

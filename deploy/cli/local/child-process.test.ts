@@ -65,3 +65,9 @@ test("a wait returns the result of the probe, and ends when it is canceled", asy
   stop.abort();
   await assert.rejects(waiting, /stopped while waiting: never/);
 });
+
+test("only a line feed ends a line of a child", async (t) => {
+  const line = JSON.stringify({ event: "ready", apiAddress: "a\u2028b\u2029c" });
+  const child = await run(t, `console.log(${JSON.stringify(line)});`);
+  assert.equal((await child.ready()).apiAddress, "a\u2028b\u2029c");
+});

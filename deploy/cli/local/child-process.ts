@@ -4,9 +4,8 @@
  * shuts its children down gracefully and in the right order.
  */
 import { type ChildProcess, spawn } from "node:child_process";
-import { once } from "node:events";
 import { closeSync, existsSync, openSync, readFileSync, writeSync } from "node:fs";
-import { createInterface, type Interface } from "node:readline";
+import { readLines } from "../common/read-lines.js";
 import { ClusterFailure } from "./wait.js";
 
 /** How to start a `DrumlineProcess`. */
@@ -130,16 +129,6 @@ export class DrumlineProcess {
 
   #awaitReady(log: number, options: ProcessOptions): Promise<ReadyLine> {
     const { name, readyLimitMs: limitMs = READY_LIMIT_MS, onLine, onOutput } = options;
-    const linesOf = (stream: ProcessOutputLine["stream"]): Interface | undefined => {
-      const input = this.#child[stream];
-      if (input === null) return undefined;
-      return createInterface({ input, crlfDelay: Number.POSITIVE_INFINITY }).on("line", (text) => {
-        writeSync(log, `${text}\n`);
-        onOutput?.({ name, stream, text });
-      });
-    };
-    const [stdout, stderr] = [linesOf("stdout"), linesOf("stderr")];
-    void Promise.all([stdout, stderr].map((lines) => lines && once(lines, "close"))).then(() => closeSync(log));
     return new Promise((resolve, reject) => {
       const fail = (what: string): void => reject(new ClusterFailure(`${this.name} ${what}${this.#lastLogLines()}`));
       const timer = setTimeout(() => fail(`printed nothing within ${limitMs / 1000} s`), limitMs);
@@ -147,13 +136,21 @@ export class DrumlineProcess {
         clearTimeout(timer);
         fail(`exited before it was ready (${signal ?? `exit code ${code}`})`);
       });
-      stdout?.on("line", (line) => {
-        onLine?.(line);
-        const ready = parseReadyLine(line);
+      const take = (stream: ProcessOutputLine["stream"], text: string): void => {
+        writeSync(log, `${text}\n`);
+        onOutput?.({ name, stream, text });
+        if (stream !== "stdout") return;
+        onLine?.(text);
+        const ready = parseReadyLine(text);
         if (ready === undefined) return;
         clearTimeout(timer);
         resolve(ready);
+      };
+      const reading = (["stdout", "stderr"] as const).map((stream) => {
+        const input = this.#child[stream];
+        return input && readLines(input, (text) => take(stream, text));
       });
+      void Promise.all(reading).then(() => closeSync(log));
     });
   }
 
