@@ -18,7 +18,7 @@ export {
   type BackupScheduleProgress,
   NO_BACKUPS,
 } from "./state/backups.js";
-export { isReplicaId, whyShardSpecIsInvalid } from "./state/check.js";
+export { isReplicaId, truncateCommandText, whyShardSpecIsInvalid } from "./state/check.js";
 export {
   defaultKeyspaceOf,
   describeDefaultKeyspaceOnCreate,

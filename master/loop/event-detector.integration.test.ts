@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TIMING, World, WorldMaster } from "../../test/sim/planner/planner-world.js";
+import { truncateCommandText } from "../db/index.js";
 import type { Plan, PlanView } from "../plan/index.js";
 import { describeWaitReasons } from "../plan/index.js";
 import { StateChangeEventBuilder } from "./event-detector.js";
@@ -123,4 +124,16 @@ test("a real loss of the quorum is reported once, also across a NATS failover", 
     run(TIMING.downMs);
     assert.deepEqual(seen.events, ["shard.quorumLost shard:1"]);
   }
+});
+
+test("the text of an event that is too long for shard 0 ends after a whole word", () => {
+  const world = World.ready(3, [{}]);
+  world.step();
+  const evidence = "a-long-word ".repeat(100);
+  const status = { shardId: 1, health: "quorumLost", unavailable: true, margin: -1, doing: "" } as const;
+  const shards = [{ ...status, waits: [{ kind: "inconsistent", evidence } as const] }];
+  const [event] = new StateChangeEventBuilder().of(world.view(), { ...(world.lastPlan ?? assert.fail()), shards });
+  assert.ok(event?.kind === "appendEvent");
+  assert.match(event.text, /^(a-long-word )+a-long-word…$/);
+  assert.equal(truncateCommandText(event.text), event.text);
 });

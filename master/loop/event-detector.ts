@@ -3,7 +3,7 @@
  * quorum or cannot be repaired, and large outages. It also records the hosts that have been silent for long.
  */
 import type { ShardId } from "../../shared/types/ids.js";
-import type { EventSeverity, MasterCommand } from "../db/index.js";
+import { type EventSeverity, type MasterCommand, truncateCommandText } from "../db/index.js";
 import {
   type DetectorMode,
   eventKindForHostState,
@@ -56,7 +56,7 @@ export class StateChangeEventBuilder {
       ...this.#losses(view),
       ...this.#shardNews(view, plan),
       ...this.#stalls(view, plan),
-    ];
+    ].map((command) => (command.kind === "appendEvent" ? { ...command, text: shorten(command.text) } : command));
   }
 
   #modeNews({ detector, wallClockMs: atMs }: PlanView): MasterCommand[] {
@@ -182,4 +182,10 @@ export class StateChangeEventBuilder {
     for (const [shardId, health] of now) this.#shards.set(shardId, health);
     return news;
   }
+}
+
+/** Ends a long text after a whole word. Shard 0 would cut it at any character, also inside a host id. */
+function shorten(text: string): string {
+  const fitting = truncateCommandText(text);
+  return fitting === text ? text : `${fitting.slice(0, -1).replace(/ \S*$/, "")}…`;
 }

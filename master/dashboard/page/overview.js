@@ -7,6 +7,7 @@ import {
   duration,
   events,
   hostLink,
+  hostText,
   icon,
   levelOf,
   linked,
@@ -194,7 +195,7 @@ function hostCard(host, names, most) {
   return h(
     "a",
     { class: `host ${levelOf(state)}`, href: `#/host/${hostId}`, title: reason, "data-key": hostId },
-    h("strong", {}, names[hostId] ?? hostId.slice(0, 8)),
+    h("strong", {}, hostText(hostId, names)),
     levelOf(state) === "ok" ? icon("ok") : statePill(state),
     h("span", {}, plural(members, "replica"), leaders > 0 && `, leads ${number(leaders)}`),
     bar(members / most, plural(members, "replica")),

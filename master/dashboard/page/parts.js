@@ -116,7 +116,13 @@ export function when(atMs, { wallClockMs }) {
   );
 }
 
-export const hostLink = (hostId, names) => h("a", { href: `#/host/${hostId}` }, names[hostId] ?? hostId.slice(0, 8));
+/** The `drumline` command shows a host without a name by the beginning of its id, so that follows the host's address. */
+export function hostText(hostId, names) {
+  const [name, shortId] = [names[hostId], hostId.slice(0, 8)];
+  return name === undefined ? shortId : /:\d+$/.test(name) ? `${name} (${shortId})` : name;
+}
+
+export const hostLink = (hostId, names) => h("a", { href: `#/host/${hostId}` }, hostText(hostId, names));
 export const shardLink = (shardId, name) =>
   h("a", { href: `#/shard/${shardId}` }, `shard\u00a0${shardId}`, name && ` ${name}`);
 
