@@ -1,9 +1,10 @@
 /**
- * Two users share a printer by a lock (lock.ts). The first one lets her lease expire, and the printer refuses her
+ * Two users share a printer by a lock (lock.ts, lease.ts). The first one lets her lease expire, and the printer refuses her
  * fencing token. `npm run example lock-service`
  */
 import { isRefusal } from "drumline/objects";
 import { withObjects } from "./deployment.js";
+import { acquireLease } from "./lease.js";
 import type { Lock } from "./lock.js";
 
 let newestToken = 0;
@@ -16,13 +17,13 @@ function print(token: number): string {
 
 await withObjects("lock", async (drumline) => {
   const lock = drumline.object<typeof Lock>("lock", "printer");
-  const alice = await lock.acquire(600_000);
-  console.log(`alice has the lock; her page is ${print(alice)}`);
+  const alice = await acquireLease(drumline, "printer", 600_000);
+  console.log(`alice has the lock; her page is ${print(alice.token)}`);
   console.log(`bob must wait: ${await lock.acquire(600_000).catch((error) => isRefusal(error, "held"))}`);
 
-  await lock.renew(alice, 500);
-  for await (const isHeld of lock.watch("isHeld")) if (!isHeld) break;
-  const bob = await lock.acquire(600_000);
-  console.log(`her lease has ended; bob's page is ${print(bob)}, her late page is ${print(alice)}`);
-  await lock.release(bob);
+  // Shorten her lease, so that the example need not wait for ten minutes.
+  await lock.renew(alice.token, 500);
+  const bob = await acquireLease(drumline, "printer", 600_000);
+  console.log(`her lease has ended; bob's page is ${print(bob.token)}, her late page is ${print(alice.token)}`);
+  await bob.release();
 });
