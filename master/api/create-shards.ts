@@ -12,6 +12,7 @@ import { invalidArgument } from "../../shared/input/arguments.js";
 import { pluralize } from "../../shared/text/count.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
+import { appNameForStorage } from "../../shared/types/storage.js";
 import {
   isSameShardSpec,
   type MasterStateView,
@@ -22,6 +23,7 @@ import {
 } from "../db/index.js";
 import type { Master } from "../loop/index.js";
 import { findPlacementRulesProblem, hostCapacityWarnings, type PlanView, placeNewShard } from "../plan/index.js";
+import { appHoldsObjects } from "../views/object-apps.js";
 
 const VOTERS_MAX = 7;
 const NON_VOTINGS_MAX = 64;
@@ -279,6 +281,11 @@ export function chooseReplicaHosts(
 ): readonly ReplicaLocation[] {
   const apps = new Set([...view.db.hosts.values()].filter((h) => !h.removed).flatMap((h) => h.apps));
   if (apps.size > 0 && !apps.has(spec.app)) {
+    const plain = appNameForStorage(spec.app, "memory");
+    if (!appHoldsObjects(view.db, plain)) {
+      const what = `app ${plain} has no objects, and only objects have a choice of storage`;
+      throw new OpError("DL_ERR_APP_UNKNOWN", `${what}: leave out storage`);
+    }
     throw new OpError("DL_ERR_APP_UNKNOWN", `${spec.app}, the hosts have ${[...apps].sort().join(", ")}`);
   }
   const placement = placeNewShard(view, spec, seed, acceptsAbsent);

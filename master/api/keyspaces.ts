@@ -38,6 +38,7 @@ import {
   type PlanView,
 } from "../plan/index.js";
 import type { LeadingMasterState } from "../views/leader-state.js";
+import { appHoldsObjects } from "../views/object-apps.js";
 import { keyspaceShardStateWithReason } from "../views/shard-views.js";
 import { type AuditFields, formatAuditReason } from "./audit.js";
 import {
@@ -99,7 +100,9 @@ export async function createKeyspace(
     );
   }
   if (!known) plan.push(...(await checkExistingRanges(context, request.shardIds)));
-  if (!known && isAuto) plan.push("the masters split its shards when they grow, and when there are more hosts");
+  if (isAuto && !appHoldsObjects(view.db, spec.app))
+    plan.push(`warning: ${describeUselessAuto(spec.app)}: the keyspace keeps its number of shards`);
+  else if (!known && isAuto) plan.push("the masters split its shards when they grow, and when there are more hosts");
   if (request.dryRun) return { created: false, plan };
   await master.store.commit({
     kind: "createKeyspace",
@@ -116,9 +119,12 @@ export async function createKeyspace(
 
 function checkAuto(db: MasterStateView, { app }: ShardSpec): void {
   checkCommandFeatureLevel(db, "setWantedShards");
-  if (builtinApps().some(({ name }) => name === app)) {
-    throw invalidArgument(`shards is auto, but app ${app} has no objects, and only shards of objects can be split`);
-  }
+  // A custom state machine gets only a warning, because programs that ask for auto with such an app must keep working.
+  if (builtinApps().some(({ name }) => name === app)) throw invalidArgument(describeUselessAuto(app));
+}
+
+function describeUselessAuto(app: string): string {
+  return `shards is auto, but app ${app} has no objects, and only shards of objects can be split`;
 }
 
 function specOf(request: CreateRequest, db: MasterStateView, settings: ReplicaSettings): ShardSpec {
@@ -356,9 +362,10 @@ function shown(leading: LeadingMasterState, record: KeyspaceRecord) {
 
 function growthShown(view: PlanView, record: KeyspaceRecord) {
   const { wanted, failures } = keyspaceGrowthOf(record);
+  const canGrow = appHoldsObjects(view.db, record.spec.app);
   return {
     wantedShards: wanted === "auto" ? 0 : wanted,
-    autoShards: wanted === "auto",
+    autoShards: wanted === "auto" && canGrow,
     retiredShardIds: retiredShardsOf(view.db, record.name),
     splitOperationId: listOpenSplits(view.db).find(({ keyspace }) => keyspace === record.name)?.splitId ?? 0,
     failedSplits: failures,
@@ -381,10 +388,9 @@ async function checkExistingRanges(
   // Skip the check if a single shard gets all hash slots. Also skip it if these shards belonged to a deleted keyspace
   // and shard 0 remembers their slot ranges. In that case shard 0 checks the ranges itself.
   if (shardIds.length < 2 || shardIds.some((shardId) => db.formerSlots.has(shardId))) return [];
-  const builtIn = new Set(builtinApps().map(({ name }) => name));
   const check = async (shardId: ShardId, at: number): Promise<string[]> => {
     const shard = db.shards.get(shardId);
-    if (shard === undefined || shard.tombstone || builtIn.has(shard.spec.app)) return [];
+    if (shard === undefined || shard.tombstone || !appHoldsObjects(db, shard.spec.app)) return [];
     let keys: readonly string[];
     try {
       keys = await master.backups.someKeys(shardId);

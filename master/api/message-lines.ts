@@ -1,7 +1,9 @@
 /** Tells an operator what happens to the messages between objects when shards return to an earlier state. */
+
 import type { ShardId } from "../../shared/types/ids.js";
 import { keyspacesWithCrossShardMessages } from "../backup/index.js";
 import type { MasterStateView } from "../db/index.js";
+import { appHoldsObjects } from "../views/object-apps.js";
 
 const EFFECTS = "may be lost, may arrive twice, or may have arrived although the command that sent them is undone";
 
@@ -13,14 +15,14 @@ const EFFECTS = "may be lost, may arrive twice, or may have arrived although the
  * keyspace return, no message is lost or arrives twice.
  */
 export function describeRollbackMessageRisks(
-  db: Pick<MasterStateView, "keyspaces" | "shards">,
+  db: Pick<MasterStateView, "hosts" | "keyspaces" | "shards">,
   shardIds: readonly ShardId[],
   consistent: readonly string[] = [],
 ): string[] {
   const returning = new Set(shardIds);
   return keyspacesWithCrossShardMessages(db).flatMap(({ name, shardIds: all }) => {
     const count = all.filter((shardId) => returning.has(shardId)).length;
-    if (count === 0) return [];
+    if (count === 0 || !appHoldsObjects(db, db.keyspaces.get(name)?.spec.app ?? "")) return [];
     if (count === all.length && consistent.includes(name)) {
       return [`keyspace ${name}: all shards return to the same moment, so no message is lost or arrives twice`];
     }

@@ -28,6 +28,7 @@ import {
 import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
 import type { LeadingMasterState } from "../views/leader-state.js";
+import { appHoldsObjects } from "../views/object-apps.js";
 import { keyspaceShardStateWithReason } from "../views/shard-views.js";
 import { type AuditFields, formatAuditReason } from "./audit.js";
 import { checkNewShardName, checkShardSpec, chooseReplicaHosts } from "./create-shards.js";
@@ -218,10 +219,10 @@ export async function resumeRestoredKeyspace({ env, master, view }: AdminContext
     throw invalidArgument(`keyspace ${name} is not a copy from a backup, so it cannot be promoted`);
   if (state === "restoring") throw new OpError("DL_ERR_REJECTED", `the restore of ${name} is not finished: repeat it`);
   const reason = formatAuditReason(request);
-  const plan = [
-    `the alarms and messages of keyspace ${name} run, also those that its original has run since the backup`,
-    REPEATED_EFFECT_IDS_WARNING,
-  ];
+  const resumed = `the alarms and messages of keyspace ${name} run, also those that its original has run since the backup`;
+  const plan = appHoldsObjects(view.db, record.spec.app)
+    ? [resumed, REPEATED_EFFECT_IDS_WARNING]
+    : [`keyspace ${name} has no objects, so nothing in it is paused`];
   if (promoteAs !== "") plan.push(...promotionLines(view.db, name, promoteAs));
   if (request.dryRun) return { plan };
   await master.backups.resume(record.ranges.map(({ shardId }) => shardId));

@@ -14,6 +14,7 @@ import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { checkNotSplitSinceBackup, readManifest } from "../backup/index.js";
 import { checkCommandFeatureLevel, findSplitThatRetiredShard, type MasterStateView } from "../db/index.js";
 import { EXPORT_DIRECTORY_PATTERN, type Plan, planRestore, type RestorePlan } from "../plan/index.js";
+import { appHoldsObjects } from "../views/object-apps.js";
 import { probeSilentMemberHosts } from "./ask-silent.js";
 import { type AuditFields, formatAuditReason } from "./audit.js";
 import type { AdminContext } from "./host-admin.js";
@@ -86,7 +87,7 @@ export async function restoreShards(context: AdminContext, plan: Plan, request: 
     restored.map(({ shardId }) => shardId),
     consistent,
   );
-  const summary = { notNow, lostHosts, plan: [...linesOf(restored, lostHosts), ...messages] };
+  const summary = { notNow, lostHosts, plan: [...linesOf(view.db, restored, lostHosts), ...messages] };
   if (dryRun || restored.length === 0) return { ...summary, shards: restored.map((one) => toWire(one, 0)) };
   const { store } = master;
   const highest = Math.max(...restored.map(({ exported }) => exported.highest));
@@ -133,13 +134,15 @@ async function readExported(shardId: ShardId, from: string): Promise<Exported> {
   return { index, exportedAtMs, highest };
 }
 
-function linesOf(restored: readonly Restored[], lostHosts: readonly HostId[]): string[] {
+function linesOf(db: MasterStateView, restored: readonly Restored[], lostHosts: readonly HostId[]): string[] {
   const lines = restored.map(({ shardId, restorePlan, exported }) => {
     const at = `${new Date(exported.exportedAtMs).toISOString()}, index ${exported.index}`;
     return `shard ${shardId} restarts on ${restorePlan.hostId} with the state of ${at}; later writes are lost`;
   });
   if (lines.length === 0) return ["no shard has lost all its data"];
-  lines.push(...restored.flatMap(({ restorePlan }) => restorePlan.warnings), REPEATED_EFFECT_IDS_WARNING);
+  lines.push(...restored.flatMap(({ restorePlan }) => restorePlan.warnings));
+  const apps = new Set(restored.map(({ shardId }) => db.shards.get(shardId)?.spec.app ?? ""));
+  if ([...apps].some((app) => appHoldsObjects(db, app))) lines.push(REPEATED_EFFECT_IDS_WARNING);
   if (lostHosts.length === 0) return lines;
   return [...lines, `silent hosts count as lost: ${lostHosts.join(", ")}. Make sure that they are off`];
 }

@@ -10,8 +10,8 @@ export interface MessagingKeyspace {
 }
 
 /**
- * Returns the keyspaces that have several shards and may contain objects. Masters know an app only by its name, so they
- * assume that all apps have objects, except the built-in apps.
+ * Returns the keyspaces that have several shards and may contain objects. Only the built-in apps are left out: a backup
+ * must not lose its consistency to an outdated list of a host's apps, so it asks the shards of all other apps.
  */
 export function keyspacesWithCrossShardMessages({
   keyspaces,

@@ -132,7 +132,7 @@ async function inPlace(restoring: Restoring, status: DetailedStatus, isRepeat: b
   const plan = [
     ...(silent.length === 0 ? [] : [`silent hosts count as lost: ${silent.map((h) => h.hostId).join(", ")}`]),
     `shards of which no host has data return to the state of ${escapeControlChars(backup.directory)}; later writes are lost`,
-    REPEATED_EFFECT_IDS_WARNING,
+    ...((await mayHoldObjects(backup)) ? [REPEATED_EFFECT_IDS_WARNING] : []),
   ];
   await printPlan(output, { dryRun: isUnconfirmedOrDryRun(flags), plan });
   if (isUnconfirmedOrDryRun(flags)) return finishIrreversibleCommand(output, flags);
@@ -236,10 +236,9 @@ async function asCopies(restoring: Restoring): Promise<number> {
     `${describeRestore(copy)}${replaced.has(copy) ? ", in place of the empty one" : ""}`,
     ...inconsistencyWarnings(copy),
   ]);
-  plan.push(
-    "all shards get new ids; alarms and messages run, also those that have run since the backup",
-    REPEATED_EFFECT_IDS_WARNING,
-  );
+  const resumed = "all shards get new ids; alarms and messages run, also those that have run since the backup";
+  const holdsObjects = copies.some((copy) => copy.holdsObjects);
+  plan.push(...(holdsObjects ? [resumed, REPEATED_EFFECT_IDS_WARNING] : ["all shards get new ids"]));
   await printPlan(output, { dryRun: isUnconfirmedOrDryRun(flags), plan: plan.map(escapeControlChars) });
   if (isUnconfirmedOrDryRun(flags)) return finishIrreversibleCommand(output, flags);
   for (const copy of copies) {
@@ -255,12 +254,19 @@ async function asCopies(restoring: Restoring): Promise<number> {
     const shardIds = await uploadAndAwaitRestore(call, copy, { ...reasonOptionOfFlags(flags), finish: true });
     const wasOrdinary = copy.original.isKeyspace && masters.keyspaces.get(name)?.isCopy !== true;
     if (wasOrdinary) await admin.backups.promote(name, name, reasonOptionOfFlags(flags));
-    if (wasOrdinary && masters.keyspaces.get(name)?.growth?.wanted === "auto")
+    if (wasOrdinary && copy.holdsObjects && masters.keyspaces.get(name)?.growth?.wanted === "auto")
       await admin.changeKeyspace(name, { shards: "auto", ...reasonOptionOfFlags(flags) });
     if (output.json) output.object({ event: "restored", name, shardIds });
     else output.line(`${copy.original.what} is restored as ${name}, shards ${shardIds.join(" ")}`);
   }
   return EXIT_CODES.ok;
+}
+
+/** False only if every shard of the backup is known to have no objects. With --force, a shard may be unreadable. */
+async function mayHoldObjects(backup: Restoring["backup"]): Promise<boolean> {
+  for (const shardId of backup.manifest?.shardIds ?? [])
+    if (shardId !== 0 && (await backup.holdsObjects(shardId).catch(() => true))) return true;
+  return backup.manifest === undefined;
 }
 
 async function allCopies({ backup, masters, flags }: Restoring): Promise<PreparedRestore[]> {

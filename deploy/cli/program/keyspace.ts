@@ -59,7 +59,7 @@ export function addKeyspaceVerbs(program: Command, run: CliActionWrapper): void 
     .description("create, show, change and delete keyspaces, which spread objects over shards");
   withWaitFlags(withMemberFlags(keyspace.command("create <name>")), "the keyspace accepts calls")
     .description("create a keyspace with its shards; the masters choose the hosts")
-    .requiredOption("--app <name>", "app that defines the objects")
+    .requiredOption("--app <name>", "app that defines the objects, or a custom state machine")
     .option("--storage <kind>", "where replicas keep the objects: disk or memory (default: memory)")
     .option(
       "--shards <number>",

@@ -25,6 +25,7 @@ import {
   toMethodRunsPerSecond,
 } from "../../views/keyspace-views.js";
 import type { LeadingMasterState } from "../../views/leader-state.js";
+import { appHoldsObjects } from "../../views/object-apps.js";
 import { keyspaceShardStateWithReason } from "../../views/shard-views.js";
 
 const KEYSPACES_MAX = 200;
@@ -54,10 +55,13 @@ function detailsOf(leading: LeadingMasterState, figures: KeyspaceObjectStats): o
   const types = new Map<string, number>(methods.map(({ type }) => [type, 0]));
   for (const { type, count } of reports.flatMap(({ objects }) => objects))
     types.set(type, (types.get(type) ?? 0) + count);
+  const app = record?.spec.app ?? "";
+  const holdsObjects = appHoldsObjects(leading.view.db, app);
   return {
     ...keyspaceSummaryOf(figures),
-    app: record?.spec.app ?? "",
-    isAuto: record !== undefined && keyspaceGrowthOf(record).wanted === "auto",
+    app,
+    holdsObjects,
+    isAuto: holdsObjects && record !== undefined && keyspaceGrowthOf(record).wanted === "auto",
     growth: record === undefined ? "" : explainKeyspaceGrowth(leading.view, record),
     alarms: sumOf(reports, ({ alarms }) => alarms),
     messages: sumOf(reports, ({ messages }) => messages),

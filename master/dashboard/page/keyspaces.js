@@ -8,7 +8,7 @@ export const keyspacesPage = {
   questions: ({ params }) => [
     params.has("name") ? `keyspaces?${new URLSearchParams({ name: params.get("name") })}` : "keyspaces",
   ],
-  title: (_where, { keyspace }) => (keyspace === undefined ? "Objects" : `Objects in ${keyspace.name}`),
+  title: (_where, { keyspace }) => (keyspace === undefined ? "Objects" : headingOf(keyspace)),
   render(_where, { keyspaces, more, keyspace, names }) {
     if (keyspace === undefined) {
       const command = h("code", {}, "drumline keyspace create");
@@ -17,8 +17,14 @@ export const keyspacesPage = {
         h("p", { class: "quiet" }, "Objects live in a keyspace, and there is none yet: ", command, " creates one."),
       ];
     }
+    const choice = keyspaces.length > 1 && tabs(keyspaces, keyspace, more);
+    const shards = h("section", { "data-key": "shards" }, h("h2", {}, "Shards"), shardMap(keyspace));
+    if (keyspace.holdsObjects === false) {
+      const what = `App ${keyspace.app} is a state machine without objects, so this page shows only its shards.`;
+      return [choice, h("h1", {}, headingOf(keyspace)), quiet(what), shards];
+    }
     return [
-      keyspaces.length > 1 && tabs(keyspaces, keyspace, more),
+      choice,
       verdict(keyspace, names),
       keyspace.shardsReported > 0 && tiles(keyspace),
       keyspace.failing > 0 && h("section", { "data-key": "failing" }, failingWork(keyspace)),
@@ -29,11 +35,12 @@ export const keyspacesPage = {
         h("section", {}, h("h2", {}, "Types"), types(keyspace)),
         h("section", {}, h("h2", {}, "Hot keys"), hotKeys(keyspace)),
       ),
-      h("section", { "data-key": "shards" }, h("h2", {}, "Shards"), shardMap(keyspace)),
+      shards,
     ];
   },
 };
 
+const headingOf = ({ name, holdsObjects }) => `${holdsObjects === false ? "Keyspace" : "Objects in"} ${name}`;
 const pageOf = (name) => `#/keyspaces?${new URLSearchParams({ name })}`;
 const quiet = (...text) => h("p", { class: "quiet" }, text);
 const rounded = (value) => number(value < 10 ? Number(value.toPrecision(2)) : Math.round(value));
