@@ -24,6 +24,7 @@ export function shardNeedsNoAction(ctx: PlanContext, shard: ShardRecord): boolea
   const leader = ctx.current.leaderOf(shard.shardId);
   if (leader === undefined || isInSplit(ctx, shard.shardId, leader)) return false;
   const { info, membership } = leader;
+  if (info.leaderRunFailures !== undefined) return false;
   if (info.configChangeIndex !== m.configChangeIndex || info.lineage !== m.lineage) return false;
   if (membership !== undefined && membership !== m && !(sameSize(membership, m) && sameIn(membership, m))) return false;
   const around = { ctx, shard, leader };

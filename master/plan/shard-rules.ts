@@ -113,6 +113,7 @@ function passMembers(ctx: PlanContext, shard: ShardRecord): ShardCheckResult {
   if (refusal !== "") waits.push(createNonBlockingNote("refusal", `it refuses writes: ${refusal}`));
   if (lag !== "") waits.push(createNonBlockingNote("lag", lag));
   waits.push(...describeJointPair(facts), ...notLive(facts), ...findViolatedRules(ctx, facts));
+  waits.push(...findFailingLeaderWork(facts));
   if (facts !== undefined) recordBrokenLinks(ctx, facts);
   const health = healthOf(isRecordingMove(facts) ? deriveShardFacts(ctx, shard, facts.toConfirm) : facts, step);
   const status: ShardStatus = {
@@ -343,4 +344,12 @@ function notLive(facts: ShardFacts | undefined): readonly WaitReason[] {
     waits.push({ kind: "memberNotLive", replicaId, hostId, role, condition, match, evidence });
   }
   return waits;
+}
+
+/** The note has no error text, because the dashboard shows it without a login. */
+function findFailingLeaderWork(facts: ShardFacts | undefined): WaitReason[] {
+  const { hostId, info } = facts?.leader ?? {};
+  if (info?.leaderRunFailures === undefined) return [];
+  const times = info.leaderRunFailures === 1 ? "once" : `${info.leaderRunFailures} times in a row`;
+  return [createNonBlockingNote("leaderWork", `whileLeader has thrown ${times}: see the log of host ${hostId}`)];
 }

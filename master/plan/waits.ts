@@ -113,7 +113,10 @@ type OperationWait =
  */
 type Finding = Case<
   "finding",
-  { about: "wanted" | "joint" | "trouble" | "refusal" | "lag" | "rule" | "slowHost" | "isolatedHost"; text: string }
+  {
+    about: "wanted" | "joint" | "trouble" | "refusal" | "lag" | "leaderWork" | "rule" | "slowHost" | "isolatedHost";
+    text: string;
+  }
 >;
 
 /** Creates a note about a shard that is shown among its reasons for waiting, but delays nothing. */

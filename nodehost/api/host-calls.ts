@@ -151,6 +151,7 @@ export abstract class HostCalls {
     this.clock = parts.clock;
     this.calls = new Calls(parts.engine, parts.env, createSnapshotExporter(parts));
     this.#watches = new StateWatches(this.calls, parts.env, parts.engine.slicer);
+    parts.leaderRuns.watches = this.#watches;
   }
 
   /**

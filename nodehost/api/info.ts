@@ -94,6 +94,7 @@ export function collectReplicaInfo(replica: Replica, nowMs: TimeMs, options: Sha
     stateHash: hash === undefined ? "" : `${replica.rsm.applied}:${hash}`,
     ...(replica.rsm.isUnchecked === true && { unchecked: true }),
     ...(chosenLeaderId !== undefined && { chosenLeaderId }),
+    ...(replica.leaderRunFailures > 0 && { leaderRunFailures: replica.leaderRunFailures }),
   };
   const { refusal } = replica;
   const trouble = replica.working ? replica.trouble : undefined;

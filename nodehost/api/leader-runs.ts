@@ -9,21 +9,25 @@
  *   it aborts a moment after the leadership has ended, and a proposal may be queued by then.
  * - Nothing waits for a run to end.
  */
+
+import { defined } from "../../shared/assert.js";
 import { backoffMs } from "../../shared/backoff.js";
 import { type Counter, type Env, type Gauge, pause, type TimerHandle } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { errorLogFields } from "../../shared/text/thrown.js";
 import type { Term } from "../../shared/types/ids.js";
+import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { Replica } from "../engine/index.js";
-import type { LeaderContext, WhileLeader } from "../rsm/index.js";
+import { copyIfBytes, type LeaderCallOptions, type LeaderContext, type WhileLeader } from "../rsm/index.js";
 import type { ProposalOptions } from "./call-options.js";
 import type { Calls } from "./calls.js";
 import { NodeUser } from "./node-user.js";
+import type { StateWatches } from "./state-watches.js";
 
 /** Delay before `whileLeader` is called again after it has thrown. The delay doubles with each failure. */
 const RETRY_MS = 500;
 const RETRY_MS_MAX = 30_000;
-/** If a call of `whileLeader` has lasted this long before it throws, the retry delay starts at `RETRY_MS` again. */
+/** Once a call of `whileLeader` has lasted this long, earlier failures no longer count. */
 const HEALTHY_RUN_MS = 60_000;
 
 /** Manages the `whileLeader` calls of all replicas of a host. */
@@ -31,6 +35,8 @@ export class WhileLeaderRunners {
   readonly #env: Env;
   /** Created with the first replica that has a `whileLeader`. */
   #meter: RunMeter | undefined;
+  /** Set by the host before it starts a replica. A replica reports its changes to only one `StateWatches`. */
+  watches: StateWatches | undefined;
 
   constructor(env: Env) {
     this.#env = env;
@@ -39,7 +45,8 @@ export class WhileLeaderRunners {
   /** Runs `whileLeader` in each of the replica's leaderships, until the replica stops. */
   attach(replica: Replica, whileLeader: WhileLeader, calls: Calls): void {
     this.#meter ??= new RunMeter(this.#env);
-    const runner = new Runner(replica, whileLeader, { calls, env: this.#env, meter: this.#meter });
+    const watches = defined(this.watches, "the watches of the host");
+    const runner = new Runner(replica, whileLeader, { calls, watches, env: this.#env, meter: this.#meter });
     replica.onLeadershipChange = () => runner.update();
     runner.update();
   }
@@ -65,6 +72,7 @@ class RunMeter {
 
 interface RunnerParts {
   readonly calls: Calls;
+  readonly watches: StateWatches;
   readonly env: Env;
   readonly meter: RunMeter;
 }
@@ -78,9 +86,8 @@ class Runner {
   #term: Term = 0;
   /** Aborts the signal of the latest `whileLeader` call. */
   #controller: AbortController | undefined;
-  /** The timer that starts the next `whileLeader` call. */
+  /** Starts the next `whileLeader` call. During a call, it forgets earlier failures after `HEALTHY_RUN_MS`. */
   #timer: TimerHandle | undefined;
-  #failures = 0;
 
   constructor(replica: Replica, whileLeader: WhileLeader, parts: RunnerParts) {
     this.#replica = replica;
@@ -97,7 +104,7 @@ class Runner {
     const term = working && raft.role === "leader" && rsm.appliedTerm === raft.term ? raft.term : 0;
     if (term === this.#term) return;
     this.#term = term;
-    this.#failures = 0;
+    this.#replica.leaderRunFailures = 0;
     this.#timer?.cancel();
     this.#timer = term === 0 ? undefined : this.#parts.env.timers.after(0, () => void this.#run(term));
     this.#abort();
@@ -116,26 +123,30 @@ class Runner {
     if (this.#term !== term) return;
     this.#controller = new AbortController();
     const context = this.#contextOf(term, this.#controller.signal);
-    const startMs = env.now();
+    const forgetFailures = (): void => {
+      if (!context.signal.aborted) this.#replica.leaderRunFailures = 0;
+    };
+    if (this.#replica.leaderRunFailures > 0) this.#timer = env.timers.after(HEALTHY_RUN_MS, forgetFailures);
     meter.addRunning(1);
     try {
       await this.#whileLeader(context);
+      forgetFailures();
     } catch (error) {
       this.update();
       // Libraries report an abort with many different errors. So once the signal has aborted, no error counts as a
       // failure.
       if (context.signal.aborted) context.logger.debug(errorLogFields(error), "whileLeader ended with its leadership");
-      else this.#retry(context, error, env.now() - startMs);
+      else this.#retry(context, error);
     } finally {
       meter.addRunning(-1);
     }
   }
 
-  #retry({ term, logger }: LeaderContext, error: unknown, ranMs: number): void {
+  #retry({ term, logger }: LeaderContext, error: unknown): void {
     const { env, meter } = this.#parts;
-    if (ranMs >= HEALTHY_RUN_MS) this.#failures = 0;
-    const retryInMs = backoffMs(RETRY_MS, RETRY_MS_MAX, this.#failures);
-    this.#failures += 1;
+    const retryInMs = backoffMs(RETRY_MS, RETRY_MS_MAX, this.#replica.leaderRunFailures);
+    this.#replica.leaderRunFailures += 1;
+    this.#timer?.cancel();
     meter.errors.add(1);
     logger.error({ ...errorLogFields(error), retryInMs }, "whileLeader threw an error, and will be called again");
     this.#timer = env.timers.after(retryInMs, () => void this.#run(term));
@@ -150,12 +161,18 @@ class Runner {
       if (!signal.aborted) return;
       throw new OpError("DL_ERR_NOT_LEADER", `this run of whileLeader, in term ${term} of shard ${shardId}, has ended`);
     };
-    // Rejects a `propose` or `read` call after the run has ended, but yields to the event loop first. Otherwise a run
+    // Rejects a call after the run has ended, but yields to the event loop first. Otherwise a run
     // that retries the call without a pause would block its host.
     const rejectEnded = async (): Promise<void> => {
       await pause(this.#parts.env.timers, 1);
       checkRunning();
     };
+    const { watches } = this.#parts;
+    async function* watch(query: unknown, options?: LeaderCallOptions): AsyncGenerator<WatchedValue<unknown>> {
+      const either = options?.signal === undefined ? signal : AbortSignal.any([signal, options.signal]);
+      yield* watches.open(shardId, query, { ...options, signal: either });
+      if (signal.aborted) await rejectEnded();
+    }
     return {
       shardId,
       term,
@@ -172,6 +189,7 @@ class Runner {
         checkRunning();
         return answer;
       },
+      watch: (query, options) => watch(copyIfBytes(query), options),
     };
   }
 }

@@ -128,6 +128,8 @@ export class Replica
   onLeadershipChange: (() => void) | undefined;
   /** The last leader transfer that a program has requested from this replica. */
   leaderChoice: LeaderChoice | undefined;
+  /** How often in a row the app's `whileLeader` has thrown in the current leadership. */
+  leaderRunFailures = 0;
   readonly #ports: ReplicaEngineDeps;
   readonly #routes: Routes;
   /** The messages that wait for the next `step`; undefined if there are none. Usually there is only one. */

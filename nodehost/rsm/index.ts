@@ -16,6 +16,7 @@ export type {
   App,
   ConcurrentStateMachine,
   ConcurrentStateMachineFactory,
+  LeaderCallOptions,
   LeaderContext,
   MachinePlace,
   OnDiskStateMachine,

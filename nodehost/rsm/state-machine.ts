@@ -19,6 +19,7 @@ import type { OpError } from "../../shared/errors.js";
 import type { BytesInput } from "../../shared/input/input-bytes.js";
 import type { UncommittedChangeBudget } from "../../shared/types/change-budget.js";
 import type { SharedStoreResources } from "../../shared/types/storage.js";
+import type { WatchedValue } from "../../shared/types/watched-value.js";
 
 /** The result of one command. Keep it small. */
 export interface Result {
@@ -316,6 +317,12 @@ export interface LeaderContext {
   readonly propose: (command: BytesInput, options?: LeaderCallOptions) => Promise<Result>;
   /** A linearizable read. Once the signal has aborted, it rejects with DL_ERR_NOT_LEADER. */
   readonly read: (query: unknown, options?: LeaderCallOptions) => Promise<unknown>;
+  /**
+   * Yields the answer of a query now, and again whenever it changes, like `NodeHost.watch`. It lets an idle shard
+   * quiesce. Once this context's `signal` has aborted, the loop throws DL_ERR_NOT_LEADER. Every host of version 0.10
+   * or later provides this function.
+   */
+  readonly watch?: (query: unknown, options?: LeaderCallOptions) => AsyncIterable<WatchedValue<unknown>>;
   /** The host's logger, with the app, the shard and the term. */
   readonly logger: Logger;
 }

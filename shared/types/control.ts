@@ -65,6 +65,11 @@ export interface ClusterInfo {
    * id. Leader balancing does not move such a leader.
    */
   readonly chosenLeaderId?: ReplicaId | undefined;
+  /**
+   * How often in a row the app's `whileLeader` has thrown on this leader. Absent if it has not, and once a run has
+   * returned or has lasted for a minute. Hosts before 0.10 do not report it.
+   */
+  readonly leaderRunFailures?: number | undefined;
 }
 
 /**

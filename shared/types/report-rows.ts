@@ -51,6 +51,7 @@ export function hasSameUnchecksummedFields(was: ClusterInfo, row: ClusterInfo): 
     was.trouble?.servesOn === row.trouble?.servesOn &&
     was.unchecked === row.unchecked &&
     was.chosenLeaderId === row.chosenLeaderId &&
+    was.leaderRunFailures === row.leaderRunFailures &&
     was.split?.splitId === row.split?.splitId &&
     was.split?.phase === row.split?.phase &&
     was.refusal?.cause === row.refusal?.cause &&

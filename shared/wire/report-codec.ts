@@ -311,6 +311,7 @@ function clusterInfoToWire(c: ClusterInfo): drumline.v1.ClusterInfo.$Properties 
     refusal: c.refusal ?? null,
     ...(c.unchecked === true && { unchecked: true }),
     ...(c.chosenLeaderId !== undefined && { chosenLeaderId: c.chosenLeaderId }),
+    ...(c.leaderRunFailures !== undefined && { leaderRunFailures: c.leaderRunFailures }),
     split: c.split
       ? {
           splitId: c.split.splitId,
@@ -355,6 +356,7 @@ function clusterInfoFromWire(m: drumline.v1.ClusterInfo.$Properties): ClusterInf
     ...(m.split ? { split: splitFromWire(m.split) } : {}),
     ...(m.unchecked ? { unchecked: true } : {}),
     ...(m.chosenLeaderId ? { chosenLeaderId: checkUintField(m.chosenLeaderId, "chosenLeaderId") } : {}),
+    ...(m.leaderRunFailures ? { leaderRunFailures: checkUintField(m.leaderRunFailures, "leaderRunFailures") } : {}),
     ...(m.refusal ? { refusal: refusalFromWire(m.refusal) } : {}),
   };
 }

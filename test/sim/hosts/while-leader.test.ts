@@ -37,6 +37,10 @@ function metric({ cluster }: Scene, number: number, name: string): number {
   return Number(new RegExp(`^${name} (\\d+)$`, "m").exec(cluster.host(number).writeHealthMetrics())?.[1]);
 }
 
+function reportedFailures({ cluster, leader }: Scene): number | undefined {
+  return cluster.host(leader).getNodeHostInfo().clusterInfo[0]?.leaderRunFailures;
+}
+
 function untilAborted({ signal }: LeaderContext): Promise<never> {
   return new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
 }
@@ -98,6 +102,7 @@ test("a run that throws is logged with its stack, counted, aborted, and repeated
   assert.ok(runs.every(({ signal, term }) => signal.aborted && term === runs[0]?.term));
   assert.equal(stacks.filter((stack) => /a bug\n.*brokenWork/.test(stack)).length, 4);
   assert.equal(metric(scene, leader, "drumline_leader_run_errors_total"), 4);
+  assert.equal(reportedFailures(scene), 4);
   await cluster.close();
   await cluster.world.run(10_000);
   assert.equal(runs.length, 4);
@@ -133,5 +138,51 @@ test("an app whose whileLeader is no function does not start", async () => {
   const cluster = await SimCluster.open({ hosts: 1 });
   const app = Object.assign({}, JOURNAL, JSON.parse('{ "whileLeader": 5 }'));
   await assert.rejects(cluster.startKv(1, {}, SHARD, app), { code: "DL_ERR_APP_INVALID" });
+  await cluster.close();
+});
+
+for (const [what, body, afterMs] of [
+  ["returns", () => {}, 600],
+  ["lasts for a minute", untilAborted, 61_000],
+] as const) {
+  test(`a failure is no longer reported when the next run ${what}`, async () => {
+    let count = 0;
+    const scene = await started((context) => (++count === 1 ? assert.fail("a bug") : body(context)));
+    await scene.cluster.world.run(100);
+    assert.equal(reportedFailures(scene), 1);
+    await scene.cluster.world.run(afterMs);
+    assert.equal(reportedFailures(scene), undefined);
+    await scene.cluster.close();
+  });
+}
+
+test("a run's watch follows the state beside the host's watches, lets the shard quiesce, and ends with the run", async () => {
+  const seen: number[] = [];
+  let ended: unknown;
+  const { cluster, runs, stacks, leader } = await started(async ({ watch }) => {
+    try {
+      for await (const { value } of watch?.("") ?? []) seen.push(linesOf(value).length);
+    } catch (error) {
+      ended ??= error;
+    }
+  });
+  const { world } = cluster;
+  const host = cluster.host(leader);
+  await world.when("the first value", () => seen.length === 1);
+  for await (const _ of runs[0]?.watch?.("", { signal: AbortSignal.abort() }) ?? []) assert.fail("a value");
+  const other = host.watch(SHARD, "")[Symbol.asyncIterator]();
+  await world.until(other.next());
+  await world.until(Promise.resolve(other.return?.()));
+  await world.when("quiescence", () => host.engineStats().resting === 1);
+  for (let second = 0; second < 30; second++) {
+    await world.run(1_000);
+    assert.equal(host.engineStats().resting, 1);
+  }
+  await world.until(cluster.host((leader + 1) % 3).syncPropose(noOpSession(SHARD), "a"));
+  await world.when("the change", () => seen.at(-1) === 1);
+  await world.until(host.syncRequestLeaderTransfer(SHARD, ((leader + 1) % 3) + 1));
+  await world.when("the end of the watch", () => ended !== undefined);
+  await assert.rejects(Promise.reject(ended), NOT_LEADER);
+  assert.deepEqual(stacks, []);
   await cluster.close();
 });
