@@ -155,19 +155,25 @@ export function describeTroubledReplicas({ shards }: Plan): string[] {
 
 /**
  * Collects the problems that a shard's state does not show. A shard may refuse writes, have too many votes in one
- * failure domain, be large, or have a new replica that does not catch up.
+ * failure domain, be large, have a new replica that does not catch up, or have a `whileLeader` that throws.
  */
 export function collectShardWarnings({ view, plan: { shards } }: LeadingMasterState) {
   const refusing = shards
     .filter(({ refusal }) => refusal)
     .map((s) => `shard ${s.shardId} refuses writes: ${s.refusal}`);
   const lagging = shards.filter(({ lag }) => lag).map(({ shardId, lag }) => `shard ${shardId}: ${lag}`);
+  const throwing = shards.flatMap(({ shardId, waits }) =>
+    waits.flatMap((wait) =>
+      wait.kind === "finding" && wait.about === "leaderWork" ? `shard ${shardId}: ${wait.text}` : [],
+    ),
+  );
   return {
     shardsRefusingWrites: refusing.length,
     shardsNotSpread: view.crowded?.size ?? 0,
     shardNotes: [
       ...firstOf(refusing, "more shards refuse writes; see drumline shard list"),
       ...firstOf(lagging, "more; see drumline op list"),
+      ...firstOf(throwing, "more shards have a whileLeader that throws; see drumline shard list"),
       ...spreadNotes(view),
       ...firstOf(
         largeShardWarnings(view).map(({ line }) => line),
@@ -206,6 +212,7 @@ interface StateText {
   readonly state: ShardState;
   readonly reason: string;
   readonly refusal?: string | undefined;
+  readonly appFailure?: string;
 }
 
 /**
@@ -226,7 +233,21 @@ export function shardStateWithReason(view: PlanView, shard: ShardRecord, status:
     wayOut,
     label && `not spread: too many voting members have the same ${label}`,
   ];
-  return { state, reason: parts.filter(Boolean).join("; "), refusal: status?.refusal };
+  return {
+    state,
+    reason: parts.filter(Boolean).join("; "),
+    refusal: status?.refusal,
+    appFailure: appFailureOf(shard, status),
+  };
+}
+
+/** Returns a host's error if the app cannot create its state machine for a majority of a new shard's voters. */
+function appFailureOf({ confirmed, bootstrap }: ShardRecord, status: ShardStatus | undefined): string {
+  if (confirmed !== undefined || status === undefined) return "";
+  const errors = status.waits.flatMap((wait) =>
+    wait.kind === "refused" && wait.result.code === "DL_ERR_APP_INVALID" ? wait.result.detail : [],
+  );
+  return 2 * errors.length >= bootstrap.length ? (errors[0] ?? "") : "";
 }
 
 function splitInto({ db }: PlanView, shardId: ShardId): ShardId[] {
@@ -267,7 +288,8 @@ const HEALTH_TEXT: Partial<Record<ShardHealth, string>> = {
 };
 
 /** Converts a shard record into its message for the admin API, with the reported state of its replicas. */
-export function toShardMessage(view: PlanView, shard: ShardRecord, { state, reason, refusal = "" }: StateText) {
+export function toShardMessage(view: PlanView, shard: ShardRecord, text: StateText) {
+  const { state, reason, refusal = "", appFailure = "" } = text;
   const { shardId, spec, confirmed, operationId } = shard;
   const current = new CurrentReports(view);
   const claim = current.leaderOf(shardId);
@@ -304,6 +326,7 @@ export function toShardMessage(view: PlanView, shard: ShardRecord, { state, reas
     revision: shard.specRevision,
     splitInto: splitInto(view, shardId),
     writeRefusal: refusal,
+    appFailure,
     crowdedLabel: view.crowded?.get(shardId)?.label ?? "",
     ...(load === undefined ? {} : { load }),
   };

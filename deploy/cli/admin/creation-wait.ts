@@ -1,7 +1,7 @@
 /** Implements `--wait` for the commands that create shards. The command waits until each shard has a leader. */
 import type { Command } from "commander";
 import { sleep } from "../../../shared/env/real-env.js";
-import { isOpError, OpError } from "../../../shared/errors.js";
+import { errorDetailOf, isOpError, OpError } from "../../../shared/errors.js";
 import type { CliContext } from "../common/call.js";
 import type { Output } from "../common/output.js";
 import { WaitReporter } from "../common/waiting.js";
@@ -41,10 +41,11 @@ export function shouldWait(output: Output, { wait, dryRun }: WaitFlags): boolean
 /**
  * Polls until every new shard has a leader, and prints what the shards are waiting for. `readShards` fetches the
  * current state of the new shards, and may leave out those that are already healthy. Rejects with
- * DL_ERR_SHARD_NOT_FOUND if a shard is deleted meanwhile.
+ * DL_ERR_SHARD_NOT_FOUND if a shard is deleted meanwhile. Once the wait has lasted for `timeoutMs`, rejects with
+ * DL_ERR_APP_INVALID if the hosts cannot create the app's state machine, because no amount of waiting repairs that.
  */
 export async function waitForNewShardLeaders(
-  { output, admin }: Pick<CliContext, "output" | "admin">,
+  { output, admin, timeoutMs }: Pick<CliContext, "output" | "admin" | "timeoutMs">,
   readShards: () => Promise<readonly NewShard[]>,
 ): Promise<void> {
   const waiting = new WaitReporter(output);
@@ -56,6 +57,7 @@ export async function waitForNewShardLeaders(
     const left = shards.filter(({ state }) => state === "creating" || state === "unavailable");
     const [first] = left;
     if (first === undefined) return "";
+    if (first.shardId !== 0 && performance.now() - startMs >= timeoutMs) await throwIfAppFails(admin, first.shardId);
     // Here the id 0 is a placeholder for a shard that the masters have not created yet. A placeholder has no specific
     // reason for its delay, so show the reason from the masters' status if there is one.
     const reason = first.shardId === 0 ? (await admin.detailed.status()).reason || first.reason : first.reason;
@@ -70,4 +72,12 @@ export async function waitForNewShardLeaders(
     if (performance.now() - startMs >= QUIET_MS) await waiting.pause(why);
     else await sleep(POLL_MS);
   }
+}
+
+async function throwIfAppFails(admin: CliContext["admin"], shardId: number): Promise<void> {
+  const { appFailure } = await admin.shard(shardId);
+  if (appFailure === undefined) return;
+  const what = errorDetailOf({ code: "DL_ERR_APP_INVALID", message: appFailure }) || appFailure;
+  const next = "the masters keep trying, so restart the hosts with a corrected app";
+  throw new OpError("DL_ERR_APP_INVALID", `shard ${shardId} cannot start: ${what}; ${next}`, { outcome: "applied" });
 }

@@ -19,7 +19,7 @@ export interface ShardCreateFlags extends MemberFlags, WaitFlags {
   readonly dryRun?: boolean;
 }
 
-export async function createShard(output: Output, admin: MasterClient, flags: ShardCreateFlags): Promise<void> {
+export async function createShard({ output, admin, timeoutMs }: CliContext, flags: ShardCreateFlags): Promise<void> {
   const dryRun = flags.dryRun === true;
   const options = {
     app: flags.app,
@@ -40,7 +40,7 @@ export async function createShard(output: Output, admin: MasterClient, flags: Sh
   }
   if (!shouldWait(output, flags)) return;
   const made = new Set(shardIds);
-  await waitForNewShardLeaders({ output, admin }, async () =>
+  await waitForNewShardLeaders({ output, admin, timeoutMs }, async () =>
     (await admin.shards({ unhealthy: true })).filter(({ shardId }) => made.has(shardId)),
   );
 }

@@ -312,7 +312,7 @@ function addShardVerbs(program: Command, run: CliActionWrapper): void {
     .option("--name <name>", "shard name; with --count, the shards are named name-1, name-2, …")
     .option("--key <key>", "idempotency key: repeating the command with the same key returns the same shards")
     .option("--dry-run", "only show the hosts that would be chosen")
-    .action((flags: ShardCreateFlags) => run(({ output, admin }) => createShard(output, admin, flags))());
+    .action((flags: ShardCreateFlags) => run((call) => createShard(call, flags))());
   shard
     .command("list")
     .description("list all shards with their states and problems")

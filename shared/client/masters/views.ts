@@ -83,6 +83,8 @@ export interface ManagedShard {
    * votes, or more copies of the data, are in the same zone than necessary. Absent if there is no such label.
    */
   readonly crowdedLabel?: string;
+  /** Set while the shard cannot be created because its app fails on the hosts of a majority: one host's error. */
+  readonly appFailure?: string;
 }
 
 /** A keyspace, as the masters see it. */
@@ -251,6 +253,7 @@ export function shardFromWire(s: drumline.v1.Shard.$Properties): ManagedShard {
     })),
     ...(s.splitInto?.length ? { splitInto: s.splitInto } : {}),
     ...(s.writeRefusal ? { writeRefusal: s.writeRefusal } : {}),
+    ...(s.appFailure ? { appFailure: s.appFailure } : {}),
     ...(s.crowdedLabel ? { crowdedLabel: s.crowdedLabel } : {}),
   };
 }
