@@ -15,7 +15,7 @@ import { exportUrl } from "./build.js";
 const ROOT = dirname(createRequire(import.meta.url).resolve("drumline/package.json"));
 
 /** The release before. */
-export const PREVIOUS = "74d273cd";
+export const PREVIOUS = "99555bc6";
 
 /** The releases whose servers work together with those of the present build (`PEER_FEATURE_LEVEL_MIN`). */
 export const PEERS = [
@@ -23,7 +23,8 @@ export const PEERS = [
   { release: "5b8cd093", version: "0.5.0", featureLevel: 5 },
   { release: "75b19900", version: "0.6.0", featureLevel: 5 },
   { release: "5fc49092", version: "0.7.0", featureLevel: 7 },
-  { release: PREVIOUS, version: "0.8.0", featureLevel: 8 },
+  { release: "74d273cd", version: "0.8.0", featureLevel: 8 },
+  { release: PREVIOUS, version: "0.9.0", featureLevel: 9 },
 ] as const;
 
 export interface OldBuild {

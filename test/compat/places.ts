@@ -11,6 +11,8 @@ export const PORT = 7100;
 export const NATS = `${at(9)}:4222`;
 export const MASTERS: readonly string[] = [at(1), at(2), at(3)];
 export const HOSTS: readonly string[] = [at(11), at(12), at(13)];
+/** A fourth host, in the zone of the first. */
+export const SPARE_HOST = at(14);
 /** The only master after shard 0 was restored from a backup. */
 export const RESTORED = at(4);
 
@@ -18,6 +20,12 @@ export const raftOf = (machine: string): string => `${machine}:${PORT}`;
 export const apiOf = (machine: string): string => `${machine}:${PORT + 1}`;
 export const OBJECTS_PORT = PORT + 3;
 export const objectsOf = (machine: string): string => `${machine}:${OBJECTS_PORT}`;
+
+/** The labels of a host. */
+export function labelsOf(machine: string): Record<string, string> {
+  const number = [...HOSTS, SPARE_HOST].indexOf(machine);
+  return { machine: `m${number + 1}`, zone: "abca"[number] ?? "" };
+}
 
 /** Options of tests that use these addresses. */
 export const NEEDS_PLACES: { readonly skip: string | false } = {

@@ -21,7 +21,7 @@ import { DIARY, defineDiary } from "./diary-app.js";
 import { app as notesApp } from "./notes-app.js";
 import { defineOffice, type Line, OFFICE } from "./office-app.js";
 import { readRecording, unpack } from "./pack.js";
-import { apiOf, HOSTS, MASTERS, raftOf, takePlaces } from "./places.js";
+import { apiOf, HOSTS, labelsOf, MASTERS, raftOf, takePlaces } from "./places.js";
 import type { Recording } from "./recording.js";
 
 const RTT_MS = 20;
@@ -44,7 +44,12 @@ export class Reopened {
   #buses = 0;
 
   /** With objects the wall clock continues at the end of the recording, because their answers and alarms have times. */
-  constructor({ deploymentId, objects: recorded, offices, diaries }: Recording) {
+  constructor({
+    deploymentId,
+    objects: recorded,
+    offices,
+    diaries,
+  }: Pick<Recording, "deploymentId" | "objects" | "offices" | "diaries">) {
     this.#deploymentId = deploymentId;
     this.#env = createSteadyEnv();
     if (recorded === undefined) return;
@@ -91,7 +96,7 @@ export class Reopened {
       deploymentId: this.#deploymentId,
       rttMs: RTT_MS,
       apps: this.#apps,
-      labels: { machine: `m${HOSTS.indexOf(machine) + 1}`, zone: "abc"[HOSTS.indexOf(machine)] ?? "" },
+      labels: labelsOf(machine),
       master: { nats, reportIntervalMs: 200, peerSilenceMs: TIMING.peerEvidenceMs },
     });
     // A busy machine must not end the process of the test.
