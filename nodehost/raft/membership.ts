@@ -15,7 +15,13 @@ import {
   type SupersededMessage,
 } from "../../shared/raft/message.js";
 import type { Index, ReplicaId } from "../../shared/types/ids.js";
-import { type ConfigChange, hasValidJointPair, type Membership, roleOf } from "../../shared/types/membership.js";
+import {
+  type ConfigChange,
+  hasValidJointPair,
+  isInJointPair,
+  type Membership,
+  roleOf,
+} from "../../shared/types/membership.js";
 import { REMOVAL_NOTICE_RECIPIENTS_MAX } from "./constants.js";
 import { campaignIfTimeoutNowPending, tallyVotes } from "./election.js";
 import { transferLeadershipAfterOwnRemoval } from "./leaving.js";
@@ -131,10 +137,15 @@ export function rejectIfLineageOutdated(s: RaftState, m: Message): boolean {
 /**
  * Handles a notice that this replica was removed, or that its lineage is outdated. A notice counts only if it comes
  * from a member. The notice's term does not matter, and a notice is never answered.
+ *
+ * A member of a joint pair ignores its leader's notice of removal. The leader may be the only one that knows of the
+ * commit. If it fails now, the others need this replica's half of the pair's vote. This replica stops when it has applied
+ * its removal, or when its next campaign is answered with another notice. Otherwise the masters stop it.
  */
 export function handleRemovalNotice(s: RaftState, m: RemovedNoticeMessage | SupersededMessage): void {
   if (m.lineage < s.lineage || roleOf(s.membership, m.from) === undefined) return;
   if (m.lineage > s.lineage) s.removed = "superseded";
+  else if (m.from === s.leaderId && isInJointPair(s.membership, s.id)) return;
   else if (m.type === MessageType.RemovedNotice) s.removed ??= "removed";
   if (s.removed !== undefined && s.role !== "follower") becomeFollower(s, s.term, 0);
 }
