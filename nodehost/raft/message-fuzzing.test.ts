@@ -11,7 +11,7 @@ import {
   parseForwardedBlockBody,
   sealBlock,
 } from "../../shared/raft/block.js";
-import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
+import { decodeConfigChange, encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import { type Message, MessageType, PROPOSAL_REFUSAL_REASONS } from "../../shared/raft/message.js";
 import { fc } from "../../test/kit/fast-check.js";
 import { checkInvariants, inspect } from "../../test/kit/raft/invariants.js";
@@ -30,7 +30,8 @@ const change = encodeConfigChange({
   expectedConfigChangeIndex: 0,
   bootstrap: false,
 });
-const command = fc.oneof(fc.constant(change), fc.uint8Array({ maxLength: 40 }));
+const replacement = encodeConfigChange({ ...decodeConfigChange(change), kind: "addVoter", replicaId: 4, replaces: 1 });
+const command = fc.oneof(fc.constantFrom(change, replacement), fc.uint8Array({ maxLength: 40 }));
 
 const body = fc.tuple(fc.integer({ min: 0, max: 2 }), key, command).map(([type, k, cmd]) => {
   const entryType = Object.values(EntryType)[type] ?? EntryType.Noop;
@@ -91,6 +92,8 @@ const message: fc.Arbitrary<Message> = fc
       membership: fc.constantFrom(
         membershipOf([1, 2, 3]),
         membershipOf([]),
+        membershipOf([1, 2, 3, 4], { joint: { outgoing: 1, incoming: 4 } }),
+        membershipOf([1, 2, 3, 4], { joint: { outgoing: 2, incoming: 3 }, configChangeIndex: 5 }),
         membershipOf([2], { removed: new Set([1]) }),
         membershipOf([1, 4], { lineage: 1, configChangeIndex: 5 }),
       ),

@@ -19,12 +19,18 @@ const HEADER = {
   term: 2,
   membership: { lineage: 0, configChangeIndex: 1, ...members },
 };
+const JOINT = {
+  ...HEADER.membership,
+  voters: new Map([...members.voters, [2, "b:1"]]),
+  joint: { outgoing: 1, incoming: 2 },
+};
 
 const anySnapshot = fc.record({
   payload: fc.uint8Array({ maxLength: 300 }),
   sessions: fc.uint8Array({ maxLength: 20 }),
   files: fc.array(fc.uint8Array({ maxLength: 30 }), { maxLength: 3 }),
   compression: fc.constantFrom("none" as const, "snappy" as const),
+  membership: fc.constantFrom(HEADER.membership, JOINT),
 });
 type Snapshot = typeof anySnapshot extends fc.Arbitrary<infer T> ? T : never;
 
@@ -34,10 +40,10 @@ async function collect(write: (output: (bytes: Uint8Array) => Promise<void>) => 
   return Buffer.concat(parts);
 }
 
-function bytesOf({ payload, sessions, files, compression }: Snapshot, shardId: number): Promise<Buffer> {
+function bytesOf({ payload, sessions, files, ...header }: Snapshot, shardId: number): Promise<Buffer> {
   return collect(async (output) => {
     const writer = new SnapshotWriter(crc32, output);
-    await writer.begin({ ...HEADER, shardId, compression, hasFiles: files.length > 0 }, sessions);
+    await writer.begin({ ...HEADER, ...header, shardId, hasFiles: files.length > 0 }, sessions);
     await writer.write(payload);
     const metadata = new Uint8Array(0);
     await writer.finish(files.map((file, fileId) => ({ fileId, sizeBytes: file.length, crc: crc32(file), metadata })));

@@ -1,10 +1,17 @@
 /** The encodings of a joint configuration: in logs and snapshots, and in the messages of the masters. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ByteReader, MalformedError } from "../codec/bytes.js";
+import { ByteReader, ByteWriter, MalformedError } from "../codec/bytes.js";
 import { emptyMembership, isSameMembership } from "../types/membership.js";
 import { membershipFromWire, membershipToWire } from "../wire/index.js";
-import { decodeConfigChange, encodeConfigChange, encodeMembership, readMembership } from "./membership-codec.js";
+import {
+  decodeConfigChange,
+  encodeConfigChange,
+  encodeMembership,
+  readMembership,
+  readSnapshotMeta,
+  writeSnapshotMeta,
+} from "./membership-codec.js";
 
 const PLAIN = {
   ...emptyMembership(),
@@ -18,6 +25,10 @@ test("a membership keeps its pair, and differs from the membership without it", 
   for (const m of [PLAIN, JOINT]) {
     assert.deepEqual(readMembership(new ByteReader(encodeMembership(m))), m);
     assert.deepEqual(membershipFromWire(membershipToWire(m)), m);
+    const meta = { shardId: 1, replicaId: 2, index: 9, term: 3, sizeBytes: 0, directory: "", membership: m };
+    const writer = new ByteWriter(256);
+    writeSnapshotMeta(writer, meta);
+    assert.deepEqual(readSnapshotMeta(new ByteReader(writer.finish())), meta);
   }
   assert.ok(!isSameMembership(PLAIN, JOINT));
   assert.ok(!isSameMembership({ ...JOINT, joint: { outgoing: 2, incoming: 4 } }, JOINT));

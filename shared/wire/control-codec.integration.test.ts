@@ -46,12 +46,16 @@ const membership: fc.Arbitrary<Membership> = fc
       selector: (member) => member.id,
       maxLength: 8,
     }),
+    pairedGroup: fc.constantFrom(0, 2, undefined),
   })
-  .map(({ lineage, configChangeIndex, members }) => {
+  .map(({ lineage, configChangeIndex, members, pairedGroup }) => {
     const group = (n: number) => members.filter((member) => member.group === n);
     const targets = (n: number) => new Map(group(n).map((member) => [member.id, member.target]));
     const removed = new Set(group(3).map((member) => member.id));
-    return { lineage, configChangeIndex, voters: targets(0), nonVotings: targets(1), witnesses: targets(2), removed };
+    const [outgoing, incoming] = members.filter((member) => member.group === pairedGroup);
+    const pair = outgoing && incoming && { joint: { outgoing: outgoing.id, incoming: incoming.id } };
+    const groups = { voters: targets(0), nonVotings: targets(1), witnesses: targets(2) };
+    return { lineage, configChangeIndex, ...groups, removed, ...pair };
   });
 
 const copy = fc.record({ sentBytes: uint, totalBytes: uint, bytesPerSecond: uint });

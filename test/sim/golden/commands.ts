@@ -7,6 +7,7 @@
  *   show peers                                     from here on, show the leader's progress of each peer
  *   campaign 1 · propose 1 "x" "y" · read 1 [count] · transfer 1 2 · stepdown 1
  *   change 1 addVoter|addNonVoting|remove 4 · join 4
+ *   change 1 addVoter 4 2    replica 4 replaces replica 2 by joint consensus
  *   deliver [1>2] [Type]     deliver the messages in flight once
  *   settle                   deliver until nothing is in flight (messages are not shown)
  *   drop, hold, copy [1>2] [Type]   lose messages · hold them back until `release` · hold back a copy
@@ -90,10 +91,10 @@ function tick(world: GoldenWorld, [id, ms]: readonly string[]): void {
   raft.tick(net.nowMs);
 }
 
-function change(world: GoldenWorld, [at, kind, id]: readonly string[]): void {
+function change(world: GoldenWorld, [at, kind, id, replaces]: readonly string[]): void {
   const known = CHANGES.find((name) => name === kind);
   if (known === undefined) throw new Error(`one of ${CHANGES.join(", ")}, not ${kind}`);
-  world.net.change(number(at), known, number(id));
+  world.net.change(number(at), known, number(id), replaces === undefined ? undefined : number(replaces));
 }
 
 function persist(world: GoldenWorld, [id, count]: readonly string[]): void {

@@ -116,6 +116,7 @@ export function membersText(m: Membership): string {
   const parts = [[...m.voters.keys()].join(" ")];
   if (m.nonVotings.size > 0) parts.push(`non-voting ${[...m.nonVotings.keys()].join(" ")}`);
   if (m.witnesses.size > 0) parts.push(`witness ${[...m.witnesses.keys()].join(" ")}`);
+  if (m.joint !== undefined) parts.push(`${m.joint.incoming} replaces ${m.joint.outgoing}`);
   if (m.removed.size > 0) parts.push(`removed ${[...m.removed].join(" ")}`);
   if (m.lineage > 0) parts.push(`lineage ${m.lineage}`);
   return parts.join(", ");
