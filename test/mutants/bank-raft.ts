@@ -1,6 +1,15 @@
 /** Planted bugs in the safety rules of Raft: elections, commitment, membership, reads and witnesses. */
 import type { Mutant } from "./mutant.js";
 
+const JOINT_TESTS = ["nodehost/raft/joint.test.ts"];
+
+/** Changes the call `count(membership, value)`, so that a joint pair counts as far as either member has come. */
+function countingEither(count: string, membership: string, value: string): Pick<Mutant, "find" | "replace"> {
+  const pair = `Object.values(${membership}.joint ?? {})`;
+  const either = `(id) => Math.max(...(${pair}.includes(id) ? ${pair} : [id]).map(${value}))`;
+  return { find: `${count}(${membership}, ${value})`, replace: `${count}(${membership}, ${either})` };
+}
+
 export const RAFT: readonly Mutant[] = [
   {
     id: "vote-not-persisted",
@@ -461,6 +470,120 @@ export const RAFT: readonly Mutant[] = [
     find: 'if (role === "nonVoting" && kind === "addVoter") return undefined;',
     replace: 'if ((role === "nonVoting" || role === "witness") && kind === "addVoter") return undefined;',
     invariant: "a witness becomes a voter without data (R20)",
+  },
+  {
+    id: "pair-half-elects",
+    file: "nodehost/raft/election.ts",
+    ...countingEither("isQuorum", "s.membership", "(id) => s.votes.get(id) === true"),
+    invariant: "one member of a pair casts the pair's vote (R13)",
+    tests: JOINT_TESTS,
+  },
+  {
+    id: "pair-half-commits",
+    file: "nodehost/raft/replication.ts",
+    ...countingEither(
+      "highestValueReachedByQuorum",
+      "s.membership",
+      "(id) => (id === s.id ? s.log.durable : s.peer(id).match)",
+    ),
+    invariant: "an entry that one member of a pair has stored counts as stored by the pair (R5)",
+    tests: JOINT_TESTS,
+  },
+  {
+    id: "pair-half-confirms-read",
+    file: "nodehost/raft/readindex.ts",
+    ...countingEither("highestValueReachedByQuorum", "s.membership", "roundOf"),
+    invariant: "one member of a pair confirms a read for the pair (R16)",
+    tests: JOINT_TESTS,
+  },
+  {
+    id: "pair-half-grants-lease",
+    file: "nodehost/raft/lease.ts",
+    ...countingEither("highestValueReachedByQuorum", "s.membership", "promiseOf"),
+    invariant: "the promise of one member of a pair binds the pair (R24)",
+    tests: JOINT_TESTS,
+  },
+  {
+    id: "pair-half-quiesces",
+    file: "nodehost/raft/quiesce.ts",
+    ...countingEither("isQuorum", "s.membership", "(id) => id === s.id || idleIds.has(id)"),
+    invariant: "a leader quiesces with a quorum that has only one member of a pair (R21)",
+    tests: JOINT_TESTS,
+  },
+  {
+    id: "pair-half-keeps-leader",
+    file: "nodehost/raft/replication.ts",
+    ...countingEither(
+      "highestValueReachedByQuorum",
+      "s.membership",
+      "(id) => (id === s.id ? s.nowMs : s.peer(id).contactMs)",
+    ),
+    invariant: "check-quorum takes contact with one member of a pair for contact with the pair (R29)",
+    tests: JOINT_TESTS,
+  },
+  {
+    id: "pair-half-allows-change",
+    file: "nodehost/raft/reconfig.ts",
+    ...countingEither("isQuorum", "after", "(id) => id === s.id || isPeerReachable(s, id)"),
+    invariant: "a joint configuration begins although its quorum needs a silent member of the pair (R31)",
+    tests: JOINT_TESTS,
+  },
+  {
+    id: "pair-has-two-votes",
+    file: "shared/types/quorum.ts",
+    find: "  if (m.joint !== undefined) values.push(Math.min(",
+    replace: "  if (m.joint !== undefined) values.push(...Array.of(",
+    invariant: "each member of a pair has a vote of its own (R5, R13)",
+    tests: JOINT_TESTS,
+  },
+  {
+    id: "third-change-during-pair",
+    file: "nodehost/rsm/members.ts",
+    find: "    duringJointRefusal(membership, change) ??\n",
+    replace: "",
+    invariant: "the votes change during a joint configuration (R34)",
+    tests: ["nodehost/rsm/members.test.ts"],
+  },
+  {
+    id: "pair-of-mixed-roles",
+    file: "nodehost/rsm/members.ts",
+    find: "return roleOf(m, replaces) === role",
+    replace: "return roleOf(m, replaces) !== undefined",
+    invariant: "a voter and a witness form a pair (R34)",
+    tests: ["nodehost/rsm/members.test.ts"],
+  },
+  {
+    id: "snapshot-drops-pair",
+    file: "shared/raft/membership-codec.ts",
+    find: "directory, membership: readMembership(r) };",
+    replace: "directory, membership: { ...readMembership(r), joint: undefined } };",
+    invariant: "a replica that starts from a snapshot forgets the joint configuration (R17)",
+    tests: ["shared/raft/membership-codec.test.ts"],
+  },
+  {
+    id: "change-drops-pair",
+    file: "shared/raft/membership-codec.ts",
+    find: "return { ...change, replaces };",
+    replace: "return change;",
+    invariant: "a replacement is decoded as a plain addition",
+    unseen: "every replica, and the simulator too, then sees a valid plain addition",
+    tests: ["shared/raft/membership-codec.test.ts"],
+  },
+  {
+    id: "new-voter-keeps-commit",
+    file: "nodehost/raft/election.ts",
+    find: "  if (!s.isVoter && !s.config.witness) exchangeCommitIndex(s);\n",
+    replace: "",
+    invariant: "a new voter with the longest log never learns of its promotion, and blocks every election (R35)",
+    tests: JOINT_TESTS,
+  },
+  {
+    id: "pair-left-on-leader-notice",
+    file: "nodehost/raft/membership.ts",
+    find: "  else if (m.from === s.leaderId && isInJointPair(s.membership, s.id)) return;\n",
+    replace: "",
+    invariant: "a member of a pair stops although only the leader knows of its removal (R35)",
+    tests: JOINT_TESTS,
   },
   {
     id: "lineage-forgotten-at-restart",

@@ -100,6 +100,31 @@ export const FAULTS = [
 
 export type Fault = (typeof FAULTS)[number];
 
+/** The events that joint-counts.ts counts. */
+export const JOINT_EVENTS = [
+  "pairsOfVoters",
+  "pairsOfWitnesses",
+  "pairsOfVotersBesideWitness",
+  "pairsOfOnlyVoter",
+  "pairsFinished",
+  "pairsAbandoned",
+  "pairsLeftByLeader",
+  "pairsEndedByRepair",
+  "invalidPairsRefused",
+  "thirdChangesRefused",
+  "jointNonVotingChanges",
+  "jointElections",
+  "jointTransfers",
+  "jointRestarts",
+  "jointStartsFromSnapshot",
+  "jointInstalls",
+  "jointReads",
+  "jointLeaseReads",
+  "jointQuiescences",
+] as const;
+
+export type JointEvent = (typeof JOINT_EVENTS)[number];
+
 export class FaultCounts {
   readonly counts = new Map<Fault, number>();
 

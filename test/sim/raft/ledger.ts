@@ -5,7 +5,7 @@
 import type { PromotionResult } from "../../../nodehost/raft/types.js";
 import type { Index, ReplicaId, Term } from "../../../shared/types/ids.js";
 import { emptyMembership, type Membership } from "../../../shared/types/membership.js";
-import { FaultCounts } from "./fault-counts.js";
+import { FaultCounts, type JointEvent } from "./fault-counts.js";
 import type { MachineState } from "./machine.js";
 
 export class Ledger {
@@ -33,6 +33,7 @@ export class Ledger {
   sessionRefusals = 0;
   crashes = 0;
   readonly faults = new FaultCounts();
+  readonly joint = new Map<JointEvent, number>();
   /** Index of the entry that makes every state machine fail. */
   poisonedAt: Index | undefined;
   /** Number of times a leader became quiescent. */

@@ -43,11 +43,11 @@ export class Liveness {
     while (!this.#done()) {
       if (!world.step() || world.now > this.#deadline || world.steps > stepsMax) {
         // Replicas that all fail at the same entry are not replaced, so the shard stays there.
-        if (world.repair.hopeless || world.ledger.poisonedAt !== undefined) {
+        if ((world.repair.hopeless && !this.#isBlockedByPair()) || world.ledger.poisonedAt !== undefined) {
           world.ledger.faults.add("standstills");
           return;
         }
-        if (this.#stranded()) {
+        if (this.#stranded() || this.#strandedInPair()) {
           world.ledger.stranded += 1;
           return;
         }
@@ -121,6 +121,28 @@ export class Liveness {
     return false;
   }
 
+  /**
+   * The same dead end, for two votes of which one is a pair's: every quorum needs all three members. The masters never
+   * form such a pair, because they use joint consensus only with an odd number of votes.
+   */
+  #strandedInPair(): boolean {
+    const { voters, witnesses, removed } = this.#world.ledger.membership;
+    const left = [...voters.keys(), ...witnesses.keys()];
+    const isGone = (id: number): boolean => removed.has(id) && this.#world.node(id)?.core === undefined;
+    const waits = (id: number): boolean => {
+      const joint = this.#world.node(id)?.core?.membership.joint;
+      return joint !== undefined && (isGone(joint.outgoing) || isGone(joint.incoming));
+    };
+    return left.length === 2 && left.every(waits);
+  }
+
+  /** True if no data was lost, so that only a joint configuration can have stopped a shard of several votes. */
+  #isBlockedByPair(): boolean {
+    const nodes = [...this.#world.nodes.values()];
+    if (nodes.some((node) => node.refused !== undefined)) return false;
+    return nodes.some((node) => this.#isMember(node) && node.membership.joint !== undefined);
+  }
+
   #describe(): string {
     const lines = [`served ${this.#served}, acked ${this.#world.ledger.acked}, commit ${this.#world.ledger.commit}`];
     for (const node of this.#world.nodes.values()) lines.push(describeNode(node, this.#isMember(node)));
@@ -140,6 +162,8 @@ export function describeNode(node: SimNode, member: boolean): string {
   const members = [...applier.membership.voters.keys()].join(",");
   const learners = [...applier.membership.nonVotings.keys()].join(",");
   const witnesses = [...applier.membership.witnesses.keys()].join(",");
-  const shape = `applied ${applier.applied} voters ${members}; non-voting ${learners}; witnesses ${witnesses}`;
+  const { joint } = applier.membership;
+  const pair = joint === undefined ? "" : `; ${joint.incoming} replaces ${joint.outgoing}`;
+  const shape = `applied ${applier.applied} voters ${members}; non-voting ${learners}; witnesses ${witnesses}${pair}`;
   return `${who} ${volatile} ${shape}; ${durable} ${peers.join(", ")}`;
 }

@@ -101,5 +101,6 @@ export function witnessState(meta: SnapshotMeta): MachineState {
 /** Canonical text of a membership, for comparing replicas. */
 export function membershipText(m: Membership): string {
   const ids = (group: { keys(): Iterable<ReplicaId> }): string => [...group.keys()].sort((a, b) => a - b).join(",");
-  return `${m.configChangeIndex} v=${ids(m.voters)} n=${ids(m.nonVotings)} w=${ids(m.witnesses)} r=${ids(m.removed)}`;
+  const groups = `v=${ids(m.voters)} n=${ids(m.nonVotings)} w=${ids(m.witnesses)} r=${ids(m.removed)}`;
+  return `${m.configChangeIndex} ${groups}${m.joint === undefined ? "" : ` j=${m.joint.outgoing}→${m.joint.incoming}`}`;
 }

@@ -69,6 +69,11 @@ export interface SimOptions extends ProtocolOptions, FaultOptions {
   readonly witnessChange: number;
   /** Probability that a message with entries or a snapshot also reaches a member of the wrong kind (witness or not). */
   readonly misrouteChance: number;
+  // Options of the replacements by joint consensus.
+  /** Interval of the operator's steps (replacements.ts); 0 = none. */
+  readonly replaceEveryMs: number;
+  /** Probability that a step during a joint configuration tries to end it. */
+  readonly replaceEnd: number;
   // Options of the requests.
   /** Request timeouts are uniform up to twice this value. */
   readonly requestTimeoutMs: number;
@@ -182,6 +187,7 @@ export function drawOptions(seed: number, steps: number): SimOptions {
     ...drawFaults(seed, T),
     ...drawQuiescence(new Prng(seed, 4), T),
     ...drawRequests(new Prng(seed, 9), T),
+    ...drawReplacements(seed, T),
   };
 }
 
@@ -225,6 +231,15 @@ function drawWitnesses(r: Prng, T: number, voters: number) {
     witnessChange: on(0.7) ? r.float() : 0,
     misrouteChance: some && on() ? r.float() ** 2 * 0.05 : 0,
   };
+}
+
+/** Seeds up to 100 have no replacements, because the gate relies on the planted bugs that these runs catch. */
+function drawReplacements(seed: number, T: number) {
+  const r = new Prng(seed, 47);
+  if (seed <= 100 || !r.chance(0.5)) return { replaceEveryMs: 0, replaceEnd: 0 };
+  const replaceEveryMs = r.logRange(Math.floor(T / 10), T);
+  // With non-voting members from the start, the first replacement takes a single change.
+  return { replaceEveryMs, replaceEnd: r.pick([0.03, 0.15, 0.5]), learners: r.range(1, 3) };
 }
 
 function drawStorage(r: Prng, T: number) {

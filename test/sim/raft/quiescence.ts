@@ -2,6 +2,9 @@
  * The last phase of a run with quiescence. The shard must become quiescent when idle; after its leader dies the others
  * must elect a new one without any request; the dead node then returns and must catch up.
  */
+import { EntryType } from "../../../shared/raft/block.js";
+import { encodeConfigChange } from "../../../shared/raft/membership-codec.js";
+import { isTextbookQuorum } from "../../kit/majority.js";
 import { type SimNode, Violation, type World } from "./model.js";
 import { allQuiesced } from "./pulse.js";
 
@@ -23,10 +26,13 @@ export class QuiescencePhase {
     const { quiesceAfterMs, electionTimeoutMs } = world.options;
     if (quiesceAfterMs === 0 || world.ledger.stranded > 0 || world.repair.hopeless) return;
     if (world.ledger.poisonedAt !== undefined) return;
+    this.#unblockPromotions();
     const idleMs = this.#slowestMs * (quiesceAfterMs / electionTimeoutMs);
     await this.#until("quiesces", idleMs, () => allQuiesced(world));
     const leader = world.leader();
     if (leader?.core === undefined || world.ledger.membership.voters.size < 3) return;
+    // A pair beside a single other vote needs all three members.
+    if (!isTextbookQuorum(world.ledger.membership, (id) => id !== leader.id)) return;
     // The node may find its disk damaged and refuse to run.
     if (world.repair.needed) return;
     const { term } = leader.core;
@@ -34,6 +40,17 @@ export class QuiescencePhase {
     await this.#until("elects", 0, () => (world.leader()?.core?.term ?? 0) > term);
     leader.start();
     await this.#until("takes it back", idleMs, () => this.#follows(leader));
+  }
+
+  /** A promotion waits for the end of a joint configuration, and keeps the shard awake meanwhile. */
+  #unblockPromotions(): void {
+    const { joint } = this.#world.ledger.membership;
+    const leader = this.#world.leader();
+    if (joint === undefined || leader?.core?.status().promotions.some(({ state }) => state !== "gaveUp") !== true)
+      return;
+    const replicaId = leader.id === joint.outgoing ? joint.incoming : joint.outgoing;
+    const change = { kind: "remove", replicaId, target: "", expectedConfigChangeIndex: 0, bootstrap: false } as const;
+    leader.desk.propose(EntryType.ConfigChange, [encodeConfigChange(change)]);
   }
 
   #follows(node: SimNode): boolean {

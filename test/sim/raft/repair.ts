@@ -6,7 +6,8 @@
 import { EntryType } from "../../../shared/raft/block.js";
 import { encodeConfigChange } from "../../../shared/raft/membership-codec.js";
 import type { ReplicaId } from "../../../shared/types/ids.js";
-import type { ConfigChange, Membership } from "../../../shared/types/membership.js";
+import { type ConfigChange, isInJointPair, type Membership } from "../../../shared/types/membership.js";
+import { isTextbookQuorum } from "../../kit/majority.js";
 import { NODES_MAX, type RepairPort, type SimNode, type World } from "./model.js";
 import type { Prng } from "./prng.js";
 import { EventKind } from "./queue.js";
@@ -50,14 +51,16 @@ export class Repair implements RepairPort {
    * True if some voter could win an election, judging by the logs on the disks. A node that never started has an empty
    * log.
    */
-  #canServe({ voters, witnesses }: Membership, without: SimNode | undefined): boolean {
+  #canServe(membership: Membership, without: SimNode | undefined): boolean {
+    const { voters, witnesses } = membership;
     const able = [...voters.keys(), ...witnesses.keys()].filter((id) => {
       const node = this.#world.node(id);
       // A replica that was removed and has stopped does not vote either.
       return node !== without && node?.refused === undefined && (node?.retired !== true || node.alive);
     });
-    const quorum = Math.floor((voters.size + witnesses.size) / 2) + 1;
-    return able.some((id) => voters.has(id) && able.filter((other) => this.#isUpToDate(id, other)).length >= quorum);
+    const canWin = (id: ReplicaId): boolean =>
+      isTextbookQuorum(membership, (other) => able.includes(other) && this.#isUpToDate(id, other));
+    return able.some((id) => voters.has(id) && canWin(id));
   }
 
   #isUpToDate(candidate: ReplicaId, voter: ReplicaId): boolean {
@@ -103,9 +106,15 @@ export class Repair implements RepairPort {
     const lost = this.#members().find((node) => node.refused !== undefined);
     const leader = this.#world.leader();
     if (lost === undefined || leader === undefined) return;
-    const { voters, witnesses } = this.#world.ledger.membership;
-    const successor = this.#successors.get(lost.id) ?? this.#freshId();
+    const { voters, witnesses, joint } = this.#world.ledger.membership;
     const r = this.#random;
+    if (joint !== undefined) {
+      // No other change of the votes is accepted until the joint configuration has ended.
+      const replicaId = isInJointPair({ joint }, lost.id) ? lost.id : r.pick([joint.outgoing, joint.incoming]);
+      this.#propose(leader, { kind: "remove", replicaId, target: "" });
+      return;
+    }
+    const successor = this.#successors.get(lost.id) ?? this.#freshId();
     if (successor !== undefined && this.#world.node(successor) === undefined && r.chance(0.5)) {
       this.#successors.set(lost.id, successor);
       const like = voters.has(lost.id) ? "addVoter" : witnesses.has(lost.id) ? "addWitness" : "addNonVoting";

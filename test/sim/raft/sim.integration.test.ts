@@ -54,7 +54,7 @@ test(`${SEEDS} seeds of ${STEPS} steps hold every invariant and recover`, async 
   if (first !== undefined) assert.fail(`${failed.length} seeds failed\n${await explain(request(first.seed), first)}`);
   assert.equal(done, SEEDS);
   // A simulator in which nothing happens would pass as well (P70).
-  const { stranded, faults, ...happened } = totals;
+  const { stranded, faults, joint, ...happened } = totals;
   // A small number of seeds varies more around the average and may miss the rarest faults.
   const spread = volume(2, 1);
   for (const [name, value] of Object.entries(happened)) {
@@ -66,4 +66,6 @@ test(`${SEEDS} seeds of ${STEPS} steps hold every invariant and recover`, async 
   assert.ok(missing.length <= volume(faults.size / 10, 0), `never happened: ${missing.join(", ")}`);
   assert.ok((faults.get("standstills") ?? 0) <= (SEEDS / 20) * spread, "too many runs ended standing still");
   assert.ok(stranded <= (SEEDS / 50) * spread, `too many runs ended stranded: ${stranded}`);
+  // The first seeds replace no member. In the gate, the seeds that planted bugs name do.
+  for (const [name, value] of volume([], [...joint])) assert.ok(value > 0, `never happened: ${name}`);
 });

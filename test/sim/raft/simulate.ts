@@ -1,6 +1,6 @@
 /** Runs one seed: draws its options, runs its world with faults, then checks that it recovers. Never throws. */
 import { errorText } from "../../../shared/errors.js";
-import { addFaults, type Fault } from "./fault-counts.js";
+import { addFaults, type Fault, JOINT_EVENTS, type JointEvent } from "./fault-counts.js";
 import { Liveness } from "./liveness.js";
 import { type CoreFactory, Violation, type World } from "./model.js";
 import { drawOptions, type SimOptions } from "./options.js";
@@ -53,6 +53,7 @@ export interface Coverage {
   readonly sessionRepeats: number;
   readonly sessionRefusals: number;
   readonly faults: ReadonlyMap<Fault, number>;
+  readonly joint: ReadonlyMap<JointEvent, number>;
 }
 
 /** Adds the counts of two runs. */
@@ -78,12 +79,13 @@ export function addCoverage(a: Coverage, b: Coverage): Coverage {
     sessionRepeats: a.sessionRepeats + b.sessionRepeats,
     sessionRefusals: a.sessionRefusals + b.sessionRefusals,
     faults: addFaults(a.faults, b.faults),
+    joint: new Map(JOINT_EVENTS.map((event) => [event, (a.joint.get(event) ?? 0) + (b.joint.get(event) ?? 0)])),
   };
 }
 
 export function coverageText(coverage: Coverage): string {
-  const { faults, ...numbers } = coverage;
-  return [...Object.entries(numbers), ...faults].map(([name, value]) => `${name} ${value}`).join(", ");
+  const { faults, joint, ...numbers } = coverage;
+  return [...Object.entries(numbers), ...faults, ...joint].map(([name, value]) => `${name} ${value}`).join(", ");
 }
 
 export async function runSeed(request: RunRequest): Promise<RunResult> {
@@ -138,6 +140,7 @@ export function coverageOf(world: SimulatedWorld | undefined): Coverage {
     sessionRepeats: ledger?.sessionRepeats ?? 0,
     sessionRefusals: ledger?.sessionRefusals ?? 0,
     faults: ledger?.faults.counts ?? new Map(),
+    joint: ledger?.joint ?? new Map(),
   };
 }
 

@@ -6,6 +6,7 @@
  * replica is a member any more (repair.ts). Runs beyond the budget (`overBudget`) may end with a shard that has
  * stopped, but never with one that lost committed entries.
  */
+import { roleOf } from "../../../shared/types/membership.js";
 import { DAMAGES, needsStop } from "./damage.js";
 import { NODES_MAX, type SimNode, type World } from "./model.js";
 import type { Prng } from "./prng.js";
@@ -99,6 +100,9 @@ export class StorageNemesis {
   #mayLose(node: SimNode): boolean {
     const { nodes, repair, options } = this.#world;
     if (node.refused !== undefined || node.retired || (node.alive && node.core === undefined)) return false;
+    // A new witness that waits to be added: the masters add none that has failed.
+    const { membership } = this.#world.ledger;
+    if (roleOf(membership, node.id) === undefined && !membership.removed.has(node.id)) return false;
     // No second damage: it could make the log look new, and only the host, not the log, could detect that.
     if (node.disk.damaged !== undefined) return false;
     if (options.overBudget) return true;

@@ -13,11 +13,11 @@ import type { Prng } from "./prng.js";
 
 const WITNESSES_MAX = 2;
 
-/** Lowest id that was never a member in the applied membership; undefined when all ids are used up. */
+/** Lowest id that was never a member, and that no new witness has taken; undefined when all ids are used up. */
 export function freshId(world: World): ReplicaId | undefined {
   const { membership } = world.ledger;
   for (let id = 1; id <= NODES_MAX; id++) {
-    if (roleOf(membership, id) === undefined && !membership.removed.has(id)) return id;
+    if (roleOf(membership, id) === undefined && !membership.removed.has(id) && !world.nodes.has(id)) return id;
   }
   return undefined;
 }

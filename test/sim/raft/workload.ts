@@ -11,6 +11,7 @@ import type { SessionOutcome } from "./machine.js";
 import { SHARD_ID, type SimNode, type WorkloadPort, type World } from "./model.js";
 import type { Prng } from "./prng.js";
 import { EventKind } from "./queue.js";
+import { Replacements } from "./replacements.js";
 import { SessionClients } from "./session-clients.js";
 import { drawTarget } from "./transfers.js";
 import { freshId, WitnessTroubles } from "./witnesses.js";
@@ -47,6 +48,8 @@ export class Workload implements WorkloadPort {
     this.#every(witnessEveryMs, (node) => troubles.act(node));
     const lease = new LeaseTroubles(this.#world, this.#world.stream(32));
     this.#every(this.#world.options.leaseTroubleEveryMs, () => lease.act());
+    const replacements = new Replacements(this.#world, this.#world.stream(44));
+    this.#every(this.#world.options.replaceEveryMs, (node) => replacements.act(node));
   }
 
   #every(meanMs: number, call: (node: SimNode) => void): void {

@@ -1,4 +1,5 @@
 /** All invariants of a run, in the order in which they are checked. */
+import { countJointEvents } from "../joint-counts.js";
 import type { Invariant, World } from "../model.js";
 import { oracle } from "./oracle.js";
 import { electionSafety } from "./r01-one-leader-per-term.js";
@@ -34,6 +35,8 @@ import { idleFollowersTakeEntries } from "./r30-follower-accepts-entries.js";
 import { changesKeepQuorums } from "./r31-strict-reconfig.js";
 import { removedLeadersHandOver } from "./r32-removed-leader-transfers.js";
 import { packingKeepsState } from "./r33-packed-core-keeps-state.js";
+import { jointHasOnlyTwoNeighbours } from "./r34-joint-consensus.js";
+import { pairsKeepTheirVote } from "./r35-pair-keeps-its-vote.js";
 
 export function createInvariants(world: World): readonly Invariant[] {
   const all = [
@@ -69,8 +72,11 @@ export function createInvariants(world: World): readonly Invariant[] {
     changesKeepQuorums,
     removedLeadersHandOver,
     packingKeepsState,
+    jointHasOnlyTwoNeighbours,
+    pairsKeepTheirVote,
     oracle,
     requestsAreAnswered,
+    countJointEvents,
   ];
   return all.map((create) => create(world));
 }

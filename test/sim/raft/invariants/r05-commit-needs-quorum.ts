@@ -4,7 +4,8 @@
  */
 
 import type { ReplicaId } from "../../../../shared/types/ids.js";
-import { quorumSize } from "../../../../shared/types/quorum.js";
+import { isTextbookQuorum } from "../../../kit/majority.js";
+import { membershipText } from "../machine.js";
 import { type Invariant, Violation, type World } from "../model.js";
 
 export function committedIsDurable(world: World): Invariant {
@@ -22,23 +23,16 @@ export function committedIsDurable(world: World): Invariant {
       const here = node.view.term(commit);
       if (here !== term)
         throw new Violation("R5", `leader ${node.id} of term ${term} commits ${commit} of term ${here}`);
-      const { voters, witnesses } = core.membership;
-      const holding = (ids: Iterable<ReplicaId>): number => {
-        let count = 0;
-        for (const id of ids) {
-          const log = world.node(id)?.disk.log;
-          if (log !== undefined && (log.term(commit) === here || log.first > commit + 1)) count += 1;
-        }
-        return count;
+      const { membership } = core;
+      const holds = (id: ReplicaId): boolean => {
+        const log = world.node(id)?.disk.log;
+        return log !== undefined && (log.term(commit) === here || log.first > commit + 1);
       };
-      const data = holding(voters.keys());
-      const all = data + holding(witnesses.keys());
-      const needed = quorumSize(core.membership);
-      if (all < needed || data === 0) {
-        const where = `durable on ${all} members of ${needed}, ${data} of them voters`;
+      if (!isTextbookQuorum(membership, holds) || ![...membership.voters.keys()].some(holds)) {
+        const where = `durable on ${[...world.nodes.keys()].filter(holds)} of ${membershipText(membership)}`;
         throw new Violation("R5", `leader ${node.id} commits ${commit}@${here}: ${where}`);
       }
-      if (data < needed) ledger.witnessCommits += 1;
+      if (!isTextbookQuorum(membership, (id) => membership.voters.has(id) && holds(id))) ledger.witnessCommits += 1;
     },
   };
 }

@@ -3,7 +3,7 @@
  * own term. Quorums of consecutive memberships intersect.
  */
 
-import { quorumSize } from "../../../../shared/types/quorum.js";
+import { haveDisjointQuorums } from "../../../kit/majority.js";
 import { type Invariant, Violation, type World } from "../model.js";
 
 export function oneChangeAtATime(world: World): Invariant {
@@ -31,9 +31,7 @@ export function oneChangeAtATime(world: World): Invariant {
       const after = node.membership;
       if (after.configChangeIndex <= before.configChangeIndex || before.configChangeIndex < world.bootstrapBlock.last)
         return;
-      const groups = [before.voters, before.witnesses, after.voters, after.witnesses];
-      const all = new Set(groups.flatMap((group) => [...group.keys()]));
-      if (quorumSize(before) + quorumSize(after) <= all.size) {
+      if (haveDisjointQuorums(before, after)) {
         throw new Violation(
           "R12",
           `configurations ${before.configChangeIndex} and ${after.configChangeIndex} do not intersect`,

@@ -6,7 +6,8 @@
  */
 
 import { MessageType } from "../../../../shared/raft/message.js";
-import { quorumSize } from "../../../../shared/types/quorum.js";
+import { isTextbookQuorum } from "../../../kit/majority.js";
+import { membershipText } from "../machine.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 
 export function onlyVotersCount(world: World): Invariant {
@@ -48,18 +49,12 @@ export function onlyVotersCount(world: World): Invariant {
     onLeader(node) {
       const { core } = node;
       if (core === undefined) return;
-      const { voters, witnesses } = core.membership;
       const known = grants.get(node.id);
-      let votes = 0;
-      for (const id of [...voters.keys(), ...witnesses.keys()]) {
-        if (id === node.id ? node.disk.votes.get(core.term) === id : known?.term === core.term && known.from.has(id)) {
-          votes += 1;
-        }
-      }
-      if (votes < quorumSize(core.membership)) {
-        const all = `${voters.size} voters and ${witnesses.size} witnesses`;
-        throw new Violation("R13", `node ${node.id} leads term ${core.term} with ${votes} votes of ${all}`);
-      }
+      const hasVoted = (id: number): boolean =>
+        id === node.id ? node.disk.votes.get(core.term) === id : known?.term === core.term && known.from.has(id);
+      if (isTextbookQuorum(core.membership, hasVoted)) return;
+      const votes = `the votes of ${[...world.nodes.keys()].filter(hasVoted)} in ${membershipText(core.membership)}`;
+      throw new Violation("R13", `node ${node.id} leads term ${core.term} with ${votes}`);
     },
     afterInput(node) {
       const heard = heardRemoved.get(node.id);

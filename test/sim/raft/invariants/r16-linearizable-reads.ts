@@ -5,7 +5,7 @@
 
 import { MessageType } from "../../../../shared/raft/message.js";
 import type { RequestKey } from "../../../../shared/types/ids.js";
-import { quorumSize } from "../../../../shared/types/quorum.js";
+import { isTextbookQuorum } from "../../../kit/majority.js";
 import { keyNumber } from "../machine.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 import { leaseOf } from "../options-protocol.js";
@@ -45,13 +45,10 @@ export function readsAreFresh(world: World): Invariant {
     const now = current(node);
     const request = now.asked.get(keyNumber(key));
     if (request === undefined || request.configChangeIndex !== membership.configChangeIndex) return;
-    let confirmed = 0;
-    for (const id of [...membership.voters.keys(), ...membership.witnesses.keys()]) {
-      if (id === node.id || (now.answered.get(id) ?? 0) > request.round) confirmed += 1;
-    }
-    if (confirmed < quorumSize(membership)) {
-      throw new Violation("R16", `leader ${node.id} answers read ${key.sequence}, confirmed by ${confirmed} voters`);
-    }
+    const hasConfirmed = (id: number): boolean => id === node.id || (now.answered.get(id) ?? 0) > request.round;
+    if (isTextbookQuorum(membership, hasConfirmed)) return;
+    const confirmed = [...world.nodes.keys()].filter(hasConfirmed);
+    throw new Violation("R16", `leader ${node.id} answers read ${key.sequence}, confirmed only by ${confirmed}`);
   };
   return {
     id: "R16",

@@ -11,6 +11,7 @@
 import { MessageType } from "../../../../shared/raft/message.js";
 import type { ReplicaId, Term, TimeMs } from "../../../../shared/types/ids.js";
 import { roleOf } from "../../../../shared/types/membership.js";
+import { isTextbookQuorum } from "../../../kit/majority.js";
 import { unappliedChange } from "../changes.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 
@@ -98,10 +99,9 @@ function mayLead(world: World, node: SimNode): void {
   if (core === undefined) return;
   const who = `leader ${node.id} quiesces`;
   const { notified } = node.pulse;
-  const { voters, witnesses } = core.membership;
-  const counting = [...voters.keys(), ...witnesses.keys()];
-  const quiesced = counting.filter((id) => id === node.id || notified.has(id));
-  if (quiesced.length * 2 <= counting.length) throw new Violation("R21", `${who} without a quorum`);
+  if (!isTextbookQuorum(core.membership, (id) => id === node.id || notified.has(id))) {
+    throw new Violation("R21", `${who} without a quorum`);
+  }
   if (core.commit !== view.last || disk.log.last !== view.last) {
     throw new Violation("R21", `${who} with commit ${core.commit}, durable ${disk.log.last} of ${view.last}`);
   }

@@ -6,7 +6,7 @@
  */
 
 import { MessageType } from "../../../../shared/raft/message.js";
-import { quorumSize } from "../../../../shared/types/quorum.js";
+import { isTextbookQuorum } from "../../../kit/majority.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 
 export function leasesExclude(world: World): Invariant {
@@ -17,15 +17,11 @@ export function leasesExclude(world: World): Invariant {
     return node.core === undefined || node.core.promisedUntilMs > node.clock();
   };
   const leftMs = (node: SimNode): number => (node.core?.leaseUntilMs ?? Number.NEGATIVE_INFINITY) - node.clock();
-  const isBacked = (leader: SimNode): boolean => {
-    const { voters, witnesses } = leader.membership;
-    const ids = [...voters.keys(), ...witnesses.keys()];
-    const bound = ids.filter((id) => {
+  const isBacked = (leader: SimNode): boolean =>
+    isTextbookQuorum(leader.membership, (id) => {
       const node = world.node(id);
       return id === leader.id || (node !== undefined && promised(node));
     });
-    return bound.length >= quorumSize(leader.membership);
-  };
   return {
     id: "R24",
     text: "nobody becomes leader while the lease of an earlier one runs",

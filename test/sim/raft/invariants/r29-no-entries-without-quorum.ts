@@ -7,7 +7,7 @@
 
 import { MessageType } from "../../../../shared/raft/message.js";
 import type { ReplicaId, TimeMs } from "../../../../shared/types/ids.js";
-import { quorumSize } from "../../../../shared/types/quorum.js";
+import { isTextbookQuorum } from "../../../kit/majority.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 import { protocolConfig } from "../options-protocol.js";
 
@@ -20,12 +20,10 @@ export function cutOffLeadersAreSilent(world: World): Invariant {
   const hears = (node: SimNode, withinMs: number): boolean => {
     const status = node.core?.status();
     if (status?.role !== "leader") return true;
-    const { voters, witnesses } = status.membership;
-    const counts = (id: number): boolean => voters.has(id) || witnesses.has(id);
     const sinceMs = node.clock() - withinMs;
     if ((wokeMs.get(node.id) ?? sinceMs) > sinceMs) return true;
-    const heard = status.peers.filter((peer) => counts(peer.replicaId) && peer.lastContactMs >= sinceMs);
-    return heard.length + (counts(node.id) ? 1 : 0) >= quorumSize(status.membership);
+    const heard = status.peers.filter((peer) => peer.lastContactMs >= sinceMs).map((peer) => peer.replicaId);
+    return isTextbookQuorum(status.membership, (id) => id === node.id || heard.includes(id));
   };
   return {
     id: "R29",

@@ -5,7 +5,7 @@
 import { applyConfigChange } from "../../../../nodehost/rsm/members.js";
 import type { Index, ReplicaId, Term } from "../../../../shared/types/ids.js";
 import type { Membership } from "../../../../shared/types/membership.js";
-import { quorumSize } from "../../../../shared/types/quorum.js";
+import { isTextbookQuorum } from "../../../kit/majority.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 
 /** The members that a leader heard when its log grew. */
@@ -72,7 +72,6 @@ function heardBy(node: SimNode, withinMs: number): ReadonlySet<ReplicaId> {
 
 /** A change that leaves the number of voters and witnesses as it is is always allowed. */
 function isQuorum(heard: ReadonlySet<ReplicaId>, before: Membership, after: Membership): boolean {
-  const counting = [...after.voters.keys(), ...after.witnesses.keys()];
-  if (counting.length === before.voters.size + before.witnesses.size) return true;
-  return counting.filter((id) => heard.has(id)).length >= quorumSize(after);
+  if (after.voters.size + after.witnesses.size === before.voters.size + before.witnesses.size) return true;
+  return isTextbookQuorum(after, (id) => heard.has(id));
 }
