@@ -120,9 +120,8 @@ function refusalOf(m: Membership, change: ConfigChange): string | undefined {
 }
 
 /**
- * Refuses a third change of the votes during a joint configuration. The safety of joint consensus rests on the next
- * membership being either the old one or the new one. If a third voter could be removed, for example, two replicas
- * with different applied memberships could find disjoint quorums.
+ * Refuses a third change of the votes during a joint configuration. The proof of joint consensus
+ * (docs/internals/consensus.md) holds only if the next membership is either the old one or the new one.
  */
 function duringJointRefusal(m: Membership, { kind, replicaId }: ConfigChange): string | undefined {
   if (m.joint === undefined || kind === "shrink") return undefined;
