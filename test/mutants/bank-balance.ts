@@ -59,11 +59,11 @@ const BUGS: readonly Mutant[] = [
     invariant: "a witness stays beside a voter although another zone is free (B9)",
   },
   {
-    id: "making-way-exposes-a-zone",
+    id: "move-exposes-a-zone",
     file: "master/plan/placement/layout-search.ts",
-    find: "if (this.costs.exposesDomain(first.change, costThere)) continue;",
-    replace: "if (this.costs.exposesDomain(costThere, [])) continue;",
-    invariant: "the first of two moves makes the loss of a zone fatal (B8)",
+    find: "!this.costs.exposesDomain(member, staying, to.hostId)) {",
+    replace: "!this.costs.exposesDomain(member, [], to.hostId)) {",
+    invariant: "a move that makes way for another makes the loss of a zone fatal (B8)",
   },
   {
     id: "status-promises-every-move",
@@ -77,18 +77,20 @@ const BUGS: readonly Mutant[] = [
     file: "master/plan/placement/non-voter-slots.ts",
     find: "if (isCovered(rules, from) || isCovered(rules, to)) return false;",
     replace: "if (rules.cover.length > 0) return false;",
-    invariant: "the non-voting members of a shard with a cover rule stay uneven (B4)",
+    invariant: "the non-voting members of a shard with a cover rule stay uneven",
+    tests: ["master/plan/placement/layouts.integration.test.ts"],
   },
   {
     id: "relieved-host-is-forgotten",
     file: "master/plan/balance/cpu-loads.ts",
     find: "if (memory.isCooling(relieved)) memory.startCooldown(relieved);",
     replace: "if (memory.isCooling(relieved) && !hasJustMoved) memory.startCooldown(relieved);",
-    invariant: "a hot shard returns to the slow host that it has left, again and again (B5)",
+    invariant: "a hot shard returns to the slow host that it has left, again and again",
+    tests: ["master/plan/balance/hot-shards.integration.test.ts"],
   },
 ];
 
 export const BALANCE: readonly Mutant[] = BUGS.map((bug) => ({
-  ...bug,
   tests: ["test/sim/planner/balance.integration.test.ts"],
+  ...bug,
 }));

@@ -53,8 +53,8 @@ export const MASTERS: readonly Mutant[] = [
   {
     id: "relief-gives-up-spread",
     file: "master/plan/balance/moves.ts",
-    find: "ofMove(oldMember, staying, to.hostId))) <= 0;",
-    replace: "ofMove(oldMember, staying, hostId))) <= 0;",
+    find: "if (costs.exposesDomain(oldMember, staying, to.hostId)) return false;",
+    replace: "if (costs.exposesDomain(oldMember, staying, to.hostId)) return true;",
     invariant: "a replica leaves a full host for the zone of another voter",
     tests: ["master/plan/placement/capacity.integration.test.ts"],
   },

@@ -172,17 +172,19 @@ function startMove(ctx: PlanContext, facts: ShardFacts, { member, to, change }: 
   const request = { shardId, spec, role, taken, staying, avoid: "", limited: true, mark: thresholdFor(change) };
   const start = (host: HostRecord, why: string): PlannedAction | undefined =>
     ctx.mayMove(oldMember.hostId, host.hostId) ? planReplicaMove(ctx, facts, { oldMember, host, why }) : undefined;
-  if (role === "nonVoting" || signOf(change) >= 0) {
-    const isFree = whyHostCannotTakeReplica(ctx, to, request) === undefined;
+  const isFree = whyHostCannotTakeReplica(ctx, to, request) === undefined;
+  if (role === "nonVoting" || signOf(change) >= 0)
     return isFree ? start(to, "it makes way for a better placement of another member") : undefined;
-  }
-  // The search names one of the best hosts. A placement chooses among them as a repair would.
-  const isPromotion = facts.nonVotings.some(({ hostId }) => hostId === to.hostId);
-  const placement = isPromotion ? { place: to } : placeReplica(ctx, request);
-  const host = "place" in placement ? ctx.view.db.hosts.get(placement.place.hostId) : undefined;
-  if (host === undefined || ctx.isAvoided(host.hostId)) return undefined;
-  if (compareLexicographically(ctx.costs(spec).ofMove(oldMember, staying, host.hostId), change) > 0) return undefined;
-  return start(host, `better spread or fit with the placement rules on ${host.hostId}`);
+  const improve = (host: HostRecord) => start(host, `better spread or fit with the placement rules on ${host.hostId}`);
+  if (facts.nonVotings.some(({ hostId }) => hostId === to.hostId)) return improve(to);
+  // The search names any one of the best hosts. Prefer the host that a repair would choose, if that is as good.
+  const placement = placeReplica(ctx, request);
+  const chosen = "place" in placement ? ctx.view.db.hosts.get(placement.place.hostId) : undefined;
+  const isAsGood = ({ hostId }: HostRecord): boolean =>
+    !ctx.isAvoided(hostId) &&
+    compareLexicographically(ctx.costs(spec).ofMove(oldMember, staying, hostId), change) === 0;
+  if (chosen !== undefined && isAsGood(chosen)) return improve(chosen);
+  return isFree ? improve(to) : undefined;
 }
 
 /**

@@ -11,12 +11,12 @@ import { World } from "../../../test/sim/planner/planner-world.js";
 const EACH = 0.01;
 const IDLE_PERCENT = 5;
 
-/** Every host reports the processor load that the writes of its shards cause. */
-function work(world: World): Map<string, number> {
+/** Every host reports the processor load that the writes of its shards cause. A slow host needs four times as much. */
+function work(world: World, slowHostId = ""): Map<string, number> {
   const percent = new Map([...world.hosts.keys()].map((hostId) => [hostId, IDLE_PERCENT]));
   for (const { membership, leader, writesPerSecond = 0 } of world.shards.values()) {
     const hostId = membership.voters.get(leader) ?? "";
-    percent.set(hostId, (percent.get(hostId) ?? 0) + writesPerSecond * EACH);
+    percent.set(hostId, (percent.get(hostId) ?? 0) + writesPerSecond * EACH * (hostId === slowHostId ? 4 : 1));
   }
   for (const [hostId, cpuPercent] of percent) {
     const host = world.hosts.get(hostId);
@@ -25,9 +25,9 @@ function work(world: World): Map<string, number> {
   return percent;
 }
 
-function runWorking(world: World, forMs: number): void {
+function runWorking(world: World, forMs: number, slowHostId = ""): void {
   world.runUntil(() => {
-    work(world);
+    work(world, slowHostId);
     return false;
   }, forMs);
 }
@@ -105,6 +105,21 @@ test("a hot shard without a voter on a less busy host gets one there, and is led
   assert.ok(most(world) < before, `${before} % before, ${most(world)} % after`);
   assert.ok(world.whole);
   peace(world);
+});
+
+test("evening out the leaders does not bring a hot shard back to a slow host, also after its cooldown", () => {
+  const world = World.ready(3, [{}, ...many(5).map(() => ({ placement: ["balance=off"] }))]);
+  for (const [shardId, shard] of world.shards) {
+    const [leader = 0] =
+      [...shard.membership.voters].find(([, hostId]) => hostId === `h${Math.ceil(shardId / 2)}`) ?? [];
+    Object.assign(shard, { leader, term: shard.term + 1, writesPerSecond: 800 });
+  }
+  const before = world.transfers.length;
+  runWorking(world, 6 * CONFIG.coolMs, "h1");
+  assert.deepEqual(
+    world.transfers.slice(before).map(({ from }) => from),
+    ["h1"],
+  );
 });
 
 test("whatever the loads are, quorums stay, the busiest host gets no busier, and it ends", () => {

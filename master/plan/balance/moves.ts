@@ -105,7 +105,9 @@ export function mayMoveMemberTo(ctx: PlanContext, facts: ShardFacts, oldMember: 
   const [taken, staying] = [hostsWithReplicaOf(ctx, facts), stayingMembers(facts.members, oldMember)];
   const request = { spec, role, staying, shardId, taken, avoid: "", limited: true, mark: "balance" } as const;
   if (whyHostCannotTakeReplica(ctx, to, request) !== undefined) return false;
-  return signOf(safetyOf(ctx.costs(spec).ofMove(oldMember, staying, to.hostId))) <= 0;
+  const costs = ctx.costs(spec);
+  if (costs.exposesDomain(oldMember, staying, to.hostId)) return false;
+  return signOf(safetyOf(costs.ofMove(oldMember, staying, to.hostId))) <= 0;
 }
 
 /**

@@ -4,7 +4,8 @@
  *
  * Sometimes no single move helps, because another member is in the way. For example, the only host of a zone has the
  * witness, and both voters are in another zone. The search then looks for two moves, and returns the first of them.
- * That move never makes the loss of a domain fatal.
+ *
+ * No move makes the loss of a domain fatal (`PlacementCosts.exposesDomain`).
  */
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import { membersOf, type Role, roleOf } from "../../../shared/types/membership.js";
@@ -137,8 +138,7 @@ export class LayoutSearch {
   }
 
   /** Returns the next move of the shard, or undefined if neither one move nor two would improve its layout. */
-  findMove(shard: ShardRecord, accepts: Accepts = () => true): LayoutMove | undefined {
-    const excess = this.excessOf(shard);
+  findMove(shard: ShardRecord, accepts: Accepts = () => true, excess = this.excessOf(shard)): LayoutMove | undefined {
     const isWorseThanBest = excess !== undefined && signOf(excess) > 0;
     // The best cost is exact only if the domains are nested, which those of `vary` rules need not be.
     if (excess !== undefined && !isWorseThanBest && this.costs.rules.vary.length === 0) return undefined;
@@ -148,8 +148,6 @@ export class LayoutSearch {
     let best: { readonly first: LayoutMove; readonly change: Cost } | undefined;
     for (const member of members) {
       for (const first of this.#movesOf(member, members, accepts, false)) {
-        const costThere = this.costs.ofAdding(member.role, stayingMembers(members, member))(first.to.hostId);
-        if (this.costs.exposesDomain(first.change, costThere)) continue;
         const after = members.map((m) => (m === member ? { ...m, hostId: first.to.hostId, isMovable: false } : m));
         const second = this.#findImprovement(after, accepts);
         // Non-voting members are no part of the layout's cost.
@@ -177,7 +175,8 @@ export class LayoutSearch {
     const from = this.#byId.get(member.hostId);
     if (!member.isMovable || from === undefined) return [];
     const { role } = member;
-    const costOn = this.costs.ofAdding(role, stayingMembers(members, member));
+    const staying = stayingMembers(members, member);
+    const costOn = this.costs.ofAdding(role, staying);
     const costHere = costOn(member.hostId);
     const moves: LayoutMove[] = [];
     for (const hosts of this.#classes) {
@@ -188,7 +187,7 @@ export class LayoutSearch {
         const cost = costOn(to.hostId);
         if (cost[0] !== 0) break;
         const change = addCosts(cost, costHere, -1);
-        if (!mustImprove || signOf(change) < 0) {
+        if ((!mustImprove || signOf(change) < 0) && !this.costs.exposesDomain(member, staying, to.hostId)) {
           if (!accepts(role, to, change)) continue;
           moves.push({ member, to, change });
         }
@@ -206,6 +205,7 @@ export class LayoutSearch {
       const to = role === "nonVoting" && isMovable ? this.#byId.get(hostId) : undefined;
       if (to === undefined || !this.#targets.has(to)) return [];
       const staying = stayingMembers(members, member);
+      if (this.costs.exposesDomain(member, staying, hostId)) return [];
       const change = this.costs.ofMove(member, staying, hostId);
       return signOf(change) < 0 && this.costs.ofAdding("voter", staying)(hostId)[0] === 0
         ? [{ member, to, change }]
@@ -238,11 +238,14 @@ export class LayoutSearch {
 function membersOfLayout(db: MasterStateView, shard: ShardRecord): Member[] {
   const { confirmed, dataSets } = shard;
   if (confirmed === undefined) return [];
-  return [...membersOf(confirmed)].map(([replicaId, hostId]) => {
-    const role = roleOf(confirmed, replicaId) ?? "voter";
-    if (role === "witness") return { hostId, role, isMovable: mayMoveWitness(db, shard, replicaId) };
-    return { hostId, role, isMovable: role === "voter" || dataSets.has(replicaId) };
-  });
+  // The two members of a joint configuration share one vote, which is about to be the new member's alone.
+  return [...membersOf(confirmed)]
+    .filter(([replicaId]) => replicaId !== confirmed.joint?.outgoing)
+    .map(([replicaId, hostId]) => {
+      const role = roleOf(confirmed, replicaId) ?? "voter";
+      if (role === "witness") return { hostId, role, isMovable: mayMoveWitness(db, shard, replicaId) };
+      return { hostId, role, isMovable: role === "voter" || dataSets.has(replicaId) };
+    });
 }
 
 /** The better move comes first. In a tie, that is the move of a witness, which copies no data. */

@@ -154,3 +154,26 @@ test("a shard that needs fewer voters keeps the one that its rule for leaders pr
     layoutOf(world),
   );
 });
+
+test("a shard does not count as badly spread while two members of one zone share a vote", () => {
+  const world = start(["a", "b", "c", "d", "a"], {});
+  world.commit(
+    prepareReplicaMove(world.view(), { shardId: 1, from: "h1", to: "h5", why: "" }).command ?? assert.fail(),
+  );
+  assert.ok(world.runUntil(() => world.state.shards.get(1)?.confirmed?.joint !== undefined, 30_000));
+  assert.equal(notesOf(world), "");
+});
+
+test("a shard with a cover rule keeps its members on the covered hosts, and its other non-voting member is balanced", () => {
+  const spec = { voters: 1, nonVotings: 1, placement: ["member=1;data", "cover=edge"] };
+  const world = start(["a data", "b edge", "c"], spec);
+  for (let i = 0; i < 5; i++) world.createShard(spec);
+  settled(world);
+  add(world, "c");
+  world.balanceUntilMs = Number.POSITIVE_INFINITY;
+  const counts = () => ["h2", "h3", "h4"].map((hostId) => world.state.placedCount(hostId)).join();
+  assert.ok(
+    world.runUntil(() => world.whole && counts() === "6,4,2", LONG_MS),
+    counts(),
+  );
+});

@@ -135,11 +135,18 @@ export class PlacementCosts {
   }
 
   /**
-   * True if a move with this change of the cost makes the loss of a domain fatal. `costThere` is the member's cost on
-   * the new host. One more vote in a domain whose loss is fatal already makes no difference.
+   * True if the move makes the loss of a domain fatal, for the quorum or for the data. Balancing makes no such move, even
+   * if it lowers the cost, unless a rule of the operator demands it. One more vote in a domain whose loss is fatal already
+   * makes no difference.
    */
-  exposesDomain(change: Cost, costThere: Cost): boolean {
-    return this.sharedVotes(costThere).some(
+  exposesDomain(member: PlacedMember, staying: readonly PlacedMember[], to: HostId): boolean {
+    const costOn = this.ofAdding(member.role, staying);
+    const there = costOn(to);
+    const change = addCosts(there, costOn(member.hostId), -1);
+    const first = change.findIndex((part) => part !== 0);
+    const isForRule = first === 0 || this.labels[Math.floor((first - 1) / 2)]?.isRule === true;
+    if (isForRule && signOf(change) < 0) return false;
+    return this.sharedVotes(there).some(
       (votes, at) => (change[2 + 2 * at] ?? 0) > 0 || ((change[1 + 2 * at] ?? 0) > 0 && votes === this.#votesMax),
     );
   }

@@ -292,10 +292,10 @@ function choose(ctx: PlanContext, request: PlacementRequest, candidates: readonl
   const costOn = ctx.costs(request.spec).ofAdding(request.role, request.staying);
   for (const host of candidates) {
     const cost = costOn(host.hostId);
-    const rank = [
-      Number(!ctx.current.has(host.hostId)),
-      aversionTo(ctx, request, host),
-      ...safetyOf(cost),
+    const rank = [Number(!ctx.current.has(host.hostId)), aversionTo(ctx, request, host), ...safetyOf(cost)];
+    // Most hosts lose on safety already, so that their capacity need not be looked up.
+    if (best.length > 0 && compareLexicographically(rank, bestRank) > 0) continue;
+    rank.push(
       // Avoids a host that has just joined, until it is known that its peers reach it.
       Number(ctx.host(host.hostId)?.reached === false),
       countHostsOnSameMachine(ctx, host, request.taken),
@@ -304,7 +304,7 @@ function choose(ctx: PlanContext, request: PlacementRequest, candidates: readonl
       cost.at(-1) ?? 0,
       Number(ctx.capacity.lackOf(host.hostId, request.shardId, "balance") !== undefined),
       ctx.replicaCount(host.hostId),
-    ];
+    );
     const order = best.length === 0 ? -1 : compareLexicographically(rank, bestRank);
     if (order < 0) {
       best = [host];

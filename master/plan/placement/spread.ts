@@ -51,16 +51,17 @@ export class SpreadTracker {
     const search = this.#searches?.of(shard);
     if (search === undefined) return undefined;
     const { costs } = search;
-    const move = search.findMove(shard);
+    const excess = search.excessOf(shard);
+    const move = search.findMove(shard, undefined, excess);
     const labelOf = (change: Cost = []): string | undefined => costs.worseLabel(change.map((part) => -part));
-    const label = costs.worseLabel(search.excessOf(shard) ?? []) ?? labelOf(move?.change);
+    const label = costs.worseLabel(excess ?? []) ?? labelOf(move?.change);
     if (label === undefined) return undefined;
     if (costs.rules.balance !== "on") return { label, obstacle: "balanceRule" };
     // The membership of a shard with an open operation is about to change, so it is too early to give up.
     if (shard.operationId !== 0) return { label, obstacle: undefined };
     if (move === undefined) return { label, obstacle: "noMove" };
     const isUp = ({ hostId }: HostRecord): boolean => !this.#down.has(hostId);
-    const canMove = this.#down.size === 0 || search.findMove(shard, (_, to) => isUp(to)) !== undefined;
+    const canMove = this.#down.size === 0 || search.findMove(shard, (_, to) => isUp(to), excess) !== undefined;
     return { label, obstacle: canMove ? undefined : "hostsDown" };
   }
 }

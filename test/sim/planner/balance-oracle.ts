@@ -116,8 +116,8 @@ export class BalanceOracle {
   }
 
   #mayMove(shard: Shard, from: BalanceHost, to: BalanceHost): boolean {
-    const { shardId, spec, voters, witnesses, members } = shard;
-    const isFull = !witnesses.includes(from) && this.#world.diskShareWithOneMore(to) > DISK_SHARE_MAX;
+    const { shardId, spec, voters, members } = shard;
+    const isFull = this.#world.diskShareWithOneMore(to) > DISK_SHARE_MAX;
     if (members.includes(to) || isFull || !mayHold(spec, shard, from, to)) return false;
     // A covered host would get a new member.
     if (matchesRule(spec, "cover", from) === true) return false;

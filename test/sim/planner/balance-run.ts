@@ -65,8 +65,12 @@ export function balanceRun({ seed, steps, faults = OPERATION_NAMES }: ClusterSpe
 }
 
 function found(scene: Scene, layout: readonly number[]): void {
-  for (const [at, zone] of scene.zones.entries()) for (let n = 0; n < (layout[at] ?? 0); n++) addHost(scene, zone);
+  const zones = scene.zones.flatMap((zone, at) => Array.from({ length: layout[at] ?? 0 }, () => zone));
+  // If the hosts of the last zones join late, most shards have a layout to improve.
+  const late = scene.isMixed ? zones.splice(3 + scene.random.int(zones.length - 2)) : [];
+  for (const zone of zones) addHost(scene, zone);
   scene.checks.runUnchecked(scene.world.config.timing.warmUpMs + 5_000);
   for (let left = 1 + scene.random.int(3); left > 0; left--) createKeyspace(scene);
+  for (const zone of late) addHost(scene, zone);
   scene.checks.run(65_000);
 }

@@ -6,10 +6,10 @@ import { balanceRun, OPERATIONS_PER_RUN } from "./balance-run.js";
 
 /** Four hosts die one after another, which must not count as many hosts that keep failing. */
 const SERIAL_DEATHS_SEED = 3_256;
-/** A hot shard leaves a slow host, and evening out the leaders must not bring it back when its cooldown ends. */
-const SLOW_HOST_SEED = 7_310_059;
+/** These seeds have layouts that few seeds draw, and that the planted bugs of placement need. */
+const LAYOUT_SEEDS = [69, 75, 96, 102];
 
-for (const seed of new Set([SERIAL_DEATHS_SEED, SLOW_HOST_SEED, ...seedsOf(24, 300)])) {
+for (const seed of new Set([SERIAL_DEATHS_SEED, ...LAYOUT_SEEDS, ...seedsOf(24, 300)])) {
   test(`leaders and replicas are balanced in time after ordinary operations, and then settle: seed ${seed}`, () => {
     assert.deepEqual(balanceRun({ seed, steps: OPERATIONS_PER_RUN }).problems, []);
   });
