@@ -12,6 +12,7 @@ import { countRetiredShardsByHost, type RetiredShardCounts } from "./balance/ret
 import { findSlowHosts, type SlowHosts } from "./balance/slow-hosts.js";
 import { isNotApplyingOrServing } from "./member-condition.js";
 import { PlanMemoryBuilder } from "./memory.js";
+import { findMissedHosts } from "./missed-hosts.js";
 import { HostCapacityTracker } from "./placement/capacity.js";
 import { PlacementCosts } from "./placement/placement-cost.js";
 import { type PlacementRules, parsePlacementRules } from "./placement/placement-rules.js";
@@ -66,6 +67,7 @@ export class PlanContext {
   #moves = 0;
   #hosts: readonly HostRecord[] | undefined;
   #fullHosts: ReadonlyMap<HostId, HostLoad> | undefined;
+  #missed: ReadonlySet<HostId> | undefined;
   #additions: ReplicaAdditionSummary | undefined;
   #retired: RetiredShardCounts | undefined;
   #restraints: readonly PlanningRestriction[] | undefined;
@@ -182,6 +184,12 @@ export class PlanContext {
 
   host(hostId: HostId): DetectorHostView | undefined {
     return this.view.detector.hosts.get(hostId);
+  }
+
+  /** True if the host's peers have lost it since its last report, although that report may still count as current. */
+  isMissed(hostId: HostId): boolean {
+    this.#missed ??= findMissedHosts(this.view.detector, this.current);
+    return this.#missed.has(hostId);
   }
 
   /** Returns why other hosts cannot reach this host although the masters hear it. Empty if they can reach it. */

@@ -85,3 +85,15 @@ test("a leader without NATS never hands over to a full disk, and rarely to an un
   host.disk = { ...host.disk, diskFull: true };
   assert.equal(timesChosen(), 0);
 });
+
+test("balancing gives no leader to a host that its peers have lost since its last report", () => {
+  const world = World.ready(3, [{}]);
+  const concern = () => findConcernBarringHostAsLeader(new PlanContext(world.view(), 0, 0), "h3", "balance");
+  world.host(3).isolatedMs = world.nowMs;
+  world.step();
+  assert.equal(concern(), undefined, "it still reports, so only its links are broken");
+  world.host(3).isolatedMs = undefined;
+  world.kill(3);
+  world.step();
+  assert.equal(concern(), "hostMissed");
+});

@@ -46,6 +46,7 @@ export const LEADER_ELIGIBILITY = {
   behind:         { balance: "no",  evacuate: "yes",    admin: "yes", cutOff: "yes" },
   hostEvacuated:  { balance: "no",  evacuate: "no",     admin: "no",  cutOff: "no" },
   hostNotUp:      { balance: "no",  evacuate: "no",     admin: "no",  cutOff: "no" },
+  hostMissed:     { balance: "no",  evacuate: "last",   admin: "yes", cutOff: "last" },
   hostRestarted:  { balance: "yes", evacuate: "yes",    admin: "yes", cutOff: "no" },
   diskFull:       { balance: "no",  evacuate: "no",     admin: "no",  cutOff: "no" },
   hostSlow:       { balance: "no",  evacuate: "last",   admin: "no",  cutOff: "last" },
@@ -160,6 +161,8 @@ function appliesToHost(ctx: PlanContext, concern: LeaderConcern, hostId: HostId)
       return ctx.evacuationReason(hostId) !== undefined;
     case "hostNotUp":
       return ctx.host(hostId)?.state !== "Up" && ctx.host(hostId)?.state !== "Restarted";
+    case "hostMissed":
+      return ctx.isMissed(hostId);
     case "hostRestarted":
       return ctx.host(hostId)?.state === "Restarted";
     case "diskFull":

@@ -72,7 +72,7 @@ export function shardFactsIfMovable(ctx: PlanContext, shard: ShardRecord): Shard
   const quiet = leader !== undefined && inconsistent === "" && toConfirm === undefined;
   const whole =
     voters.length === shard.spec.voters &&
-    members.every((m) => m.live && m.eviction === undefined && m.trouble === undefined);
+    members.every((m) => m.live && m.eviction === undefined && m.trouble === undefined && !ctx.isMissed(m.hostId));
   return quiet && whole && checkQuorumForStep(facts, { kind: "addNonVoting" }) === undefined ? facts : undefined;
 }
 
