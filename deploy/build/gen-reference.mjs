@@ -137,7 +137,8 @@ ${optionsOf(program).join("\n")}
 | 70 | the process exited because its disk failed or its data directory became unusable |
 
 Irreversible commands need \`--yes\`. Without it they show what would happen, change nothing, and exit with 1. With
-\`--dry-run\` they do the same and exit with 0. Other commands support \`--dry-run\` where it is listed.
+\`--dry-run\` they do the same and exit with 0. Other commands support \`--dry-run\` where it is listed. A dry run also
+exits with 0 if it finds that the command would need \`--force\` or \`--allow-pause\`. With \`--json\`, its field \`refused\` is then true.
 
 ${parts.join("\n\n")}
 `;

@@ -15,7 +15,7 @@ import { restoreAsNewKeyspaceOrShard } from "./restore-keyspace.js";
 const WISH = { key: "", app: "kv", name: "", voters: 3, nonVotings: 0, witnesses: 0, count: 1, shardId: 0 };
 const SETTINGS = { electionTicks: 10, heartbeatTicks: 1, snapshotEntries: 10, compactionOverhead: 10 };
 
-function create(world: World, request: Partial<typeof WISH> = {}) {
+function create(world: World, request: Partial<typeof WISH & { placement: string[] }> = {}) {
   const master = { loop: { view: () => world.view() }, store: { view: () => world.view().db } } as unknown as Master;
   const context = { env: createRealEnv(), master, settings: SETTINGS, signal: new AbortController().signal };
   return createShards(context, { ...WISH, placement: [], dryRun: true, settings: null, ...request });
@@ -36,6 +36,11 @@ test("an even number of voters is accepted, with a note that one voter less tole
   assert.deepEqual(await advice(4), ["4 members vote: 1 may fail, as with 3; with 5, 2 may fail"]);
   for (const [voters, witnesses] of [[1], [2, 1], [3], [5]] as const)
     assert.deepEqual(await advice(voters, witnesses), []);
+});
+
+test("a rule that matches no host is accepted, with a warning", async () => {
+  const { plan } = await create(World.ready(3), { placement: ["leader=zone=x"] });
+  assert.match(plan.at(-1) ?? "", /^warning: the rule leader=zone=x matches no host/);
 });
 
 test("a name made of digits is refused, because it looks like an id", async () => {

@@ -22,7 +22,13 @@ import {
   type ShardSpec,
 } from "../db/index.js";
 import type { Master } from "../loop/index.js";
-import { findPlacementRulesProblem, hostCapacityWarnings, type PlanView, placeNewShard } from "../plan/index.js";
+import {
+  findPlacementRulesProblem,
+  hostCapacityWarnings,
+  type PlanView,
+  placeNewShard,
+  unmatchedRuleWarnings,
+} from "../plan/index.js";
 import { appHoldsObjects } from "../views/object-apps.js";
 
 const VOTERS_MAX = 7;
@@ -84,7 +90,11 @@ export async function createShards(
   const members = withShardDefaults(request, master.store.view(), first?.spec);
   const shardRequests = shardRequestsOf(request, members, settingsOf(request, context.settings));
   checkKey(master.store.view(), request.key, shardRequests);
-  const reply: CreateShardsReply = { shardIds: [], created: false, plan: evenVoteCountWarnings(members) };
+  const advice = [
+    ...evenVoteCountWarnings(members),
+    ...unmatchedRuleWarnings(members.placement, master.store.view().hosts.values()),
+  ];
+  const reply: CreateShardsReply = { shardIds: [], created: false, plan: advice };
   if (request.dryRun) return { ...reply, plan: [...dryRun(viewOf(master), shardRequests, env), ...reply.plan] };
   const isKnown = ({ clientKey }: ShardRequest): boolean =>
     clientKey !== "" && master.store.view().clientKeys.get(clientKey) !== undefined;

@@ -1,12 +1,14 @@
-/** Tests commands for hosts that reach a new leading master before the hosts' reports do. */
+/** Tests commands for hosts that reach the leading master before the reports that would decide them. */
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { TimeSlicer } from "../../shared/scheduling/slicer.js";
+import { isRefusedPlan } from "../../shared/text/refusal.js";
 import { TIMING, World } from "../../test/sim/planner/planner-world.js";
 import { ReportStore } from "../detect/index.js";
 import type { Master } from "../loop/index.js";
 import { forecastSpecChange } from "../plan/index.js";
+import { toHostMessages } from "../views/views.js";
 import { setHostState } from "./host-admin.js";
 
 const REQUEST = { hostId: "", durationMs: 60_000, labels: {}, dryRun: false, force: false, reason: "", by: "test" };
@@ -91,5 +93,27 @@ describe("commands for hosts during the warm-up of a new leading master", () => 
     await assert.rejects(set(world, ["h1"], "removed"), { code: "DL_ERR_UNSAFE" });
     const shard = world.view().db.shards.get(1) ?? assert.fail();
     assert.equal(forecastSpecChange(world.view(), shard, { ...shard.spec, nonVotings: 1 }).against, "");
+  });
+});
+
+describe("a host that has just died or left", () => {
+  it("counts as down for a maintenance as soon as its peers have reported, in every shard", async () => {
+    const world = World.ready(3, [{}, {}, {}, {}, {}, {}]);
+    assert.equal(isRefusedPlan((await set(world, ["h2"], "maintenance", { dryRun: true })).plan), false);
+    world.kill(1);
+    world.step();
+    assert.equal(world.view().detector.hosts.get("h1")?.state, "Up");
+    const { plan } = await set(world, ["h2"], "maintenance", { dryRun: true });
+    assert.ok(isRefusedPlan(plan));
+    assert.match(plan.join(), /without these hosts 6 shards/);
+  });
+
+  it("is listed without the replicas that it keeps after a drain", async () => {
+    const world = World.ready(4, [{}, {}, {}, {}]);
+    await set(world, ["h1"], "draining");
+    assert.ok(world.runUntil(() => world.state.placedCount("h1") === 0 && world.whole, 30_000));
+    assert.ok((world.view().reports.of("h1")?.load.replicas ?? 0) > 0);
+    const [listed] = toHostMessages(world.view(), [world.state.hosts.get("h1") ?? assert.fail()]);
+    assert.equal(listed?.load?.replicas, 0);
   });
 });

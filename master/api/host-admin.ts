@@ -11,6 +11,7 @@ import { OpError } from "../../shared/errors.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import { pluralize } from "../../shared/text/count.js";
+import { riskLines } from "../../shared/text/refusal.js";
 import type { HostId } from "../../shared/types/ids.js";
 import type { HostRecord, MasterCommand } from "../db/index.js";
 import type { Master } from "../loop/index.js";
@@ -69,7 +70,7 @@ export async function setHostState(context: AdminContext, request: HostStateRequ
   }
   if (!request.dryRun) await give(context, commands);
   const lines = isUncertain ? [REPORTS_MISSING, ...plan] : [...plan];
-  if (against !== "") lines.push(`${request.force ? "forced despite this risk" : "refused"}: ${against}`);
+  lines.push(...riskLines(against, request.force));
   const view = context.master.loop.view() ?? context.view;
   const shown = toHostMessages(view, hosts);
   return { host: shown[0] ?? {}, hosts: shown, plan: lines };

@@ -45,7 +45,8 @@ test("a keyspace gets its shards, clients learn its slots from any host, and it 
   await assert.rejects(change({}), codeIs("DL_ERR_INVALID_ARGUMENT", /no change was specified/));
   await assert.rejects(change({ place: ["far"] }), codeIs("DL_ERR_INVALID_ARGUMENT", /rule "far"/));
   await assert.rejects(masters.changeKeyspace("b", { voters: 1, ...TIMEOUT }), codeIs("DL_ERR_KEYSPACE_NOT_FOUND"));
-  assert.match((await change({ voters: 1, dryRun: true })).join("\n"), /shard 4: 2 of 3 members of role voter leave/);
+  const shrinking = (await change({ voters: 1, place: ["vary=zoen"], dryRun: true })).join("\n");
+  assert.match(shrinking, /shard 4: 2 of 3 members of role voter leave\nwarning: .* 2\+1\+1.*\nwarning: .*vary=zoen/);
   assert.deepEqual(await wanted(), new Array(4).fill([3, []]));
   await change({ place: ["vary=zone"] });
   assert.deepEqual(await wanted(), new Array(4).fill([3, ["vary=zone"]]));

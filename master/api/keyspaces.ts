@@ -9,6 +9,7 @@ import { firstSlotOfNthEqualRange, hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "..
 import { errorText, hasErrorReason, isOpError, OpError } from "../../shared/errors.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { pluralize } from "../../shared/text/count.js";
+import { riskLines } from "../../shared/text/refusal.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import {
@@ -36,6 +37,8 @@ import {
   forecastSpecChange,
   initialShardCount,
   type PlanView,
+  unmatchedRuleWarnings,
+  voteChangeWarnings,
 } from "../plan/index.js";
 import type { LeadingMasterState } from "../views/leader-state.js";
 import { appHoldsObjects } from "../views/object-apps.js";
@@ -91,7 +94,11 @@ export async function createKeyspace(
     throw new OpError("DL_ERR_KEYSPACE_EXISTS", `${spec.name} is a copy from a backup: see drumline keyspace promote`);
   }
   if (!known) checkExisting(view, request);
-  const plan = [...evenVoteCountWarnings(spec), ...describeDefaultKeyspaceOnCreate(view.db, spec.name)];
+  const plan = [
+    ...evenVoteCountWarnings(spec),
+    ...unmatchedRuleWarnings(spec.placement, view.db.hosts.values()),
+    ...describeDefaultKeyspaceOnCreate(view.db, spec.name),
+  ];
   if (!known && request.shardIds.length === 0) {
     const hostIds = chooseReplicaHosts(view, spec, env.random.int(0x7fffffff)).map((place) => place.hostId);
     const slots = `about ${Math.round(KEYSPACE_SLOT_COUNT / shardIds.length)} of ${KEYSPACE_SLOT_COUNT} slots each`;
@@ -255,7 +262,7 @@ function changeOfShards(view: PlanView, record: KeyspaceRecord, request: ChangeR
     allowsPause,
     reason: formatAuditReason(request),
   } as const;
-  return { plan: isRefused ? [...lines, `refused: ${against}`] : lines, command };
+  return { plan: [...lines, ...riskLines(isRefused ? against : "", false)], command };
 }
 
 function changeOfMembers(
@@ -278,9 +285,13 @@ function changeOfMembers(
   const more = objections.length > OBJECTIONS_SHOWN ? [`and ${objections.length - OBJECTIONS_SHOWN} more`] : [];
   const against = [...objections.slice(0, OBJECTIONS_SHOWN), ...more].join("; ");
   if (against !== "" && !force && !dryRun) throw new OpError("DL_ERR_UNSAFE", `nothing was changed: ${against}`);
-  const risk = against === "" ? [] : [`${force ? "forced despite this risk" : "refused"}: ${against}`];
+  const advice = [
+    ...voteChangeWarnings(record.spec, spec),
+    ...evenVoteCountWarnings(spec),
+    ...unmatchedRuleWarnings(members.placement ?? [], view.db.hosts.values()),
+  ];
   const what = Object.entries(members).map(([field, value]) => `${field} ${JSON.stringify(value)}`);
-  const plan = [`keyspace ${name} gets ${what.join(", ")}`, ...lines, ...risk, ...evenVoteCountWarnings(spec)];
+  const plan = [`keyspace ${name} gets ${what.join(", ")}`, ...lines, ...riskLines(against, force), ...advice];
   const reason = `${what.join(", ")}: ${formatAuditReason(request)}`;
   return { plan, command: { kind: "changeKeyspace", keyspace: name, members, reason } as const };
 }

@@ -5,6 +5,7 @@
 
 import { OpError } from "../../shared/errors.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
+import { riskLines } from "../../shared/text/refusal.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { membersOfShard, type ShardRecord, type ShardSpec } from "../db/index.js";
 import type { Master } from "../loop/index.js";
@@ -12,7 +13,9 @@ import {
   checkOperationCancelable,
   forecastSpecChange,
   prepareReplicaMove,
+  unmatchedRuleWarnings,
   validateLeaderTransfer,
+  voteChangeWarnings,
 } from "../plan/index.js";
 import type { LeadingMasterState } from "../views/leader-state.js";
 import { toDetailedShardMessage } from "../views/shard-views.js";
@@ -140,11 +143,14 @@ export async function updateShard(context: AdminContext, { plan }: LeadingMaster
   checkShardSpec(spec);
   if (spec.name !== shard.spec.name) checkNewShardName(spec.name);
   const { lines, against } = forecastSpecChange(view, shard, spec);
-  const isResized = spec.voters !== shard.spec.voters || spec.witnesses !== shard.spec.witnesses;
-  const advice = isResized ? evenVoteCountWarnings(spec) : [];
+  const resizing = voteChangeWarnings(shard.spec, spec);
+  const advice = [
+    ...resizing,
+    ...(resizing.length > 0 ? evenVoteCountWarnings(spec) : []),
+    ...(request.fields.includes("placement") ? unmatchedRuleWarnings(spec.placement, view.db.hosts.values()) : []),
+  ];
   if (against !== "" && !request.force && !request.dryRun) throw new OpError("DL_ERR_UNSAFE", against);
-  const explanation =
-    against === "" ? lines : [...lines, `${request.force ? "forced despite this risk" : "refused"}: ${against}`];
+  const explanation = [...lines, ...riskLines(against, request.force)];
   if (!request.dryRun) {
     const atMs = env.wallClockMs();
     const reason = `${lines.join("; ")}: ${formatAuditReason(request)}`;
@@ -196,8 +202,7 @@ export async function moveReplica({ master, view }: AdminContext, request: MoveR
   const accepted = prepareReplicaMove(view, { shardId, from, to, why: formatAuditReason(request) });
   const { replicaId, command, lines, against } = accepted;
   if (against !== "" && !force && !dryRun) throw new OpError("DL_ERR_UNSAFE", against);
-  const plan =
-    against === "" ? [...lines] : [...lines, `${force ? "forced despite this risk" : "refused"}: ${against}`];
+  const plan = [...lines, ...riskLines(against, force)];
   if (dryRun || command === undefined) return { operationId: accepted.operationId, replicaId, plan };
   const operationId = await master.store.commit(command);
   master.loop.poke();

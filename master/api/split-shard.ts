@@ -1,5 +1,7 @@
 /** The admin call that splits one shard. The planner carries out the split (master/plan/split). */
+
 import { OpError } from "../../shared/errors.js";
+import { riskLines } from "../../shared/text/refusal.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { findSplitThatRetiredShard, slotsByShard } from "../db/index.js";
 import { planRequestedSplit } from "../plan/index.js";
@@ -42,7 +44,7 @@ export async function splitShard({ master, view }: AdminContext, request: SplitR
   });
   const isRefused = against !== "" && !allowPause;
   if (isRefused && !dryRun) throw new OpError("DL_ERR_UNSAFE", against);
-  const plan = isRefused ? [...lines, `refused: ${against}`] : [...lines];
+  const plan = [...lines, ...riskLines(isRefused ? against : "", false)];
   if (dryRun) return { operationId: 0, expectedPauseMs, plan };
   const operationId = await master.store.commit(command);
   master.loop.poke();

@@ -206,6 +206,14 @@ export function forecastSpecChange(view: PlanView, shard: ShardRecord, spec: Sha
   return { lines: lines.length === 0 ? ["no member is added or removed"] : lines, against: against.join("; ") };
 }
 
+/** Warns if the number of voters or witnesses changes. Unlike a move, such a change may weaken the shard on its way. */
+export function voteChangeWarnings(before: ShardSpec, { voters, witnesses }: ShardSpec): string[] {
+  if (voters === before.voters && witnesses === before.witnesses) return [];
+  return [
+    "warning: votes are added and removed one at a time, so a shard may pass through a layout such as 2+1+1, in which the loss of one zone or machine stops it",
+  ];
+}
+
 interface Findings {
   readonly lines: string[];
   readonly against: string[];
@@ -275,9 +283,14 @@ export function* forecastQuorumLoss(
   for (const shard of view.db.shards.values()) {
     yield;
     if (shard.tombstone || shard.confirmed === undefined || membersOn(ctx, shard, away).length === 0) continue;
-    const { members, quorum, margin } = deriveShardFacts(ctx, shard, shard.confirmed);
-    const left = countVotes(shard.confirmed, isAmong(members.filter((m) => m.live && !away.has(m.hostId))));
-    const isLostAlready = margin < 0 && !mayLackReports(view);
+    const { members, quorum, leader } = deriveShardFacts(ctx, shard, shard.confirmed);
+    // Only a leader can confirm that a member is live. During an election, the members that run have to do.
+    const isElecting = leader === undefined && !mayLackReports(view);
+    const live = members.filter(
+      (m) => (m.live || (isElecting && m.condition === "unconfirmed")) && !ctx.isMissed(m.hostId),
+    );
+    const left = countVotes(shard.confirmed, isAmong(live.filter((m) => !away.has(m.hostId))));
+    const isLostAlready = countVotes(shard.confirmed, isAmong(live)) < quorum && !mayLackReports(view);
     if (isLostAlready || left >= quorum) continue;
     lost.push({ shardId: shard.shardId, text: `${pluralize(left, "live voter")} would be left, quorum is ${quorum}` });
   }

@@ -19,9 +19,10 @@ export {
   forecastSpecChange,
   mayLackReports,
   type SpecChangeForecast,
+  voteChangeWarnings,
 } from "./forecast.js";
 export { EMPTY_PLAN_MEMORY, type PlanMemory } from "./memory.js";
-export { findPlacementRulesProblem, usesPlannerModule } from "./placement/placement-rules.js";
+export { findPlacementRulesProblem, unmatchedRuleWarnings, usesPlannerModule } from "./placement/placement-rules.js";
 export { capacityWarning } from "./placement/resources.js";
 export { SpreadTracker } from "./placement/spread.js";
 export { planHostRecordUpdates, runPlanningPass, runPlanningPassInSteps } from "./plan.js";

@@ -6,6 +6,7 @@
 import { pluralize } from "../../shared/text/count.js";
 import { roundedDurationText } from "../../shared/text/duration.js";
 import type { HostLoad } from "../../shared/types/control.js";
+import type { HostId } from "../../shared/types/ids.js";
 import { MASTER_SHARD_ID } from "../../shared/types/ids.js";
 import type { EventRecord, HostRecord, Operation } from "../db/index.js";
 import { CurrentReports, type DetectorHostView, type DetectorMode, findLoggedHostSilences } from "../detect/index.js";
@@ -221,6 +222,15 @@ function withoutRetired(load: HostLoad, retiredLeaders: number): HostLoad {
   return { ...load, leaders: Math.max(0, load.leaders - retiredLeaders) };
 }
 
+/** Removes the replicas that have left their shards from a host's count. The host keeps them for `zombieHoldMs`. */
+function withoutFormerMembers({ db, reports }: PlanView, hostId: HostId, load: HostLoad): HostLoad {
+  if (load.replicas <= (db.placedCounts.get(hostId) ?? 0)) return load;
+  const former = [...reports.replicasOn(hostId)].filter(({ shardId, replicaId }) =>
+    db.shards.get(shardId)?.confirmed?.removed.has(replicaId),
+  );
+  return { ...load, replicas: Math.max(0, load.replicas - former.length) };
+}
+
 interface HostExtras {
   readonly note: string;
   readonly retiredLeaders: number;
@@ -252,7 +262,8 @@ function hostOf(view: PlanView, record: HostRecord, { note, retiredLeaders, anno
   const { load: reported, version, featureLevel, uptimeMs = 0 } = view.reports.of(hostId) ?? NOT_HEARD;
   const members = view.db.placedCounts.get(hostId) ?? 0;
   const isCurrent = new CurrentReports(view).has(hostId);
-  const load = reported && (isCurrent ? withoutRetired(reported, retiredLeaders) : silentLoad(reported, members));
+  const running = reported && withoutFormerMembers(view, hostId, reported);
+  const load = running && (isCurrent ? withoutRetired(running, retiredLeaders) : silentLoad(running, members));
   const inMaintenance = record.maintenanceUntilMs > view.wallClockMs;
   const silentMs = silentMsOf(view, seen, announcedAtMs);
   const removalMs = msUntilHostRemoval(view, hostId);

@@ -44,6 +44,15 @@ test("an operator moves a replica and a leadership to a named host, and is told 
 
   const many = await drumline("shard change --all-named or* --non-voters 1 --dry-run");
   assert.match(many.stdout, /^would: shard 1 \(orders\): one more of role nonVoting.*\nwould: 1 shard\n$/, many.stderr);
+  const refusedOf = async (line: string) => {
+    const { code, stdout } = await drumline(`--json ${line} --dry-run`);
+    return [code, JSON.parse(stdout).refused];
+  };
+  assert.deepEqual(await refusedOf(`host maintenance ${from}`), [0, false]);
+  assert.deepEqual(await refusedOf(`host maintenance ${from} ${taken}`), [0, true]);
+  assert.deepEqual(await refusedOf("shard change --all-named or* --voters 5"), [0, true]);
+  const typo = await drumline("shard change orders --voters 1 --place vary=zoen --dry-run");
+  assert.match(typo.stdout, /warning: .* 2\+1\+1.*\nwould: warning: the rule vary=zoen matches no host/, typo.stderr);
   const none = await drumline("shard change --non-voters 1");
   assert.deepEqual([none.code, /name one shard, or select some/.test(none.stderr)], [2, true]);
   const limits = await drumline("scheduler limits --copies 3");

@@ -7,6 +7,7 @@ import type { DrainProgress, HostOrderOptions, MasterClient, ShardHold } from ".
 import { OpError } from "../../../shared/errors.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { decimalDurationText } from "../../../shared/text/duration.js";
+import { isRefusedPlan } from "../../../shared/text/refusal.js";
 import { byteSizeText } from "../../../shared/text/size-text.js";
 import type { CliContext } from "../common/call.js";
 import { EXIT_CODES } from "../common/failure.js";
@@ -78,6 +79,10 @@ export function adminRequestOptions(flags: Pick<AdminRequestFlags, "reason" | "d
   return { ...reasonOptionOfFlags(flags), dryRun: flags.dryRun === true };
 }
 
+/** The help of --dry-run for a command that the masters may refuse as unsafe. */
+export const REFUSABLE_DRY_RUN_HELP =
+  'only show the effect; exits with 0 even if the command would be refused, which --json shows as "refused"';
+
 type Confirmation = Pick<AdminRequestFlags, "yes" | "dryRun">;
 
 /** True if an irreversible command must only show its plan: either --yes is missing, or --dry-run is given. */
@@ -129,7 +134,7 @@ export interface AdminRequestResult {
 /** Prints what a command does or would do. */
 export async function printPlan(output: Output, result: AdminRequestResult): Promise<void> {
   await output.learnNames(result.plan);
-  if (output.json) output.object(result);
+  if (output.json) output.object(result.dryRun ? { refused: isRefusedPlan(result.plan), ...result } : result);
   else for (const line of result.plan) output.line(output.named(result.dryRun ? `would: ${line}` : line));
 }
 
@@ -305,8 +310,9 @@ export async function changeShard(
     throw new OpError("DL_ERR_INVALID_ARGUMENT", "--name and --revision apply to a single shard: specify the shard");
   }
   const changed = await admin.changeShards({ named, app, place }, change);
+  const refused = changed.some(({ plan }) => isRefusedPlan(plan));
   const lines = changed.map(({ shardId, name, plan }) => `shard ${shardId}${name && ` (${name})`}: ${plan.join("; ")}`);
-  if (output.json) output.object({ fields, dryRun, shards: changed });
+  if (output.json) output.object({ fields, dryRun, ...(dryRun && { refused }), shards: changed });
   else await printPlan(output, { dryRun, plan: [...lines, pluralize(changed.length, "shard")] });
 }
 

@@ -14,6 +14,7 @@ import {
   finishIrreversibleCommand,
   isUnconfirmedOrDryRun,
   printPlan,
+  REFUSABLE_DRY_RUN_HELP,
   reasonOptionOfFlags,
 } from "../admin/changes.js";
 import { shouldWait, type WaitFlags, waitForNewShardLeaders, withWaitFlags } from "../admin/creation-wait.js";
@@ -97,7 +98,7 @@ export function addKeyspaceVerbs(program: Command, run: CliActionWrapper): void 
     )
     .option("--force", "proceed even if there are not enough hosts")
     .option("--reason <text>", "reason, which is recorded and shown to other operators")
-    .option("--dry-run", "only show the effect")
+    .option("--dry-run", REFUSABLE_DRY_RUN_HELP)
     .action((name: string, flags: ChangeFlags) => run((call) => changeKeyspace(call, name, flags))());
   keyspace
     .command("delete <name>")

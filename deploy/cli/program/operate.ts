@@ -1,4 +1,5 @@
 /** Definitions of the commands that query or change a running deployment. Other files implement them. */
+
 import type { Command } from "commander";
 import {
   type AdminRequestFlags,
@@ -17,6 +18,7 @@ import {
   type MoveReplicaFlags,
   moveLeader,
   moveReplica,
+  REFUSABLE_DRY_RUN_HELP,
   releaseShardHold,
   removeHosts,
   type SchedulerLimitFlags,
@@ -138,8 +140,8 @@ function explained(command: Command): Command {
   return command.option("--reason <text>", "reason, which is recorded and shown to other operators");
 }
 
-function planned(command: Command): Command {
-  return explained(command).option("--dry-run", "only show the effect");
+function planned(command: Command, help = "only show the effect"): Command {
+  return explained(command).option("--dry-run", help);
 }
 
 /** Adds a subcommand of `host` that selects hosts by their names, by --machine, or in both ways. */
@@ -154,7 +156,7 @@ function addHostVerbs(host: Command, run: CliActionWrapper): void {
     .option("--machines", "one row for each machine, which may run several hosts")
     .action((flags: HostListFlags) => run((call) => showHosts(call, flags))());
   const act = (action: (call: Parameters<Parameters<CliActionWrapper>[0]>[0]) => unknown) => run(action)();
-  planned(onHosts(host, "drain"))
+  planned(onHosts(host, "drain"), REFUSABLE_DRY_RUN_HELP)
     .description("move all replicas off these hosts, leaders first")
     .option("--force", "proceed even if some replicas cannot be moved")
     .option("--wait", "wait until the hosts are empty, and show the progress")
@@ -162,12 +164,12 @@ function addHostVerbs(host: Command, run: CliActionWrapper): void {
   explained(onHosts(host, "undrain"))
     .description("end a drain or maintenance; moved replicas do not return")
     .action((ids: string[], flags: HostChangeFlags) => act((call) => undrainHosts(call, ids, flags)));
-  planned(onHosts(host, "maintenance"))
+  planned(onHosts(host, "maintenance"), REFUSABLE_DRY_RUN_HELP)
     .description("move leaders off these hosts, and postpone the replacement of their replicas")
     .option("--for <duration>", "end automatically after this time", "30m")
     .option("--force", "proceed even if shards would lose their quorum without these hosts")
     .action((ids: string[], flags: MaintenanceFlags) => act((call) => startHostMaintenance(call, ids, flags)));
-  planned(onHosts(host, "remove"))
+  planned(onHosts(host, "remove"), REFUSABLE_DRY_RUN_HELP)
     .description("remove hosts permanently; their ids cannot be reused (without --yes: only show the effect, and fail)")
     .option("--force", "proceed even if the host still has replicas, which then count as lost")
     .option("--yes", "confirm the change")
@@ -182,7 +184,7 @@ function addHostVerbs(host: Command, run: CliActionWrapper): void {
 
 /** Adds the subcommands of `shard` that change shards. */
 export function addShardChangeCommands(shard: Command, run: CliActionWrapper): void {
-  planned(shard.command("change [shard]"))
+  planned(shard.command("change [shard]"), REFUSABLE_DRY_RUN_HELP)
     .description("change the name, replication or placement of shards; the masters apply the change step by step")
     .option("--all-named <pattern>", "change all shards whose name matches; * matches any text")
     .option("--all-of-app <name>", "change all shards of this app")
@@ -200,14 +202,14 @@ export function addShardChangeCommands(shard: Command, run: CliActionWrapper): v
     .description("show or change the default members and placement rules of new shards")
     .option("--reset", "reset all other defaults: three voters, no other members, no placement rules")
     .action((flags: ShardDefaultsFlags) => run((call) => showOrChangeShardDefaults(call, flags))());
-  planned(shard.command("move <shard>"))
+  planned(shard.command("move <shard>"), REFUSABLE_DRY_RUN_HELP)
     .description("move one replica to a host of your choice; balancing does not move it back")
     .requiredOption("--from <host>", "host that holds the replica now")
     .requiredOption("--to <host>", "destination host")
     .option("--force", "proceed even if more members would share a zone, machine or label")
     .option("--wait", "wait until the replica has moved; exit with 1 if the move fails")
     .action((id: string, flags: MoveReplicaFlags) => run((call) => moveReplica(call, id, flags))());
-  planned(shard.command("split <shard>"))
+  planned(shard.command("split <shard>"), REFUSABLE_DRY_RUN_HELP)
     .description("split a shard's objects between two new shards; calls to the shard pause during the split")
     .option("--allow-pause", "allow a pause of more than 5 s")
     .option("--wait", "wait until the shard is split; exit with 1 if the split is aborted")

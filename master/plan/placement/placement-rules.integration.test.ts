@@ -8,7 +8,7 @@ import { CONFIG, WorldHost } from "../../../test/sim/planner/planner-data-plane.
 import { specOf, TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import { explainShard, forecastSpecChange } from "../index.js";
 import { describeWaitReasons } from "../wait-text.js";
-import { findPlacementRulesProblem, parsePlacementRules } from "./placement-rules.js";
+import { findPlacementRulesProblem, parsePlacementRules, unmatchedRuleWarnings } from "./placement-rules.js";
 
 const LONG_MS = 240_000;
 
@@ -297,4 +297,13 @@ test("the preview of a group of non-voting members names a host that fits its ru
   assert.match(preview("c"), /for example on h5$/);
   assert.equal(preview("d"), "no member is added or removed");
   assert.match(preview("e"), /cannot be placed yet: .*without zone=e/);
+});
+
+test("each rule that matches no host gets a warning", () => {
+  const hosts = [...zoned("ab").state.view().hosts.values()];
+  const matched = ["vary=zone", "leader=zone=a", "member=3", "cover=zone=b", "replica:r=1;zone", "balance=off"];
+  assert.deepEqual(unmatchedRuleWarnings(matched, hosts), []);
+  const unmatched = ["vary=zoen", "leader=zone=x", "member=3;zone=a;gpu", "cover=rack", "replica:r=1;zone=c"];
+  const named = unmatchedRuleWarnings(unmatched, hosts).map((line) => /the rule (\S+) matches no host/.exec(line)?.[1]);
+  assert.deepEqual(named, unmatched);
 });

@@ -206,3 +206,15 @@ export function findPlacementRulesProblem(
   }
   return undefined;
 }
+
+/** Warns of each rule that no host can satisfy, which is often a typing mistake. Such hosts may still join later. */
+export function unmatchedRuleWarnings(placement: readonly string[], hosts: Iterable<HostRecord>): string[] {
+  const inUse = placement.length === 0 ? [] : [...hosts].filter(({ removed }) => !removed);
+  return placement.flatMap((text) => {
+    const { vary, voters, groups, cover, leader = [] } = parsePlacementRules([text]).rules;
+    const varied = vary.map(({ key }) => ({ key, value: undefined }));
+    const filters = [...varied, ...voters, ...groups.flatMap((group) => group.filters), ...cover.flat(), ...leader];
+    if (filters.length === 0 || inUse.some((host) => matchesHostFilters(host, filters))) return [];
+    return [`warning: the rule ${text} matches no host, because none has ${formatHostFilters(filters)}`];
+  });
+}
