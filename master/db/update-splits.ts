@@ -89,6 +89,10 @@ function beginProblem(state: MasterState, shard: ShardRecord, name: string): Mas
   if (operationId !== 0) {
     return refusedResult("DL_ERR_OPERATION_OPEN", `operation ${operationId} of shard ${shardId}`, operationId);
   }
+  // The children would get both members of the pair as ordinary members, and with them a larger quorum.
+  if (confirmed?.joint !== undefined) {
+    return refusedResult("DL_ERR_REJECTED", `shard ${shardId} is in a joint configuration: split it after the move`);
+  }
   const open = listOpenSplits(state).find((split) => split.keyspace === name || split.shardId === shardId);
   if (open !== undefined) {
     return refusedResult(

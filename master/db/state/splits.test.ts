@@ -92,6 +92,15 @@ test("the children appear with the publication, after which the split cannot be 
   assert.deepEqual([state.view().tombstones, state.splits.size], [3, 0]);
 });
 
+test("a shard in a joint configuration is not split", () => {
+  const state = withKeyspace();
+  const before = state.shards.get(1)?.confirmed ?? assert.fail();
+  const voters = new Map(before.voters).set(4, "h4");
+  const paired = { ...before, configChangeIndex: 9, voters, joint: { outgoing: 3, incoming: 4 } };
+  assert.equal(apply(state, confirm(paired)).code, "ok");
+  assert.equal(apply(state, begin(state, 1, 100)).code, "DL_ERR_REJECTED");
+});
+
 const ENDINGS: Readonly<Record<string, MasterCommand>> = {
   "a cancellation": cancel(2),
   "a failure": { kind: "finishOperation", operationId: 2, fromStep: 0, state: "failed", note: "late", atMs: 9 },

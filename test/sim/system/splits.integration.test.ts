@@ -9,12 +9,12 @@ import { listOpenSplits, type MasterStateView } from "../../../master/db/index.j
 import { MASTER_SERVICE } from "../../../shared/wire/index.js";
 import { volume } from "../../kit/volume.js";
 import { adminOf } from "./admin.js";
-import { drawOptions, keyspaceOptions } from "./options.js";
+import { drawOptions, keyspaceOptions, type SystemOptions } from "./options.js";
 import { SystemRun, systemRun } from "./seeded-run.js";
 
-async function begun(seed: number): Promise<SystemRun> {
+async function begun(seed: number, given: Partial<SystemOptions> = {}): Promise<SystemRun> {
   const calm = { hosts: 4, zones: 0, faults: [], goneForever: false, balance: false, rttMs: 150, downAfterMs: 10_000 };
-  const run = new SystemRun(drawOptions(seed, { ...keyspaceOptions(seed), ...calm, shards: 0 }));
+  const run = new SystemRun(drawOptions(seed, { ...keyspaceOptions(seed), ...calm, shards: 0, ...given }));
   await run.begin();
   return run;
 }
@@ -102,6 +102,28 @@ test("a split does not wait for a voter that has died, and leaves no child witho
   assert.ok(updatedAtMs - createdAtMs < 6_000, `aborted after ${updatedAtMs - createdAtMs} ms`);
   await assertCalm(run);
 });
+
+/** The documented time limit of a split of a small shard, and the time for one election among the masters. */
+const PAUSE_MAX_MS = 10_000 + 4 * 1_100;
+const ELECTION_MS = 2 * 10 * 150;
+
+for (const step of ["freeze", "createChildren", "published"].slice(volume(1, 0), volume(2, 3))) {
+  test(`a split at ${step} ends in time if the zone of the parent's leader and the leading master is lost`, async () => {
+    for (const seed of volume([2], [1, 2, 3, 4])) {
+      // The masters must not need `downAfter`, nor the end of their warm-up.
+      const run = await begun(seed, { hosts: 6, zones: 3, downAfterMs: 60_000 });
+      const { system } = run;
+      const [leader = -1] = hostsOf(run, await splitUntil(run, step), "leader");
+      run.kill(system.leader()?.number ?? assert.fail());
+      for (const { number } of system.hostMachines) if (number % 3 === leader % 3) run.kill(number);
+      const hasEnded = (): boolean => dbOf(run) !== undefined && stepOf(run) === "";
+      await system.world.when("the split ends", hasEnded, ELECTION_MS + PAUSE_MAX_MS);
+      run.keyspace?.stop();
+      await untilEnded(run);
+      assert.deepEqual([await run.keyspace?.problems(), run.result().problem], [[], ""]);
+    }
+  });
+}
 
 test("a retired shard can be deleted once it has lost its quorum, and its children keep working", async () => {
   const run = await begun(2);
