@@ -157,7 +157,8 @@ function handlers(options: AdminServiceOptions, forwarder: AdminCallForwarder): 
       }
       const counts = own && (await master.slicer.run(countShardsByState(own.view, own.plan), "urgent"));
       const capacity = own && (await master.slicer.run(buildCapacityStatus(own.view, own.plan), "urgent"));
-      const replacement = master.emptyMasters.waiting() || master.spares.waiting();
+      const replacement =
+        master.emptyMasters.waiting() || master.requestedReplacement.waiting() || master.spares.waiting();
       const spares = { spares: master.spares.list(), replacement };
       const keyspaces = own
         ? (await master.slicer.run(collectKeyspaceStats(own.view), "urgent")).map(keyspaceSummaryOf)

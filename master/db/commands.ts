@@ -170,6 +170,7 @@ export type MasterCommand =
   | { readonly kind: "setShardDefaults"; readonly defaults: ShardDefaults }
   | { readonly kind: "setSnapshotRate"; readonly bytesPerSecond: number }
   | { readonly kind: "setMasterReplacement"; readonly replacement: MasterReplacement | undefined }
+  | { readonly kind: "setRequestedReplacement"; readonly replacement: MasterReplacement | undefined }
   | BackupCommand
   | RestoredKeyspaceCommand
   | KeyspaceCommand
@@ -235,6 +236,7 @@ const KINDS: readonly Kind[] = [
   "endSplit",
   "setWantedShards",
   "adoptSplit",
+  "setRequestedReplacement",
 ];
 
 export function encodeMasterCommand(command: MasterCommand): Uint8Array {
@@ -350,6 +352,7 @@ function writeRest(w: ByteWriter, c: Exclude<OwnCommand, { readonly kind: Early 
     case "setSnapshotRate":
       return void w.u64(c.bytesPerSecond);
     case "setMasterReplacement":
+    case "setRequestedReplacement":
       w.u8(c.replacement === undefined ? 0 : 1);
       if (c.replacement !== undefined) writeMasterReplacement(w, c.replacement);
       return;
@@ -450,6 +453,10 @@ const READERS: { readonly [K in Kind]: (r: ByteReader, version: ShardSpecEncodin
   setSnapshotRate: (r) => ({ kind: "setSnapshotRate", bytesPerSecond: r.u64() }),
   setMasterReplacement: (r) => ({
     kind: "setMasterReplacement",
+    replacement: r.bool() ? readMasterReplacement(r) : undefined,
+  }),
+  setRequestedReplacement: (r) => ({
+    kind: "setRequestedReplacement",
     replacement: r.bool() ? readMasterReplacement(r) : undefined,
   }),
   ...BACKUP_COMMAND_READERS,

@@ -217,7 +217,7 @@ const command: fc.Arbitrary<MasterCommand> = fc.oneof(
   }),
   fc.record({ kind: fc.constant("setSnapshotRate" as const), bytesPerSecond: small }),
   fc.record({
-    kind: fc.constant("setMasterReplacement" as const),
+    kind: fc.constantFrom("setMasterReplacement" as const, "setRequestedReplacement" as const),
     replacement: fc.option(
       fc.record({ raftAddress: text, oldId: small, newId: small, lineage: small }).map((fields) => ({ ...fields })),
       { nil: undefined },

@@ -107,7 +107,9 @@ function dispatch(state: MasterState, command: MasterCommand): MasterCommandResu
       state.snapshotRate = command.bytesPerSecond;
       return okResult();
     case "setMasterReplacement":
-      state.masterReplacement = command.replacement;
+    case "setRequestedReplacement":
+      state[command.kind === "setMasterReplacement" ? "masterReplacement" : "requestedReplacement"] =
+        command.replacement;
       return okResult();
     case "setFeatureLevel":
       if (command.level < state.featureLevel)

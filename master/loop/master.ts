@@ -43,6 +43,7 @@ import {
   MasterPeers,
   MasterStore,
   OutdatedHostLogger,
+  RequestedMasterReplacer,
   raiseFeatureLevel,
 } from "../members/index.js";
 import { derivePlanConfig, type PlanConfig } from "../plan/index.js";
@@ -122,8 +123,8 @@ export interface MasterOptions {
   readonly onFatal?: (error: unknown) => void;
   /** For tests: overrides values that are derived from `timing`. */
   readonly tuning?: Partial<PlanConfig>;
-  /** Overrides the disk, log, network and metrics that this master's replica of shard 0 uses. */
-  readonly host?: Pick<NodeHostOptions, "files" | "factories" | "metrics">;
+  /** Overrides the disk, log, network, metrics and listeners that this master's replica of shard 0 uses. */
+  readonly host?: Pick<NodeHostOptions, "files" | "factories" | "metrics" | "listeners">;
   /** For tests: replaces the gRPC calls that read state hashes. */
   readonly states?: ScrubHostCalls;
   /** For tests: replaces the gRPC calls that probe silent hosts. */
@@ -158,6 +159,7 @@ export class Master {
   readonly silentHosts: SilentHostProber;
   readonly spares: DeadMasterReplacer;
   readonly emptyMasters: EmptyMasterReplacer;
+  readonly requestedReplacement: RequestedMasterReplacer;
   readonly unverified: UnverifiedSenders;
   readonly clock: DeploymentClock;
   readonly #kept: DivergedReplicaQuarantiner;
@@ -226,16 +228,13 @@ export class Master {
     const listenMs = isAlone ? 0 : LISTEN_INTERVALS * timing.reportIntervalMs;
     const bootstrapGuard = new MasterSplitBrainGuard({ env, bus, reports, deploymentId, listenMs, move: options.move });
     const parts = { env, slicer, store, detector, reports, dispatcher, bootstrapGuard };
-    this.spares = new DeadMasterReplacer({
-      env,
-      store,
-      spares: options.spares ?? [],
-      wanted: options.wanted ?? options.members.length,
-      deadMs: timing.downMs,
-    });
-    this.emptyMasters = new EmptyMasterReplacer({ env, store, deadMs: timing.downMs });
+    const replacing = { env, store, deadMs: timing.downMs };
+    const wanted = options.wanted ?? options.members.length;
+    this.spares = new DeadMasterReplacer({ ...replacing, spares: options.spares ?? [], wanted });
+    this.emptyMasters = new EmptyMasterReplacer(replacing);
+    this.requestedReplacement = new RequestedMasterReplacer(replacing);
     const ofMasters = {
-      promoteMasters: () => this.emptyMasters.advance().then(() => this.spares.advance()),
+      promoteMasters: () => this.#changeMasters(),
       raiseFeatureLevel: (hostsLevel: number) => this.#raiseFeatureLevel(hostsLevel),
       clockStepMs: () => this.clock.heldMs,
       isBackingUp: () => this.backups.running !== undefined,
@@ -373,6 +372,14 @@ export class Master {
     this.#faultTimer?.cancel();
     this.options.env.logger.error({ error: fault.message }, "this master cannot take part");
     this.options.onFatal?.(fault);
+  }
+
+  async #changeMasters(): Promise<void> {
+    await this.requestedReplacement.advance();
+    // A joint configuration allows no other change of voters, and only the requested replacement begins and ends one.
+    if (this.store.membership()?.joint !== undefined) return;
+    await this.emptyMasters.advance();
+    await this.spares.advance();
   }
 
   #raiseFeatureLevel(hostsLevel: number): Promise<void> {

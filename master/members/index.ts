@@ -14,5 +14,6 @@ export {
   transferLeadershipToNextMaster,
 } from "./master-members.js";
 export { MasterPeers, type PeerAnswer } from "./master-peers.js";
+export { RequestedMasterReplacer } from "./requested-replacement.js";
 export { DeadMasterReplacer, SPARE_MASTER_POLL_MS } from "./spare-masters.js";
 export { MasterStore } from "./store.js";

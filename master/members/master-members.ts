@@ -1,7 +1,7 @@
 /**
- * Membership of the masters, i.e. of shard 0. Operators, spare-masters.ts and empty-masters.ts change it, one member
- * at a time. A new master starts as a non-voting member, and the leader promotes it when it has caught up. A removal is
- * refused if the remaining voters would not have a live quorum.
+ * Membership of the masters, i.e. of shard 0. Operators, spare-masters.ts, empty-masters.ts and
+ * requested-replacement.ts change it, one member at a time. A new master starts as a non-voting member, and the leader
+ * promotes it when it has caught up. A removal is refused if the remaining voters would not have a live quorum.
  */
 
 import { OpError } from "../../shared/errors.js";
@@ -10,7 +10,8 @@ import { pluralize } from "../../shared/text/count.js";
 import type { ClusterInfo, MemberProgress } from "../../shared/types/control.js";
 import type { Build } from "../../shared/types/features.js";
 import { MASTER_SHARD_ID, type ReplicaId } from "../../shared/types/ids.js";
-import { type Membership, membersOf, type Role, roleOf } from "../../shared/types/membership.js";
+import { isInJointPair, type Membership, membersOf, type Role, roleOf } from "../../shared/types/membership.js";
+import { countVotes, quorumSize, totalVotes, votingAfter } from "../../shared/types/quorum.js";
 import type { MasterMember } from "./identify.js";
 import type { MasterStore } from "./store.js";
 
@@ -41,7 +42,7 @@ const SILENT_MS = 2_000;
 const LAG_MAX = 100;
 /** A newly added master has this much time to learn that it was added, to start, and to answer. */
 const JOIN_MS = 20_000;
-const STEP = { timeoutMs: 5_000 };
+export const MASTER_STEP_OPTIONS = { timeoutMs: 5_000 };
 const NOT_TOLD: Build = { version: "", featureLevel: 0 };
 
 /** The gRPC port of a master is its Raft port + 1, unless the list of initial masters contains another address. */
@@ -93,7 +94,12 @@ export function masterSilenceMs({ progress }: ClusterInfo, replicaId: ReplicaId)
   return progress.find((p) => p.replicaId === replicaId)?.silentMs ?? 0;
 }
 
-/** On the leader: true if this non-voting master answers, or may still be starting. */
+/** On the leader: true if the master has not responded for so long that it counts as unreachable. */
+export function isSilent(info: ClusterInfo, replicaId: ReplicaId): boolean {
+  return masterSilenceMs(info, replicaId) >= SILENT_MS;
+}
+
+/** On the leader: true if this new master answers, or may still be starting. */
 export function mayStillBeJoining(info: ClusterInfo, replicaId: ReplicaId): boolean {
   return masterSilenceMs(info, replicaId) < JOIN_MS;
 }
@@ -112,7 +118,10 @@ export function silentVoters({ membership, progress, replicaId }: ClusterInfo): 
   return others.filter((id) => !isHeard(progress.find((p) => p.replicaId === id)));
 }
 
-/** On the leader: promotes a new master that has caught up. A failure is retried in the next cycle. */
+/**
+ * On the leader: promotes a new master that has caught up, unless it replaces a voter (requested-replacement.ts). A
+ * failure is retried in the next cycle.
+ */
 export async function promoteCaughtUpMaster(
   store: MasterStore,
   mayVote: (info: ClusterInfo, raftAddress: string) => boolean,
@@ -121,8 +130,15 @@ export async function promoteCaughtUpMaster(
   const { membership } = info;
   if (!info.isLeader || membership === undefined || membership.nonVotings.size === 0) return;
   for (const [replicaId, target] of membership.nonVotings) {
+    if (replicaId === store.view().requestedReplacement?.newId) continue;
     if (!isCaughtUp(info, replicaId) || !mayVote(info, target)) continue;
-    await store.host.syncRequestAddReplica(MASTER_SHARD_ID, replicaId, target, membership.configChangeIndex, STEP);
+    await store.host.syncRequestAddReplica(
+      MASTER_SHARD_ID,
+      replicaId,
+      target,
+      membership.configChangeIndex,
+      MASTER_STEP_OPTIONS,
+    );
     return;
   }
 }
@@ -148,7 +164,7 @@ export function planAddMaster(store: MasterStore, raftAddress: string): MasterCh
   const replicaId = nextMasterId(membership);
   const start = `start it on an empty directory; it becomes a voter once it has caught up`;
   const plan = [`${raftAddress} is added as master ${replicaId}, without a vote`, start];
-  for (const silent of membership.voters.size % 2 === 1 ? silentVoters(info) : []) {
+  for (const silent of totalVotes(membership) % 2 === 1 ? silentVoters(info) : []) {
     plan.push(
       `master ${silent} is silent: if it is lost, remove it before you start the new one, whose vote raises the quorum`,
     );
@@ -164,13 +180,19 @@ export async function addMaster(store: MasterStore, raftAddress: string): Promis
   const change = planAddMaster(store, raftAddress);
   if (!change.needed) return change;
   const { configChangeIndex } = leadersMembership(store.info());
-  await store.host.syncRequestAddNonVoting(MASTER_SHARD_ID, change.replicaId, raftAddress, configChangeIndex, STEP);
+  await store.host.syncRequestAddNonVoting(
+    MASTER_SHARD_ID,
+    change.replicaId,
+    raftAddress,
+    configChangeIndex,
+    MASTER_STEP_OPTIONS,
+  );
   return change;
 }
 
 /**
  * Describes what removing the master at this address would do. Throws DL_ERR_UNSAFE if the remaining live voters would
- * be fewer than their quorum.
+ * be fewer than their quorum, and DL_ERR_CONFIG_CHANGE_PENDING for a voter outside the pair of a joint configuration.
  */
 export function planRemoveMaster(store: MasterStore, raftAddress: string): MasterChange {
   const info = store.info();
@@ -182,16 +204,20 @@ export function planRemoveMaster(store: MasterStore, raftAddress: string): Maste
   const [replicaId] = found;
   const plan = [`master ${replicaId} at ${raftAddress} is removed permanently`];
   if (!membership.voters.has(replicaId)) return { replicaId, needed: true, plan };
-  const rest = [...membership.voters.keys()].filter((id) => id !== replicaId);
-  const live = rest.filter((id) => id === info.replicaId || isHeard(info.progress.find((p) => p.replicaId === id)));
-  const quorum = Math.floor(rest.length / 2) + 1;
-  if (rest.length === 0) throw new OpError("DL_ERR_UNSAFE", `master ${replicaId} is the only one`);
-  if (live.length < quorum) {
-    const what = `without master ${replicaId}, ${live.length} of ${rest.length} are reachable, ${quorum} are needed`;
+  const { joint } = membership;
+  if (joint !== undefined && !isInJointPair(membership, replicaId)) {
+    const what = `master ${joint.incoming} is replacing master ${joint.outgoing}: try again when one of them is removed`;
+    throw new OpError("DL_ERR_CONFIG_CHANGE_PENDING", what);
+  }
+  const after = votingAfter(membership, { kind: "remove", replicaId });
+  const [rest, quorum, silent] = [totalVotes(after), quorumSize(after), silentVoters(info)];
+  const live = countVotes(after, (id) => !silent.includes(id));
+  if (rest === 0) throw new OpError("DL_ERR_UNSAFE", `master ${replicaId} is the only one`);
+  if (live < quorum) {
+    const what = `without master ${replicaId}, ${live} of ${rest} are reachable, ${quorum} are needed`;
     throw new OpError("DL_ERR_UNSAFE", what);
   }
-  if (rest.length < 3)
-    plan.push(`${pluralize(rest.length, "is", "are")} left: add others soon, three survive the loss of one`);
+  if (rest < 3) plan.push(`${pluralize(rest, "is", "are")} left: add others soon, three survive the loss of one`);
   return { replicaId, needed: true, plan };
 }
 
@@ -201,7 +227,7 @@ export async function transferLeadershipToNextMaster(store: MasterStore): Promis
   const heard = progress.filter((p) => membership?.voters.has(p.replicaId) && p.replicaId !== replicaId && isHeard(p));
   const ids = heard.map((p) => p.replicaId).sort((a, b) => a - b);
   const to = ids.find((id) => id > replicaId) ?? ids[0];
-  if (to !== undefined) await store.host.syncRequestLeaderTransfer(MASTER_SHARD_ID, to, STEP);
+  if (to !== undefined) await store.host.syncRequestLeaderTransfer(MASTER_SHARD_ID, to, MASTER_STEP_OPTIONS);
   return to;
 }
 
@@ -220,7 +246,7 @@ export async function removeMaster(store: MasterStore, raftAddress: string): Pro
       `master ${change.replicaId} transferred leadership, because it is being removed`,
     );
   }
-  await store.host.syncRequestDeleteReplica(MASTER_SHARD_ID, change.replicaId, configChangeIndex, STEP);
+  await store.host.syncRequestDeleteReplica(MASTER_SHARD_ID, change.replicaId, configChangeIndex, MASTER_STEP_OPTIONS);
   return change;
 }
 

@@ -1,7 +1,7 @@
 /** Tests the commands for masters as real commands, with masters in this process. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { test } from "node:test";
+import { type TestContext, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { MASTER_SERVICE } from "../../../shared/wire/index.js";
@@ -11,6 +11,39 @@ import { freePortTriples } from "../local/ports.js";
 
 const MAIN = fileURLToPath(new URL("../main.js", import.meta.url));
 
+function commandOf(d: Deployment, t: TestContext) {
+  return (line: string) => {
+    const args = [MAIN, "--master", d.members.map((m) => m.apiAddress).join(), ...line.split(" ")];
+    return promisify(execFile)(process.execPath, args, { env: {}, timeout: HANG_MS, signal: t.signal });
+  };
+}
+
+test("the masters finish the replacement of their leader after the command has timed out", async (t) => {
+  const d = await Deployment.open(t, 1);
+  const drumline = commandOf(d, t);
+  const [next = "", other = ""] = (await freePortTriples(2)).map((port) => `127.0.0.1:${port}`);
+  await eventually("the level allows it", async () => (await d.status()).featureLevel >= 10);
+  const old = d.members[(await d.leaderId()) - 1]?.raftAddress ?? assert.fail();
+  await assert.rejects(drumline(`master replace ${old} ${next} --yes --timeout 1s`), /DL_ERR_TIMEOUT/);
+  await eventually("it is recorded", async () =>
+    /replaces master \d when it has started/.test((await d.status()).replacement),
+  );
+  const change = { action: "replace", raftAddress: other, replaces: old, reason: "", by: "" };
+  await assert.rejects(d.call(MASTER_SERVICE.changeMasters, change), { code: "DL_ERR_CONFIG_CHANGE_PENDING" });
+  await d.openMasterAt("next", next);
+  await eventually("it has ended", async () => {
+    const { masters, replacement } = await d.status();
+    return (
+      replacement === "" && masters.length === 3 && masters.every((m) => m.raftAddress !== old && m.role === "voter")
+    );
+  });
+
+  const replacing = drumline(`master replace ${next} ${other} --yes`);
+  await eventually("it is added", async () => (await d.status()).masters.some((m) => m.raftAddress === other));
+  await d.openMasterAt("other", other);
+  assert.match((await replacing).stdout, /master 5 at \S+ votes\n.*master 4 at \S+ is removed permanently/s);
+});
+
 test("a dead master is removed before its successor can vote, and the status lists spares", async (t) => {
   const d = await Deployment.make(t);
   const [next = "", spare = ""] = (await freePortTriples(2)).map((port) => `127.0.0.1:${port}`);
@@ -19,16 +52,13 @@ test("a dead master is removed before its successor can vote, and the status lis
   await eventually("the masters run", async () => (await d.status()).mode === "running");
   // Pause the scheduler, so that the spare does not replace the dead master automatically.
   await d.call(MASTER_SERVICE.setScheduler, { paused: true, reason: "test", by: "test" });
-  const drumline = (line: string) => {
-    const args = [MAIN, "--master", d.members.map((m) => m.apiAddress).join(), "--timeout", "2m", ...line.split(" ")];
-    return promisify(execFile)(process.execPath, args, { env: {}, timeout: HANG_MS, signal: t.signal });
-  };
-  assert.match((await drumline("master status")).stdout, new RegExp(`^spare ${spare}: silent$`, "m"));
+  const drumline = commandOf(d, t);
+  assert.match((await drumline("master status --timeout 2m")).stdout, new RegExp(`^spare ${spare}: silent$`, "m"));
   const leaderId = await d.leaderId();
   const dead = d.members.find(({ replicaId }) => replicaId !== leaderId) ?? assert.fail();
   await d.closeMaster(dead.replicaId);
   await eventually("it is missed", async () => (await d.status()).masters.some((m) => m.reachable !== true));
-  const replacing = drumline(`master replace ${dead.raftAddress} ${next} --yes`);
+  const replacing = drumline(`master replace ${dead.raftAddress} ${next} --yes --timeout 2m`);
   await eventually("it is removed", async () => {
     const addresses = (await d.status()).masters.map((m) => m.raftAddress);
     return addresses.includes(next) && !addresses.includes(dead.raftAddress);

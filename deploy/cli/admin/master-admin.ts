@@ -6,6 +6,7 @@
 import { sleep } from "../../../shared/env/real-env.js";
 import { OpError } from "../../../shared/errors.js";
 import { pick } from "../../../shared/pick.js";
+import { REQUIRED_FEATURE_LEVELS } from "../../../shared/types/features.js";
 import type { CliContext } from "../common/call.js";
 import {
   type AdminRequestFlags,
@@ -18,9 +19,13 @@ import { versionAndLevelText } from "./show.js";
 
 export interface MasterChangeFlags extends AdminRequestFlags {
   readonly wait?: boolean;
+  /** True if `--timeout` was given. It then also limits the wait of `master replace`. */
+  readonly hasTimeout?: boolean;
 }
 
 const POLL_MS = 500;
+/** By default, `master replace` waits this long for the operator to start the new master, and for it to catch up. */
+const REPLACE_WAIT_MS = 600_000;
 
 export async function addMaster(call: CliContext, word: string, flags: MasterChangeFlags): Promise<void> {
   const raftAddress = addressOf(word);
@@ -28,7 +33,7 @@ export async function addMaster(call: CliContext, word: string, flags: MasterCha
   if (flags.dryRun === true) return;
   call.output.note(`start it${howToStart(raftAddress)}`);
   call.output.note("and add it to the masters setting in drumline.yaml on all masters and hosts");
-  if (flags.wait === true) await untilVoter(call, raftAddress);
+  if (flags.wait === true) await untilVoter(call, raftAddress, call.timeoutMs);
 }
 
 export async function removeMaster(call: CliContext, word: string, flags: MasterChangeFlags): Promise<number> {
@@ -38,7 +43,9 @@ export async function removeMaster(call: CliContext, word: string, flags: Master
 
 /**
  * Replaces a master. The order of the steps depends on the case:
- * - If the new master has a different address, it normally joins and becomes a voter before the old master is removed.
+ * - If the new master has a different address, the masters normally carry out the replacement themselves
+ *   (master/members/requested-replacement.ts). Below feature level 10, this command adds the new master, and removes
+ *   the old master when the new one is a voter.
  * - If the old master is dead and the new voter would raise the quorum, the dead master is removed before the new one
  *   becomes a voter. For example, adding a fourth voter to three raises the quorum from 2 to 3.
  * - If the address is the same, as after the loss of a disk, the old master is removed first, because an address can
@@ -55,6 +62,7 @@ export async function replaceMaster(
   const add = { action: "add", raftAddress: next, flags: given };
   const remove = { action: "remove", raftAddress: old, flags: given };
   const dry = given.dryRun === true;
+  const waitMs = flags.hasTimeout === true ? call.timeoutMs : REPLACE_WAIT_MS;
   if (next === old) {
     await change(call, remove);
     if (dry)
@@ -64,19 +72,21 @@ export async function replaceMaster(
       });
     else await change(call, add);
     call.output.note(`then start it${howToStart(next)}`);
-    if (!dry && flags.wait === true) await untilVoter(call, next);
+    if (!dry && flags.wait === true) await untilVoter(call, next, waitMs);
   } else {
     const removesFirst = await isRemovedFirst(call, old);
     // The new master is added without a vote, and the leader promotes it automatically once it has caught up. With
     // `removesFirst`, that promotion must not raise the quorum, so the old master is removed right after the addition.
-    await change(call, add);
+    const oldId = removesFirst ? undefined : await idIfMastersCanReplace(call, old);
+    await change(call, oldId === undefined ? add : { ...add, replaces: old });
     if (removesFirst) await change(call, remove);
     if (dry && !removesFirst) {
       await printPlan(call.output, { dryRun: true, plan: [`once it is a voter, ${old} is removed permanently`] });
     }
     call.output.note(`start the new one${howToStart(next)}`);
-    if (!dry) {
-      await untilVoter(call, next);
+    if (!dry && oldId !== undefined) await untilReplaced(call, { old, oldId, next }, waitMs);
+    else if (!dry) {
+      await untilVoter(call, next, waitMs);
       if (!removesFirst) await change(call, remove);
     }
   }
@@ -105,6 +115,13 @@ async function isRemovedFirst({ admin }: CliContext, raftAddress: string): Promi
   if (!(await isSilent())) return false;
   await sleep(POLL_MS);
   return await isSilent();
+}
+
+/** Returns the id of the voter at this address, if the feature level lets the masters replace it themselves. */
+async function idIfMastersCanReplace({ admin }: CliContext, raftAddress: string): Promise<number | undefined> {
+  const { featureLevel, masters } = await admin.detailed.status();
+  if (featureLevel < REQUIRED_FEATURE_LEVELS.setRequestedReplacement) return undefined;
+  return masters.find((m) => m.raftAddress === raftAddress && m.role === "voter")?.replicaId;
 }
 
 export async function showMasters({ output, admin }: CliContext): Promise<void> {
@@ -139,22 +156,23 @@ interface Change {
   readonly action: string;
   readonly raftAddress: string;
   readonly flags: AdminRequestFlags;
+  readonly replaces?: string;
 }
 
-async function change({ output, admin }: CliContext, { action, raftAddress, flags }: Change): Promise<void> {
-  const { replicaId, changed, plan } = await admin[action === "add" ? "addMaster" : "removeMaster"](
-    raftAddress,
-    adminRequestOptions(flags),
-  );
+async function change({ output, admin }: CliContext, { action, raftAddress, flags, replaces }: Change): Promise<void> {
+  const { replicaId, changed, plan } = await admin[action === "add" ? "addMaster" : "removeMaster"](raftAddress, {
+    ...adminRequestOptions(flags),
+    ...(replaces !== undefined && { replaces }),
+  });
   await printPlan(output, { action, raftAddress, replicaId, changed, dryRun: flags.dryRun === true, plan });
 }
 
 /**
- * Waits until the new master is a voter. It gives up after the command's timeout, because this command does not start
+ * Waits until the new master is a voter. It gives up after `waitMs`, because this command does not start
  * that master: somebody else has to.
  */
-async function untilVoter({ output, admin, timeoutMs }: CliContext, raftAddress: string): Promise<void> {
-  const endMs = performance.now() + timeoutMs;
+async function untilVoter({ output, admin }: CliContext, raftAddress: string, waitMs: number): Promise<void> {
+  const endMs = performance.now() + waitMs;
   for (;;) {
     const { masters } = await admin.detailed.status();
     const found = masters.find((m) => m.raftAddress === raftAddress);
@@ -169,6 +187,39 @@ async function untilVoter({ output, admin, timeoutMs }: CliContext, raftAddress:
     }
     await sleep(POLL_MS);
   }
+}
+
+/** Waits until the masters have finished the replacement. They continue it if the wait times out. */
+async function untilReplaced(
+  call: CliContext,
+  { old, oldId, next }: { readonly old: string; readonly oldId: number; readonly next: string },
+  waitMs: number,
+): Promise<void> {
+  const endMs = performance.now() + waitMs;
+  for (;;) {
+    const { masters, replacement, mode } = await call.admin.detailed.status();
+    if (!masters.some((m) => m.replicaId === oldId)) break;
+    // While no master leads, the answer may be outdated.
+    if (mode !== "following" && replacement === "" && !masters.some((m) => m.raftAddress === next)) {
+      const what = `the replacement by ${next} was abandoned, and ${old} stays: drumline events says why`;
+      throw new OpError("DL_ERR_REJECTED", what);
+    }
+    if (performance.now() > endMs) {
+      const what = `${next} has not replaced ${old} yet: start it, and the masters finish the replacement themselves`;
+      throw new OpError("DL_ERR_TIMEOUT", what);
+    }
+    await sleep(POLL_MS);
+  }
+  await untilVoter(call, next, endMs - performance.now());
+  const plan = [`master ${oldId} at ${old} is removed permanently`];
+  await printPlan(call.output, {
+    action: "remove",
+    raftAddress: old,
+    replicaId: oldId,
+    changed: true,
+    dryRun: false,
+    plan,
+  });
 }
 
 function confirmed(flags: MasterChangeFlags): AdminRequestFlags {

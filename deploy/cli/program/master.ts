@@ -21,9 +21,10 @@ export function addMasterVerbs(master: Command, run: CliActionWrapper): void {
     .description("replace a master, at another address, or at the same one after its disk was lost")
     .option("--wait", "wait until the new master is a voter")
     .option("--yes", "confirm the change")
-    .action((old: string, next: string | undefined, flags: MasterChangeFlags) =>
-      run((call) => replaceMaster(call, { old, next }, flags))(),
-    );
+    .action((old: string, next: string | undefined, flags: MasterChangeFlags, command: Command) => {
+      const hasTimeout = command.getOptionValueSourceWithGlobals("timeout") !== "default";
+      return run((call) => replaceMaster(call, { old, next }, { ...flags, hasTimeout }))();
+    });
   master
     .command("status")
     .description("show all masters: leader, voters, and how far each has caught up")

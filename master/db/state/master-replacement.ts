@@ -1,20 +1,24 @@
 /**
- * Records that the leading master is replacing another master with a new one at the same address
- * (master/members/empty-masters.ts). If the leadership changes after the old member is removed and before the new
- * member is added, only this record tells the next leader that a member at this address must be added.
+ * Records that the leading master is replacing another master, so that the next leader can continue. Shard 0 has two
+ * such records:
+ * - `masterReplacement`: a master has lost its data, and a new one takes its address (master/members/empty-masters.ts).
+ *   Once the old member is removed, only this record says that a member at this address must be added.
+ * - `requestedReplacement`: an operator has asked for a master at another address
+ *   (master/members/requested-replacement.ts).
  */
 import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
 import type { ReplicaId } from "../../../shared/types/ids.js";
 
-/** The record of a replacement: a master has lost its data, and a new master at the same address takes its place. */
+/** The record of a replacement of one master by another. */
 export interface MasterReplacement {
+  /** The address of the new master. */
   readonly raftAddress: string;
-  /** The member whose data is lost. */
+  /** The member that is replaced. */
   readonly oldId: ReplicaId;
   /**
-   * The id for the new master: the next unused replica id at the time when the replacement began. The replacement is
-   * over as soon as this id is used, that is, once a current or former member has it. That holds even if the id went to
-   * a master at another address.
+   * The id for the new master: the next unused replica id at the time when the replacement began. The replacement of a
+   * master without data is over as soon as this id is used, that is, once a current or former member has it. That holds
+   * even if the id went to a master at another address.
    */
   readonly newId: ReplicaId;
   /** The lineage of shard 0 when the replacement began. A recovery of shard 0 ends the replacement. */

@@ -67,6 +67,7 @@ const SECTION = {
   growth: 17,
   split: 18,
   formerSlots: 19,
+  requestedReplacement: 20,
 } as const;
 
 /** Encodes the state as snapshot chunks. The chunks' memory is not reused, so the caller may keep the chunks. */
@@ -114,9 +115,11 @@ function* sectionsOf(view: MasterStateView): Generator<readonly [number, Iterabl
   // these sections.
   if (view.shardDefaults !== undefined) yield [SECTION.shardDefaults, each([view.shardDefaults], writeShardDefaults)];
   if (view.snapshotRate !== 0) yield [SECTION.snapshotRate, [(w) => void w.u64(view.snapshotRate)]];
-  const { masterReplacement } = view;
+  const { masterReplacement, requestedReplacement } = view;
   if (masterReplacement !== undefined)
     yield [SECTION.masterReplacement, each([masterReplacement], writeMasterReplacement)];
+  if (requestedReplacement !== undefined)
+    yield [SECTION.requestedReplacement, each([requestedReplacement], writeMasterReplacement)];
   if (view.backups !== NO_BACKUPS) yield [SECTION.backups, each([view.backups], writeBackupHistory)];
   if (view.lastOnlyKeyspace !== "") yield [SECTION.lastOnlyKeyspace, [(w) => void w.text(view.lastOnlyKeyspace)]];
   const growing = [...view.keyspaces.values()].filter(({ growth }) => growth !== undefined);
@@ -247,6 +250,9 @@ export class MasterSnapshotDecoder {
         break;
       case SECTION.masterReplacement:
         state.masterReplacement = readMasterReplacement(r);
+        break;
+      case SECTION.requestedReplacement:
+        state.requestedReplacement = readMasterReplacement(r);
         break;
       case SECTION.backups:
         state.backups = readBackupHistory(r);

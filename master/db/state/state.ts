@@ -52,6 +52,8 @@ export interface MasterStateView {
   readonly shardDefaults: ShardDefaults | undefined;
   /** The most recently started replacement of a master. It may have finished already. */
   readonly masterReplacement: MasterReplacement | undefined;
+  /** The replacement that `drumline master replace` has requested, until it is finished or abandoned. */
+  readonly requestedReplacement: MasterReplacement | undefined;
   readonly scheduler: SchedulerPauseState;
   readonly backups: BackupHistory;
   readonly hosts: ReadonlyTable<HostId, HostRecord>;
@@ -111,6 +113,7 @@ export class MasterState {
   lastOnlyKeyspace = "";
   shardDefaults: ShardDefaults | undefined;
   masterReplacement: MasterReplacement | undefined;
+  requestedReplacement: MasterReplacement | undefined;
   scheduler: SchedulerPauseState = { paused: false, reason: "", changedAtMs: 0 };
   backups: BackupHistory = NO_BACKUPS;
   history: readonly Operation[] = [];
@@ -218,6 +221,7 @@ export class MasterState {
       snapshotRate: this.snapshotRate,
       shardDefaults: this.shardDefaults,
       masterReplacement: this.masterReplacement,
+      requestedReplacement: this.requestedReplacement,
       scheduler: this.scheduler,
       backups: this.backups,
       hosts: this.hosts.freeze(),

@@ -585,15 +585,25 @@ export class MasterClient {
 
   /**
    * Adds a master by its Raft address. Afterwards, start the master at that address with an empty data directory. It
-   * becomes a voter when it has caught up.
+   * becomes a voter when it has caught up. With `replaces`, it then takes the place of the master at that Raft address,
+   * which is removed. That option needs feature level 10.
    */
-  async addMaster(raftAddress: string, options?: OrderOptions): Promise<MasterChange> {
-    return await this.#changeMasters("add", raftAddress, options);
+  async addMaster(
+    raftAddress: string,
+    options?: OrderOptions & {
+      /** The Raft address of the master to replace. Default: none. */
+      readonly replaces?: string;
+    },
+  ): Promise<MasterChange> {
+    const replaces = options?.replaces;
+    // Older masters reject the action `replace`, whereas they would ignore an unknown field of `add`.
+    const change = replaces === undefined ? { action: "add" } : { action: "replace", replaces };
+    return await this.#changeMasters({ ...change, raftAddress }, options, MASTER_CLIENT_OPTION_NAMES.addMaster);
   }
 
   /** Removes the master with this Raft address permanently. */
   async removeMaster(raftAddress: string, options?: OrderOptions): Promise<MasterChange> {
-    return await this.#changeMasters("remove", raftAddress, options);
+    return await this.#changeMasters({ action: "remove", raftAddress }, options, MASTER_CLIENT_OPTION_NAMES.admin);
   }
 
   /**
@@ -711,12 +721,13 @@ export class MasterClient {
     return { shardId, holdUntilMs };
   }
 
-  async #changeMasters(action: string, raftAddress: string, options: OrderOptions | undefined): Promise<MasterChange> {
-    const request = { action, raftAddress, ...auditAndDryRunFields(options) };
-    const reply = await this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.admin)(
-      MASTER_SERVICE.changeMasters,
-      request,
-    );
+  async #changeMasters(
+    change: { readonly action: string; readonly raftAddress: string },
+    options: OrderOptions | undefined,
+    names: typeof MASTER_CLIENT_OPTION_NAMES.admin,
+  ): Promise<MasterChange> {
+    const request = { ...change, ...auditAndDryRunFields(options) };
+    const reply = await this.#link.change(options, names)(MASTER_SERVICE.changeMasters, request);
     return pick(reply, "replicaId", "changed", "plan");
   }
 
