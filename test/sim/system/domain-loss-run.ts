@@ -2,10 +2,12 @@
  * One seeded run in which the masters move replicas, and a zone or a machine fails permanently at a random moment.
  *
  * V12: every shard, and the masters' own, commits a write again within ten election timeouts, even while NATS is down or
- * the scheduler is paused. Afterwards every shard gets its repair with no command (V11). The only excuse is the
- * documented limit of witnesses: the voter that is left lacks entries which the witness has.
+ * the scheduler is paused. Afterwards every shard gets its repair with no command (V11), and a replacement of a
+ * master is finished or abandoned. The only excuse is the documented limit of witnesses: the voter that is left lacks entries which the witness has.
  */
+import assert from "node:assert/strict";
 import type { MasterCommand, OperationStepKind } from "../../../master/db/index.js";
+import type { Master } from "../../../master/loop/index.js";
 import { prepareReplicaMove } from "../../../master/plan/index.js";
 import { encodeKvCommand, encodeKvText } from "../../../nodehost/apps/index.js";
 import { isOpError, noOpSession } from "../../../nodehost/index.js";
@@ -13,6 +15,7 @@ import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { type HostId, MASTER_SHARD_ID, type ShardId } from "../../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../../shared/types/membership.js";
 import { survives } from "../../kit/survival.js";
+import type { SimMachine } from "../hosts/sim-cluster.js";
 import { whyNotWhole } from "./calm.js";
 import type { Lasting } from "./lasting-faults.js";
 import { textOf } from "./ledger.js";
@@ -20,7 +23,7 @@ import { drawOptions, type SystemOptions } from "./options.js";
 import { SystemRun } from "./seeded-run.js";
 
 export const COMPLICATIONS = ["brokerDown", "paused", "leadingMaster"] as const;
-const CAUSES = ["drain", "balance", "move"] as const;
+const CAUSES = ["drain", "drain", "balance", "balance", "move", "move", "masterReplace"] as const;
 const MEMBERS = [
   { voters: 3, witnesses: 0 },
   { voters: 3, witnesses: 0 },
@@ -40,6 +43,8 @@ const STEPS: readonly (readonly OperationStepKind[])[] = [
 const STREAM = 0x20e1;
 const DOMAINS = 3;
 const ELECTION_TICKS = { shards: 6, masters: 10 };
+/** The masters wait 20 s for a new master that has fallen silent. */
+const REPLACEMENT_ENDS_MS = 40_000;
 const PROBE = encodeKvCommand({ op: "put", key: encodeKvText("probe"), value: encodeKvText("") });
 
 export interface DomainLoss {
@@ -101,10 +106,7 @@ export class DomainLossRun extends SystemRun {
     const { complications, steps, hitsMoves } = this.loss;
     const domain = await this.#startMoves();
     const endMs = world.nowMs + 5 * this.system.timing.downMs;
-    const isDue = (): boolean => {
-      const operations = [...(this.system.leader()?.master.store.view().operations.values() ?? [])];
-      return operations.some((one) => steps.some((kind) => one.steps[one.step]?.kind === kind));
-    };
+    const isDue = (): boolean => this.#currentSteps().some((kind) => steps.includes(kind));
     // Balancing may find nothing to move.
     await world.when("the moment of the failure", () => isDue() || world.nowMs > endMs, 2 * endMs);
     await world.run(world.random.next() * 2 * options.rttMs);
@@ -122,13 +124,63 @@ export class DomainLossRun extends SystemRun {
     }
   }
 
-  override last(): Promise<void> {
-    return super.last(this.#dead, this.#excused);
+  override async last(): Promise<void> {
+    const { system } = this;
+    if (this.loss.cause === "masterReplace" && this.result().problem === "") await this.#mustEndReplacement();
+    // The master that was replaced has exited.
+    for (const { number } of system.masterMachines) if (!system.isUp(number)) this.#dead.set(number, { kind: "dead" });
+    await super.last(this.#dead, this.#excused);
+  }
+
+  /** The masters' own replacement has no operation, but passes through the same steps. */
+  #currentSteps(): OperationStepKind[] {
+    const store = this.system.leader()?.master.store;
+    if (store === undefined) return [];
+    if (this.loss.cause !== "masterReplace")
+      return [...store.view().operations.values()].flatMap(({ steps, step }) => steps[step]?.kind ?? []);
+    const { progress, membership } = store.info();
+    const newId = this.options.masters + 1;
+    if (membership?.voters.has(newId)) return ["remove"];
+    return [progress.some(({ replicaId, match }) => replicaId === newId && match > 0) ? "promote" : "join"];
+  }
+
+  /** Replaces the first master by the spare machine, which is in the same domain. */
+  async #replaceMaster(): Promise<void> {
+    const { world, cluster, replacedMasters } = this.system;
+    const old = cluster.machine(this.options.hosts);
+    const leads = (): boolean => this.system.leader()?.number === old.number;
+    if (this.loss.complications.includes("leadingMaster") && !leads()) {
+      this.system.leader()?.master.store.host.requestLeaderTransfer(MASTER_SHARD_ID, 1);
+      await world.when("the old master leads", leads);
+    }
+    replacedMasters.add(old.address).add(cluster.spare.address);
+    const { master } = this.system.leader() ?? assert.fail("no master leads");
+    await world.until(master.requestedReplacement.request(old.address, cluster.spare.address, false));
+    this.system.start(cluster.spare.number);
+  }
+
+  async #mustEndReplacement(): Promise<void> {
+    const { world, masters, options } = this.system;
+    const hasEnded = ({ store }: Master): boolean => {
+      const { voters, nonVotings } = store.membership() ?? {};
+      const isRecorded = store.view().requestedReplacement !== undefined;
+      return store.leadership().leading && !isRecorded && voters?.size === options.masters && nonVotings?.size === 0;
+    };
+    for (let ms = 0; ![...masters.values()].some(hasEnded); ms += 1_000) {
+      if (ms > REPLACEMENT_ENDS_MS) return this.fail("V12: the replacement of a master has not ended");
+      await world.run(1_000);
+    }
+    // Time for the removed master to learn of its removal, and to exit.
+    await world.run(ELECTION_TICKS.masters * options.rttMs);
   }
 
   /** Returns the domain in which replicas move. */
   async #startMoves(): Promise<number> {
     const { system, ledger } = this;
+    if (this.loss.cause === "masterReplace") {
+      await this.#replaceMaster();
+      return 0;
+    }
     const members = [...ledger.shards].flatMap((shardId) => {
       const m = ledger.newest(shardId);
       return m === undefined ? [] : [...membersOf(m)].map(([, hostId]) => hostId);
@@ -183,24 +235,32 @@ export class DomainLossRun extends SystemRun {
     await world.when(command.kind, isApplied);
   }
 
-  /** Kills the hosts of the domain, and one master. */
+  /** Kills the hosts and the masters of the domain. */
   #lose(domain: number): void {
     const { system, ledger, options } = this;
-    const leader = system.leader()?.number;
-    const master = system.masterMachines.find(
-      ({ number }) => (number === leader) === this.loss.complications.includes("leadingMaster"),
-    );
     const hosts = system.hostMachines.filter(({ number }) => number % DOMAINS === domain);
     const wanted = (options.voters ?? 0) + (options.witnesses ?? 0);
     for (const shardId of ledger.shards) {
       const m = ledger.newest(shardId);
       if (m !== undefined && m.voters.size + m.witnesses.size > wanted) this.caughtInMove += 1;
     }
-    for (const { number } of master === undefined ? hosts : [...hosts, master]) {
+    for (const { number } of [...hosts, ...this.#mastersIn(domain)]) {
       this.note(`machine ${number} is gone for good`);
       this.#dead.set(number, { kind: "dead" });
       this.kill(number);
     }
+  }
+
+  #mastersIn(domain: number): SimMachine[] {
+    const { system, loss } = this;
+    if (loss.cause === "masterReplace") {
+      const all = [...system.masterMachines, system.cluster.spare];
+      return all.filter(({ number }) => system.domainsOf(number)[0] === system.domainsOf(domain)[0]);
+    }
+    // The masters are alike, so any of them may be the one in this domain.
+    const leader = system.leader()?.number;
+    const isLeaderHit = loss.complications.includes("leadingMaster");
+    return system.masterMachines.filter(({ number }) => (number === leader) === isLeaderHit).slice(0, 1);
   }
 
   async #mustServe(shardIds: readonly ShardId[]): Promise<void> {

@@ -188,21 +188,18 @@ export class Ledger {
   }
 
   /**
-   * Number of members that count towards a quorum: reachable, running and caught up. Events of the last `blindMs` are
-   * ignored, because the masters may not know of them.
+   * The members that count towards a quorum: reachable, running and caught up. Events of the last `blindMs` are ignored,
+   * because the masters may not know of them.
    */
-  liveOf(shardId: ShardId, membership: Membership, blindMs: number): number {
+  liveOf(shardId: ShardId, membership: Membership, blindMs: number): ReplicaId[] {
     const floor = this.commitBefore(shardId, blindMs) - this.#system.options.catchUpEntries;
-    let live = 0;
-    for (const [replicaId, hostId] of [...membership.voters, ...membership.witnesses]) {
-      if (this.#system.awaySince(this.#system.numberOf(hostId)) !== undefined) {
-        if (!this.isAway(hostId, shardId, blindMs)) live += 1;
-        continue;
-      }
+    const live = [...membership.voters, ...membership.witnesses].filter(([replicaId, hostId]) => {
+      if (this.#system.awaySince(this.#system.numberOf(hostId)) !== undefined)
+        return !this.isAway(hostId, shardId, blindMs);
       const stats = this.stats(hostId, shardId, replicaId);
-      if (stats !== undefined && stats.lastIndex >= floor) live += 1;
-    }
-    return live;
+      return stats !== undefined && stats.lastIndex >= floor;
+    });
+    return live.map(([replicaId]) => replicaId);
   }
 
   /** Number of voters that are running and hold every committed entry. */
@@ -219,5 +216,6 @@ export function textOf(m: Membership): string {
       .sort(([a], [b]) => a - b)
       .map(([id, hostId]) => `${id}@${hostId.slice(-2)}`)
       .join(" ");
-  return `${m.configChangeIndex}: ${group(m.voters)} | ${group(m.nonVotings)} | ${group(m.witnesses)}`;
+  const joint = m.joint === undefined ? "" : ` | ${m.joint.incoming} replaces ${m.joint.outgoing}`;
+  return `${m.configChangeIndex}: ${group(m.voters)} | ${group(m.nonVotings)} | ${group(m.witnesses)}${joint}`;
 }

@@ -3,7 +3,7 @@
  * without faults, then the final checks. The invariants in invariants/ must hold at every moment, and the conditions in
  * calm.ts at the end. With `isLasting` some faults never end, and the condition in lasting.ts takes their place.
  */
-import type { HostListeners } from "../../../nodehost/index.js";
+import { type HostListeners, isOpError } from "../../../nodehost/index.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { SimMachine } from "../hosts/sim-cluster.js";
 import { AdminRequests } from "./admin-requests.js";
@@ -112,6 +112,9 @@ export class SystemRun {
         if (step === "planned") this.#planned(number);
         this.nemesis.masterStep(number, step);
       },
+      masterMembership: (membership) => {
+        for (const each of this.#invariants) each.onMasterMembership?.(membership);
+      },
       failed: (machine, error) => this.#failed(machine, error),
     });
     const { system } = this;
@@ -169,6 +172,15 @@ export class SystemRun {
   }
 
   #failed(machine: SimMachine, error: unknown): void {
+    if (
+      isOpError(error) &&
+      error.code === "DL_ERR_REPLICA_REMOVED" &&
+      this.system.replacedMasters.has(machine.address)
+    ) {
+      this.note(`machine ${machine.number} exits, because it was replaced`);
+      this.system.cluster.env.timers.after(1, () => this.kill(machine.number));
+      return;
+    }
     this.fail(
       `machine ${machine.number} failed: ${error instanceof Error ? (error.stack ?? error.message) : String(error)}`,
     );

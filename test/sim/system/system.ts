@@ -16,11 +16,13 @@ import { Access, type ApiNetwork } from "../../../shared/access/index.js";
 import type { Bus } from "../../../shared/bus/port.js";
 import type { Env } from "../../../shared/env/env.js";
 import type { HostId } from "../../../shared/types/ids.js";
+import type { Membership } from "../../../shared/types/membership.js";
 import type { VirtualWorld } from "../../kit/virtual-world.js";
 import { SimApi } from "../hosts/sim-api.js";
 import { SimCluster, type SimMachine } from "../hosts/sim-cluster.js";
 import { SimHeap } from "../hosts/sim-heap.js";
 import { askHostFrom, transferLeadersFrom } from "./asking.js";
+import { olderMasterClient, olderTransport } from "./older-host.js";
 import type { SystemOptions } from "./options.js";
 import { type BusTap, ProcessBus } from "./process-bus.js";
 import { SimSizes } from "./sizes.js";
@@ -30,6 +32,8 @@ export const DEPLOYMENT = 77;
 export const CLIENT_MACHINE = "clients.sim:0";
 const NEVER_MS = 1e12;
 const ASK_AGAIN_MS = 500;
+/** The last version without joint consensus. */
+const OLDER = { version: "0.9.0", featureLevel: 9 };
 
 /** Observers of the system. */
 export interface SystemListeners {
@@ -37,6 +41,8 @@ export interface SystemListeners {
   readonly tap: (process: SimProcessName) => BusTap;
   readonly hostListeners: (machine: SimMachine) => HostListeners;
   readonly masterStep: MasterStep;
+  /** A master has applied a membership of shard 0. */
+  readonly masterMembership: (membership: Membership) => void;
   readonly failed: (machine: SimMachine, error: unknown) => void;
 }
 
@@ -73,6 +79,10 @@ export class SimSystem {
   objects: { appOf(number: number, env: Env): App; serve(host: NodeHost): void } | undefined;
   /** The kv app of each host. */
   kvOf: (number: number) => App = () => kvApp();
+  /** The addresses of the old and the new master, once an operator has run `master replace`. */
+  readonly replacedMasters = new Set<string>();
+  /** Hosts that imitate version 0.9 when they start. */
+  readonly olderHosts = new Set<number>();
   /** Masters that start without the module. */
   readonly withoutPlanner = new Set<number>();
   /** CPU time that each host has used. Only scenarios raise it. */
@@ -139,6 +149,10 @@ export class SimSystem {
 
   #networkOf({ address, enter }: SimMachine, env: Env): ApiNetwork {
     return this.api.networkOf({ address, env, enter });
+  }
+
+  masterAt(address: string): SimMachine | undefined {
+    return [...this.masterMachines, this.cluster.spare].find((machine) => machine.address === address);
   }
 
   isMaster(number: number): boolean {
@@ -271,16 +285,25 @@ export class SimSystem {
     const sized = this.sizes?.declaring(number, this.kvOf(number), heap) ?? this.kvOf(number);
     const kv = machine.appFaults.wrap(heap?.holding(sized) ?? sized);
     const network = this.#networkOf(machine, process.env);
+    const nats = this.#connect(machine, "host");
+    const isOlder = this.olderHosts.has(number);
+    const transport = olderTransport(OLDER, process.factories.transport);
+    const client = olderMasterClient(OLDER, {
+      bus: nats,
+      env: process.env,
+      deploymentId: DEPLOYMENT,
+      reportIntervalMs,
+    });
     return {
       ...process,
       apiAddress: apiAddressOf(machine),
-      factories: { ...process.factories, api: () => network },
+      factories: { ...process.factories, api: () => network, ...(isOlder && { transport }) },
       env: { ...process.env, heap, cpuMs: () => this.cpuMs.get(number) ?? 0 },
       hostId: this.hostIdOf(number),
       deploymentId: DEPLOYMENT,
       apps: [kv, ...(this.objects ? [this.objects.appOf(number, process.env)] : [])],
       labels: { ...(zone !== "" && { zone }), ...(label !== undefined && { machine: label }) },
-      master: { nats: this.#connect(machine, "host"), reportIntervalMs, peerSilenceMs: peerEvidenceMs },
+      master: { nats, reportIntervalMs, peerSilenceMs: peerEvidenceMs, ...(isOlder && { client }) },
       listeners: this.#listeners.hostListeners(machine),
       onFatal: (error: unknown) => this.#listeners.failed(machine, error),
     };
@@ -298,6 +321,10 @@ export class SimSystem {
       await new Promise<void>((resolve) => env.timers.after(ASK_AGAIN_MS, resolve));
     }
     const known = isEmpty ? this.#knownMasters() : undefined;
+    const membershipChanged = (): void => {
+      const membership = this.masters.get(number)?.store.membership();
+      if (membership !== undefined) this.#listeners.masterMembership(membership);
+    };
     const master = await Master.open({
       env,
       bus,
@@ -311,7 +338,7 @@ export class SimSystem {
       removeDownMs: this.options.removeDownMs,
       tuning: this.#tuning(),
       rttMs,
-      host: { files, factories },
+      host: { files, factories, listeners: { membershipChanged } },
       states: grpcScrubHostCalls(new Access({}, undefined, this.#networkOf(machine, env))),
       askHost: askHostFrom(this, number, env),
       transferLeaders: transferLeadersFrom(this, number),

@@ -121,6 +121,7 @@ function sameFence({ fence: a }: HostRequest, { fence: b }: HostRequest): boolea
 export function textOfRequest(request: HostRequest): string {
   const { requestId, shardId, action, fence } = request;
   const cci = "configChangeIndex" in action ? ` at ${action.configChangeIndex}` : "";
+  const pair = "replaces" in action && action.replaces !== undefined ? ` for ${action.replaces}` : "";
   const where = `host ${fence.hostId.slice(-2)}.${fence.incarnation}`;
-  return `${requestId}: ${action.kind} ${shardId}/${action.replicaId}${cci} of ${where}, term ${fence.masterTerm}`;
+  return `${requestId}: ${action.kind} ${shardId}/${action.replicaId}${pair}${cci} of ${where}, term ${fence.masterTerm}`;
 }

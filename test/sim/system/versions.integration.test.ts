@@ -1,7 +1,4 @@
-/**
- * Feature levels with real masters and hosts on virtual time. A host imitates an older version by reporting that
- * version, sending its build in the handshake, and ignoring the level in the masters' replies.
- */
+/** Feature levels with real masters and hosts on virtual time. Some hosts imitate an older version. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createShards } from "../../../master/api/create-shards.js";
@@ -10,17 +7,15 @@ import { deriveDetectorTiming } from "../../../master/detect/index.js";
 import { Master } from "../../../master/loop/index.js";
 import { featureLevelNoteLines, type PlanView } from "../../../master/plan/index.js";
 import { buildHostListReply } from "../../../master/views/views.js";
-import { NatsMasterClient } from "../../../nodehost/agent/nats-master-client.js";
-import type { MasterClientFactory } from "../../../nodehost/api/imaster-client.js";
 import { encodeKvCommand, encodeKvText } from "../../../nodehost/apps/index.js";
 import { type NodeHostOptions, noOpSession, readIdentity } from "../../../nodehost/index.js";
 import { SimBroker } from "../../../nodehost/testkit/bus/sim-bus.js";
-import type { TransportFactory } from "../../../nodehost/transport/tcp-transport.js";
 import type { Bus } from "../../../shared/bus/port.js";
 import { silentLogger } from "../../../shared/env/env.js";
 import { FEATURE_LEVEL_MAX, PEER_FEATURE_LEVEL_MIN, versionOfLevel } from "../../../shared/types/features.js";
 import { seedsOf } from "../../kit/volume.js";
 import { KV, SHARD, SimCluster } from "../hosts/sim-cluster.js";
+import { olderMasterClient, olderTransport } from "./older-host.js";
 
 const DEPLOYMENT = 7;
 const TIMING = deriveDetectorTiming(5_000);
@@ -36,14 +31,6 @@ type Version = keyof typeof OLDER | "today";
 
 const OLDER = { "0.3": { version: "0.3.0", featureLevel: 3 }, "0.4": { version: "0.4.0", featureLevel: 4 } } as const;
 const INSTALL = `install version ${versionOfLevel(FEATURE_LEVEL_MAX)} or later`;
-
-function withBuildOf(version: keyof typeof OLDER, make: TransportFactory | undefined): TransportFactory {
-  return (setup) => {
-    const build = { ...OLDER[version], requiredLevel: 0 };
-    const hello = () => ({ ...setup.hello(), build });
-    return make?.({ ...setup, hello }) ?? assert.fail("a simulated network");
-  };
-}
 
 class Deployment {
   readonly cluster: SimCluster;
@@ -126,15 +113,14 @@ class Deployment {
     const nats = this.#bus(number);
     const { reportIntervalMs, peerEvidenceMs: peerSilenceMs } = TIMING;
     const older = version === "today" ? "0.4" : version;
-    const client: MasterClientFactory = ({ learnFeatureLevel: _, ...host }) => {
-      const options = { bus: nats, env: process.env, host, deploymentId: DEPLOYMENT, reportIntervalMs };
-      const real = new NatsMasterClient({ ...options, onPushed: () => {} });
-      const send = real.sendNodeHostInfo.bind(real);
-      real.sendNodeHostInfo = (url, info, call) => send(url, { ...info, ...OLDER[older] }, call);
-      return real;
-    };
+    const client = olderMasterClient(OLDER[older], {
+      bus: nats,
+      env: process.env,
+      deploymentId: DEPLOYMENT,
+      reportIntervalMs,
+    });
     const master = { nats, reportIntervalMs, peerSilenceMs };
-    const factories = { ...process.factories, transport: withBuildOf(older, process.factories.transport) };
+    const factories = { ...process.factories, transport: olderTransport(OLDER[older], process.factories.transport) };
     const own: Partial<NodeHostOptions> =
       version === "today" ? { master } : { factories, master: { ...master, client } };
     const opening = this.cluster.openHost(number, { ...process, deploymentId: DEPLOYMENT, apps: [KV], ...own });
@@ -314,7 +300,7 @@ test("without masters a shard has the lowest level of its members' hosts, and th
   const levels = () => HOSTS.map((number) => cluster.machine(number).host?.featureLevelOf(SHARD));
   for (const number of [0, 1]) await world.until(cluster.openHost(number));
   const process = cluster.newProcess(cluster.machine(2));
-  const factories = { ...process.factories, transport: withBuildOf("0.4", process.factories.transport) };
+  const factories = { ...process.factories, transport: olderTransport(OLDER["0.4"], process.factories.transport) };
   await world.until(cluster.openHost(2, { ...process, factories }));
   assert.deepEqual(levels(), [1, 1, 1], "no replica runs");
   await cluster.startKv(3);

@@ -85,6 +85,7 @@ export class WrongClocks {
       tap: (process) => tap.of(process),
       hostListeners: () => ({}),
       masterStep: nothing,
+      masterMembership: nothing,
       failed: (_, error) => assert.fail(String(error)),
     });
     this.system.objects = {

@@ -18,5 +18,9 @@ export function applied(m: Membership, action: HostAction): Membership | undefin
   if (action.kind === "addNonVoting") nonVotings.set(replicaId, action.target);
   else if (action.kind === "addWitness") witnesses.set(replicaId, action.target);
   else if (action.kind === "promote") voters.set(replicaId, action.target);
-  return { ...m, voters, nonVotings, witnesses };
+  const replaces = "replaces" in action ? action.replaces : undefined;
+  const isOfPair = replicaId === m.joint?.outgoing || replicaId === m.joint?.incoming;
+  const kept = action.kind === "remove" && isOfPair ? undefined : m.joint;
+  const joint = replaces === undefined ? kept : { outgoing: replaces, incoming: replicaId };
+  return { ...m, voters, nonVotings, witnesses, joint };
 }

@@ -21,10 +21,11 @@ import { m18 } from "./m18-load-is-not-failure.js";
 import { m19 } from "./m19-leaders-return.js";
 import { m20 } from "./m20-automatic-removal.js";
 import { m21 } from "./m21-moves-survive-domains.js";
+import { m22 } from "./m22-joint-needs-level.js";
 
 export type { Invariant, Sight } from "./invariant.js";
 
 export function allInvariants(sight: Sight): readonly Invariant[] {
-  const all = [m1, m2, m3, m4, m5, m6, m7, m8, m9, m10, m11, m12, m13, m14, m15, m16, m17, m18, m19, m20, m21];
+  const all = [m1, m2, m3, m4, m5, m6, m7, m8, m9, m10, m11, m12, m13, m14, m15, m16, m17, m18, m19, m20, m21, m22];
   return all.map((make) => make(sight));
 }

@@ -4,6 +4,7 @@
  */
 import type { LeadingMasterState } from "../../../../master/views/leader-state.js";
 import type { HostRequest } from "../../../../shared/types/control.js";
+import type { Membership } from "../../../../shared/types/membership.js";
 import type { Ledger, MembershipSeen } from "../ledger.js";
 import type { SimSystem } from "../system.js";
 import type { SeenRequest, SeenResult } from "../tap.js";
@@ -24,6 +25,8 @@ export interface Invariant {
   readonly onDelivered?: (host: number, request: HostRequest) => void;
   readonly onResult?: (seen: SeenResult) => void;
   readonly onMembership?: (seen: MembershipSeen) => void;
+  /** Called whenever any master has applied a membership of shard 0. */
+  readonly onMasterMembership?: (membership: Membership) => void;
   /** Called when a leading master has made a plan, before it acts on it. */
   readonly onPlan?: (planned: LeadingMasterState) => void;
   readonly onCrash?: (number: number) => void;

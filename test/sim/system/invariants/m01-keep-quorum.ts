@@ -3,7 +3,7 @@
  * when the command is sent, against the real state of the shard, except for events of the last `blindMs`.
  */
 
-import { quorumSize } from "../../../../shared/types/quorum.js";
+import { isTextbookQuorum } from "../../../kit/majority.js";
 import { textOfRequest } from "../tap.js";
 import { applied } from "./change.js";
 import type { Invariant, Sight } from "./invariant.js";
@@ -19,7 +19,8 @@ export function m1({ system, ledger, blindMs, fail }: Sight): Invariant {
       const next = applied(now, action);
       if (next === undefined) return;
       const live = ledger.liveOf(shardId, next, blindMs);
-      if (live < quorumSize(next)) fail(`M1: ${textOfRequest(request)} leaves ${live} live members`);
+      if (!isTextbookQuorum(next, (id) => live.includes(id)))
+        fail(`M1: ${textOfRequest(request)} leaves ${live.length} live members`);
     },
   };
 }

@@ -1,26 +1,31 @@
 /**
  * M2: one membership step at a time. Every change that takes effect concerns a single member, and a master requested it
- * with the index of the membership before it. A request for another membership has no effect.
+ * with the index of the membership before it. A request for another membership has no effect. In a joint configuration,
+ * no master asks for a change of voters or witnesses other than the removal of one of the pair.
  */
+import { isDeepStrictEqual } from "node:util";
 import type { HostAction } from "../../../../shared/types/control.js";
 import type { ShardId } from "../../../../shared/types/ids.js";
 import { type Membership, roleOf } from "../../../../shared/types/membership.js";
 import { textOf } from "../ledger.js";
+import { textOfRequest } from "../tap.js";
 import { applied } from "./change.js";
 import type { Invariant, Sight } from "./invariant.js";
 
-export function m2({ fail }: Sight): Invariant {
+export function m2({ ledger, fail }: Sight): Invariant {
   const asked = new Map<ShardId, HostAction[]>();
   return {
-    onRequest: ({ request: { shardId, action } }) => {
+    onRequest: ({ request }) => {
+      const { shardId, action } = request;
       if (!("configChangeIndex" in action)) return;
       const actions = asked.get(shardId) ?? [];
       asked.set(shardId, actions);
-      const { kind, replicaId, configChangeIndex } = action;
-      const same = actions.some((a) => {
-        return a.kind === kind && a.replicaId === replicaId && a.configChangeIndex === configChangeIndex;
-      });
-      if (!same) actions.push(action);
+      if (!actions.some((other) => isDeepStrictEqual(other, action))) actions.push(action);
+      const now = ledger.newest(shardId);
+      const next = now?.joint && applied(now, action);
+      if (now === undefined || next?.joint === undefined) return;
+      if (next.voters.size + next.witnesses.size !== now.voters.size + now.witnesses.size)
+        fail(`M2: ${textOfRequest(request)} is a third change in ${textOf(now)}`);
     },
     onMembership: ({ shardId, before, now }) => {
       if (before === undefined) return;

@@ -31,7 +31,7 @@ export function m4({ system, ledger, blindMs, fail }: Sight): Invariant {
     if (successor === undefined || now === undefined || roleOf(now, successor.replicaId) === undefined) return false;
     if (system.world.nowMs - (failedMs.get(replicaId) ?? -Infinity) > blindMs) return false;
     const alone = { ...now, voters: new Map([[successor.replicaId, successor.hostId]]), witnesses: new Map() };
-    return ledger.liveOf(shardId, alone, blindMs) === 1;
+    return ledger.liveOf(shardId, alone, blindMs).length === 1;
   };
   const note = (): void => {
     for (const shardId of ledger.shards) {

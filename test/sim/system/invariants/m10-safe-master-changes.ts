@@ -1,7 +1,8 @@
 /**
  * M10: the masters change their own membership only to replace a voter that is lost, and never while the scheduler is
  * paused. Each change survives every set of further failures that shard 0 survived before it. A master is lost if its
- * disk was wiped after it became a member, or if its machine has been dead for longer than `blindMs`.
+ * disk was wiped after it became a member, or if its machine has been dead for longer than `blindMs`. The two masters
+ * that an operator has named in `master replace` may be added and removed at any time, and M21 checks those steps.
  */
 import type { ReplicaId } from "../../../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../../../shared/types/membership.js";
@@ -21,11 +22,12 @@ export function m10({ system, blindMs, fail }: Sight): Invariant {
   const check = (before: Membership, now: Membership): void => {
     const change = `from ${textOf(before)} to ${textOf(now)}`;
     const lost = [...before.voters].filter(([id, address]) => isLost(id, address)).map(([id]) => id);
-    const removed = [...before.voters.keys()].filter((id) => !now.voters.has(id));
+    const isNamed = (address: string): boolean => system.replacedMasters.has(address);
+    const removed = [...before.voters].filter(([id, at]) => !now.voters.has(id) && !isNamed(at)).map(([id]) => id);
     if (removed.some((id) => !lost.includes(id))) fail(`M10: a master that has its data is removed, ${change}`);
     const fatal = removed.length === 0 ? undefined : newlyFatal(before, now, lost);
     if (fatal !== undefined) fail(`M10: a failure of ${fatal} costs the quorum of the masters, ${change}`);
-    const isAdded = [...membersOf(now)].some(([id]) => !memberSinceMs.has(id));
+    const isAdded = [...membersOf(now)].some(([id, at]) => !memberSinceMs.has(id) && !isNamed(at));
     const isPaused = system.world.nowMs - pausedSinceMs > blindMs;
     if (isPaused && (isAdded || removed.length > 0)) fail(`M10: the scheduler is paused, ${change}`);
   };

@@ -5,7 +5,7 @@
  */
 import type { HostId, Index, ReplicaId, ShardId } from "../../../../shared/types/ids.js";
 import type { Membership } from "../../../../shared/types/membership.js";
-import { quorumSize } from "../../../../shared/types/quorum.js";
+import { isTextbookQuorum } from "../../../kit/majority.js";
 import { textOfRequest } from "../tap.js";
 import type { Invariant, Sight } from "./invariant.js";
 
@@ -50,7 +50,8 @@ export function m12({ system, ledger, blindMs, fail }: Sight): Invariant {
       const waiting = ledger.stats(hostId, shardId, action.replicaId)?.waiting ?? "";
       if (waiting === "") return;
       const others = new Map([...now.voters].filter(([id]) => id !== action.replicaId));
-      if (action.kind === "restart" && ledger.liveOf(shardId, { ...now, voters: others }, blindMs) < quorumSize(now)) {
+      const live = ledger.liveOf(shardId, { ...now, voters: others }, blindMs);
+      if (action.kind === "restart" && !isTextbookQuorum(now, (id) => live.includes(id))) {
         fail(`M12: ${textOfRequest(request)}, but the others are not a quorum`);
       }
       const isKept = [...others].some((voter) => isAway(voter[1]) || hasApplied(shardId, index, voter));
