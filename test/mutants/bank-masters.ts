@@ -147,22 +147,6 @@ export const MASTERS: readonly Mutant[] = [
     tests: ["test/sim/system/empty-master.integration.test.ts"],
   },
   {
-    id: "master-promoted-beside-old",
-    file: "master/members/requested-replacement.ts",
-    find: 'if (isOldHeard) return "pair";',
-    replace: 'if (isOldHeard) return "promote";',
-    invariant: "master replace passes through four voters, two of them in one zone (M21, V12)",
-    tests: ["test/sim/system/moves.integration.test.ts"],
-  },
-  {
-    id: "silent-master-displaces-old",
-    file: "master/members/requested-replacement.ts",
-    find: 'return isOldHeard ? "abandon" : "finish";',
-    replace: 'return "finish";',
-    invariant: "a master that answers is removed for one that does not",
-    tests: ["master/members/requested-replacement.test.ts"],
-  },
-  {
     id: "silent-master-taken-for-empty",
     file: "master/members/empty-masters.ts",
     find: "waiting.includes(raftAddress) && ",

@@ -7,6 +7,7 @@ import { IMPORTS } from "./bank-imports.js";
 import { LEADER_WORK } from "./bank-leader-work.js";
 import { LOG } from "./bank-log.js";
 import { MASTERS } from "./bank-masters.js";
+import { MOVES } from "./bank-moves.js";
 import { EXACTLY_ONCE } from "./bank-once.js";
 import { RAFT } from "./bank-raft.js";
 import { RELEASES } from "./bank-releases.js";
@@ -18,6 +19,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...RAFT,
   ...LOG,
   ...MASTERS,
+  ...MOVES,
   ...BALANCE,
   ...EXACTLY_ONCE,
   ...LEADER_WORK,

@@ -1,10 +1,10 @@
 /**
  * Decides when a replacement uses joint consensus, and how a joint configuration ends.
  *
- * Invariant: if a shard survives the loss of a failure domain before and after a move, it survives that loss at every
- * step of the move. A plain addition breaks this rule if it raises the quorum. For example, a move within one of three
- * zones would pass through four voters with a quorum of three, two of them in that zone. In a joint configuration, the
- * old and the new member share one vote instead.
+ * Invariant (M21 in the simulator): if a shard survives the loss of a failure domain before and after a move, it
+ * survives that loss at every step of the move. A plain addition breaks this rule if it raises the quorum. For example,
+ * a move within one of three zones would pass through four voters with a quorum of three, two of them in that zone. In
+ * a joint configuration, the old and the new member share one vote instead.
  */
 import type { ReplicaId } from "../../../shared/types/ids.js";
 import { isInJointPair } from "../../../shared/types/membership.js";

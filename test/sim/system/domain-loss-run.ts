@@ -55,6 +55,8 @@ export interface DomainLoss {
   readonly complications: readonly (typeof COMPLICATIONS)[number][];
   /** The domain fails soon after the first move has reached one of these steps. */
   readonly steps: readonly OperationStepKind[];
+  /** The host whose replicas move has a witness, if there are witnesses. Otherwise it has a voter. */
+  readonly movesWitness: boolean;
   /** False if the failure hits another domain than the one in which replicas move. */
   readonly hitsMoves: boolean;
 }
@@ -75,11 +77,18 @@ export function drawDomainLoss(seed: number, given: Partial<DomainLoss> = {}): D
   const options = drawOptions(seed, {
     ...{ hosts, zones: hasZones ? DOMAINS : 0, ...(hasMachines && { machineLabels }), ...members },
     ...{ shards: 3 + random.int(3), balance: cause === "balance", faults: [], goneForever: false, isLasting: true },
-    checksDomains: true,
   });
   const complications = COMPLICATIONS.filter(() => random.next() < 0.3);
   const steps = STEPS[random.int(STEPS.length)] ?? [];
-  return { options, cause, complications, steps, hitsMoves: random.next() < 0.6, ...given };
+  return {
+    options,
+    cause,
+    complications,
+    steps,
+    hitsMoves: random.next() < 0.6,
+    movesWitness: random.next() < 0.5,
+    ...given,
+  };
 }
 
 export class DomainLossRun extends SystemRun {
@@ -183,7 +192,7 @@ export class DomainLossRun extends SystemRun {
     }
     const members = [...ledger.shards].flatMap((shardId) => {
       const m = ledger.newest(shardId);
-      return m === undefined ? [] : [...membersOf(m)].map(([, hostId]) => hostId);
+      return [...(m?.[this.loss.movesWitness && m.witnesses.size > 0 ? "witnesses" : "voters"].values() ?? [])];
     });
     const from = members[system.world.random.int(members.length)] ?? "";
     if (this.loss.cause === "move") this.#moveAll(from);

@@ -58,8 +58,6 @@ export interface SystemOptions {
   readonly voters?: number;
   /** Witnesses of each new shard. Default: 0. */
   readonly witnesses?: number;
-  /** Switches M21 on. */
-  readonly checksDomains?: boolean;
   readonly rttMs: number;
   readonly downAfterMs: number;
   /** Length of the phase with faults, in events: timers, deliveries, disk operations. */

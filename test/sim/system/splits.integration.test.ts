@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { listOpenSplits, type MasterStateView } from "../../../master/db/index.js";
 import { MASTER_SERVICE } from "../../../shared/wire/index.js";
-import { volume } from "../../kit/volume.js";
+import { longTest, volume } from "../../kit/volume.js";
 import { adminOf } from "./admin.js";
 import { drawOptions, keyspaceOptions, type SystemOptions } from "./options.js";
 import { SystemRun, systemRun } from "./seeded-run.js";
@@ -124,6 +124,26 @@ for (const step of ["freeze", "createChildren", "published"].slice(volume(1, 0),
     }
   });
 }
+
+longTest("a split waits until a joint configuration has ended, also one that no operation owns", async () => {
+  const run = await begun(2, { hosts: 6, zones: 3 });
+  const { system, ledger } = run;
+  const ask = adminOf(system);
+  const [hostId = ""] = ledger.newest(1)?.voters.values() ?? [];
+  void system.leader()?.master.store.commit({ kind: "setDraining", hostId, draining: true, atMs: 0 });
+  const record = () => dbOf(run)?.shards.get(1);
+  await system.world.when("the pair is confirmed", () => record()?.confirmed?.joint !== undefined);
+  const split = () => system.world.until(ask(MASTER_SERVICE.splitShard, { shardId: 1 }));
+  await assert.rejects(split(), { code: "DL_ERR_OPERATION_OPEN" });
+  void ask(MASTER_SERVICE.cancelOperation, { operationId: record()?.operationId ?? 0 });
+  await system.world.when("the move is canceled", () => record()?.operationId === 0);
+  assert.ok(record()?.confirmed?.joint);
+  await assert.rejects(split(), { code: "DL_ERR_REJECTED" });
+  await system.world.when("the pair has ended", () => record()?.confirmed?.joint === undefined);
+  await splitUntil(run, "published");
+  await untilEnded(run);
+  await assertCalm(run);
+});
 
 test("a retired shard can be deleted once it has lost its quorum, and its children keep working", async () => {
   const run = await begun(2);

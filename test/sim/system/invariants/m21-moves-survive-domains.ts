@@ -53,7 +53,6 @@ function withOnly(
 }
 
 export function m21(sight: Sight): Invariant {
-  if (sight.system.options.checksDomains !== true) return {};
   return { ...checkShards(sight), ...checkMasters(sight) };
 }
 
