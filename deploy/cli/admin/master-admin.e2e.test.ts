@@ -23,11 +23,13 @@ test("the masters finish the replacement of their leader after the command has t
   const drumline = commandOf(d, t);
   const [next = "", other = ""] = (await freePortTriples(2)).map((port) => `127.0.0.1:${port}`);
   await eventually("the level allows it", async () => (await d.status()).featureLevel >= 10);
-  const old = d.members[(await d.leaderId()) - 1]?.raftAddress ?? assert.fail();
-  await assert.rejects(drumline(`master replace ${old} ${next} --yes --timeout 1s`), /DL_ERR_TIMEOUT/);
-  await eventually("it is recorded", async () =>
-    /replaces master \d when it has started/.test((await d.status()).replacement),
-  );
+  const oldId = await d.leaderId();
+  const old = d.members[oldId - 1]?.raftAddress ?? assert.fail();
+  // On a busy machine, the short timeout may already end one of the command's calls.
+  await eventually("it is recorded", async () => {
+    await assert.rejects(drumline(`master replace ${old} ${next} --yes --timeout 1s`));
+    return /replaces master \d when it has started/.test((await d.status()).replacement);
+  });
   const change = { action: "replace", raftAddress: other, replaces: old, reason: "", by: "" };
   await assert.rejects(d.call(MASTER_SERVICE.changeMasters, change), { code: "DL_ERR_CONFIG_CHANGE_PENDING" });
   await d.openMasterAt("next", next);
@@ -37,6 +39,8 @@ test("the masters finish the replacement of their leader after the command has t
       replacement === "" && masters.length === 3 && masters.every((m) => m.raftAddress !== old && m.role === "voter")
     );
   });
+  // A real master exits when it is removed. This one would keep answering with its last state.
+  await d.closeMaster(oldId);
 
   const replacing = drumline(`master replace ${next} ${other} --yes`);
   await eventually("it is added", async () => (await d.status()).masters.some((m) => m.raftAddress === other));

@@ -132,12 +132,13 @@ longTest("a split waits until a joint configuration has ended, also one that no 
   const [hostId = ""] = ledger.newest(1)?.voters.values() ?? [];
   void system.leader()?.master.store.commit({ kind: "setDraining", hostId, draining: true, atMs: 0 });
   const record = () => dbOf(run)?.shards.get(1);
-  await system.world.when("the pair is confirmed", () => record()?.confirmed?.joint !== undefined);
+  const isAsked = () => run.result().log.some((line) => / promote 1\//.test(line));
+  await system.world.when("the promotion is in flight", isAsked);
   const split = () => system.world.until(ask(MASTER_SERVICE.splitShard, { shardId: 1 }));
   await assert.rejects(split(), { code: "DL_ERR_OPERATION_OPEN" });
   void ask(MASTER_SERVICE.cancelOperation, { operationId: record()?.operationId ?? 0 });
-  await system.world.when("the move is canceled", () => record()?.operationId === 0);
-  assert.ok(record()?.confirmed?.joint);
+  await system.world.when("the pair is confirmed", () => record()?.confirmed?.joint !== undefined);
+  assert.equal(record()?.operationId, 0);
   await assert.rejects(split(), { code: "DL_ERR_REJECTED" });
   await system.world.when("the pair has ended", () => record()?.confirmed?.joint === undefined);
   await splitUntil(run, "published");
