@@ -1,5 +1,4 @@
 /** The admin call that splits one shard. The planner carries out the split (master/plan/split). */
-
 import { OpError } from "../../shared/errors.js";
 import { riskLines } from "../../shared/text/refusal.js";
 import type { ShardId } from "../../shared/types/ids.js";

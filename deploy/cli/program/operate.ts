@@ -1,5 +1,4 @@
 /** Definitions of the commands that query or change a running deployment. Other files implement them. */
-
 import type { Command } from "commander";
 import {
   type AdminRequestFlags,
