@@ -19,14 +19,14 @@
 
 import type { ErrorCode } from "../../shared/errors.js";
 import type { NodeHostInfo } from "../../shared/types/control.js";
-import type { HostId, Target } from "../../shared/types/ids.js";
-import { hasJustBegunConnecting } from "../../shared/types/report-rows.js";
+import type { HostId } from "../../shared/types/ids.js";
 import { ListeningTimeClock } from "./clock.js";
 import { recordUnreachable, updateFailingHosts } from "./failing.js";
-import { type ReportVerdict, TrackedHost } from "./host.js";
-import { analyzePeerConnectivity, type PeerConnectionAttempt, type PeerConnectivity } from "./isolation.js";
+import { type ActiveHost, type ReportVerdict, TrackedHost } from "./host.js";
+import { explainHostState } from "./host-reason.js";
 import { SilentMachineCounter } from "./machines.js";
 import { OutageRepairLimiter } from "./outage.js";
+import { PeerEvidence } from "./peer-evidence.js";
 import type { DetectorTiming } from "./timing.js";
 import type {
   ApiProbeResult,
@@ -38,23 +38,13 @@ import type {
   HostState,
   RegisteredHost,
 } from "./types.js";
+import { WarmUp } from "./warm-up.js";
 import { ZoneOutageTracker } from "./zones.js";
 
-const KNOWN_PART = 0.9;
 const BRAKE_FRACTION = 0.1;
 const PENDING: ApiProbeResult = { kind: "pending" };
-const ANSWERS = "answers on its API port: check its connection to NATS";
 const NO_MACHINE = { machine: "", baseMs: Number.NEGATIVE_INFINITY };
 const NO_ADDRESSES: ReadonlySet<string> = new Set();
-const NO_COVERAGE = { led: 0, shards: 0, knowsHosts: false };
-
-/** A host that is registered, and neither removed nor in maintenance. */
-interface ActiveHost {
-  readonly host: TrackedHost;
-  readonly registered: RegisteredHost;
-  /** Its liveness is "disconnected" or "down". */
-  readonly isSilent: boolean;
-}
 
 /** Decides from the hosts' reports which hosts are alive, and whether this master may act. */
 export class FailureDetector {
@@ -62,6 +52,8 @@ export class FailureDetector {
   readonly #clock: ListeningTimeClock;
   readonly #outage: OutageRepairLimiter;
   readonly #zones: ZoneOutageTracker;
+  readonly #warmUp: WarmUp;
+  readonly #peers: PeerEvidence;
   readonly #hosts = new Map<HostId, TrackedHost>();
   #linked = false;
   #linkLostMs: number | undefined;
@@ -74,11 +66,6 @@ export class FailureDetector {
   /** The effective time until which this master makes no changes after a reconnect to NATS. It only observes. */
   #quietUntilMs = -1;
   #leading = false;
-  #leadSinceMs = 0;
-  #warm = false;
-  #coverage = NO_COVERAGE;
-  /** Hosts that have reported during this leader's warm-up, which is its initial wait for reports. */
-  readonly #reported = new Set<HostId>();
   #outageLevel: "none" | "brake" | "observe" = "none";
   /** The silent hosts that count towards a large outage, because they are still expected to report. */
   #awaited: readonly HostId[] = [];
@@ -86,19 +73,14 @@ export class FailureDetector {
   #downs = 0;
   /** The value of a silent host's `apiProbe` until the probe of its API port has a result. */
   #unasked: ApiProbeResult | undefined;
-  /**
-   * The hosts whose incoming connections are all failing, or whose outgoing connections are all failing, according to
-   * the current reports (isolation.ts). Updated at each tick.
-   */
-  #unreached: PeerConnectivity["unreached"] = new Set();
-  /** Hosts that their peers cannot reach. Computed on demand, once per evaluation of all hosts. */
-  #missed: ReadonlySet<Target> | undefined;
 
   constructor(timing: DetectorTiming, nowMs: number) {
     this.#timing = timing;
     this.#clock = new ListeningTimeClock(timing.loopLagMs, nowMs);
     this.#outage = new OutageRepairLimiter(timing);
     this.#zones = new ZoneOutageTracker(timing.zoneHoldMs);
+    this.#warmUp = new WarmUp(timing, this.#clock, this.#hosts);
+    this.#peers = new PeerEvidence(timing, this.#clock, this.#hosts);
     this.#probeMs = nowMs;
   }
 
@@ -145,7 +127,7 @@ export class FailureDetector {
    * from a backup.
    */
   onCoverage(shardsLed: number, shards: number, knowsHosts = false): void {
-    this.#coverage = { led: shardsLed, shards, knowsHosts };
+    this.#warmUp.onCoverage(shardsLed, shards, knowsHosts);
   }
 
   /**
@@ -155,7 +137,7 @@ export class FailureDetector {
   onReport(info: NodeHostInfo, nowMs: number): ReportVerdict {
     this.#advance(nowMs);
     const host = this.#track(info.hostId);
-    const { verdict, why } = host.judge(info, this.#fresh(host));
+    const { verdict, why } = host.judge(info, host.isFresh(this.#clock.nowMs));
     if (verdict === "stale" || verdict === "cloned") {
       host.identityConflictUntilMs = this.#clock.nowMs + this.#timing.disconnectedMs;
       host.identityConflict = why;
@@ -166,7 +148,7 @@ export class FailureDetector {
       const target = this.#hosts.get(peer.target);
       if (target !== undefined) recordUnreachable(host, target, peer, this.#clock.nowMs);
     }
-    if (this.#leading && !this.#warm) this.#reported.add(info.hostId);
+    if (this.#leading) this.#warmUp.onReport(info.hostId);
     return verdict;
   }
 
@@ -191,7 +173,7 @@ export class FailureDetector {
   /** Records the result of probing a silent host's API port. Returns false if the host has reported meanwhile. */
   onApiProbe(hostId: HostId, apiProbe: ApiProbeResult): boolean {
     const host = this.#hosts.get(hostId);
-    if (host === undefined || this.#fresh(host)) return false;
+    if (host === undefined || host.isFresh(this.#clock.nowMs)) return false;
     host.apiProbe = apiProbe;
     return true;
   }
@@ -271,10 +253,7 @@ export class FailureDetector {
   onLeadership(isLeader: boolean, nowMs: number): void {
     this.#advance(nowMs);
     if (isLeader && !this.#leading) {
-      this.#leadSinceMs = this.#clock.nowMs;
-      this.#warm = false;
-      this.#coverage = NO_COVERAGE;
-      this.#reported.clear();
+      this.#warmUp.begin();
       this.#outage.end();
       this.#zones.reset();
       for (const host of this.#hosts.values()) host.apiProbe = undefined;
@@ -292,9 +271,7 @@ export class FailureDetector {
    * done so.
    */
   endWarmUp(): void {
-    if (!this.#leading) return;
-    this.#warm = true;
-    this.#leadSinceMs = Math.min(this.#leadSinceMs, this.#clock.nowMs - this.#timing.warmUpMs);
+    if (this.#leading) this.#warmUp.end();
   }
 
   tick(nowMs: number): void {
@@ -304,7 +281,7 @@ export class FailureDetector {
   }
 
   view(): DetectorView {
-    this.#missed = undefined;
+    this.#peers.invalidate();
     const nowMs = this.#clock.nowMs;
     const hosts = new Map<HostId, DetectorHostView>();
     for (const host of this.#hosts.values()) hosts.set(host.hostId, this.#hostView(host));
@@ -313,8 +290,8 @@ export class FailureDetector {
     const mayPlan = mode === "normal" || mode === "braked";
     // `mayRestart` does not depend on `mode`: restarting a replica on its own host is always safe, so a large outage
     // does not prevent it.
-    const isNew = nowMs - this.#leadSinceMs < this.#timing.warmUpMs;
-    const mayRestart = connected && (this.#warm || !isNew) && nowMs >= this.#quietUntilMs;
+    const isNew = this.#warmUp.isLeaderNew;
+    const mayRestart = connected && (this.#warmUp.isOver || !isNew) && nowMs >= this.#quietUntilMs;
     const repairFraction = mode === "normal" ? 1 : mode === "braked" ? BRAKE_FRACTION : 0;
     const view = { effectiveMs: nowMs, mode, reasons, connected, isNew, mayRestart, mayPlan, repairFraction, hosts };
     return this.#failingAlike.length === 0 ? view : { failingAlike: this.#failingAlike, ...view };
@@ -361,17 +338,17 @@ export class FailureDetector {
   }
 
   #evaluate(): void {
-    this.#missed = undefined;
-    this.#updateIsolation();
+    this.#peers.invalidate();
+    this.#peers.updateIsolation(this.#leading);
     this.#failingAlike = updateFailingHosts([...this.#hosts.values()], this.#timing, this.#clock.nowMs);
     // `taken` has the addresses from which hosts are reporting. If another host reports from a silent host's address,
     // the silent host will never report again, so it need not be waited for. `taken` matters only during the warm-up or
     // a large outage.
-    const taken = this.#warm && !this.#outage.observing ? NO_ADDRESSES : this.#reportingAddresses();
+    const taken = this.#warmUp.isOver && !this.#outage.observing ? NO_ADDRESSES : this.#warmUp.reportingAddresses();
     const active = this.#updateHosts();
     const expected = active.filter(isExpected);
     this.#updateZones(active);
-    this.#updateWarmUp(expected, taken);
+    if (this.#leading) this.#warmUp.update(expected, taken);
     this.#updateOutage(expected, taken);
   }
 
@@ -405,18 +382,6 @@ export class FailureDetector {
     this.#zones.update(zones, this.#clock.nowMs);
   }
 
-  #updateWarmUp(expected: readonly ActiveHost[], taken: ReadonlySet<string>): void {
-    if (this.#warm) return;
-    let known = 0;
-    const unreported = new SilentMachineCounter();
-    for (const { host, registered } of expected) {
-      const isReplaced = taken.has(registered.raftAddress);
-      if (host.heard || isReplaced) known += 1;
-      unreported.add(registered.machine, !this.#hasReported(host) && !isReplaced);
-    }
-    this.#warm = this.#isWarm(known >= expected.length * KNOWN_PART, unreported, taken);
-  }
-
   #updateOutage(expected: readonly ActiveHost[], taken: ReadonlySet<string>): void {
     const tally = new SilentMachineCounter();
     for (const { registered, isSilent } of expected) tally.add(registered.machine, isSilent);
@@ -428,7 +393,7 @@ export class FailureDetector {
     if (level !== "ended") return;
     // The outage is over, but the last silent hosts may be just about to return. Restart their timeouts, or their
     // replicas would be replaced immediately.
-    for (const host of this.#hosts.values()) if (!this.#fresh(host)) this.#restartTtl(host);
+    for (const host of this.#hosts.values()) if (!host.isFresh(this.#clock.nowMs)) this.#restartTtl(host);
   }
 
   #isSilentForLong(host: TrackedHost): boolean {
@@ -438,48 +403,8 @@ export class FailureDetector {
     );
   }
 
-  #isWarm(areMostKnown: boolean, unreported: SilentMachineCounter, taken: ReadonlySet<string>): boolean {
-    if (!this.#leading) return false;
-    const passedMs = this.#clock.nowMs - this.#leadSinceMs;
-    if (passedMs >= this.#timing.warmUpCapMs) return true;
-    const { led, shards, knowsHosts } = this.#coverage;
-    if (led < shards * KNOWN_PART) return false;
-    // Once the warm-up (a new leading master's wait for reports) has lasted long enough, it ends even if one machine is
-    // still missing. Often that machine ran the previous leader and has failed, so its report would never come. The
-    // machine still gets a full timeout before its replicas are replaced.
-    //
-    // The exception is a deployment of only two machines. There the warm-up does wait for the missing machine, because
-    // losing one of two is a large outage.
-    const lacksOneMachine = unreported.silent <= 1 && unreported.silent < unreported.hosts / 2;
-    if (passedMs >= this.#timing.warmUpMs) return areMostKnown || lacksOneMachine;
-    return knowsHosts && (this.#haveAllReported(taken) || (lacksOneMachine && passedMs >= this.#timing.suspectMs));
-  }
-
-  /**
-   * True if the warm-up (a new leader's wait for reports) has no report left to wait for. A silent host is waited for
-   * even if its silence is expected, as in a maintenance. A host without members is skipped in two cases: it has been
-   * silent for a long time, or another host now reports from its address.
-   */
-  #haveAllReported(taken: ReadonlySet<string>): boolean {
-    for (const host of this.#hosts.values()) {
-      const { registered } = host;
-      if (registered === undefined || registered.removed || this.#hasReported(host)) continue;
-      if (registered.empty !== true || !(host.longSilent || taken.has(registered.raftAddress))) return false;
-    }
-    return true;
-  }
-
-  #hasReported(host: TrackedHost): boolean {
-    return (this.#warm || this.#reported.has(host.hostId)) && this.#fresh(host);
-  }
-
-  #reportingAddresses(): ReadonlySet<string> {
-    const reporting = [...this.#hosts.values()].filter((host) => this.#hasReported(host));
-    return new Set(reporting.flatMap(({ registered }) => registered?.raftAddress ?? []));
-  }
-
   #liveness(host: TrackedHost): HostLiveness {
-    const liveness = host.liveness(this.#clock.nowMs, () => this.#unreachableForPeers(host));
+    const liveness = host.liveness(this.#clock.nowMs, () => this.#peers.isUnreachable(host));
     // While the masters wait for a failed zone to return (zones.ts), its hosts do not count as down.
     //
     // There is no such exception for hosts that keep crashing for a common cause (`#failingAlike`), although the
@@ -500,82 +425,6 @@ export class FailureDetector {
     return this.#isZoneHeld(host) || this.#failingAlike.includes(host.hostId);
   }
 
-  /** True if other hosts that are reporting cannot reach this host (see `#missedTargets`). */
-  #unreachableForPeers(host: TrackedHost): boolean {
-    this.#missed ??= this.#missedTargets();
-    const address = host.registered?.raftAddress;
-    return this.#missed.has(host.hostId) || (address !== undefined && this.#missed.has(address));
-  }
-
-  /**
-   * Returns the unreachable hosts. A host is unreachable if shard leaders do not hear from it, or if every peer's
-   * attempts to connect to it fail. The second test is needed for a host without members, because no leader expects
-   * messages from such a host.
-   */
-  #missedTargets(): ReadonlySet<Target> {
-    const reporters = [...this.#hosts.values()].filter((host) => this.#fresh(host));
-    const answering = new Set<HostId>();
-    for (const { contacts } of reporters)
-      for (const { hostId, connected } of contacts) if (connected) answering.add(hostId);
-    const missed = new Set<Target>(reporters.flatMap(({ missing }) => [...missing]));
-    // An isolated host cannot connect to anybody, so its failed attempts prove nothing.
-    for (const { contacts } of reporters.filter(({ isolation }) => isolation === "")) {
-      for (const { hostId, failingMs } of contacts) {
-        if (failingMs >= this.#timing.peerEvidenceMs && !answering.has(hostId)) missed.add(hostId);
-      }
-    }
-    return missed;
-  }
-
-  /** Finds the isolated hosts, which report to the masters although their peers cannot reach them. */
-  #updateIsolation(): void {
-    const hosts = new Map<HostId, TrackedHost>();
-    for (const host of this.#hosts.values()) {
-      const { registered } = host;
-      // Only the leading master updates `registered`, so on other masters it may be undefined. Those masters must still
-      // find the isolated hosts, in order to ignore what an isolated host reports about its peers.
-      const isMember = registered === undefined ? !this.#leading : !registered.removed;
-      if (!isMember || host.stopping || !this.#fresh(host)) continue;
-      hosts.set(host.hostId, host);
-    }
-    const { isolated, reached, unreached } = analyzePeerConnectivity(this.#connectionAttempts(hosts));
-    this.#unreached = unreached;
-    // An isolated host stays isolated until a peer reaches it. The absence of failed connection attempts is not enough,
-    // because it may only mean that no peer is trying to connect.
-    for (const host of hosts.values()) {
-      const why = isolated.get(host.hostId) ?? (reached.has(host.hostId) ? "" : host.isolation);
-      host.setIsolation(why, this.#clock.nowMs);
-    }
-  }
-
-  #connectionAttempts(hosts: ReadonlyMap<HostId, TrackedHost>): PeerConnectionAttempt[] {
-    const attempts: PeerConnectionAttempt[] = [];
-    for (const caller of hosts.values()) {
-      const from = caller.hostId;
-      for (const contact of caller.contacts) {
-        const { hostId: to, connected, failingMs, why } = contact;
-        const called = hosts.get(to);
-        if (called === undefined || hasJustBegunConnecting(contact)) continue;
-        const failed = !connected && failingMs >= this.#timing.reachMs && this.#isSteady(caller, called);
-        attempts.push({ from, to, connected, failed, why });
-      }
-    }
-    return attempts;
-  }
-
-  /**
-   * True if all these hosts have been reporting steadily for `reachMs`. Only then does a failing connection between
-   * them indicate a current problem. Before that, the failure may date from when one of them was down or still
-   * starting.
-   */
-  #isSteady(...hosts: readonly TrackedHost[]): boolean {
-    return hosts.every((host) => this.#clock.nowMs - host.steadySinceMs >= this.#timing.reachMs);
-  }
-
-  #fresh(host: TrackedHost): boolean {
-    return host.heard && this.#clock.nowMs - host.baseMs <= this.#timing.suspectMs;
-  }
-
   #settle(host: TrackedHost, liveness: HostLiveness): void {
     const state = this.#stateOf(host, liveness);
     if (state === host.state) return;
@@ -589,7 +438,7 @@ export class FailureDetector {
     if (host.registered?.maintenance === true) return "Maintenance";
     const nowMs = this.#clock.nowMs;
     const identityConflict = nowMs < host.identityConflictUntilMs;
-    if (identityConflict && !this.#fresh(host)) return "Refused";
+    if (identityConflict && !host.isFresh(this.#clock.nowMs)) return "Refused";
     if (liveness === "unknown") return "Unknown";
     if (liveness === "disconnected") return "Disconnected";
     if (liveness === "down") return "Down";
@@ -608,12 +457,13 @@ export class FailureDetector {
     const liveness = this.#liveness(host);
     this.#settle(host, liveness);
     const ageMs = this.#clock.nowMs - host.baseMs;
-    const unreachableForPeers = liveness === "down" || (liveness === "disconnected" && this.#unreachableForPeers(host));
+    const unreachableForPeers = liveness === "down" || (liveness === "disconnected" && this.#peers.isUnreachable(host));
     const { hostId, state, sinceMs, incarnation, dataSetId } = host;
-    const fresh = this.#fresh(host);
+    const fresh = host.isFresh(this.#clock.nowMs);
     const apiProbe = fresh || host.registered === undefined ? undefined : (host.apiProbe ?? this.#unasked);
-    const reason = this.#explain(host, this.#reason(host, liveness, unreachableForPeers), apiProbe);
-    const reached = !this.#unreached.has(hostId);
+    const [nowMs, { downMs }] = [this.#clock.nowMs, this.#timing];
+    const reason = explainHostState(host, { liveness, missed: unreachableForPeers, apiProbe, nowMs, downMs });
+    const reached = this.#peers.isReached(hostId);
     const fails = (host.fails(this.#clock.nowMs) || host.isCutOff(this.#clock.nowMs)) && !this.#isHeld(host);
     const isUnsteady = host.failureHistory.isUnsteady(this.#clock.nowMs);
     const crashingSinceMs = host.failureHistory.crashingSinceMs(this.#clock.nowMs);
@@ -638,49 +488,12 @@ export class FailureDetector {
     return { hostId, state, liveness, fresh, unheard, longSilent, ageMs, sinceMs, incarnation, dataSetId, ...evidence };
   }
 
-  /** Adds the host's recent failures and the result of the API probe to the reason for its state. */
-  #explain(host: TrackedHost, reason: string, apiProbe: ApiProbeResult | undefined): string {
-    // The reason for the state Failing lists the failures already.
-    const failures = host.state === "Failing" ? "" : host.recentFailuresText(this.#clock.nowMs);
-    const text = failures === "" || reason === "" ? reason + failures : `${reason}; it ${failures}`;
-    return apiProbe?.kind === "answered" ? `${text || "silent"}; it ${ANSWERS}` : text;
-  }
-
-  #reason(host: TrackedHost, liveness: HostLiveness, missed: boolean): string {
-    const ageMs = this.#clock.nowMs - host.baseMs;
-    const silent = `silent for ${seconds(ageMs)}`;
-    switch (host.state) {
-      case "Unknown":
-        return "no report since this master began listening";
-      case "Suspect":
-        return liveness === "up" ? "returned a moment ago" : silent;
-      case "Failing":
-        return host.failureText(this.#clock.nowMs);
-      case "Disconnected":
-        return ageMs > this.#timing.downMs && !missed ? `${silent}, but no leader reports it unreachable` : silent;
-      case "Down":
-        return `${silent}, and leaders cannot reach it`;
-      case "Refused":
-        return host.directoryFault === ""
-          ? `its directory is an old copy: ${host.identityConflict}`
-          : host.directoryFault;
-      case "Cloned":
-        return `a second process reports with this host's identity and is refused: ${host.identityConflict}`;
-      case "Isolated":
-        return `its peers cannot reach it: ${host.isolation}`;
-      case "Wiped":
-        return "reports a data set other than the registered one";
-      default:
-        return "";
-    }
-  }
-
   #mode(): { readonly mode: DetectorMode; readonly reasons: readonly DetectorModeReason[] } {
     if (!this.#leading) return { mode: "standby", reasons: [{ kind: "standby" }] };
     if (!this.#linked) return { mode: "observer", reasons: [{ kind: "deaf", cause: "link" }] };
     if (!this.#clock.running) return { mode: "observer", reasons: [{ kind: "deaf", cause: "probes" }] };
     if (this.#clock.nowMs < this.#quietUntilMs) return { mode: "observer", reasons: [{ kind: "reconnected" }] };
-    if (!this.#warm) return { mode: "warming", reasons: [{ kind: "warmUp" }] };
+    if (!this.#warmUp.isOver) return { mode: "warming", reasons: [{ kind: "warmUp" }] };
     const alike: DetectorModeReason[] =
       this.#failingAlike.length === 0 ? [] : [{ kind: "failingAlike", hostIds: this.#failingAlike }];
     if (this.#outageLevel === "observe") return { mode: "observer", reasons: [this.#outageReason(), ...alike] };
@@ -703,8 +516,4 @@ export class FailureDetector {
 function isExpected({ host, registered, isSilent }: ActiveHost): boolean {
   const isReporting = host.heard && !isSilent;
   return isReporting || !(host.longSilent || registered.acknowledged || registered.empty === true);
-}
-
-function seconds(ms: number): string {
-  return `${(ms / 1000).toFixed(1)} s`;
 }

@@ -25,6 +25,14 @@ interface Judgement {
   readonly why: string;
 }
 
+/** A host that is registered, and neither removed nor in maintenance. */
+export interface ActiveHost {
+  readonly host: TrackedHost;
+  readonly registered: RegisteredHost;
+  /** Its liveness is "disconnected" or "down". */
+  readonly isSilent: boolean;
+}
+
 const ACCEPTED: Judgement = { verdict: "accepted", why: "" };
 
 /**
@@ -134,6 +142,11 @@ export class TrackedHost {
     this.sinceMs = nowMs;
     this.steadySinceMs = nowMs;
     this.gaps = gaps;
+  }
+
+  /** True if the host's last report is at most `suspectMs` old. */
+  isFresh(nowMs: number): boolean {
+    return this.heard && nowMs - this.baseMs <= this.#timing.suspectMs;
   }
 
   /**

@@ -15,8 +15,8 @@ import type { MemberFacts } from "../member-facts.js";
 import { matchNonVoterSlots } from "../placement/non-voter-slots.js";
 import { whyHostCannotTakeReplica } from "../placement/placement.js";
 import { signOf, stayingMembers } from "../placement/placement-cost.js";
+import { buildMoveCommand } from "../repair/move-command.js";
 import { checkQuorumForStep } from "../repair/quorum-guard.js";
-import { buildReplicaAdditionSteps } from "../repair/repair.js";
 import { hostsWithReplicaOf, type ShardFacts } from "../shard-facts.js";
 import type { PlanView } from "../types.js";
 import { moveObstacleText } from "../wait-text.js";
@@ -185,28 +185,4 @@ function warnOfHigherCost(ctx: PlanContext, facts: ShardFacts, oldMember: Member
     label === undefined ? "no voter matches the rule for leaders" : `it is spread worse over the label ${label}`;
   const undone = costs.rules.balance === "on" ? ", so balancing may move the replica back" : "";
   return [`warning: the shard is placed worse afterwards: ${harm}${undone}`];
-}
-
-interface Move {
-  readonly oldMember: MemberFacts;
-  readonly host: HostRecord;
-  readonly why: string;
-  readonly atMs: number;
-}
-
-/** Builds the shard 0 command that opens an operation to move `oldMember` to `host`. This function checks nothing. */
-export function buildMoveCommand(
-  { shard, membership, nonVotings }: ShardFacts,
-  { oldMember, host, why, atMs }: Move,
-): Extract<MasterCommand, { readonly kind: "openOperation" }> {
-  const { shardId, dataSets } = shard;
-  const { replicaId, hostId, role } = oldMember;
-  // If the target host has a non-voting member, reuse that member, because it has the data already.
-  const [member] = nonVotings.filter((one) => one.hostId === host.hostId);
-  const place = { replicaId: member?.replicaId ?? 0, hostId: host.hostId, dataSetId: host.dataSetId };
-  const kind = role === "voter" ? "move" : role === "nonVoting" ? "addNonVoting" : "addWitness";
-  const steps = buildReplicaAdditionSteps(kind, place, { replicaId, hostId, dataSetId: dataSets.get(replicaId) ?? "" });
-  const reason = `replica ${replicaId} on ${hostId}: ${why}`;
-  const { lineage, configChangeIndex: cci } = membership;
-  return { kind: "openOperation", operation: "move", shardId, reason, steps, lineage, cci, atMs };
 }

@@ -4,7 +4,6 @@
  */
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { type HostRecord, type ShardRecord, stepTargetOf } from "../../db/index.js";
-import { buildMoveCommand } from "../admin/replica-move.js";
 import type { PlanContext } from "../context.js";
 import { isHostInService } from "../eligibility.js";
 import type { MemberFacts } from "../member-facts.js";
@@ -13,6 +12,7 @@ import { fillsSameSlots, isCovered } from "../placement/non-voter-slots.js";
 import { countHostsOnSameMachine, whyHostCannotTakeReplica } from "../placement/placement.js";
 import { safetyOf, signOf, stayingMembers } from "../placement/placement-cost.js";
 import { buildMasterCommandAction } from "../repair/host-requests.js";
+import { buildMoveCommand } from "../repair/move-command.js";
 import { checkQuorumForStep } from "../repair/quorum-guard.js";
 import { deriveShardFacts, hostsWithReplicaOf, type ShardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";

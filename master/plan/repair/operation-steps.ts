@@ -31,10 +31,11 @@ import {
   whyTargetHostLost,
 } from "./host-requests.js";
 import { isBlockedByJointPair, memberToReplaceJointly } from "./joint.js";
-import { type OperationPassResult, operationResultWithAction, operationResultWithWaits } from "./operation-outcome.js";
+import { type OperationPassResult, operationResultWithAction } from "./operation-outcome.js";
 import { hasDivergedLeader } from "./quarantine.js";
 import { checkQuorumForStep } from "./quorum-guard.js";
 import { chooseReplacementStep, lostVotingMembers, promotionRaisesQuorum } from "./replacement.js";
+import { RunningOperation } from "./running-operation.js";
 import { checkStepTimeout, type OperationEnd } from "./step-timeout.js";
 
 /** For each kind of step, the note that is added to the operation's history when the step begins. */
@@ -58,29 +59,15 @@ export const OPERATION_STEP_NOTES: Readonly<Record<OperationStep["kind"], string
  */
 const SENDER_FAILURES = 2;
 
-interface RunningOperation {
-  readonly ctx: PlanContext;
-  readonly facts: ShardFacts;
-  readonly operation: Operation;
-  readonly doing: string;
-}
-
 export function continueOperation(ctx: PlanContext, facts: ShardFacts, operation: Operation): OperationPassResult {
-  const running: RunningOperation = { ctx, facts, operation, doing: describe(operation) };
+  const running = new RunningOperation(ctx, facts, operation, describe(operation));
   const current = operation.steps[operation.step];
-  if (current === undefined)
-    return operationResultWithAction(
-      buildFinishOperationAction(ctx, operation, "failed", "no such step"),
-      running.doing,
-    );
+  if (current === undefined) return running.finish("failed", "no such step");
   const m = facts.membership;
   if (current.expectedLineage !== m.lineage) {
-    return operationResultWithAction(
-      buildFinishOperationAction(ctx, operation, "canceled", "the membership was forced meanwhile"),
-      running.doing,
-    );
+    return running.finish("canceled", "the membership was forced meanwhile");
   }
-  if (facts.leader === undefined) return operationResultWithWaits(running.doing, { kind: "noLeader", at: "operation" });
+  if (facts.leader === undefined) return running.wait({ kind: "noLeader", at: "operation" });
   const end = whyEnd(running);
   const at = { lineage: m.lineage, cci: m.configChangeIndex };
   // When an operation fails, shard 0 blames the replica that the current step targets. Here that step removes the old
@@ -94,34 +81,23 @@ export function continueOperation(ctx: PlanContext, facts: ShardFacts, operation
       waiting: NO_WAITS,
     };
   }
-  if (end !== undefined)
-    return operationResultWithAction(buildFinishOperationAction(ctx, operation, end.state, end.note), running.doing);
+  if (end !== undefined) return running.finish(end.state, end.note);
 
   let next = operation.step;
   while (next < operation.steps.length && isDone(facts, operation.steps[next])) next += 1;
-  if (next >= operation.steps.length)
-    return operationResultWithAction(
-      buildFinishOperationAction(ctx, operation, "done", "all steps are complete"),
-      running.doing,
-    );
+  if (next >= operation.steps.length) return running.finish("done", "all steps are complete");
   if (next > operation.step) {
     const note = OPERATION_STEP_NOTES[(operation.steps[next] ?? current).kind];
-    return operationResultWithAction(
-      buildAdvanceOperationAction(ctx, operation, { step: next, ...at, note }),
-      running.doing,
-    );
+    return running.advance(next, note);
   }
   const changes = current.kind !== "join" && current.kind !== "catchUp" && current.kind !== "create";
   if (changes && current.expectedCci !== m.configChangeIndex) {
     const note = "the members have changed meanwhile, so the step is tried again";
-    return operationResultWithAction(
-      buildAdvanceOperationAction(ctx, operation, { step: next, ...at, note }),
-      running.doing,
-    );
+    return running.advance(next, note);
   }
   const step = chooseReplacementStep(ctx, facts, operation, current);
-  if ("wait" in step) return operationResultWithWaits(running.doing, step.wait);
-  return perform({ ...running, doing: describe(operation, step) }, step);
+  if ("wait" in step) return running.wait(step.wait);
+  return perform(new RunningOperation(ctx, facts, operation, describe(operation, step)), step);
 }
 
 function describe(operation: Operation, current = operation.steps[operation.step]): string {
@@ -331,11 +307,10 @@ function whyNotRemove(
 }
 
 function perform(running: RunningOperation, step: OperationStep): OperationPassResult {
-  const { ctx, facts, operation, doing } = running;
+  const { ctx, facts, operation } = running;
   const target = step.targets[0];
   const leader = facts.leader;
-  if (target === undefined || leader === undefined)
-    return operationResultWithWaits(doing, { kind: "noLeader", at: "step" });
+  if (target === undefined || leader === undefined) return running.wait({ kind: "noLeader", at: "step" });
   const { replicaId } = target;
   const cci = { configChangeIndex: facts.membership.configChangeIndex };
   switch (step.kind) {
@@ -344,11 +319,11 @@ function perform(running: RunningOperation, step: OperationStep): OperationPassR
     case "promote": {
       const { kind } = step;
       if (kind !== "promote" && !ctx.current.has(target.hostId))
-        return operationResultWithWaits(doing, { kind: "targetSilent", hostId: target.hostId });
+        return running.wait({ kind: "targetSilent", hostId: target.hostId });
       const replaces = kind === "addNonVoting" ? undefined : memberToReplaceJointly(ctx, facts, operation);
       const change = { kind, replicaId, ...(replaces !== undefined && { replaces }) };
       const refusal = checkQuorumForStep(facts, change);
-      if (refusal !== undefined) return operationResultWithWaits(doing, refusal);
+      if (refusal !== undefined) return running.wait(refusal);
       const first = kind === "addWitness" && replaces !== undefined ? startWitnessFirst(running, target) : undefined;
       return (
         first ?? planCurrentStepRequest(running, leader.hostId, replicaId, { ...change, target: target.hostId, ...cci })
@@ -360,16 +335,13 @@ function perform(running: RunningOperation, step: OperationStep): OperationPassR
       return catchUp(running, target);
     case "remove": {
       const refusal = checkQuorumForStep(facts, { kind: "remove", replicaId });
-      if (refusal !== undefined) return operationResultWithWaits(doing, refusal);
+      if (refusal !== undefined) return running.wait(refusal);
       const first = moveLeaderBeforeRemoval(running, leader, replicaId);
       if (first !== undefined) return first;
       return planCurrentStepRequest(running, leader.hostId, replicaId, { kind: "remove", replicaId, ...cci });
     }
     default:
-      return operationResultWithAction(
-        buildFinishOperationAction(ctx, operation, "failed", `a ${step.kind} step in a membership operation`),
-        doing,
-      );
+      return running.finish("failed", `a ${step.kind} step in a membership operation`);
   }
 }
 
@@ -442,15 +414,13 @@ function changeSender({ ctx, facts, operation, doing }: RunningOperation): Opera
 }
 
 function join(running: RunningOperation, target: ReplicaLocation): OperationPassResult {
-  const { ctx, facts, doing } = running;
-  if (!ctx.current.has(target.hostId))
-    return operationResultWithWaits(doing, { kind: "targetSilent", hostId: target.hostId });
+  const { ctx, facts } = running;
+  if (!ctx.current.has(target.hostId)) return running.wait({ kind: "targetSilent", hostId: target.hostId });
   const stored = ctx.view.reports.dataOn(target.hostId, facts.shard.shardId);
-  if (stored === undefined)
-    return operationResultWithWaits(doing, { kind: "targetStart", hostId: target.hostId, awaits: "list" });
+  if (stored === undefined) return running.wait({ kind: "targetStart", hostId: target.hostId, awaits: "list" });
   // The host already has the replica's data, so housekeeping.ts restarts it in place.
   if (stored.includes(target.replicaId))
-    return operationResultWithWaits(doing, { kind: "targetStart", hostId: target.hostId, awaits: "restart" });
+    return running.wait({ kind: "targetStart", hostId: target.hostId, awaits: "restart" });
   const { app, settings } = facts.shard.spec;
   const { replicaId } = target;
   const witness = facts.membership.witnesses.has(replicaId);
@@ -462,15 +432,15 @@ function join(running: RunningOperation, target: ReplicaLocation): OperationPass
   return planCurrentStepRequest(running, target.hostId, replicaId, action);
 }
 
-function catchUp({ ctx, facts, doing }: RunningOperation, target: ReplicaLocation): OperationPassResult {
+function catchUp(running: RunningOperation, target: ReplicaLocation): OperationPassResult {
+  const { ctx, facts } = running;
   const member = memberOf(facts, target);
   const match = member?.match ?? 0;
   const { progress = [], commit = 0 } = facts.leader?.info ?? {};
   const copy = progress.find(({ replicaId }) => replicaId === target.replicaId)?.copy;
-  if (member?.restoring === true) return operationResultWithWaits(doing, { kind: "copyLoading" });
-  if (!ctx.current.has(target.hostId))
-    return operationResultWithWaits(doing, { kind: "targetSilent", hostId: target.hostId });
-  return operationResultWithWaits(doing, {
+  if (member?.restoring === true) return running.wait({ kind: "copyLoading" });
+  if (!ctx.current.has(target.hostId)) return running.wait({ kind: "targetSilent", hostId: target.hostId });
+  return running.wait({
     kind: "copy",
     replicaId: target.replicaId,
     hostId: target.hostId,
@@ -489,24 +459,17 @@ export function planCurrentStepRequest(
   replicaId: number,
   action: HostAction,
 ): OperationPassResult {
-  const { ctx, facts, operation, doing } = running;
+  const { ctx, operation, doing } = running;
   const requestId = stepRequestId(operation, replicaId);
   const result = ctx.view.refusals.get(requestId);
   const refused: WaitReason | undefined = result && { kind: "refused", result };
   if (hasStepAttemptExpired(ctx, operation)) {
     const saidNo = refused === undefined ? "" : describeWaitReason(refused);
     if (operation.attempt >= ctx.view.config.attemptsMax && action.kind !== "remove") {
-      return operationResultWithAction(
-        buildFinishOperationAction(ctx, operation, "failed", `no effect after ${operation.attempt} tries. ${saidNo}`),
-        doing,
-      );
+      return running.finish("failed", `no effect after ${operation.attempt} tries. ${saidNo}`);
     }
-    const { lineage, configChangeIndex: cci } = facts.membership;
     const note = saidNo === "" ? "no effect so far, trying again" : saidNo;
-    return operationResultWithAction(
-      buildAdvanceOperationAction(ctx, operation, { step: operation.step, lineage, cci, note }),
-      doing,
-    );
+    return running.advance(operation.step, note);
   }
   const { shardId, operationId } = operation;
   const request = buildHostRequestAction(ctx, { hostId, shardId, operationId, requestId, action, reason: doing });

@@ -21,9 +21,10 @@ import { placeReplica } from "../placement/placement.js";
 import { deriveShardFacts, hostsWithReplicaOf, type ShardFacts } from "../shard-facts.js";
 import type { PlanView } from "../types.js";
 import { describeWaitReasons } from "../wait-text.js";
-import { buildFinishOperationAction, whyTargetHostLost } from "./host-requests.js";
-import { type OperationPassResult, operationResultWithAction, operationResultWithWaits } from "./operation-outcome.js";
+import { whyTargetHostLost } from "./host-requests.js";
+import type { OperationPassResult } from "./operation-outcome.js";
 import { planCurrentStepRequest } from "./operation-steps.js";
+import { RunningOperation } from "./running-operation.js";
 import { assessQuorumLoss } from "./survivors.js";
 
 /** Matches an export directory that can be stored in the reason of an operation: an absolute path without spaces. */
@@ -122,43 +123,33 @@ export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: 
   const target = step?.targets[0];
   const from = restoreSourceOf(operation.reason);
   if (step === undefined || target === undefined || from === "") {
-    return operationResultWithAction(buildFinishOperationAction(ctx, operation, "failed", "no export is named"), "");
+    return new RunningOperation(ctx, facts, operation, "").finish("failed", "no export is named");
   }
   const { replicaId, hostId } = target;
   const doing = `operation ${operation.operationId}: replica ${replicaId} on ${hostId} is restored from ${from}`;
+  const running = new RunningOperation(ctx, facts, operation, doing);
   const { lineage, voters } = facts.membership;
   if (lineage > step.expectedLineage) {
     const isOurs = voters.has(replicaId);
     const note = isOurs ? `replica ${replicaId} leads, lineage ${lineage}` : "the shard was recovered in another way";
-    return operationResultWithAction(
-      buildFinishOperationAction(ctx, operation, isOurs ? "done" : "canceled", note),
-      doing,
-    );
+    return running.finish(isOurs ? "done" : "canceled", note);
   }
-  if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "")
-    return operationResultWithWaits(doing, ...ctx.restraints);
+  if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "") return running.wait(...ctx.restraints);
   const info = ctx.view.reports.replicaOn(hostId, facts.shard.shardId, replicaId);
   const lost = whyTargetHostLost(ctx, target) ?? (info?.fault ? `the new replica failed: ${info.fault}` : undefined);
-  if (lost !== undefined)
-    return operationResultWithAction(
-      buildFinishOperationAction(ctx, operation, "failed", `${STABLE_ERROR_PHRASES.copyGivenUp}${lost}; restore again`),
-      doing,
-    );
-  if (!ctx.current.has(hostId)) return operationResultWithWaits(doing, { kind: "targetSilent", hostId });
-  if (info !== undefined) return operationResultWithWaits(doing, { kind: "firstElection" });
+  if (lost !== undefined) return running.finish("failed", `${STABLE_ERROR_PHRASES.copyGivenUp}${lost}; restore again`);
+  if (!ctx.current.has(hostId)) return running.wait({ kind: "targetSilent", hostId });
+  if (info !== undefined) return running.wait({ kind: "firstElection" });
   const loss = assessQuorumLoss(ctx, facts.shard);
   if (!("code" in loss) || (loss.over && loss.allLost === undefined)) {
-    return operationResultWithAction(
-      buildFinishOperationAction(ctx, operation, "canceled", "a member with data is back"),
-      doing,
-    );
+    return running.finish("canceled", "a member with data is back");
   }
-  if (loss.allLost === undefined) return operationResultWithWaits(doing, { kind: "lossUnproven", evidence: loss.text });
+  if (loss.allLost === undefined) return running.wait({ kind: "lossUnproven", evidence: loss.text });
   // An earlier, abandoned restore may have created its replica after all, in the next lineage, and that replica's host
   // may return. The old and the new replica must never share a lineage, so skip one lineage number per failed restore.
   const { failure } = facts.shard;
   const skipped = failure !== undefined && isAbandonedRestoreFailure(failure.reason) ? failure.count : 0;
-  return planCurrentStepRequest({ ctx, facts, operation, doing }, hostId, replicaId, {
+  return planCurrentStepRequest(running, hostId, replicaId, {
     ...{ kind: "restore", replicaId, from, lineage: step.expectedLineage + 1 + skipped },
   });
 }

@@ -16,14 +16,9 @@ import type { PlanContext } from "../context.js";
 import type { PlannedAction } from "../types.js";
 import { describeWaitReasons } from "../wait-text.js";
 import type { InitialMemberState, PendingInitialMember, WaitReason } from "../waits.js";
-import {
-  buildAdvanceOperationAction,
-  buildFinishOperationAction,
-  buildHostRequestAction,
-  hasStepAttemptExpired,
-  stepRequestId,
-} from "./host-requests.js";
-import { type OperationPassResult, operationResultWithAction, operationResultWithWaits } from "./operation-outcome.js";
+import { buildHostRequestAction, hasStepAttemptExpired, stepRequestId } from "./host-requests.js";
+import type { OperationPassResult } from "./operation-outcome.js";
+import { RunningOperation } from "./running-operation.js";
 
 type Readiness =
   | { readonly ready: "running" }
@@ -32,6 +27,7 @@ type Readiness =
 export function continueShardCreation(ctx: PlanContext, shard: ShardRecord, operation: Operation): OperationPassResult {
   const leader = ctx.current.leaderOf(shard.shardId);
   const doing = `operation ${operation.operationId} create: starting ${pluralize(shard.bootstrap.length, "initial member")}`;
+  const running = new RunningOperation(ctx, undefined, operation, doing);
   const all = shard.bootstrap.map((place) => ({ place, ...readiness(ctx, shard, place, leader) }));
   const missing = all.filter((m) => m.ready !== "running");
   // These replicas run, but cannot reach the others to elect a leader.
@@ -45,20 +41,16 @@ export function continueShardCreation(ctx: PlanContext, shard: ShardRecord, oper
   if (shard.confirmed !== undefined && leader !== undefined && missing.every((m) => m.ready === "unable")) {
     const note =
       missing.length === 0 ? "all initial members run" : `started; to be replaced: ${describeWaitReasons(waits)}`;
-    return operationResultWithAction(buildFinishOperationAction(ctx, operation, "done", note), doing);
+    return running.finish("done", note);
   }
   const askable = missing.filter((m) => m.ready === "askable");
   if (askable.length === 0) {
-    if (isHopeless(shard, members.length))
-      return operationResultWithWaits(doing, { kind: "initialMembers", members, isHopeless: true });
-    return operationResultWithWaits(doing, ...waits);
+    if (isHopeless(shard, members.length)) return running.wait({ kind: "initialMembers", members, isHopeless: true });
+    return running.wait(...waits);
   }
   if (hasStepAttemptExpired(ctx, operation)) {
     const note = `not all are running yet (${describeWaitReasons(waits)}), trying again`;
-    return operationResultWithAction(
-      buildAdvanceOperationAction(ctx, operation, { step: operation.step, lineage: 0, cci: 0, note }),
-      doing,
-    );
+    return running.advance(operation.step, note);
   }
   const actions: PlannedAction[] = [];
   for (const { place } of askable) {

@@ -11,9 +11,9 @@
 import type { Operation, ReplicaLocation } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import type { ShardFacts } from "../shard-facts.js";
-import { buildFinishOperationAction } from "./host-requests.js";
-import { type OperationPassResult, operationResultWithAction, operationResultWithWaits } from "./operation-outcome.js";
+import type { OperationPassResult } from "./operation-outcome.js";
 import { planCurrentStepRequest } from "./operation-steps.js";
+import { RunningOperation } from "./running-operation.js";
 import { assessQuorumLoss, hasMoreCompleteLog, type QuorumLossAssessment } from "./survivors.js";
 
 /**
@@ -23,50 +23,42 @@ export function continueShardRecovery(ctx: PlanContext, facts: ShardFacts, opera
   const step = operation.steps[0];
   const survivor = step?.targets[0];
   if (step === undefined || survivor === undefined)
-    return operationResultWithAction(buildFinishOperationAction(ctx, operation, "failed", "no survivor"), "");
+    return new RunningOperation(ctx, facts, operation, "").finish("failed", "no survivor");
   const { replicaId, hostId } = survivor;
   const doing = `operation ${operation.operationId} recover: replica ${replicaId} on ${hostId} continues alone`;
+  const running = new RunningOperation(ctx, facts, operation, doing);
   const { lineage, voters } = facts.membership;
   if (lineage > step.expectedLineage) {
     const isOurs = voters.has(replicaId);
     const note = isOurs ? `replica ${replicaId} leads, lineage ${lineage}` : "another survivor was chosen by hand";
-    return operationResultWithAction(
-      buildFinishOperationAction(ctx, operation, isOurs ? "done" : "canceled", note),
-      doing,
-    );
+    return running.finish(isOurs ? "done" : "canceled", note);
   }
-  if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "")
-    return operationResultWithWaits(doing, ...ctx.restraints);
+  if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "") return running.wait(...ctx.restraints);
   const info = ctx.current.has(hostId) ? ctx.view.reports.replicaOn(hostId, facts.shard.shardId, replicaId) : undefined;
-  if (info?.fault === "" && info.lineage > step.expectedLineage)
-    return operationResultWithWaits(doing, { kind: "firstElection" });
+  if (info?.fault === "" && info.lineage > step.expectedLineage) return running.wait({ kind: "firstElection" });
   const loss = assessQuorumLoss(ctx, facts.shard, ctx.view.givenUp?.get(facts.shard.shardId));
   if ("code" in loss) {
     return loss.over
-      ? operationResultWithAction(buildFinishOperationAction(ctx, operation, "canceled", loss.text), doing)
-      : operationResultWithWaits(doing, { kind: "lossUnproven", evidence: loss.text });
+      ? running.finish("canceled", loss.text)
+      : running.wait({ kind: "lossUnproven", evidence: loss.text });
   }
-  return requestRecovery({ ctx, facts, operation, doing }, survivor, loss);
+  return requestRecovery(running, survivor, loss);
 }
 
 function requestRecovery(
-  running: Parameters<typeof planCurrentStepRequest>[0],
+  running: RunningOperation,
   survivor: ReplicaLocation,
   loss: QuorumLossAssessment,
 ): OperationPassResult {
-  const { ctx, operation, doing } = running;
   const { replicaId, hostId } = survivor;
   const chosen = loss.survivors.find((s) => s.replicaId === replicaId);
   const [best] = loss.survivors;
   if (chosen === undefined || best === undefined) {
-    return operationResultWithAction(
-      buildFinishOperationAction(ctx, operation, "failed", `replica ${replicaId} is lost too: choose again`),
-      doing,
-    );
+    return running.finish("failed", `replica ${replicaId} is lost too: choose again`);
   }
   if (hasMoreCompleteLog(best, chosen)) {
     const note = `replica ${best.replicaId} on ${best.hostId} holds more now: choose again`;
-    return operationResultWithAction(buildFinishOperationAction(ctx, operation, "failed", note), doing);
+    return running.finish("failed", note);
   }
   const { lineage } = loss.membership;
   return planCurrentStepRequest(running, hostId, replicaId, {

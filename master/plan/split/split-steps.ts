@@ -38,6 +38,7 @@ import {
   operationResultWithWaits,
 } from "../repair/operation-outcome.js";
 import { OPERATION_STEP_NOTES } from "../repair/operation-steps.js";
+import { RunningOperation } from "../repair/running-operation.js";
 import type { ShardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 import { describeWaitReasons } from "../wait-text.js";
@@ -132,9 +133,9 @@ function prepare(running: Running, facts: ShardFacts | undefined): OperationPass
       ? `timed out after ${limitMs} ms ${describeWaitReasons(outcome.waiting)} (check the load and the logs of its hosts)`
       : undefined);
   if (why === undefined) return outcome;
-  return operationResultWithAction(
-    buildFinishOperationAction(ctx, operation, "failed", `${why}; shard ${shard.shardId} keeps its objects`),
-    doing,
+  return new RunningOperation(ctx, facts, operation, doing).finish(
+    "failed",
+    `${why}; shard ${shard.shardId} keeps its objects`,
   );
 }
 
