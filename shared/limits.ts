@@ -134,7 +134,7 @@ export const LIMITS = {
    * For up to this long after its start, a process counts as cold, because its code is not optimized yet. When
    * the masters move leaderships off a host, they prefer other processes to a cold one. A host that hands over its own
    * leaderships avoids a cold process only among equally loaded hosts. Balancing may also wait until a process is warm
-   * before giving it leaderships (master/plan/eligibility.ts). Elections are not affected.
+   * before giving it leaderships (master/plan/facts/eligibility.ts). Elections are not affected.
    */
   coldProcessMs: 15_000,
   /** Maximum time between two syncs of an on-disk state machine. */

@@ -5,7 +5,7 @@
 import { appendFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { trackLoadedFiles } from "./dev/loaded-files.js";
-import { LOADED_FILES_LOG_NAME, SOURCE_FILES_POLL_MS } from "./dev/source-files.js";
+import { LOADED_FILES_LOG_NAME, SOURCE_FILES_POLL_MS } from "./dev/source-watcher.js";
 import { roleOf, startUp } from "./process/start-up.js";
 
 startUp(roleOf(process.argv.slice(2)));

@@ -29,6 +29,7 @@ import {
   buildMasterStatusReply,
   buildOperationListReply,
 } from "../views/views.js";
+import { AdminForwarder } from "./admin-forwarder.js";
 import { checkForcedRemovalRole, REQUIRED_ROLE_BY_ADMIN_CALL } from "./admin-permissions.js";
 import { adoptShard } from "./adopt-shard.js";
 import { createLocalMasterHandlers, downloadBackup, getBackupProgress, handleBackupRequest } from "./backup-calls.js";
@@ -36,7 +37,6 @@ import { listBackups, readBackupChunk } from "./backup-files.js";
 import { createShards } from "./create-shards.js";
 import type { DashboardContext } from "./dashboard/dashboard-overview.js";
 import { answerDashboardQuery } from "./dashboard/dashboard-queries.js";
-import { AdminCallForwarder } from "./forward.js";
 import { type AdminContext, acknowledgeLoss, setHostState } from "./host-admin.js";
 import { changeKeyspace, createKeyspace, deleteKeyspace, listKeyspaces } from "./keyspaces.js";
 import { setLimits } from "./limits.js";
@@ -101,7 +101,7 @@ export async function startAdminService(options: AdminServiceOptions): Promise<A
   const limits = new GrpcServerLimiter(env);
   const guarded = guard?.serverOptions(MASTER_SERVICE, REQUIRED_ROLE_BY_ADMIN_CALL);
   const server = new Server({ ...GRPC_MESSAGE_SIZE_OPTIONS, ...limits.serverOptions(guarded) });
-  const forwarder = new AdminCallForwarder(master, new Access({ tls: security?.mutualTls }));
+  const forwarder = new AdminForwarder(master, new Access({ tls: security?.mutualTls }));
   const onBug = (method: string, error: unknown): void =>
     env.logger.error(
       { method, error: errorText(error) },
@@ -126,7 +126,7 @@ export async function startAdminService(options: AdminServiceOptions): Promise<A
   return { address, look: queryDashboard, close };
 }
 
-function handlers(options: AdminServiceOptions, forwarder: AdminCallForwarder): GrpcHandlers<typeof MASTER_SERVICE> {
+function handlers(options: AdminServiceOptions, forwarder: AdminForwarder): GrpcHandlers<typeof MASTER_SERVICE> {
   const { master, version, settings, env } = options;
   const leading = (): LeadingMasterState | undefined => leadingOf(master);
   // The status lists the NATS servers of this master, even if the call is forwarded to the leader. The leader's list
@@ -225,7 +225,7 @@ type MutatingCalls =
 /** Returns the handlers of the calls that change something. */
 function mutatingHandlers(
   { env, master, settings }: AdminServiceOptions,
-  forwarder: AdminCallForwarder,
+  forwarder: AdminForwarder,
   leading: () => LeadingMasterState | undefined,
 ): Pick<GrpcHandlers<typeof MASTER_SERVICE>, MutatingCalls> {
   const at = ({ view }: LeadingMasterState): AdminContext => ({ env, master, view });
@@ -289,7 +289,7 @@ type BackupCalls = `${"run" | "get" | "download" | "read"}Backup` | "listBackups
 
 function backupCalls(
   { env, master, settings, backupDir }: AdminServiceOptions,
-  forwarder: AdminCallForwarder,
+  forwarder: AdminForwarder,
   leading: () => LeadingMasterState | undefined,
 ): Pick<GrpcHandlers<typeof MASTER_SERVICE>, BackupCalls> {
   const at = ({ view }: LeadingMasterState): AdminContext => ({ env, master, view });

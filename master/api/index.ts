@@ -3,4 +3,4 @@
  * module.
  */
 export { type AdminService, startAdminService } from "./admin-service.js";
-export { PlannerModulePoller, type PlannerModuleRunner } from "./planner/planner-rounds.js";
+export { PlannerModulePoller, type PlannerModuleRunner } from "./planner/module-poller.js";

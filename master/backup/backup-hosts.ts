@@ -34,7 +34,7 @@ export interface ExportSource {
 export type PinnedExportSource = ExportSource & PinnedShardState;
 
 /** Calls hosts on behalf of a backup. For each call it chooses one of the shard's replicas. */
-export class BackupHostCaller {
+export class BackupHosts {
   readonly #view: () => PlanView;
   readonly #access: ClientAccess;
   readonly #signal: AbortSignal;

@@ -10,7 +10,7 @@ import { applyBackupCommand, type BackupHistory, type BackupRecord, isFeatureEna
 import type { MasterStore } from "../members/index.js";
 
 /** Records the results of full backups in shard 0, and keeps those that shard 0 has not accepted yet. */
-export class BackupResultRecorder {
+export class BackupResults {
   readonly #env: Env;
   readonly #store: MasterStore;
   /** Results that shard 0 has not accepted yet, oldest first. */

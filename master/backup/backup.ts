@@ -21,7 +21,7 @@ import { type HostId, type Index, MASTER_SHARD_ID, type ShardId } from "../../sh
 import { findSplitThatRetiredShard, isShardOfUnfinishedRestore, type MasterStateView } from "../db/index.js";
 import type { MasterStore } from "../members/index.js";
 import type { PlanView } from "../plan/index.js";
-import { BackupHostCaller, type ExportSource, type PinnedExportSource } from "./backup-hosts.js";
+import { BackupHosts, type ExportSource, type PinnedExportSource } from "./backup-hosts.js";
 import type { BackupEntry } from "./backup-runs.js";
 import { markFailedIfSplitOverlapped, splitsInProgressBetween, waitForOpenSplits } from "./backup-splits.js";
 import type { BackupTarget } from "./backup-targets.js";
@@ -75,7 +75,7 @@ export interface BackupJob {
 }
 
 interface Run extends BackupContext, BackupJob {
-  readonly hosts: BackupHostCaller;
+  readonly hosts: BackupHosts;
   readonly consistent: string[];
   readonly warnings: string[];
   readonly tried: Set<ShardId>;
@@ -100,7 +100,7 @@ const BUSY_POLL_MS = 250;
  */
 export async function runBackup(context: BackupContext, job: BackupJob): Promise<BackupResult> {
   const { id, mastersOnly, target, progress } = job;
-  const hosts = new BackupHostCaller(context.view, context.access, context.signal, context.env.timers);
+  const hosts = new BackupHosts(context.view, context.access, context.signal, context.env.timers);
   const run: Run = { ...context, ...job, hosts, consistent: [], warnings: [], tried: new Set() };
   const { consistent, warnings } = run;
   const { db, entry } = await exportMasters(run);
@@ -147,7 +147,7 @@ export async function backUpReplica(
   { shardId, hostId }: { readonly shardId: ShardId; readonly hostId: HostId },
 ): Promise<void> {
   const { env, view, access, signal, store } = context;
-  const hosts = new BackupHostCaller(view, access, signal, env.timers);
+  const hosts = new BackupHosts(view, access, signal, env.timers);
   const save = async (id: ShardId, source: ExportSource): Promise<BackupEntry> => {
     const index = await saveWhenFree({ env, target, signal }, id, source);
     return { shardId: id, hostId: source.hostId, index, checked: true, error: "" };

@@ -1,6 +1,6 @@
 /** Public interface of master/backup: making, scheduling, listing and checking backups. */
 export type { BackupOptions, BackupResult } from "./backup.js";
-export { type BackupRun, BackupRunner } from "./backup-operations.js";
+export { type BackupRun, BackupRunner } from "./backup-runner.js";
 export {
   BACKUP_STARTED_FILE_NAME,
   isBackupName,
@@ -15,6 +15,6 @@ export {
 } from "./backup-runs.js";
 export { checkNotSplitSinceBackup } from "./backup-splits.js";
 export { type BackupDownloadPart, createDownloadTarget } from "./backup-targets.js";
-export { DivergedReplicaQuarantiner } from "./kept-replicas.js";
+export { DivergedReplicas } from "./diverged-replicas.js";
 export { keyspacesWithCrossShardMessages } from "./linked-keyspaces.js";
 export { verifyExportByRestoring } from "./restore-test.js";

@@ -11,7 +11,7 @@ import type { EventRecord } from "./state/types.js";
 
 /**
  * The kinds of events that are dropped first. Events about hosts are not in this set. If they were, the log could keep
- * the event for a host's failure but drop the event for the host's return. Then master/loop/event-detector.ts would
+ * the event for a host's failure but drop the event for the host's return. Then master/loop/state-events.ts would
  * assume that the host's next failure has already been announced.
  */
 const ROUTINE_KINDS: ReadonlySet<string> = new Set([

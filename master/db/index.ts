@@ -7,7 +7,7 @@ export {
   type MembershipToConfirm,
   NEW_REPLICA_PLACEHOLDER_ID,
 } from "./commands.js";
-export { MasterDb } from "./machine.js";
+export { MasterDb } from "./master-db.js";
 export type { ShardToAdopt } from "./recovery-commands.js";
 export { decodeMasterCommandResult, type MasterCommandResult } from "./result.js";
 export type { ShardToRecover } from "./shard-commands.js";

@@ -9,7 +9,7 @@ import { isOpError } from "../../shared/errors.js";
 import { FEATURE_LEVEL_MAX, REQUIRED_FEATURE_LEVELS, versionOfLevel } from "../../shared/types/features.js";
 import { read } from "../../test/repo/scan.js";
 import { encodeMasterCommand, type MasterCommand } from "./commands.js";
-import { MasterDb } from "./machine.js";
+import { MasterDb } from "./master-db.js";
 import { encodeMasterSnapshot, MASTER_SNAPSHOT_CHUNK_BYTES_MAX, MASTER_SNAPSHOT_VERSION } from "./state/snapshot.js";
 import { MasterState } from "./state/state.js";
 import { checkCommandFeatureLevel, isFeatureEnabled } from "./state/supports.js";

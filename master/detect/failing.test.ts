@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { recordUnreachable } from "./failing.js";
-import { TrackedHost } from "./host.js";
 import { deriveDetectorTiming } from "./timing.js";
+import { TrackedHost } from "./tracked-host.js";
 
 const TIMING = deriveDetectorTiming(10_000);
 const NOW_MS = 20_000;

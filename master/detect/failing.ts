@@ -10,10 +10,10 @@
  */
 import type { SilentPeer } from "../../shared/types/control.js";
 import type { HostId } from "../../shared/types/ids.js";
-import type { TrackedHost } from "./host.js";
-import { SilentMachineCounter } from "./machines.js";
-import { isWidespreadFailure } from "./outage.js";
+import { isWidespreadFailure } from "./outage-limiter.js";
+import { SilentMachines } from "./silent-machines.js";
 import type { DetectorTiming } from "./timing.js";
+import type { TrackedHost } from "./tracked-host.js";
 
 /** Records that the leaders on `reporter` have not heard from `target`. */
 export function recordUnreachable(reporter: TrackedHost, target: TrackedHost, peer: SilentPeer, nowMs: number): void {
@@ -93,12 +93,12 @@ function isStillReporting(host: TrackedHost): boolean {
 
 /**
  * True if so many hosts are in `some` that they probably share a cause. Hosts that are simply dead are handled by the
- * outage rule (outage.ts), and count neither as affected nor as healthy.
+ * outage rule (outage-limiter.ts), and count neither as affected nor as healthy.
  */
 function areMany(hosts: readonly TrackedHost[], some: readonly TrackedHost[]): boolean {
   if (some.length < 2) return false;
   const affected = new Set(some);
-  const tally = new SilentMachineCounter();
+  const tally = new SilentMachines();
   for (const host of hosts) {
     const isCounted = isStillReporting(host) && host.registered?.removed !== true;
     if (affected.has(host) || isCounted) tally.add(host.machine, affected.has(host));

@@ -1,7 +1,7 @@
 /**
  * The recent failures of one host: its crashes, and the outages in which its peers could not reach it. These failures
  * show how reliable the host has been recently. Its last report cannot show that. All times are on the effective clock
- * (clock.ts), which advances only while this master can receive reports.
+ * (listening-clock.ts), which advances only while this master can receive reports.
  */
 import type { DetectorTiming } from "./timing.js";
 
@@ -43,7 +43,7 @@ export interface HostFailureSummary {
 }
 
 /** The recent crashes and outages of one host, from which the detector decides whether the host is failing. */
-export class HostFailureHistory {
+export class FailureHistory {
   readonly #timing: DetectorTiming;
   #crashes: Crash[] = [];
   #absences: Absence[] = [];

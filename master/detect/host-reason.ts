@@ -1,5 +1,5 @@
 /** Explains the state of a host to operators. No decision depends on these texts. */
-import type { TrackedHost } from "./host.js";
+import type { TrackedHost } from "./tracked-host.js";
 import type { ApiProbeResult, HostLiveness } from "./types.js";
 
 const ANSWERS = "answers on its API port: check its connection to NATS";

@@ -1,6 +1,6 @@
 /**
  * A table of the properties of each host state, for the rules that treat several states alike. A new state does not
- * compile until every column has a value. master/plan/eligibility.ts decides in which states a host may lead shards.
+ * compile until every column has a value. master/plan/facts/eligibility.ts decides in which states a host may lead shards.
  */
 import type { HostState } from "./types.js";
 

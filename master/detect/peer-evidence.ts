@@ -4,15 +4,15 @@
  */
 import type { HostId, Target } from "../../shared/types/ids.js";
 import { hasJustBegunConnecting } from "../../shared/types/report-rows.js";
-import type { ListeningTimeClock } from "./clock.js";
-import type { TrackedHost } from "./host.js";
 import { analyzePeerConnectivity, type PeerConnectionAttempt, type PeerConnectivity } from "./isolation.js";
+import type { ListeningClock } from "./listening-clock.js";
 import type { DetectorTiming } from "./timing.js";
+import type { TrackedHost } from "./tracked-host.js";
 
 /** Derives from the current reports which hosts their peers cannot reach. */
 export class PeerEvidence {
   readonly #timing: DetectorTiming;
-  readonly #clock: ListeningTimeClock;
+  readonly #clock: ListeningClock;
   readonly #hosts: ReadonlyMap<HostId, TrackedHost>;
   /**
    * The hosts whose incoming connections are all failing, or whose outgoing connections are all failing, according to
@@ -22,7 +22,7 @@ export class PeerEvidence {
   /** Hosts that their peers cannot reach. Computed on demand, once per evaluation of all hosts. */
   #missed: ReadonlySet<Target> | undefined;
 
-  constructor(timing: DetectorTiming, clock: ListeningTimeClock, hosts: ReadonlyMap<HostId, TrackedHost>) {
+  constructor(timing: DetectorTiming, clock: ListeningClock, hosts: ReadonlyMap<HostId, TrackedHost>) {
     this.#timing = timing;
     this.#clock = clock;
     this.#hosts = hosts;

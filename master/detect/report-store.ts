@@ -12,7 +12,7 @@ import { isEquivalentReplicaStatus } from "../../shared/types/report-rows.js";
 import { ReportChecksums, reportBucketOf, storedReplicasChecksum } from "../../shared/types/report-sums.js";
 import type { ShardRecord } from "../db/index.js";
 import { LoadHistory } from "./load-history.js";
-import { StoredReplicaIdsByShard } from "./stored.js";
+import { StoredReplicas } from "./stored-replicas.js";
 
 /**
  * A host's report that one of its replicas leads a shard. If several current reports claim the same shard, the newest
@@ -109,7 +109,7 @@ interface HostEntry {
   /** Checksum of the last list of stored replicas. */
   logSum: number;
   /** Stored replicas; undefined until the host has listed them since its start. */
-  readonly stored: StoredReplicaIdsByShard | undefined;
+  readonly stored: StoredReplicas | undefined;
 }
 
 /** The parts of a shard record that also appear in host reports. */
@@ -117,7 +117,7 @@ export type ReportedShardFields = Pick<ShardRecord, "confirmed" | "spec">;
 
 const NO_HOSTS: readonly HostId[] = [];
 const NO_IDS: readonly ReplicaId[] = [];
-const NOTHING = new StoredReplicaIdsByShard();
+const NOTHING = new StoredReplicas();
 
 /** Keeps the last report of every host in memory, indexed by shard. */
 export class ReportStore implements ReportView {
@@ -321,8 +321,8 @@ export class ReportStore implements ReportView {
    * Returns the replicas whose data the host stores. If the report does not list them, uses the last list from the same
    * start of the host, plus the replicas that have been running since.
    */
-  #stored(info: NodeHostInfo, before: HostEntry | undefined): StoredReplicaIdsByShard | undefined {
-    const stored = info.logInfoIncluded ? new StoredReplicaIdsByShard() : sameStart(info, before);
+  #stored(info: NodeHostInfo, before: HostEntry | undefined): StoredReplicas | undefined {
+    const stored = info.logInfoIncluded ? new StoredReplicas() : sameStart(info, before);
     if (stored === undefined) return undefined;
     for (const log of info.logInfoIncluded ? info.logInfo : []) {
       stored.add(log.shardId, log.replicaId);
@@ -447,7 +447,7 @@ function compareClaims(a: ClusterInfo, b: ClusterInfo): number {
   return a.lineage - b.lineage || a.term - b.term || a.configChangeIndex - b.configChangeIndex;
 }
 
-function sameStart(info: NodeHostInfo, before: HostEntry | undefined): StoredReplicaIdsByShard | undefined {
+function sameStart(info: NodeHostInfo, before: HostEntry | undefined): StoredReplicas | undefined {
   return before !== undefined && isSameStart(info, before.info) ? before.stored : undefined;
 }
 

@@ -16,7 +16,7 @@ export interface DetectorTiming extends ControlPlaneTiming {
   /** Maximum time for which a new leader waits for reports. Hosts that are gone must not stop repairs permanently. */
   readonly warmUpCapMs: number;
   /**
-   * If the event loop stalls for longer than this, the stall is excluded from the effective clock (clock.ts), so it
+   * If the event loop stalls for longer than this, the stall is excluded from the effective clock (listening-clock.ts), so it
    * does not count as silence of hosts. The detector's `tick` must be called at least twice within this time.
    */
   readonly loopLagMs: number;

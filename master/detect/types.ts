@@ -54,7 +54,7 @@ export type ApiProbeResult =
 
 /**
  * What the failure detector knows about one host. "Effective" times are on a clock that advances only while this master
- * can receive reports (clock.ts).
+ * can receive reports (listening-clock.ts).
  */
 export interface DetectorHostView {
   readonly hostId: HostId;
@@ -73,7 +73,7 @@ export interface DetectorHostView {
    * are two exceptions:
    * - During a large outage, in which many hosts are silent together, no host becomes long silent. A host that was long
    *   silent before the outage stays so.
-   * - The flag is false while the masters wait for the host's failed zone to return (zones.ts).
+   * - The flag is false while the masters wait for the host's failed zone to return (zone-outages.ts).
    */
   readonly longSilent: boolean;
   /**
@@ -87,7 +87,7 @@ export interface DetectorHostView {
    */
   readonly isUnsteady?: boolean;
   /**
-   * The effective time (clock.ts) at which the host's last series of crashes began; undefined if it had none recently.
+   * The effective time (listening-clock.ts) at which the host's last series of crashes began; undefined if it had none recently.
    */
   readonly crashingSinceMs?: number | undefined;
   /**
@@ -139,7 +139,7 @@ export type DetectorMode = "standby" | "warming" | "normal" | "braked" | "observ
 
 /**
  * Why the failure detector makes the masters stop or limit their changes (see `DetectorMode`). The planner shows these
- * reasons in its list of what it is waiting for (master/plan/waits.ts).
+ * reasons in its list of what it is waiting for (master/plan/pass/waits.ts).
  */
 export type DetectorModeReason =
   | { readonly kind: "standby" | "reconnected" | "warmUp" | "braked" }

@@ -3,10 +3,10 @@
  * would look like failures.
  */
 import type { HostId } from "../../shared/types/ids.js";
-import type { ListeningTimeClock } from "./clock.js";
-import type { ActiveHost, TrackedHost } from "./host.js";
-import { SilentMachineCounter } from "./machines.js";
+import type { ListeningClock } from "./listening-clock.js";
+import { SilentMachines } from "./silent-machines.js";
 import type { DetectorTiming } from "./timing.js";
+import type { ActiveHost, TrackedHost } from "./tracked-host.js";
 
 const KNOWN_PART = 0.9;
 const NO_COVERAGE = { led: 0, shards: 0, knowsHosts: false };
@@ -14,7 +14,7 @@ const NO_COVERAGE = { led: 0, shards: 0, knowsHosts: false };
 /** Decides when the warm-up of a leading master ends. */
 export class WarmUp {
   readonly #timing: DetectorTiming;
-  readonly #clock: ListeningTimeClock;
+  readonly #clock: ListeningClock;
   readonly #hosts: ReadonlyMap<HostId, TrackedHost>;
   #leadSinceMs = 0;
   #warm = false;
@@ -22,7 +22,7 @@ export class WarmUp {
   /** Hosts that have reported during this leader's warm-up, which is its initial wait for reports. */
   readonly #reported = new Set<HostId>();
 
-  constructor(timing: DetectorTiming, clock: ListeningTimeClock, hosts: ReadonlyMap<HostId, TrackedHost>) {
+  constructor(timing: DetectorTiming, clock: ListeningClock, hosts: ReadonlyMap<HostId, TrackedHost>) {
     this.#timing = timing;
     this.#clock = clock;
     this.#hosts = hosts;
@@ -63,7 +63,7 @@ export class WarmUp {
   update(expected: readonly ActiveHost[], taken: ReadonlySet<string>): void {
     if (this.#warm) return;
     let known = 0;
-    const unreported = new SilentMachineCounter();
+    const unreported = new SilentMachines();
     for (const { host, registered } of expected) {
       const isReplaced = taken.has(registered.raftAddress);
       if (host.heard || isReplaced) known += 1;
@@ -72,7 +72,7 @@ export class WarmUp {
     this.#warm = this.#isWarm(known >= expected.length * KNOWN_PART, unreported, taken);
   }
 
-  #isWarm(areMostKnown: boolean, unreported: SilentMachineCounter, taken: ReadonlySet<string>): boolean {
+  #isWarm(areMostKnown: boolean, unreported: SilentMachines, taken: ReadonlySet<string>): boolean {
     const passedMs = this.#clock.nowMs - this.#leadSinceMs;
     if (passedMs >= this.#timing.warmUpCapMs) return true;
     const { led, shards, knowsHosts } = this.#coverage;

@@ -2,14 +2,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { EventRecord, EventSeverity } from "../db/index.js";
-import { EventLogger } from "./event-log.js";
+import { EventLog } from "./event-log.js";
 
 function bench() {
   const lines: string[] = [];
   const at = (level: string) => (fields: object, text: string) => {
     lines.push([level, text, ...Object.values(fields)].join(" "));
   };
-  const log = new EventLogger({ info: at("info"), warn: at("warn"), error: at("error") });
+  const log = new EventLog({ info: at("info"), warn: at("warn"), error: at("error") });
   let events: EventRecord[] = [];
   let nextEventSequence = 1;
   const add = (kind: string, subject: string, severity: EventSeverity = "info"): void => {

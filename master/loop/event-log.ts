@@ -22,7 +22,7 @@ interface Period {
 }
 
 /** Copies the new events of shard 0 to the leading master's logger. */
-export class EventLogger {
+export class EventLog {
   readonly #logger: Pick<Logger, "info" | "warn" | "error">;
   /** Keyed by the kind of event. */
   readonly #periods = new Map<string, Period>();

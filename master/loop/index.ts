@@ -2,4 +2,4 @@
 export { LEADER_LOOP_STEPS, type LeaderLoopStep } from "./leader-loop.js";
 export { Master, type MasterOptions } from "./master.js";
 export { checkSchedules, ScheduledJobRunner, type ScheduledJobRunnerOptions } from "./schedules.js";
-export type { ScrubProgress } from "./scrub.js";
+export type { ScrubProgress } from "./scrubber.js";

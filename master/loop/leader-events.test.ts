@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LONG_MS, many, settled } from "../../test/sim/planner/balance-kit.js";
 import { World } from "../../test/sim/planner/planner-world.js";
-import { LeaderTransferEventBuilder } from "./leader-events.js";
+import { LeaderEvents } from "./leader-events.js";
 
 test("every shard whose leader the balancer moves is counted in an event, and many share one", () => {
   const world = World.ready(3, many(30));
@@ -11,7 +11,7 @@ test("every shard whose leader the balancer moves is counted in an event, and ma
   world.kill(1);
   world.run(3_000);
   world.start(1);
-  const detector = new LeaderTransferEventBuilder();
+  const detector = new LeaderEvents();
   const moved = new Set<number>();
   const texts: string[] = [];
   const observe = (): boolean => {

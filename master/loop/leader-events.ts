@@ -11,7 +11,7 @@ const PERIOD_MS_MAX = 60_000;
 const SHARDS_SHOWN = 10;
 
 /** Creates the events for the leader transfers that the masters start by themselves. */
-export class LeaderTransferEventBuilder {
+export class LeaderEvents {
   /** The transfers that have no event yet, as a map from the shard to the reason for its transfer. */
   readonly #pending = new Map<ShardId, string>();
   /**

@@ -27,14 +27,14 @@ import {
   runPlanningPassInSteps,
   SpreadTracker,
 } from "../plan/index.js";
-import type { MasterSplitBrainGuard } from "./bootstrap-guard.js";
-import { StateChangeEventBuilder } from "./event-detector.js";
-import { EventLogger } from "./event-log.js";
-import { LeaderTransferEventBuilder } from "./leader-events.js";
-import { type LeaderFencingToken, LeadershipVerifier } from "./leadership-proof.js";
-import { InitialReportPhase } from "./report-intake.js";
-import type { HostRequestDispatcher } from "./request-dispatch.js";
-import { RequestedLeaderTransfers } from "./requested-leaders.js";
+import { EventLog } from "./event-log.js";
+import { InitialReportPhase } from "./initial-report-phase.js";
+import { LeaderEvents } from "./leader-events.js";
+import { type LeaderFencingToken, LeadershipVerifier } from "./leadership-verifier.js";
+import type { RequestDispatcher } from "./request-dispatcher.js";
+import { RequestedLeaders } from "./requested-leaders.js";
+import type { SplitBrainGuard } from "./split-brain-guard.js";
+import { StateEvents } from "./state-events.js";
 
 export interface LeaderLoopOptions {
   readonly env: Env;
@@ -45,9 +45,9 @@ export interface LeaderLoopOptions {
     "onLeadership" | "gapsUntil" | "setHosts" | "setMaintenances" | "tick" | "view" | "onCoverage"
   >;
   readonly reports: ReportStore;
-  readonly dispatcher: Pick<HostRequestDispatcher, "set" | "refusals" | "clear">;
+  readonly dispatcher: Pick<RequestDispatcher, "set" | "refusals" | "clear">;
   readonly bootstrapGuard: Pick<
-    MasterSplitBrainGuard,
+    SplitBrainGuard,
     "whyNotInitialised" | "whyObserveOnly" | "isListening" | "callRoll" | "stop"
   >;
   /** Makes voters of the new masters that have caught up (master-members.ts). */
@@ -93,7 +93,7 @@ const REST = 4;
  * determine how fast the operation completes.
  */
 const REST_WHILE_ADVANCING = 1;
-/** Pause between cycles while the first leader of a new deployment checks for other masters (bootstrap-guard.ts). */
+/** Pause between cycles while the first leader of a new deployment checks for other masters (split-brain-guard.ts). */
 const FOUNDING_MS = 100;
 const COMMITS_AT_ONCE = 256;
 
@@ -115,14 +115,14 @@ export class LeaderLoop {
   #maintenanceRevision = -1;
   #notInitialised = "";
   #balanceUntilMs = Number.POSITIVE_INFINITY;
-  readonly #eventDetector = new StateChangeEventBuilder();
-  readonly #leaderEvents = new LeaderTransferEventBuilder();
-  readonly #log: EventLogger;
+  readonly #eventDetector = new StateEvents();
+  readonly #leaderEvents = new LeaderEvents();
+  readonly #log: EventLog;
   readonly #dirtyShards = new DirtyShards();
   #spread = new SpreadTracker();
   #spreading: Promise<void> | undefined;
   readonly #intake = new InitialReportPhase();
-  readonly #requestedLeaders: RequestedLeaderTransfers;
+  readonly #requestedLeaders: RequestedLeaders;
   readonly #givenUp = new Map<ShardId, ReadonlySet<HostId>>();
   #planner: PlannerModuleResult | undefined;
   #planMs = 0;
@@ -136,8 +136,8 @@ export class LeaderLoop {
   constructor(options: LeaderLoopOptions) {
     this.#options = options;
     this.#leadershipProof = new LeadershipVerifier(options);
-    this.#log = new EventLogger(options.env.logger);
-    this.#requestedLeaders = new RequestedLeaderTransfers(options.env);
+    this.#log = new EventLog(options.env.logger);
+    this.#requestedLeaders = new RequestedLeaders(options.env);
   }
 
   /**

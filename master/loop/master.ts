@@ -20,7 +20,7 @@ import {
   type BackupResult,
   type BackupRun,
   BackupRunner,
-  DivergedReplicaQuarantiner,
+  DivergedReplicas,
 } from "../backup/index.js";
 import type { HostRecord, MasterCommand } from "../db/index.js";
 import {
@@ -47,20 +47,16 @@ import {
   raiseFeatureLevel,
 } from "../members/index.js";
 import { derivePlanConfig, type PlanConfig } from "../plan/index.js";
-import {
-  createApiLeaderTransferSender,
-  LeaderTransferApiFallback,
-  type LeaderTransferSender,
-} from "./api-transfers.js";
-import { MasterSplitBrainGuard } from "./bootstrap-guard.js";
-import { CutOffLeaderHandover } from "./cut-off-master.js";
-import { MasterBusReceiver } from "./ingest.js";
+import { BusReceiver } from "./bus-receiver.js";
+import { ConnectivityMonitor } from "./connectivity-monitor.js";
+import { CutOffHandover } from "./cut-off-handover.js";
 import { LeaderLoop, type LeaderLoopStep } from "./leader-loop.js";
 import { buildRegistryPage, type RegistrySource, RegistryUpdateBuilder } from "./registry-source.js";
-import { HostRequestDispatcher } from "./request-dispatch.js";
-import { grpcScrubHostCalls, Scrubber, type ScrubHostCalls } from "./scrub.js";
-import { MasterConnectivityMonitor } from "./self-watch.js";
-import { createApiHostProbe, type SilentHostProbeFunction, SilentHostProber } from "./silent-hosts.js";
+import { RequestDispatcher } from "./request-dispatcher.js";
+import { grpcScrubHostCalls, Scrubber, type ScrubHostCalls } from "./scrubber.js";
+import { createApiHostProbe, type SilentHostProbeFunction, SilentHostProber } from "./silent-host-prober.js";
+import { SplitBrainGuard } from "./split-brain-guard.js";
+import { createApiLeaderTransferSender, type LeaderTransferSender, TransferFallback } from "./transfer-fallback.js";
 import { UnverifiedSenders } from "./unverified-senders.js";
 
 export interface MasterOptions {
@@ -87,7 +83,7 @@ export interface MasterOptions {
   /**
    * Lets a majority of the initial masters start a new deployment while the other initial masters do not respond. By
    * setting it, the operator confirms that the unresponsive masters have never run. If they did run, they and the hosts
-   * remember that earlier run, and `MasterSplitBrainGuard` keeps the newly started masters from acting.
+   * remember that earlier run, and `SplitBrainGuard` keeps the newly started masters from acting.
    */
   readonly assumeNew?: boolean | undefined;
   /**
@@ -162,10 +158,10 @@ export class Master {
   readonly requestedReplacement: RequestedMasterReplacer;
   readonly unverified: UnverifiedSenders;
   readonly clock: DeploymentClock;
-  readonly #kept: DivergedReplicaQuarantiner;
-  readonly #watch: MasterConnectivityMonitor;
-  readonly #apiTransfers: LeaderTransferApiFallback;
-  readonly #ingest: MasterBusReceiver;
+  readonly #kept: DivergedReplicas;
+  readonly #watch: ConnectivityMonitor;
+  readonly #apiTransfers: TransferFallback;
+  readonly #ingest: BusReceiver;
   readonly #versionLog: OutdatedHostLogger;
   readonly #startedMs: number;
   #probes: BusSubscription | undefined;
@@ -220,13 +216,13 @@ export class Master {
     this.#versionLog = new OutdatedHostLogger(env.logger);
     this.detector = new FailureDetector(timing, env.now());
     this.reports = new ReportStore(timing.reportIntervalMs, (shardId) => store.shard(shardId));
-    const dispatcher = new HostRequestDispatcher(bus, env, deploymentId);
+    const dispatcher = new RequestDispatcher(bus, env, deploymentId);
     const { detector, reports, slicer } = this;
     const config = { ...derivePlanConfig(timing), removeDownMs: options.removeDownMs ?? 0, ...options.tuning };
     const cycleMs = Math.max(50, Math.min(1_000, timing.reportIntervalMs / 2));
     const onCycle = (): void => this.#afterCycle();
     const listenMs = isAlone ? 0 : LISTEN_INTERVALS * timing.reportIntervalMs;
-    const bootstrapGuard = new MasterSplitBrainGuard({ env, bus, reports, deploymentId, listenMs, move: options.move });
+    const bootstrapGuard = new SplitBrainGuard({ env, bus, reports, deploymentId, listenMs, move: options.move });
     const parts = { env, slicer, store, detector, reports, dispatcher, bootstrapGuard };
     const replacing = { env, store, deadMs: timing.downMs };
     const wanted = options.wanted ?? options.members.length;
@@ -250,18 +246,15 @@ export class Master {
     const ask = options.askHost ?? createApiHostProbe(access);
     const poke = (): void => this.loop.poke();
     this.silentHosts = new SilentHostProber({ env, detector, ask, onChange: poke });
-    this.#apiTransfers = new LeaderTransferApiFallback(
-      env,
-      options.transferLeaders ?? createApiLeaderTransferSender(access),
-    );
+    this.#apiTransfers = new TransferFallback(env, options.transferLeaders ?? createApiLeaderTransferSender(access));
     const { dataDir, raftAddress } = options;
     const files = createRealFiles();
-    this.#kept = new DivergedReplicaQuarantiner({ env, store, access, view, dataDir, raftAddress, files });
+    this.#kept = new DivergedReplicas({ env, store, access, view, dataDir, raftAddress, files });
     const commit = (command: MasterCommand): Promise<number> =>
       command.kind === "quarantine" ? this.#kept.quarantine(command) : store.commit(command);
     this.scrubber = new Scrubber({ env, view, commit, source: options.states ?? grpcScrubHostCalls(access) });
     this.#watch = selfMonitorOf(this.options, detector, replicaId, poke);
-    this.#ingest = new MasterBusReceiver({
+    this.#ingest = new BusReceiver({
       ...parts,
       clock: this.clock,
       downAfterMs: timing.downMs,
@@ -354,7 +347,7 @@ export class Master {
     this.#ingest.start();
     this.loop.start();
     const { env, timing } = this.options;
-    const cutOffMaster = new CutOffLeaderHandover({ env, store: this.store, detector: this.detector, timing });
+    const cutOffMaster = new CutOffHandover({ env, store: this.store, detector: this.detector, timing });
     this.#faultTimer = env.timers.every(FAULT_INTERVAL_MS, () => {
       cutOffMaster.poll();
       this.#checkForFault();
@@ -429,11 +422,11 @@ function selfMonitorOf(
   detector: FailureDetector,
   replicaId: number,
   onDown: () => void,
-): MasterConnectivityMonitor {
+): ConnectivityMonitor {
   const tickMs = Math.max(20, Math.min(250, timing.reportIntervalMs / 4));
   const { loopLagMs } = timing;
   const masterId = `${replicaId}-${env.random.hex(4)}`;
-  return new MasterConnectivityMonitor({ env, bus, detector, deploymentId, masterId, tickMs, loopLagMs, onDown });
+  return new ConnectivityMonitor({ env, bus, detector, deploymentId, masterId, tickMs, loopLagMs, onDown });
 }
 
 /** Tells the operator, in the log and as an event, what the masters do about a jump ("step") of the hosts' clocks. */

@@ -21,7 +21,7 @@ interface LeaderRequest {
 }
 
 /** The leader transfers that operators have requested and that are still open. */
-export class RequestedLeaderTransfers {
+export class RequestedLeaders {
   readonly #env: Env;
   readonly #requests = new Map<ShardId, LeaderRequest>();
 

@@ -5,7 +5,7 @@
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
-import { BackupScheduler, type ScheduledBackupOptions } from "./backup-schedule.js";
+import { BackupScheduler, type ScheduledBackupOptions } from "./backup-scheduler.js";
 import { checkCronExpression, nextCronTime } from "./cron.js";
 import type { Master } from "./master.js";
 

@@ -1,9 +1,9 @@
 /**
  * Raises the feature level of shard 0 as soon as all masters support a higher one, and the hosts allow it
- * (master/plan/host-levels.ts).
+ * (master/plan/facts/host-levels.ts).
  *
  * Invariants: a master that is silent, or has not reported its version, counts as level 0. The level is never lowered,
- * so masters of older versions cannot take part afterwards (master-builds.ts).
+ * so masters of older versions cannot take part afterwards (version-guard.ts).
  */
 import type { Logger } from "../../shared/env/env.js";
 import { FIRST_LEVEL_NEEDING_ALL_HOSTS, versionOfLevel } from "../../shared/types/features.js";

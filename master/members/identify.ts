@@ -6,7 +6,7 @@
  *
  * Invariants: a master with an empty directory never takes the id of a member that may have voted. It also never
  * creates a second shard 0 while a master of the existing shard 0 answers. If the existing masters do not answer during
- * the start, MasterSplitBrainGuard detects them later.
+ * the start, SplitBrainGuard detects them later.
  */
 import { OpError } from "../../shared/errors.js";
 import type { ReplicaId } from "../../shared/types/ids.js";

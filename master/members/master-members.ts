@@ -1,6 +1,6 @@
 /**
- * Membership of the masters, i.e. of shard 0. Operators, spare-masters.ts, empty-masters.ts and
- * requested-replacement.ts change it, one member at a time. A new master starts as a non-voting member, and the leader
+ * Membership of the masters, i.e. of shard 0. Operators, dead-master-replacer.ts, empty-master-replacer.ts and
+ * requested-master-replacer.ts change it, one member at a time. A new master starts as a non-voting member, and the leader
  * promotes it when it has caught up. A removal is refused if the remaining voters would not have a live quorum.
  */
 
@@ -119,7 +119,7 @@ export function silentVoters({ membership, progress, replicaId }: ClusterInfo): 
 }
 
 /**
- * On the leader: promotes a new master that has caught up, unless it replaces a voter (requested-replacement.ts). A
+ * On the leader: promotes a new master that has caught up, unless it replaces a voter (requested-master-replacer.ts). A
  * failure is retried in the next cycle.
  */
 export async function promoteCaughtUpMaster(

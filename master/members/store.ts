@@ -20,7 +20,7 @@ import {
   type ShardRecord,
 } from "../db/index.js";
 import { decideMasterStart, type MasterMember, type ReportedMasterMembership } from "./identify.js";
-import { MasterVersionGuard } from "./master-builds.js";
+import { MasterVersionGuard } from "./version-guard.js";
 
 const PROPOSE_TIMEOUT_MS = 5_000;
 const HANDOVER_TIMEOUT_MS = 1_000;

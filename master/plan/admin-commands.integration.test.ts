@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { CONFIG } from "../../test/sim/planner/planner-data-plane.js";
 import { TIMING, World } from "../../test/sim/planner/planner-world.js";
 import { type DrainForecast, explainShard, forecastDrain } from "./index.js";
-import { describeWaitReasons } from "./wait-text.js";
+import { describeWaitReasons } from "./pass/wait-text.js";
 
 const LONG_MS = 240_000;
 

@@ -4,12 +4,12 @@ import { pluralize } from "../../shared/text/count.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { findSplitThatRetiredShard } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
-import { PlanContext } from "./context.js";
+import { checkShardAndPlanActions } from "./check/shard-rules.js";
+import { PlanContext } from "./pass/plan-context.js";
+import { ReplicaAdditions } from "./pass/replica-additions.js";
+import type { PlanView } from "./pass/types.js";
+import { describeWaitReasons } from "./pass/wait-text.js";
 import { hostsWithBrokenLinks } from "./repair/lagging.js";
-import { ReplicaAdditionSummary } from "./repair/replica-additions.js";
-import { checkShardAndPlanActions } from "./shard-rules.js";
-import type { PlanView } from "./types.js";
-import { describeWaitReasons } from "./wait-text.js";
 
 /** Returns the hosts that should not lead because they are slow, each with the reason. */
 export function explainSlowHosts(view: PlanView): ReadonlyMap<HostId, string> {
@@ -26,7 +26,7 @@ export function explainBrokenLinks(view: PlanView): ReadonlyMap<HostId, readonly
 
 /** Hosts that are avoided because adding a replica to them has failed, with the reason. */
 export function explainFailedTargetHosts(view: PlanView): ReadonlyMap<HostId, string> {
-  return new ReplicaAdditionSummary(view, new CurrentReports(view)).badTargets;
+  return new ReplicaAdditions(view, new CurrentReports(view)).badTargets;
 }
 
 /** Describes one shard for operators, in lines of text: its state, its members, and why the planner takes no action. */

@@ -5,7 +5,7 @@ import { apart, LONG_MS, leaders, many, settled } from "../../test/sim/planner/b
 import { CONFIG } from "../../test/sim/planner/planner-data-plane.js";
 import { STEP_MS, World } from "../../test/sim/planner/planner-world.js";
 import { stepTargetOf } from "../db/index.js";
-import { PlanContext } from "./context.js";
+import { PlanContext } from "./pass/plan-context.js";
 
 const LARGE = 1e9;
 const SMALL = 1e3;

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { specOf, TIMING, World } from "../../test/sim/planner/planner-world.js";
 import { explainShard, placeNewShard } from "./index.js";
-import { describeWaitReasons } from "./wait-text.js";
+import { describeWaitReasons } from "./pass/wait-text.js";
 
 function isolate(world: World, ...hosts: readonly number[]): void {
   for (const i of hosts) world.host(i).isolatedMs = world.nowMs;

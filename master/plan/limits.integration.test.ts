@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { apart, counts, join, LONG_MS, many, quiet, settled } from "../../test/sim/planner/balance-kit.js";
 import { World } from "../../test/sim/planner/planner-world.js";
-import { describeWaitReasons } from "./wait-text.js";
+import { describeWaitReasons } from "./pass/wait-text.js";
 
 test("with a limit of one snapshot transfer, balancing moves one replica at a time; without it, several", () => {
   for (const repairsMax of [1, 64]) {

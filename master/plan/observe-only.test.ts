@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { World } from "../../test/sim/planner/planner-world.js";
 import { type PlannedAction, runPlanningPass } from "./index.js";
-import { describeWaitReasons } from "./wait-text.js";
+import { describeWaitReasons } from "./pass/wait-text.js";
 
 function isRestart(action: PlannedAction): boolean {
   return action.kind === "request" && action.request.action.kind === "restart";

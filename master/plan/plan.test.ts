@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { STEP_MS, specOf, TIMING, World, WorldMaster } from "../../test/sim/planner/planner-world.js";
 import { explainShard, runPlanningPass } from "./index.js";
-import { describeWaitReasons } from "./wait-text.js";
+import { describeWaitReasons } from "./pass/wait-text.js";
 
 const REPAIR_MS = 90_000;
 

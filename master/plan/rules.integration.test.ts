@@ -2,12 +2,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ReplicaId } from "../../shared/types/ids.js";
 import { TIMING, World } from "../../test/sim/planner/planner-world.js";
-import { PlanContext } from "./context.js";
+import type { MemberFacts } from "./facts/member-facts.js";
+import { deriveShardFacts, type ShardFacts } from "./facts/shard-facts.js";
 import { explainShard, type PlannedAction, type PlanView, runPlanningPass } from "./index.js";
-import type { MemberFacts } from "./member-facts.js";
+import { PlanContext } from "./pass/plan-context.js";
+import { describeWaitReasons } from "./pass/wait-text.js";
 import { checkQuorumForStep, type MembershipStep } from "./repair/quorum-guard.js";
-import { deriveShardFacts, type ShardFacts } from "./shard-facts.js";
-import { describeWaitReasons } from "./wait-text.js";
 
 function opens(actions: readonly PlannedAction[]): PlannedAction[] {
   return actions.filter((a) => a.kind === "commit" && a.command.kind === "openOperation");

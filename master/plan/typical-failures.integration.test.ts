@@ -5,9 +5,9 @@ import type { HostRequest } from "../../shared/types/control.js";
 import { CONFIG } from "../../test/sim/planner/planner-data-plane.js";
 import { specOf, TIMING, World } from "../../test/sim/planner/planner-world.js";
 import { deriveDetectorTiming } from "../detect/index.js";
-import { StateChangeEventBuilder } from "../loop/event-detector.js";
+import { StateEvents } from "../loop/state-events.js";
 import { derivePlanConfig, explainShard, runPlanningPass } from "./index.js";
-import { describeWaitReasons } from "./wait-text.js";
+import { describeWaitReasons } from "./pass/wait-text.js";
 
 const LONG_MS = 240_000;
 const MINUTE_MS = 60_000;
@@ -59,7 +59,7 @@ test("NATS is down for 10 minutes: zero repairs, then and afterwards", () => {
 
 test("half of the hosts vanish: observe only, with an alarm; they return: everything is as before", () => {
   const world = ready(6, 6);
-  const news = new StateChangeEventBuilder();
+  const news = new StateEvents();
   const reported = (): string[] =>
     news.of(world.view(), runPlanningPass(world.view(), world.view().detector.effectiveMs, 1)).flatMap((c) => {
       return c.kind === "appendEvent" ? [`${c.severity} ${c.event}`] : [];

@@ -7,10 +7,10 @@ import { test } from "node:test";
 import { fc } from "../../test/kit/fast-check.js";
 import { isChosen, volume } from "../../test/kit/volume.js";
 import { TIMING, World } from "../../test/sim/planner/planner-world.js";
-import { PlanContext } from "./context.js";
+import { shardNeedsNoAction } from "./check/matches-spec.js";
+import { checkShardAndPlanActions } from "./check/shard-rules.js";
 import { explainShard } from "./index.js";
-import { shardNeedsNoAction } from "./matches-spec.js";
-import { checkShardAndPlanActions } from "./shard-rules.js";
+import { PlanContext } from "./pass/plan-context.js";
 
 type Fate = "up" | "down" | "restarted" | "wiped";
 const FATES: readonly Fate[] = ["up", "down", "restarted", "wiped"];

@@ -1,6 +1,6 @@
 /**
  * Measures the load of a host for its reports: duration of durable log writes, event loop delay, and CPU use. All are
- * moving averages over some seconds. The masters use them to find slow hosts (master/plan/balance/slow-hosts.ts).
+ * moving averages over some seconds. The masters use them to find slow hosts (master/plan/pass/slow-hosts.ts).
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import type { ClusterInfo, HostLoad } from "../../shared/types/control.js";

@@ -63,7 +63,7 @@ const ASK_AFTER_FAILURES = 4;
 
 /**
  * A host moves to another NATS server when it has heard no master for this many report intervals. Masters wait several
- * times as long before they change servers (master/loop/self-watch.ts), so that the hosts find the masters before the
+ * times as long before they change servers (master/loop/connectivity-monitor.ts), so that the hosts find the masters before the
  * masters move too.
  */
 const MOVE_AFTER_INTERVALS = 1.5;

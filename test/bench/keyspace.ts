@@ -5,8 +5,8 @@
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { Deadline } from "../../deploy/cli/local/deadline.js";
 import { CREATE_SHARDS_TIMEOUT_MS, LocalCluster } from "../../deploy/cli/local/local-cluster.js";
-import { Deadline } from "../../deploy/cli/local/wait.js";
 import { encodeKvCommand, encodeKvText } from "../../nodehost/apps/index.js";
 import { ShardClient, ShardRegistry } from "../../shared/client/index.js";
 

@@ -8,7 +8,7 @@ import { createRequire } from "node:module";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
-import { childEnvironment, DrumlineProcess } from "../../deploy/cli/local/child-process.js";
+import { childEnvironment, DrumlineProcess } from "../../deploy/cli/local/drumline-process.js";
 import type { RecordedAnswers } from "./recording.js";
 
 /** Uses the types of the present source, because the exports of a release must remain. */

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { setTimeout as pause } from "node:timers/promises";
-import type { Deadline } from "../../deploy/cli/local/wait.js";
+import type { Deadline } from "../../deploy/cli/local/deadline.js";
 import type { ObjectClient, ObjectHandle } from "../../nodehost/objects.js";
 import { all } from "../kit/data-model.js";
 import type { Office } from "./office-app.js";

@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { childEnvironment } from "../../deploy/cli/local/child-process.js";
+import { childEnvironment } from "../../deploy/cli/local/drumline-process.js";
 import type { ChangeBatch, ObjectRecord } from "../../nodehost/objects.js";
 import { eventually } from "../kit/wait.js";
 import { recordingFolder } from "./pack.js";

@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { DrumlineProcess } from "../../deploy/cli/local/child-process.js";
+import type { DrumlineProcess } from "../../deploy/cli/local/drumline-process.js";
 import type { MasterEvent } from "../../shared/client/index.js";
 import { LIMITS } from "../../shared/limits.js";
 import { kvPut } from "../kit/hosts.js";

@@ -8,7 +8,7 @@ import { cpSync, mkdirSync, readdirSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
-import { childEnvironment } from "../../deploy/cli/local/child-process.js";
+import { childEnvironment } from "../../deploy/cli/local/drumline-process.js";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { tempDir } from "../kit/temp.js";
 import { HANG_MS } from "../kit/wait.js";

@@ -3,7 +3,7 @@
  * linearizability checker, which detects an append that is lost, applied twice or read too late.
  */
 import { setTimeout as pause } from "node:timers/promises";
-import type { Deadline } from "../../deploy/cli/local/wait.js";
+import type { Deadline } from "../../deploy/cli/local/deadline.js";
 import {
   decodeKvAnswer,
   decodeKvNumber,

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { LocalCluster } from "../../deploy/cli/local/local-cluster.js";
-import { AUTO_SPLIT_BYTES } from "../../master/plan/split/auto-shards.js";
+import { AUTO_SPLIT_BYTES } from "../../master/plan/growth/auto-shards.js";
 import { connect } from "../../nodehost/objects.js";
 import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import { limitOf, MAIN, tempDir } from "../kit/end-to-end.js";

@@ -7,8 +7,8 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { childEnvironment } from "../../deploy/cli/local/child-process.js";
-import type { Deadline } from "../../deploy/cli/local/wait.js";
+import type { Deadline } from "../../deploy/cli/local/deadline.js";
+import { childEnvironment } from "../../deploy/cli/local/drumline-process.js";
 import type { MasterDashboardAddress } from "../../master/dashboard/index.js";
 import { limitOf, MAIN, tempDir } from "../kit/end-to-end.js";
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { DrumlineProcess } from "../../deploy/cli/local/child-process.js";
+import { DrumlineProcess } from "../../deploy/cli/local/drumline-process.js";
 import { runProgram } from "../kit/child.js";
 import { MAIN, ROOT } from "../kit/end-to-end.js";
 import { createProject, saveFiles } from "../kit/project.js";

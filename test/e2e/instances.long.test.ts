@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { DrumlineProcess } from "../../deploy/cli/local/child-process.js";
+import { DrumlineProcess } from "../../deploy/cli/local/drumline-process.js";
 import { LocalCluster } from "../../deploy/cli/local/local-cluster.js";
 import { oldBuild, PREVIOUS } from "../compat/old-build.js";
 import { limitOf, MAIN, tempDir } from "../kit/end-to-end.js";

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
+import type { Deadline } from "../../deploy/cli/local/deadline.js";
 import { CREATE_SHARDS_TIMEOUT_MS, LocalCluster } from "../../deploy/cli/local/local-cluster.js";
-import type { Deadline } from "../../deploy/cli/local/wait.js";
 import { decodeKvNumber } from "../../nodehost/apps/index.js";
 import { ShardClient, type ShardKeyspace, ShardRegistry } from "../../shared/client/index.js";
 import { isOpError } from "../../shared/errors.js";

@@ -3,15 +3,15 @@
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
-import { DemoWriteLoad } from "../../deploy/cli/demo/demo-load.js";
+import { DemoLoad } from "../../deploy/cli/demo/demo-load.js";
 import { HostInfoFetcher } from "../../deploy/cli/demo/demo-verify.js";
+import type { Deadline } from "../../deploy/cli/local/deadline.js";
 import {
   CREATE_SHARDS_TIMEOUT_MS,
   fetchDeploymentStatus,
   LocalCluster,
   type LocalClusterNode,
 } from "../../deploy/cli/local/local-cluster.js";
-import type { Deadline } from "../../deploy/cli/local/wait.js";
 import { awaitFullReplication, type Checked, MAIN, tempDir } from "../kit/end-to-end.js";
 
 export interface ClusterPlan {
@@ -37,7 +37,7 @@ function closedBalanceWindow(): string[] {
 
 export class LoadedCluster implements Checked {
   readonly cluster: LocalCluster;
-  readonly load = new DemoWriteLoad();
+  readonly load = new DemoLoad();
   readonly views = new HostInfoFetcher();
   readonly limit: Deadline;
   readonly voters = VOTERS;

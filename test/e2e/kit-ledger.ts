@@ -1,6 +1,6 @@
 /** What the tests of releases know about the ledger (kit-ledger-app.ts) from outside: its orders and its provider. */
 import assert from "node:assert/strict";
-import type { Deadline } from "../../deploy/cli/local/wait.js";
+import type { Deadline } from "../../deploy/cli/local/deadline.js";
 import type { ObjectClient } from "../../nodehost/objects.js";
 import { all } from "../kit/data-model.js";
 import { type Charge, type Ledger, partnerOf, regionOf } from "./kit-ledger-app.js";

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { fileURLToPath } from "node:url";
 import { Client, credentials } from "@grpc/grpc-js";
-import { DrumlineProcess } from "../../deploy/cli/local/child-process.js";
+import { DrumlineProcess } from "../../deploy/cli/local/drumline-process.js";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { callUnary, NODE_HOST_SERVICE } from "../../shared/wire/index.js";
 import { tempDir } from "../kit/end-to-end.js";

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { appendFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { DrumlineProcess } from "../../deploy/cli/local/child-process.js";
+import { DrumlineProcess } from "../../deploy/cli/local/drumline-process.js";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { encodeValue } from "../../nodehost/objects.js";
 import { HostClient, MasterClient, ShardRegistry } from "../../shared/client/index.js";

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { DrumlineProcess } from "../../deploy/cli/local/child-process.js";
+import { DrumlineProcess } from "../../deploy/cli/local/drumline-process.js";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { connect } from "../../nodehost/objects.js";
 import { MasterClient } from "../../shared/client/index.js";

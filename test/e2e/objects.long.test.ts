@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { mkdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { DrumlineProcess } from "../../deploy/cli/local/child-process.js";
+import { DrumlineProcess } from "../../deploy/cli/local/drumline-process.js";
 import { connect, isRefusal, type ObjectDefinition } from "../../nodehost/objects.js";
 import { runProgram } from "../kit/child.js";
 import { limitOf, MAIN, ROOT, tempDir } from "../kit/end-to-end.js";

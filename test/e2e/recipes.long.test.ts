@@ -17,7 +17,7 @@ import {
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { promisify } from "node:util";
-import { childEnvironment } from "../../deploy/cli/local/child-process.js";
+import { childEnvironment } from "../../deploy/cli/local/drumline-process.js";
 import { type OpenDeployment, open } from "../../deploy/server/index.js";
 import { listen } from "../../examples/deployment.js";
 import { Order, Stock } from "../../examples/shop/objects.js";

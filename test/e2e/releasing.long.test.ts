@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { test } from "node:test";
-import { childEnvironment } from "../../deploy/cli/local/child-process.js";
+import { childEnvironment } from "../../deploy/cli/local/drumline-process.js";
 import { DRUMLINE, limitOf } from "../kit/end-to-end.js";
 import { createProject, saveFiles } from "../kit/project.js";
 import { type Answer, type OpenCommand, Terminals } from "../kit/terminal.js";

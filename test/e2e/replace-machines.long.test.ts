@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { DrumlineProcess } from "../../deploy/cli/local/child-process.js";
+import { DrumlineProcess } from "../../deploy/cli/local/drumline-process.js";
 import { LocalCluster } from "../../deploy/cli/local/local-cluster.js";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { connect, defineObject, type ObjectClient } from "../../nodehost/objects.js";

@@ -7,7 +7,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { DrumlineProcess } from "../../deploy/cli/local/child-process.js";
+import { DrumlineProcess } from "../../deploy/cli/local/drumline-process.js";
 import { claimPortsOrFindConflict } from "../../deploy/cli/local/ports.js";
 import { defineObject } from "../../nodehost/objects.js";
 import { MasterClient } from "../../shared/client/index.js";

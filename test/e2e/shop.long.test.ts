@@ -8,7 +8,7 @@ import { readFileSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import type { Deadline } from "../../deploy/cli/local/wait.js";
+import type { Deadline } from "../../deploy/cli/local/deadline.js";
 import { listen } from "../../examples/deployment.js";
 import { Order, Stock } from "../../examples/shop/objects.js";
 import { PaymentsStandIn } from "../../examples/shop/payments-stand-in.js";

@@ -6,7 +6,7 @@ import { mkdirSync, readFileSync, symlinkSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { childEnvironment } from "../../deploy/cli/local/child-process.js";
+import { childEnvironment } from "../../deploy/cli/local/drumline-process.js";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { hasSqlite, NEEDS_NODE } from "../../examples/sql/machine.js";
 import { Queues } from "../../examples/sql/queues.js";

@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { DemoWriteLoad } from "../../deploy/cli/demo/demo-load.js";
+import { DemoLoad } from "../../deploy/cli/demo/demo-load.js";
 import { HostInfoFetcher } from "../../deploy/cli/demo/demo-verify.js";
 import { awaitFullReplication, awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
 import { ThreeHosts } from "./kit-three.js";
@@ -18,7 +18,7 @@ test("a killed host returns, catches up by snapshot, and no acknowledged write i
   const hosts = await ThreeHosts.start(t);
   await hosts.startReplicas(SHARDS, SNAPSHOT_ENTRIES);
   const views = new HostInfoFetcher();
-  const load = new DemoWriteLoad();
+  const load = new DemoLoad();
   t.after(() => {
     load.close();
     views.close();

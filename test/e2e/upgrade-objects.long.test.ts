@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import type { Deadline } from "../../deploy/cli/local/wait.js";
+import type { Deadline } from "../../deploy/cli/local/deadline.js";
 import * as objectsOfToday from "../../nodehost/objects.js";
 import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import { BANK, type Bank, everyValue, FUNDS } from "../compat/bank-app.js";

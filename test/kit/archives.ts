@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { tmpdir } from "node:os";
 import { type ArchiveSelection, prepareArchiveExport } from "../../deploy/cli/object/archive/export.js";
 import type { Mark } from "../../deploy/cli/object/archive/format.js";
+import { LineSorter } from "../../deploy/cli/object/archive/line-sorter.js";
 import { ArchiveReader } from "../../deploy/cli/object/archive/reader.js";
-import { LineSorter } from "../../deploy/cli/object/archive/sorter.js";
 import { type ObjectRecord, valueFromJson } from "../../nodehost/objects.js";
 
 export function readerOf(directory: string): ArchiveReader {

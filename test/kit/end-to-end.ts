@@ -7,14 +7,14 @@ import { createRequire } from "node:module";
 import { dirname } from "node:path";
 import type { TestContext } from "node:test";
 import { fileURLToPath } from "node:url";
-import type { DemoWriteLoad } from "../../deploy/cli/demo/demo-load.js";
+import type { DemoLoad } from "../../deploy/cli/demo/demo-load.js";
 import {
   checkWrites,
   type HostInfoFetcher,
   votersIfFullyReplicated,
   waitAndCompareReplicaHashes,
 } from "../../deploy/cli/demo/demo-verify.js";
-import { Deadline } from "../../deploy/cli/local/wait.js";
+import { Deadline } from "../../deploy/cli/local/deadline.js";
 
 export { tempDir } from "./temp.js";
 
@@ -36,7 +36,7 @@ export function limitOf(t: TestContext): Deadline {
 }
 
 export interface Checked {
-  readonly load: DemoWriteLoad;
+  readonly load: DemoLoad;
   readonly views: HostInfoFetcher;
   readonly limit: Deadline;
   readonly voters: number;
@@ -88,7 +88,7 @@ export async function checkAll(checked: Checked): Promise<void> {
 }
 
 /** Waits until every shard has acknowledged `count` more writes. */
-export async function awaitWrites(load: DemoWriteLoad, limit: Deadline, count: number): Promise<void> {
+export async function awaitWrites(load: DemoLoad, limit: Deadline, count: number): Promise<void> {
   const before = load.ledgers.map((ledger) => ledger.acked);
   const risen = (): boolean => load.ledgers.every((ledger, i) => ledger.acked >= (before[i] ?? 0) + count);
   await limit.until(`${count} more writes of every shard`, risen);

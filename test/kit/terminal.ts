@@ -3,8 +3,8 @@
  * no IPC channel, and --json only if given, so that the commands behave as documented.
  */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
-import { childEnvironment } from "../../deploy/cli/local/child-process.js";
-import { ClusterFailure, type Deadline } from "../../deploy/cli/local/wait.js";
+import { ClusterFailure, type Deadline } from "../../deploy/cli/local/deadline.js";
+import { childEnvironment } from "../../deploy/cli/local/drumline-process.js";
 import { DRUMLINE } from "./end-to-end.js";
 import { HANG_MS } from "./wait.js";
 

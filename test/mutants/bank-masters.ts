@@ -12,7 +12,7 @@ export const MASTERS: readonly Mutant[] = [
   },
   {
     id: "heap-not-asked",
-    file: "master/plan/placement/capacity.ts",
+    file: "master/plan/costs/capacity-tracker.ts",
     find: "need === undefined || (need.peakBytes === 0 &&",
     replace: 'need === undefined || resource.name === "heap" || (need.peakBytes === 0 &&',
     invariant: "a repair takes a host above its heap (M14)",
@@ -20,19 +20,19 @@ export const MASTERS: readonly Mutant[] = [
   },
   {
     id: "copies-not-counted",
-    file: "master/plan/placement/capacity.ts",
+    file: "master/plan/costs/capacity-tracker.ts",
     find: "if (!fits(account, mark, need, account)) lack =",
     replace: "if (!fits(account, mark, need, UNKNOWN_RESOURCE_NEED)) lack =",
     invariant: "copies that run at the same time count on the same free space (M15)",
-    tests: ["master/plan/placement/capacity.integration.test.ts"],
+    tests: ["master/plan/costs/capacity-tracker.integration.test.ts"],
   },
   {
     id: "peak-not-counted",
-    file: "master/plan/placement/capacity.ts",
+    file: "master/plan/costs/capacity-tracker.ts",
     find: "others.peakBytes + need.peakBytes",
     replace: "others.restBytes + need.restBytes",
     invariant: "a copy fits when it is done, but fills the disk on the way (M15)",
-    tests: ["master/plan/placement/capacity.integration.test.ts"],
+    tests: ["master/plan/costs/capacity-tracker.integration.test.ts"],
   },
   {
     id: "copy-fills-receiver",
@@ -48,7 +48,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "return request.waitsForBetterSpread === true || !ctx.areSnapshotTransfersStalled(busy.hostId);",
     replace: "return request.waitsForBetterSpread === true;",
     invariant: "a repair puts two voters into one zone, because the better host is busy (M16)",
-    tests: ["master/plan/placement/spread.integration.test.ts"],
+    tests: ["master/plan/placement/spread-tracker.integration.test.ts"],
   },
   {
     id: "relief-gives-up-spread",
@@ -56,15 +56,15 @@ export const MASTERS: readonly Mutant[] = [
     find: "if (costs.exposesDomain(oldMember, staying, to.hostId)) return false;",
     replace: "if (costs.exposesDomain(oldMember, staying, to.hostId)) return true;",
     invariant: "a replica leaves a full host for the zone of another voter",
-    tests: ["master/plan/placement/capacity.integration.test.ts"],
+    tests: ["master/plan/costs/capacity-tracker.integration.test.ts"],
   },
   {
     id: "full-host-looks-quiet",
-    file: "master/plan/matches-spec.ts",
+    file: "master/plan/check/matches-spec.ts",
     find: " || ctx.fullHosts.has(hostId)",
     replace: "",
     invariant: "status does not name a shard that refuses writes (M17)",
-    tests: ["master/plan/placement/capacity.integration.test.ts"],
+    tests: ["master/plan/costs/capacity-tracker.integration.test.ts"],
   },
   {
     id: "silent-voter-removed-alone",
@@ -100,7 +100,7 @@ export const MASTERS: readonly Mutant[] = [
   },
   {
     id: "zombie-without-leader",
-    file: "master/plan/housekeeping.ts",
+    file: "master/plan/repair/housekeeping.ts",
     find: '  if (leader === undefined) return "noLeader";\n',
     replace: "  if (leader === undefined) return undefined;\n",
     invariant: "a replica is cleaned up without its leader's statement that it is no member",
@@ -108,7 +108,7 @@ export const MASTERS: readonly Mutant[] = [
   },
   {
     id: "zombie-without-hold",
-    file: "master/plan/housekeeping.ts",
+    file: "master/plan/repair/housekeeping.ts",
     find: "const { zombieHoldMs } = config.timing;",
     replace: "const zombieHoldMs = 0 * config.timing.zombieHoldMs;",
     invariant: "the data of a zombie is removed immediately",
@@ -116,7 +116,7 @@ export const MASTERS: readonly Mutant[] = [
   },
   {
     id: "restarted-on-new-disk",
-    file: "master/plan/housekeeping.ts",
+    file: "master/plan/repair/housekeeping.ts",
     find: "  if (startedOn !== undefined && startedOn !== dataSetId) return false;\n",
     replace: "",
     invariant: "a replica starts under its old id on another data set (M3)",
@@ -124,7 +124,7 @@ export const MASTERS: readonly Mutant[] = [
   },
   {
     id: "half-gone-is-repaired",
-    file: "master/detect/outage.ts",
+    file: "master/detect/outage-limiter.ts",
     find: "const OBSERVE_PART = 0.5;",
     replace: "const OBSERVE_PART = 1.5;",
     invariant: "half of the hosts are silent, and repairs continue",
@@ -132,15 +132,15 @@ export const MASTERS: readonly Mutant[] = [
   },
   {
     id: "spare-votes-beside-dead-master",
-    file: "master/members/spare-masters.ts",
+    file: "master/members/dead-master-replacer.ts",
     find: "voters.size % 2 === 1 && joining",
     replace: "voters.size % 2 === 0 && joining",
     invariant: "a spare gets its vote before the dead master is removed: its failure ends the masters",
-    tests: ["master/members/spare-masters.integration.test.ts"],
+    tests: ["master/members/dead-master-replacer.integration.test.ts"],
   },
   {
     id: "master-replaced-while-paused",
-    file: "master/members/empty-masters.ts",
+    file: "master/members/empty-master-replacer.ts",
     find: 'step !== undefined && this.#whyNot() === ""',
     replace: "step !== undefined",
     invariant: "a master without data is replaced although the scheduler is paused (M10)",
@@ -148,11 +148,11 @@ export const MASTERS: readonly Mutant[] = [
   },
   {
     id: "silent-master-taken-for-empty",
-    file: "master/members/empty-masters.ts",
+    file: "master/members/empty-master-replacer.ts",
     find: "waiting.includes(raftAddress) && ",
     replace: "",
     invariant: "a master that is only down is removed, and has to copy shard 0 again",
-    tests: ["master/members/empty-masters.test.ts"],
+    tests: ["master/members/empty-master-replacer.test.ts"],
   },
   {
     id: "feature-level-raised-early",
@@ -164,7 +164,7 @@ export const MASTERS: readonly Mutant[] = [
   },
   {
     id: "newer-level-applied",
-    file: "master/db/machine.ts",
+    file: "master/db/master-db.ts",
     find: "    if (featureLevel <= FEATURE_LEVEL_MAX) return;",
     replace: "    if (featureLevel >= 0) return;",
     invariant: "a master applies entries of a later version",
@@ -172,7 +172,7 @@ export const MASTERS: readonly Mutant[] = [
   },
   {
     id: "promoted-while-restoring",
-    file: "master/plan/member-facts.ts",
+    file: "master/plan/facts/member-facts.ts",
     find: "const isUnfit = facts.restoring || ",
     replace: "const isUnfit = ",
     invariant: "a replica that serves is replaced by one that cannot serve yet",
@@ -204,12 +204,12 @@ export const MASTERS: readonly Mutant[] = [
   },
   {
     id: "second-bootstrap",
-    file: "master/loop/bootstrap-guard.ts",
+    file: "master/loop/split-brain-guard.ts",
     find: '    if (heard === undefined) return "";\n',
     replace: '    if (heard === undefined || heard.fence.lineage === 0) return "";\n',
     invariant: "masters without data start a new deployment among hosts that obeyed others",
     quick: true,
-    tests: ["master/loop/bootstrap-guard.test.ts"],
+    tests: ["master/loop/split-brain-guard.test.ts"],
   },
   {
     id: "wiped-master-votes",
@@ -285,7 +285,7 @@ export const MASTERS: readonly Mutant[] = [
   },
   {
     id: "level-rises-past-silent-host",
-    file: "master/plan/host-levels.ts",
+    file: "master/plan/facts/host-levels.ts",
     find: "if (hasMembers) return ANY_HOST;",
     replace: "",
     invariant: "a silent host may return with a version that skips entries",
@@ -325,7 +325,7 @@ export const MASTERS: readonly Mutant[] = [
   },
   {
     id: "silent-host-asked-only-directly",
-    file: "master/loop/silent-hosts.ts",
+    file: "master/loop/silent-host-prober.ts",
     find: "const RELAYS_MAX = 3;",
     replace: "const RELAYS_MAX = 0;",
     invariant: "one cut link makes masters call a quorum lost (M11)",
@@ -397,7 +397,7 @@ export const MASTERS: readonly Mutant[] = [
   },
   {
     id: "outage-never-ends",
-    file: "master/detect/outage.ts",
+    file: "master/detect/outage-limiter.ts",
     find: " && nowMs - this.#largeAtMs < downMs)",
     replace: " && downMs > 0)",
     invariant: "one dead host keeps a large outage open (V11)",
@@ -405,7 +405,7 @@ export const MASTERS: readonly Mutant[] = [
   },
   {
     id: "overload-replaces-follower",
-    file: "master/plan/context.ts",
+    file: "master/plan/pass/plan-context.ts",
     find: "?.load.overload !== undefined;",
     replace: "?.load.overload?.busyPercent === -1;",
     invariant: "a follower is replaced because it is slow under overload (M18)",
@@ -413,7 +413,7 @@ export const MASTERS: readonly Mutant[] = [
   },
   {
     id: "leaders-do-not-return",
-    file: "master/plan/eligibility.ts",
+    file: "master/plan/facts/eligibility.ts",
     find: "(ctx.host(hostId)?.crashedMs ?? Number.NEGATIVE_INFINITY)",
     replace: "(ctx.host(hostId)?.returnedMs ?? Number.NEGATIVE_INFINITY)",
     invariant: "a host leads nothing for minutes after an orderly restart (M19)",
@@ -421,7 +421,7 @@ export const MASTERS: readonly Mutant[] = [
   },
   {
     id: "removal-ignores-pause",
-    file: "master/plan/dead-hosts.ts",
+    file: "master/plan/upkeep/dead-hosts.ts",
     find: "if (restraints.length > 0 || ",
     replace: "if (restraints.length < 0 || ",
     invariant: "a dead host is removed during a pause or an outage (M20)",
@@ -429,10 +429,10 @@ export const MASTERS: readonly Mutant[] = [
   },
   {
     id: "removal-ignores-members",
-    file: "master/plan/dead-hosts.ts",
+    file: "master/plan/upkeep/dead-hosts.ts",
     find: " || ctx.replicaCount(hostId) > 0)",
     replace: ")",
     invariant: "a dead host is removed with its last replicas (M20)",
-    tests: ["master/plan/dead-hosts.test.ts"],
+    tests: ["master/plan/upkeep/dead-hosts.test.ts"],
   },
 ];

@@ -87,7 +87,7 @@ export const MOVES: readonly Mutant[] = [
   },
   {
     id: "master-promoted-beside-old",
-    file: "master/members/requested-replacement.ts",
+    file: "master/members/requested-master-replacer.ts",
     find: 'if (isOldHeard) return "pair";',
     replace: 'if (isOldHeard) return "promote";',
     invariant: "master replace passes through four voters, two of them in one zone (M21, V12)",
@@ -95,10 +95,10 @@ export const MOVES: readonly Mutant[] = [
   },
   {
     id: "silent-master-displaces-old",
-    file: "master/members/requested-replacement.ts",
+    file: "master/members/requested-master-replacer.ts",
     find: 'return isOldHeard ? "abandon" : "finish";',
     replace: 'return "finish";',
     invariant: "a master that answers is removed for one that does not",
-    tests: ["master/members/requested-replacement.test.ts"],
+    tests: ["master/members/requested-master-replacer.test.ts"],
   },
 ];

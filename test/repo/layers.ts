@@ -64,6 +64,20 @@ const OBJECTS_HOST = [
 ];
 const objects = (...folders: string[]): string[] => folders.map((folder) => `nodehost/objects/${folder}/`);
 const PLANNER = ["master/plan/", "master/detect/", "master/db/"];
+/** The planner's folders, from the top. Each may import only those after it. */
+const PLANNER_FOLDERS = [
+  "admin",
+  "balance",
+  "growth",
+  "check",
+  "upkeep",
+  "split",
+  "repair",
+  "placement",
+  "facts",
+  "pass",
+  "costs",
+].map((name) => `master/plan/${name}/`);
 const RUNNING_MASTER = ["master/members/", "master/backup/", "master/loop/"];
 const NODE = ["node:*"];
 const PROTOBUF = ["protobufjs", "#gen"];
@@ -235,6 +249,11 @@ export const LAYERS: readonly Layer[] = [
   { folder: "master/db/state/", may: PURE, packages: [] },
   { folder: "master/detect/", may: [...PURE, "master/db/"], packages: [] },
   { folder: "master/plan/", may: [...PURE, ...PLANNER], packages: [] },
+  ...PLANNER_FOLDERS.map((folder, at) => ({
+    folder,
+    may: [...PURE, "master/detect/", "master/db/", ...PLANNER_FOLDERS.slice(at)],
+    packages: [],
+  })),
   { folder: "master/members/", may: ["shared/", ...NODEHOST_EXPORTS, ...PLANNER], packages: [...NODE, ...PROTOBUF] },
   {
     folder: "master/backup/",

@@ -38,8 +38,7 @@ test("imports stay within their layer", () => {
 });
 
 test("no two folders import each other", () => {
-  // The planner's folders are one algorithm.
-  const folderOf = (path: string): string => posix.dirname(path).replace(/^master\/plan\/.*/, "master/plan");
+  const folderOf = (path: string): string => posix.dirname(path);
   const examplesByPair = new Map<string, string>();
   for (const path of ts.filter((one) => !/\.test\.ts$|^(test|examples)\//.test(one))) {
     for (const { specifier, target, line } of importsOf(path, read(path))) {
@@ -97,7 +96,7 @@ test("replaceable packages are imported in one place", () => {
 
 /** Files in pure folders that may be asynchronous, with the reason. All other rules for pure folders apply to them. */
 const ASYNC_IN_PURE = new Map([
-  ["master/db/machine.ts", "implements the engine's snapshot methods, whose signatures are asynchronous"],
+  ["master/db/master-db.ts", "implements the engine's snapshot methods, whose signatures are asynchronous"],
   ["shared/scheduling/sliced.ts", "declares the type of an asynchronous step"],
 ]);
 

@@ -1,7 +1,7 @@
-/** Checks that the table of waits in docs/internals/masters.md matches master/plan/waits.ts. */
+/** Checks that the table of waits in docs/internals/masters.md matches master/plan/pass/waits.ts. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { WAIT_KINDS } from "../../master/plan/wait-text.js";
+import { WAIT_KINDS } from "../../master/plan/pass/wait-text.js";
 import { read } from "./scan.js";
 
 test("docs/internals/masters.md has one row for each kind of wait, with its exit and its bound", () => {

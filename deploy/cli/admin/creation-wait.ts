@@ -4,7 +4,7 @@ import { sleep } from "../../../shared/env/real-env.js";
 import { errorDetailOf, isOpError, OpError } from "../../../shared/errors.js";
 import type { CliContext } from "../common/call.js";
 import type { Output } from "../common/output.js";
-import { WaitReporter } from "../common/waiting.js";
+import { WaitReporter } from "../common/wait-reporter.js";
 
 /** These flags decide whether a command waits until its new shards have a leader. */
 export interface WaitFlags {

@@ -3,7 +3,7 @@ import type { ManagedKeyspace } from "../../../shared/client/index.js";
 import { pluralize } from "../../../shared/text/count.js";
 import type { CliContext } from "../common/call.js";
 import { UNLIMITED_WAIT_OPTIONS } from "../common/output.js";
-import { WaitReporter } from "../common/waiting.js";
+import { WaitReporter } from "../common/wait-reporter.js";
 import { type AdminRequestFlags, adminRequestOptions, printPlan } from "./changes.js";
 import { waitForOperation } from "./show.js";
 

@@ -8,7 +8,7 @@ import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { EXIT_CODES } from "../common/failure.js";
 import { createColouredStateCell, type Output } from "../common/output.js";
-import { WaitReporter } from "../common/waiting.js";
+import { WaitReporter } from "../common/wait-reporter.js";
 import { parseCountArgument } from "../common/words.js";
 
 export interface BackupFlags {

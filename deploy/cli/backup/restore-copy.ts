@@ -22,7 +22,7 @@ import { appNameForStorage, storageOfApp } from "../../../shared/types/storage.j
 import { type AdminRequestFlags, finishIrreversibleCommand, printPlan, reasonOptionOfFlags } from "../admin/changes.js";
 import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
-import { WaitReporter } from "../common/waiting.js";
+import { WaitReporter } from "../common/wait-reporter.js";
 import { type MemberFlags, parseMemberFlags } from "../common/words.js";
 import { uploadShardExport } from "./restore-upload.js";
 import { requireKeyspaceInBackup, StoredBackup } from "./stored.js";

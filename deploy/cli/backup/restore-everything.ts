@@ -25,7 +25,7 @@ import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { EXIT_CODES } from "../common/failure.js";
 import { withKeyspace } from "../common/objects.js";
-import { WaitReporter } from "../common/waiting.js";
+import { WaitReporter } from "../common/wait-reporter.js";
 import { parseMemberFlags } from "../common/words.js";
 import {
   checkSlotRangesRestorable,

@@ -6,7 +6,7 @@ import { checkNotSplitSinceBackup } from "../../../master/backup/index.js";
 import { pluralize } from "../../../shared/text/count.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { CliContext } from "../common/call.js";
-import { WaitReporter } from "../common/waiting.js";
+import { WaitReporter } from "../common/wait-reporter.js";
 import { uploadShardExport } from "./restore-upload.js";
 import type { StoredBackup, VerifiedExport } from "./stored.js";
 

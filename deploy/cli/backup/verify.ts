@@ -6,7 +6,7 @@ import { pluralize } from "../../../shared/text/count.js";
 import { MASTER_SHARD_ID, type ShardId } from "../../../shared/types/ids.js";
 import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
-import { WaitReporter } from "../common/waiting.js";
+import { WaitReporter } from "../common/wait-reporter.js";
 import { backupDamagedError, StoredBackup } from "./stored.js";
 
 const NAMED_MAX = 5;

@@ -27,7 +27,7 @@ export function listAddressesLeaderFirst(rows: ReadonlyMap<string, ReplicaLeader
 }
 
 /** Tracks the leader of each shard, as the hosts report it. */
-export class ShardLeaderTracker {
+export class DemoLeaders {
   readonly #rows = new Map<number, Map<string, ReplicaLeaderReport>>();
   readonly #streams = new Map<string, AbortController>();
 

@@ -4,7 +4,7 @@ import { encodeKvCommand, encodeKvText, KvStatus } from "../../../nodehost/apps/
 import { HostClient } from "../../../shared/client/index.js";
 import { sleep } from "../../../shared/env/real-env.js";
 import { OpError } from "../../../shared/errors.js";
-import { ShardLeaderTracker } from "./demo-leaders.js";
+import { DemoLeaders } from "./demo-leaders.js";
 import { type DemoWrite, type ShardWriteOutcomes, ShardWriter, type ShardWriterDependencies } from "./demo-writer.js";
 
 /**
@@ -39,8 +39,8 @@ export interface LoadTotals {
 }
 
 /** The demo's write load: one `ShardWriter` for each shard, and the connections that the writers use. */
-export class DemoWriteLoad implements ShardWriterDependencies {
-  readonly #leaders = new ShardLeaderTracker();
+export class DemoLoad implements ShardWriterDependencies {
+  readonly #leaders = new DemoLeaders();
   readonly #clients = new Map<string, HostClient>();
   readonly #writers: ShardWriter[] = [];
   #timer: NodeJS.Timeout | undefined;

@@ -1,7 +1,7 @@
 /** Tests the text of the live status, and the order in which writers try hosts. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { parseReadyLine } from "../local/child-process.js";
+import { parseReadyLine } from "../local/drumline-process.js";
 import { listAddressesLeaderFirst } from "./demo-leaders.js";
 import {
   createStylePainter,

@@ -6,7 +6,7 @@ import { encodeKvAnswer } from "../../../nodehost/apps/kv/kv-codec.js";
 import { OpError } from "../../../shared/errors.js";
 import type { ClusterInfo, NodeHostInfo } from "../../../shared/types/control.js";
 import type { Membership } from "../../../shared/types/membership.js";
-import { Deadline } from "../local/wait.js";
+import { Deadline } from "../local/deadline.js";
 import { checkWrites, type HostInfoFetcher, votersIfFullyReplicated } from "./demo-verify.js";
 import { keyForDemoValue, ShardWriteOutcomes } from "./demo-writer.js";
 

@@ -7,8 +7,8 @@ import { decodeKvAnswer, encodeKvQuery, encodeKvText } from "../../../nodehost/a
 import { HostClient } from "../../../shared/client/index.js";
 import { errorText } from "../../../shared/errors.js";
 import type { ClusterInfo, NodeHostInfo } from "../../../shared/types/control.js";
-import type { Deadline } from "../local/wait.js";
-import { ClusterFailure } from "../local/wait.js";
+import type { Deadline } from "../local/deadline.js";
+import { ClusterFailure } from "../local/deadline.js";
 import {
   checkShardWrites,
   compareHashes,

@@ -1,7 +1,7 @@
 /**
  * `drumline demo`: runs a whole deployment on this machine, with a process for each part. While clients write, the
  * deployment loses a NodeHost and its leading master, and repairs itself. Then every write is checked. This file
- * handles the overall timeout, the output and the exit code; demo-story.ts contains the steps.
+ * handles the overall timeout, the output and the exit code; demo-scenario.ts contains the steps.
  *
  * Invariant: the exit code depends only on the numbers of lost, duplicated and acknowledged writes, on whether the
  * shards are fully replicated, and on whether their replicas are equal.
@@ -11,10 +11,10 @@ import { DOWN_AFTER_MIN_MS } from "../../../shared/config/index.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { exactDurationText } from "../../../shared/text/duration.js";
 import { exitCodeOf, withCluster } from "../local/cluster-lifecycle.js";
+import { ClusterFailure, Deadline } from "../local/deadline.js";
 import type { LocalCluster } from "../local/local-cluster.js";
-import { ClusterFailure, Deadline } from "../local/wait.js";
 import { evaluateDemoReport } from "./demo-report.js";
-import { DemoScenario, type DemoScenarioOptions } from "./demo-story.js";
+import { DemoScenario, type DemoScenarioOptions } from "./demo-scenario.js";
 import { createDemoView, type DemoView } from "./demo-view.js";
 
 export interface DemoOptions extends DemoScenarioOptions {

@@ -6,7 +6,7 @@ import { fork } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import { type ErrorCode, OpError } from "../../../shared/errors.js";
-import { childEnvironment } from "../local/child-process.js";
+import { childEnvironment } from "../local/drumline-process.js";
 import type { LoadedFile } from "./loaded-files.js";
 
 const PROGRAM = fileURLToPath(new URL("./check-program.js", import.meta.url));

@@ -16,7 +16,7 @@ import { confirmMasterAddressChange, openDevDataDirectory, updateMasterAddress }
 import { DevHosts } from "./dev-hosts.js";
 import { claimDefaultPorts, claimGivenPorts, DEFAULT_FIRST_DEV_PORT, parsePortsFlag } from "./dev-ports.js";
 import { showHostLine } from "./host-output.js";
-import { LOADED_FILES_LOG_NAME, SOURCE_FILES_POLL_MS, SourceFileWatcher } from "./source-files.js";
+import { LOADED_FILES_LOG_NAME, SOURCE_FILES_POLL_MS, SourceWatcher } from "./source-watcher.js";
 
 const PACKAGE = "drumline/objects";
 const HOSTS = 3;
@@ -98,7 +98,7 @@ interface Running {
  */
 async function follow({ output, cluster, stop }: Running, path: string, first: CheckedModule): Promise<void> {
   const hosts = new DevHosts(cluster, output, stop);
-  const sources = new SourceFileWatcher(join(dirname(cluster.configPath), LOADED_FILES_LOG_NAME), first.files);
+  const sources = new SourceWatcher(join(dirname(cluster.configPath), LOADED_FILES_LOG_NAME), first.files);
   let isOutdated = false;
   let problem = "";
   let retryMs = 0;

@@ -4,7 +4,7 @@
  */
 import { escapeControlChars } from "../common/escape.js";
 import type { Output } from "../common/output.js";
-import type { ProcessOutputLine } from "../local/child-process.js";
+import type { ProcessOutputLine } from "../local/drumline-process.js";
 import { isDrumlineStackFrame } from "../process/stray-errors.js";
 
 type Fields = Readonly<Record<string, unknown>>;

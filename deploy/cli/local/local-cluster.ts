@@ -10,9 +10,9 @@ import { promisify } from "node:util";
 import { type DetailedStatus, HostClient, MasterClient } from "../../../shared/client/index.js";
 import { initFileText } from "../../../shared/config/index.js";
 import { errorText } from "../../../shared/errors.js";
-import { childEnvironment, DrumlineProcess, type ProcessOptions } from "./child-process.js";
+import { ClusterFailure } from "./deadline.js";
+import { childEnvironment, DrumlineProcess, type ProcessOptions } from "./drumline-process.js";
 import { freePortTriples } from "./ports.js";
-import { ClusterFailure } from "./wait.js";
 
 /** Timeout of a call to the masters. It is short, because callers poll. */
 const CALL_MS = 2_000;

@@ -4,7 +4,7 @@
  */
 import { readFileSync } from "node:fs";
 import { createServer, type Server } from "node:net";
-import { ClusterFailure } from "./wait.js";
+import { ClusterFailure } from "./deadline.js";
 
 const FIRST_PORT = 11_000;
 const LAST_PORT = 32_000;

@@ -13,7 +13,7 @@ import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { EXIT_CODES } from "../common/failure.js";
 import type { Output } from "../common/output.js";
-import { WaitReporter } from "../common/waiting.js";
+import { WaitReporter } from "../common/wait-reporter.js";
 import { loadApps } from "../process/apps.js";
 
 /** The flags of `drumline object check`. */

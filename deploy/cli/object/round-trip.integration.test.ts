@@ -13,7 +13,7 @@ import { all } from "../../../test/kit/data-model.js";
 import { fc } from "../../../test/kit/fast-check.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { longTest, volume } from "../../../test/kit/volume.js";
-import { ImportFile } from "./import.js";
+import { ImportFile } from "./import-file.js";
 
 interface Content {
   readonly key?: string;

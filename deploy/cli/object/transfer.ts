@@ -16,11 +16,11 @@ import { EXIT_CODES } from "../common/failure.js";
 import { listObjectTypeNames, withKeyspace } from "../common/objects.js";
 import { createProgressPrinter } from "../common/progress.js";
 import { prepareArchiveExport } from "./archive/export.js";
-import type { ObjectName } from "./archive/fold.js";
+import type { ObjectName } from "./archive/export-builder.js";
 import { BASE_DIRECTORY_PATTERN, type Mark } from "./archive/format.js";
+import { LineSorter } from "./archive/line-sorter.js";
 import { ArchiveReader, listBaseDirectories } from "./archive/reader.js";
-import { LineSorter } from "./archive/sorter.js";
-import { ImportFile } from "./import.js";
+import { ImportFile } from "./import-file.js";
 
 /** The flags of `drumline object export` and `drumline object import`. */
 export interface ExportImportFlags {

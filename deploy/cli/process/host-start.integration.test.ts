@@ -8,7 +8,7 @@ import { type TestContext, test } from "node:test";
 import { MAIN } from "../../../test/kit/end-to-end.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { eventually } from "../../../test/kit/wait.js";
-import { DrumlineProcess } from "../local/child-process.js";
+import { DrumlineProcess } from "../local/drumline-process.js";
 
 const cwd = await tempDir();
 // The server ignores the signal, so it would keep a process alive that did not exit by itself.

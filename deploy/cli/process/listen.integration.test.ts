@@ -6,7 +6,7 @@ import * as path from "node:path";
 import { type TestContext, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { tempDir } from "../../../test/kit/temp.js";
-import { DrumlineProcess } from "../local/child-process.js";
+import { DrumlineProcess } from "../local/drumline-process.js";
 import { freePortTriples } from "../local/ports.js";
 
 const MAIN = fileURLToPath(new URL("../main.js", import.meta.url));

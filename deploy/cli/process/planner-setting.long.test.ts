@@ -9,7 +9,7 @@ import { promisify } from "node:util";
 import { MasterClient } from "../../../shared/client/index.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
-import { DrumlineProcess } from "../local/child-process.js";
+import { DrumlineProcess } from "../local/drumline-process.js";
 import { freePortTriples } from "../local/ports.js";
 
 const MAIN = fileURLToPath(new URL("../main.js", import.meta.url));

@@ -6,7 +6,7 @@ import { type TestContext, test } from "node:test";
 import { tempDir } from "../../../test/kit/temp.js";
 import { eventually } from "../../../test/kit/wait.js";
 import { ROOT } from "../../../test/repo/scan.js";
-import { DrumlineProcess } from "../local/child-process.js";
+import { DrumlineProcess } from "../local/drumline-process.js";
 
 const COMMAND = join(ROOT, "deploy", "drumline.cjs");
 const FREE_BYTES = 2 ** 20;

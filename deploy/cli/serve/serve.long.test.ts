@@ -13,7 +13,7 @@ import { tempDir } from "../../../test/kit/temp.js";
 import { Terminals } from "../../../test/kit/terminal.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
 import { open } from "../../server/index.js";
-import { DrumlineProcess } from "../local/child-process.js";
+import { DrumlineProcess } from "../local/drumline-process.js";
 
 type Counter = ObjectDefinition<object, { readonly add: () => number }, Record<never, never>>;
 

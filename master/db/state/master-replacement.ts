@@ -1,10 +1,10 @@
 /**
  * Records that the leading master is replacing another master, so that the next leader can continue. Shard 0 has two
  * such records:
- * - `masterReplacement`: a master has lost its data, and a new one takes its address (master/members/empty-masters.ts).
+ * - `masterReplacement`: a master has lost its data, and a new one takes its address (master/members/empty-master-replacer.ts).
  *   Once the old member is removed, only this record says that a member at this address must be added.
  * - `requestedReplacement`: an operator has asked for a master at another address
- *   (master/members/requested-replacement.ts).
+ *   (master/members/requested-master-replacer.ts).
  */
 import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
 import type { ReplicaId } from "../../../shared/types/ids.js";

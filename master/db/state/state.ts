@@ -12,7 +12,7 @@ import { membersOf } from "../../../shared/types/membership.js";
 import { type BackupHistory, NO_BACKUPS } from "./backups.js";
 import type { KeyspaceRecord } from "./keyspaces.js";
 import type { MasterReplacement } from "./master-replacement.js";
-import { ShardRecordInterner } from "./sharing.js";
+import { RecordInterner } from "./record-interner.js";
 import type { SlotBounds, SplitRecord } from "./splits.js";
 import { CopyOnWriteTable, type ReadonlyTable } from "./table.js";
 import {
@@ -131,7 +131,7 @@ export class MasterState {
   #spentFrom = Number.POSITIVE_INFINITY;
   readonly #names = new CopyOnWriteTable<string, ShardId>();
   readonly #placedCounts = new CopyOnWriteTable<HostId, number>();
-  readonly #sharing = new ShardRecordInterner();
+  readonly #sharing = new RecordInterner();
   #tombstones = 0;
 
   get shards(): ReadonlyTable<ShardId, ShardRecord> {

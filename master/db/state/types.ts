@@ -60,7 +60,7 @@ export interface ShardSpec {
    * masters never remove them.
    */
   readonly witnesses: number;
-  /** Placement rules as text, see master/plan/placement/placement-rules.ts. */
+  /** Placement rules as text, see master/plan/costs/placement-rules.ts. */
   readonly placement: readonly string[];
   readonly settings: ReplicaSettings;
   /** Only hosts of this region may hold replicas; empty = any. */
@@ -111,7 +111,7 @@ export interface ShardRecord {
   readonly createdAtMs: number;
   /**
    * The end of an operator's hold, during which the masters do not change the shard but still report its problems. Some
-   * operations are exempt (`continuesWhileHeld` in master/plan/shard-rules.ts). 0 if the shard is not on hold.
+   * operations are exempt (`continuesWhileHeld` in master/plan/check/shard-rules.ts). 0 if the shard is not on hold.
    */
   readonly holdUntilMs: number;
   readonly holdReason: string;

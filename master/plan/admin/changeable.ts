@@ -4,9 +4,9 @@
  */
 import { OpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import type { PlanContext } from "../context.js";
-import { deriveShardFacts, type ShardFacts } from "../shard-facts.js";
-import { describeWaitReason, describeWaitReasons } from "../wait-text.js";
+import { deriveShardFacts, type ShardFacts } from "../facts/shard-facts.js";
+import type { PlanContext } from "../pass/plan-context.js";
+import { describeWaitReason, describeWaitReasons } from "../pass/wait-text.js";
 
 /** The facts about a shard whose leader reports the confirmed membership. */
 export interface ShardFactsWithLeader extends ShardFacts {

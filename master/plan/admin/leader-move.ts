@@ -8,15 +8,15 @@
 import { OpError } from "../../../shared/errors.js";
 import { applyTroubleText } from "../../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
-import { PlanContext } from "../context.js";
-import { findConcernBarringMemberAsLeader, isPreferredLeaderHost, type LeaderConcern } from "../eligibility.js";
-import { buildHousekeepingRequestAction } from "../housekeeping.js";
-import type { MemberFacts } from "../member-facts.js";
-import { formatHostFilters } from "../placement/placement-rules.js";
-import { deriveShardFacts, type ShardFacts } from "../shard-facts.js";
-import type { PlannedAction, PlanView, ShardWaitReasons } from "../types.js";
-import { leaderTransferObstacleText } from "../wait-text.js";
-import type { LeaderTransferObstacle } from "../waits.js";
+import { formatHostFilters } from "../costs/placement-rules.js";
+import { findConcernBarringMemberAsLeader, isPreferredLeaderHost, type LeaderConcern } from "../facts/eligibility.js";
+import type { MemberFacts } from "../facts/member-facts.js";
+import { deriveShardFacts, type ShardFacts } from "../facts/shard-facts.js";
+import { PlanContext } from "../pass/plan-context.js";
+import type { PlannedAction, PlanView, ShardWaitReasons } from "../pass/types.js";
+import { leaderTransferObstacleText } from "../pass/wait-text.js";
+import type { LeaderTransferObstacle } from "../pass/waits.js";
+import { buildHousekeepingRequestAction } from "../repair/housekeeping.js";
 import { requireChangeableShard, type ShardFactsWithLeader } from "./changeable.js";
 
 /** A validated request by an operator to transfer a shard's leadership. `lines` describe what will happen. */

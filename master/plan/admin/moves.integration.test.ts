@@ -9,7 +9,7 @@ import { apart, counts, LONG_MS, leaders, many, quiet, settled } from "../../../
 import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
 import { TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import { prepareReplicaMove, validateLeaderTransfer } from "../index.js";
-import { describeWaitReasons } from "../wait-text.js";
+import { describeWaitReasons } from "../pass/wait-text.js";
 
 function refuses(code: string, text: RegExp) {
   return (error: unknown) => isOpError(error) && error.code === code && text.test(error.message);

@@ -6,7 +6,7 @@ import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
 import { World } from "../../../test/sim/planner/planner-world.js";
 import type { ShardSpec } from "../../db/index.js";
 import { prepareReplicaMove, runPlanningPass, validateLeaderTransfer } from "../index.js";
-import { describeWaitReasons } from "../wait-text.js";
+import { describeWaitReasons } from "../pass/wait-text.js";
 
 const OWN = { placement: ["balance=planner"] };
 const COOL_MS = 120_000;

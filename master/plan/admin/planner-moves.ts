@@ -15,18 +15,18 @@ import type { ShardPlacement } from "../../../shared/types/placement.js";
 import type { HostRecord } from "../../db/index.js";
 import { isLeaderChosenByProgram } from "../balance/chosen-leaders.js";
 import { planReplicaMove } from "../balance/moves.js";
-import type { PlanContext } from "../context.js";
-import { buildHousekeepingRequestAction } from "../housekeeping.js";
-import type { MemberFacts } from "../member-facts.js";
-import { usesPlannerModule } from "../placement/placement-rules.js";
-import type { PlannedAction, ShardStatus } from "../types.js";
+import { usesPlannerModule } from "../costs/placement-rules.js";
+import type { MemberFacts } from "../facts/member-facts.js";
+import type { PlanContext } from "../pass/plan-context.js";
+import type { PlannedAction, ShardStatus } from "../pass/types.js";
 import {
   type BlockedPlannerModuleStep,
   type LeaderTransferObstacle,
   type MoveObstacle,
   NO_WAITS,
   type WaitReason,
-} from "../waits.js";
+} from "../pass/waits.js";
+import { buildHousekeepingRequestAction } from "../repair/housekeeping.js";
 import type { ShardFactsWithLeader } from "./changeable.js";
 import { shardFactsIfLedAndNotOnHold, whyMemberCannotLead } from "./leader-move.js";
 import { whyMoveForbidden } from "./replica-move.js";

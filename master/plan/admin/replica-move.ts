@@ -10,17 +10,17 @@ import { OpError } from "../../../shared/errors.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { membersOf } from "../../../shared/types/membership.js";
 import { type HostRecord, type MasterCommand, stepTargetOf } from "../../db/index.js";
-import { PlanContext } from "../context.js";
-import type { MemberFacts } from "../member-facts.js";
-import { matchNonVoterSlots } from "../placement/non-voter-slots.js";
+import { signOf, stayingMembers } from "../costs/placement-costs.js";
+import type { MemberFacts } from "../facts/member-facts.js";
+import { matchNonVoterSlots } from "../facts/non-voter-slots.js";
+import { hostsWithReplicaOf, type ShardFacts } from "../facts/shard-facts.js";
+import { PlanContext } from "../pass/plan-context.js";
+import type { PlanView } from "../pass/types.js";
+import { moveObstacleText } from "../pass/wait-text.js";
+import type { MoveObstacle } from "../pass/waits.js";
 import { whyHostCannotTakeReplica } from "../placement/placement.js";
-import { signOf, stayingMembers } from "../placement/placement-cost.js";
 import { buildMoveCommand } from "../repair/move-command.js";
 import { checkQuorumForStep } from "../repair/quorum-guard.js";
-import { hostsWithReplicaOf, type ShardFacts } from "../shard-facts.js";
-import type { PlanView } from "../types.js";
-import { moveObstacleText } from "../wait-text.js";
-import type { MoveObstacle } from "../waits.js";
 import { requireChangeableShard } from "./changeable.js";
 
 /** An operator's request to move a shard's replica from one host to another. */

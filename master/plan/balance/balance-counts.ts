@@ -1,8 +1,8 @@
 /** The replica counts that balancing compares, and the differences between hosts that it tolerates. */
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { HostRecord, MasterStateView, ShardRecord } from "../../db/index.js";
-import type { PlanContext } from "../context.js";
-import type { HostCountImbalance } from "../waits.js";
+import type { PlanContext } from "../pass/plan-context.js";
+import type { HostCountImbalance } from "../pass/waits.js";
 
 /** The counts of two hosts may always differ by this fraction of the mean count per host. */
 export const IMBALANCE_TOLERANCE_FRACTION = 0.05;

@@ -5,7 +5,7 @@ import { apart, leaders, many } from "../../../test/sim/planner/balance-kit.js";
 import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
 import { specOf, World } from "../../../test/sim/planner/planner-world.js";
 import type { ShardSpec } from "../../db/index.js";
-import { describeWaitReasons } from "../wait-text.js";
+import { describeWaitReasons } from "../pass/wait-text.js";
 
 /** No replica ever moves in these worlds, and the backoff after a crash never ends. */
 function ready(spec: Partial<ShardSpec> = {}): World {

@@ -4,7 +4,7 @@
  * a leadership transfer copies no data. Where the balancer's goals conflict, they have this priority:
  *
  * 1. An operator's or a program's choice of a leader stays (chosen-leaders.ts).
- * 2. Leaders follow their placement rules, as far as healthy hosts (../eligibility.ts) allow.
+ * 2. Leaders follow their placement rules, as far as healthy hosts (../facts/eligibility.ts) allow.
  * 3. Hot shards leave busy hosts, and do not return (hot-shards.ts).
  * 4. All hosts lead equally many shards (even-leaders.ts).
  * 5. All hosts lead equally many shards of each keyspace, and of each app's shards outside of keyspaces.
@@ -14,16 +14,16 @@
  */
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
-import type { PlanContext } from "../context.js";
-import { findConcernBarringHostAsLeader, isPreferredLeaderHost } from "../eligibility.js";
-import type { PlannedAction } from "../types.js";
-import type { LeaderlessHostCause, WaitReason } from "../waits.js";
+import { findConcernBarringHostAsLeader, isPreferredLeaderHost } from "../facts/eligibility.js";
+import type { PlanContext } from "../pass/plan-context.js";
+import type { PlannedAction } from "../pass/types.js";
+import type { LeaderlessHostCause, WaitReason } from "../pass/waits.js";
 import { findCountImbalance } from "./balance-counts.js";
 import { isCpuUneven } from "./cpu-loads.js";
 import { evenOutLeaderCounts } from "./even-leaders.js";
 import { type BlockedHotShard, planHotShardLeaderTransfers } from "./hot-shards.js";
 import { isLeaderTransferInFlight, updateLeaderTransferBackoffs } from "./leader-backoff.js";
-import { LeaderBalancingRun } from "./leader-round.js";
+import { LeaderRound } from "./leader-round.js";
 
 /**
  * The pause after a round that requested transfers (`active`), and after a round that did not (`idle`). The pause is at
@@ -70,7 +70,7 @@ export function* balanceLeaders(ctx: PlanContext): SteppedComputation<LeaderBala
   }
   const { watched, backoffs } = updateLeaderTransferBackoffs(ctx, new Set(eligible));
   const receivers = eligible.filter((hostId) => ctx.nowMs >= (backoffs.get(hostId)?.untilMs ?? 0));
-  const round = new LeaderBalancingRun(ctx, new Set(receivers));
+  const round = new LeaderRound(ctx, new Set(receivers));
   yield* round.countLeaders();
   const stuck = stop === undefined ? yield* improve(round, isHot) : undefined;
   const { actions, transfers, total, isCutShort } = round;
@@ -96,7 +96,7 @@ function whyStopped({ view }: PlanContext): "window" | "hostsFailing" | undefine
   return view.detector.failingAlike === undefined ? undefined : "hostsFailing";
 }
 
-function* improve(round: LeaderBalancingRun, isHot: boolean): SteppedComputation<BlockedHotShard | undefined> {
+function* improve(round: LeaderRound, isHot: boolean): SteppedComputation<BlockedHotShard | undefined> {
   yield* followRules(round);
   const groups = [...round.groups.values()];
   // Rotate the groups randomly. Otherwise, if a limit cuts every round short, the last groups would never be balanced.
@@ -111,7 +111,7 @@ function* improve(round: LeaderBalancingRun, isHot: boolean): SteppedComputation
   return isHot && round.actions.length === 0 ? yield* planHotShardLeaderTransfers(round) : undefined;
 }
 
-function* followRules(round: LeaderBalancingRun): SteppedComputation<void> {
+function* followRules(round: LeaderRound): SteppedComputation<void> {
   const { ctx, total } = round;
   for (const led of round.misplaced) {
     yield;
@@ -123,7 +123,7 @@ function* followRules(round: LeaderBalancingRun): SteppedComputation<void> {
   }
 }
 
-function explainTallies(round: LeaderBalancingRun, stop: ReturnType<typeof whyStopped>): WaitReason[] {
+function explainTallies(round: LeaderRound, stop: ReturnType<typeof whyStopped>): WaitReason[] {
   const { ctx, total, groups, receivers } = round;
   // If placement rules keep a host from leading any shard, `total.counts` has no entry for it. A host with replicas but
   // no leaders is an imbalance too, so add it with a count of 0.
@@ -141,7 +141,7 @@ function explainTallies(round: LeaderBalancingRun, stop: ReturnType<typeof whySt
  * Finds the running hosts that have replicas, but lead less than their share of the shards. Explains why these hosts
  * are not allowed to get more leaders.
  */
-function explainHosts({ ctx, total, receivers }: LeaderBalancingRun): WaitReason[] {
+function explainHosts({ ctx, total, receivers }: LeaderRound): WaitReason[] {
   const causeOf = (hostId: HostId): LeaderlessHostCause | undefined => {
     const concern = findConcernBarringHostAsLeader(ctx, hostId, "balance");
     if (concern === undefined) return receivers.has(hostId) ? undefined : "transfersFailed";

@@ -1,7 +1,7 @@
 /**
  * Moves replicas in a healthy deployment. There are three kinds of moves:
  * - Voters and witnesses go to hosts that give the shard a better layout (placement/layout-search.ts).
- * - Replicas go from hosts with many to hosts with few (even-replicas.ts).
+ * - Replicas go from hosts with many to hosts with few (replica-round.ts).
  * - Followers of hot (CPU-intensive) shards go to less busy hosts.
  *
  * A move copies data, so it waits until all hosts have been healthy for `calmMs` and no repair can advance. A shard
@@ -13,16 +13,15 @@ import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { Role } from "../../../shared/types/membership.js";
 import { compareByTableOrder, type HostRecord, type ShardRecord } from "../../db/index.js";
 import { HOST_STATE_TRAITS } from "../../detect/index.js";
-import type { PlanContext } from "../context.js";
+import { type Cost, compareLexicographically, safetyOf, signOf, stayingMembers } from "../costs/placement-costs.js";
+import { hostsWithReplicaOf, type ShardFacts } from "../facts/shard-facts.js";
+import type { PlanContext } from "../pass/plan-context.js";
+import { shardRepairWeight } from "../pass/transfer-weight.js";
+import type { PlannedAction } from "../pass/types.js";
+import type { ReplicaBalancePauseReason } from "../pass/waits.js";
 import { type LayoutMove, LayoutSearches } from "../placement/layout-search.js";
 import { placeReplica, whyHostCannotTakeReplica } from "../placement/placement.js";
-import { type Cost, compareLexicographically, safetyOf, signOf, stayingMembers } from "../placement/placement-cost.js";
-import { shardRepairWeight } from "../repair/transfer-weight.js";
-import { hostsWithReplicaOf, type ShardFacts } from "../shard-facts.js";
-import type { PlannedAction } from "../types.js";
-import type { ReplicaBalancePauseReason } from "../waits.js";
 import { findCountImbalance, forecastReplicaCounts } from "./balance-counts.js";
-import { ReplicaBalancingRun } from "./even-replicas.js";
 import type { BlockedHotShard } from "./hot-shards.js";
 import {
   collectRecentMovesByShard,
@@ -32,6 +31,7 @@ import {
   type ShardMoveHistory,
   shardFactsIfMovable,
 } from "./moves.js";
+import { ReplicaRound } from "./replica-round.js";
 
 /** The maximum number of shards that one round of balancing checks for better hosts. */
 const PATROL_MAX = 4_000;
@@ -71,7 +71,7 @@ export function* balanceReplicas(
   memory.startCooldown(["balanceRound"]);
   const recent = collectRecentMovesByShard(ctx);
   const awaited = yield* improveLayouts(ctx, hosts, recent, actions);
-  const round = new ReplicaBalancingRun(ctx, hosts, recent, awaited);
+  const round = new ReplicaRound(ctx, hosts, recent, awaited);
   actions.push(...(yield* round.evenOut()));
   if (actions.some(({ shardId }) => shardRepairWeight(view, shardId) < 1)) memory.startCooldown(["smallMoves"]);
   if (actions.length === 0) memory.replicaWaits = round.explain();

@@ -14,7 +14,7 @@ import {
 } from "../../../test/sim/planner/balance-kit.js";
 import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
 import { TIMING, World } from "../../../test/sim/planner/planner-world.js";
-import { describeWaitReasons } from "../wait-text.js";
+import { describeWaitReasons } from "../pass/wait-text.js";
 
 test("new hosts get their share: no unnecessary move, no shard twice, then ten rounds without a move", () => {
   const world = World.ready(3, many(30));

@@ -4,8 +4,8 @@
  */
 import type { HostId } from "../../../shared/types/ids.js";
 import type { LeaderClaim } from "../../detect/index.js";
-import type { PlanContext } from "../context.js";
-import { isPreferredLeaderHost } from "../eligibility.js";
+import { isPreferredLeaderHost } from "../facts/eligibility.js";
+import type { PlanContext } from "../pass/plan-context.js";
 
 type Leader = Pick<LeaderClaim, "hostId" | "info">;
 

@@ -3,8 +3,8 @@
  * that the current balancing round has planned. Percentages refer to one core.
  */
 import type { HostId } from "../../../shared/types/ids.js";
-import type { PlanContext } from "../context.js";
-import type { ShardLeadership } from "./leader-tally.js";
+import type { PlanContext } from "../pass/plan-context.js";
+import type { ShardLeadership } from "./leader-counts.js";
 
 /** The load of two hosts counts as uneven if their CPU use differs by at least this much. */
 const CPU_GAP_PERCENT = 30;
@@ -26,7 +26,7 @@ export function isCpuUneven({ view }: PlanContext, hostIds: readonly HostId[]): 
 }
 
 /** The estimated CPU use of shards and hosts during one round of leader balancing. */
-export class CpuLoadEstimates {
+export class CpuLoads {
   readonly #ctx: PlanContext;
   readonly #receivers: ReadonlySet<HostId>;
   readonly #added = new Map<HostId, number>();

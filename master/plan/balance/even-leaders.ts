@@ -12,8 +12,8 @@
  */
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
-import type { LeaderBalancingRun } from "./leader-round.js";
-import type { LeaderCountsByHost, ShardLeadership } from "./leader-tally.js";
+import type { LeaderCounts, ShardLeadership } from "./leader-counts.js";
+import type { LeaderRound } from "./leader-round.js";
 
 /**
  * Limits the search steps in a balancing round, so that searching costs at most a few times as much as counting the
@@ -30,7 +30,7 @@ type Chain = readonly { readonly led: ShardLeadership; readonly to: HostId }[];
 interface OpenEnd {
   readonly chain: Chain;
   readonly hostId: HostId;
-  readonly tally: LeaderCountsByHost;
+  readonly tally: LeaderCounts;
   /**
    * Decides where the chain may end. A host whose count in `tally` is below this value may keep the leadership that it
    * receives. Any other host must pass on the leadership of another shard.
@@ -42,8 +42,8 @@ interface OpenEnd {
  * Transfers leaderships away from the hosts with the most leaders, until no chain of up to `lengthMax` transfers helps.
  */
 export function* evenOutLeaderCounts(
-  round: LeaderBalancingRun,
-  tally: LeaderCountsByHost,
+  round: LeaderRound,
+  tally: LeaderCounts,
   lengthMax: number,
 ): SteppedComputation<void> {
   const stepsMax = SEARCH_STEPS_MAX.base + SEARCH_STEPS_MAX.perShard * round.ctx.view.db.shards.size;
@@ -68,8 +68,8 @@ export function* evenOutLeaderCounts(
  * and so on.
  */
 class ChainSearch {
-  readonly #round: LeaderBalancingRun;
-  readonly #tally: LeaderCountsByHost;
+  readonly #round: LeaderRound;
+  readonly #tally: LeaderCounts;
   readonly #start: HostId;
   readonly #queue: OpenEnd[];
   /**
@@ -77,7 +77,7 @@ class ChainSearch {
    * have reached the host. A chain with a higher `keepsBelow` can end at more hosts, so only such a chain may visit the
    * host again.
    */
-  readonly #reached = new Map<LeaderCountsByHost, Map<HostId, number>>();
+  readonly #reached = new Map<LeaderCounts, Map<HostId, number>>();
   /**
    * A chain can span several groups of shards, such as keyspaces. A keeper is a host at which a chain has ended within
    * one group: the host keeps the leadership that it receives, instead of passing on another leadership.
@@ -90,7 +90,7 @@ class ChainSearch {
   readonly #givers = new Set<HostId>();
   #lowestKeeperTotal = Number.POSITIVE_INFINITY;
 
-  constructor(round: LeaderBalancingRun, tally: LeaderCountsByHost, start: HostId) {
+  constructor(round: LeaderRound, tally: LeaderCounts, start: HostId) {
     this.#round = round;
     this.#tally = tally;
     this.#start = start;

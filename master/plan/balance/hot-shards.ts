@@ -8,18 +8,18 @@
  * - Shards move only if the difference in CPU use has lasted for `calmMs`, and not again for `calmMs` after that.
  * - A shard moves only if its load is clearly smaller than the difference. So the hosts are closer together afterwards,
  *   and moving it back would not help.
- * - Evening out the numbers of leaders does not bring the load back (`CpuLoadEstimates.wouldUndoRelief`).
+ * - Evening out the numbers of leaders does not bring the load back (`CpuLoads.wouldUndoRelief`).
  */
 
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { ShardRecord } from "../../db/index.js";
-import { isPreferredLeaderHost } from "../eligibility.js";
+import { isPreferredLeaderHost } from "../facts/eligibility.js";
 import { balanceToleranceOf } from "./balance-counts.js";
 import { isLeaderChosen } from "./chosen-leaders.js";
 import { HOT_SHARD_CPU_PERCENT, shardRequestRate } from "./cpu-loads.js";
-import type { LeaderBalancingRun } from "./leader-round.js";
-import type { ShardLeadership } from "./leader-tally.js";
+import type { ShardLeadership } from "./leader-counts.js";
+import type { LeaderRound } from "./leader-round.js";
 
 /**
  * When the leadership of a hot (CPU-intensive) shard moves, another leadership may move the other way in exchange, to
@@ -44,9 +44,7 @@ export interface BlockedHotShard {
  * Transfers the leaderships of hot (CPU-intensive) shards to less busy hosts. If none can be transferred, returns the
  * hottest shard that is stuck (see `BlockedHotShard`).
  */
-export function* planHotShardLeaderTransfers(
-  round: LeaderBalancingRun,
-): SteppedComputation<BlockedHotShard | undefined> {
+export function* planHotShardLeaderTransfers(round: LeaderRound): SteppedComputation<BlockedHotShard | undefined> {
   const { ctx, cpu, total } = round;
   if (ctx.memory.isCooling(["hotLeaderMoved"], ctx.view.config.calmMs)) return undefined;
   const hot: ShardLeadership[] = [];
@@ -79,7 +77,7 @@ export function* planHotShardLeaderTransfers(
  * The exchange matters for a host that is busy with something other than its shards. Such a host stays busy however
  * many leaders it gives away, so without the exchange it would lose all of them.
  */
-function transferHotShard(round: LeaderBalancingRun, led: ShardLeadership, to: HostId): boolean {
+function transferHotShard(round: LeaderRound, led: ShardLeadership, to: HostId): boolean {
   const { ctx, total } = round;
   const from = led.leader.hostId;
   const needsExchange = total.count(to) + 1 - (total.count(from) - 1) > balanceToleranceOf(ctx, total.mean);

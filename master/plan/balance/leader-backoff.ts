@@ -8,8 +8,8 @@
  */
 
 import type { HostId } from "../../../shared/types/ids.js";
-import type { PlanContext } from "../context.js";
-import type { BalancingLeaderTransfer, LeaderBalanceMemory, LeaderTransferBackoff } from "../memory.js";
+import type { BalancingLeaderTransfer, LeaderBalanceMemory, LeaderTransferBackoff } from "../pass/memory.js";
+import type { PlanContext } from "../pass/plan-context.js";
 import { isLeaderChosen } from "./chosen-leaders.js";
 
 const BACKOFF_FACTOR = 4;

@@ -7,14 +7,14 @@ import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import { findSplitThatRetiredShard, type ShardRecord } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
-import type { PlanContext } from "../context.js";
-import { findConcernBarringMemberAsLeader, isPreferredLeaderHost } from "../eligibility.js";
-import { buildHousekeepingRequestAction } from "../housekeeping.js";
-import type { BalancingLeaderTransfer } from "../memory.js";
+import { findConcernBarringMemberAsLeader, isPreferredLeaderHost } from "../facts/eligibility.js";
+import { deriveShardFacts, type ShardFacts } from "../facts/shard-facts.js";
+import type { BalancingLeaderTransfer } from "../pass/memory.js";
+import type { PlanContext } from "../pass/plan-context.js";
+import type { PlannedAction } from "../pass/types.js";
+import type { LeaderBalanceObstacle } from "../pass/waits.js";
+import { buildHousekeepingRequestAction } from "../repair/housekeeping.js";
 import { isLeaderStalled } from "../repair/stalled.js";
-import { deriveShardFacts, type ShardFacts } from "../shard-facts.js";
-import type { PlannedAction } from "../types.js";
-import type { LeaderBalanceObstacle } from "../waits.js";
 import { createBalanceGroupNamer } from "./balance-counts.js";
 import {
   type ChosenLeaderCounts,
@@ -22,8 +22,8 @@ import {
   isLeaderChosen,
   mayChoiceBeUnreported,
 } from "./chosen-leaders.js";
-import { CpuLoadEstimates } from "./cpu-loads.js";
-import { LeaderCountsByHost, type ShardLeadership } from "./leader-tally.js";
+import { CpuLoads } from "./cpu-loads.js";
+import { LeaderCounts, type ShardLeadership } from "./leader-counts.js";
 
 /**
  * A log is slow if one write takes at least this long, which is half of the default election timeout. An election needs
@@ -32,13 +32,13 @@ import { LeaderCountsByHost, type ShardLeadership } from "./leader-tally.js";
 const SLOW_LOG_MS = 250;
 
 /** One round of leader balancing, with its leader counts and the transfers that it has requested. */
-export class LeaderBalancingRun {
+export class LeaderRound {
   readonly ctx: PlanContext;
-  readonly total = new LeaderCountsByHost("all shards");
-  readonly groups = new Map<string, LeaderCountsByHost>();
+  readonly total = new LeaderCounts("all shards");
+  readonly groups = new Map<string, LeaderCounts>();
   /** The shards whose leader is on a host that does not match the shard's `leader` placement rule. */
   readonly misplaced: ShardLeadership[] = [];
-  readonly cpu: CpuLoadEstimates;
+  readonly cpu: CpuLoads;
   readonly actions: PlannedAction[] = [];
   readonly transfers: BalancingLeaderTransfer[] = [];
   /** True once a limit on transfers or on search steps has been reached, so that the next round must continue. */
@@ -53,7 +53,7 @@ export class LeaderBalancingRun {
   constructor(ctx: PlanContext, receivers: ReadonlySet<HostId>) {
     this.ctx = ctx;
     this.receivers = receivers;
-    this.cpu = new CpuLoadEstimates(ctx, receivers);
+    this.cpu = new CpuLoads(ctx, receivers);
   }
 
   /**
@@ -80,7 +80,7 @@ export class LeaderBalancingRun {
 
   #add(shard: ShardRecord, leader: LeaderClaim, groupName: string): void {
     const { ctx } = this;
-    const group = this.groups.get(groupName) ?? new LeaderCountsByHost(groupName);
+    const group = this.groups.get(groupName) ?? new LeaderCounts(groupName);
     this.groups.set(groupName, group);
     const voters = ctx.heldBack(shard)?.kind === "balanceRule" ? [] : [...(shard.confirmed?.voters.values() ?? [])];
     const isPreferred = (hostId: HostId): boolean => isPreferredLeaderHost(ctx, shard.spec, hostId);
@@ -151,7 +151,7 @@ export class LeaderBalancingRun {
    * least load.
    */
   chooseShard(
-    tally: LeaderCountsByHost,
+    tally: LeaderCounts,
     from: HostId,
     to: HostId,
     accepts: (led: ShardLeadership) => boolean,

@@ -4,18 +4,18 @@
  */
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { type HostRecord, type ShardRecord, stepTargetOf } from "../../db/index.js";
-import type { PlanContext } from "../context.js";
-import { isHostInService } from "../eligibility.js";
-import type { MemberFacts } from "../member-facts.js";
+import { safetyOf, signOf, stayingMembers } from "../costs/placement-costs.js";
+import { isHostInService } from "../facts/eligibility.js";
+import type { MemberFacts } from "../facts/member-facts.js";
+import { fillsSameSlots, isCovered } from "../facts/non-voter-slots.js";
+import { deriveShardFacts, hostsWithReplicaOf, type ShardFacts } from "../facts/shard-facts.js";
+import type { PlanContext } from "../pass/plan-context.js";
+import type { PlannedAction } from "../pass/types.js";
 import { mayMoveWitness } from "../placement/layout-search.js";
-import { fillsSameSlots, isCovered } from "../placement/non-voter-slots.js";
 import { countHostsOnSameMachine, whyHostCannotTakeReplica } from "../placement/placement.js";
-import { safetyOf, signOf, stayingMembers } from "../placement/placement-cost.js";
 import { buildMasterCommandAction } from "../repair/host-requests.js";
 import { buildMoveCommand } from "../repair/move-command.js";
 import { checkQuorumForStep } from "../repair/quorum-guard.js";
-import { deriveShardFacts, hostsWithReplicaOf, type ShardFacts } from "../shard-facts.js";
-import type { PlannedAction } from "../types.js";
 
 /** Returns the hosts that are healthy and in service, so that optional moves may give them replicas. */
 export function hostsInService(ctx: PlanContext): HostRecord[] {

@@ -1,5 +1,5 @@
 /**
- * Moves replicas away from hosts whose disk or heap use is above the "relief" threshold (placement/resources.ts),
+ * Moves replicas away from hosts whose disk or heap use is above the "relief" threshold (costs/resources.ts),
  * before these hosts start to refuse writes. These moves are called "relief".
  *
  * Unlike balancing, relief does not wait until all hosts have been healthy for a while. Dead hosts do not delay relief,
@@ -13,10 +13,10 @@
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { currentAndPlannedHostsOf, type HostRecord, stepTargetOf } from "../../db/index.js";
-import type { PlanContext } from "../context.js";
-import { HOST_RESOURCES, type HostResource } from "../placement/resources.js";
-import type { PlannedAction } from "../types.js";
-import type { FullHostReliefObstacle } from "../waits.js";
+import { HOST_RESOURCES, type HostResource } from "../costs/resources.js";
+import type { PlanContext } from "../pass/plan-context.js";
+import type { PlannedAction } from "../pass/types.js";
+import type { FullHostReliefObstacle } from "../pass/waits.js";
 import {
   collectRecentMovesByShard,
   hostsInService,

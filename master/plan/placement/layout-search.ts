@@ -1,5 +1,5 @@
 /**
- * Finds the move that improves a shard's layout the most (placement-cost.ts). Balancing makes that move, and `status`
+ * Finds the move that improves a shard's layout the most (placement-costs.ts). Balancing makes that move, and `status`
  * uses the same search to tell whether balancing will.
  *
  * Sometimes no single move helps, because another member is in the way. For example, the only host of a zone has the
@@ -16,7 +16,6 @@ import {
   type ShardRecord,
   type ShardSpec,
 } from "../../db/index.js";
-import { fillsSameSlots } from "./non-voter-slots.js";
 import {
   addCosts,
   type Cost,
@@ -25,8 +24,9 @@ import {
   PlacementCosts,
   signOf,
   stayingMembers,
-} from "./placement-cost.js";
-import { matchesHostFilters, parsePlacementRules } from "./placement-rules.js";
+} from "../costs/placement-costs.js";
+import { matchesHostFilters, parsePlacementRules } from "../costs/placement-rules.js";
+import { fillsSameSlots } from "../facts/non-voter-slots.js";
 
 interface Member extends PlacedMember {
   readonly isMovable: boolean;

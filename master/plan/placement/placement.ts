@@ -1,6 +1,6 @@
 /**
  * Chooses the host for a new replica. Hosts that cannot take the replica are filtered out. The others are ranked by the
- * cost of the placement (placement-cost.ts), their free capacity, and their number of replicas (including planned
+ * cost of the placement (placement-costs.ts), their free capacity, and their number of replicas (including planned
  * replicas). Ties are broken randomly, by the plan's seed. Every rejected host gets a reason, so
  * that the status "unplaceable" can be explained.
  */
@@ -15,14 +15,14 @@ import {
   type ShardSpec,
 } from "../../db/index.js";
 import { HOST_STATE_TRAITS, type HostState } from "../../detect/index.js";
-import type { PlanContext } from "../context.js";
-import { isPreferredLeaderHost } from "../eligibility.js";
-import { isHostTooOld } from "../host-levels.js";
-import type { HostPlacementObstacle, HostShortage, WaitReason } from "../waits.js";
-import type { NonVoterSlot } from "./non-voter-slots.js";
-import { compareLexicographically, type PlacedMember, safetyOf } from "./placement-cost.js";
-import { formatHostFilters, hostLabelValue, matchesHostFilters } from "./placement-rules.js";
-import type { CapacityThresholdName, HostResourceName } from "./resources.js";
+import { compareLexicographically, type PlacedMember, safetyOf } from "../costs/placement-costs.js";
+import { formatHostFilters, hostLabelValue, matchesHostFilters } from "../costs/placement-rules.js";
+import type { CapacityThresholdName, HostResourceName } from "../costs/resources.js";
+import { isPreferredLeaderHost } from "../facts/eligibility.js";
+import { isHostTooOld } from "../facts/host-levels.js";
+import type { NonVoterSlot } from "../facts/non-voter-slots.js";
+import type { PlanContext } from "../pass/plan-context.js";
+import type { HostPlacementObstacle, HostShortage, WaitReason } from "../pass/waits.js";
 
 export interface PlacementRequest {
   readonly shardId: ShardId;

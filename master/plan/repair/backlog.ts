@@ -1,9 +1,9 @@
 /** Explains that repairs are queued behind a limit, and estimates how long all of them will take. */
 
 import { type Operation, stepTargetOf } from "../../db/index.js";
-import type { PlanContext } from "../context.js";
-import type { PlanView } from "../types.js";
-import type { WaitReason } from "../waits.js";
+import type { PlanContext } from "../pass/plan-context.js";
+import type { PlanView } from "../pass/types.js";
+import type { WaitReason } from "../pass/waits.js";
 
 /**
  * The estimate of the remaining repair time uses the mean duration of at most this many recently finished transfers.

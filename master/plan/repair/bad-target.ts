@@ -7,12 +7,12 @@
 import { roundedDurationText } from "../../../shared/text/duration.js";
 import { byteSizeText } from "../../../shared/text/size-text.js";
 import { type Operation, stepTargetOf } from "../../db/index.js";
-import type { PlanContext } from "../context.js";
-import { hasLostData, type MemberFacts } from "../member-facts.js";
-import { matchNonVoterSlots, type NonVoterSlot } from "../placement/non-voter-slots.js";
+import { stayingMembers } from "../costs/placement-costs.js";
+import { hasLostData, type MemberFacts } from "../facts/member-facts.js";
+import { matchNonVoterSlots, type NonVoterSlot } from "../facts/non-voter-slots.js";
+import { hostsWithReplicaOf, type ShardFacts } from "../facts/shard-facts.js";
+import type { PlanContext } from "../pass/plan-context.js";
 import { placeReplica } from "../placement/placement.js";
-import { stayingMembers } from "../placement/placement-cost.js";
-import { hostsWithReplicaOf, type ShardFacts } from "../shard-facts.js";
 import { hostsCrashedByShard } from "./crash-spread.js";
 
 /**

@@ -7,9 +7,9 @@
  */
 import type { HostId } from "../../../shared/types/ids.js";
 import { stepTargetOf } from "../../db/index.js";
-import type { PlanContext } from "../context.js";
-import type { ShardFacts } from "../shard-facts.js";
-import type { ReplicaAddition } from "./replica-additions.js";
+import type { ShardFacts } from "../facts/shard-facts.js";
+import type { PlanContext } from "../pass/plan-context.js";
+import type { ReplicaAddition } from "../pass/replica-additions.js";
 
 /** Returns the hosts that the shard seems to have crashed. The result is empty if the shard is not blamed. */
 export function hostsCrashedByShard(ctx: PlanContext, { shard, voters }: ShardFacts): readonly HostId[] {

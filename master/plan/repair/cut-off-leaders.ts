@@ -1,14 +1,15 @@
 /**
  * Finds the shards that need a membership change while their leader's host receives no requests over NATS. Only a
  * leader can change the members, so the masters ask that host on its API port to transfer the leadership
- * (master/loop/api-transfers.ts). A shard that needs no change keeps its leader: losing NATS is not in itself a reason
+ * (master/loop/transfer-fallback.ts). A shard that needs no change keeps its leader: losing NATS is not in itself a reason
  * to move a leadership.
  */
-import type { PlanContext } from "../context.js";
-import { findConcernBarringMemberAsLeader, leaderCandidatePenalty } from "../eligibility.js";
-import type { MemberFacts } from "../member-facts.js";
-import type { ShardFacts } from "../shard-facts.js";
-import type { LeaderTransferViaApiPort } from "../types.js";
+
+import { findConcernBarringMemberAsLeader, leaderCandidatePenalty } from "../facts/eligibility.js";
+import type { MemberFacts } from "../facts/member-facts.js";
+import type { ShardFacts } from "../facts/shard-facts.js";
+import type { PlanContext } from "../pass/plan-context.js";
+import type { LeaderTransferViaApiPort } from "../pass/types.js";
 import { stepRequestId } from "./host-requests.js";
 
 /**

@@ -9,8 +9,8 @@ import { backoffMs } from "../../../shared/backoff.js";
 import type { HostAction, HostRequest } from "../../../shared/types/control.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { MasterCommand, Operation, ReplicaLocation } from "../../db/index.js";
-import type { PlanContext } from "../context.js";
-import type { PlannedAction } from "../types.js";
+import type { PlanContext } from "../pass/plan-context.js";
+import type { PlannedAction } from "../pass/types.js";
 
 /** Describes a request to a host. `buildHostRequestAction` adds the fencing token to it. */
 export interface HostRequestSpec {

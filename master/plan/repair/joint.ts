@@ -9,10 +9,10 @@
 import type { ReplicaId } from "../../../shared/types/ids.js";
 import { isInJointPair } from "../../../shared/types/membership.js";
 import { isFeatureEnabled, type Operation, stepTargetOf } from "../../db/index.js";
-import type { PlanContext } from "../context.js";
-import type { MemberFacts } from "../member-facts.js";
-import type { ShardFacts } from "../shard-facts.js";
-import { createNonBlockingNote, NO_WAITS, type WaitReason } from "../waits.js";
+import type { MemberFacts } from "../facts/member-facts.js";
+import type { ShardFacts } from "../facts/shard-facts.js";
+import type { PlanContext } from "../pass/plan-context.js";
+import { createNonBlockingNote, NO_WAITS, type WaitReason } from "../pass/waits.js";
 import { promotionRaisesQuorum } from "./replacement.js";
 
 /**

@@ -7,8 +7,8 @@
 import { pluralize } from "../../../shared/text/count.js";
 import { exactDurationText } from "../../../shared/text/duration.js";
 import type { HostId } from "../../../shared/types/ids.js";
-import type { PlanContext } from "../context.js";
-import type { ShardFacts } from "../shard-facts.js";
+import type { ShardFacts } from "../facts/shard-facts.js";
+import type { PlanContext } from "../pass/plan-context.js";
 
 /**
  * `status` keeps naming an unreachable host for this long after the last evidence, because each new connection briefly

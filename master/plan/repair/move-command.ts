@@ -1,7 +1,7 @@
 /** The command that begins the move of a replica, for balancing and for admin requests. */
 import type { HostRecord, MasterCommand } from "../../db/index.js";
-import type { MemberFacts } from "../member-facts.js";
-import type { ShardFacts } from "../shard-facts.js";
+import type { MemberFacts } from "../facts/member-facts.js";
+import type { ShardFacts } from "../facts/shard-facts.js";
 import { buildReplicaAdditionSteps } from "./repair.js";
 
 interface Move {

@@ -1,8 +1,8 @@
 /** Result of the operation rules for one shard in one pass. */
 import type { OperationKind, OperationStep } from "../../db/index.js";
+import type { PlannedAction } from "../pass/types.js";
+import { NO_WAITS, type WaitReason } from "../pass/waits.js";
 import type { PlacementFailure } from "../placement/placement.js";
-import type { PlannedAction } from "../types.js";
-import { NO_WAITS, type WaitReason } from "../waits.js";
 
 /** What one planning pass does for a shard's operation, or what the operation waits for. */
 export interface OperationPassResult {

@@ -10,17 +10,16 @@ import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import { isInJointPair, roleOf } from "../../../shared/types/membership.js";
 import { type Operation, type OperationStep, type ReplicaLocation, stepTargetOf } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
-import { hasLeaderCandidate, planLeaderTransfer, shouldAwaitLeaderTransfer } from "../balance/leader-transfers.js";
-import type { PlanContext } from "../context.js";
 import {
   isMemberUnhealthy,
   isMemberVoteUnreliable,
   type MemberFacts,
   mayRemoveBeforeReplacement,
-} from "../member-facts.js";
-import type { ShardFacts } from "../shard-facts.js";
-import { describeWaitReason } from "../wait-text.js";
-import { NO_WAITS, type WaitReason } from "../waits.js";
+} from "../facts/member-facts.js";
+import type { ShardFacts } from "../facts/shard-facts.js";
+import type { PlanContext } from "../pass/plan-context.js";
+import { describeWaitReason } from "../pass/wait-text.js";
+import { NO_WAITS, type WaitReason } from "../pass/waits.js";
 import { whyAbandonTargetHost } from "./bad-target.js";
 import {
   buildAdvanceOperationAction,
@@ -31,6 +30,7 @@ import {
   whyTargetHostLost,
 } from "./host-requests.js";
 import { isBlockedByJointPair, memberToReplaceJointly } from "./joint.js";
+import { hasLeaderCandidate, planLeaderTransfer, shouldAwaitLeaderTransfer } from "./leader-transfers.js";
 import { type OperationPassResult, operationResultWithAction } from "./operation-outcome.js";
 import { hasDivergedLeader } from "./quarantine.js";
 import { checkQuorumForStep } from "./quorum-guard.js";

@@ -5,11 +5,11 @@
  * quarantined replica leads, no new replica is added, because the new replica would copy the wrong state.
  */
 
-import { planLeaderTransfer, shouldAwaitLeaderTransfer } from "../balance/leader-transfers.js";
-import type { PlanContext } from "../context.js";
-import { buildHousekeepingRequestAction, type HousekeepingResult, NO_HOUSEKEEPING } from "../housekeeping.js";
-import type { ShardFacts } from "../shard-facts.js";
-import type { WaitReason } from "../waits.js";
+import type { ShardFacts } from "../facts/shard-facts.js";
+import type { PlanContext } from "../pass/plan-context.js";
+import type { WaitReason } from "../pass/waits.js";
+import { buildHousekeepingRequestAction, type HousekeepingResult, NO_HOUSEKEEPING } from "./housekeeping.js";
+import { planLeaderTransfer, shouldAwaitLeaderTransfer } from "./leader-transfers.js";
 
 /** True if the leader's state differs from the majority's, so that nothing may be copied from it. */
 export function hasDivergedLeader(ctx: PlanContext, { shard, leader }: ShardFacts): boolean {

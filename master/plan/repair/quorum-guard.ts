@@ -8,9 +8,9 @@
 import type { ReplicaId } from "../../../shared/types/ids.js";
 import { isInJointPair } from "../../../shared/types/membership.js";
 import { countVotes, isAmong, quorumSize, totalVotes, type Voting, votingAfter } from "../../../shared/types/quorum.js";
-import { isNotApplyingOrServing } from "../member-condition.js";
-import type { ShardFacts } from "../shard-facts.js";
-import type { QuorumGuardObstacle, QuorumGuardWait } from "../waits.js";
+import type { ShardFacts } from "../facts/shard-facts.js";
+import { isNotApplyingOrServing } from "../pass/member-condition.js";
+import type { QuorumGuardObstacle, QuorumGuardWait } from "../pass/waits.js";
 
 /** One change of a shard's membership, which `checkQuorumForStep` checks before it is made. */
 export type MembershipStep =

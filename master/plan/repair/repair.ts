@@ -12,14 +12,17 @@ import { pluralize } from "../../../shared/text/count.js";
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import type { Role } from "../../../shared/types/membership.js";
 import type { OperationKind, OperationStep, OperationStepKind, ReplicaLocation } from "../../db/index.js";
-import type { PlanContext } from "../context.js";
+import { compareLexicographically, safetyOf, stayingMembers } from "../costs/placement-costs.js";
 import {
   type EvictionReason,
   isMemberUnhealthy,
   isMemberVoteUnreliable,
   type MemberFacts,
   mayRemoveBeforeReplacement,
-} from "../member-facts.js";
+} from "../facts/member-facts.js";
+import { hostsWithReplicaOf, type ShardFacts } from "../facts/shard-facts.js";
+import type { PlanContext } from "../pass/plan-context.js";
+import { createNonBlockingNote, NO_WAITS, type WaitReason } from "../pass/waits.js";
 import {
   findBrokenPlacementRule,
   type PlacementFailure,
@@ -27,9 +30,6 @@ import {
   type PlacementResult,
   placeReplica,
 } from "../placement/placement.js";
-import { compareLexicographically, safetyOf, stayingMembers } from "../placement/placement-cost.js";
-import { hostsWithReplicaOf, type ShardFacts } from "../shard-facts.js";
-import { createNonBlockingNote, NO_WAITS, type WaitReason } from "../waits.js";
 import { canReuseOldMemberHost } from "./bad-target.js";
 import { hostsCrashedByShard } from "./crash-spread.js";
 import { stepRetryDelayMs } from "./host-requests.js";
@@ -211,7 +211,7 @@ function evictionText(eviction: EvictionReason): string {
  * Chooses the surplus voter to remove. Each of these criteria breaks the ties of the one before. Prefer the voter:
  * 1. that is not live;
  * 2. that is unhealthy;
- * 3. whose removal leaves the best layout (placement-cost.ts);
+ * 3. whose removal leaves the best layout (placement-costs.ts);
  * 4. that is not the leader;
  * 5. whose host has the most replicas;
  * 6. that is the oldest.

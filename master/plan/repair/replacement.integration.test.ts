@@ -14,7 +14,7 @@ import {
   type ShardSpec,
   stepTargetOf,
 } from "../../db/index.js";
-import { describeWaitReasons } from "../wait-text.js";
+import { describeWaitReasons } from "../pass/wait-text.js";
 import { buildReplicaAdditionSteps } from "./repair.js";
 import { checkOperationCancelable } from "./replacement.js";
 

@@ -22,10 +22,10 @@ import {
   type OperationStepKind,
   stepTargetOf,
 } from "../../db/index.js";
-import type { PlanContext } from "../context.js";
-import type { MemberFacts } from "../member-facts.js";
-import type { ShardFacts } from "../shard-facts.js";
-import type { WaitReason } from "../waits.js";
+import type { MemberFacts } from "../facts/member-facts.js";
+import type { ShardFacts } from "../facts/shard-facts.js";
+import type { PlanContext } from "../pass/plan-context.js";
+import type { WaitReason } from "../pass/waits.js";
 import { whyCannotReplaceYet } from "./stalled.js";
 
 /** True if one more voter raises the quorum. */

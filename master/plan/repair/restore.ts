@@ -16,11 +16,11 @@ import { isAbandonedRestoreFailure, restoreSourceOf, STABLE_ERROR_PHRASES } from
 import { OpError } from "../../../shared/errors.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { type MasterCommand, NEW_REPLICA_PLACEHOLDER_ID, type Operation } from "../../db/index.js";
-import { PlanContext } from "../context.js";
+import { deriveShardFacts, hostsWithReplicaOf, type ShardFacts } from "../facts/shard-facts.js";
+import { PlanContext } from "../pass/plan-context.js";
+import type { PlanView } from "../pass/types.js";
+import { describeWaitReasons } from "../pass/wait-text.js";
 import { placeReplica } from "../placement/placement.js";
-import { deriveShardFacts, hostsWithReplicaOf, type ShardFacts } from "../shard-facts.js";
-import type { PlanView } from "../types.js";
-import { describeWaitReasons } from "../wait-text.js";
 import { whyTargetHostLost } from "./host-requests.js";
 import type { OperationPassResult } from "./operation-outcome.js";
 import { planCurrentStepRequest } from "./operation-steps.js";

@@ -1,8 +1,8 @@
 /** An open operation during one planning pass. Its methods return what the pass does with it. */
 import type { Operation } from "../../db/index.js";
-import type { PlanContext } from "../context.js";
-import type { ShardFacts } from "../shard-facts.js";
-import type { WaitReason } from "../waits.js";
+import type { ShardFacts } from "../facts/shard-facts.js";
+import type { PlanContext } from "../pass/plan-context.js";
+import type { WaitReason } from "../pass/waits.js";
 import { buildAdvanceOperationAction, buildFinishOperationAction } from "./host-requests.js";
 import { type OperationPassResult, operationResultWithAction, operationResultWithWaits } from "./operation-outcome.js";
 

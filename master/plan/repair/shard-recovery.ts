@@ -9,8 +9,8 @@
  * continue the recovery.
  */
 import type { Operation, ReplicaLocation } from "../../db/index.js";
-import type { PlanContext } from "../context.js";
-import type { ShardFacts } from "../shard-facts.js";
+import type { ShardFacts } from "../facts/shard-facts.js";
+import type { PlanContext } from "../pass/plan-context.js";
 import type { OperationPassResult } from "./operation-outcome.js";
 import { planCurrentStepRequest } from "./operation-steps.js";
 import { RunningOperation } from "./running-operation.js";

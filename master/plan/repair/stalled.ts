@@ -15,13 +15,13 @@
  */
 import { applyTroubleText } from "../../../shared/types/control.js";
 import { isAmong, isQuorum } from "../../../shared/types/quorum.js";
-import type { PlanContext } from "../context.js";
-import { buildHousekeepingRequestAction } from "../housekeeping.js";
-import { isNotApplyingOrServing } from "../member-condition.js";
-import type { MemberFacts } from "../member-facts.js";
-import type { ShardFacts } from "../shard-facts.js";
-import type { PlannedAction } from "../types.js";
-import { NO_WAITS, type WaitReason } from "../waits.js";
+import type { MemberFacts } from "../facts/member-facts.js";
+import type { ShardFacts } from "../facts/shard-facts.js";
+import { isNotApplyingOrServing } from "../pass/member-condition.js";
+import type { PlanContext } from "../pass/plan-context.js";
+import type { PlannedAction } from "../pass/types.js";
+import { NO_WAITS, type WaitReason } from "../pass/waits.js";
+import { buildHousekeepingRequestAction } from "./housekeeping.js";
 
 /**
  * True if the shard's leader makes no progress, so that it answers no client and would not apply a membership change.

@@ -4,8 +4,8 @@
  * their number of attempts instead of by a timeout.
  */
 import type { Operation } from "../../db/index.js";
-import type { PlanContext } from "../context.js";
-import type { MemberFacts } from "../member-facts.js";
+import type { MemberFacts } from "../facts/member-facts.js";
+import type { PlanContext } from "../pass/plan-context.js";
 
 /** The final state of an operation, with a note that says why it ended. */
 export interface OperationEnd {

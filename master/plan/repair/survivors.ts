@@ -18,11 +18,11 @@ import { type Membership, membersOf, type Role } from "../../../shared/types/mem
 import { isAmong, isQuorum } from "../../../shared/types/quorum.js";
 import { compareMembershipVersions, type ShardRecord } from "../../db/index.js";
 import { CurrentReports } from "../../detect/index.js";
-import { PlanContext } from "../context.js";
-import type { MemberFacts } from "../member-facts.js";
-import { deriveShardFacts, type ShardFacts } from "../shard-facts.js";
-import type { PlanView } from "../types.js";
-import { isSilentLeaderStillFollowed, replicaFromApiProbe } from "../verdict.js";
+import type { MemberFacts } from "../facts/member-facts.js";
+import { deriveShardFacts, type ShardFacts } from "../facts/shard-facts.js";
+import { isSilentLeaderStillFollowed, replicaFromApiProbe } from "../facts/verdict.js";
+import { PlanContext } from "../pass/plan-context.js";
+import type { PlanView } from "../pass/types.js";
 
 /** A member whose data is available. */
 export interface SurvivingMember {

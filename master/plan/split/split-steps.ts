@@ -23,15 +23,19 @@ import {
   slotsByShard,
 } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
-import type { PlanContext } from "../context.js";
-import { buildHousekeepingRequestAction } from "../housekeeping.js";
-import type { MemberFacts } from "../member-facts.js";
-import { matchesHostFilters } from "../placement/placement-rules.js";
+import { matchesHostFilters } from "../costs/placement-rules.js";
+import type { MemberFacts } from "../facts/member-facts.js";
+import type { ShardFacts } from "../facts/shard-facts.js";
+import type { PlanContext } from "../pass/plan-context.js";
+import type { PlannedAction } from "../pass/types.js";
+import { describeWaitReasons } from "../pass/wait-text.js";
+import type { AwaitedSplitStep, WaitReason } from "../pass/waits.js";
 import {
   buildAdvanceOperationAction,
   buildFinishOperationAction,
   buildMasterCommandAction,
 } from "../repair/host-requests.js";
+import { buildHousekeepingRequestAction } from "../repair/housekeeping.js";
 import {
   type OperationPassResult,
   operationResultWithAction,
@@ -39,10 +43,6 @@ import {
 } from "../repair/operation-outcome.js";
 import { OPERATION_STEP_NOTES } from "../repair/operation-steps.js";
 import { RunningOperation } from "../repair/running-operation.js";
-import type { ShardFacts } from "../shard-facts.js";
-import type { PlannedAction } from "../types.js";
-import { describeWaitReasons } from "../wait-text.js";
-import type { AwaitedSplitStep, WaitReason } from "../waits.js";
 import { planRecordingOfUnknownSplit, wereSplitChildrenNeverThawed } from "./unknown-split.js";
 
 /**

@@ -9,16 +9,16 @@
 import type { SplitReport } from "../../../shared/types/control.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { findSplitThatRetiredShard, membersOfShard, type ShardRecord, slotsByShard } from "../../db/index.js";
-import type { PlanContext } from "../context.js";
+import type { PlanContext } from "../pass/plan-context.js";
+import type { PlanView } from "../pass/types.js";
+import { describeSplitChildren } from "../pass/wait-text.js";
+import type { UnknownSplitState } from "../pass/waits.js";
 import { buildMasterCommandAction } from "../repair/host-requests.js";
 import {
   type OperationPassResult,
   operationResultWithAction,
   operationResultWithWaits,
 } from "../repair/operation-outcome.js";
-import type { PlanView } from "../types.js";
-import { describeSplitChildren } from "../wait-text.js";
-import type { UnknownSplitState } from "../waits.js";
 
 /**
  * Records a completed split that shard 0 does not know. The shard that was split (the parent) names its children in

@@ -4,7 +4,7 @@
  */
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { DrumlineProcess } from "../../../deploy/cli/local/child-process.js";
+import { DrumlineProcess } from "../../../deploy/cli/local/drumline-process.js";
 import { freePortTriples } from "../../../deploy/cli/local/ports.js";
 import { findNatsServer, startNatsServer } from "../../kit/bus/nats-server.js";
 import { eventually } from "../../kit/wait.js";

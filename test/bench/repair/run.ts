@@ -5,8 +5,8 @@
 
 import type { Histogram } from "hdr-histogram-js";
 import { HostInfoFetcher, type RunningVoter, votersIfFullyReplicated } from "../../../deploy/cli/demo/demo-verify.js";
+import { Deadline } from "../../../deploy/cli/local/deadline.js";
 import { CREATE_SHARDS_TIMEOUT_MS, LocalCluster } from "../../../deploy/cli/local/local-cluster.js";
-import { Deadline } from "../../../deploy/cli/local/wait.js";
 import { ShardRegistry } from "../../../shared/client/index.js";
 import { sleep } from "../../../shared/env/real-env.js";
 import type { NodeHostInfo } from "../../../shared/types/control.js";

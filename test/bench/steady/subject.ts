@@ -1,5 +1,5 @@
 /** What the benchmark needs of a system that keeps user records on three servers. */
-import { Deadline } from "../../../deploy/cli/local/wait.js";
+import { Deadline } from "../../../deploy/cli/local/deadline.js";
 import type { Defer } from "../accounts/servers.js";
 
 /** In the order in which it runs. The host that fails does not return, and a new one takes its place in the repair. */

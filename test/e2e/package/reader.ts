@@ -4,7 +4,7 @@ import { spawn } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { TestContext } from "node:test";
-import { childEnvironment } from "../../../deploy/cli/local/child-process.js";
+import { childEnvironment } from "../../../deploy/cli/local/drumline-process.js";
 import { tempDir } from "../../kit/temp.js";
 import { OpenCommand } from "../../kit/terminal.js";
 import { eventually, HANG_MS } from "../../kit/wait.js";

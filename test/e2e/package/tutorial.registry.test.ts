@@ -10,7 +10,7 @@ import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { delimiter, dirname, join } from "node:path";
 import { test } from "node:test";
 import type { Browser, Page } from "playwright-core";
-import { childEnvironment } from "../../../deploy/cli/local/child-process.js";
+import { childEnvironment } from "../../../deploy/cli/local/drumline-process.js";
 import { openBrowser, skipWithoutChromium } from "../../kit/browser.js";
 import { skipWithoutNatsServer } from "../../kit/bus/nats-server.js";
 import { tempDir } from "../../kit/temp.js";

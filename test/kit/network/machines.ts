@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { mkdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { childEnvironment } from "../../../deploy/cli/local/child-process.js";
+import { childEnvironment } from "../../../deploy/cli/local/drumline-process.js";
 import type { Cleanup } from "../cleanup.js";
 import { DRUMLINE } from "../end-to-end.js";
 import { type Answer, OpenCommand } from "../terminal.js";

@@ -6,8 +6,8 @@
 
 import { MasterState, type ShardRecord, type ShardSpec, stepTargetOf as stepTarget } from "../../../master/db/index.js";
 import { deriveDetectorTiming } from "../../../master/detect/index.js";
+import { matchesHostFilters, parsePlacementRules } from "../../../master/plan/costs/placement-rules.js";
 import { derivePlanConfig, type PlanConfig } from "../../../master/plan/index.js";
-import { matchesHostFilters, parsePlacementRules } from "../../../master/plan/placement/placement-rules.js";
 import type { WriteRefusal } from "../../../shared/types/capacity.js";
 import {
   type ApplyTrouble,

@@ -1,8 +1,9 @@
 /**
  * The API ports of the simulated hosts, as far as masters use them to probe silent hosts. They obey network partitions.
  */
-import type { LeaderTransferSender } from "../../../master/loop/api-transfers.js";
-import type { SilentHostProbeFunction } from "../../../master/loop/silent-hosts.js";
+
+import type { SilentHostProbeFunction } from "../../../master/loop/silent-host-prober.js";
+import type { LeaderTransferSender } from "../../../master/loop/transfer-fallback.js";
 import { ASK_MS, RELAY_MS } from "../../../shared/client/port.js";
 import type { Env } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";

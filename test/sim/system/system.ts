@@ -7,7 +7,7 @@
 import { PlannerModulePoller, type PlannerModuleRunner } from "../../../master/api/index.js";
 import { type DetectorTiming, deriveDetectorTiming } from "../../../master/detect/index.js";
 import { Master, type MasterOptions } from "../../../master/loop/index.js";
-import { grpcScrubHostCalls } from "../../../master/loop/scrub.js";
+import { grpcScrubHostCalls } from "../../../master/loop/scrubber.js";
 import type { ReportedMasterMembership } from "../../../master/members/index.js";
 import { kvApp } from "../../../nodehost/apps/index.js";
 import type { App, HostListeners, NodeHost, NodeHostOptions } from "../../../nodehost/index.js";

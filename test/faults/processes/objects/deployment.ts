@@ -8,7 +8,7 @@ import { mkdirSync, readdirSync, readFileSync, renameSync, statSync, writeFileSy
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { childEnvironment, DrumlineProcess } from "../../../../deploy/cli/local/child-process.js";
+import { childEnvironment, DrumlineProcess } from "../../../../deploy/cli/local/drumline-process.js";
 import { freePortTriples } from "../../../../deploy/cli/local/ports.js";
 import { connect, type ObjectClient } from "../../../../nodehost/objects.js";
 import { MasterClient } from "../../../../shared/client/index.js";

@@ -5,7 +5,7 @@
  */
 
 import { stepTargetOf } from "../../../../master/db/index.js";
-import { PlanContext } from "../../../../master/plan/context.js";
+import { PlanContext } from "../../../../master/plan/pass/plan-context.js";
 import type { LeadingMasterState } from "../../../../master/views/leader-state.js";
 import type { HostId } from "../../../../shared/types/ids.js";
 import { membersOf } from "../../../../shared/types/membership.js";
