@@ -27,7 +27,9 @@ const STOP_LIMIT_MS = 60_000;
 
 export const MASTERS = ["m1", "m2", "m3"] as const;
 export const HOSTS = ["h1", "h2", "h3"] as const;
-export type Name = (typeof MASTERS)[number] | (typeof HOSTS)[number];
+/** Further hosts, which run only with `withSpares`. */
+export const SPARES = ["h4", "h5"] as const;
+export type Name = (typeof MASTERS | typeof HOSTS | typeof SPARES)[number];
 
 export function isHost(name: Name): boolean {
   return name.startsWith("h");
@@ -42,6 +44,7 @@ export interface HostSetup {
   /** Paths of further modules, which a host reads at each start. */
   readonly modules?: readonly string[];
   readonly nodeFlags?: readonly string[];
+  readonly withSpares?: boolean;
 }
 
 export class MixedDeployment {
@@ -71,7 +74,7 @@ export class MixedDeployment {
     limit: Deadline,
     setup: HostSetup = {},
   ): Promise<MixedDeployment> {
-    const names = [...MASTERS, ...HOSTS];
+    const names = [...MASTERS, ...HOSTS, ...(setup.withSpares === true ? SPARES : [])];
     const bases = await freePortTriples(names.length);
     const ports = new Map(names.map((name, i) => [name, bases[i] ?? 0]));
     const started: { deployment?: MixedDeployment } = {};
@@ -115,7 +118,7 @@ export class MixedDeployment {
   }
 
   get hostAddresses(): string[] {
-    return HOSTS.map((name) => this.apiAddress(name));
+    return [...this.#ports.keys()].filter(isHost).map((name) => this.apiAddress(name));
   }
 
   /** Runs `drumline <words>` of a build; resolves to its stdout, rejects when it fails. */
@@ -139,9 +142,13 @@ export class MixedDeployment {
     await this.awaitHealthy();
   }
 
+  async kill(name: Name): Promise<void> {
+    await this.#running.get(name)?.kill();
+  }
+
   /** Kills the process, and starts this build on its directory. */
   async crash(name: Name, program: string): Promise<void> {
-    await this.#running.get(name)?.kill();
+    await this.kill(name);
     await this.#startProcess(name, program).ready();
   }
 
@@ -186,7 +193,7 @@ export class MixedDeployment {
     const isHealthy = async (): Promise<boolean> => {
       const [hosts, shards] = [await this.control.hosts(), await this.control.shards()];
       const problems = [
-        ...(hosts.length === HOSTS.length ? [] : [`${hosts.length} hosts known`]),
+        ...(hosts.length === this.hostAddresses.length ? [] : [`${hosts.length} hosts known`]),
         ...hosts.filter((h) => h.state !== "up").map((h) => `${h.apiAddress} is ${h.state}: ${h.reason}`),
         ...shards.filter((s) => s.state !== "healthy").map((s) => `shard ${s.shardId} ${s.state}: ${s.reason}`),
       ];

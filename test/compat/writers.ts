@@ -2,6 +2,7 @@
  * Clients that append to keys of kv shards and read them while processes are replaced. They record a history for the
  * linearizability checker, which detects an append that is lost, applied twice or read too late.
  */
+import assert from "node:assert/strict";
 import { setTimeout as pause } from "node:timers/promises";
 import type { Deadline } from "../../deploy/cli/local/deadline.js";
 import {
@@ -13,8 +14,9 @@ import {
   KvStatus,
 } from "../../nodehost/apps/index.js";
 import type { ProposeAnswer, ShardClient } from "../../shared/client/index.js";
+import { checkLinearizable } from "../kit/linearizability/checker.js";
 import type { Operation } from "../kit/linearizability/history.js";
-import type { KvInput, KvOutput } from "../kit/linearizability/models.js";
+import { type KvInput, type KvOutput, kvModel } from "../kit/linearizability/models.js";
 
 /** Pause between two rounds of a writer, because starting processes needs the processors. */
 const THINK_MS = 100;
@@ -74,6 +76,15 @@ export class Writers {
   async readAll(client: ShardClient): Promise<void> {
     const process = ++this.#processes;
     for (const key of new Set(this.history.map((operation) => operation.key))) await this.#read(process, client, key);
+  }
+
+  /** Stops the writers, reads every key through each client, and asserts that the history is linearizable. */
+  async stopAndCheck(...clients: readonly ShardClient[]): Promise<void> {
+    await this.stop();
+    for (const client of clients) await this.readAll(client);
+    const { verdict, keys } = checkLinearizable(kvModel, this.history);
+    const bad = keys.filter((key) => key.verdict !== "linearizable").map((key) => key.key);
+    assert.equal(verdict, "linearizable", bad.join(", "));
   }
 
   async #write(writer: Writer): Promise<void> {

@@ -16,8 +16,6 @@ import { oldBuild, PEERS } from "../compat/old-build.js";
 import { releases } from "../compat/pack.js";
 import { Writers } from "../compat/writers.js";
 import { awaitFullReplication, limitOf, MAIN } from "../kit/end-to-end.js";
-import { checkLinearizable } from "../kit/linearizability/checker.js";
-import { kvModel } from "../kit/linearizability/models.js";
 import { volume } from "../kit/volume.js";
 
 /** A row of `host list --json`. */
@@ -108,10 +106,7 @@ async function upgrade(t: TestContext, from: (typeof PEERS)[number]): Promise<vo
     await useCommand(deployment, main, "kv");
     await useHosts((await client()).HostClient, hostAddresses, shardIds);
   }
-  for (const client of clients) await writers.readAll(client);
-  const { verdict, keys } = checkLinearizable(kvModel, writers.history);
-  const bad = keys.filter((key) => key.verdict !== "linearizable").map((key) => key.key);
-  assert.equal(verdict, "linearizable", bad.join(", "));
+  await writers.stopAndCheck(...clients);
   const problems: string[] = [];
   const problem = (text: string): void => void problems.push(text);
   const addresses = () => hostAddresses;

@@ -269,10 +269,11 @@ function placeOf(flags: DataDirectoryFlags): { readonly dataDir: string; readonl
   return { dataDir: flags.data, ...(flags.walDir === undefined ? {} : { walDir: flags.walDir }) };
 }
 
-function membersText({ voters, nonVotings, witnesses }: Membership): string {
+function membersText({ voters, nonVotings, witnesses, joint }: Membership): string {
   const list = (ids: Iterable<number>, mark: string): string[] =>
     [...ids].sort((a, b) => a - b).map((id) => `${id}${mark}`);
-  return [...list(voters.keys(), ""), ...list(nonVotings.keys(), "n"), ...list(witnesses.keys(), "w")].join(" ");
+  const members = [...list(voters.keys(), ""), ...list(nonVotings.keys(), "n"), ...list(witnesses.keys(), "w")];
+  return members.join(" ") + (joint === undefined ? "" : ` (${joint.incoming} replaces ${joint.outgoing})`);
 }
 
 /** Converts the maps and sets of a membership into plain objects and arrays, which can be printed as JSON. */
