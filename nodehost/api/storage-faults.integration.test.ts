@@ -97,7 +97,7 @@ test("a start in progress is rejected when the log fails", async () => {
   const { world } = cluster;
   faults[0] = "broken";
   const starting = cluster.host(0).startApp(cluster.members(1), false, KV, { shardId: 1, replicaId: 1 });
-  await assert.rejects(world.until(starting));
+  await assert.rejects(world.until(starting), { code: "DL_ERR_STORAGE_FAILED" });
   assert.equal(cluster.machine(0).fatal.length, 1);
   await world.until(cluster.host(0).close());
 });

@@ -155,7 +155,7 @@ export class ShardClient {
           return host.read(shardId, query, signal ? { ...limit, signal } : limit);
         },
         again: canRetryRead,
-        from: options?.from ?? (stale || maxAgeMs > 0 ? "nearest" : this.#readFrom),
+        from: options?.from ?? (stale || maxAgeMs > 0 ? "nearest" : this.#readFrom()),
         share: 0.5,
       });
     } catch (error) {
@@ -223,7 +223,7 @@ export class ShardClient {
         },
         locate: () => locate(after),
         again: canRetryRead,
-        from: options?.from ?? this.#readFrom,
+        from: options?.from ?? this.#readFrom(),
         share: 0.5,
         firstMs: HOST_SILENCE_TIMEOUT_MS,
       });
@@ -456,7 +456,7 @@ export class ShardClient {
   }
 
   /** The replica that linearizable reads ask first. */
-  get #readFrom(): ReadFrom {
+  #readFrom(): ReadFrom {
     return isRegistry(this.#route) ? "random" : "leader";
   }
 
