@@ -84,7 +84,7 @@ test("a leader with too many reads refuses further ones, its own and forwarded o
   net.step(net.node(2));
   assert.deepEqual(
     net.node(2).dropped.map((d) => d.reason),
-    ["noLeader"],
+    ["busy"],
     "who asked may ask again",
   );
 });

@@ -5,7 +5,6 @@ import { test } from "node:test";
 import { type Message, MessageType } from "../../shared/raft/message.js";
 import { inspect } from "../../test/kit/raft/invariants.js";
 import { HEARTBEAT, membershipOf, Net, T } from "../../test/kit/raft/raft-net.js";
-import { READ_REQUESTS_MAX } from "./constants.js";
 
 const three = { voters: [1, 2, 3] };
 
@@ -180,14 +179,4 @@ test("P22: a non-voting member confirms no round", () => {
   net.read(1);
   net.run();
   assert.equal(leader.readStates.length, 0);
-});
-
-test("a forwarded read that the leader's full queue refuses is reported as busy", () => {
-  const net = new Net(three);
-  net.elect(1);
-  net.elapse(HEARTBEAT);
-  for (let count = 0; count < READ_REQUESTS_MAX; count++) net.read(1);
-  net.read(2);
-  net.run();
-  assert.equal(net.node(2).dropped[0]?.reason, "busy");
 });
