@@ -641,6 +641,11 @@ export class ValueReader {
     return this.#bytes.subarray(at, at + length);
   }
 
+  /** Returns a view of the input from the current offset to the offset `end`, without advancing. */
+  peek(end: number): Uint8Array {
+    return this.#bytes.subarray(this.#at, end);
+  }
+
   /** Reads a length-prefixed byte array, and returns it as a string of characters up to U+00FF. */
   latin1(): string {
     const length = this.varint();

@@ -62,7 +62,7 @@ import { type CollectionAndIndexChanges, encodeSweepRowsEntry, INDEX_FAILURE_MAR
 import { encodeReplaceObjectsEntry, type GiveUpCause } from "../state/given-up.js";
 import type { BaseObjectMachine } from "../state/machine.js";
 import { AnswerKind, encodeOutcomesEntry, type Outcome, StateChangeKind } from "../state/outcome.js";
-import { StoredObject } from "../state/stored-object.js";
+import { encodedContentOf, StoredObject } from "../state/stored-object.js";
 import { TaskKind } from "../state/task.js";
 import { objectIdOf } from "../state/task-store.js";
 import { exportedRevisionOf } from "./revision.js";
@@ -317,10 +317,7 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
       `${what} has version ${describeWithoutContent(version)}, expected 1 to ${definition.version}, which the hosts have`,
     );
   }
-  const given = rest["exact"] ?? state;
-  const value = checkStateRoot(given instanceof Uint8Array && decodeValue(given), `the state of ${what}`);
-  const encoding = supportsExactValues(machine.level) ? EXACT_ENCODING : PORTABLE_ENCODING;
-  const bytes = encodeWith(value, `${what}: state`, encoding, machine.level);
+  const { content, bytes } = importedStateOf(rest["exact"] ?? state, what, machine.level);
   if (bytes.length > LIMITS.objectStateBytesMax) {
     throw new OpError(
       "DL_ERR_PAYLOAD_TOO_BIG",
@@ -330,7 +327,7 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
   const revision = replacedRevision(parts.replica, { type: definition.name, key }, rest["ifRevision"], replace);
   const whole = { stateChange: StateChangeKind.Whole, size: bytes.length, bytes: [bytes] };
   const alarmMs = checkAlarmTime(wakeAt, definition);
-  const stored = new StoredObject({ type: definition.name, key, revision, version, size: 0 }, value);
+  const stored = new StoredObject({ type: definition.name, key, revision, version, size: 0 }, content);
   const imported = { definition, level: machine.level, version };
   const taskChanges = rest["timers"] === undefined ? undefined : parseImportedTimers(imported, rest["timers"]);
   const data = dataOf(parts, definition, stored, rest);
@@ -348,6 +345,22 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
     alarmProvenance: alarmMs === null ? undefined : parseImportedAlarmProvenance(imported, rest, alarmMs),
     ...whole,
   };
+}
+
+/** Validates the state of a record. Returns it as the content of an object, and in its canonical encoding. */
+function importedStateOf(
+  given: unknown,
+  what: string,
+  level: number,
+): { readonly content: StoredObject["content"]; readonly bytes: Uint8Array } {
+  // A shard at a lower feature level cannot store every valid state, and only encoding checks that.
+  if (given instanceof Uint8Array && shardSupports(level, "dates")) {
+    const content = encodedContentOf(given);
+    if (content !== undefined) return { content, bytes: given };
+  }
+  const content = checkStateRoot(given instanceof Uint8Array && decodeValue(given), `the state of ${what}`);
+  const encoding = supportsExactValues(level) ? EXACT_ENCODING : PORTABLE_ENCODING;
+  return { content, bytes: encodeWith(content, `${what}: state`, encoding, level) };
 }
 
 /**

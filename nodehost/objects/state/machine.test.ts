@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { CallId } from "../../../shared/objects/port.js";
-import { encodeValue, type PlainObjectOrArray, ValueWriter } from "../../../shared/objects/value.js";
+import { encodeValue, type PlainObjectOrArray, ValueTag, ValueWriter } from "../../../shared/objects/value.js";
 import { runInserter } from "../../../test/kit/byte-runs.js";
 import { fc } from "../../../test/kit/fast-check.js";
 import { checkStateMachine } from "../../testing.js";
@@ -119,6 +119,14 @@ test("an outcome for an older state is refused, also after the object was remove
   assert.deepEqual(replica.machine.find("t", "a")?.state, { n: 5 });
   assert.ok(replica.apply(id(4), setting({ n: 5 }, 6)));
   assert.deepEqual(replica.machine.find("t", "a")?.state, { n: 6 });
+});
+
+test("a whole state is stored in its canonical form, however its entry encodes it", async () => {
+  const w = new ValueWriter().u8(ValueTag.Object).varint(2).text("n").value(1).text("7").value(2);
+  const [odd, canonical] = [new Replica(), new Replica()];
+  assert.ok(odd.apply(id(1), { ...whole({}), bytes: [w.finish()] }));
+  assert.ok(canonical.apply(id(1), whole({ 7: 2, n: 1 })));
+  assert.equal(await odd.machine.getHash(), await canonical.machine.getHash());
 });
 
 test("a call has one outcome until it cannot arrive any more", () => {

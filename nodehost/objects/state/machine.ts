@@ -116,7 +116,7 @@ import {
   SplitPhase,
   type SplitState,
 } from "./split.js";
-import { createEncodedObjectReader, StoredObject } from "./stored-object.js";
+import { createEncodedObjectReader, encodedContentOf, StoredObject } from "./stored-object.js";
 import { isEffectOrResult } from "./task.js";
 import { type EventLoopStall, readEffectAttemptBatch } from "./task-changes.js";
 import { readTaskResult, type Task, type TaskListener, TaskStore, writeTask } from "./task-store.js";
@@ -923,7 +923,7 @@ function readState(
   reader: ValueReader,
   end: number,
 ): PlainObjectOrArray | string {
-  if (stateChange === StateChangeKind.Whole) return readStateRoot(reader);
+  if (stateChange === StateChangeKind.Whole) return encodedContentOf(reader.peek(end)) ?? readStateRoot(reader);
   if (stateChange !== StateChangeKind.Changed || before === undefined)
     throw new MalformedError(`change ${stateChange} does not fit the state`);
   const patched = typeof before.content === "string" ? patchState(before.content, reader, end) : undefined;

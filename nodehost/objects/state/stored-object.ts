@@ -12,6 +12,7 @@
 import { crc32 } from "node:zlib";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { mix32 } from "../../../shared/codec/mix.js";
+import { isSurelyCanonicalState } from "../../../shared/objects/canonical.js";
 import {
   type PlainObjectOrArray,
   readStateRoot,
@@ -211,6 +212,14 @@ function readBody(r: ValueReader, type: string, key: string): StoredObject {
   const head = { type, key, revision: r.varint(), version: r.varint(), size: r.varint() };
   const content = head.size <= LAZY_BYTES_MAX ? readEncodedState(r) : readStateRoot(r);
   return new StoredObject(head, content, r.isAtEnd ? undefined : readObjectRowRefs(r));
+}
+
+/**
+ * Returns a state from an import or a log entry as the `content` of a `StoredObject`, without decoding it. Returns
+ * undefined if the caller must decode the state, because it is large, or may not be valid and canonical.
+ */
+export function encodedContentOf(state: Uint8Array): string | undefined {
+  return state.length <= LAZY_BYTES_MAX && isSurelyCanonicalState(state) ? latin1Of(state) : undefined;
 }
 
 function readEncodedState(r: ValueReader): string {
