@@ -109,17 +109,19 @@ test("a scan of far more objects than the cache holds leaves the hot ones decode
   assert.ok(cache.bytes <= MIB);
 });
 
-test("a cache with spare capacity keeps few objects that are read once, and all that are read again", () => {
+test("a cache with spare capacity keeps few objects that are used once, and all that are read often", () => {
   const { table, calls, cache } = open(1_024 * MIB);
   const keys = times(60_000, String);
   for (const key of keys) put(table, key, { key });
   const bytesOfFirstUse = cache.bytes;
-  for (let round = 0; round < 2; round++) {
+  for (const key of keys) put(table, key, { key, was: table.get("a", key)?.revision });
+  assertNear(cache.bytes, bytesOfFirstUse);
+  for (let round = 0; round < 8; round++) {
     calls.decode = 0;
     for (const key of keys) table.get("a", key);
   }
   assert.ok(
-    calls.decode === 0 && cache.bytes > 3 * bytesOfFirstUse,
+    calls.decode < 100 && cache.bytes > 3 * bytesOfFirstUse,
     `${calls.decode} ${cache.bytes} ${bytesOfFirstUse}`,
   );
 });

@@ -3,7 +3,8 @@
  * a tree of JavaScript values, takes several times as much heap, and every garbage collection has to visit each of its
  * parts. So a value is decoded only when it is used, and stays decoded while it is in a `TableCache`. It is encoded
  * again when the cache evicts it, or when a view of the table is read. Small values are packed into shared strings,
- * called pages (pages.ts).
+ * called pages (pages.ts). Once the cache has many values, a small value enters it only if its key is read often. Until
+ * then, each read decodes the value from its page, and each write goes straight to the page.
  *
  * The form that a value has outside the cache is its "stored" form. That is normally the encoding. If encoding would
  * save almost no heap, as with a Uint8Array or a long string, the stored form is the tree.
@@ -126,6 +127,29 @@ class Prefix<Value> {
     countStored(this.footprints, tree ?? bytes.length, 1);
     return isPaged;
   }
+
+  /** Returns the encoding of a value that belongs into a page, and undefined for any other value. */
+  encodeForPage(key: string, value: Value): Uint8Array | undefined {
+    const bytes = this.kind.encode(value);
+    const isPaged = PackedSortedMap.fits(key, bytes.length) && treeOf(this.kind, value, bytes.length) === undefined;
+    return isPaged ? bytes : undefined;
+  }
+
+  /**
+   * Writes a value whose key is not in `items` straight to its page. Returns false and does nothing if the value does
+   * not belong into a page. `size` is the result of `sizeOf` for the value.
+   */
+  setUncached(key: string, value: Value, size: number): boolean {
+    const oldLength = this.pages.lengthOf(key);
+    // `size` is an upper bound that rises with each change. A value that was small has probably stayed small.
+    if (oldLength === undefined && !PackedSortedMap.fits(key, size)) return false;
+    const bytes = this.encodeForPage(key, value);
+    if (bytes === undefined) return false;
+    this.store(key, bytes, undefined);
+    if (oldLength === undefined) this.addKey(key, true);
+    else this.footprints.addString(oldLength, -1);
+    return true;
+  }
 }
 
 /** A decoded value in the cache. */
@@ -181,10 +205,8 @@ class Slot<Value> extends TableCacheEntry {
    */
   writeThrough(size: number): boolean {
     const { prefix, key, value } = this;
-    if (!PackedSortedMap.fits(key, size)) return false;
-    const bytes = prefix.kind.encode(value);
-    if (!PackedSortedMap.fits(key, bytes.length) || treeOf(prefix.kind, value, bytes.length) !== undefined)
-      return false;
+    const bytes = PackedSortedMap.fits(key, size) ? prefix.encodeForPage(key, value) : undefined;
+    if (bytes === undefined) return false;
     prefix.pages.set(key, bytes);
     this.isPaged = true;
     this.body = "";
@@ -252,15 +274,19 @@ export class MemoryObjectTable<Value> implements Table<Value> {
     }
     const bytes = item === undefined ? found.pages.get(key) : Buffer.from(item, "latin1");
     if (bytes === undefined) return undefined;
-    const slot = new Slot(found, key, this.#kind.decode(found.name, key, bytes), item === undefined);
+    const value = this.#kind.decode(found.name, key, bytes);
+    const roughBytes = roughSlotBytesOf(bytes.length);
+    const mustBeHot = item === undefined && !this.#cache.isOpenToAll(roughBytes);
+    if (mustBeHot && !this.#cache.countRead(key)) return value;
+    const slot = new Slot(found, key, value, item === undefined);
     found.items.set(key, slot);
     slot.body = item ?? "";
     // The footprint already includes the encoded string. `slot.count` replaces `slot.stored` in the footprint with the
     // size that it is given. So set `slot.stored` first, or the string would be counted twice.
     slot.stored = bytes.length;
     slot.count(bytes.length);
-    this.#cache.add(slot, SLOT_BYTES + estimateDecodedHeapBytes(bytes.length));
-    return slot.value;
+    this.#cache.add(slot, roughBytes, mustBeHot);
+    return value;
   }
 
   set(prefix: string, key: string, value: Value): boolean {
@@ -279,14 +305,18 @@ export class MemoryObjectTable<Value> implements Table<Value> {
       else if (body !== undefined) this.#cache.lighten(before, body.length);
       return false;
     }
+    this.coldChanges += 1;
+    if (before === undefined && !this.#cache.isOpenToAll(roughSlotBytesOf(Math.min(size, SMALL_BYTES)))) {
+      const { count } = found;
+      if (found.setUncached(key, value, size)) return found.count > count;
+    }
     const isNew = !this.#remove(found, key);
     const slot = new Slot(found, key, value, false);
     found.items.set(key, slot);
     slot.hasChanged = true;
-    this.coldChanges += 1;
     if (!slot.writeThrough(size)) slot.count(size);
     found.addKey(key, slot.isPaged);
-    this.#cache.add(slot, SLOT_BYTES + estimateDecodedHeapBytes(size));
+    this.#cache.add(slot, roughSlotBytesOf(size));
     return isNew;
   }
 
@@ -376,7 +406,7 @@ export class MemoryObjectTable<Value> implements Table<Value> {
   /** Returns true if the key existed. */
   #remove(prefix: Prefix<Value>, key: string): boolean {
     const item = prefix.items.get(key);
-    const stored = item === undefined ? prefix.pages.get(key)?.length : storedSizeOf(item);
+    const stored = item === undefined ? prefix.pages.lengthOf(key) : storedSizeOf(item);
     if (stored === undefined) return false;
     const isPaged = item === undefined || (item instanceof Slot && item.isPaged);
     if (item instanceof Slot) this.#cache.delete(item);
@@ -427,6 +457,10 @@ function treeOf<Value>(kind: ObjectCodec<Value>, value: Value, encodedBytes: num
   const memory = kind.memoryOf(value);
   const isTree = isStoredAsTree(memory.heapBytes + memory.gapBytes, encodedBytes);
   return isTree ? new Tree(value, { ...memory, encodedBytes }) : undefined;
+}
+
+function roughSlotBytesOf(encodedBytes: number): number {
+  return SLOT_BYTES + estimateDecodedHeapBytes(encodedBytes);
 }
 
 function isStoredAsTree(treeBytes: number, encodedBytes: number): boolean {

@@ -74,6 +74,12 @@ export class PackedSortedMap {
     return buffer.subarray(0, buffer.write(page.slice(at + name.length + HEAD_BYTES, endOf(page, at)), "latin1"));
   }
 
+  /** Returns the length of a key's value, or undefined if the key is absent. */
+  lengthOf(key: string): number | undefined {
+    const { name, page, at } = this.#find(key);
+    return hasAt(page, at, name) ? endOf(page, at) - at - name.length - HEAD_BYTES : undefined;
+  }
+
   set(key: string, value: Uint8Array): void {
     const { name, page, at } = this.#find(key);
     const rest = hasAt(page, at, name) ? endOf(page, at) : at;

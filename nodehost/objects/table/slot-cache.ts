@@ -8,6 +8,7 @@
  *   it, and only a few such values then move to the main cache (bimodal insertion).
  * - If the main cache has many values (`MANY_SLOTS`), a small new value enters the trial queue even while there is free
  *   space, unless its key was used recently.
+ * - A value that is cheap to decode need not enter at all. Its table first asks `isOpenToAll` and `countRead`.
  *
  * So a scan or an import does not evict the hot values, and takes little memory. Under random access, most values are
  * evicted while they are still in V8's young generation, where they are cheap to collect.
@@ -28,6 +29,12 @@ const MANY_SLOTS = 8 * 1024;
  * is the bitmap's size in bytes, and the number of keys after which the bitmap is cleared.
  */
 const RECENT_KEYS = 2 * KEPT_SLOTS_MAX;
+/**
+ * A value that bypasses the cache is hot once its key was read `hot` times within a period of `period` such reads. A
+ * command reads its object at least twice on the leader, and once on a follower. Keys share `counters` counters by
+ * their hash. A collision only caches a value too early, so the hash needs no seed.
+ */
+const READS = { hot: 5, period: 2 * KEPT_SLOTS_MAX, counters: 1024 * 1024 };
 /** Limits of the trial queue, where new entries stay on probation: its length, and its share of the memory budget. */
 const TRIAL = { slots: 1_024, share: 1 / 16 };
 /** The share of entries that move from the trial queue to the main cache even though the cache is full. */
@@ -106,6 +113,8 @@ export class TableCache {
   readonly #trial = new Queue();
   #recent = new Uint8Array(0);
   #recentKeys = 0;
+  #readCounts = new Uint8Array(0);
+  #reads = 0;
   #choice = 0;
   #tidyCalls = 0;
   /** The number of slots in the main cache that the current pass of `tidy` has yet to visit. */
@@ -121,18 +130,34 @@ export class TableCache {
     return this.#kept.bytes + this.#trial.bytes;
   }
 
+  /** True while the main cache is so empty that it takes a value of this size at its first use. */
+  isOpenToAll(roughBytes: number): boolean {
+    return this.#hasCapacity(roughBytes) && this.#takesAny(roughBytes);
+  }
+
+  /** Counts a read of a value that is not cached. Returns true if the key is read so often that it should be. */
+  countRead(key: string): boolean {
+    if (this.#readCounts.length === 0) this.#readCounts = new Uint8Array(READS.counters);
+    this.#reads = (this.#reads + 1) % READS.period;
+    if (this.#reads === 0) this.#readCounts.fill(0);
+    const at = hashOfKey(key) % READS.counters;
+    const count = ((this.#readCounts[at] ?? 0) + 1) % READS.hot;
+    this.#readCounts[at] = count;
+    return count === 0;
+  }
+
   /**
    * Adds a slot to the main cache, or to the trial queue for new entries.
    *
    * `roughBytes` is a cheap estimate of the slot's size, which the trial queue uses instead of the costly `weigh()`.
-   * `wasKept` means that the slot was in the main cache before, and only left it to be changed. Such a slot returns
-   * directly to the main cache.
+   * A slot that `isHot` goes directly to the main cache: its key is read often (`countRead`), or the slot was in the
+   * main cache before, and only left it to be changed.
    */
-  add(slot: TableCacheEntry, roughBytes: number, wasKept = false): void {
+  add(slot: TableCacheEntry, roughBytes: number, isHot = false): void {
     const trial = this.#trial;
     const before = this.bytes;
     const isKept =
-      wasKept || (this.#hasCapacity(roughBytes) && (this.#takesAny(roughBytes) || this.#wasSeenRecently(slot)));
+      isHot || (this.#hasCapacity(roughBytes) && (this.#takesAny(roughBytes) || this.#wasSeenRecently(slot)));
     if (isKept) this.#kept.push(slot, slot.weigh());
     // `roughBytes` may be far too low, because a few bytes can decode to a large tree. So count at least the average
     // size of the slots in the main cache.
@@ -200,9 +225,7 @@ export class TableCache {
    */
   #wasSeenRecently({ key, bytes }: TableCacheEntry): boolean {
     if (bytes > 0) return false;
-    let hash = 0;
-    for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key.charCodeAt(i), 0x01000193);
-    hash = mix32(hash);
+    const hash = hashOfKey(key);
     if (this.#recentKeys++ % RECENT_KEYS === 0) this.#recent = new Uint8Array(RECENT_KEYS);
     const [at, bit] = [(hash >>> 3) % RECENT_KEYS, 1 << (hash & 7)];
     const bits = this.#recent[at] ?? 0;
@@ -213,7 +236,7 @@ export class TableCache {
   #endTrial(slot: TableCacheEntry): void {
     this.#choice = (this.#choice + GOLDEN_RATIO) % 1;
     const isHot = slot.uses >= (slot.bytes < LARGE_BYTES ? HOT_USES : 1);
-    const isKept = isHot || this.#choice < KEPT_SHARE || (this.#hasCapacity(slot.bytes) && this.#takesAny(slot.bytes));
+    const isKept = isHot || this.#choice < KEPT_SHARE || this.isOpenToAll(slot.bytes);
     if (!isKept) {
       this.#evict(slot);
       return;
@@ -245,4 +268,10 @@ export class TableCache {
     slot.queue?.remove(slot);
     slot.evict();
   }
+}
+
+function hashOfKey(key: string): number {
+  let hash = 0;
+  for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key.charCodeAt(i), 0x01000193);
+  return mix32(hash) >>> 0;
 }
