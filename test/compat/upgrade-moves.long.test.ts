@@ -89,15 +89,17 @@ test("moves continue during an upgrade from 0.9, and its hosts receive no joint 
     await moves.run(name, "h5");
   }
 
-  // Masters of 0.9 begin moves. The pause stops some after their promotion, and the last one before its first step.
+  // Masters of 0.9 begin moves, and a pause stops them near their promotions. If they finish first, others follow.
   writers.phase = "masters";
-  const begun = await moves.begin(ALL_HOSTS, SHARD_IDS.slice(1));
   const steps = async () => (await control.operations()).map((one) => one.steps[one.step] ?? "");
-  await limit.until("a promotion", async () => (await steps()).every((step) => /promote|remove/.test(step)), {
-    everyMs: 5,
+  const arePromoting = async () => (await steps()).every((step) => /promote|remove/.test(step));
+  const begun = await limit.until("a pause stops moves", async () => {
+    await control.resumeScheduler();
+    const operationIds = await moves.begin(ALL_HOSTS);
+    await limit.until("the promotions", arePromoting, { everyMs: 5 });
+    await control.pauseScheduler();
+    return (await steps()).length > 0 ? operationIds : undefined;
   });
-  await ask(() => control.pauseScheduler());
-  begun.push(...(await moves.begin(ALL_HOSTS, SHARD_IDS.slice(0, 1))));
   for (const name of MASTERS) await deployment.crash(name, MAIN);
   t.diagnostic(`0.9 has left moves at these steps: ${(await ask(steps)).answer.join(", ")}`);
   await ask(() => control.resumeScheduler());
