@@ -102,7 +102,8 @@ describe("commands for shards and hosts", () => {
     await assert.rejects(() => change(["colour"], {}), codeIs("DL_ERR_INVALID_ARGUMENT", /"colour"/));
     await assert.rejects(() => change(["voters"], { voters: 5 }), codeIs("DL_ERR_UNSAFE", /cannot be placed/));
     const forecast = await change(["voters", "witnesses"], { voters: 3, witnesses: 0, dryRun: true });
-    assert.equal(forecast.plan.length, 2);
+    assert.equal(forecast.plan.length, 3);
+    assert.match(forecast.plan[2] ?? "", /^warning: votes are added and removed one at a time/);
     assert.equal(forecast.shard?.voters, 2);
     const drain = { hostIds: [d.hosts.get(0)?.hostId ?? ""], wanted: "draining", dryRun: true, force: true, ...WHO };
     const drainPlan = async () => (await d.call(MASTER_SERVICE.setHostState, drain)).plan.join("\n");
