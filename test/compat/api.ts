@@ -168,10 +168,11 @@ class Comparison {
    */
   #partner(part: ts.TypeNode, others: readonly ts.TypeNode[], way: Way): ts.TypeNode | undefined {
     const name = nameOf(part);
-    const mark = this.#markOf(this.#old, part);
+    const [head, mark] = [headOf(part), this.#markOf(this.#old, part)];
     return (
       others.find((other) => other.getText() === part.getText()) ??
       others.find((other) => name !== undefined && nameOf(other) === name) ??
+      others.find((other) => head !== undefined && headOf(other) === head) ??
       others.find((other) => this.#markOf(this.#now, other) === mark) ??
       others.find((other) => way === "given" && accepts(other, part))
     );
@@ -299,6 +300,14 @@ interface Place {
   readonly way: Way;
   /** Name of the declared type that contains `where`. */
   readonly type: string;
+}
+
+/** Returns the first member of an object type, if that member is a choice of literals, such as `kind: "a" | "b"`. */
+function headOf(type: ts.TypeNode): string | undefined {
+  const [first] = ts.isTypeLiteralNode(type) ? type.members : [];
+  const choice = first !== undefined && ts.isPropertySignature(first) ? first.type : undefined;
+  const isChoice = choice !== undefined && ts.isUnionTypeNode(choice) && choice.types.every(ts.isLiteralTypeNode);
+  return isChoice ? first?.getText() : undefined;
 }
 
 function opposite(way: Way): Way {

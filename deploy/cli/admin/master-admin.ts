@@ -160,10 +160,10 @@ interface Change {
 }
 
 async function change({ output, admin }: CliContext, { action, raftAddress, flags, replaces }: Change): Promise<void> {
-  const { replicaId, changed, plan } = await admin[action === "add" ? "addMaster" : "removeMaster"](raftAddress, {
-    ...adminRequestOptions(flags),
-    ...(replaces !== undefined && { replaces }),
-  });
+  const options = adminRequestOptions(flags);
+  const { replicaId, changed, plan } = await (replaces === undefined
+    ? admin[action === "add" ? "addMaster" : "removeMaster"](raftAddress, options)
+    : admin.replaceMaster(replaces, raftAddress, options));
   await printPlan(output, { action, raftAddress, replicaId, changed, dryRun: flags.dryRun === true, plan });
 }
 

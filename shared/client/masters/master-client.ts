@@ -585,25 +585,23 @@ export class MasterClient {
 
   /**
    * Adds a master by its Raft address. Afterwards, start the master at that address with an empty data directory. It
-   * becomes a voter when it has caught up. With `replaces`, it then takes the place of the master at that Raft address,
-   * which is removed. That option needs feature level 10.
+   * becomes a voter when it has caught up.
    */
-  async addMaster(
-    raftAddress: string,
-    options?: OrderOptions & {
-      /** The Raft address of the master to replace. Default: none. */
-      readonly replaces?: string;
-    },
-  ): Promise<MasterChange> {
-    const replaces = options?.replaces;
-    // Older masters reject the action `replace`, whereas they would ignore an unknown field of `add`.
-    const change = replaces === undefined ? { action: "add" } : { action: "replace", replaces };
-    return await this.#changeMasters({ ...change, raftAddress }, options, MASTER_CLIENT_OPTION_NAMES.addMaster);
+  async addMaster(raftAddress: string, options?: OrderOptions): Promise<MasterChange> {
+    return await this.#changeMasters({ action: "add", raftAddress }, options);
+  }
+
+  /**
+   * Adds a master like `addMaster`. When it has caught up, it takes the vote of the running master at `oldAddress`,
+   * which is removed. Resolves as soon as the masters have recorded the request. Needs feature level 10.
+   */
+  async replaceMaster(oldAddress: string, raftAddress: string, options?: OrderOptions): Promise<MasterChange> {
+    return await this.#changeMasters({ action: "replace", raftAddress, replaces: oldAddress }, options);
   }
 
   /** Removes the master with this Raft address permanently. */
   async removeMaster(raftAddress: string, options?: OrderOptions): Promise<MasterChange> {
-    return await this.#changeMasters({ action: "remove", raftAddress }, options, MASTER_CLIENT_OPTION_NAMES.admin);
+    return await this.#changeMasters({ action: "remove", raftAddress }, options);
   }
 
   /**
@@ -722,12 +720,14 @@ export class MasterClient {
   }
 
   async #changeMasters(
-    change: { readonly action: string; readonly raftAddress: string },
+    change: { readonly action: string; readonly raftAddress: string; readonly replaces?: string },
     options: OrderOptions | undefined,
-    names: typeof MASTER_CLIENT_OPTION_NAMES.admin,
   ): Promise<MasterChange> {
     const request = { ...change, ...auditAndDryRunFields(options) };
-    const reply = await this.#link.change(options, names)(MASTER_SERVICE.changeMasters, request);
+    const reply = await this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.admin)(
+      MASTER_SERVICE.changeMasters,
+      request,
+    );
     return pick(reply, "replicaId", "changed", "plan");
   }
 

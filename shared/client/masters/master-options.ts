@@ -25,7 +25,6 @@ export const MASTER_CLIENT_OPTION_NAMES = {
   wait: WAIT,
   audit: AUDIT,
   admin: ADMIN,
-  addMaster: { ...ADMIN, replaces: true },
   members: MEMBERS,
   hosts: FORCED,
   maintenance: { ...FORCED, forMs: true },
