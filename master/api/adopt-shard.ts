@@ -13,6 +13,7 @@ import { invalidArgument } from "../../shared/input/arguments.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
+import { votingAfter } from "../../shared/types/quorum.js";
 import { compareMembershipVersions, type ShardToAdopt } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
@@ -99,10 +100,11 @@ export function buildShardToAdopt(
   }
   if (best === undefined || best.app === "") return undefined;
   const { membership, app } = best;
-  const sizes = {
-    voters: membership.voters.size,
-    nonVotings: membership.nonVotings.size,
-    witnesses: membership.witnesses.size,
-  };
+  // The members of a joint pair count as one, because one of them is about to leave.
+  const { joint } = membership;
+  const { voters, witnesses } = joint
+    ? votingAfter(membership, { kind: "remove", replicaId: joint.outgoing })
+    : membership;
+  const sizes = { voters: voters.size, nonVotings: membership.nonVotings.size, witnesses: witnesses.size };
   return { shardId, spec: { name: "", app, ...sizes, placement: [], settings, region: "" }, membership };
 }
