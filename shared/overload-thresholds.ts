@@ -28,3 +28,9 @@ export const OVERLOAD_THRESHOLDS = {
    */
   clientWait: 0.1,
 } as const;
+
+/**
+ * Marks the environment of a host or a client whose admission control always says yes. Memory limits still apply. Only
+ * the simulator sets this mark, for the reference run with which it compares admission control.
+ */
+export const ADMITS_ALL = Symbol("admitsAll");

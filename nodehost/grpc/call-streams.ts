@@ -84,7 +84,7 @@ export class CallStreams {
 
   constructor(options: CallStreamsOptions) {
     this.#options = options;
-    this.#window = new OpenCallsLimit(options.meter);
+    this.#window = new OpenCallsLimit(options.meter?.admitsAll === true ? undefined : options.meter);
     this.#waits = new ShardWaitTracker(options.slices);
     this.#turns = new CallStartScheduler(options.env.now, (call) => options.env.timers.soon(call));
   }

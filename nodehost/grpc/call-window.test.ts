@@ -36,8 +36,8 @@ test("streams share the window, and each one gets a part", () => {
   assert.deepEqual([window.share(0), window.share(4), window.share(10_000)], [1_024, 256, 16]);
 });
 
-test("the window holds 400 ms of expensive calls, and grows again step by step when calls are only slow", () => {
-  const meter = { applicationMs: 0 };
+test("under overload, the window holds 400 ms of expensive calls, and grows again when calls are only slow", () => {
+  const meter = { applicationMs: 0, hasRejectedRecently: false };
   const window = new OpenCallsLimit(meter);
   let nowMs = 0;
   const measure = (costMs: number): number => {
@@ -49,6 +49,8 @@ test("the window holds 400 ms of expensive calls, and grows again step by step w
     window.measure(nowMs);
     return window.calls;
   };
+  assert.deepEqual([5, 5, 5, 5, 5].map(measure), new Array(5).fill(1_024), "no call was rejected");
+  meter.hasRejectedRecently = true;
   assert.deepEqual([0, 5, 5, 5, 0].map(measure), new Array(5).fill(1_024), "a few measurements can be chance");
   assert.deepEqual([5, 5, 5, 5, 0, 0, 0, 0].map(measure), [1_024, 1_024, 1_024, 80, 160, 320, 640, 1_024]);
 });

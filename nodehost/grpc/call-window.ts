@@ -11,9 +11,11 @@
  * be enough to keep the shard busy.
  *
  * A call also occupies the window while it travels between client and host. The host cannot measure that round trip, so
- * the window has a generous minimum. If calls are expensive, that minimum would admit seconds of work. The minimum is
- * then lowered to the number of calls whose application code runs for `WORK_MS` in total.
+ * the window has a generous minimum. If calls are expensive, that minimum would admit seconds of work. Under
+ * overload, the minimum is then lowered to the number of calls whose application code runs for `WORK_MS` in total.
+ * Without an overload it is not, because a small window also delays the cheap calls of other shards.
  */
+import type { OverloadMeter } from "../../shared/scheduling/overload-meter.js";
 import type { TimeMs } from "../../shared/types/ids.js";
 
 /** How long a call may wait in queues, in milliseconds, in addition to the shortest measured latency. */
@@ -44,6 +46,8 @@ const SAMPLE_MS = 125;
 /** Minimum window (limit on open calls) of a stream, regardless of the number of streams. */
 const STREAM_MIN = 16;
 
+type CallMeter = Pick<OverloadMeter, "applicationMs" | "hasRejectedRecently">;
+
 /** Computes how many calls may be open on all call streams of a host together. */
 export class OpenCallsLimit {
   #calls = OPEN_CALLS_LIMIT_MIN;
@@ -52,7 +56,7 @@ export class OpenCallsLimit {
   #sinceMs: TimeMs | undefined;
   /** The lowest mean latency of all measurements. */
   #shortestMs = Number.POSITIVE_INFINITY;
-  readonly #meter: { readonly applicationMs: number };
+  readonly #meter: CallMeter;
   /** The value of `#meter.applicationMs` when the current measurement began. */
   #applicationMs = 0;
   /**
@@ -61,7 +65,7 @@ export class OpenCallsLimit {
    */
   #affordable: readonly number[] = [OPEN_CALLS_LIMIT_MIN];
 
-  constructor(meter: { readonly applicationMs: number } = { applicationMs: 0 }) {
+  constructor(meter: CallMeter = { applicationMs: 0, hasRejectedRecently: false }) {
     this.#meter = meter;
   }
 
@@ -106,7 +110,8 @@ export class OpenCallsLimit {
    */
   #minimum(passedMs: number): number {
     const workMs = this.#meter.applicationMs - this.#applicationMs;
-    const affordable = workMs < BUSY_SHARE * passedMs ? OPEN_CALLS_LIMIT_MIN : (WORK_MS * this.#answered) / workMs;
+    const isBottleneck = workMs >= BUSY_SHARE * passedMs && this.#meter.hasRejectedRecently;
+    const affordable = isBottleneck ? (WORK_MS * this.#answered) / workMs : OPEN_CALLS_LIMIT_MIN;
     const reachable = this.#calls * 2 ** (passedMs / SAMPLE_MS);
     this.#affordable = [...this.#affordable, affordable].slice(-EXPENSIVE_MEASUREMENTS);
     const kept = Math.min(this.#calls, Math.max(...this.#affordable));

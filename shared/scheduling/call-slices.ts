@@ -12,6 +12,7 @@
  */
 
 import type { Env } from "../env/env.js";
+import { ADMITS_ALL } from "../overload-thresholds.js";
 import type { ShardId, TimeMs } from "../types/ids.js";
 import { OverloadMeter } from "./overload-meter.js";
 
@@ -93,7 +94,7 @@ export class CallScheduler {
 
   constructor(env: Pick<Env, "now" | "timers">, silenceMaxMs: () => number = () => Number.POSITIVE_INFINITY) {
     this.now = env.now;
-    this.meter = new OverloadMeter(env.now);
+    this.meter = new OverloadMeter(env.now, ADMITS_ALL in env);
     this.#timers = env.timers;
     this.#silenceMaxMs = silenceMaxMs;
   }

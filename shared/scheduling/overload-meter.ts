@@ -50,11 +50,21 @@ export class OverloadMeter {
   applicationMs = 0;
   /** HTTP calls that did not run because of overload, and whose callers had disconnected. */
   droppedHttpCalls = 0;
+  /** True if the queues that report to this meter must neither delay nor reject calls (see `ADMITS_ALL`). */
+  readonly admitsAll: boolean;
   readonly #now: () => TimeMs;
   #seconds: readonly Second[] = [];
 
-  constructor(now: () => TimeMs) {
+  constructor(now: () => TimeMs, admitsAll = false) {
+    this.admitsAll = admitsAll;
     this.#now = now;
+  }
+
+  /** True if a call was rejected within the last `SECONDS` seconds. */
+  get hasRejectedRecently(): boolean {
+    // This call also discards the older seconds.
+    this.#current();
+    return this.#seconds.some((second) => second.rejected.total > 0);
   }
 
   addBusy(shardId: ShardId, tookMs: number): void {

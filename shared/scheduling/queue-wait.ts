@@ -125,7 +125,7 @@ export class QueueLoadShedder {
 
   /** True if a new call would wait for longer than its timeout allows. `ahead` is the number of calls before it. */
   exceeds(ahead: number, timeoutMs: number, nowMs: TimeMs): boolean {
-    const estimate = this.#estimate;
+    const estimate = this.#meter.admitsAll ? undefined : this.#estimate;
     if (estimate === undefined || nowMs - this.#estimatedMs > OVERLOAD_THRESHOLDS.hostPeriod * timeoutMs) return false;
     const { ms, calls } = this.#mean;
     if (this.#sheds(timeoutMs, nowMs)) return (ahead * ms) / calls > OVERLOAD_THRESHOLDS.hostWait * timeoutMs;
@@ -136,6 +136,7 @@ export class QueueLoadShedder {
   isTooLate(arrivedMs: TimeMs, deadlineMs: TimeMs, nowMs: TimeMs): boolean {
     const leftMs = deadlineMs - nowMs;
     if (nowMs - arrivedMs < Math.max(WAIT_MIN_MS, leftMs)) return false;
+    if (this.#meter.admitsAll) return leftMs <= 0;
     const timeoutMs = deadlineMs - arrivedMs;
     if (!this.#sheds(timeoutMs, nowMs))
       return leftMs <= Math.min(this.#finishMs, (1 - OVERLOAD_THRESHOLDS.waited) * timeoutMs);

@@ -189,6 +189,7 @@ export const LAYERS: readonly Layer[] = [
     may: [
       ...PURE,
       ...PORTS,
+      "shared/overload-thresholds.ts",
       ...ENGINE_PORTS,
       SLICER,
       ...CALL_QUEUES,

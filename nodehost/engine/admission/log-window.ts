@@ -8,55 +8,69 @@
  * - Each replica has a window that covers the time from proposal to answer.
  * - Each host has a window that covers the write to its log on disk. All shards of the host share that window.
  *
- * The *limit* is the total size of unfinished entries up to which a window admits a command. *Limiting* means that the
- * window enforces the limit, so that further commands wait.
+ * Holding a command back can only make it slower, and a long delay may be a fixed latency instead of a queue. So when in
+ * doubt, a window admits. It has two states:
+ * - Normally, it holds back only a command that would be late anyway (`#wouldBeLate`).
+ * - Once a command has waited for most of its timeout, in the log or in front of it, the log is *overloaded*. The window
+ *   then enforces a *limit* on the total size of the unfinished entries, so that commands are either answered in time or
+ *   rejected (`#limitFor`).
  *
- * A long delay can come from queueing or from a fixed latency, such as a slow flush. Delaying commands helps only
- * against a queue; with a fixed latency it would just cost throughput. So the window tracks the *base delay*: the time
- * that entries need when there is no queue. The window limits nothing until entries take several times the base delay.
+ * The *base delay* is the time that entries need when there is no queue.
  *
  * Invariants:
  * - An empty log accepts any command, so no command is too large.
  * - A log that makes no progress still accepts a command now and then, because its entries may have been lost.
  */
+import { OVERLOAD_THRESHOLDS } from "../../../shared/overload-thresholds.js";
 import type { CallDeadline } from "../../../shared/types/capacity.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
 import type { AppendFixedCostEstimator } from "./flush-cost.js";
 
 /**
- * Limiting can begin when entries take this long. Under a steep overload, beginning any later would waste much work.
- */
-const QUEUE_MS = 250;
-/**
- * The target for the queueing delay during limiting. A host's target is half of the default election timeout, because
+ * The target for the queueing delay under overload. A host's target is half of the default election timeout, because
  * votes wait for the same disk. A replica needs a longer target: its followers acknowledge nothing while they apply
  * expensive commands.
  */
 const TARGET_MS = { host: 250, replica: 1_000 };
 /**
- * The window treats a shorter timeout as this one. All callers share the limit, so a limit that followed a very short
- * timeout would shrink until the log is idle, while the calls expire in front of it.
+ * A window that is not overloaded treats a shorter timeout as this one. Otherwise one short stall would look like an
+ * overload to impatient callers, and the limit that follows would slow down all callers.
  */
 const TIMEOUT_MS_MIN = 2_000;
 /** For a caller with little time left, this fraction of that time replaces `TARGET_MS`. */
 const TIMEOUT_SHARE = 1 / 4;
+/**
+ * A shard is quiet while it has at most this fraction of the contents of the host's log. It may then fill an overloaded
+ * log to twice the usual limit, so that it can overtake the busy shards.
+ */
+const QUIET_SHARE = 1 / 16;
 /** A delay below this is always tolerated. */
 const DELAY_MS_MIN = 100;
 /** A measurement or a flush that is shorter than this does not matter to callers. */
 const NOTICEABLE_MS = 25;
-/** Limiting continues for this long after a command had to wait. A log that makes no progress is probed this often. */
+/** A log that makes no progress is probed this often. */
 const PERIOD_MS = 1_000;
+/** A batch must be this many times larger than the one that gave the base delay to reveal the fixed cost of a batch. */
+const BATCH_RATIO_MIN = 4;
+/** A caller can afford to wait for a measurement only if its timeout is as long as this many batches. */
+const PATIENT_BATCHES = 4;
+/** A window predicts that a command would be late only while entries take at least this fraction of its timeout. */
+const OBSERVED_SHARE = 0.1;
 /**
- * Even without a queue, an entry can be delayed by up to this many flushes. The number covers the flush in progress, a
- * flush that only records a commit index, the entry's own flush, and a margin.
+ * The last measurement says nothing about contents that are this many times larger. They may be a burst of cheaper
+ * commands, or may all share one flush.
  */
-const FLUSHES_MAX = 3.5;
+const EXTRAPOLATION_MAX = 12;
 /**
- * A delay normally indicates a queue only once it reaches this multiple of the base delay (the latency without a
- * queue). `#hasQueue` has the exceptions. Twice the base delay is normal, because an entry waits for the flush in
- * progress and for its own flush.
+ * A command would be late if the log's contents need this fraction of its remaining time. A host's fraction is lower,
+ * because an entry that has reached the disk must still be committed and applied.
  */
-const QUEUE_FACTOR = 4;
+const LATE_SHARE = { host: 0.8, replica: 0.9 };
+/**
+ * A command also needs this fraction of its wait as a margin. The longer commands wait, the likelier an overload is,
+ * and the more of them a wrong estimate would waste.
+ */
+const WAIT_MARGIN = 1 / 4;
 /**
  * The log should hold at least enough commands to keep it busy for this multiple of the base delay (the latency without
  * a queue). With fewer commands, the bottleneck would be idle while entries and answers are in transit.
@@ -69,28 +83,18 @@ const PIPELINE_FACTOR = 2.5;
  */
 const BATCHING_FACTOR = 40;
 /**
- * When the log has a queue, the limit is at most what the log is expected to process within this fraction of the
- * caller's remaining time. For example, for a command with 1 s left, the limit is at most 900 ms of work. The rest of
- * the time is a margin for errors in the estimate. This cap never goes below `PIPELINE_FACTOR`: a log that is not kept
- * busy makes calls wait longer, which would lower the cap further.
+ * Under overload, the limit is at most what the log is expected to process within this fraction of the caller's
+ * remaining time. For example, for a command with 1 s left, the limit is at most 900 ms of work. The rest of the time is
+ * a margin for errors in the estimate.
  */
 const SAFE_SHARE = 0.9;
 /**
- * During a burst, the longer a command has waited, the higher its limit, up to the cap of `SAFE_SHARE`. For this, each
- * command has a multiplier that rises from 1 at its arrival to this factor at its deadline.
- * - In a host's window, the multiplier applies to the usual limit. Entries from leaders on other hosts enter the host's
- *   log without admission, and would otherwise keep that log too full for the command.
- * - In a replica's window, the limit is raised to the multiplier times the command's size, so that the log can hold
- *   several such commands. Otherwise a base delay that is out of date could keep the log at one or two commands, and
- *   the measured throughput would never rise.
+ * A backlog counts as overload, not as a burst, once a command has been held back for the fraction `beginsFrom` of its
+ * timeout. A host reacts sooner, because other shards and the votes of elections wait for the same disk. The overload
+ * ends after a period in which no command has been held back for the fraction `lastsFrom` of its timeout. That period
+ * is `timeouts` times the timeout, but at most `msMax`.
  */
-const AGING_FACTOR = { host: 24, replica: 8 };
-/**
- * A backlog counts as overload, not as a burst, once a caller has waited for the fraction `beginsFrom` of its timeout.
- * The limit is then stricter. The overload ends after a period in which no caller has waited for the fraction
- * `lastsFrom` of its timeout. That period is `timeouts` times the timeout, but at most `msMax`.
- */
-const OVERLOAD = { beginsFrom: 0.7, lastsFrom: 0.15, timeouts: 2, msMax: 20_000 };
+const OVERLOAD = { beginsFrom: { host: 0.15, replica: 0.7 }, lastsFrom: 0.15, timeouts: 2, msMax: 20_000 };
 /**
  * The limit on the size of the commands in the log grows by at most this factor per round trip, because storage that
  * buffers writes is very fast only until its buffer is full.
@@ -152,17 +156,19 @@ export class LogAdmissionWindow {
   /**
    * When the throughput last fell by `THROUGHPUT_DROP`, and the delay that was measured then. That delay may be a new,
    * higher base delay. But it may also be just the first stall of storage that buffers writes. So it becomes the base
-   * delay only if a batch that entered after the drop confirms it.
+   * delay only if a batch that entered after the drop confirms it. `isSudden` is false if the delay has grown
+   * gradually, as it does in a queue.
    */
-  #drop: { readonly atMs: TimeMs; readonly delayMs: number } | undefined;
+  #drop: { readonly atMs: TimeMs; readonly delayMs: number; readonly isSudden: boolean } | undefined;
   /**
    * The earliest deadline among the commands admitted since the log last made progress. Later commands must respect
    * that deadline too, because they share a flush with the most urgent command, and so delay that command.
    */
   #urgentMs: TimeMs = Number.POSITIVE_INFINITY;
   #hasRefused = false;
+  /** True if commands were waiting when the last batch left the log. */
+  #hadBacklog = false;
   #overloadEndMs: TimeMs = Number.NEGATIVE_INFINITY;
-  #limitsUntilMs: TimeMs = Number.NEGATIVE_INFINITY;
 
   /** `flush` is the fixed cost of a write to the host's log. */
   constructor(owner: WindowOwner, flush: Pick<AppendFixedCostEstimator, "ms">) {
@@ -172,11 +178,6 @@ export class LogAdmissionWindow {
 
   get isEmpty(): boolean {
     return this.#size + this.#reserved === 0;
-  }
-
-  /** True once a batch has left the log. */
-  get isMeasured(): boolean {
-    return this.#measuredSize > 0;
   }
 
   /** True if the last measured batch took long enough to matter to callers. */
@@ -190,49 +191,29 @@ export class LogAdmissionWindow {
   }
 
   /**
-   * True if a command of this size may enter the log now, false if it must wait. `stretch` multiplies the limit for
-   * this command.
+   * True if a command of this size may enter the log now, false if it must wait. A host's window also gets the window
+   * of the command's replica, as `replica`.
    */
-  hasCapacity(call: CallDeadline, size: number, nowMs: TimeMs, stretch = 1): boolean {
-    return this.isQuick(nowMs) || this.#fitsSlowLog(withTimeoutMin(call), size, nowMs, stretch);
-  }
-
-  /** Begins limiting without waiting for a measurement, because the caller knows that the log has a queue. */
-  expectQueue(nowMs: TimeMs): void {
-    this.#limitsUntilMs = nowMs + PERIOD_MS;
+  hasCapacity(call: CallDeadline, size: number, nowMs: TimeMs, replica?: LogAdmissionWindow): boolean {
+    if (this.isQuick(nowMs)) return true;
+    // The replica's window is asked first, so it may be the only one that has seen commands wait.
+    const isOverloaded = this.#isOverloaded(nowMs) || (replica ?? this).#isOverloaded(nowMs);
+    if (isOverloaded) {
+      const isQuiet = replica !== undefined && replica.#size + replica.#reserved <= QUIET_SHARE * this.#size;
+      const limit = this.#limitFor(call, nowMs, isQuiet ? 2 : 1);
+      if (this.#size + this.#reserved + Math.min(size, limit / 2) <= limit) {
+        this.#urgentMs = Math.min(this.#urgentMs, call.deadlineMs);
+        return true;
+      }
+    } else if (this.#mayBeNewBase(call, nowMs) || !this.#wouldBeLate(withTimeoutMin(call), nowMs)) return true;
+    if (this.isEmpty || this.#needsProbe(nowMs)) return true;
+    this.#noteRefusal(call, isOverloaded, nowMs);
+    return false;
   }
 
   /** True if entries pass through the log so quickly that it has capacity for any command. */
   isQuick(nowMs: TimeMs): boolean {
-    return this.#delayMs(nowMs) < DELAY_MS_MIN && !this.#isLimiting(nowMs);
-  }
-
-  #fitsSlowLog(call: CallDeadline, size: number, nowMs: TimeMs, stretch: number): boolean {
-    const { timeoutMs, deadlineMs } = call;
-    const isOverloaded = nowMs < this.#overloadEndMs;
-    const delayMs = this.#delayMs(nowMs);
-    // If slow flushes alone explain the delay, holding commands back would not shorten it. So admit every command,
-    // except under overload. Even then, limit only how fast the log's contents may grow (`GROWTH_MAX`).
-    const isFlushBound =
-      this.#flush.ms >= NOTICEABLE_MS && Math.max(delayMs, this.#lastDelayMs) < FLUSHES_MAX * this.#flush.ms;
-    if (isFlushBound && !isOverloaded) return true;
-    if (!this.#isLimiting(nowMs) && !this.#hasQueue(delayMs, timeoutMs)) return true;
-    const limit = isFlushBound ? stretch * GROWTH_MAX * this.#measuredSize : this.#limitFor(call, size, nowMs, stretch);
-    const fits = this.#size + this.#reserved + Math.min(size, limit / 2) <= limit;
-    if (fits) this.#urgentMs = Math.min(this.#urgentMs, deadlineMs);
-    if (fits || this.isEmpty || this.#needsProbe(nowMs)) return true;
-    // Admit a second command of a similar size, even beyond the limit. With only one command in the log at a time, the
-    // leader would be idle while its followers apply an expensive command.
-    if (!isOverloaded && this.#owner === "replica" && this.#holdsOneLike(size)) return true;
-    // Keep limiting for a while: once commands are waiting, one moment with a short delay must not let all of them in.
-    this.#limitsUntilMs = nowMs + PERIOD_MS;
-    const hasWaitedLong = waitedShareOf(call, nowMs) > (isOverloaded ? OVERLOAD.lastsFrom : OVERLOAD.beginsFrom);
-    if (hasWaitedLong && !this.isStalled(nowMs)) {
-      const endMs = nowMs + Math.min(OVERLOAD.timeouts * timeoutMs, OVERLOAD.msMax);
-      this.#overloadEndMs = Math.max(this.#overloadEndMs, endMs);
-    }
-    this.#hasRefused = true;
-    return false;
+    return this.#delayMs(nowMs) < DELAY_MS_MIN && !this.#isOverloaded(nowMs);
   }
 
   /**
@@ -275,11 +256,12 @@ export class LogAdmissionWindow {
     }
     if (last === undefined) return false;
     const nowMs = now();
+    const earlierDelayMs = this.#lastDelayMs;
     this.#lastDelayMs = nowMs - oldestEnteredMs;
-    this.#measure(last, sizeBefore - this.#size, nowMs);
-    const hasRefused = this.#hasRefused;
+    this.#measure(last, sizeBefore - this.#size, earlierDelayMs, nowMs);
+    this.#hadBacklog = this.#hasRefused;
     this.#hasRefused = false;
-    return hasRefused;
+    return this.#hadBacklog;
   }
 
   /** Removes the batches in this range of positions, which will never complete. They do not count as a measurement. */
@@ -288,47 +270,68 @@ export class LogAdmissionWindow {
     this.#size = this.#batches.reduce((sum, { size }) => sum + size, 0);
   }
 
-  /** The size up to which a log with a queue may be filled when this command enters it. */
-  #limitFor(call: CallDeadline, size: number, nowMs: TimeMs, stretch: number): number {
-    const isOverloaded = nowMs < this.#overloadEndMs;
+  /** Records that a command must wait, which can begin or prolong an overload. */
+  #noteRefusal(call: CallDeadline, isOverloaded: boolean, nowMs: TimeMs): void {
+    this.#hasRefused = true;
+    const longShare = isOverloaded ? OVERLOAD.lastsFrom : OVERLOAD.beginsFrom[this.#owner];
+    const hasWaitedLong = waitedShareOf(call, nowMs) > longShare || this.#hasLateEntry(withTimeoutMin(call), nowMs);
+    if (!hasWaitedLong || this.isStalled(nowMs)) return;
+    const endMs = nowMs + Math.min(OVERLOAD.timeouts * call.timeoutMs, OVERLOAD.msMax);
+    this.#overloadEndMs = Math.max(this.#overloadEndMs, endMs);
+  }
+
+  /** The size up to which an overloaded log may be filled when this command enters it. */
+  #limitFor({ timeoutMs, deadlineMs }: CallDeadline, nowMs: TimeMs, stretch: number): number {
     const perMs = Math.min(this.#measuredSize / this.#measuredMs, this.#meanSize / this.#meanMs);
-    const wantedSize = this.#wantedMs(call.deadlineMs - nowMs, isOverloaded) * perMs;
-    const usualSize = stretch * Math.min(GROWTH_MAX * this.#measuredSize, wantedSize);
-    const safeMs = SAFE_SHARE * (Math.min(this.#urgentMs, call.deadlineMs) - nowMs);
-    const safeSize = Math.max(PIPELINE_FACTOR * this.#baseMs, safeMs) * perMs;
-    if (isOverloaded) return Math.min(safeSize, usualSize);
-    const aging = 1 + (AGING_FACTOR[this.#owner] - 1) * waitedShareOf(call, nowMs);
-    return Math.min(safeSize, Math.max(usualSize, aging * (this.#owner === "host" ? usualSize : size)));
+    const usualSize = stretch * Math.min(GROWTH_MAX * this.#measuredSize, this.#wantedMs(deadlineMs - nowMs) * perMs);
+    // A caller's remaining time must not leave the log idle: calls would wait longer, and lower the limit further. But
+    // this floor has a cap, because the base delay may have been measured with a queue.
+    const floorMs = Math.min(PIPELINE_FACTOR * this.#baseMs, Math.max(TIMEOUT_MS_MIN, timeoutMs) / 2);
+    const safeMs = Math.max(floorMs, SAFE_SHARE * (Math.min(this.#urgentMs, deadlineMs) - nowMs));
+    return Math.min(safeMs * perMs, usualSize);
   }
 
-  /** True if the log contains a single command of about this size. */
-  #holdsOneLike(size: number): boolean {
-    return this.#reserved === 0 && this.#batches.length === 1 && Math.abs(this.#size - size) < size / 2;
-  }
-
-  /** How long entries currently stay in the log; 0 if it is empty. */
+  /** How long entries currently stay in the log. */
   #delayMs(nowMs: TimeMs): number {
     const oldest = this.#batches[0];
-    return oldest === undefined ? 0 : Math.max(this.#lastDelayMs, nowMs - oldest.enteredMs);
+    if (oldest !== undefined) return Math.max(this.#lastDelayMs, nowMs - oldest.enteredMs);
+    // A log that is empty only for a moment must not let a whole backlog in.
+    return this.#hadBacklog && nowMs - this.#progressMs < DELAY_MS_MIN ? this.#lastDelayMs : 0;
   }
 
-  #isLimiting(nowMs: TimeMs): boolean {
-    return nowMs < this.#overloadEndMs || nowMs < this.#limitsUntilMs;
+  #isOverloaded(nowMs: TimeMs): boolean {
+    return nowMs < this.#overloadEndMs;
   }
 
-  /** True if limiting must begin, given that entries stay in the log for `delayMs`. */
-  #hasQueue(delayMs: number, timeoutMs: number): boolean {
-    // Limit early if the delay indicates a queue and the log's contents need half the timeout to process. Under a steep
-    // overload, the log would be far too long by the time that its oldest entry is late.
-    const contentsMs = this.#size / this.#bestPerMs;
-    if (delayMs >= QUEUE_FACTOR * this.#baseMs && contentsMs >= timeoutMs / 2) return true;
-    // If the log's contents need the whole timeout to process, a smaller multiple of the base delay is enough evidence.
-    // The base delay may be too high: if a shard has been overloaded since its first command, it was measured with a
-    // queue. Subtract two flushes first, because even without a queue an entry can take two flushes longer than the
-    // base delay.
-    if (delayMs - 2 * this.#flush.ms >= PIPELINE_FACTOR * this.#baseMs && contentsMs >= timeoutMs) return true;
-    const toleratedMs = Math.max(QUEUE_FACTOR * this.#baseMs, QUEUE_MS);
-    return delayMs >= Math.min(timeoutMs, toleratedMs);
+  /** True if the oldest entry has been in the log for most of this call's timeout. */
+  #hasLateEntry({ timeoutMs }: CallDeadline, nowMs: TimeMs): boolean {
+    return nowMs - (this.#batches[0]?.enteredMs ?? nowMs) >= OVERLOAD_THRESHOLDS.waited * timeoutMs;
+  }
+
+  /** True if the command would miss its deadline, or nearly so, if it entered the log now. */
+  #wouldBeLate(call: CallDeadline, nowMs: TimeMs): boolean {
+    if (this.#hasLateEntry(call, nowMs)) return true;
+    const { timeoutMs, deadlineMs } = call;
+    // Under a steep overload, the log would be far too long by the time that its oldest entry is late. So predict the
+    // latency, if there is a queue and the last measurement allows it. Even without a queue, an entry can take two
+    // flushes longer than the pipeline explains.
+    const normalMs = PIPELINE_FACTOR * this.#baseMs + 2 * this.#flush.ms;
+    const hasQueue = this.#delayMs(nowMs) >= Math.max(OBSERVED_SHARE * timeoutMs, normalMs);
+    if (!hasQueue || this.#size > EXTRAPOLATION_MAX * this.#measuredSize) return false;
+    const contentsMs = ((this.#size + this.#reserved) * this.#measuredMs) / this.#measuredSize;
+    const leftMs = deadlineMs - nowMs;
+    return contentsMs >= LATE_SHARE[this.#owner] * (leftMs - WAIT_MARGIN * (timeoutMs - leftMs));
+  }
+
+  /**
+   * True if the delay may be a fixed latency that has just risen, and the caller cannot afford to wait until the next
+   * measurement tells. For example, batches suddenly take 700 ms. A caller with a timeout of 2 s has time for the batch
+   * in progress and for its own, but not for a third one.
+   */
+  #mayBeNewBase({ timeoutMs }: CallDeadline, nowMs: TimeMs): boolean {
+    const dropMs = this.#drop?.isSudden === true ? this.#drop.delayMs : 0;
+    const delayMs = this.#delayMs(nowMs);
+    return PATIENT_BATCHES * dropMs > timeoutMs && delayMs < Math.min(PIPELINE_FACTOR * dropMs, timeoutMs);
   }
 
   /**
@@ -340,7 +343,7 @@ export class LogAdmissionWindow {
     // The measured flush time can be too high, because a state machine's synchronous `update` blocks the event loop and
     // so makes flushes appear slow. Use the flush time as a lower bound only until `fixedMs` is reliable. That takes a
     // measurement with much larger batches than the one that gave the base delay.
-    const isKnown = this.#baseMs >= this.#flush.ms && this.#measuredSize >= QUEUE_FACTOR * this.#baseSize;
+    const isKnown = this.#baseMs >= this.#flush.ms && this.#measuredSize >= BATCH_RATIO_MIN * this.#baseSize;
     return isKnown ? fixedMs : Math.max(this.#flush.ms, fixedMs);
   }
 
@@ -348,10 +351,10 @@ export class LogAdmissionWindow {
    * The desired length of the log for a caller with `leftMs` remaining. The length is expressed as the time needed to
    * process the log's contents.
    */
-  #wantedMs(leftMs: number, isOverloaded: boolean): number {
-    // Under overload, leave half of the remaining time as a margin. It is better to lose the last bit of throughput
+  #wantedMs(leftMs: number): number {
+    // Leave half of the remaining time as a margin. It is better to lose the last bit of throughput
     // than to waste effort on commands that time out.
-    const batchingMs = Math.min(BATCHING_FACTOR * this.#perBatchMs(), isOverloaded ? leftMs / 2 : leftMs);
+    const batchingMs = Math.min(BATCHING_FACTOR * this.#perBatchMs(), leftMs / 2);
     return Math.max(
       PIPELINE_FACTOR * this.#baseMs,
       batchingMs,
@@ -369,12 +372,12 @@ export class LogAdmissionWindow {
     return this.#reserved === 0 && nowMs - Math.max(enteredMs, this.#progressMs) > pauseMs;
   }
 
-  #measure(batch: Batch, doneSize: number, nowMs: TimeMs): void {
+  #measure(batch: Batch, doneSize: number, earlierDelayMs: number, nowMs: TimeMs): void {
     const { ahead, beganMs } = batch;
     const busyMs = nowMs - this.#progressMs;
     // Without a queue, the throughput shows how much callers send, and not how much the log can process. So start the
     // mean afresh in that case. Otherwise a quiet period would lower the mean, and with it the limit for a later burst.
-    const wasLight = !this.#isLimiting(nowMs) && this.#lastDelayMs < PIPELINE_FACTOR * this.#baseMs;
+    const wasLight = !this.#isOverloaded(nowMs) && this.#lastDelayMs < PIPELINE_FACTOR * this.#baseMs;
     const kept = wasLight ? 0 : MEAN_MS / (MEAN_MS + busyMs);
     this.#meanSize = kept * this.#meanSize + doneSize;
     this.#meanMs = kept * this.#meanMs + busyMs;
@@ -385,32 +388,32 @@ export class LogAdmissionWindow {
     const perMs = ahead / this.#measuredMs;
     const hasDropped = THROUGHPUT_DROP * perMs < this.#bestPerMs;
     if (hasDropped || perMs > this.#bestPerMs) this.#bestPerMs = perMs;
+    this.#measureBase(batch, nowMs);
+    const delayMs = nowMs - batch.enteredMs;
+    if (hasDropped) this.#drop = { atMs: nowMs, delayMs, isSudden: delayMs > PIPELINE_FACTOR * earlierDelayMs };
     // A host's window covers only the write to disk, so its base delay is simply the fixed cost of a flush.
     if (this.#owner === "host") this.#setBase(this.#flush.ms, 0);
-    else this.#measureBase(batch, nowMs, hasDropped);
   }
 
-  #measureBase({ ahead, enteredMs }: Batch, nowMs: TimeMs, hasDropped: boolean): void {
+  #measureBase({ ahead, enteredMs }: Batch, nowMs: TimeMs): void {
     const delayMs = nowMs - enteredMs;
-    const flushMs = this.#flush.ms;
     const drop = this.#drop;
     if (drop !== undefined && enteredMs >= drop.atMs) {
       this.#drop = undefined;
       if (delayMs <= PIPELINE_FACTOR * drop.delayMs) this.#setBase(Math.min(delayMs, drop.delayMs), ahead);
     }
-    if (hasDropped) this.#drop = { atMs: nowMs, delayMs };
     if (delayMs < this.#baseMs) this.#setBase(delayMs, ahead);
-    else if (QUEUE_FACTOR * this.#baseMs < Math.min(flushMs, delayMs)) {
-      this.#setBase(Math.min(delayMs, 2 * flushMs), ahead);
-      // Stop limiting: the delay that started it came from flushes that have become much slower, not from a queue.
-      this.#limitsUntilMs = Number.NEGATIVE_INFINITY;
-    }
   }
 
   #setBase(ms: number, size: number): void {
     this.#baseMs = ms;
     this.#baseSize = size;
   }
+}
+
+/** A new call with the shortest timeout that a window respects. The window keeps the log short for such a call. */
+export function urgentCall(nowMs: TimeMs): CallDeadline {
+  return { timeoutMs: TIMEOUT_MS_MIN, deadlineMs: nowMs + TIMEOUT_MS_MIN };
 }
 
 function withTimeoutMin(call: CallDeadline): CallDeadline {

@@ -17,7 +17,7 @@ import type { ProposalObserver } from "../requests/request-tracker.js";
 import type { RequestState } from "../requests/requests.js";
 import type { AppendFixedCostEstimator } from "./flush-cost.js";
 import { DelayedProposals, type ProposalDelayReason, type UnsequencedProposal } from "./held-proposals.js";
-import { LogAdmissionWindow } from "./log-window.js";
+import { LogAdmissionWindow, urgentCall } from "./log-window.js";
 
 /** The fixed cost of applying a command, expressed as an equivalent number of bytes. */
 const COMMAND_BYTES = 1024;
@@ -41,7 +41,6 @@ export interface AdmissionReplica extends CapacityGuardReplica {
   readonly holdsObjects: boolean;
   readonly openProposals: number;
   readonly trouble: ApplyTrouble | undefined;
-  readonly applyDelay: { isOftenLate(nowMs: TimeMs): boolean } | undefined;
   /** The error for a proposal that has waited, if the replica cannot take it anymore. */
   recheck(proposal: UnsequencedProposal): OpError | undefined;
   /** Queues an admitted proposal for the Raft core. */
@@ -102,14 +101,10 @@ export class ReplicaAdmission implements ProposalObserver {
    */
   fitsInLog(call: CallDeadline, count: number, bytes: number, nowMs: TimeMs): boolean {
     const window = this.#window;
-    // The admission window learns the normal latency (its base delay) from the first commands that it times. A new
-    // leader of an overloaded shard inherits a backlog, whose delay would pass for normal. So if entries are already
-    // applied late, tell the window that the log has a queue.
-    if (!window.isMeasured && this.#replica.applyDelay?.isOftenLate(nowMs) === true) window.expectQueue(nowMs);
-    if (!window.hasCapacity(call, sizeOf(count, bytes), nowMs)) return this.#isExempt(nowMs);
-    // Now check the host's log, which all shards share. A shard with nothing in flight may fill that log to twice the
-    // usual limit, so that it can overtake the busy shards that have filled the log.
-    return this.#deps.wal.window.hasCapacity(call, bytes, nowMs, window.isEmpty ? 2 : 1) || this.#isExempt(nowMs);
+    const fits =
+      window.hasCapacity(call, sizeOf(count, bytes), nowMs) &&
+      this.#deps.wal.window.hasCapacity(call, bytes, nowMs, window);
+    return fits || this.#isExempt(nowMs);
   }
 
   /**
@@ -150,7 +145,7 @@ export class ReplicaAdmission implements ProposalObserver {
   }
 
   /**
-   * True if proposals are exempt from the windows. There are two such cases:
+   * True if proposals are exempt from the windows. Apart from the simulator's reference run, there are two such cases:
    * - This is shard 0, the masters' own shard, which must work under any load.
    * - The shard has no leader, so the core drops the proposals immediately. This case excludes a leadership transfer.
    *   During a transfer, proposals wait for the new leader instead of being dropped, so without admission control a
@@ -158,6 +153,7 @@ export class ReplicaAdmission implements ProposalObserver {
    */
   #isExempt(nowMs: TimeMs): boolean {
     const { shardId, raft } = this.#replica;
+    if (this.#deps.slicer.calls.meter.admitsAll) return true;
     return shardId === 0 || (raft.leaderId === 0 && !raft.isChangingLeader(nowMs));
   }
 
@@ -179,9 +175,10 @@ export class ReplicaAdmission implements ProposalObserver {
   }
 
   #fits(request: RequestState, count: number, bytes: number, nowMs: TimeMs): boolean {
-    const waitsForUpdate = !request.notifyCommit || this.#replica.openProposals >= UNAPPLIED_COMMANDS_FREE;
-    return waitsForUpdate
-      ? this.fitsInLog(request, count, bytes, nowMs)
+    if (!request.notifyCommit) return this.fitsInLog(request, count, bytes, nowMs);
+    // The timeout of such a request ends at the commit, so it must not decide how long the unapplied backlog may be.
+    return this.#replica.openProposals >= UNAPPLIED_COMMANDS_FREE
+      ? this.fitsInLog(urgentCall(nowMs), count, bytes, nowMs)
       : this.#deps.wal.window.hasCapacity(request, bytes, nowMs);
   }
 

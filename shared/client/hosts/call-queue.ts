@@ -72,6 +72,8 @@ interface Shard<Call extends QueuedCall> {
 export class HostCallQueue<Call extends QueuedCall> {
   readonly #send: (call: Call, nowMs: number) => void;
   readonly #reject: (call: Call) => void;
+  /** See `ADMITS_ALL`. */
+  readonly #admitsAll: boolean;
   readonly #shards = new Map<ShardId, Shard<Call>>();
   /** The shards with waiting calls, in round-robin order. The first shard sends next. */
   #turns: Shard<Call>[] = [];
@@ -86,7 +88,8 @@ export class HostCallQueue<Call extends QueuedCall> {
   #nowMs = 0;
   #servedMs = NEVER_TIMESTAMP_MS;
 
-  constructor(send: (call: Call, nowMs: number) => void, reject: (call: Call) => void) {
+  constructor(send: (call: Call, nowMs: number) => void, reject: (call: Call) => void, admitsAll = false) {
+    this.#admitsAll = admitsAll;
     this.#reject = reject;
     this.#send = send;
   }
@@ -134,7 +137,7 @@ export class HostCallQueue<Call extends QueuedCall> {
     const lane = call === undefined ? shard.main : laneOf(shard, call);
     const isFull = !isRepeatable && this.#waiting >= QUEUED_CALLS_PER_HOST_MAX;
     const progress = { open: shard.open, progressMs: this.#progressMsOf(shard, lane), nowMs: this.#nowMs };
-    if (!isFull && !lane.wouldWaitTooLong(timeoutMs, progress)) return false;
+    if (!isFull && (this.#admitsAll || !lane.wouldWaitTooLong(timeoutMs, progress))) return false;
     lane.overload.noteRejection(timeoutMs, this.#nowMs);
     return true;
   }

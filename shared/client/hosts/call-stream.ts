@@ -15,6 +15,7 @@ import type { ClientEnv } from "../../env/plain-env.js";
 import { hasErrorReason, isOpError, OpError } from "../../errors.js";
 import { unpackAnswers } from "../../objects/call-block.js";
 import type { ObjectCall } from "../../objects/port.js";
+import { ADMITS_ALL } from "../../overload-thresholds.js";
 import { peerTooOldMessage } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
 import { cancelStreamQuietly } from "../../wire/grpc.js";
@@ -133,10 +134,7 @@ export class CallStream {
   readonly #duplex: CallsDuplex;
   readonly #connection: MonitoredHostConnection;
   readonly #leaveLiveness: () => void;
-  readonly #queue = new HostCallQueue<Call>(
-    (call, nowMs) => this.#send(call, nowMs),
-    (call) => this.#rejectSoon(call),
-  );
+  readonly #queue: HostCallQueue<Call>;
   /** Calls that are sent and not answered, by id. */
   #open = new Map<number, UnbatchedCall | ObjectCallBatch>();
   /** The newest block (batch of object calls) of each shard. Further calls are added to the block until it is sent. */
@@ -187,6 +185,11 @@ export class CallStream {
 
   private constructor(duplex: CallsDuplex, connection: MonitoredHostConnection) {
     this.#env = connection.env;
+    this.#queue = new HostCallQueue<Call>(
+      (call, nowMs) => this.#send(call, nowMs),
+      (call) => this.#rejectSoon(call),
+      ADMITS_ALL in this.#env,
+    );
     this.#duplex = duplex;
     this.#connection = connection;
     this.#leaveLiveness = connection.liveness.add({

@@ -51,6 +51,8 @@ async function openGateway(run: LoadRun): Promise<(number: number, waitMs?: numb
 test("callers that hang up while commits are slow fail no call, and their commands run", async (t) => {
   const run = await LoadRun.open(1, { hosts: 3, rttMs: 200 });
   const { world, hostMachines } = run.system;
+  // A command would run again if the masters moved its leader, so wait until they have evened out the leaders.
+  await world.run(12_000);
   const send = await world.until(openGateway(run));
   for (const { disk } of hostMachines) disk.durableWriteMs = () => 500;
   const block = t.mock.method(run.system, "block");
