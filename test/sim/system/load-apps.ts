@@ -52,8 +52,11 @@ export function defineJournal(charge: Charge) {
   });
 }
 
-/** The app `kv` as a costly custom state machine. The tag of a query follows its last byte, as does the padding of a command. */
-export function costlyKv(charge: Charge, timers: Timers): App {
+/**
+ * The app `kv` as a costly custom state machine. The tag of a query follows its last byte, as does the padding of a
+ * command. Each call of `update` also waits for `batchMs`.
+ */
+export function costlyKv(charge: Charge, timers: Timers, batchMs: () => number): App {
   const textOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString("latin1");
   class CostlyKv extends KvMachine {
     override lookup(query: Uint8Array): Uint8Array {
@@ -64,7 +67,7 @@ export function costlyKv(charge: Charge, timers: Timers): App {
     const machine: ConcurrentStateMachine = new CostlyKv();
     const update = machine.update.bind(machine);
     machine.update = (padded) => {
-      let waitMs = 0;
+      let waitMs = batchMs();
       const entries = padded.map((entry) => {
         const text = textOf(entry.cmd.subarray(0, COMMAND_BYTES_MAX));
         const found = TAG.exec(text);

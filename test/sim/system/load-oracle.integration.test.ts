@@ -1,43 +1,35 @@
-/** Drawn workloads against the model queues (load-oracle.ts). For more seeds: npm run sim -- system-load --seeds 300. */
+/** Drawn workloads with and without admission control (load-oracle.ts). For more seeds: npm run sim -- system-load --seeds 300. */
+import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seedsOf } from "../../kit/volume.js";
-import { openFor, playOrdinary, playOverload } from "./load-oracle.js";
+import { compareOrdinary, openFor, playOverload } from "./load-oracle.js";
 import { describeWorkload, drawOrdinary, drawOverload, type OverloadShape } from "./load-workloads.js";
 
-/** Between them, these have bursts on a warm host, slow flushes, pools, mixed costs, and commands of 4 MB. */
-const ORDINARY_SEEDS = [9, 13, 34, 45, 52, 109, 20_037, 20_050, 20_706, 30_154, 30_254, 50_116, 50_164, 90_476];
+/**
+ * Work after an overload, HTTP callers that hang up, flushes that become slow, a stalled log, a round trip that rises,
+ * and a stalled leader.
+ */
+const ORDINARY_SEEDS = [1_000, 1_006, 1_010, 1_026, 1_036, 1_038];
 
 const OVERLOADS: readonly Partial<OverloadShape>[] = [
   { bottleneck: "update", clients: 20 },
   { bottleneck: "log", kind: "command", clients: 1, shards: 1 },
-  { bottleneck: "lmdb", clients: 1, timeoutMs: 4_000 },
   { bottleneck: "link", kind: "propose", clients: 0 },
 ];
 
 /**
  * A stall of LMDB at the onset, a backlog in the client, a disk that leaders on three hosts share, a synchronous `update`
- * that looks like a slow flush, a long batch on equally slow replicas, and shards that a shared disk does not serve at all.
+ * that looks like a slow flush, shards that a shared disk does not serve at all, a backlog that grows slowly, and a log
+ * that is empty for a moment.
  */
-const OVERLOAD_SEEDS = [20_003, 20_211, 20_467, 60_079, 80_243, 80_499];
+const OVERLOAD_SEEDS = [20_003, 20_211, 20_467, 60_079, 80_499, 1_051, 2_087];
 
 for (const seed of new Set([...ORDINARY_SEEDS, ...seedsOf(0, 40)])) {
   test(`O1: ordinary workload ${seed}`, async (t) => {
-    const workload = drawOrdinary(seed);
-    t.diagnostic(describeWorkload(workload));
-    await playOrdinary(await openFor(seed, workload), workload);
-  });
-}
-
-// The timeouts are shorter than the drawn ones. They lack the model's extra margin for an asynchronous `update`.
-for (const [seed, ...timeoutsMs] of [
-  [60_104, 6_989, 3_816],
-  [60_698, 2_809, 12_933],
-] as const) {
-  test(`O1: when flushes become slow, the log's limit grows before waiting commands time out (${seed})`, async () => {
-    const drawn = drawOrdinary(seed);
-    const streams = drawn.streams.map((stream, i) => ({ ...stream, timeoutMs: timeoutsMs[i] ?? 0 }));
-    const workload = { ...drawn, streams };
-    await playOrdinary(await openFor(seed, workload), workload);
+    const { name, run, judged, figures } = await compareOrdinary(seed, drawOrdinary(seed));
+    t.diagnostic(`${name}: ${figures}`);
+    assert.equal(run.result().problem, "");
+    assert.ok(judged.length > 0 || !ORDINARY_SEEDS.includes(seed), figures);
   });
 }
 
@@ -53,5 +45,18 @@ for (const seed of [...OVERLOAD_SEEDS, ...seedsOf(0, 15)]) {
     const overload = drawOverload(seed);
     t.diagnostic(describeWorkload(overload));
     await playOverload(await openFor(seed, overload), overload);
+  });
+}
+
+/** These are listed in docs/internals/admission.md. `playOverload` checks for replaced replicas before it checks O2. */
+const KNOWN_FAILURES = [
+  { name: "a long batch on equally slow replicas", seed: 80_243, shape: {} },
+  { name: "a very slow LMDB", seed: 1, shape: { factor: 3, bottleneck: "lmdb", clients: 1, timeoutMs: 4_000 } },
+] as const;
+
+for (const { name, seed, shape } of KNOWN_FAILURES) {
+  test(`O3: ${name} gets no replica replaced, although the onset wastes work`, async () => {
+    const overload = drawOverload(seed, shape);
+    await assert.rejects(playOverload(await openFor(seed, overload), overload), /O2: /);
   });
 }

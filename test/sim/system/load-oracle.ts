@@ -2,49 +2,79 @@
  * Plays a drawn workload (load-workloads.ts) and checks the outcomes that the manual promises, whatever the bottleneck.
  * C1 and C2 (load-run.ts) and the invariants of the masters hold as well.
  *
- * - O1: no call fails that the model queues answer within 80 % of its timeout (60 % with an asynchronous `update`), unless
- *   a leader changes.
+ * - O1: if every call is answered within 80 % of its timeout while admission control is off, no call fails while it is
+ *   on, unless a leader changes. After a call that is late without admission control, this holds again two of that
+ *   call's timeouts later.
  * - O2: beyond the capacity, goodput stays near the capacity, and few applied commands are reported as failed.
  * - O3: overload crashes no host and replaces no replica, and the masters can name it.
  * - O4: in a lasting overload of at least three times the capacity, rejections come early.
+ *
+ * O1 compares two runs of the same calls, and knows nothing about how admission control works. Never add an allowance
+ * to it. If a seed fails, weaken the rule that held the call back, or list the seed as a known failure.
  */
 import assert from "node:assert/strict";
 import { describeOverloadedHosts } from "../../../master/views/overload-notes.js";
 import { defined } from "../../../shared/assert.js";
+import { errorText } from "../../../shared/errors.js";
 import { limitResources, type Resources } from "./load-resources.js";
 import { type CallSpec, type LoadCall, LoadRun } from "./load-run.js";
-import { assertAnswered, latencyOf } from "./load-scenarios.js";
-import { type Overload, onsetOf, PHASES, type Stream, type Workload } from "./load-workloads.js";
+import { latencyOf } from "./load-scenarios.js";
+import {
+  describeWorkload,
+  type Overload,
+  onsetOf,
+  PHASES,
+  type Stall,
+  type Stream,
+  type Workload,
+  withLongTimeouts,
+} from "./load-workloads.js";
 
 /** The election timeout is then 1.2 s, close to the default. */
 const RTT_MS = 200;
 /** The longest that any drawn workload may take. */
 const RUN_MS_MAX = 600_000;
 
+/** A call is ordinary if it is answered within this share of its timeout while admission control is off. */
+const ORDINARY_SHARE = 0.8;
+const TIMEOUT_MS_MIN = 100;
+/** After a late call, O1 judges no call for this multiple of the late call's timeout. */
+const RECOVERY_TIMEOUTS = 2;
+/** With shorter timeouts, O2 and O4 promise nothing. */
+const OVERLOAD_TIMEOUT_MS_MIN = 2_000;
 /** The masters have evened out the leaders of new shards after this time. */
 const LEADERS_EVEN_MS = 6_000;
 
 /** Starts a system with the shards and the storage of the workload. Its resources are not limited yet. */
-export function openFor(seed: number, { shards, resources, streams }: Workload): Promise<LoadRun> {
+export function openFor(seed: number, { shards, resources, streams }: Workload, admitsAll = false): Promise<LoadRun> {
   const storage = Number.isFinite(resources.lmdbBytesPerSecond) ? "disk" : "memory";
   // A burst reaches `update` as one batch, and so does the log that a new replica replays. If that blocks a host for longer
   // than `downAfter`, the host is rightly down.
   const overrides = streams.some(blocksForSeconds) ? { downAfterMs: 30_000 } : {};
   // The capacity is known only if all shards share the same hosts. A fourth host lets the masters replace a replica.
-  return LoadRun.open(seed, { hosts: shards === 1 ? 4 : 3, shards, rttMs: RTT_MS, ...overrides }, { shards, storage });
+  return LoadRun.open(
+    seed,
+    { hosts: shards === 1 ? 4 : 3, shards, rttMs: RTT_MS, ...overrides },
+    { shards, storage, admitsAll },
+  );
 }
 
 function blocksForSeconds({ kind, isAsync, costMs, startsMs }: Stream): boolean {
   return kind === "propose" && !isAsync && startsMs.length * costMs > 4_000;
 }
 
-function specOf({ kind, costMs, isAsync, bytes, timeoutMs, keys, clients }: Stream, number: number): CallSpec {
+function specOf(
+  { kind, costMs, isAsync, bytes, timeoutMs, keys, clients, patienceMs }: Stream,
+  number: number,
+): CallSpec {
   const caller = clients === 0 ? "embedded" : number % clients;
-  return { kind, costMs, isAsync, bytes, timeoutMs, key: `${number % keys}`, caller };
+  const isPatient = patienceMs !== undefined && number % 5 === 4;
+  const limit = { timeoutMs, patienceMs: isPatient ? Number.POSITIVE_INFINITY : patienceMs };
+  return { kind, costMs, isAsync, bytes, ...limit, key: `${number % keys}`, caller };
 }
 
 async function primeLogs(run: LoadRun, resources: Resources): Promise<void> {
-  limitResources(run.system, run.lmdbs.values(), resources);
+  limitResources(run, resources);
   // A start makes at least two writes: a vote, and the first entry of the term.
   for (let writes = 0; writes < 2; writes++) {
     for (const kind of ["command", "propose"] as const) run.call({ kind, costMs: 0.01, timeoutMs: 10_000 });
@@ -52,20 +82,33 @@ async function primeLogs(run: LoadRun, resources: Resources): Promise<void> {
   }
 }
 
+function beginStall(run: LoadRun, { forMs, of }: Stall, { kind }: Stream): void {
+  const { system } = run;
+  const endMs = system.world.nowMs + forMs;
+  if (of === "leader") return void system.freeze(run.ledger.leaderOf(run.shardOf(kind)) ?? 0, forMs);
+  for (const { disk } of system.hostMachines) {
+    const { durableWriteMs } = disk;
+    disk.durableWriteMs = (bytes) => Math.max(0, endMs - system.world.nowMs) + (durableWriteMs?.(bytes) ?? 0);
+  }
+}
+
 /** Starts the calls of all streams at their times. The list grows until all of them have begun. */
-async function begin(run: LoadRun, { streams, resources, isWarm }: Workload): Promise<LoadCall[]> {
+async function begin(run: LoadRun, { streams, resources, isWarm, change, stall }: Workload): Promise<LoadCall[]> {
   const { system } = run;
   // The disks of a cold host were already this slow when it made its first writes.
   if (!isWarm) await primeLogs(run, resources);
   await run.connect(Math.max(...streams.map(({ clients }) => clients)));
-  if (isWarm) limitResources(system, run.lmdbs.values(), { ...resources, flushMs: 0 });
+  if (isWarm) limitResources(run, { ...resources, flushMs: 0 });
   // Light traffic on a disk that is still fast gives the hosts measurements that the workload will contradict.
   for (const stream of isWarm ? streams : []) {
     const light = { ...stream, costMs: 0.01, bytes: 0, timeoutMs: 10_000 };
     await run.offer(40, 1_200, () => specOf(light, run.calls.size));
     await run.settle();
   }
-  limitResources(system, run.lmdbs.values(), resources);
+  limitResources(run, resources);
+  const { timers } = system.cluster.env;
+  if (change) timers.after(change.atMs, () => limitResources(run, { ...resources, ...change.resources }));
+  if (stall) timers.after(stall.atMs, () => beginStall(run, stall, defined(streams[0], "a stream")));
   const calls: LoadCall[] = [];
   for (const [position, stream] of streams.entries()) {
     let started = 0;
@@ -75,7 +118,7 @@ async function begin(run: LoadRun, { streams, resources, isWarm }: Workload): Pr
       calls.push(run.call({ ...spec, key: `${position}.${spec.key}` }, stream.shape === "pool" ? next : undefined));
     };
     for (const startMs of new Set(stream.startsMs)) {
-      system.cluster.env.timers.after(startMs, () => {
+      timers.after(startMs, () => {
         for (const each of stream.startsMs) if (each === startMs) next();
       });
     }
@@ -93,21 +136,89 @@ function sumOfTerms({ system }: LoadRun): number {
   return replicas.reduce((sum, replica) => sum + (replica?.term ?? 0), 0);
 }
 
-export async function playOrdinary(run: LoadRun, workload: Workload): Promise<string> {
-  const terms = sumOfTerms(run);
-  const calls = await begin(run, workload);
-  await finish(run, workload, calls);
-  const hasLeaderChanged = sumOfTerms(run) !== terms;
-  await run.verify();
-  if (hasLeaderChanged && calls.some(({ error }) => error !== undefined)) return "not judged, because a leader changed";
-  // Clients cannot tell a host that is blocked for seconds from a host that has failed.
-  const isBlocked = workload.streams.some(blocksForSeconds);
-  assertAnswered(
-    "O1",
-    calls.filter(({ error }) => !isBlocked || error?.code !== "DL_ERR_UNREACHABLE"),
-  );
-  const share = Math.max(...calls.map(({ latencyMs, timeoutMs }) => latencyMs / timeoutMs));
-  return `the slowest call took ${Math.round(100 * share)} % of its timeout`;
+/** A call that has ended. Its times count from the beginning of the workload. */
+export interface PlayedCall {
+  readonly stream: number;
+  readonly startMs: number;
+  readonly endMs: number;
+  readonly error: Error | undefined;
+}
+
+async function play(run: LoadRun, workload: Workload): Promise<{ calls: PlayedCall[]; hasLeaderChanged: boolean }> {
+  const { world } = run.system;
+  if (workload.shards > 1) await world.run(LEADERS_EVEN_MS);
+  const started = await begin(run, workload);
+  const [beganMs, terms] = [world.nowMs, sumOfTerms(run)];
+  await finish(run, workload, started);
+  const calls = started.map(({ key = "", startedMs, latencyMs, error }) => {
+    const startMs = startedMs - beganMs;
+    return { stream: Number.parseInt(key, 10), startMs, endMs: startMs + latencyMs, error };
+  });
+  return { calls, hasLeaderChanged: sumOfTerms(run) !== terms };
+}
+
+async function playWithoutAdmission(seed: number, workload: Workload): Promise<PlayedCall[]> {
+  return (await play(await openFor(seed, workload, true), workload)).calls;
+}
+
+/** Gives each stream with a `slack` its timeout. The calls that meet a stall do not count, so they may be late. */
+function withTimeouts(workload: Workload, reference: readonly PlayedCall[]): Workload {
+  const { atMs = Number.POSITIVE_INFINITY, forMs = 0 } = workload.stall ?? {};
+  const streams = workload.streams.map((stream, position) => {
+    if (stream.slack === undefined) return stream;
+    const own = reference.filter((call) => call.stream === position);
+    const calm = own.filter(({ startMs, endMs }) => endMs < atMs || startMs > atMs + forMs);
+    const longestMs = Math.max(...(calm.length > 0 ? calm : own).map(({ startMs, endMs }) => endMs - startMs));
+    return { ...stream, timeoutMs: Math.ceil(Math.max(TIMEOUT_MS_MIN, (stream.slack * longestMs) / ORDINARY_SHARE)) };
+  });
+  return { ...workload, streams };
+}
+
+/** Returns the calls that neither overlap a late call of the reference run, nor the recovery after that call. */
+function judgedOf(calls: readonly PlayedCall[], reference: readonly PlayedCall[], { streams }: Workload): PlayedCall[] {
+  const periods = reference.flatMap(({ stream, startMs, endMs, error }) => {
+    const { timeoutMs } = defined(streams[stream], "a stream");
+    const isLate = error !== undefined || endMs - startMs > ORDINARY_SHARE * timeoutMs;
+    return isLate ? { fromMs: startMs, toMs: endMs + RECOVERY_TIMEOUTS * timeoutMs } : [];
+  });
+  return calls.filter(({ startMs, endMs }) => periods.every(({ fromMs, toMs }) => endMs < fromMs || startMs > toMs));
+}
+
+export interface Comparison {
+  /** The description of the workload, with its timeouts. */
+  readonly name: string;
+  /** The run with admission control. It has failed if O1 or an invariant is broken. */
+  readonly run: LoadRun;
+  /** The calls that O1 covers, and those of them that failed. */
+  readonly judged: readonly PlayedCall[];
+  readonly failed: readonly PlayedCall[];
+  readonly figures: string;
+}
+
+/** Checks O1. The reference run has timeouts that no call reaches, and the real timeouts follow from its latencies. */
+export async function compareOrdinary(seed: number, drawn: Workload): Promise<Comparison> {
+  const reference = await playWithoutAdmission(seed, withLongTimeouts(drawn));
+  const workload = withTimeouts(drawn, reference);
+  const name = describeWorkload(workload);
+  const run = await openFor(seed, workload);
+  const { calls, hasLeaderChanged } = await play(run, workload);
+  await run.verify().catch((error: unknown) => run.fail(errorText(error)));
+  const failedOf = (some: readonly PlayedCall[]): PlayedCall[] => some.filter(({ error }) => error !== undefined);
+  const judged = judgedOf(calls, reference, workload);
+  const failed = failedOf(judged);
+  const [first] = failed;
+  if (first === undefined)
+    return { name, run, judged, failed, figures: `${judged.length} of ${calls.length} calls judged` };
+  const notJudged = (why: string): Comparison => ({ name, run, judged: [], failed: [], figures: `not judged: ${why}` });
+  if (hasLeaderChanged) return notJudged("a leader changed");
+  // A timeout also decides when a client gives up on a host, so the real timeouts can fail calls by themselves. Then
+  // the premise of O1 does not hold.
+  if (failedOf(judgedOf(await playWithoutAdmission(seed, workload), reference, workload)).length > 0)
+    return notJudged("calls also fail without admission control");
+  const when = `${Math.round(first.startMs)} to ${Math.round(first.endMs)} ms`;
+  const figures = `${failed.length} of ${judged.length} calls failed, first one of stream ${first.stream} from ${when}`;
+  run.fail(`O1: ${figures}: ${first.error?.message}`);
+  return { name, run, judged, failed, figures };
 }
 
 export async function playOverload(run: LoadRun, overload: Overload): Promise<string> {
@@ -156,12 +267,13 @@ export async function playOverload(run: LoadRun, overload: Overload): Promise<st
     0.5,
   );
   const figures = `goodput ${goodput.toFixed(2)}, ${(100 * wastedShare).toFixed(1)} % applied but failed, median rejection ${rejectionMs} ms`;
+  assert.ok(run.result().changes === changes, `O3: a replica was replaced: ${figures}`);
+  if (timeoutMs < OVERLOAD_TIMEOUT_MS_MIN) return figures;
   assert.ok(goodput >= goodputMin, `O2: goodput is low: ${figures}`);
   assert.ok(wastedShare < wastedShareMax, `O2: work is wasted: ${figures}`);
   const lasting = calls.filter(({ startedMs }) => startedMs > fromMs);
   const lastingShareMax = overload.bottleneck === "lmdb" ? 0.03 : 0.01;
   assert.ok(wastedShareOf(lasting) < lastingShareMax, `O2: work is wasted after the onset: ${figures}`);
-  assert.ok(run.result().changes === changes, `O3: a replica was replaced: ${figures}`);
   assert.ok(notes.length > 0, `O3: the masters do not see the overload: ${figures}`);
   // Under a mild overload, the retries of a client often succeed, so it keeps retrying.
   // Queries that spread over the replicas raise the capacity, so the goodput decides how steep the overload is.

@@ -6,6 +6,7 @@
  * - C2: a call ends at its timeout.
  */
 import assert from "node:assert/strict";
+import { PassThrough } from "node:stream";
 import {
   decodeKvAnswer,
   decodeKvNumber,
@@ -14,6 +15,7 @@ import {
   encodeKvText,
 } from "../../../nodehost/apps/index.js";
 import { type App, type NodeHost, noOpSession } from "../../../nodehost/index.js";
+import { CallerTimeoutEstimator } from "../../../nodehost/objects/http/hang-ups.js";
 import { DiskObjectMachine } from "../../../nodehost/objects/state/disk-machine.js";
 import { TableCache } from "../../../nodehost/objects/table/slot-cache.js";
 import { objectApp, objectCalls } from "../../../nodehost/objects.js";
@@ -24,6 +26,7 @@ import { connectWithAccess } from "../../../shared/client/objects/connect.js";
 import type { ObjectClient } from "../../../shared/client/objects/object-client.js";
 import type { Env } from "../../../shared/env/env.js";
 import { isOpError, type OpError } from "../../../shared/errors.js";
+import { ADMITS_ALL } from "../../../shared/overload-thresholds.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
 import { History, type Operation } from "../hosts/history.js";
@@ -49,13 +52,21 @@ export interface CallSpec {
   readonly bytes?: number;
   /** The number of a client, 0 by default. An embedded `propose` or `read` is made on the leader's host. */
   readonly caller?: number | "embedded";
+  /**
+   * If set, a call of an object passes through an HTTP gateway, whose timeout is `timeoutMs`. The caller hangs up after
+   * this time. The call's result is still recorded, although nobody would receive it.
+   */
+  readonly patienceMs?: number | undefined;
 }
 
-type Limit = Pick<CallSpec, "timeoutMs" | "caller">;
+type Limit = Pick<CallSpec, "timeoutMs" | "caller" | "patienceMs">;
 
-export interface KeyspaceShape {
+export interface LoadSetup {
+  /** The shards and the storage of the keyspace. */
   readonly shards: number;
   readonly storage: ObjectStorage;
+  /** The admission control of hosts and clients always says yes. */
+  readonly admitsAll?: boolean;
 }
 
 interface Client {
@@ -95,31 +106,38 @@ export class LoadRun extends SystemRun {
   readonly calls = new Map<string, LoadCall>();
   /** By host. Empty unless the objects are on disk. */
   readonly lmdbs = new Map<number, SimLmdb>();
+  /** See `Resources.batchMs`. */
+  batchMs = 0;
+  /** By timeout. */
+  readonly #gateways = new Map<number, CallerTimeoutEstimator>();
   readonly #history = new History();
   readonly #finalContent = new Map<string, string>();
   readonly #idleSessions: ShardSession[] = [];
   #clients: readonly Client[] = [];
   #kvShards: readonly ShardId[] = [];
   #openCalls = 0;
+  /** The time for which application code has blocked the hosts so far. */
+  #blockedMs = 0;
 
   /** Starts four hosts and a master, with one kv shard and a keyspace, and connects the clients. */
   static async open(
     seed: number,
     given: Partial<SystemOptions> = {},
-    keyspace: KeyspaceShape = { shards: 1, storage: "memory" },
+    { shards, storage, admitsAll = false }: LoadSetup = { shards: 1, storage: "memory" },
   ): Promise<LoadRun> {
     const size = { hosts: 4, masters: 1, zones: 0, shards: 1, voters: 3, snapshotEntries: 0, catchUpEntries: 1_000 };
     const calm = { rttMs: 100, downAfterMs: 5_000, faults: [], balance: false, goneForever: false };
     const run = new LoadRun(drawOptions(seed, { ...size, ...calm, ...given }));
     run.system.cluster.segmentSizes = SEGMENTS;
-    run.system.kvOf = (number) => costlyKv(run.#chargeOn(number), run.system.cluster.env.timers);
+    if (admitsAll) run.system.envMarks = { [ADMITS_ALL]: true };
+    run.system.kvOf = (number) => costlyKv(run.#chargeOn(number), run.system.cluster.env.timers, () => run.batchMs);
     run.system.objects = {
-      appOf: (number, env) => run.#objectAppOn(number, env, keyspace.storage),
+      appOf: (number, env) => run.#objectAppOn(number, env, storage),
       serve: (host) => void objectCalls(host, { commandLimitMs: 0 }),
     };
     run.clients.stop();
     await run.begin();
-    await run.#createKeyspace(keyspace.shards);
+    await run.#createKeyspace(shards);
     run.#kvShards = (records(run) ?? []).flatMap(({ spec, shardId }) => (spec.app === "kv" ? shardId : []));
     await run.connect();
     return run;
@@ -199,6 +217,7 @@ export class LoadRun extends SystemRun {
   #chargeOn(number: number): Charge {
     return (tag, costMs) => {
       this.calls.get(tag)?.hosts.add(number);
+      this.#blockedMs += costMs;
       this.system.block(number, costMs);
     };
   }
@@ -243,6 +262,7 @@ export class LoadRun extends SystemRun {
     const isRead = kind === "query" || kind === "read";
     const key = `${isOfObjects(kind) ? "object" : "kv"}-${call.key ?? world.random.int(KEYS)}`;
     const operation = this.#history.begin(isRead ? "read" : "append", key, isRead ? "" : tag);
+    const blockedBeforeMs = this.#blockedMs;
     this.#openCalls += 1;
     try {
       if (isRead) operation.seen = await this.#read(key, tag, call);
@@ -259,11 +279,14 @@ export class LoadRun extends SystemRun {
     world.note(`${tag} ${operation.outcome}`);
     // Opening a session has its own timeout, and so has connecting for a proposal without a session.
     const limitMs = (kind === "session" || kind === "propose" ? 2 : 1) * (timeoutMs + LATE_MS);
-    if (call.latencyMs > limitMs) this.fail(`C2: ${kind} ${tag} took ${call.latencyMs} ms of ${timeoutMs} ms`);
+    // An embedded caller cannot get its timeout while application code blocks its process.
+    const blockedMs = call.caller === "embedded" ? this.#blockedMs - blockedBeforeMs : 0;
+    if (call.latencyMs > limitMs + blockedMs)
+      this.fail(`C2: ${kind} ${tag} took ${call.latencyMs} ms of ${timeoutMs} ms`);
   }
 
   async #read(key: string, tag: string, limit: Limit): Promise<string> {
-    if (key.startsWith("object")) return await this.#journal(key, limit).content(tag);
+    if (key.startsWith("object")) return await this.#callJournal(key, limit, (journal) => journal.content(tag));
     const { timeoutMs, caller } = limit;
     const shardId = this.#kvShardOf(key);
     const query = Buffer.concat([encodeKvQuery({ op: "get", key: encodeKvText(key) }), encodeKvText(tag)]);
@@ -277,7 +300,8 @@ export class LoadRun extends SystemRun {
   async #append({ key, value }: Operation, spec: CallSpec): Promise<number> {
     const { kind, timeoutMs, caller, bytes = 0 } = spec;
     // Each padding differs from the last one, so that all of it is written.
-    if (kind === "command") return await this.#journal(key, spec).append(value, "".padEnd(bytes, value));
+    if (kind === "command")
+      return await this.#callJournal(key, spec, (journal) => journal.append(value, "".padEnd(bytes, value)));
     const shardId = this.#kvShardOf(key);
     const unpadded = encodeKvCommand({ op: "append", key: encodeKvText(key), value: encodeKvText(value) });
     const command = Buffer.concat([unpadded], unpadded.length + bytes);
@@ -312,10 +336,26 @@ export class LoadRun extends SystemRun {
     return defined(this.#clients[Number(caller)], "a connected client");
   }
 
-  #journal(key: string, limit: Limit) {
-    const { timeoutMs } = limit;
-    return this.#clientOf(limit).objects.object<ReturnType<typeof defineJournal>>("journal", key, { timeoutMs });
+  #callJournal<T>(key: string, limit: Limit, call: (journal: Journal) => Promise<T>): Promise<T> {
+    const { timeoutMs, patienceMs } = limit;
+    const { objects } = this.#clientOf(limit);
+    if (patienceMs === undefined) return call(journalOf(objects, key, { timeoutMs }));
+    const { now, timers } = this.system.cluster.env;
+    const gateway =
+      this.#gateways.get(timeoutMs) ?? new CallerTimeoutEstimator(now, { droppedHttpCalls: 0 }, timeoutMs);
+    this.#gateways.set(timeoutMs, gateway);
+    const connection = new PassThrough();
+    if (Number.isFinite(patienceMs)) timers.after(patienceMs, () => connection.destroy().emit("close"));
+    return gateway.call(1, connection, ({ signal, ...rest }) =>
+      call(journalOf(objects, key, { ...rest, ...(signal && { signal }) })),
+    );
   }
+}
+
+type Journal = ReturnType<typeof journalOf>;
+
+function journalOf(objects: ObjectClient, key: string, options: { timeoutMs: number; signal?: AbortSignal }) {
+  return objects.object<ReturnType<typeof defineJournal>>("journal", key, options);
 }
 
 function isOfObjects(kind: CallKind): boolean {

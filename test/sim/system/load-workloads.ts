@@ -1,11 +1,11 @@
 /**
- * Draws workloads from a seed: the speed of each resource, and streams of calls. An ordinary workload gets timeouts that
- * the model queues (load-model.ts) only just meet. An overload offers a multiple of the capacity of one resource.
+ * Draws workloads from a seed: the speed of each resource, streams of calls, and what disturbs them. The dice are not
+ * those of the simulated world, so every run of a workload gets the same calls. An ordinary workload gets its timeouts
+ * from a reference run (load-oracle.ts). An overload offers a multiple of the capacity of one resource.
  */
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { defined } from "../../../shared/assert.js";
 import type { Random } from "../../../shared/env/env.js";
-import { DISCIPLINES, longestLatencies, type ModelStream } from "./load-model.js";
 import type { Resources } from "./load-resources.js";
 import type { CallKind, CallSpec } from "./load-run.js";
 
@@ -13,15 +13,36 @@ export const BOTTLENECKS = ["application", "update", "log", "lmdb", "link"] as c
 export type Bottleneck = (typeof BOTTLENECKS)[number];
 
 /** Calls that are alike. */
-export interface Stream extends Pick<ModelStream, "startsMs" | "count" | "keys">, Work {
+export interface Stream extends Work {
   readonly shape: "burst" | "open loop" | "pool";
-  readonly timeoutMs: number;
+  /** When each call begins. The later calls of a pool have no time: each begins when an earlier one ends. */
+  readonly startsMs: readonly number[];
+  readonly count: number;
+  /** The calls go to this many objects, in turn. */
+  readonly keys: number;
   /** The number of clients that take turns. 0: the calls are made in the process of the leader's host. */
   readonly clients: number;
+  /** The timeout, unless it is derived from the reference run. */
+  readonly timeoutMs: number;
+  /** If set, the timeout is this multiple of the shortest timeout for which the stream is ordinary. */
+  readonly slack?: number;
+  /** If set, the calls come over HTTP, and four of five callers hang up after this time. */
+  readonly patienceMs?: number;
 }
 
-type DrawnStream = Omit<Stream, "timeoutMs">;
-type Setting = Pick<Workload, "resources" | "isWarm">;
+/** From `atMs` on, some resources have another speed. */
+export interface Change {
+  readonly atMs: number;
+  readonly resources: Partial<Resources>;
+}
+
+/** The logs of all hosts, or the process of one leader, make no progress for a while. */
+export interface Stall {
+  readonly atMs: number;
+  readonly forMs: number;
+  readonly of: "logs" | "leader";
+}
+
 type Work = Required<Pick<CallSpec, "kind" | "costMs" | "isAsync" | "bytes">>;
 
 export interface Workload {
@@ -32,6 +53,8 @@ export interface Workload {
   /** The hosts have served light traffic just before the workload. */
   readonly isWarm: boolean;
   readonly streams: readonly Stream[];
+  readonly change?: Change;
+  readonly stall?: Stall;
 }
 
 export interface Overload extends Workload {
@@ -51,21 +74,16 @@ export function onsetOf(factor: number): number {
 
 const FAST: Resources = {
   flushMs: 0,
+  batchMs: 0,
   logBytesPerSecond: Number.POSITIVE_INFINITY,
   lmdbBytesPerSecond: Number.POSITIVE_INFINITY,
   linkRttMs: 2,
   linkBytesPerSecond: Number.POSITIVE_INFINITY,
   clientRttMs: 0,
 };
-/** The model queues must answer every call within this share of its timeout. */
-const ORDINARY_SHARE = 0.8;
-/**
- * The manual asks for more margin in two cases. An asynchronous `update` answers a whole batch at once, and later calls can
- * join the batch of an earlier call. And if a pool fills the windows of several clients, their calls overtake each other.
- */
-const REDUCED_SHARE = 0.6;
-/** The streams are also modelled this far apart, so that none is quick only because it just misses another. */
-const SHIFTS_MS = [0, -130, 130, -470, 470, -1_100, 1_100];
+/** No call of a drawn workload takes this long. */
+const LONG_TIMEOUT_MS = 120_000;
+const HTTP_TIMEOUT_MS = 10_000;
 /** What a command adds to its padding in the log: its key and id, and for an object its state. */
 const ENVELOPE_BYTES = 300;
 /** These keep a run near one second of CPU time. */
@@ -75,8 +93,6 @@ const STREAM_BYTES_MAX = 9_000_000;
 const LOG_BYTES_PER_SECOND_MIN = 200_000;
 /** Calls of an open loop arrive in groups, this far apart. */
 const ARRIVAL_MS = 20;
-/** The documented window of a shard, which the host's clients share. More calls wait for a further round trip. */
-const CLIENT_WINDOW = { calls: 512, expensiveCalls: 32, bytes: 4 * 1024 * 1024 };
 
 class Dice {
   readonly #random: Random;
@@ -135,7 +151,7 @@ function drawWork(dice: Dice, bottleneck: Bottleneck): Work {
   return { kind, costMs, isAsync, bytes: isWrite(kind) ? bytes : 0 };
 }
 
-function drawStream(dice: Dice, bottleneck: Bottleneck, resources: Resources): DrawnStream {
+function drawStream(dice: Dice, bottleneck: Bottleneck, resources: Resources): Stream {
   const work = drawWork(dice, bottleneck);
   const serviceMs = serviceMsOf(work, resources);
   const affordable = Math.min(
@@ -150,107 +166,91 @@ function drawStream(dice: Dice, bottleneck: Bottleneck, resources: Resources): D
   const forMs = Math.max(2_000, (count * serviceMs) / dice.any(0.3, 0.7, 0.95, 1.5, 3));
   const atOnce = shape === "pool" ? Math.ceil(count / dice.any(2, 3, 8)) : count;
   const startsMs = evenStarts(atOnce, fromMs, shape === "open loop" ? forMs : 0);
-  return { ...work, shape, count, startsMs, keys: 256, clients: clientsFor(dice, work.kind) };
+  return { ...work, ...drawCallers(dice, work.kind), shape, count, startsMs };
 }
 
-/** Flushes only cost throughput if the log's bandwidth is limited. Otherwise they are latency. */
-function batchMsOf({ flushMs, logBytesPerSecond }: Resources): number {
-  return Number.isFinite(logBytesPerSecond) ? flushMs : 0;
+function drawCallers(dice: Dice, kind: CallKind): Pick<Stream, "keys" | "clients" | "timeoutMs" | "slack"> {
+  // Most timeouts are as short as the promise allows. Beside them, others are much longer.
+  return { keys: 256, clients: clientsFor(dice, kind), timeoutMs: LONG_TIMEOUT_MS, slack: dice.any(1, 1, 1, 1, 2, 10) };
 }
 
-function modelOf(stream: DrawnStream, all: readonly DrawnStream[], { resources, isWarm }: Setting): ModelStream {
-  const { kind, bytes, clients, count, keys, shape } = stream;
-  const allClients = all.reduce((sum, other) => sum + other.clients, 0);
-  const { flushMs, linkRttMs, clientRttMs } = resources;
-  // An entry may wait for the flush in progress, and for a queued one that only records a commit index.
-  const commitMs = linkRttMs + 3 * flushMs + 10;
-  const ownCalls = Math.min((CLIENT_WINDOW.calls * clients) / allClients, CLIENT_WINDOW.bytes / bytes);
-  const windowCalls = clients === 0 ? Number.POSITIVE_INFINITY : ownCalls;
-  // A cold client first connects, and may ask a follower before the leader.
-  const connectMs = clients === 0 ? 0 : 6 * clientRttMs + linkRttMs;
-  // The commands of an object wait until its earlier ones are committed.
-  const sameObjectMs = kind === "command" && count > keys ? commitMs : 0;
-  // The flushes of a warm host become slow just as the load begins. It takes three flushes to tell that from an overload.
-  const discoveryMs = isWarm ? 3 * flushMs : 0;
-  // After an expensive command, the limit of the log needs several round trips to grow again.
-  const growthMs = all.some((other) => other !== stream && other.costMs >= 250) ? 8 * (linkRttMs + 10) : 0;
-  // A flush passes the entries on in a batch, and a synchronous `update` keeps the followers from acknowledging.
-  const bunchingMs =
-    (bytes >= 100_000 ? 2 * flushMs : 0) + (kind === "propose" && !stream.isAsync ? 2 * stream.costMs : 0);
-  // The next command of an object shard starts before the previous one is committed, and blocks its answer.
-  const blockedMs = kind === "command" ? stream.costMs : 0;
-  // A large command of a leader on another host can enter a slow log ahead of the commands that wait for that log.
-  const large = all.filter((other) => other !== stream && other.bytes >= 1_000_000);
-  const overtakenMs = Math.max(0, ...large.map((other) => (1_000 * other.bytes) / resources.logBytesPerSecond));
-  // Large commands reach an asynchronous `update` in several batches. A later burst can join the last of them.
-  const joining = all.filter((other) => other !== stream && other.isAsync && other.shape === "burst");
-  const joinedMs = stream.isAsync && bytes >= 100_000 ? Math.max(0, ...joining.map((o) => o.count * o.costMs)) : 0;
-  const travelMs = (open: number): number =>
-    connectMs +
-    discoveryMs +
-    growthMs +
-    bunchingMs +
-    blockedMs +
-    overtakenMs +
-    joinedMs +
-    sameObjectMs +
-    commitMs -
-    batchMsOf(resources) +
-    Math.floor(open / windowCalls) * (commitMs + clientRttMs);
-  // LMDB is written after the answer, so the next call of a pool does not wait for the write of the previous one.
-  const isWrittenBehind = shape === "pool" && kind === "command" && Number.isFinite(resources.lmdbBytesPerSecond);
-  const startsMs = isWrittenBehind ? new Array<number>(count).fill(stream.startsMs[0] ?? 0) : stream.startsMs;
-  return { ...stream, startsMs, serviceMs: serviceMsOf(stream, resources), travelMs };
+/** Small, cheap calls that go on for long enough to show whether the hosts recover from a disturbance. */
+function drawSteady(dice: Dice, kind: CallKind): Stream {
+  const forMs = 6_000;
+  const count = (dice.any(20, 60, 150) * forMs) / 1_000;
+  const work = { kind, costMs: 0.01, isAsync: false, bytes: 0 };
+  return { ...work, ...drawCallers(dice, kind), shape: "open loop", count, startsMs: evenStarts(count, 0, forMs) };
 }
 
-/** True if calls may have to wait in the first client, which all streams use. Other callers then overtake them. */
-function canFillWindow(streams: readonly DrawnStream[]): boolean {
-  const remote = streams.filter(({ clients }) => clients > 0);
-  const open = remote.reduce((sum, { startsMs, clients }) => sum + startsMs.length / clients, 0);
-  const window = streams.some(({ costMs }) => costMs >= 5) ? CLIENT_WINDOW.expensiveCalls : CLIENT_WINDOW.calls;
-  const openBytes = remote
-    .filter(({ shape }) => shape !== "open loop")
-    .reduce((sum, { startsMs, clients, bytes }) => sum + (bytes * startsMs.length) / clients, 0);
-  const isFull = open > window / Math.max(...remote.map(({ clients }) => clients)) || openBytes > CLIENT_WINDOW.bytes;
-  return streams.length > 1 && isFull;
+function withChange(dice: Dice, workload: Workload): Workload {
+  const resources = dice.any<Partial<Resources>>(
+    { flushMs: dice.any(0, 100, 350) },
+    { linkRttMs: dice.any(2, 150, 300) },
+    { batchMs: dice.any(100, 300, 700) },
+  );
+  const steady = drawSteady(dice, "batchMs" in resources ? "propose" : dice.any("propose", "command"));
+  const streams = [steady, ...workload.streams.slice(1)];
+  return { ...workload, streams, change: { atMs: dice.between(500, 2_000), resources } };
 }
 
-/** A workload in which both model queues answer every call within 80 % of its timeout. */
+function withStall(dice: Dice, workload: Workload): Workload {
+  const steady = drawSteady(dice, dice.any("propose", "command", "read"));
+  const of = dice.any("logs", "leader");
+  // A longer pause of the leader would cause an election.
+  const forMs = dice.any(300, of === "logs" ? 1_000 : 600);
+  const streams = [steady, ...workload.streams.slice(1)];
+  return { ...workload, streams, stall: { atMs: dice.between(500, 1_500), forMs, of } };
+}
+
+/** Slow HTTP calls whose callers mostly hang up, and then a burst of patient callers. */
+function withHangUps(dice: Dice, workload: Workload): Workload {
+  const http = { isAsync: false, bytes: 0, keys: 256, clients: 1, timeoutMs: HTTP_TIMEOUT_MS };
+  const [costMs, count] = dice.any([350, 12], [0.01, 80]);
+  const patienceMs = dice.any(300, 500);
+  const slow = { kind: dice.any("query", "command"), costMs, count, startsMs: evenStarts(count, 0, 7_000), patienceMs };
+  const burst = { kind: "command", costMs: dice.any(1, 10), count: 200, startsMs: evenStarts(200, 7_500, 0) } as const;
+  const streams: Stream[] = [
+    { ...http, ...slow, shape: "open loop" },
+    { ...http, ...burst, shape: "burst", patienceMs: Number.POSITIVE_INFINITY },
+    ...workload.streams.slice(2),
+  ];
+  // Cheap calls are slow only if commits are.
+  return { ...workload, streams, resources: { ...workload.resources, ...(costMs < 1 && { flushMs: 350 }) } };
+}
+
+/** The streams begin about when the oracle judges again after an overload, and are made by the same kind of caller. */
+function afterOverload(dice: Dice, workload: Workload): Workload {
+  const { kind, isAsync, clients } = defined(workload.streams[0], "a stream");
+  const [timeoutMs, factor, costMs] = [dice.any(300, 1_000, 2_000), dice.any(2, 3), 25];
+  const count = Math.ceil((factor * 3 * timeoutMs) / costMs);
+  const work = { kind, isAsync, costMs, bytes: 0, clients, keys: 256, timeoutMs };
+  const overload: Stream = { ...work, shape: "open loop", count, startsMs: evenStarts(count, 0, 3 * timeoutMs) };
+  const fromMs = count * costMs + 2 * timeoutMs + dice.between(0, 1_000);
+  const later = workload.streams.map((stream) => ({ ...stream, startsMs: stream.startsMs.map((ms) => fromMs + ms) }));
+  return { ...workload, streams: [overload, ...later.slice(0, 2)] };
+}
+
+/** A workload whose streams still lack their timeouts, unless those are fixed. */
 export function drawOrdinary(seed: number): Workload {
   const dice = new Dice(seed);
   const bottleneck = dice.any(...BOTTLENECKS);
   const delays = {
     flushMs: dice.any(0, 0, 0, 20, 200, 350),
+    batchMs: bottleneck === "update" ? dice.any(0, 3, 100, 300) : 0,
     linkRttMs: dice.any(2, 2, 30, 150),
     clientRttMs: dice.any(0, 0, 60),
   };
   const bytesPerSecond = bottleneck === "link" ? 8_000_000 : dice.any(600_000, 2_400_000);
   const resources = withBandwidth({ ...FAST, ...delays }, bottleneck, bytesPerSecond);
-  const drawn = Array.from({ length: dice.any(1, 2, 2, 3) }, () => drawStream(dice, bottleneck, resources));
-  const slacks = drawn.map(() => dice.any(1, 1, 1, 1, 2));
-  const setting = { resources, shards: dice.any(1, 1, 1, 3), isWarm: dice.any(true, false) };
-  const models = drawn.map((stream) => modelOf(stream, drawn, setting));
-  const latencies = (models.length === 1 ? [0] : SHIFTS_MS).flatMap((shiftMs) => {
-    const shifted = models.map((model, i) => ({ ...model, startsMs: model.startsMs.map((ms) => ms + i * shiftMs) }));
-    const inOrder = DISCIPLINES.map((discipline) => longestLatencies(shifted, discipline, batchMsOf(resources)));
-    // An asynchronous `update` gets all waiting entries together, and answers them when the last one is done.
-    const isBatched = drawn.some(({ isAsync }) => isAsync);
-    return isBatched ? [...inOrder, longestLatencies(shifted, "firstComeFirstServed", 1)] : inOrder;
-  });
-  for (const [i, { clients }] of drawn.entries()) {
-    if (clients === 0 || !canFillWindow(drawn)) continue;
-    const overtaken = models.map((model, other) => ({ ...model, isOvertaken: other === i }));
-    const longestMs = longestLatencies(overtaken, "firstComeFirstServed", batchMsOf(resources));
-    // The calls that other streams make through the same client wait behind the overtaken calls.
-    latencies.push(drawn.map((other) => (other.clients > 0 ? (longestMs[i] ?? 0) : 0)));
-  }
-  const hasSharedPool = canFillWindow(drawn) && drawn.some(({ shape, clients }) => shape === "pool" && clients > 1);
-  const share = hasSharedPool || drawn.some(({ isAsync }) => isAsync) ? REDUCED_SHARE : ORDINARY_SHARE;
-  const streams = drawn.map((stream, i) => {
-    const leastMs = Math.max(...latencies.map((longestMs) => longestMs[i] ?? 0)) / share;
-    return { ...stream, timeoutMs: Math.ceil(Math.max(1_000, leastMs * (slacks[i] ?? 1))) };
-  });
-  return { bottleneck, ...setting, streams };
+  const streams = Array.from({ length: dice.any(1, 2, 2, 3) }, () => drawStream(dice, bottleneck, resources));
+  const workload = { bottleneck, resources, shards: dice.any(1, 1, 1, 3), isWarm: dice.any(true, false), streams };
+  const calm = (): Workload => workload;
+  return dice.any(calm, calm, calm, withChange, withChange, withStall, withHangUps, afterOverload)(dice, workload);
+}
+
+/** The same workload with timeouts that no call reaches. */
+export function withLongTimeouts(workload: Workload): Workload {
+  return { ...workload, streams: workload.streams.map((stream) => ({ ...stream, timeoutMs: LONG_TIMEOUT_MS })) };
 }
 
 export interface OverloadShape {
@@ -270,7 +270,8 @@ export function drawOverload(seed: number, given: Partial<OverloadShape> = {}): 
   const { kind = kindFor(dice, bottleneck), factor = dice.any(1.5, 3, 3, 3, 6) } = given;
   // Only all shards of a host share its log. Further shards would add to the capacity of the other resources.
   const { clients = clientsFor(dice, kind), shards = bottleneck === "log" ? dice.any(1, 3) : 1 } = given;
-  const { timeoutMs = dice.any(2_000, 2_000, 4_000, 10_000), flushMs = dice.any(0, 0, 5) } = given;
+  const timeoutsMs = seed % 5 === 0 ? [300, 1_000] : [2_000, 2_000, 4_000, 10_000];
+  const { timeoutMs = dice.any(...timeoutsMs), flushMs = dice.any(0, 0, 5) } = given;
   const seconds = ((onsetOf(factor) + PHASES.lasting) * timeoutMs) / 1_000;
   const capacity = (1.5 * STREAM_CALLS_MAX) / seconds / factor;
   const isCostly = bottleneck === "application" || bottleneck === "update";
@@ -293,13 +294,18 @@ export function drawOverload(seed: number, given: Partial<OverloadShape> = {}): 
   return { bottleneck, resources, shards, isWarm: false, streams: [stream], capacity, factor };
 }
 
-export function describeWorkload({ bottleneck, resources, shards, isWarm, streams }: Workload): string {
+export function describeWorkload({ bottleneck, resources, shards, isWarm, streams, change, stall }: Workload): string {
   const limits = Object.entries(resources).filter(([name, value]) => value !== FAST[name as keyof Resources]);
   const setting = [bottleneck, ...limits.map((limit) => limit.join(" ")), `${shards} shards`, isWarm ? "warm" : "cold"];
-  const parts = streams.map(({ shape, count, startsMs, kind, costMs, isAsync, bytes, clients, timeoutMs }) => {
-    const when = `${startsMs.length} from ${Math.round(startsMs[0] ?? 0)} to ${Math.round(startsMs.at(-1) ?? 0)} ms`;
-    const work = `${costMs} ms${isAsync ? " async" : ""}, ${bytes} B`;
-    return `${shape} (${when}) of ${count} × ${kind} (${work}), ${clients} clients, timeout ${timeoutMs} ms`;
-  });
+  const parts = streams.map(
+    ({ shape, count, startsMs, kind, costMs, isAsync, bytes, clients, timeoutMs, patienceMs }) => {
+      const when = `${startsMs.length} from ${Math.round(startsMs[0] ?? 0)} to ${Math.round(startsMs.at(-1) ?? 0)} ms`;
+      const work = `${costMs} ms${isAsync ? " async" : ""}, ${bytes} B`;
+      const callers = patienceMs === undefined ? `${clients} clients` : `HTTP callers that wait ${patienceMs} ms`;
+      return `${shape} (${when}) of ${count} × ${kind} (${work}), ${callers}, timeout ${timeoutMs} ms`;
+    },
+  );
+  if (change) setting.push(`${Object.entries(change.resources).flat().join(" ")} from ${Math.round(change.atMs)} ms`);
+  if (stall) setting.push(`${stall.of} stalled at ${Math.round(stall.atMs)} for ${stall.forMs} ms`);
   return `${setting.join(", ")}: ${parts.join(" + ")}`;
 }

@@ -63,6 +63,8 @@ export class SimSystem {
   readonly api: SimApi;
   /** Added to the round trip time between clients and hosts. */
   clientRttMs = 0;
+  /** Is added to the environment of each host and client that starts. */
+  envMarks: object = {};
   /** Running masters by machine number. */
   readonly masters = new Map<number, Master>();
   /**
@@ -143,7 +145,8 @@ export class SimSystem {
 
   /** Makes a real client use the simulated network and clock. */
   clientAccess(): Access {
-    const network = this.api.networkOf({ address: CLIENT_MACHINE, env: this.cluster.env, enter: (call) => call() });
+    const env = { ...this.cluster.env, ...this.envMarks };
+    const network = this.api.networkOf({ address: CLIENT_MACHINE, env, enter: (call) => call() });
     return new Access({}, undefined, network);
   }
 
@@ -298,7 +301,7 @@ export class SimSystem {
       ...process,
       apiAddress: apiAddressOf(machine),
       factories: { ...process.factories, api: () => network, ...(isOlder && { transport }) },
-      env: { ...process.env, heap, cpuMs: () => this.cpuMs.get(number) ?? 0 },
+      env: { ...process.env, ...this.envMarks, heap, cpuMs: () => this.cpuMs.get(number) ?? 0 },
       hostId: this.hostIdOf(number),
       deploymentId: DEPLOYMENT,
       apps: [kv, ...(this.objects ? [this.objects.appOf(number, process.env)] : [])],
