@@ -60,7 +60,7 @@ async function measure(
     // Observations are awaited later, because the load must not pause.
     const before = observe();
     // A lasting overload begins like a burst, which hosts should accept. So the first timeout does not count.
-    const { rssMiB: earlierRssMiB } = await loop.offer(load * capacity, timeoutMs, callRange(0));
+    const { rssMiB: earlierRssMiB } = await loop.offer(load * capacity, row.onsetMs ?? timeoutMs, callRange(0));
     void observe();
     const period = await loop.offer(load * capacity, measureMs, callRange(at + 1));
     measured.push({ load, earlierRssMiB, period, observations: Promise.all([before, observe()]) });

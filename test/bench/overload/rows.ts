@@ -12,6 +12,8 @@ export interface OverloadRow {
   /** Closed-loop callers that saturate the hosts, to measure the capacity. */
   readonly callers: number;
   readonly open: OpenTarget;
+  /** The time at each load that does not count. Default: the timeout of the calls. */
+  readonly onsetMs?: number;
 }
 
 const withNote = (objects: number): OpenTarget =>
@@ -24,7 +26,15 @@ export const OVERLOAD_ROWS: readonly OverloadRow[] = [
   { id: "disk", keyspace: { shards: 6, storage: "disk" }, callers: 256, open: withNote(2_000) },
   { id: "slow-log", hosts: { logBytesPerSecond: 2e6 }, keyspace: { shards: 6 }, callers: 48, open: withNote(200) },
   { id: "slow-update", hosts: { hasCounter: true }, callers: 8, open: slowUpdates(20) },
-  { id: "http", hosts: { hasHttp: true }, keyspace: { shards: 6 }, callers: 128, open: httpCommands(1_000, 10) },
+  // The host knows nothing of the callers' timeout until calls have waited for most of its own, which is 10 s.
+  {
+    id: "http",
+    onsetMs: 15_000,
+    hosts: { hasHttp: true },
+    keyspace: { shards: 6 },
+    callers: 128,
+    open: httpCommands(1_000, 10),
+  },
 ];
 
 export function findRow(id: string): OverloadRow {

@@ -1,10 +1,12 @@
 /** Workloads whose host runs in the caller's process. */
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
+import type { App, NodeHost } from "../../../nodehost/index.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
 import { eventually } from "../../kit/wait.js";
 import { exportOf } from "../accounts/drumline-driver.js";
 import { diskUsageOf } from "../accounts/usage.js";
+import { OpenLoop } from "../overload/open-loop.js";
 import { defineApp, FOLDER_ROWS } from "../workload/app.js";
 import { percentile, randomText } from "../workload/calls.js";
 import { LONG_TIMEOUT, type Site } from "../workload/deployment.js";
@@ -87,13 +89,46 @@ export async function watchLatency(site: Site): Promise<Turn> {
   };
 }
 
-/** Unlike the clients, `NodeHost` retries nothing, so every rejection reaches the application. */
-export async function embeddedBurst({ home, directory }: Site): Promise<Turn> {
-  const { NodeHost }: Library = await import(exportOf(home, "drumline"));
-  const { encodeKvCommand, kvApp }: Kv = await import(exportOf(home, "drumline/kv"));
-  const host = await NodeHost.open({ raftAddress: "127.0.0.1:0", dataDir: directory });
-  await host.startApp(new Map([[1, host.raftAddress]]), false, kvApp(), { shardId: 1, replicaId: 1 });
+async function openShard({ home, directory }: Site, app: App): Promise<NodeHost> {
+  const library: Library = await import(exportOf(home, "drumline"));
+  const host = await library.NodeHost.open({ raftAddress: "127.0.0.1:0", dataDir: directory });
+  await host.startApp(new Map([[1, host.raftAddress]]), false, app, { shardId: 1, replicaId: 1 });
   for await (const { leaderId } of host.leaderUpdates(1)) if (leaderId !== 0) break;
+  return host;
+}
+
+/** The load stays light, but each batch of `update` suddenly takes a large part of the callers' timeout. */
+export async function risingLatency(site: Site): Promise<Turn> {
+  let batchMs = 0;
+  const create = () => ({
+    update: (entries: readonly unknown[]) =>
+      sleep(
+        batchMs,
+        Array.from(entries, () => ({ value: 0 })),
+      ),
+    lookup() {},
+    prepareSnapshot() {},
+    async saveSnapshot() {},
+    async recoverFromSnapshot() {},
+    close() {},
+  });
+  const host = await openShard(site, { name: "batches", kind: "concurrent", create });
+  const propose = () => host.syncPropose(host.getNoOPSession(1), Uint8Array.of(0), { timeoutMs: 1_000 });
+  const loop = new OpenLoop();
+  return async () => {
+    batchMs = 3;
+    await loop.offer(200, 1_000, propose);
+    batchMs = 300;
+    const period = await loop.offer(200, 4_000, propose);
+    await loop.drain(1_000);
+    return { medianMs: percentile(period.successMs, 50), failed: period.sent - period.successMs.length };
+  };
+}
+
+/** Unlike the clients, `NodeHost` retries nothing, so every rejection reaches the application. */
+export async function embeddedBurst(site: Site): Promise<Turn> {
+  const { encodeKvCommand, kvApp }: Kv = await import(exportOf(site.home, "drumline/kv"));
+  const host = await openShard(site, kvApp());
   return burstTurn(400, (number) => {
     const command = encodeKvCommand({
       op: "put",

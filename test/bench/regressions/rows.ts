@@ -11,7 +11,7 @@ import {
   smallBurst,
   workerPool,
 } from "./cluster-workloads.js";
-import { coldRows, embeddedBurst, watchLatency } from "./embedded-workloads.js";
+import { coldRows, embeddedBurst, risingLatency, watchLatency } from "./embedded-workloads.js";
 import type { Turn } from "./figures.js";
 
 export interface RegressionRow {
@@ -39,6 +39,7 @@ export const REGRESSION_ROWS: readonly RegressionRow[] = [
   { id: "burst-large", setUp: largeBurst, starts: 1, warmups: 1, turns: 6 },
   { id: "burst-embedded", setUp: embeddedBurst, starts: 3, warmups: 0, turns: 3, execArgv: SMALL_HEAP },
   { id: "worker-pool", setUp: workerPool, starts: 1, warmups: 0, turns: 2 },
+  { id: "rising-latency", setUp: risingLatency, starts: 1, warmups: 0, turns: 2 },
   { id: "mixed-sizes", setUp: mixedSizes, starts: 1, warmups: 0, turns: 3 },
   { id: "killed-host", setUp: (site) => failover(site, "SIGKILL"), starts: 1, warmups: 0, turns: 4 },
   { id: "frozen-host", setUp: (site) => failover(site, "SIGSTOP"), starts: 1, warmups: 0, turns: 3 },
