@@ -40,26 +40,11 @@ export class SortedKeys {
     if (chunk.length === 0) this.#chunks.splice(at, 1);
   }
 
-  /** Replaces `old`, which must be in the set, with `key`, which must sort at the same position. */
-  replace(old: string, key: string): void {
-    const chunk = this.#chunks[this.#chunkOf(old)] ?? [];
-    chunk[placeOf(old, chunk)] = key;
-  }
-
-  /** Returns the last key that is lower than `limit`. If there is no such key, returns the first key of the set. */
+  /** Returns the last key that is not greater than `limit`. */
   floor(limit: string): string | undefined {
-    const at = this.#chunkOf(limit);
-    const chunk = this.#chunks[at] ?? [];
+    const chunk = this.#chunks[this.#chunkOf(limit)] ?? [];
     const place = placeOf(limit, chunk);
-    return place > 0 ? chunk[place - 1] : (this.#chunks[at - 1]?.at(-1) ?? chunk[0]);
-  }
-
-  toArray(): string[] {
-    // A loop is used because `flat` takes several times as long, and this runs synchronously at the start of each
-    // snapshot.
-    const keys: string[] = [];
-    for (const chunk of this.#chunks) keys.push(...chunk);
-    return keys;
+    return chunk[place] === limit ? chunk[place] : chunk[place - 1];
   }
 
   /** Yields the keys in the range. The set must not change during the iteration. */

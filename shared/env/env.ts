@@ -158,6 +158,11 @@ export interface Heap {
   usedBytes?(): number;
   /** The current size of the heap's pages, including unused space in them. Cheap to call. */
   pageBytes?(): number;
+  /**
+   * The memory outside of V8's heap that holds small objects. All sizes above include its `bytes`. `compact` frees
+   * unused parts, and must be called ten times a second.
+   */
+  readonly blocks?: { readonly bytes: number; compact(): void };
   /** The memory of the whole process. */
   readonly process?: {
     /** The container's memory limit, or else the machine's memory. */

@@ -4,6 +4,7 @@ import { freemem, totalmem } from "node:os";
 import { getHeapSpaceStatistics, getHeapStatistics } from "node:v8";
 import { measureMemory } from "node:vm";
 import { resourceLimits } from "node:worker_threads";
+import { threadBlockPool } from "./block-pool.js";
 import type { Heap, Logger } from "./env.js";
 
 const MIB = 1024 * 1024;
@@ -40,9 +41,10 @@ export function oldGenerationLimitBytes(wholeBytes: number, flags: string): numb
   return isResized ? leastBytes : Math.max(leastBytes, OLD_SHARE * wholeBytes);
 }
 
+/** The size of the old generation, together with the blocks that extend it (block-pool.ts). */
 function oldSpacesBytes(field: "space_used_size" | "space_size"): number {
   const old = getHeapSpaceStatistics().filter(({ space_name: name }) => !name.startsWith("new_"));
-  return old.reduce((sum, space) => sum + space[field], 0);
+  return old.reduce((sum, space) => sum + space[field], threadBlockPool.bytes);
 }
 
 const usedBytes = (): number => oldSpacesBytes("space_used_size");
@@ -112,6 +114,8 @@ export const realHeap: Heap = {
   usedBytes,
 
   pageBytes: () => oldSpacesBytes("space_size"),
+
+  blocks: threadBlockPool,
 
   process: processMemory(),
 

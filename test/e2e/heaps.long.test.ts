@@ -1,6 +1,8 @@
 /** Real processes with small heaps: neither clients nor repairs crash one. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { connect } from "../../nodehost/objects.js";
+import { HANG_MS } from "../kit/wait.js";
 import { loseHostOfFullDeployment, openHeaps, STEP_ROWS } from "./kit-heaps.js";
 
 test("a repair of objects waits for free heap, and finishes when a host joins", (t) =>
@@ -30,5 +32,28 @@ test("a keyspace that keeps growing refuses writes when its smallest heap is ful
   await assert.rejects(fill(), full);
   for (let i = 0; i < count / 3; i++) await log(i).clear();
   await limit.until("writes resume", async () => (await log(count).add(STEP_ROWS)) ?? true);
+  assert.equal(cluster.liveHosts.length, 3);
+});
+
+test("small objects, which are stored outside of V8's heap, fill the heap limit too, and deletions free it", async (t) => {
+  const { cluster, limit, shares } = await openHeaps(t, [80, 200, 200], "logs");
+  const seeds = cluster.liveHosts.map(({ apiAddress }) => apiAddress);
+  const client = await connect(seeds, { timeoutMs: HANG_MS });
+  t.after(() => client.close());
+  const state = { texts: ["x".repeat(200), "y".repeat(200)] };
+  let count = 0;
+  const add = () =>
+    client.import(Array.from({ length: 2_000 }, (_, n) => ({ type: "note", key: `${count + n}`, state })));
+  const fill = async (): Promise<void> => {
+    // This many objects are larger than the whole heap.
+    for (; count < 200_000; count += 2_000) await add();
+  };
+  await assert.rejects(fill(), { code: "DL_ERR_HEAP_FULL" });
+  t.diagnostic(`${count} objects at the first refusal: ${(await shares()).map((share) => share.toFixed(3))}`);
+  assert.ok(count > 40_000, `${count}`);
+  const erase = (key: number) => (client.object("note", `${key}`) as unknown as { erase(): Promise<void> }).erase();
+  for (let first = 0; first < count; first += 1_000)
+    await Promise.all(Array.from({ length: 250 }, (_, n) => erase(first + 4 * n)));
+  await limit.until("writes resume", add);
   assert.equal(cluster.liveHosts.length, 3);
 });

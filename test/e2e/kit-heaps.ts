@@ -23,6 +23,11 @@ export const Log = defineObject("log", {
   },
   queries: { size: ({ collections }) => collections.rows.size },
 });
+
+export const Note = defineObject("note", {
+  initial: () => ({ text: "" }),
+  commands: { erase: ({ remove }) => void remove() },
+});
 `;
 const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 export const SHARDS = 4;

@@ -232,6 +232,22 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     tests: ["nodehost/objects/table/table.integration.test.ts"],
   },
   {
+    id: "object-shared-page-overwritten",
+    file: "nodehost/objects/table/packed-sorted-map.ts",
+    find: "if (page?.owners === 1 && valueLength",
+    replace: "if (page !== undefined && valueLength",
+    invariant: "a snapshot holds a write from after its index, which a replay then applies again",
+    tests: ["nodehost/objects/table/packed-sorted-map.test.ts"],
+  },
+  {
+    id: "object-odd-state-stored-as-it-is",
+    file: "nodehost/objects/state/stored-object.ts",
+    find: "&& isSurelyCanonicalState(state) ?",
+    replace: "&& (isSurelyCanonicalState(state) || state.length > 0) ?",
+    invariant: "replicas hash different bytes for one state, depending on whether they have decoded it",
+    tests: ["nodehost/objects/state/machine.test.ts"],
+  },
+  {
     id: "object-late-call-runs",
     file: "nodehost/objects/state/answers.ts",
     find: 'if (number <= known.confirmed) return "late";',

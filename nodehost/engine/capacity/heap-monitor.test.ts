@@ -62,3 +62,29 @@ test("the cache of shards on disk keeps its bound, yields to a full heap, and is
   monitor.tick(0);
   assert.equal(cache.tidy.mock.callCount(), 1);
 });
+
+test("blocks that grow unseen by V8 are compacted, and cause a collection each time half of the free heap is used", (t) => {
+  let [nowMs, otherBytes] = [0, 10 * MIB];
+  const [blocks, collectedAt] = [{ bytes: 0, compact: t.mock.fn() }, [] as number[]];
+  const onCollected = t.mock.fn((_: (liveBytes: number) => void) => {});
+  const usedBytes = (): number => blocks.bytes + otherBytes;
+  const collect = (): void => {
+    collectedAt.push(usedBytes() / MIB);
+    onCollected.mock.calls[0]?.arguments[0](usedBytes());
+  };
+  const heap = { limitBytes: () => 1_000 * MIB, usedBytes, blocks, onCollected, collect };
+  const env = { heap, metrics: noMetrics, logger: silentLogger, now: () => nowMs };
+  const monitor = new HeapMonitor({ env, replicas: new Map() } as unknown as CapacityGuardDeps);
+  const tick = (): void => {
+    nowMs += 100;
+    monitor.tick(nowMs);
+  };
+  monitor.start();
+  // V8 looks after a heap without blocks by itself.
+  otherBytes = 800 * MIB;
+  tick();
+  // A replica that is restoring a snapshot is not among `replicas` yet.
+  for (otherBytes = 10 * MIB; usedBytes() <= 930 * MIB; blocks.bytes += 10 * MIB) tick();
+  assert.deepEqual(collectedAt, [700, 850, 930]);
+  assert.equal(blocks.compact.mock.callCount(), nowMs / 100);
+});

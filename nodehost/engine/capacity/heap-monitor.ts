@@ -8,6 +8,7 @@
  *   and keep reports current.
  * - The caches of decoded objects use only heap that nothing else needs. They never make a heap count as full, not even
  *   in reports.
+ * - The blocks that hold small objects (shared/env/block-pool.ts) count as heap, although V8 does not know them.
  * - A process whose Uint8Arrays fill its memory (process-memory.ts) is treated like one with a full heap.
  * - No member is stopped or delayed. The only things refused are new writes, and new replicas that have no vote yet.
  */
@@ -140,6 +141,8 @@ export class HeapMonitor {
   /** Live heap at the last garbage collection, including fragmentation and excluding the caches of decoded objects. */
   #liveBytes: number;
   #dataBytes = 0;
+  /** What the last garbage collection has left in the heap, and the part of that in blocks, which it did not visit. */
+  #survived = { bytes: 0, blockBytes: 0 };
   /** The heap bytes attributed to each custom state machine at the last garbage collection. */
   readonly #opaqueBytes = new WeakMap<CapacityGuardReplica, number>();
   /** The heap use of the custom state machines, per byte of their snapshots. */
@@ -352,6 +355,7 @@ export class HeapMonitor {
     // after the heap has stopped being full, so that the peers learn of the change.
     if (nowMs - this.#wasFullMs < PEER_FULL_MS && nowMs - this.#toldMs >= TELL_MS) this.#tell();
     if (this.#heap === undefined) return;
+    this.#heap.blocks?.compact();
     this.#review(nowMs, this.#writtenBytes > 0);
   }
 
@@ -366,6 +370,7 @@ export class HeapMonitor {
   #review(nowMs: TimeMs, hasWritten: boolean): void {
     this.#tidyCaches();
     this.#checkMemory();
+    if (this.#isCollectionDue() && this.#pausesSinceCollection(nowMs) >= 1) this.#collect(nowMs);
     const isFull = this.#isFull.heap;
     const isNear = isFull || this.#pageBytes() >= HEAP_USE_THRESHOLDS.full * this.limitBytes;
     // Return early on an idle host, because summing up the heap use of thousands of replicas (`#sum`) is too expensive
@@ -382,14 +387,34 @@ export class HeapMonitor {
     const { comingBytes } = data;
     this.#isSpokenFor =
       comingBytes > this.#budgetAt(liveBytes) && liveBytes + comingBytes >= HEAP_USE_THRESHOLDS.full * this.limitBytes;
-    const pauses = (nowMs - this.#collectedMs) / (PAUSE_MS_PER_MIB * Math.max(1, this.#liveBytes / 2 ** 20));
-    if (!(isDoubtful && pauses >= 1) && !(isFull && pauses >= IDLE_PAUSES)) return;
+    const pauses = this.#pausesSinceCollection(nowMs);
+    if ((isDoubtful && pauses >= 1) || (isFull && pauses >= IDLE_PAUSES)) this.#collect(nowMs);
+  }
+
+  /**
+   * True if V8 would collect now if the blocks were part of its heap: half of the free heap has been used since the last
+   * collection. Without this, a restore could fill the blocks unnoticed, and garbage could grow into their share of the
+   * limit. Neither matters until the heap is nearly full.
+   */
+  #isCollectionDue(): boolean {
+    if ((this.#heap?.blocks?.bytes ?? 0) < GROWTH_SHARE * this.limitBytes) return false;
+    const halfway = (this.#survived.bytes + this.limitBytes) / 2;
+    return (this.#heap?.usedBytes?.() ?? 0) >= Math.max(halfway, HEAP_USE_THRESHOLDS.nearlyFull * this.limitBytes);
+  }
+
+  #pausesSinceCollection(nowMs: TimeMs): number {
+    const visitedMib = (this.#liveBytes - this.#survived.blockBytes) / 2 ** 20;
+    return (nowMs - this.#collectedMs) / (PAUSE_MS_PER_MIB * Math.max(1, visitedMib));
+  }
+
+  #collect(nowMs: TimeMs): void {
     this.#collectedMs = nowMs;
     this.#heap?.collect?.();
   }
 
   #onCollected(usedBytes: number): void {
     const cacheBytes = this.#cacheBytes();
+    this.#survived = { bytes: usedBytes, blockBytes: this.#heap?.blocks?.bytes ?? 0 };
     this.#forgetMembers();
     this.#shareOut(usedBytes - cacheBytes);
     const data = this.#sum();

@@ -910,6 +910,7 @@ export class ObjectMachine extends BaseObjectMachine implements ConcurrentStateM
         rows.set(prefix, key, value);
       },
     });
+    objects.endLoading();
   }
 }
 

@@ -33,7 +33,7 @@
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
-import type { TableEntry, TableView } from "../table/port.js";
+import { type TableEntry, type TableView, writeEntryFrame } from "../table/port.js";
 import type { TableCache } from "../table/slot-cache.js";
 import { type ClientAnswersSnapshot, writeClientAnswers } from "./answers.js";
 import { type ChangeLogHead, readChangeLogHead, writeChangeLogHead } from "./change-log.js";
@@ -129,13 +129,18 @@ export async function writeSnapshot(view: SnapshotStateView, sink: SnapshotSink,
     }
   };
   await frames([view], writeSnapshotHead);
-  await frames(view.objects, (to, { prefix, key, value }) => to.text(prefix).text(key).raw(value));
+  for (const _step of view.objects.writeFrames?.(w) ?? writeFramesOneByOne(view.objects, w))
+    if (w.length >= SNAPSHOT_PIECE_BYTES) await flush();
   await frames(view.answers, (to, client) => writeClientAnswers(to, client, snapshotFormatVersionOf(view)));
   await frames(view.tasks, writeTask);
   await frames(view.sent, writeSentMessage);
   await frames(view.rows, (to, { prefix, key, value }) => to.text(prefix).text(key).blob(value));
   await frames(view.givenUp, writeGivenUpEffect);
   await flush();
+}
+
+function* writeFramesOneByOne(objects: TableView, w: ValueWriter): Generator<void> {
+  for (const entry of objects) yield writeEntryFrame(w, entry);
 }
 
 /** A snapshot's head, with the number of frames in each section that follows it. */

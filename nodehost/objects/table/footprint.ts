@@ -7,8 +7,8 @@ import { heapPageGapBytesPerValue, type MemoryUse } from "../../../shared/types/
  */
 const ENTRY_HEAP_BYTES = 80;
 /**
- * The heap overhead of an entry that is packed into a page (pages.ts): its header, and its share of the page's
- * overhead.
+ * The overhead of an entry that is packed into a page (page.ts): its own bytes, and its share of the page's overhead.
+ * Pages are outside of V8's heap, but count as heap, because the heap limit bounds them too.
  */
 const PAGED_HEAP_BYTES = 10;
 

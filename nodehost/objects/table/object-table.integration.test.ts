@@ -1,10 +1,19 @@
 /** A table of objects gives the same values, views and hashes with any budget, and knows what it takes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { decodeValue, EXACT_ENCODING, encodeWith, type PlainObjectOrArray } from "../../../shared/objects/value.js";
+import { BlockPool } from "../../../shared/env/block-pool.js";
+import {
+  decodeValue,
+  EXACT_ENCODING,
+  encodeWith,
+  type PlainObjectOrArray,
+  ValueWriter,
+} from "../../../shared/objects/value.js";
+import { seedsOf } from "../../../test/kit/volume.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
-import { createObjectCodec, ROW_CODEC, StoredObject } from "../state/stored-object.js";
+import { createObjectCodec, ROW_CODEC, StoredObject, writeObject } from "../state/stored-object.js";
 import { MemoryObjectTable } from "./object-table.js";
+import { latin1Of } from "./port.js";
 import { MemoryRowTable } from "./row-table.js";
 import { TableCache } from "./slot-cache.js";
 
@@ -25,7 +34,8 @@ function open(cacheBytes: number) {
       return kind.encode(value);
     },
   };
-  return { cache, calls, table: new MemoryObjectTable(counting, cache) };
+  const pool = new BlockPool();
+  return { cache, calls, pool, table: new MemoryObjectTable(counting, cache, pool) };
 }
 
 /** `size` is the bound that the changes of the object have added up to. */
@@ -83,6 +93,56 @@ for (const cacheBytes of [0, 20_000, 64 * MIB]) {
     assert.deepEqual([cache.bytes, ...Object.values(table.footprint)], [0, 0, 0, 0, 0]);
   });
 }
+
+/** Starts a snapshot of the table. `step` writes some frames, and compares them with the model after the last. */
+function beginSaving(table: MemoryObjectTable<StoredObject>, model: ReadonlyMap<string, StoredObject>) {
+  const [view, w] = [table.view(), new ValueWriter()];
+  const steps = view.writeFrames?.(w)[Symbol.iterator]() ?? assert.fail();
+  const expected = Array.from(model.values(), (stored) => latin1Of(writeObject(new ValueWriter(), stored).finish()));
+  return (): boolean => {
+    if (steps.next().done !== true) return true;
+    view.close();
+    const [bytes, frames] = [Buffer.from(w.finish()), [] as string[]];
+    for (let at = 0; at < bytes.length; at += 4 + bytes.readUInt32LE(at))
+      frames.push(bytes.toString("latin1", at + 4, at + 4 + bytes.readUInt32LE(at)));
+    assert.deepEqual([view.length, frames.sort()], [expected.length, expected.sort()]);
+    return false;
+  };
+}
+
+for (const seed of seedsOf(2, 30)) {
+  test(`seed ${seed}: overlapping snapshots hold the state of their start, while objects change and pages move`, () => {
+    const { table, cache, pool } = open(seed % 2 === 0 ? 0 : 100_000);
+    const [random, model] = [seededRandom(seed), new Map<string, StoredObject>()];
+    let saves: (() => boolean)[] = [];
+    for (let step = 0; step < 12_000; step++) {
+      const key = `${["", "é", "a long beginning "][random.int(3)]}${random.int(random.int(4) === 0 ? 5 : 500)}`;
+      assert.deepEqual(table.get("a", key)?.state, model.get(key)?.state);
+      const stored = storedOf(key, { step, list: times(random.int(20) === 0 ? 300 : 40 * random.int(3), Number) });
+      if (random.int(10) < (step % 6_000 < 4_000 ? 1 : 9)) assert.equal(table.delete("a", key), model.delete(key));
+      else assert.equal(table.set("a", key, stored), model.size < model.set(key, stored).size);
+      if (random.int(400) === 0) saves.push(beginSaving(table, model));
+      if (random.int(10) === 0) saves = saves.filter((save) => save());
+      if (random.int(50) > 0) continue;
+      cache.tidy();
+      pool.compact();
+    }
+    table.release();
+    while (saves.length > 0) saves = saves.filter((save) => save());
+    assert.deepEqual([pool.bytes, cache.bytes], [0, 0]);
+  });
+}
+
+test("a hash that fails releases its pages", async () => {
+  const { table, pool } = open(0);
+  for (let n = 0; n < 2_000; n++) put(table, `${n}`, { text: "x".repeat(100) });
+  await assert.rejects(
+    table.hash(() => Promise.reject(new RangeError())),
+    RangeError,
+  );
+  table.release();
+  assert.equal(pool.bytes, 0);
+});
 
 test("loading, saving and hashing decode nothing, and an object in use is not encoded at each change", async () => {
   const { table, calls } = open(MIB);

@@ -2,9 +2,11 @@
  * A table in memory whose values are stored encoded, as strings with one character per byte. A decoded value, which is
  * a tree of JavaScript values, takes several times as much heap, and every garbage collection has to visit each of its
  * parts. So a value is decoded only when it is used, and stays decoded while it is in a `TableCache`. It is encoded
- * again when the cache evicts it, or when a view of the table is read. Small values are packed into shared strings,
- * called pages (pages.ts). Once the cache has many values, a small value enters it only if its key is read often. Until
- * then, each read decodes the value from its page, and each write goes straight to the page.
+ * again when the cache evicts it, or when a view of the table is read.
+ *
+ * Small values are not strings, but are packed into pages outside of the heap (packed-sorted-map.ts). Once the cache has
+ * many values, a small value enters it only if its key is read often. Until then, each read decodes the value from its
+ * page, and each write goes straight to the page.
  *
  * The form that a value has outside the cache is its "stored" form. That is normally the encoding. If encoding would
  * save almost no heap, as with a Uint8Array or a long string, the stored form is the tree.
@@ -13,11 +15,14 @@
  * in its stored form. The cache counts only the extra memory that a value takes while it is cached.
  */
 
+import { type BlockPool, threadBlockPool } from "../../../shared/env/block-pool.js";
+import type { ValueWriter } from "../../../shared/objects/value.js";
 import type { StepScheduler } from "../../../shared/scheduling/sliced.js";
 import { type KeyRange, mergeSortedKeys, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
 import { heapPageGapBytesPerValue } from "../../../shared/types/heap.js";
 import { type MemoryFootprint, MemoryFootprintTotals } from "./footprint.js";
-import { PackedSortedMap } from "./pages.js";
+import { PackedSortedMap, type PagesView } from "./packed-sorted-map.js";
+import { PageReader } from "./page.js";
 import {
   estimateDecodedHeapBytes,
   latin1Of,
@@ -25,6 +30,7 @@ import {
   type TableEntry,
   type TableView,
   type ValueCodec,
+  writeEntryFrame,
 } from "./port.js";
 import { type TableCache, TableCacheEntry } from "./slot-cache.js";
 
@@ -87,7 +93,7 @@ class Prefix<Value> {
   readonly name: string;
   readonly kind: ObjectCodec<Value>;
   readonly footprints: MemoryFootprintTotals;
-  readonly pages = new PackedSortedMap();
+  readonly pages: PackedSortedMap;
   /**
    * The values that are cached, or too large for a page. If a key has both a `Slot` here and an entry in the pages, the
    * slot has the current value.
@@ -97,7 +103,8 @@ class Prefix<Value> {
   readonly unpaged = new SortedKeys();
   count = 0;
 
-  constructor(name: string, kind: ObjectCodec<Value>, footprints: MemoryFootprintTotals) {
+  constructor(name: string, kind: ObjectCodec<Value>, footprints: MemoryFootprintTotals, pool: BlockPool) {
+    this.pages = new PackedSortedMap(pool);
     this.name = name;
     this.kind = kind;
     this.footprints = footprints;
@@ -254,8 +261,10 @@ export class MemoryObjectTable<Value> implements Table<Value> {
   readonly #footprints = new MemoryFootprintTotals();
   readonly #kind: ObjectCodec<Value>;
   readonly #cache: TableCache;
+  readonly #pool: BlockPool;
 
-  constructor(kind: ObjectCodec<Value>, cache: TableCache) {
+  constructor(kind: ObjectCodec<Value>, cache: TableCache, pool = threadBlockPool) {
+    this.#pool = pool;
     this.#kind = kind;
     this.#cache = cache;
   }
@@ -340,6 +349,11 @@ export class MemoryObjectTable<Value> implements Table<Value> {
     found.addKey(key, found.store(key, bytes, tree));
   }
 
+  /** Frees the buffers of `load`. */
+  endLoading(): void {
+    for (const { pages } of this.#prefixes.values()) pages.endAppending();
+  }
+
   delete(prefix: string, key: string): boolean {
     const found = this.#prefixes.get(prefix);
     if (found === undefined || !this.#remove(found, key)) return false;
@@ -364,40 +378,54 @@ export class MemoryObjectTable<Value> implements Table<Value> {
   }
 
   view(): TableView {
-    const prefixes = [...this.#prefixes.values()];
-    const copies = prefixes.map(entriesOf);
+    const views = Array.from(this.#prefixes.values(), (prefix) => new PrefixView(prefix));
     return {
-      length: prefixes.reduce((sum, { count }) => sum + count, 0),
-      close() {},
+      length: views.reduce((sum, { length }) => sum + length, 0),
+      close() {
+        for (const view of views) view.close();
+      },
       *[Symbol.iterator]() {
-        for (const entries of copies) yield* entries;
+        for (const view of views) yield* view.entries();
+      },
+      *writeFrames(w) {
+        for (const view of views) yield* view.writeFrames(w);
       },
     };
   }
 
   async hash(nextStep?: StepScheduler): Promise<number> {
+    const view = this.view();
     let [sum, bytes] = [0, 0];
-    for (const { prefix, key, value } of this.view()) {
-      sum = (sum + this.#kind.hashEncoded(prefix, key, value)) | 0;
-      bytes += key.length + value.length;
-      if (bytes < STEP_BYTES) continue;
-      await nextStep?.();
-      bytes = 0;
+    try {
+      for (const { prefix, key, value } of view) {
+        sum = (sum + this.#kind.hashEncoded(prefix, key, value)) | 0;
+        bytes += key.length + value.length;
+        if (bytes < STEP_BYTES) continue;
+        await nextStep?.();
+        bytes = 0;
+      }
+    } finally {
+      view.close();
     }
     return sum;
   }
 
-  /** Removes the table's slots from the shared cache, which would otherwise keep the whole table alive. */
+  /**
+   * Empties the table. It frees the pages, and removes the slots from the shared cache, which would otherwise keep the
+   * whole table alive. Open views stay valid.
+   */
   release(): void {
-    for (const { items } of this.#prefixes.values()) {
+    for (const { items, pages } of this.#prefixes.values()) {
       for (const item of items.values()) if (item instanceof Slot) this.#cache.delete(item);
+      pages.release();
     }
+    this.#prefixes.clear();
   }
 
   #prefix(name: string): Prefix<Value> {
     let prefix = this.#prefixes.get(name);
     if (prefix === undefined) {
-      prefix = new Prefix(name, this.#kind, this.#footprints);
+      prefix = new Prefix(name, this.#kind, this.#footprints, this.#pool);
       this.#prefixes.set(name, prefix);
     }
     return prefix;
@@ -419,36 +447,67 @@ export class MemoryObjectTable<Value> implements Table<Value> {
 }
 
 /**
- * Returns a point-in-time view of a prefix's entries: those in the pages in key order, then the others. A `Slot` (a
- * decoded value in the cache) is mutable, so the current values of the slots are captured now.
+ * A point-in-time view of a prefix's entries: those in the pages in key order, then the others. A `Slot` (a decoded
+ * value in the cache) is mutable, so the constructor captures the current values of the slots.
  */
-function entriesOf<Value>({ name: prefix, kind, pages, items }: Prefix<Value>): Iterable<TableEntry<Uint8Array>> {
-  const paged = pages.view();
-  const changed = new Map<string, Value>();
-  const keys: string[] = [];
-  const others: (string | { readonly value: Value })[] = [];
-  for (const [key, item] of items) {
-    if (item instanceof Slot && item.isPaged) {
-      if (item.body === undefined) changed.set(key, item.value);
-    } else {
-      keys.push(key);
-      others.push(item instanceof Slot ? (item.body ?? { value: item.value }) : item);
+class PrefixView<Value> {
+  readonly length: number;
+  readonly #prefix: string;
+  readonly #kind: ObjectCodec<Value>;
+  readonly #pages: PagesView;
+  /** The values that are newer than their entries in the pages. */
+  readonly #changed = new Map<string, Value>();
+  readonly #unpagedKeys: string[] = [];
+  readonly #unpaged: (string | { readonly value: Value })[] = [];
+
+  constructor({ name, kind, pages, items, count }: Prefix<Value>) {
+    this.length = count;
+    this.#prefix = name;
+    this.#kind = kind;
+    this.#pages = pages.view();
+    for (const [key, item] of items) {
+      if (item instanceof Slot && item.isPaged) {
+        if (item.body === undefined) this.#changed.set(key, item.value);
+      } else {
+        this.#unpagedKeys.push(key);
+        this.#unpaged.push(item instanceof Slot ? (item.body ?? { value: item.value }) : item);
+      }
     }
   }
-  return {
-    *[Symbol.iterator]() {
-      for (const page of paged) {
-        for (const { key, value } of page) {
-          const present = changed.size === 0 ? undefined : changed.get(key);
-          yield { prefix, key, value: present === undefined ? value : kind.encode(present) };
-        }
-      }
-      for (const [at, item] of others.entries()) {
-        const value = typeof item === "string" ? Buffer.from(item, "latin1") : kind.encode(item.value);
-        yield { prefix, key: keys[at] ?? "", value };
-      }
-    },
-  };
+
+  *entries(): Generator<TableEntry<Uint8Array>> {
+    for (const page of this.#pages) {
+      for (const reader = new PageReader(page); reader.next(); )
+        yield { prefix: this.#prefix, key: reader.key, value: this.#valueAt(reader) };
+    }
+    yield* this.#unpagedEntries();
+  }
+
+  /** See `TableView.writeFrames`. A step writes a whole page. */
+  *writeFrames(w: ValueWriter): Generator<void> {
+    for (const page of this.#pages) yield this.#writePage(w, new PageReader(page));
+    for (const entry of this.#unpagedEntries()) yield writeEntryFrame(w, entry);
+  }
+
+  close(): void {
+    this.#pages.close();
+  }
+
+  #writePage(w: ValueWriter, reader: PageReader): void {
+    while (reader.next()) writeEntryFrame(w, { prefix: this.#prefix, key: reader.key, value: this.#valueAt(reader) });
+  }
+
+  #valueAt(reader: PageReader): Uint8Array {
+    const changed = this.#changed.size === 0 ? undefined : this.#changed.get(reader.key);
+    return changed === undefined ? reader.value() : this.#kind.encode(changed);
+  }
+
+  *#unpagedEntries(): Generator<TableEntry<Uint8Array>> {
+    for (const [at, item] of this.#unpaged.entries()) {
+      const value = typeof item === "string" ? Buffer.from(item, "latin1") : this.#kind.encode(item.value);
+      yield { prefix: this.#prefix, key: this.#unpagedKeys[at] ?? "", value };
+    }
+  }
 }
 
 /** Returns the value as a `Tree` if it should stay decoded outside the cache, or undefined if it should be encoded. */

@@ -6,6 +6,7 @@
  * Invariant: values are never changed in place, so a point-in-time view of a table may share the table's values.
  */
 import type { KeyRange } from "../../../shared/objects/order.js";
+import type { ValueWriter } from "../../../shared/objects/value.js";
 import type { StepScheduler } from "../../../shared/scheduling/sliced.js";
 import type { MemoryUse } from "../../../shared/types/heap.js";
 
@@ -18,10 +19,15 @@ export interface TableEntry<Value> {
 
 /**
  * A point-in-time view of a table's entries, in any order, with encoded values. Each value is valid only until the
- * iterator advances.
+ * iterator advances. A view can be read only once.
  */
 export interface TableView extends Iterable<TableEntry<Uint8Array>> {
   readonly length: number;
+  /**
+   * Reads the view in bulk, which is faster than iterating. Each step writes some entries as `writeEntryFrame` does.
+   * Between two steps, the caller may empty the writer.
+   */
+  writeFrames?(w: ValueWriter): Iterable<void>;
   /** Releases the view. Must be called exactly once. */
   close(): void;
 }
@@ -58,6 +64,12 @@ export interface ValueCodec<Value> {
   sizeOf(value: Value): number;
   /** Estimate of the memory of a decoded value. It may take as long as decoding does. */
   memoryOf(value: Value): MemoryUse;
+}
+
+/** Writes an entry as the frame that an object has in a snapshot. */
+export function writeEntryFrame(w: ValueWriter, { prefix, key, value }: TableEntry<Uint8Array>): void {
+  const start = w.beginFrame();
+  w.text(prefix).text(key).raw(value).endFrame(start);
 }
 
 /** Roughly estimates the heap that a value takes once decoded, for when `memoryOf` would cost too much. */

@@ -1,0 +1,265 @@
+/**
+ * A sorted map for small values, outside of V8's heap. It packs many entries into each page (page.ts), which is a block
+ * of exactly their size (shared/env/block-pool.ts). A lookup is two binary searches: for the page, and within the page.
+ *
+ * A value that keeps its length is overwritten in place. Every other change replaces the page with a new one, which is
+ * then split if it is too large, or merged with a neighbor if it is small.
+ *
+ * Invariants:
+ * - Each page has a lower bound, and holds the keys from there up to the next page's bound. The first bound is "".
+ * - No page is empty.
+ * - A page that is shared with a view is never changed. So a view costs at most one more copy of the map.
+ */
+import { assert, defined } from "../../../shared/assert.js";
+import type { Block, BlockPool } from "../../../shared/env/block-pool.js";
+import { type KeyRange, SortedKeys } from "../../../shared/sorted-keys.js";
+import {
+  allEntriesOf,
+  compareName,
+  copyOfBytes,
+  ENTRY_OVERHEAD_BYTES,
+  type EntryRange,
+  entryBytesOf,
+  entryCountOf,
+  entryStartOf,
+  joinEntries,
+  keyAt,
+  nameOfKey,
+  type Page,
+  PageWriter,
+  searchPage,
+} from "./page.js";
+
+/**
+ * The maximum size of a page. Larger pages take longer to replace. Smaller ones need more memory, because each has
+ * about 170 bytes of bookkeeping in the heap.
+ */
+const PAGE_BYTES = 8 * 1024;
+/** A smaller page is merged with a neighbor if both fit into one page. */
+const SMALL_PAGE_BYTES = PAGE_BYTES / 4;
+const ENTRY_BYTES_MAX = 512;
+const NO_PAGE: Page = { slab: Buffer.alloc(0), start: 0, length: 0 };
+
+/** The position at which a key's entry is stored, or would be inserted. */
+interface Position {
+  readonly key: string;
+  readonly name: string;
+  readonly bound: string;
+  /** Undefined if the map is empty. */
+  readonly page: Block | undefined;
+  readonly index: number;
+  /** The offset of the key's value within the page, and its length. The length is undefined if the key is absent. */
+  readonly valueAt: number;
+  readonly valueLength: number | undefined;
+}
+
+/** A sorted map from string keys to small byte values. */
+export class PackedSortedMap {
+  readonly #pool: BlockPool;
+  readonly #bounds = new SortedKeys();
+  /** The pages by their lower bounds. */
+  readonly #pages = new Map<string, Block>();
+  /** The page that `append` is filling. It is not in `#pages` yet. */
+  #appended: PageWriter | undefined;
+  /** The highest key that was ever set. */
+  #highest: string | undefined;
+  /**
+   * The result of the last search, cached until a page is replaced. A write first reads the key that it then sets, so
+   * the `get` and the `set` share one search.
+   */
+  #found: Position | undefined;
+
+  constructor(pool: BlockPool) {
+    this.#pool = pool;
+    pool.releaseWith(this, this.#pages);
+  }
+
+  /** True if the entry is small enough for a page. Other entries must not be set. */
+  static fits(key: string, valueBytes: number): boolean {
+    const keyBytesMax = ENTRY_BYTES_MAX - ENTRY_OVERHEAD_BYTES - valueBytes;
+    return 3 * key.length <= keyBytesMax || nameOfKey(key).length <= keyBytesMax;
+  }
+
+  /** Returns a copy of a key's value. */
+  get(key: string): Uint8Array | undefined {
+    const { page, valueAt, valueLength } = this.#find(key);
+    if (page === undefined || valueLength === undefined) return undefined;
+    return copyOfBytes(page.slab, page.start + valueAt, page.start + valueAt + valueLength);
+  }
+
+  /** Returns the length of a key's value, or undefined if the key is absent. */
+  lengthOf(key: string): number | undefined {
+    return this.#find(key).valueLength;
+  }
+
+  set(key: string, value: Uint8Array): void {
+    const found = this.#find(key);
+    const { name, page, valueAt, valueLength } = found;
+    if (page?.owners === 1 && valueLength === value.length) {
+      page.slab.set(value, page.start + valueAt);
+      return;
+    }
+    this.#replaceEntry(found, new PageWriter(entryBytesOf(name, value)).add(name, value).finish());
+    if (this.#highest === undefined || key > this.#highest) this.#highest = key;
+  }
+
+  delete(key: string): void {
+    const found = this.#find(key);
+    if (found.valueLength !== undefined) this.#replaceEntry(found, NO_PAGE);
+  }
+
+  /**
+   * Like `set`, but much faster, for keys in ascending order. Returns false and does nothing unless the key is greater
+   * than every key that was ever set.
+   */
+  append(key: string, value: Uint8Array): boolean {
+    if (this.#highest !== undefined && key <= this.#highest) return false;
+    const name = nameOfKey(key);
+    if (this.#appended?.hasCapacity(name, value) === false) this.endAppending();
+    this.#appended ??= new PageWriter(PAGE_BYTES);
+    this.#appended.add(name, value);
+    this.#highest = key;
+    return true;
+  }
+
+  /** Stores the page that `append` is filling, and frees its buffer. The methods that need the page call this. */
+  endAppending(): void {
+    const page = this.#appended?.finish();
+    if (page === undefined) return;
+    this.#appended = undefined;
+    const bound = this.#pages.size === 0 ? "" : keyAt(page, 0);
+    this.#setPage(bound, [allEntriesOf(page)]);
+    this.#mergeIfSmall(bound);
+  }
+
+  /** Yields the keys in the range. The map must not change during the iteration. */
+  *keys({ from = "", to, reverse = false }: KeyRange): Generator<string> {
+    this.endAppending();
+    for (const bound of this.#bounds.within({ from: this.#bounds.floor(from), to, reverse })) {
+      const page = this.#pageAt(bound);
+      const first = searchPage(page, nameOfKey(from));
+      const end = to === undefined ? entryCountOf(page) : searchPage(page, nameOfKey(to));
+      for (let i = first; i < end; i++) yield keyAt(page, reverse ? first + end - 1 - i : i);
+    }
+  }
+
+  /** Returns a point-in-time view of the pages, which must be closed. */
+  view(): PagesView {
+    this.endAppending();
+    return new PagesView(
+      this.#pool,
+      Array.from(this.#bounds.within({}), (bound) => this.#pageAt(bound)),
+    );
+  }
+
+  /** Frees the pages now, instead of at a garbage collection. Views stay valid, but the map must not be used again. */
+  release(): void {
+    this.#found = undefined;
+    this.#pool.releaseAll(this.#pages);
+  }
+
+  #pageAt(bound: string): Block {
+    return defined(this.#pages.get(bound), "every bound has a page");
+  }
+
+  #find(key: string): Position {
+    this.endAppending();
+    if (this.#found?.key === key) return this.#found;
+    const name = nameOfKey(key);
+    const bound = this.#bounds.floor(key);
+    const page = bound === undefined ? undefined : this.#pageAt(bound);
+    const index = searchPage(page ?? NO_PAGE, name);
+    const isPresent = page !== undefined && index < entryCountOf(page) && compareName(page, index, name) === 0;
+    const valueAt = isPresent ? entryStartOf(page, index) - page.start + name.length + 1 : 0;
+    const valueLength = isPresent ? entryStartOf(page, index + 1) - page.start - valueAt : undefined;
+    this.#found = { key, name, bound: bound ?? "", page, index, valueAt, valueLength };
+    return this.#found;
+  }
+
+  /** Puts the entry of the page `entry`, if it has one, in the place of the found key's entry, if that exists. */
+  #replaceEntry({ bound, page: found, index, valueLength }: Position, entry: Page): void {
+    const page = found ?? NO_PAGE;
+    const after = { page, from: valueLength === undefined ? index : index + 1, to: entryCountOf(page) };
+    const changed = this.#setPage(bound, [{ page, from: 0, to: index }, allEntriesOf(entry), after]);
+    if (changed.length > PAGE_BYTES) this.#split(bound, changed);
+    else if (changed.length < page.length) this.#mergeIfSmall(bound);
+  }
+
+  /** Splits a page into two of about the same size. */
+  #split(bound: string, page: Block): void {
+    const count = entryCountOf(page);
+    let middle = 1;
+    while (entryStartOf(page, middle) < (page.start + entryStartOf(page, count)) / 2) middle += 1;
+    this.#setPage(keyAt(page, middle), [{ page, from: middle, to: count }]);
+    this.#setPage(bound, [{ page, from: 0, to: middle }]);
+  }
+
+  /** An empty page fits into any neighbor, so it is always merged, unless it is the only page. */
+  #mergeIfSmall(bound: string): void {
+    const { length } = this.#pageAt(bound);
+    if (length >= SMALL_PAGE_BYTES) return;
+    const [previous] = this.#bounds.within({ to: bound, reverse: true });
+    const [, next] = this.#bounds.within({ from: bound });
+    const fitsWith = (other: string): boolean => length + this.#pageAt(other).length <= PAGE_BYTES;
+    if (previous !== undefined && fitsWith(previous)) this.#merge(previous, bound);
+    else if (next !== undefined && fitsWith(next)) this.#merge(bound, next);
+    else if (length === 0) this.#deletePage(bound);
+  }
+
+  #merge(lower: string, upper: string): void {
+    this.#setPage(lower, [allEntriesOf(this.#pageAt(lower)), allEntriesOf(this.#pageAt(upper))]);
+    this.#deletePage(upper);
+  }
+
+  /** Adds or replaces the page at a bound. The ranges may refer to the page that is replaced. */
+  #setPage(bound: string, ranges: readonly EntryRange[]): Block {
+    const [old, page] = [this.#pages.get(bound), joinEntries(this.#pool, ranges)];
+    this.#pages.set(bound, page);
+    if (old === undefined) this.#bounds.add(bound);
+    else this.#pool.release(old);
+    this.#found = undefined;
+    return page;
+  }
+
+  #deletePage(bound: string): void {
+    this.#pool.release(this.#pageAt(bound));
+    this.#pages.delete(bound);
+    this.#bounds.delete(bound);
+  }
+}
+
+/**
+ * The pages of a `PackedSortedMap` at one point in time, in key order. The view can be read only once, because it
+ * releases each page that it has passed. The map can then change that page in place again.
+ */
+export class PagesView implements Iterable<Page> {
+  readonly #pool: BlockPool;
+  /** The pages that are not read yet, by their position. */
+  readonly #pages = new Map<number, Block>();
+  readonly #count: number;
+
+  constructor(pool: BlockPool, pages: readonly Block[]) {
+    this.#pool = pool;
+    this.#count = pages.length;
+    for (const page of pages) this.#pages.set(this.#pages.size, pool.share(page));
+    pool.releaseWith(this, this.#pages);
+  }
+
+  /** Yields copies of the pages. Each copy is valid only until the iterator advances. */
+  *[Symbol.iterator](): Generator<Page> {
+    const slab = Buffer.allocUnsafe(PAGE_BYTES);
+    for (let position = 0; position < this.#count; position++) {
+      const page = this.#pages.get(position);
+      assert(page !== undefined, "a view is read twice, or after it was closed");
+      const { start, length } = page;
+      slab.set(page.slab.subarray(start, start + length));
+      this.#pages.delete(position);
+      this.#pool.release(page);
+      yield { slab, start: 0, length };
+    }
+  }
+
+  close(): void {
+    this.#pool.releaseAll(this.#pages);
+  }
+}
