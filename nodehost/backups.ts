@@ -20,5 +20,5 @@ export {
   type SnapshotInventory,
 } from "./objects/admin/backup.js";
 export type { StoredDataFinding } from "./objects/admin/findings.js";
-export { ReleaseDataCheck, type ReleaseDataCheckReport } from "./objects/admin/rehearsal.js";
+export { ReleaseCheck, type ReleaseDataCheckReport } from "./objects/admin/release-check.js";
 export { readChunks, SnapshotReader } from "./rsm/index.js";

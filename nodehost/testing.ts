@@ -14,9 +14,9 @@ export {
   type SimBrokerOptions,
   type SimBusStats,
   type SimFaults,
-} from "./testkit/bus/sim-bus.js";
+} from "./testkit/bus/sim-broker.js";
 export { type BusSetup, busSuite } from "./testkit/bus/suite.js";
-export { SimDisk, type SimDiskOptions, type SimFault, type SimOperation } from "./testkit/files/sim-files.js";
+export { SimDisk, type SimDiskOptions, type SimFault, type SimOperation } from "./testkit/files/sim-disk.js";
 export { type FilesUnderTest, filesSuite } from "./testkit/files/suite.js";
 export { kitDirectories } from "./testkit/kit-directories.js";
 export { createMemoryLogDb, type MemoryLogDbOptions, MemoryLogStore } from "./testkit/logdb/memory-logdb.js";

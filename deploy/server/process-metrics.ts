@@ -3,14 +3,14 @@
  * event loop and CPU time.
  */
 import { collectDefaultMetrics, Gauge, Registry } from "prom-client";
-import { PrometheusTextMetrics } from "../../shared/env/text-metrics.js";
+import { TextMetrics } from "../../shared/env/text-metrics.js";
 
 /** The interval of the timer that samples the event loop. The default of 10 ms nearly doubles the cost of an idle host. */
 const SAMPLE_MS = 100;
 const LAG_FIGURES = ["min", "max", "mean", "p50", "p90", "p99"];
 
 /** The Prometheus metrics of a server process: Drumline's own, Node's, and those that apps add. */
-export class ProcessMetrics extends PrometheusTextMetrics {
+export class ProcessMetrics extends TextMetrics {
   /**
    * Node's metrics, and those that apps add in `onHostStart`. prom-client's global registry is not used, because it
    * belongs to the application.

@@ -4,7 +4,7 @@
  */
 import { Metadata, Server } from "@grpc/grpc-js";
 import { bindServer, closeServer } from "../../nodehost/index.js";
-import { Access, apiAccessWarning, demandRole, GrpcServerLimiter, Guard } from "../../shared/access/index.js";
+import { Access, apiAccessWarning, CallLimits, demandRole, Guard } from "../../shared/access/index.js";
 import { natsUrlWithoutCredentials } from "../../shared/bus/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
@@ -98,7 +98,7 @@ export interface AdminService {
 export async function startAdminService(options: AdminServiceOptions): Promise<AdminService> {
   const { env, master, security } = options;
   const guard = security === undefined ? undefined : new Guard({ ...security, env });
-  const limits = new GrpcServerLimiter(env);
+  const limits = new CallLimits(env);
   const guarded = guard?.serverOptions(MASTER_SERVICE, REQUIRED_ROLE_BY_ADMIN_CALL);
   const server = new Server({ ...GRPC_MESSAGE_SIZE_OPTIONS, ...limits.serverOptions(guarded) });
   const forwarder = new AdminForwarder(master, new Access({ tls: security?.mutualTls }));

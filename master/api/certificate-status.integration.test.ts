@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { NodeHost } from "../../nodehost/index.js";
-import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
+import { SimBroker } from "../../nodehost/testkit/bus/sim-broker.js";
 import { MasterClient } from "../../shared/client/index.js";
 import { TestCa } from "../../test/kit/certificates.js";
 import { TIMING } from "../../test/kit/deployment.js";

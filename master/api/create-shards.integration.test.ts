@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRealEnv } from "../../shared/env/real-env.js";
-import { TimeSlicer } from "../../shared/scheduling/slicer.js";
+import { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
 import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import { TIMING, World } from "../../test/sim/planner/planner-world.js";
 import type { Master } from "../loop/index.js";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { createRealEnv } from "../../shared/env/real-env.js";
-import { TimeSlicer } from "../../shared/scheduling/slicer.js";
+import { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
 import { isRefusedPlan } from "../../shared/text/refusal.js";
 import { TIMING, World } from "../../test/sim/planner/planner-world.js";
 import { ReportStore } from "../detect/index.js";

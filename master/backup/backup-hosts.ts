@@ -1,7 +1,7 @@
 /** Calls hosts on behalf of one backup. Chooses a replica for each call, and caches the connections. */
 
 import { decodeValue, type ObjectCall } from "../../nodehost/objects.js";
-import { ShardExportTransferClient } from "../../shared/client/hosts/export-client.js";
+import { ExportClient } from "../../shared/client/hosts/export-client.js";
 import { type ClientAccess, HostClient } from "../../shared/client/index.js";
 import type { Timers } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
@@ -39,7 +39,7 @@ export class BackupHosts {
   readonly #access: ClientAccess;
   readonly #signal: AbortSignal;
   readonly #timers: Timers;
-  readonly #clients = new Map<string, { readonly client: HostClient; readonly exports: ShardExportTransferClient }>();
+  readonly #clients = new Map<string, { readonly client: HostClient; readonly exports: ExportClient }>();
 
   constructor(view: () => PlanView, access: ClientAccess, signal: AbortSignal, timers: Timers) {
     this.#timers = timers;
@@ -73,7 +73,7 @@ export class BackupHosts {
    * Streams an export from a host. Aborts if the backup is aborted, or if the host sends nothing for `EXPORT_MS`,
    * because a stalled export would block all other backups.
    */
-  async *#stream(exports: ShardExportTransferClient, shardId: ShardId, pinnedIndex: Index) {
+  async *#stream(exports: ExportClient, shardId: ShardId, pinnedIndex: Index) {
     this.#signal.throwIfAborted();
     const silent = new AbortController();
     const watch = () => this.#timers.after(EXPORT_MS, () => silent.abort());
@@ -154,7 +154,7 @@ export class BackupHosts {
     const { hostId, apiAddress } = chosen;
     const clients = this.#clients.get(apiAddress) ?? {
       client: new HostClient(apiAddress, this.#access),
-      exports: new ShardExportTransferClient(apiAddress, this.#access),
+      exports: new ExportClient(apiAddress, this.#access),
     };
     this.#clients.set(apiAddress, clients);
     return { hostId, ...clients };

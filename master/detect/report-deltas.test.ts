@@ -1,7 +1,7 @@
 /** Tests that deltas and full reports give the same image, whichever messages are lost. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ReportDeltaBuilder } from "../../nodehost/agent/report-delta.js";
+import { ReportDeltaBuilder } from "../../nodehost/agent/report-delta-builder.js";
 import type { ClusterInfo, LogInfo } from "../../shared/types/control.js";
 import { reportBucketOf } from "../../shared/types/report-sums.js";
 import { info, replica } from "../../test/kit/detect/detect-fixtures.js";

@@ -1,10 +1,10 @@
 /** Tests how a master processes full reports and deltas, and when it requests missing data. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
+import { SimBroker } from "../../nodehost/testkit/bus/sim-broker.js";
 import { DISCOVER_DEPLOYMENT_SUBJECT, deltaReportSubject, fullReportSubject } from "../../shared/bus/index.js";
 import { silentLogger } from "../../shared/env/env.js";
-import { TimeSlicer } from "../../shared/scheduling/slicer.js";
+import { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
 import type { HostDelta, NodeHostInfo, ReportReply } from "../../shared/types/control.js";
 import { ReportChecksums, storedReplicasChecksum } from "../../shared/types/report-sums.js";
 import {

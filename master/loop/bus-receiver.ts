@@ -15,7 +15,7 @@ import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
-import type { TimeSlicer } from "../../shared/scheduling/slicer.js";
+import type { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
 import type { NodeHostInfo, RegistryView, ReportReply } from "../../shared/types/control.js";
 import { FEATURE_LEVEL_MAX, FIRST_LEVEL_NEEDING_ALL_HOSTS } from "../../shared/types/features.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";

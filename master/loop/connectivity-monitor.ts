@@ -9,7 +9,7 @@
  * - It calls `onDown` when the detector declares a host Down.
  */
 import type { Bus } from "../../shared/bus/port.js";
-import { NatsServerSwitcher } from "../../shared/bus/server-search.js";
+import { ServerSwitcher } from "../../shared/bus/server-switcher.js";
 import { masterSelfProbeSubject } from "../../shared/bus/subjects.js";
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { isOpError } from "../../shared/errors.js";
@@ -64,15 +64,15 @@ export class ConnectivityMonitor {
   #downs = 0;
   /** The number of probes that have been sent since a probe last returned. */
   #probesOut = 0;
-  readonly #searches: { readonly self: NatsServerSwitcher; readonly hosts: NatsServerSwitcher };
+  readonly #searches: { readonly self: ServerSwitcher; readonly hosts: ServerSwitcher };
 
   constructor(options: WatchOptions) {
     this.#options = options;
     this.#lastTickMs = options.env.now();
     const { bus, env } = options;
     this.#searches = {
-      self: new NatsServerSwitcher(bus, env, "this master itself"),
-      hosts: new NatsServerSwitcher(bus, env, "the hosts of other machines"),
+      self: new ServerSwitcher(bus, env, "this master itself"),
+      hosts: new ServerSwitcher(bus, env, "the hosts of other machines"),
     };
   }
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Logger, pause, silentLogger } from "../../shared/env/env.js";
 import { runAllSteps, type SteppedComputation } from "../../shared/scheduling/sliced.js";
-import type { ComputationPriority } from "../../shared/scheduling/slicer.js";
+import type { ComputationPriority } from "../../shared/scheduling/time-slicer.js";
 import { VirtualWorld } from "../../test/kit/virtual-world.js";
 import { CONFIG, DEPLOYMENT } from "../../test/sim/planner/planner-data-plane.js";
 import { World } from "../../test/sim/planner/planner-world.js";

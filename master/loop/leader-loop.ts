@@ -7,7 +7,7 @@
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText, isOpError } from "../../shared/errors.js";
-import type { TimeSlicer } from "../../shared/scheduling/slicer.js";
+import type { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
 import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { MasterCommand } from "../db/index.js";

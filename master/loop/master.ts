@@ -10,7 +10,7 @@ import { masterSelfProbeSubjectPattern, registrySubject } from "../../shared/bus
 import type { Env, Logger, TimerHandle } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
-import type { TimeSlicer } from "../../shared/scheduling/slicer.js";
+import type { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
 import { pluralize } from "../../shared/text/count.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import type { RegistryView } from "../../shared/types/control.js";

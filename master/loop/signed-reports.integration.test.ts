@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, type TestContext, test } from "node:test";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
-import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
+import { SimBroker } from "../../nodehost/testkit/bus/sim-broker.js";
 import { fullReportSubject, withMessageSigning } from "../../shared/bus/index.js";
 import type { ControlSignatures } from "../../shared/bus/port.js";
 import { encodeNodeHostInfo } from "../../shared/wire/index.js";

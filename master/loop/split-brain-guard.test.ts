@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
+import { SimBroker } from "../../nodehost/testkit/bus/sim-broker.js";
 import { DISCOVER_DEPLOYMENT_SUBJECT, rollCallSubject } from "../../shared/bus/subjects.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { decodeDiscoverRequest, encodeDiscoverReply } from "../../shared/wire/index.js";

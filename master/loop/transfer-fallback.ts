@@ -4,7 +4,7 @@
  * transfer only costs the time of an election, and changes no membership.
  */
 import type { ClientAccess } from "../../shared/access/index.js";
-import { createCallTimeLimits } from "../../shared/client/hosts/host-link.js";
+import { createCallTimeLimits } from "../../shared/client/hosts/call-sender.js";
 import { HostClient } from "../../shared/client/index.js";
 import { ASK_MS } from "../../shared/client/port.js";
 import type { Env } from "../../shared/env/env.js";

@@ -3,7 +3,7 @@
  * polls the other masters to see changes.
  */
 import { type Env, noMetrics } from "../../shared/env/env.js";
-import { CertificateExpiryWatch, type MutualTls } from "../../shared/tls/index.js";
+import { ExpiryWatch, type MutualTls } from "../../shared/tls/index.js";
 import type { CertificateExpiry } from "../../shared/types/control.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import type { MasterPeers } from "./master-peers.js";
@@ -22,7 +22,7 @@ const ASK_AGAIN_MS = 2_000;
 export class MasterCertificateMonitor {
   readonly #env: Env;
   readonly #peers: MasterPeers;
-  readonly #own: CertificateExpiryWatch | undefined;
+  readonly #own: ExpiryWatch | undefined;
   /**
    * The certificate expiry times of the other masters, by replica id. The last answer is kept, because a master whose
    * certificate has expired cannot be asked anymore.
@@ -36,7 +36,7 @@ export class MasterCertificateMonitor {
     this.#env = env;
     this.#peers = peers;
     // The replica of shard 0 already exports the expiry metric.
-    this.#own = mutualTls && new CertificateExpiryWatch(mutualTls, { ...env, metrics: noMetrics });
+    this.#own = mutualTls && new ExpiryWatch(mutualTls, { ...env, metrics: noMetrics });
   }
 
   /** When this master's certificates expire; undefined if it has none. */

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { NodeHostOptions } from "../../nodehost/index.js";
-import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
+import { SimBroker } from "../../nodehost/testkit/bus/sim-broker.js";
 import { isOpError } from "../../shared/errors.js";
 import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import { VERSION } from "../../shared/version.js";

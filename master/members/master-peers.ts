@@ -1,7 +1,7 @@
 /** Calls from the leading master to the other masters, to query their local state: backups and certificates. */
 import { Access, type ClientAccess } from "../../shared/access/index.js";
-import { MonitoredHostConnection } from "../../shared/client/hosts/connection.js";
-import { createCallTimeLimits, HostCallSender } from "../../shared/client/hosts/host-link.js";
+import { createCallTimeLimits, HostCallSender } from "../../shared/client/hosts/call-sender.js";
+import { MonitoredHostConnection } from "../../shared/client/hosts/monitored-connection.js";
 import { OpError } from "../../shared/errors.js";
 import type { Method } from "../../shared/wire/index.js";
 import type { MasterMemberStatus } from "./master-members.js";

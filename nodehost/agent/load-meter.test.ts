@@ -1,7 +1,7 @@
 /** The measured load of a host: moving averages over some seconds, and no value without a measurement. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { HostLoadMeter } from "./load-meter.js";
+import { LoadMeter } from "./load-meter.js";
 
 function rig() {
   const now = { ms: 0, cpuMs: 0, ageMs: 0, durableWrites: 0, writeMs: 0 };
@@ -17,7 +17,7 @@ function rig() {
   const metrics = () => ({ ...now, appends: 0, bytesWritten: 0, segments: 0, diskBytes: 0 });
   const env = { now: () => now.ms, cpuMs: () => now.cpuMs, timers };
   const proposals = { count: 0, sum: 0 };
-  const meter = new HostLoadMeter(env, { metrics, appendAgeMs: () => now.ageMs }, () => ({ ...proposals }));
+  const meter = new LoadMeter(env, { metrics, appendAgeMs: () => now.ageMs }, () => ({ ...proposals }));
   meter.start();
   /** Advances the time by half a second plus `lateMs`, with `writes` writes that take `eachMs` each. */
   const step = (times: number, { lateMs = 0, writes = 0, eachMs = 0, cpuMs = 0 }): void => {

@@ -31,7 +31,7 @@ const FORGET_SAMPLES = 120;
 const RATE_MS_MIN = 1_000;
 
 /** Samples the load of this host periodically, and keeps the averages for its reports. */
-export class HostLoadMeter {
+export class LoadMeter {
   readonly #env: Pick<Env, "now" | "timers" | "cpuMs">;
   readonly #logDb: Pick<LogDb, "metrics" | "appendAgeMs">;
   #timer: TimerHandle | undefined;

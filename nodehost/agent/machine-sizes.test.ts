@@ -5,12 +5,12 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { tempDir } from "../../test/kit/temp.js";
-import { StateMachineDirectories } from "../datadir/machine-directories.js";
-import { StateMachineSizeCache } from "./machine-sizes.js";
+import { MachineDirectories } from "../datadir/machine-directories.js";
+import { MachineSizes } from "./machine-sizes.js";
 
 test("the size of a machine is that of its files, and is known after a refresh", async () => {
-  const directories = new StateMachineDirectories(createRealFiles(), await tempDir());
-  const sizes = new StateMachineSizeCache(directories);
+  const directories = new MachineDirectories(createRealFiles(), await tempDir());
+  const sizes = new MachineSizes(directories);
   const keys = Array.from({ length: 10 }, (_, i) => ({ shardId: i + 1, replicaId: 2 }));
   for (const key of keys) {
     const { dataDir } = await directories.prepare(key);

@@ -3,18 +3,18 @@
  * rotation.
  */
 
-import type { StateMachineDirectories } from "../datadir/machine-directories.js";
+import type { MachineDirectories } from "../datadir/machine-directories.js";
 import type { ReplicaKey } from "../logdb/port.js";
 
 const MACHINES_PER_REFRESH = 8;
 
 /** Caches how much disk space each on-disk state machine of this host uses. */
-export class StateMachineSizeCache {
-  readonly #directories: Pick<StateMachineDirectories, "sizeBytes">;
+export class MachineSizes {
+  readonly #directories: Pick<MachineDirectories, "sizeBytes">;
   /** The cached size of each state machine. The order of the map is the order in which `refresh` reads them next. */
   readonly #sizes = new Map<string, { readonly key: ReplicaKey; readonly sizeBytes: number }>();
 
-  constructor(directories: Pick<StateMachineDirectories, "sizeBytes">) {
+  constructor(directories: Pick<MachineDirectories, "sizeBytes">) {
     this.#directories = directories;
   }
 

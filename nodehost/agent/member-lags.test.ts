@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { replica } from "../../test/kit/detect/detect-fixtures.js";
-import { ReplicationLagTracker } from "./member-lags.js";
+import { MemberLags } from "./member-lags.js";
 
 /** The lag at each report. One follows every second, with the commit index and the member's position. */
 function lagsOf(...reports: (readonly [number, number])[]): number[] {
-  const lags = new ReplicationLagTracker();
+  const lags = new MemberLags();
   return reports.map(([commit, match], second) => {
     const row = replica(1, 1, { isLeader: true, commit, progress: [{ replicaId: 2, match, silentMs: 0 }] });
     return lags.measure([row], 1_000 * second, 1_500)[0]?.progress[0]?.behindMs ?? 0;

@@ -17,7 +17,7 @@ interface Mark {
  * Measures for how long each member has been behind its leader, in the shards whose leaders are on this host. It does
  * so by comparing successive reports.
  */
-export class ReplicationLagTracker {
+export class MemberLags {
   /**
    * For each member, the commit index and time from which its lag is counted. The key consists of shard, term and
    * replica id. The map contains only members that were behind at the last report.

@@ -12,7 +12,7 @@ import {
   rollCallSubject,
 } from "../../shared/bus/index.js";
 import { silentLogger } from "../../shared/env/env.js";
-import { PrometheusTextMetrics } from "../../shared/env/text-metrics.js";
+import { TextMetrics } from "../../shared/env/text-metrics.js";
 import { OpError } from "../../shared/errors.js";
 import type {
   ClusterInfo,
@@ -38,7 +38,7 @@ import {
 } from "../../shared/wire/index.js";
 import { info } from "../../test/kit/detect/detect-fixtures.js";
 import { VirtualWorld } from "../../test/kit/virtual-world.js";
-import { SimBroker } from "../testkit/bus/sim-bus.js";
+import { SimBroker } from "../testkit/bus/sim-broker.js";
 import { NatsMasterClient } from "./nats-master-client.js";
 
 const HOST = "00000000-0000-4000-8000-00000000000a";
@@ -76,7 +76,7 @@ const REPLY: ReportReply = {
 
 async function rig() {
   const world = new VirtualWorld(1);
-  const metrics = new PrometheusTextMetrics();
+  const metrics = new TextMetrics();
   const env = { ...world.hostEnv(silentLogger).env, metrics };
   const broker = new SimBroker({ env });
   const master = broker.createBus("master");

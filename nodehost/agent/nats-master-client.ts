@@ -4,7 +4,7 @@
  * delivered at least once, so a lost message costs one report interval.
  */
 import type { Bus, BusMessage, BusStatus, BusSubscription } from "../../shared/bus/port.js";
-import { NatsServerSwitcher } from "../../shared/bus/server-search.js";
+import { ServerSwitcher } from "../../shared/bus/server-switcher.js";
 import {
   DISCOVER_DEPLOYMENT_SUBJECT,
   deltaReportSubject,
@@ -34,7 +34,7 @@ import {
 import type { CallOptions } from "../api/call-options.js";
 import type { IMasterClient, MasterClientHost } from "../api/imaster-client.js";
 import { resolveCallTimeoutMs } from "../api/options.js";
-import { omitFollowerMembership, ReportDeltaBuilder } from "./report-delta.js";
+import { omitFollowerMembership, ReportDeltaBuilder } from "./report-delta-builder.js";
 
 const QUEUED_REQUESTS_MAX = 10_000;
 const DISCOVER_WAIT_MS = 1_000;
@@ -136,7 +136,7 @@ export class NatsMasterClient implements IMasterClient {
 
   #watchSilence(): BusSubscription {
     const { bus, env } = this.#options;
-    const search = new NatsServerSwitcher(bus, env, "the masters");
+    const search = new ServerSwitcher(bus, env, "the masters");
     const timer = env.timers.every(SILENCE_TICK_MS, () => {
       // The masters' silence is measured while the bus is connected. It is also measured while the NATS server refuses
       // a subscription, because switching to another server may help then. At all other times it is reset to 0.

@@ -1,7 +1,7 @@
 /** Builds the report that a host sends to its masters. */
 
 import type { Env } from "../../shared/env/env.js";
-import type { TimeSlicer } from "../../shared/scheduling/slicer.js";
+import type { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
 import {
   type ClusterInfo,
   HOST_REQUEST_PROTOCOL_LEVEL,
@@ -15,8 +15,8 @@ import { VERSION } from "../../shared/version.js";
 import type { HostInfoOptions, NodeHostState } from "../api/info.js";
 import type { NodeHostOptions } from "../api/options.js";
 import type { ObjectShardSplitter } from "../api/split-children.js";
-import type { DiskSpaceMeter } from "./fullest-disk.js";
-import type { HostLoadMeter } from "./load-meter.js";
+import type { DiskSpaceMeter } from "./disk-space-meter.js";
+import type { LoadMeter } from "./load-meter.js";
 import type { ShardLoadMeter } from "./shard-loads.js";
 
 /**
@@ -55,7 +55,7 @@ interface ReportedHost {
 export interface HostReportContext {
   readonly env: Pick<Env, "now" | "rssBytes">;
   readonly disk: Pick<DiskSpaceMeter, "space">;
-  readonly meter: Pick<HostLoadMeter, "effort" | "writesPerSecond">;
+  readonly meter: Pick<LoadMeter, "effort" | "writesPerSecond">;
   readonly loads: Pick<ShardLoadMeter, "of" | "measure">;
   readonly apiAddress: string;
   /** Time at which the host was opened. */

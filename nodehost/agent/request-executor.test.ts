@@ -6,30 +6,30 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { HostAction, HostRequest, HostResult, RequestFence } from "../../shared/types/control.js";
 import { APPS, KV, SHARD, SimCluster } from "../../test/sim/hosts/sim-cluster.js";
-import { MasterRequestExecutor } from "./request-executor.js";
+import { RequestExecutor } from "./request-executor.js";
 
 const SETTINGS = { electionTicks: 10, heartbeatTicks: 1, snapshotEntries: 0, compactionOverhead: 10 };
 
 interface Rig {
   readonly cluster: SimCluster;
-  readonly executor: MasterRequestExecutor;
+  readonly executor: RequestExecutor;
   /** Number of requests that were carried out. */
   readonly done: { count: number };
   request(action: HostAction, change?: Partial<HostRequest>, fence?: Partial<RequestFence>): HostRequest;
   run(action: HostAction, change?: Partial<HostRequest>, fence?: Partial<RequestFence>): Promise<HostResult>;
-  reopened(): Promise<MasterRequestExecutor>;
+  reopened(): Promise<RequestExecutor>;
 }
 
 async function rig(): Promise<Rig> {
   const cluster = await SimCluster.open({ hosts: 1 });
   const done = { count: 0 };
-  const make = (): MasterRequestExecutor => {
+  const make = (): RequestExecutor => {
     const host = cluster.host(0);
     const files = cluster.machine(0).disk;
     const onDone = (): void => {
       done.count += 1;
     };
-    return new MasterRequestExecutor({
+    return new RequestExecutor({
       host,
       identity: host.identity,
       apps: APPS,

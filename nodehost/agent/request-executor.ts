@@ -13,7 +13,7 @@ import type { ClusterInfo, HostAction, HostRequest, HostResult, ReplicaSettings 
 import { isSafeUint, type ReplicaId, type ShardId, type Target } from "../../shared/types/ids.js";
 import type { MembershipChangeArgs } from "../api/calls.js";
 import type { HostCalls } from "../api/host-calls.js";
-import { uploadPlaceholderPath } from "../api/uploads.js";
+import { uploadPlaceholderPath } from "../api/snapshot-uploads.js";
 import { type HostIdentity, replaceFileDurably } from "../datadir/host-dir.js";
 import type { ReplicaConfig } from "../engine/index.js";
 import type { App } from "../rsm/index.js";
@@ -31,8 +31,8 @@ export interface MasterFencingToken {
   readonly term: number;
 }
 
-/** The dependencies of a `MasterRequestExecutor`. */
-export interface MasterRequestExecutorOptions {
+/** The dependencies of a `RequestExecutor`. */
+export interface RequestExecutorOptions {
   readonly host: HostCalls;
   readonly identity: HostIdentity;
   readonly apps: ReadonlyMap<string, App>;
@@ -44,8 +44,8 @@ export interface MasterRequestExecutorOptions {
 }
 
 /** Carries out the masters' requests on this host, such as starting a replica or changing a membership. */
-export class MasterRequestExecutor {
-  readonly #options: MasterRequestExecutorOptions;
+export class RequestExecutor {
+  readonly #options: RequestExecutorOptions;
   readonly #done = new Map<string, HostResult>();
   readonly #running = new Map<string, Promise<HostResult>>();
   readonly #shards = new Map<ShardId, Promise<unknown>>();
@@ -55,7 +55,7 @@ export class MasterRequestExecutor {
   #durableFence: MasterFencingToken = { lineage: 0, term: 0 };
   #fenceWrite: Promise<void> = Promise.resolve();
 
-  constructor(options: MasterRequestExecutorOptions) {
+  constructor(options: RequestExecutorOptions) {
     this.#options = options;
   }
 

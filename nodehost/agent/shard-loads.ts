@@ -4,7 +4,7 @@
  * keep anyway, so measuring adds no cost to a command.
  *
  * Invariant: the load of a shard stays the same JavaScript object until one of its values has changed noticeably. Most
- * reports contain only the rows that have changed (report-delta.ts), so idle and steadily used shards add no rows to
+ * reports contain only the rows that have changed (report-delta-builder.ts), so idle and steadily used shards add no rows to
  * those reports.
  */
 import type { Env } from "../../shared/env/env.js";
@@ -13,7 +13,7 @@ import type { ShardLoad, SplitCostFactors } from "../../shared/types/control.js"
 import type { ReplicaId, ShardId, TimeMs } from "../../shared/types/ids.js";
 import { ESTIMATE_STATE_BYTES } from "../../shared/types/storage.js";
 import type { Replica } from "../engine/index.js";
-import type { StateMachineSizeCache } from "./machine-sizes.js";
+import type { MachineSizes } from "./machine-sizes.js";
 
 /**
  * Length of a measurement window. Rates are averaged over the window, which is long enough that small fluctuations in
@@ -77,7 +77,7 @@ export interface ShardLoadMeterOptions {
   /** All replicas on this host. */
   readonly replicas: () => Iterable<MeteredReplica>;
   /** Sizes of on-disk state machines. */
-  readonly sizes: Pick<StateMachineSizeCache, "of" | "refresh">;
+  readonly sizes: Pick<MachineSizes, "of" | "refresh">;
   readonly heap: { readonly limitBytes: number; bytesOf(shardId: ShardId): number };
 }
 

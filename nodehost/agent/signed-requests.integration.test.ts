@@ -11,7 +11,7 @@ import { tempDir } from "../../test/kit/temp.js";
 import { eventually } from "../../test/kit/wait.js";
 import { kvApp } from "../apps/index.js";
 import { type MasterLink, NodeHost } from "../index.js";
-import { SimBroker } from "../testkit/bus/sim-bus.js";
+import { SimBroker } from "../testkit/bus/sim-broker.js";
 
 const DEPLOYMENT = 7;
 const ca = new TestCa();

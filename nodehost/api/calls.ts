@@ -43,7 +43,7 @@ import { STATE_HASH_COMMAND, witnessHasNoDataError, witnessRoleChangeRefusal } f
 import type { CallOptions, ProposalOptions, ReadOptions } from "./call-options.js";
 import { traceRequest } from "./diagnostics.js";
 import { checkMemberTarget, resolveCallTimeoutMs } from "./options.js";
-import { RejectionThrottle } from "./refusal-pace.js";
+import { RejectionThrottle } from "./rejection-throttle.js";
 import type { Session } from "./session.js";
 import { convertStorageOrStateMachineError } from "./waiting.js";
 

@@ -5,12 +5,12 @@ import { silentLogger, type Timers } from "../../shared/env/env.js";
 import { VERIFY_CHECKSUMS } from "../../shared/types/storage.js";
 import { Hosts, SHARD } from "../../test/kit/hosts.js";
 import { eventually } from "../../test/kit/wait.js";
-import { KvDiskStateMachine } from "../apps/kv-disk/kv-disk.js";
+import { KvDiskMachine } from "../apps/kv-disk/kv-disk-machine.js";
 import type { Replica } from "../engine/index.js";
 import type { App } from "../rsm/index.js";
-import { PostCrashDataCheck } from "./crash-check.js";
+import { CrashCheck } from "./crash-check.js";
 
-class Crashed extends KvDiskStateMachine {
+class Crashed extends KvDiskMachine {
   /** Set while the check runs. */
   pass: (() => void) | undefined;
   #isChecked = false;
@@ -56,7 +56,7 @@ test("an unchecked replica leads only until a voter is checked, even if the peri
 test("leaders are read first, and a check that cannot run is repeated without holding up the others", async () => {
   const [retries, order]: [(() => void)[], number[]] = [[], []];
   const timers = { after: (_: number, retry: () => void) => retries.push(retry) } as unknown as Timers;
-  const check = new PostCrashDataCheck(
+  const check = new CrashCheck(
     { logger: silentLogger, timers },
     {
       async read({ shardId, rsm }) {

@@ -1,24 +1,24 @@
 /**
- * After a crash, an on-disk replica may start without a check of its data (see nodehost/lmdb/use-mark.ts).
- * `PostCrashDataCheck` makes up for the skipped check while the replica runs. The skipped check is not optional, so
- * `PostCrashDataCheck` runs even if the periodic check (data-check.ts) is off.
+ * After a crash, an on-disk replica may start without a check of its data (see nodehost/lmdb/in-use-marker.ts).
+ * `CrashCheck` makes up for the skipped check while the replica runs. The skipped check is not optional, so
+ * `CrashCheck` runs even if the periodic check (periodic-data-check.ts) is off.
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import type { Replica } from "../engine/index.js";
-import type { ReplicaDataVerifier } from "./data-reader.js";
+import type { DataVerifier } from "./data-verifier.js";
 
 /** Delay before retrying a check that could not run. */
 const RETRY_MS = 60_000;
 
 /** Verifies, one at a time, the data of running on-disk replicas that were started unchecked after a crash. */
-export class PostCrashDataCheck {
+export class CrashCheck {
   readonly #env: Pick<Env, "logger" | "timers">;
-  readonly #reader: Pick<ReplicaDataVerifier, "read">;
+  readonly #reader: Pick<DataVerifier, "read">;
   readonly #due = new Set<Replica>();
   readonly #retries = new Set<TimerHandle>();
   #isClosed = false;
 
-  constructor(env: Pick<Env, "logger" | "timers">, reader: Pick<ReplicaDataVerifier, "read">) {
+  constructor(env: Pick<Env, "logger" | "timers">, reader: Pick<DataVerifier, "read">) {
     this.#env = env;
     this.#reader = reader;
   }
@@ -27,7 +27,7 @@ export class PostCrashDataCheck {
     if (this.#needsCheck(replica) && this.#due.add(replica).size === 1) void this.#run();
   }
 
-  /** Starts no further checks. A check in progress ends early only if the `ReplicaDataVerifier` is closed, too. */
+  /** Starts no further checks. A check in progress ends early only if the `DataVerifier` is closed, too. */
   close(): void {
     this.#isClosed = true;
     for (const retry of this.#retries) retry.cancel();

@@ -8,8 +8,8 @@
 import type { Logger, TimerHandle, Timers } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
+import { PullIterator } from "../../shared/pull-iterator.js";
 import { isSafeUint, type ShardId } from "../../shared/types/ids.js";
-import { PullIterator } from "../../shared/waiting-iterator.js";
 import type {
   ConnectionEvent,
   DirectoryRefusedEvent,

@@ -30,7 +30,7 @@ import {
   requestErrorOf,
   type SnapshotOptions,
 } from "../engine/index.js";
-import type { HostFeatureLevel } from "../peers/host-level.js";
+import type { HostLevel } from "../peers/host-level.js";
 import type {
   App,
   ConcurrentStateMachineFactory,
@@ -42,7 +42,7 @@ import type {
 import { copyIfBytes } from "../rsm/index.js";
 import type { CallOptions, ProposalOptions, ReadOptions } from "./call-options.js";
 import { awaitRequestCompletion, Calls, type MembershipChangeArgs, queryDeadlineOptions } from "./calls.js";
-import type { DataCheckResult } from "./data-reader.js";
+import type { DataCheckResult } from "./data-verifier.js";
 import type { EventObserver, EventStats, ObserveOptions } from "./event-hub.js";
 import {
   createSnapshotExporter,
@@ -51,7 +51,6 @@ import {
   pinReplicaStateForExport,
   streamExport,
 } from "./exporter.js";
-import { HostMetricsRenderer } from "./health.js";
 import type { HostClock } from "./host-clock.js";
 import { executeImportPlan, type ImportedReplica, type ImportReport, planImport } from "./import-replica.js";
 import {
@@ -63,11 +62,13 @@ import {
   type ShardInfoOptions,
 } from "./info.js";
 import { LogReader } from "./log-reader.js";
+import { MetricsRenderer } from "./metrics-renderer.js";
 import { NodeUser } from "./node-user.js";
 import { type NodeHostOptions, resolveCallTimeoutMs } from "./options.js";
 import type { Parts } from "./parts.js";
 import type { RegistryFeed } from "./registry-feed.js";
 import { noOpSession, Session } from "./session.js";
+import { SnapshotUploads } from "./snapshot-uploads.js";
 import { type CreateChildReplicasRequest, type ObjectShardSplitter, storeChildReplicas } from "./split-children.js";
 import {
   checkReplicaStartArgs,
@@ -82,7 +83,6 @@ import {
 } from "./starts.js";
 import { StateWatches, type WatchOptions } from "./state-watches.js";
 import { collectShardStats, type ShardStats } from "./stats.js";
-import { SnapshotUploadStore } from "./uploads.js";
 import { waitUntilReplicaReady } from "./wait-ready.js";
 import { awaitWithinTimeout, runCancellable } from "./waiting.js";
 
@@ -136,18 +136,18 @@ export abstract class HostCalls {
   readonly #options: NodeHostOptions;
   /** @internal */
   protected readonly calls: Calls;
-  readonly #health: HostMetricsRenderer;
+  readonly #health: MetricsRenderer;
   readonly #watches: StateWatches;
   /** @internal */
   readonly clock: HostClock;
   /** @internal */
-  readonly uploads: SnapshotUploadStore;
+  readonly uploads: SnapshotUploads;
 
   protected constructor(parts: Parts, options: NodeHostOptions) {
     this.parts = parts;
     this.#options = options;
-    this.#health = new HostMetricsRenderer(parts);
-    this.uploads = new SnapshotUploadStore(parts.files, options.dataDir, () => parts.env.now());
+    this.#health = new MetricsRenderer(parts);
+    this.uploads = new SnapshotUploads(parts.files, options.dataDir, () => parts.env.now());
     this.clock = parts.clock;
     this.calls = new Calls(parts.engine, parts.env, createSnapshotExporter(parts));
     this.#watches = new StateWatches(this.calls, parts.env, parts.engine.slicer);
@@ -278,7 +278,7 @@ export abstract class HostCalls {
    */
   removeData(shardId: ShardId, replicaId: ReplicaId, options?: CallOptions): Promise<void> {
     const { env } = this.parts;
-    return awaitWithinTimeout(env, options, "removal of data", () => this.#engine.removeData(shardId, replicaId));
+    return awaitWithinTimeout(env, options, "removal of data", () => this.#engine().removeData(shardId, replicaId));
   }
 
   /**
@@ -288,8 +288,8 @@ export abstract class HostCalls {
   syncRemoveData(shardId: ShardId, replicaId: ReplicaId, options?: CallOptions): Promise<void> {
     const { env } = this.parts;
     return awaitWithinTimeout(env, options, "removal of data", async () => {
-      await this.#engine.whenFree(shardId);
-      await this.#engine.removeData(shardId, replicaId);
+      await this.#engine().whenFree(shardId);
+      await this.#engine().removeData(shardId, replicaId);
     });
   }
 
@@ -306,7 +306,7 @@ export abstract class HostCalls {
     const { env, files, identity } = this.parts;
     return awaitWithinTimeout(env, options, `import from ${replica.from}`, async () => {
       const plan = await planImport(files, env.crc32, replica);
-      return this.#engine.whileStopped(plan.description.shardId, (shard) =>
+      return this.#engine().whileStopped(plan.description.shardId, (shard) =>
         executeImportPlan({ ...shard, files, hostId: identity.hostId }, replica, plan),
       );
     });
@@ -320,7 +320,7 @@ export abstract class HostCalls {
    * (a witness, or already the only voter).
    */
   makeSoleMember(shardId: ShardId, replicaId: ReplicaId, expected: ExpectedLog): Promise<Membership> {
-    const engine = this.#engine;
+    const engine = this.#engine();
     return engine.exclusively(shardId, (ports) => {
       if (engine.replica(shardId) === undefined) return forceSoleMember(ports, { shardId, replicaId }, expected);
       throw new OpError("DL_ERR_SHARD_NOT_STOPPED", `shard ${shardId} replica ${replicaId}`);
@@ -357,7 +357,7 @@ export abstract class HostCalls {
    * value or setting.
    */
   reloadConfig(shardId: ShardId, changes: ReloadableConfig): void {
-    this.#engine.reload(this.calls.running(shardId), changes);
+    this.#engine().reload(this.calls.running(shardId), changes);
   }
 
   // Members and leader of a shard.
@@ -785,7 +785,7 @@ export abstract class HostCalls {
 
   /** Counters of the engine, and its numbers of replicas and of quiesced replicas. Cheap to call. */
   engineStats(): EngineStats {
-    return this.#engine.stats();
+    return this.#engine().stats();
   }
 
   /**
@@ -878,7 +878,7 @@ export abstract class HostCalls {
   }
 
   /** @internal */
-  get level(): HostFeatureLevel {
+  get level(): HostLevel {
     return this.parts.level;
   }
 
@@ -895,7 +895,7 @@ export abstract class HostCalls {
 
   /** Hosts that have not answered the leaders on this host for more than `overMs` milliseconds. */
   silentPeers(overMs: number): { readonly target: Target; readonly silentMs: number }[] {
-    return findSilentPeers(this.#engine, this.parts.env.now(), overMs);
+    return findSilentPeers(this.#engine(), this.parts.env.now(), overMs);
   }
 
   /**
@@ -915,15 +915,15 @@ export abstract class HostCalls {
    */
   drain(options?: CallOptions): Promise<DrainResult> {
     const endMs = this.parts.env.now() + resolveCallTimeoutMs(options);
-    return this.#engine.drain.begin(endMs, options?.signal);
+    return this.#engine().drain.begin(endMs, options?.signal);
   }
   /** Ends `drain`: replicas here may be elected again. Leaderships do not move back automatically. */
   undrain(): void {
-    this.#engine.drain.end();
+    this.#engine().drain.end();
   }
   /** True between `drain` and `undrain`. */
   get drained(): boolean {
-    return this.#engine.drain.on;
+    return this.#engine().drain.on;
   }
 
   async #start(start: ReplicaStartArgs, options: CallOptions | undefined): Promise<void> {
@@ -939,12 +939,12 @@ export abstract class HostCalls {
     await awaitWithinTimeout(env, options, `stop of shard ${shardId}`, async () => {
       const requeued = this.#objects?.requeueEffects?.(shardId, replicaId, resolveCallTimeoutMs(options));
       if (requeued !== undefined) await requeued;
-      await this.#engine.stopReplica(shardId, replicaId);
+      await this.#engine().stopReplica(shardId, replicaId);
       leaders.forget(shardId);
     });
   }
 
-  get #engine(): Engine {
+  #engine(): Engine {
     return this.parts.engine;
   }
 }

@@ -11,7 +11,7 @@
  */
 
 import type { Env } from "../../shared/env/env.js";
-import { createOncePerMinuteLogLimiter } from "../../shared/env/line-budget.js";
+import { createOncePerMinuteLogLimiter } from "../../shared/env/log-rate-limiter.js";
 import { type HostLocation, machineOf } from "../../shared/input/host-port.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";

@@ -1,5 +1,6 @@
 /** Exports for tools that work on directories of stopped hosts, and for several hosts on one machine. */
 export { type DataPlace, dataPathsOf } from "../datadir/data-paths.js";
+export { throwIfDirectoryRefused } from "../datadir/durable-peer-record-store.js";
 export {
   EXPORT_DESCRIPTION_FILE,
   EXPORT_SNAPSHOT_FILE,
@@ -9,7 +10,6 @@ export {
   writeExport,
 } from "../datadir/exported.js";
 export { type DirectoryLock, lockDirectory, openIdentity, readIdentity } from "../datadir/host-dir.js";
-export { throwIfDirectoryRefused } from "../datadir/peer-register.js";
 export {
   buildPlannedImportReport,
   executeImportPlan,
@@ -19,4 +19,4 @@ export {
   usedReplicaIds,
 } from "./import-replica.js";
 export { checkMembers, checkMemberTarget, type NodeHostOptions } from "./options.js";
-export { uploadPlaceholderPath } from "./uploads.js";
+export { uploadPlaceholderPath } from "./snapshot-uploads.js";

@@ -2,14 +2,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { LeaderUpdate } from "../engine/index.js";
-import { LeaderUpdateHub } from "./leader-hub.js";
+import { LeaderHub } from "./leader-hub.js";
 
 function update(shardId: number, leaderId: number, term = leaderId): LeaderUpdate {
   return { shardId, replicaId: 1, leaderId, term };
 }
 
 test("the current state comes first, then changes", async () => {
-  const hub = new LeaderUpdateHub();
+  const hub = new LeaderHub();
   hub.publish(update(1, 5));
   hub.publish(update(2, 6));
   const updates = hub.subscribe(undefined)[Symbol.asyncIterator]();
@@ -21,7 +21,7 @@ test("the current state comes first, then changes", async () => {
 });
 
 test("a subscriber of one shard gets only its updates", async () => {
-  const hub = new LeaderUpdateHub();
+  const hub = new LeaderHub();
   hub.publish(update(1, 5));
   const updates = hub.subscribe(2)[Symbol.asyncIterator]();
   const waiting = updates.next();
@@ -31,7 +31,7 @@ test("a subscriber of one shard gets only its updates", async () => {
 });
 
 test("a slow reader gets only the latest state of each shard, with bounded memory", async () => {
-  const hub = new LeaderUpdateHub();
+  const hub = new LeaderHub();
   const updates = hub.subscribe(undefined)[Symbol.asyncIterator]();
   for (let term = 1; term <= 1_000; term++) hub.publish(update(1, term));
   assert.deepEqual((await updates.next()).value, update(1, 1_000));
@@ -40,7 +40,7 @@ test("a slow reader gets only the latest state of each shard, with bounded memor
 });
 
 test("leaving the loop ends the subscription; several waiting readers are all answered", async () => {
-  const hub = new LeaderUpdateHub();
+  const hub = new LeaderHub();
   hub.publish(update(1, 5));
   for await (const found of hub.subscribe(1)) {
     assert.deepEqual(found, update(1, 5));
@@ -58,7 +58,7 @@ test("leaving the loop ends the subscription; several waiting readers are all an
 });
 
 test("close ends waiting readers and later subscriptions", async () => {
-  const hub = new LeaderUpdateHub();
+  const hub = new LeaderHub();
   const waiting = hub.subscribe(undefined)[Symbol.asyncIterator]().next();
   hub.close();
   assert.equal((await waiting).done, true);
@@ -66,7 +66,7 @@ test("close ends waiting readers and later subscriptions", async () => {
 });
 
 test("later subscribers get nothing about a forgotten shard", async () => {
-  const hub = new LeaderUpdateHub();
+  const hub = new LeaderHub();
   hub.publish(update(1, 5));
   hub.publish(update(2, 6));
   hub.forget(1);

@@ -2,8 +2,9 @@
  * Streams of leader changes. A subscriber first gets the current state, then the changes. If a subscriber reads slowly,
  * only the latest unread update of each shard is kept.
  */
+
+import { PullIterator } from "../../shared/pull-iterator.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import { PullIterator } from "../../shared/waiting-iterator.js";
 import type { LeaderUpdate } from "../engine/index.js";
 
 interface Subscriber {
@@ -19,7 +20,7 @@ function push({ shardId, unread, reader }: Subscriber, update: LeaderUpdate): vo
 }
 
 /** Keeps the latest leader update of each shard, and streams the changes to subscribers. */
-export class LeaderUpdateHub {
+export class LeaderHub {
   readonly #current = new Map<ShardId, LeaderUpdate>();
   readonly #subscribers = new Set<Subscriber>();
   #closed = false;

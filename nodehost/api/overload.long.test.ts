@@ -4,12 +4,16 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { QueuedCall } from "../../shared/client/hosts/call-lane.js";
 import { HostCallQueue } from "../../shared/client/hosts/call-queue.js";
+import type { QueuedCall } from "../../shared/client/hosts/shard-call-queue.js";
 import type { Random } from "../../shared/env/env.js";
 import { volume } from "../../test/kit/volume.js";
-import { CALL_START_BUDGET_MS, CallStartScheduler, CONSECUTIVE_CALLS_PER_STREAM } from "../grpc/call-turns.js";
-import { OpenCallsLimit } from "../grpc/call-window.js";
+import {
+  CALL_START_BUDGET_MS,
+  CallStartScheduler,
+  CONSECUTIVE_CALLS_PER_STREAM,
+} from "../grpc/call-start-scheduler.js";
+import { CallWindow } from "../grpc/call-window.js";
 import { seededRandom } from "../testkit/seeded-random.js";
 
 const TIMEOUT_MS = 500;
@@ -42,7 +46,7 @@ class World {
   readonly #random: Random;
   readonly #shards: number;
   readonly #latencyMs: number;
-  readonly #window = new OpenCallsLimit();
+  readonly #window = new CallWindow();
   readonly #soon: (() => void)[] = [];
   readonly #turns = new CallStartScheduler(
     () => this.#nowMs,

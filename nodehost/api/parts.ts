@@ -1,24 +1,24 @@
 /** The components of an open host, which its methods and services use. `openHostParts` creates them. */
 import type { Env } from "../../shared/env/env.js";
-import type { PrometheusTextMetrics } from "../../shared/env/text-metrics.js";
+import type { TextMetrics } from "../../shared/env/text-metrics.js";
 import type { Files } from "../../shared/files/port.js";
 import type { HostIdentity } from "../datadir/host-dir.js";
 import type { DirectoryRefusal, Engine } from "../engine/index.js";
 import type { LogDb } from "../logdb/port.js";
-import type { HostFeatureLevel } from "../peers/host-level.js";
-import type { PeerConnectivityCheck } from "../peers/peer-contacts.js";
+import type { HostLevel } from "../peers/host-level.js";
+import type { PeerContacts } from "../peers/peer-contacts.js";
 import type { AddressBook, Transport } from "../transport/index.js";
-import type { ReplicaDataVerifier } from "./data-reader.js";
+import type { DataVerifier } from "./data-verifier.js";
 import type { EventHub } from "./event-hub.js";
 import type { HostClock } from "./host-clock.js";
-import type { LeaderUpdateHub } from "./leader-hub.js";
+import type { LeaderHub } from "./leader-hub.js";
 import type { WhileLeaderRunners } from "./leader-runs.js";
 
 /** The components of an open host, such as its log, engine and transport. */
 export interface Parts {
   readonly env: Env;
   /** Collects everything that goes to `env.metrics`, and renders it as text. */
-  readonly metrics: PrometheusTextMetrics;
+  readonly metrics: TextMetrics;
   readonly files: Files;
   readonly identity: HostIdentity;
   readonly raftAddress: string;
@@ -26,8 +26,8 @@ export interface Parts {
   readonly transport: Transport;
   readonly addressBook: AddressBook;
   readonly engine: Engine;
-  readonly reader: ReplicaDataVerifier;
-  readonly leaders: LeaderUpdateHub;
+  readonly reader: DataVerifier;
+  readonly leaders: LeaderHub;
   readonly leaderRuns: WhileLeaderRunners;
   /**
    * The state machine warnings that were already logged. Without this set, every replica of an app would log the same
@@ -35,8 +35,8 @@ export interface Parts {
    */
   readonly machineWarnings: Set<string>;
   readonly events: EventHub;
-  readonly contacts: PeerConnectivityCheck;
-  readonly level: HostFeatureLevel;
+  readonly contacts: PeerContacts;
+  readonly level: HostLevel;
   readonly clock: HostClock;
   /**
    * Replaces the host's deployment id, after storing the new id durably. Defined only if the id is provisional: the

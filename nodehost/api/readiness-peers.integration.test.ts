@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KV, SHARD, SimCluster } from "../../test/sim/hosts/sim-cluster.js";
-import { type HostReadinessTracker, READINESS_PEER_WAIT_MS } from "./readiness.js";
+import { READINESS_PEER_WAIT_MS, type Readiness } from "./readiness.js";
 
 /** Three hosts with one shard, which host 1 leads. Host 0 is down. */
 async function openThree(): Promise<SimCluster> {
@@ -22,7 +22,7 @@ function block(cluster: SimCluster, links: string): void {
   }
 }
 
-async function start(cluster: SimCluster, number: number): Promise<HostReadinessTracker> {
+async function start(cluster: SimCluster, number: number): Promise<Readiness> {
   return (await cluster.world.until(cluster.openHost(number))).watchReadiness();
 }
 

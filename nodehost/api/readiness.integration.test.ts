@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KV, SHARD, SimCluster } from "../../test/sim/hosts/sim-cluster.js";
 import type { App, NodeHostOptions } from "../index.js";
-import type { HostReadinessTracker } from "./readiness.js";
+import type { Readiness } from "./readiness.js";
 
 async function openThree(): Promise<SimCluster> {
   const cluster = await SimCluster.open({ hostOptions: () => ({ apps: [KV] }) }, 3);
@@ -11,11 +11,7 @@ async function openThree(): Promise<SimCluster> {
   return cluster;
 }
 
-async function restart(
-  cluster: SimCluster,
-  number: number,
-  extra: Partial<NodeHostOptions> = {},
-): Promise<HostReadinessTracker> {
+async function restart(cluster: SimCluster, number: number, extra: Partial<NodeHostOptions> = {}): Promise<Readiness> {
   if (cluster.machine(number).host !== undefined) cluster.crash(number);
   return (await cluster.world.until(cluster.openHost(number, extra))).watchReadiness();
 }

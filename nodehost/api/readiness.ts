@@ -61,7 +61,7 @@ interface Pending {
 }
 
 /** Tracks whether a host that has just opened is ready, and why not. */
-export class HostReadinessTracker {
+export class Readiness {
   /** Resolves when the host is ready. */
   readonly whenReady: Promise<void>;
   readonly #options: HostReadinessOptions;

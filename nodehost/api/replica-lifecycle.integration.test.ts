@@ -8,7 +8,7 @@ import { type Logger, silentLogger } from "../../shared/env/env.js";
 import { LIMITS } from "../../shared/limits.js";
 import { KV, kvPut, SHARD, SimCluster } from "../../test/sim/hosts/sim-cluster.js";
 import { type App, type HostListeners, noOpSession, type StateMachine } from "../index.js";
-import type { SimOperation } from "../testkit/files/sim-files.js";
+import type { SimOperation } from "../testkit/files/sim-disk.js";
 
 /** A memory state machine. `make` returns the methods that a test replaces. */
 function machineApp(name: string, make: () => Partial<StateMachine>): App {

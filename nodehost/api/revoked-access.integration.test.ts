@@ -6,7 +6,7 @@ import { Agent, get } from "node:https";
 import { after, type TestContext, test } from "node:test";
 import type { TLSSocket } from "node:tls";
 import { Metadata, Server, type ServerInterceptingCallInterface } from "@grpc/grpc-js";
-import { Access, bindHttpServer, GrpcServerLimiter, Guard } from "../../shared/access/index.js";
+import { Access, bindHttpServer, CallLimits, Guard } from "../../shared/access/index.js";
 import { type ClientAccess, HostClient } from "../../shared/client/index.js";
 import { type Env, silentLogger } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
@@ -41,7 +41,7 @@ async function start(t: TestContext, files: { readonly caFile?: string; readonly
   };
   const { tokenFile, ...own } = files;
   const guard = new Guard({ mutualTls: { ...ca.issue("server"), ...own }, tokenFile, env });
-  const limits = new GrpcServerLimiter(real);
+  const limits = new CallLimits(real);
   const options = limits.serverOptions(guard.serverOptions(service, { ping: "read", watchRegistry: "read" }));
   const server = new Server({ ...options, "grpc.keepalive_time_ms": KEEPALIVE_MS });
   const handlers = {

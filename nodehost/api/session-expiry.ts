@@ -27,7 +27,7 @@ const BATCH_MAX = 64;
 const NO_COMMAND = new Uint8Array(0);
 
 /** Closes the client sessions that have been unused for too long, in the shards that this host leads. */
-export class SessionExpirer {
+export class SessionExpiry {
   readonly #engine: Engine;
   readonly #env: Env;
   readonly #timer: TimerHandle | undefined;

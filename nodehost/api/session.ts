@@ -1,6 +1,6 @@
 /**
  * Client sessions, as callers see them. Within a session, a proposal with an unknown outcome can be retried through any
- * host until it is answered. Despite the retries, it is applied once. nodehost/rsm/sessions.ts has the state that a
+ * host until it is answered. Despite the retries, it is applied once. nodehost/rsm/session-table.ts has the state that a
  * shard keeps.
  *
  *   const session = await host.syncGetSession(shardId)

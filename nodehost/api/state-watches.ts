@@ -20,8 +20,8 @@ import { OpError } from "../../shared/errors.js";
 import { isBytes } from "../../shared/kinds.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { MemoryLimitedQueryExecutor } from "../../shared/objects/port.js";
-import { ShardJobQueue } from "../../shared/scheduling/shard-queue.js";
-import type { TimeSlicer } from "../../shared/scheduling/slicer.js";
+import { ShardQueue } from "../../shared/scheduling/shard-queue.js";
+import type { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
 import type { Index, ShardId, TimeMs } from "../../shared/types/ids.js";
 import { WATCH_ANSWER_UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import type { Replica } from "../engine/index.js";
@@ -42,7 +42,7 @@ const CHECK_TIMEOUTS = 10;
  */
 const PAUSE_MS = 0.1;
 /**
- * A query that takes longer than this runs at background priority, in the time that is not used by calls (slicer.ts).
+ * A query that takes longer than this runs at background priority, in the time that is not used by calls (time-slicer.ts).
  */
 const COSTLY_MS = 0.5;
 /**
@@ -150,7 +150,7 @@ class Reader {
 interface Watched {
   readonly readers: Set<Reader>;
   /** The queue for the first query of each watch, and for queries that were cheap on their previous run. */
-  readonly queue: ShardJobQueue;
+  readonly queue: ShardQueue;
   /** Time of the last known contact with a leader. */
   contactMs: TimeMs;
   /** The replica's applied index at the last poll. */
@@ -326,7 +326,7 @@ export class StateWatches {
     const readers = new Set([reader]);
     const nowMs = this.#env.now();
     const { applied } = replica.rsm;
-    const queue = new ShardJobQueue(this.#slicer.calls, replica.shardId);
+    const queue = new ShardQueue(this.#slicer.calls, replica.shardId);
     this.#watched.set(replica, { readers, queue, contactMs: nowMs, applied, stillMs: nowMs, isChecking: false });
     replica.onStateChange = () => {
       for (const other of readers) other.onStateChange();

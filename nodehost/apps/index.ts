@@ -1,10 +1,9 @@
 /** Public API of nodehost/apps: the built-in apps, and loading the app of a module. */
 import type { App } from "../rsm/index.js";
-import { type KvOptions, kvApp } from "./kv/kv.js";
-import { kvDiskApp } from "./kv-disk/kv-disk.js";
+import { type KvOptions, kvApp } from "./kv/kv-machine.js";
+import { kvDiskApp } from "./kv-disk/kv-disk-machine.js";
 
 export { appFromModule } from "./app-module.js";
-export { type KvOptions, kvApp } from "./kv/kv.js";
 export { KvClient, type KvEntry, type KvListOptions, type KvShards, type KvWriter } from "./kv/kv-client.js";
 export {
   decodeKvAnswer,
@@ -22,7 +21,8 @@ export {
   type KvQuery,
   KvStatus,
 } from "./kv/kv-codec.js";
-export { kvDiskApp } from "./kv-disk/kv-disk.js";
+export { type KvOptions, kvApp } from "./kv/kv-machine.js";
+export { kvDiskApp } from "./kv-disk/kv-disk-machine.js";
 export { KV_DISK_KEY_BYTES_MAX } from "./kv-disk/pair-codec.js";
 
 /** The apps that every host registers. For `options` see KvOptions. */

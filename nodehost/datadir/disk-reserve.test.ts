@@ -4,7 +4,7 @@ import { test } from "node:test";
 import type { Files } from "../../shared/files/port.js";
 import type { DiskReserveState } from "../../shared/types/disk-state.js";
 import { ManualClock } from "../../test/kit/manual-clock.js";
-import { SimDisk } from "../testkit/files/sim-files.js";
+import { SimDisk } from "../testkit/files/sim-disk.js";
 import { DiskReserve, writeReleasingReserveIfFull } from "./disk-reserve.js";
 import { replaceFileDurably } from "./host-dir.js";
 

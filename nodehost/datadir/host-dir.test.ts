@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { OpError } from "../../shared/errors.js";
 import { tempDir } from "../../test/kit/temp.js";
-import { SimDisk } from "../testkit/files/sim-files.js";
+import { SimDisk } from "../testkit/files/sim-disk.js";
 import { isHostId, lockDirectory, openIdentity, readIdentity, replaceFileDurably } from "./host-dir.js";
 
 const ENV = createRealEnv();

@@ -70,7 +70,7 @@ export interface DirectoryLock {
 export const DEFAULT_DEPLOYMENT_ID = 1;
 
 /**
- * Name of the identity file. Each start replaces the whole file. DataDirExistenceMonitor checks that the file still
+ * Name of the identity file. Each start replaces the whole file. DataDirMonitor checks that the file still
  * exists.
  */
 export const IDENTITY_FILE_NAME = "host.json";

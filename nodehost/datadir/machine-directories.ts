@@ -10,7 +10,7 @@ import type { ReplicaKey } from "../logdb/port.js";
 import { type MachinePlace, replicaDirectoryName } from "../rsm/index.js";
 
 /** Creates, measures and removes the directories of a host's on-disk state machines. */
-export class StateMachineDirectories {
+export class MachineDirectories {
   readonly #files: Files;
   readonly #directory: string;
 

@@ -10,52 +10,57 @@ import { LIMITS } from "../../shared/limits.js";
 import { BlockBuilder } from "../../shared/raft/block.js";
 import type { WireMessage } from "../../shared/raft/message.js";
 import type { HostPulse } from "../../shared/raft/pulse.js";
-import { TimeSlicer } from "../../shared/scheduling/slicer.js";
 import { SlowCallLogger } from "../../shared/scheduling/slow-calls.js";
+import { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
 import { UncommittedChangeBudget } from "../../shared/types/change-budget.js";
 import type { ReplicaId, ShardId, Target } from "../../shared/types/ids.js";
 import { membersOf } from "../../shared/types/membership.js";
 import type { LogUpdate, ReplicaKey } from "../logdb/port.js";
 import type { Hello, SnapshotChunks, SnapshotHeader } from "../transport/port.js";
-import { AbandonedStateMachines } from "./abandoned-machines.js";
-import { ApplyProgressMonitor } from "./apply-watch.js";
-import { CapacityGuard } from "./capacity/capacity.js";
+import { CapacityGuard } from "./capacity/capacity-guard.js";
 import type { CapacityGuardDeps, CapacityGuardReplica } from "./capacity/ports.js";
-import { SnapshotTransferImpactMonitor } from "./common/client-delay.js";
-import { DEFAULT_ELECTION_TICKS } from "./common/config.js";
-import { LeaderlessShardMonitor } from "./common/leaderless.js";
-import { type DirectoryRefusal, formatDirectoryRefusal } from "./common/peer-memory.js";
+import { createLatencyMeters } from "./diagnostics/latency-sampler.js";
+import { LeaderlessShards } from "./diagnostics/leaderless-shards.js";
+import type { NewMemberHostProbe } from "./identity/host-probes.js";
+import { ApplyMonitor } from "./leadership/apply-monitor.js";
+import { LeadershipDrain, type LeadershipDrainDeps } from "./leadership/drain.js";
+import { SlowDiskMonitor } from "./leadership/slow-disk-monitor.js";
+import { AbandonedMachines } from "./lifecycle/abandoned-machines.js";
+import { JobQueue } from "./lifecycle/job-queue.js";
+import { type ReloadableConfig, reloadReplicaConfig } from "./lifecycle/reload.js";
+import { ReplicaPacker } from "./lifecycle/replica-packer.js";
+import { ShardLocks } from "./lifecycle/shard-locks.js";
+import {
+  appendDurably,
+  describePermanentStartFailure,
+  type ReplicaStartSpec,
+  startReplica,
+} from "./lifecycle/start.js";
+import { PeerReachability } from "./peer-reachability.js";
+import { PeerVerifier } from "./peer-verifier.js";
+import { DEFAULT_ELECTION_TICKS } from "./ports/config.js";
+import { type DirectoryRefusal, formatDirectoryRefusal } from "./ports/peer-memory.js";
 import type {
   EngineOptions,
   EngineStats,
   ReplicaDeps,
   StoppedShardStorage,
   UnstartableReplica,
-} from "./common/ports.js";
-import { SnapshotRateLimiter } from "./common/rate-limit.js";
-import { createLatencyMeters } from "./common/request-latency.js";
-import { RequestSequenceStore } from "./common/request-sequences.js";
-import { SnapshotSendSemaphore } from "./common/send-slots.js";
-import { WalQueue } from "./common/wal-queue.js";
-import { LeadershipDrain, type LeadershipDrainDeps } from "./drain.js";
-import { LeadershipHandovers } from "./hand-over.js";
-import type { NewMemberHostProbe } from "./identity/host-probes.js";
-import { JobQueue } from "./job-queue.js";
-import { IdleReplicaPacker } from "./packing.js";
-import { PeerVerifier } from "./peers.js";
+} from "./ports/ports.js";
+import { RequestSequences } from "./ports/request-sequences.js";
 import { QuiescenceHostWatch } from "./quiesce/host-watch.js";
-import { PeerReachabilityTracker } from "./reachability.js";
-import { type ReloadableConfig, reloadReplicaConfig } from "./reload.js";
-import type { Replica, ReplicaEngineDeps } from "./replica.js";
+import { Handovers } from "./replica/handovers.js";
+import type { Replica, ReplicaEngineDeps } from "./replica/replica.js";
 import { LogQueryLimiter } from "./requests/log-query.js";
 import { type RequestState, timeOutOverdueRequests } from "./requests/requests.js";
-import { ShardLocks } from "./shard-locks.js";
-import { SlowDiskMonitor } from "./slow-disk.js";
 import { receiveIncomingSnapshot } from "./snapshot-intake.js";
-import { computeHeartbeatGapMaxMs, ProcessStallDetector } from "./stall.js";
-import { appendDurably, describePermanentStartFailure, type ReplicaStartSpec, startReplica } from "./start.js";
+import { ClientDelay } from "./snapshot-limits/client-delay.js";
+import { SnapshotRateLimiter } from "./snapshot-limits/rate-limiter.js";
+import { SendSlots } from "./snapshot-limits/send-slots.js";
+import { computeHeartbeatGapMaxMs, StallDetector } from "./stall-detector.js";
 import type { EngineTurnContext } from "./turn.js";
 import { EngineTurnLoop } from "./turn-loop.js";
+import { WalQueue } from "./wal/wal-queue.js";
 
 const TURN_BUDGET_MS = 10;
 const RELEASE_AFTER_FATAL_MS = 1_000;
@@ -87,10 +92,10 @@ export class Engine {
    */
   onStarted: ((replica: Replica) => void) | undefined;
   readonly #wal: WalQueue;
-  readonly #ports: ReplicaEngineDeps;
+  readonly #deps: ReplicaEngineDeps;
   readonly #slowDisk: SlowDiskMonitor;
-  readonly #applying: ApplyProgressMonitor;
-  readonly #abandoned: AbandonedStateMachines;
+  readonly #applying: ApplyMonitor;
+  readonly #abandoned: AbandonedMachines;
   readonly #receiveRate: SnapshotRateLimiter;
   readonly #turns: EngineTurnLoop;
   readonly #peers: PeerVerifier;
@@ -99,9 +104,9 @@ export class Engine {
   readonly #saves: JobQueue;
   readonly #watched = new Set<RequestState>();
   readonly hosts: QuiescenceHostWatch;
-  readonly reachability: PeerReachabilityTracker;
-  readonly #leaderless: LeaderlessShardMonitor;
-  readonly #packing = new IdleReplicaPacker();
+  readonly reachability: PeerReachability;
+  readonly #leaderless: LeaderlessShards;
+  readonly #packing = new ReplicaPacker();
   readonly logQueries: LogQueryLimiter;
   readonly drain: LeadershipDrain;
   readonly slowCalls: SlowCallLogger;
@@ -110,7 +115,7 @@ export class Engine {
 
   constructor(options: EngineOptions) {
     const { env, logDb, transport, snapshots, snapshotRates, incarnation, rttMs } = options;
-    const clients = new SnapshotTransferImpactMonitor(env.now);
+    const clients = new ClientDelay(env.now);
     this.#receiveRate = new SnapshotRateLimiter(env, snapshotRates.receiveBytesPerSecond, clients);
     this.#options = options;
     this.slicer = new TimeSlicer(env, computeHeartbeatGapMaxMs(DEFAULT_ELECTION_TICKS, rttMs));
@@ -121,11 +126,11 @@ export class Engine {
       this.#turns.appended();
     };
     this.#wal = new WalQueue(logDb, (error) => this.fatal(error), appended, env.now);
-    const stall = new ProcessStallDetector(rttMs, env.now());
+    const stall = new StallDetector(rttMs, env.now());
     const ready = (replica: Replica): void => this.#turns.add(replica);
     this.hosts = new QuiescenceHostWatch(transport);
-    this.#leaderless = new LeaderlessShardMonitor({ ...options, hosts: this.hosts });
-    this.reachability = new PeerReachabilityTracker({ ...options, hosts: this.hosts });
+    this.#leaderless = new LeaderlessShards({ ...options, hosts: this.hosts });
+    this.reachability = new PeerReachability({ ...options, hosts: this.hosts });
     const watch: LeadershipDrainDeps["watch"] = (one) => this.watch(one);
     this.drain = new LeadershipDrain(this.#replicas, { now: env.now, ready, hosts: this.hosts, watch });
     this.slowCalls = new SlowCallLogger(env.logger);
@@ -138,11 +143,11 @@ export class Engine {
       slowCalls: this.slowCalls,
     };
     this.#turns = new EngineTurnLoop({ env, tickMs: rttMs, context, hosts: this.hosts, stall });
-    const handovers = new LeadershipHandovers(env.logger, env.now);
+    const handovers = new Handovers(env.logger, env.now);
     const giveUp: CapacityGuardDeps["giveUp"] = (replica, error) => void this.#giveUp(replica, error);
     const replicas = this.#replicas;
     this.capacity = new CapacityGuard({ env, logDb, wal: this.#wal, transport, handovers, replicas, giveUp });
-    this.#ports = {
+    this.#deps = {
       env,
       logger: env.logger,
       logDb,
@@ -160,11 +165,11 @@ export class Engine {
       diskChanges: new UncommittedChangeBudget(),
       diskShared: {},
       sendRate: new SnapshotRateLimiter(env, snapshotRates.sendBytesPerSecond, clients),
-      sendSlots: new SnapshotSendSemaphore(env.timers),
+      sendSlots: new SendSlots(env.timers),
       restoreRate: new SnapshotRateLimiter(env, 0, clients),
       peers: options.peers,
       builder: new BlockBuilder(),
-      sequences: new RequestSequenceStore(),
+      sequences: new RequestSequences(),
       events: options.events ?? (() => {}),
       notifyCommit: options.notifyCommit,
       latency: createLatencyMeters(env.metrics, clients),
@@ -176,9 +181,9 @@ export class Engine {
       membersChanged: (replica, added) => this.#peers.membersChanged(replica, added),
       snapshotJob: (job, cost) => this.#saves.run(job, cost),
     };
-    this.#applying = new ApplyProgressMonitor(this.#ports, this.#replicas);
-    this.#abandoned = new AbandonedStateMachines(env);
-    this.#peers = new PeerVerifier({ ports: this.#ports, replicas: this.#replicas, applying: this.#applying });
+    this.#applying = new ApplyMonitor(this.#deps, this.#replicas);
+    this.#abandoned = new AbandonedMachines(env);
+    this.#peers = new PeerVerifier({ deps: this.#deps, replicas: this.#replicas, applying: this.#applying });
     const isHoldingBack = (): boolean => this.capacity.writes.hasWaiting && this.#wal.window.isSlow;
     const appendAgeMs = (): number => logDb.appendAgeMs();
     this.#slowDisk = new SlowDiskMonitor({ rttMs, logger: env.logger, appendAgeMs, isHoldingBack });
@@ -211,7 +216,7 @@ export class Engine {
 
   /** Overrides the configured rates for sending and receiving snapshots. 0 restores the configured rates. */
   setSnapshotRate(bytesPerSecond: number): void {
-    this.#ports.sendRate.override(bytesPerSecond);
+    this.#deps.sendRate.override(bytesPerSecond);
     this.#receiveRate.override(bytesPerSecond);
   }
 
@@ -244,11 +249,7 @@ export class Engine {
     const signal = heapFull && spec.signal ? AbortSignal.any([heapFull, spec.signal]) : (heapFull ?? spec.signal);
     return this.#locks.run(shardId, async () => {
       try {
-        const { replica, found, isFirst } = await startReplica(
-          { ...spec, signal },
-          this.#ports,
-          this.#options.machines,
-        );
+        const { replica, found, isFirst } = await startReplica({ ...spec, signal }, this.#deps, this.#options.machines);
         const over = this.#closed || this.#refusal !== undefined || signal?.aborted === true;
         if (over) await replica.rsm.close();
         signal?.throwIfAborted();
@@ -263,7 +264,7 @@ export class Engine {
         this.#peers.started(replica, found, isFirst);
         this.#turns.add(replica);
         if (!this.#applying.isOpening) this.onStarted?.(replica);
-        this.#ports.events({ type: "replicaReady", shardId, replicaId: replica.replicaId });
+        this.#deps.events({ type: "replicaReady", shardId, replicaId: replica.replicaId });
         return replica;
       } catch (error) {
         const cause: unknown = heapFull?.aborted === true ? heapFull.reason : error;
@@ -314,12 +315,12 @@ export class Engine {
       this.capacity.heap.ended(shardId);
       this.#peers.ended(replica);
       replica.stop(new OpError("DL_ERR_SHARD_CLOSED", `shard ${shardId}`));
-      this.#ports.sequences.ended(replica, replica.requestCounts.nextSequence);
+      this.#deps.sequences.ended(replica, replica.requestCounts.nextSequence);
       this.hosts.track(replica);
       await this.#wal.whenIdle();
       await this.#unload(replica);
       this.#wal.discard(replica);
-      this.#ports.events({ type: "replicaUnloaded", shardId, replicaId: replica.replicaId });
+      this.#deps.events({ type: "replicaUnloaded", shardId, replicaId: replica.replicaId });
     });
   }
 
@@ -349,10 +350,10 @@ export class Engine {
    * Runs `work` while the shard cannot be started, stopped or removed. Rejects with DL_ERR_SYSTEM_BUSY if a start, stop
    * or removal is in progress.
    */
-  async exclusively<T>(shardId: ShardId, work: (ports: ReplicaDeps) => Promise<T>): Promise<T> {
+  async exclusively<T>(shardId: ShardId, work: (deps: ReplicaDeps) => Promise<T>): Promise<T> {
     this.#checkOpen();
     if (this.#locks.has(shardId)) throw new OpError("DL_ERR_SYSTEM_BUSY", `shard ${shardId} is starting or stopping`);
-    return this.#locks.run(shardId, () => work(this.#ports));
+    return this.#locks.run(shardId, () => work(this.#deps));
   }
 
   /**
@@ -371,13 +372,13 @@ export class Engine {
 
   async #remove(key: ReplicaKey): Promise<void> {
     const { shardId, replicaId } = key;
-    await appendDurably(this.#ports, { ...key, remove: true });
-    await this.#ports.peers.setUnproven(shardId, replicaId, false);
+    await appendDurably(this.#deps, { ...key, remove: true });
+    await this.#deps.peers.setUnproven(shardId, replicaId, false);
     await this.#options.snapshots.removeAll(shardId, replicaId);
     await this.#options.machines.remove(key);
-    this.#ports.sequences.forget(key);
+    this.#deps.sequences.forget(key);
     this.#abandoned.forget(key);
-    this.#ports.events({ ...key, type: "replicaDeleted" });
+    this.#deps.events({ ...key, type: "replicaDeleted" });
   }
 
   /**
@@ -387,8 +388,8 @@ export class Engine {
   async whileStopped<T>(shardId: ShardId, work: (shard: StoppedShardStorage) => Promise<T>): Promise<T> {
     this.#checkTakesPart();
     if (this.#replicas.has(shardId) || this.#locks.has(shardId)) throw new OpError("DL_ERR_SHARD_NOT_STOPPED");
-    const { logDb, snapshots } = this.#ports;
-    const append = (update: LogUpdate): Promise<void> => appendDurably(this.#ports, update);
+    const { logDb, snapshots } = this.#deps;
+    const append = (update: LogUpdate): Promise<void> => appendDurably(this.#deps, update);
     const remove = (replicaId: ReplicaId): Promise<void> => this.#remove({ shardId, replicaId });
     return this.#locks.run(shardId, () => work({ logDb, snapshots, append, remove }));
   }
@@ -407,7 +408,7 @@ export class Engine {
   /** Changes settings of a running replica; see reload.ts. */
   reload(replica: Replica, changes: ReloadableConfig): void {
     this.hosts.inform(replica);
-    reloadReplicaConfig(replica, changes, this.#ports);
+    reloadReplicaConfig(replica, changes, this.#deps);
     this.slicer.fitInto(computeHeartbeatGapMaxMs(replica.config.electionTicks, this.#options.rttMs));
   }
 
@@ -434,12 +435,12 @@ export class Engine {
   }
 
   onConnected(target: Target, peer: Hello): void {
-    this.#ports.events({ type: "connectionEstablished", target, hostId: peer.hostId, why: "" });
+    this.#deps.events({ type: "connectionEstablished", target, hostId: peer.hostId, why: "" });
     this.#peers.onConnected(target);
   }
 
   onUnreachable(target: Target, error?: OpError): void {
-    this.#ports.events({ type: "connectionFailed", target, hostId: "", why: error?.message ?? "" });
+    this.#deps.events({ type: "connectionFailed", target, hostId: "", why: error?.message ?? "" });
     this.reachability.onUnreachable(target, error);
     this.#peers.onUnreachable(target);
     for (const replica of this.#replicas.values()) {
@@ -452,7 +453,7 @@ export class Engine {
   async onSnapshot(from: Hello, header: SnapshotHeader, chunks: SnapshotChunks): Promise<void> {
     const replica = this.#replicas.get(header.shardId);
     await this.#peers.admitStream(from, header);
-    await receiveIncomingSnapshot(replica, { from, header, chunks }, this.#ports, {
+    await receiveIncomingSnapshot(replica, { from, header, chunks }, this.#deps, {
       rate: this.#receiveRate,
       space: this.capacity.copies,
     });
@@ -477,7 +478,7 @@ export class Engine {
       replica.fence(refusal.detail, refusal.code);
       this.#peers.ended(replica);
     }
-    const { logDb, events } = this.#ports;
+    const { logDb, events } = this.#deps;
     for (const key of logDb.list().present) {
       const { shardId, replicaId } = key;
       if (this.#replicas.has(shardId)) continue;
@@ -538,7 +539,7 @@ export class Engine {
     this.#replicas.clear();
     const closed = await Promise.allSettled(replicas.map((replica) => this.#unload(replica)));
     await this.#abandoned.whenClosed();
-    for (const { shardId, replicaId } of replicas) this.#ports.events({ type: "replicaUnloaded", shardId, replicaId });
+    for (const { shardId, replicaId } of replicas) this.#deps.events({ type: "replicaUnloaded", shardId, replicaId });
     for (const result of closed) if (result.status === "rejected") throw result.reason;
   }
 
@@ -565,7 +566,7 @@ export class Engine {
     const nowMs = this.#options.env.now();
     this.#wal.retry();
     this.capacity.tick(nowMs);
-    this.#ports.handovers.check();
+    this.#deps.handovers.check();
     this.#saves.check();
     this.#peers.tick(nowMs);
     this.#leaderless.tick(nowMs, this.#replicas.values(), this.hosts.quiescedCount === this.#replicas.size);

@@ -1,13 +1,21 @@
 /** Public interface of nodehost/engine. */
 
 export type { AutoPromote, ReplicaConfig } from "../../shared/types/replica-config.js";
+export { Engine } from "./engine.js";
+export type { DrainResult } from "./leadership/drain.js";
+export { compactStoppedReplica } from "./lifecycle/compaction.js";
+export type { ReloadableConfig } from "./lifecycle/reload.js";
+export { buildSoleMemberUpdate, type ExpectedLog, forceSoleMember } from "./lifecycle/sole-member.js";
+export type { ReplicaStartSpec } from "./lifecycle/start.js";
+export { readMembershipAtLogEnd } from "./lifecycle/stopped-membership.js";
+export type { PeerConnectionState } from "./peer-reachability.js";
 export {
   checkAutoPromoteMaxLag,
   completePromotionPolicy,
   completeReplicaConfig,
   managedShardPromotionError,
   toUserConfig,
-} from "./common/config.js";
+} from "./ports/config.js";
 export type {
   ConnectionEvent,
   DirectoryRefusedEvent,
@@ -22,15 +30,10 @@ export type {
   ShuttingDownEvent,
   SnapshotEvent,
   SnapshotSendEvent,
-} from "./common/events.js";
-export type { DirectoryRefusal, PeerRecordStore } from "./common/peer-memory.js";
-export type { EngineStats, StoppedShardStorage, UnstartableReplica } from "./common/ports.js";
-export { compactStoppedReplica } from "./compaction.js";
-export type { DrainResult } from "./drain.js";
-export { Engine } from "./engine.js";
-export type { PeerConnectionState } from "./reachability.js";
-export type { ReloadableConfig } from "./reload.js";
-export { Replica } from "./replica.js";
+} from "./ports/events.js";
+export type { DirectoryRefusal, PeerRecordStore } from "./ports/peer-memory.js";
+export type { EngineStats, StoppedShardStorage, UnstartableReplica } from "./ports/ports.js";
+export { Replica } from "./replica/replica.js";
 export { chosenLeaderOf } from "./requests/leader-choice.js";
 export { notLeaderError } from "./requests/leader-transfer.js";
 export { checkLogQueryRange, type LogQueryResult, type LogRange, readableLogRangeOf } from "./requests/log-query.js";
@@ -42,6 +45,3 @@ export {
   requestErrorOf,
 } from "./requests/requests.js";
 export type { SnapshotOptions } from "./snapshots/snapshotter.js";
-export { buildSoleMemberUpdate, type ExpectedLog, forceSoleMember } from "./sole-member.js";
-export type { ReplicaStartSpec } from "./start.js";
-export { readMembershipAtLogEnd } from "./stopped-membership.js";

@@ -7,10 +7,10 @@ import { isDiskFull, OpError } from "../../shared/errors.js";
 import { isWitnessSnapshot, MessageType, type SnapshotMeta } from "../../shared/raft/message.js";
 import type { ReplicaId } from "../../shared/types/ids.js";
 import type { Hello, SnapshotChunks, SnapshotHeader } from "../transport/port.js";
-import type { SnapshotSpaceGuard } from "./capacity/snapshot-space.js";
-import type { ReplicaDeps } from "./common/ports.js";
-import type { SnapshotRateLimiter } from "./common/rate-limit.js";
-import type { Replica } from "./replica.js";
+import type { SnapshotSpace } from "./capacity/snapshot-space.js";
+import type { ReplicaDeps } from "./ports/ports.js";
+import type { Replica } from "./replica/replica.js";
+import type { SnapshotRateLimiter } from "./snapshot-limits/rate-limiter.js";
 
 /** A snapshot that another host is sending: the sender, the snapshot's header, and its bytes. */
 export interface IncomingSnapshot {
@@ -32,8 +32,8 @@ export interface IncomingSnapshot {
 export async function receiveIncomingSnapshot(
   replica: Replica | undefined,
   incoming: IncomingSnapshot,
-  ports: ReplicaDeps,
-  { rate, space }: { readonly rate: SnapshotRateLimiter; readonly space: SnapshotSpaceGuard },
+  deps: ReplicaDeps,
+  { rate, space }: { readonly rate: SnapshotRateLimiter; readonly space: SnapshotSpace },
 ): Promise<void> {
   const { from, header, chunks } = incoming;
   const { shardId, to, term, lineage, snapshot } = header;
@@ -50,16 +50,16 @@ export async function receiveIncomingSnapshot(
   try {
     stored = replica.config.isWitness
       ? await takeNothing(to, snapshot, watched)
-      : await ports.snapshots.receive({ replicaId: to, onDisk: replica.rsm.onDisk }, snapshot, watched, goOnAt);
+      : await deps.snapshots.receive({ replicaId: to, onDisk: replica.rsm.onDisk }, snapshot, watched, goOnAt);
   } catch (error) {
     if (isDiskFull(error)) replica.snapshotter.refusedIndex = snapshot.index;
     throw error;
   }
   refuseOld(replica, header);
-  ports.events({ type: "snapshotReceived", shardId, replicaId: to, index: stored.index });
+  deps.events({ type: "snapshotReceived", shardId, replicaId: to, index: stored.index });
   const type = MessageType.InstallSnapshot;
   const installed = { type, shardId, from: header.from, to, term, lineage, snapshot: stored } as const;
-  replica.deliver(installed, from.hostId, ports.env.now());
+  replica.deliver(installed, from.hostId, deps.env.now());
 }
 
 /**

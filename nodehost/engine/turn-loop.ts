@@ -5,13 +5,13 @@
  */
 import type { Env } from "../../shared/env/env.js";
 import type { TimeMs } from "../../shared/types/ids.js";
-import { DeadlineWheel } from "./common/deadlines.js";
-import { HeartbeatFastPath } from "./heartbeats.js";
+import { HeartbeatFastPath } from "./heartbeat-fast-path.js";
 import type { QuiescenceHostWatch } from "./quiesce/host-watch.js";
-import type { Replica } from "./replica.js";
-import type { ProcessStallDetector } from "./stall.js";
+import { DeadlineWheel } from "./replica/deadline-wheel.js";
+import type { Replica } from "./replica/replica.js";
+import type { StallDetector } from "./stall-detector.js";
 import { type EngineTurnContext, runEngineTurn } from "./turn.js";
-import { EngineTurnPacer } from "./turn-pace.js";
+import { TurnPacer } from "./turn-pacer.js";
 
 /** The dependencies of an `EngineTurnLoop`. */
 export interface EngineTurnLoopDeps {
@@ -19,31 +19,31 @@ export interface EngineTurnLoopDeps {
   readonly tickMs: number;
   readonly context: EngineTurnContext;
   readonly hosts: QuiescenceHostWatch;
-  readonly stall: ProcessStallDetector;
+  readonly stall: StallDetector;
 }
 
 /** Collects the replicas that have something to do, and runs them together in the engine's next turn (turn.ts). */
 export class EngineTurnLoop {
   readonly beats: HeartbeatFastPath;
-  readonly #parts: EngineTurnLoopDeps;
+  readonly #deps: EngineTurnLoopDeps;
   /**
    * A timer wheel that holds the replicas by their next deadline. Each replica is put back into the wheel after it has
    * been processed.
    */
   readonly #deadlines: DeadlineWheel<Replica>;
   readonly #counts = { ticks: 0, turns: 0, steps: 0 };
-  readonly #pace: EngineTurnPacer;
+  readonly #pace: TurnPacer;
   #ready: Replica[] = [];
   #stopped = false;
-  /** True if a stall of this process has ended since the last tick (stall.ts). */
+  /** True if a stall of this process has ended since the last tick (stall-detector.ts). */
   #stalled = false;
 
-  constructor(parts: EngineTurnLoopDeps) {
-    this.#parts = parts;
-    this.#deadlines = new DeadlineWheel(parts.tickMs, parts.env.now());
-    const { hosts, stall } = parts;
-    const writing = (): boolean => parts.context.wal.writing;
-    this.#pace = new EngineTurnPacer({ timers: parts.env.timers, writing, turn: () => this.#run() });
+  constructor(deps: EngineTurnLoopDeps) {
+    this.#deps = deps;
+    this.#deadlines = new DeadlineWheel(deps.tickMs, deps.env.now());
+    const { hosts, stall } = deps;
+    const writing = (): boolean => deps.context.wal.writing;
+    this.#pace = new TurnPacer({ timers: deps.env.timers, writing, turn: () => this.#run() });
     const settled = (replica: Replica): void => {
       this.#settle(replica);
       this.#pace.want();
@@ -72,7 +72,7 @@ export class EngineTurnLoop {
    * wake.
    */
   hostsChanged(): void {
-    if (this.#parts.hosts.pending && !this.#stopped) this.#pace.want();
+    if (this.#deps.hosts.pending && !this.#stopped) this.#pace.want();
   }
 
   stop(): void {
@@ -87,7 +87,7 @@ export class EngineTurnLoop {
 
   /** The host's tick: handles every replica whose deadline has expired. */
   tick(nowMs: TimeMs): void {
-    const { hosts, stall, context } = this.#parts;
+    const { hosts, stall, context } = this.#deps;
     this.#counts.ticks += 1;
     const stalled = stall.note(nowMs, "tick") || this.#stalled;
     this.#stalled = false;
@@ -105,12 +105,12 @@ export class EngineTurnLoop {
    * replica, whether it was caused by input or by a deadline.
    */
   #settle(replica: Replica): void {
-    this.#parts.hosts.track(replica);
+    this.#deps.hosts.track(replica);
     this.#deadlines.arm(replica);
   }
 
   #run(): number {
-    const { hosts, stall, context } = this.#parts;
+    const { hosts, stall, context } = this.#deps;
     const nowMs = context.now();
     if (stall.note(nowMs, "turn")) this.#stalled = true;
     hosts.wakeSome(nowMs);

@@ -6,8 +6,8 @@
 import { SLOW_CALL_RUN_TIME_MS, type SlowCallLogger } from "../../shared/scheduling/slow-calls.js";
 import type { TimeMs } from "../../shared/types/ids.js";
 import type { Transport } from "../transport/port.js";
-import type { WalQueue } from "./common/wal-queue.js";
-import type { Replica } from "./replica.js";
+import type { Replica } from "./replica/replica.js";
+import type { WalQueue } from "./wal/wal-queue.js";
 
 /**
  * A turn processes its replicas in groups of this size. A group is small enough that its replicas stay in the CPU

@@ -21,7 +21,7 @@ import { errorToWire } from "../../shared/wire/grpc-status.js";
 import { Hosts } from "../../test/kit/hosts.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { defineObject, encodeValue, isRefusal, objectApp, objectCalls, Refusal } from "../objects.js";
-import { CallBlockAnswers, type CallBlockStream } from "./block-answers.js";
+import { BlockAnswers, type CallBlockStream } from "./block-answers.js";
 
 const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 
@@ -210,7 +210,7 @@ test("the queries of a block stop while their answers are unread, and all memory
   const calls = new Array(100).fill({});
   const leader = () => ({ leaderReplicaId: 0, leaderTerm: 0 });
   const arrived = { stream, id: 1, sinceMs: 0, memory: memory.begin(connection) };
-  const block = new CallBlockAnswers(arrived, { shardId: 1, calls, timeoutMs: undefined, leader });
+  const block = new BlockAnswers(arrived, { shardId: 1, calls, timeoutMs: undefined, leader });
   const large = new Uint8Array(LIMITS.connectionCallBytesMin / 2);
   let runs = 0;
   await block.lookUp(

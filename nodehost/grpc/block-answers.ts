@@ -21,7 +21,7 @@ export interface CallBlockStream {
    * Called when the block has begun to pack answers into a shared buffer. The stream must call the block's `flush`
    * before it queues or sends any other answer.
    */
-  onPacked(block: CallBlockAnswers): void;
+  onPacked(block: BlockAnswers): void;
   /** Records the latency of answered calls. */
   onAnswered(shardId: ShardId, sinceMs: TimeMs, calls: number): void;
   errorOf(error: unknown): NonNullable<OutgoingAnswer["error"]>;
@@ -45,7 +45,7 @@ export interface CallBlockContent {
 }
 
 /** Collects the answers to one block (a batch of object calls), and packs the small ones into shared messages. */
-export class CallBlockAnswers implements CallBatch {
+export class BlockAnswers implements CallBatch {
   readonly shardId: ShardId;
   readonly calls: readonly ObjectCall[];
   readonly timeoutMs: number | undefined;

@@ -5,7 +5,7 @@ import { connect } from "node:http2";
 import { PassThrough } from "node:stream";
 import { type TestContext, test } from "node:test";
 import { Client, credentials, Metadata, Server } from "@grpc/grpc-js";
-import { GrpcServerLimiter } from "../../shared/access/index.js";
+import { CallLimits } from "../../shared/access/index.js";
 import { QUEUED_CALLS_PER_HOST_MAX } from "../../shared/client/hosts/call-queue.js";
 import { HostClient, ShardClient } from "../../shared/client/index.js";
 import { isOpError, OpError } from "../../shared/errors.js";
@@ -14,9 +14,9 @@ import { CallMemoryBudget } from "../../shared/wire/call-memory.js";
 import { CALLS_STREAM_METHOD, type OutgoingAnswer, type OutgoingCallsReply } from "../../shared/wire/index.js";
 import { createSteadyEnv } from "../../test/kit/steady.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
+import { CALL_START_BUDGET_MS, CONSECUTIVE_CALLS_PER_STREAM } from "./call-start-scheduler.js";
 import { CallStreams, type CallStreamsOptions } from "./call-streams.js";
-import { CALL_START_BUDGET_MS, CONSECUTIVE_CALLS_PER_STREAM } from "./call-turns.js";
-import { OpenCallsLimit } from "./call-window.js";
+import { CallWindow } from "./call-window.js";
 import { bindServer } from "./grpc-service.js";
 
 /** For calls that must not end by their timeout. */
@@ -27,7 +27,7 @@ const WRITTEN = { value: 1, data: Buffer.from("done"), index: 7, leaderReplicaId
 /** The clock of the streams is frozen by default, so windows and turns do not depend on the machine. */
 async function serve(t: TestContext, calls: Partial<Calls>, now = () => 0, memory?: CallMemoryBudget) {
   const env = createSteadyEnv();
-  const limits = new GrpcServerLimiter(env, memory);
+  const limits = new CallLimits(env, memory);
   const server = new Server(limits.serverOptions());
   const streams = new CallStreams({
     calls: {
@@ -376,7 +376,7 @@ test("calls that stay open while the window shrinks do not make the host refuse 
   });
   const waiting = Array.from({ length: 512 }, () => client.propose(1, "x", LONG_TIMEOUT));
   await client.propose(2, "x", LONG_TIMEOUT);
-  t.mock.method(OpenCallsLimit.prototype, "share", () => 16);
+  t.mock.method(CallWindow.prototype, "share", () => 16);
   for (let i = 0; i < 2; i++) await client.propose(2, "x", LONG_TIMEOUT);
   stuck.open();
   await Promise.all(waiting);

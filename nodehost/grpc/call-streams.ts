@@ -7,10 +7,10 @@
  */
 
 import type { ServerDuplexStream } from "@grpc/grpc-js";
-import type { GrpcServerLimiter } from "../../shared/access/index.js";
+import type { CallLimits } from "../../shared/access/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
-import type { CallScheduler } from "../../shared/scheduling/call-slices.js";
+import type { CallScheduler } from "../../shared/scheduling/call-scheduler.js";
 import type { OverloadMeter } from "../../shared/scheduling/overload-meter.js";
 import { isSafeUint, type ShardId, type TimeMs } from "../../shared/types/ids.js";
 import { type CallMemoryAccount, CallMemoryBudget } from "../../shared/wire/call-memory.js";
@@ -24,12 +24,12 @@ import {
   openCallSlotsOf,
 } from "../../shared/wire/calls.js";
 import { errorToWire } from "../../shared/wire/grpc-status.js";
-import type { CallBlockAnswers, CallBlockStream } from "./block-answers.js";
-import { CallStartScheduler, CONSECUTIVE_CALLS_PER_STREAM } from "./call-turns.js";
-import { OPEN_CALLS_LIMIT_MIN, OpenCallsLimit } from "./call-window.js";
-import type { ObjectService } from "./object-calls.js";
-import type { RoutedShardCalls } from "./routed-calls.js";
-import { ShardWaitTracker } from "./shard-waits.js";
+import type { BlockAnswers, CallBlockStream } from "./block-answers.js";
+import { CallStartScheduler, CONSECUTIVE_CALLS_PER_STREAM } from "./call-start-scheduler.js";
+import { CallWindow, OPEN_CALLS_LIMIT_MIN } from "./call-window.js";
+import type { ObjectService } from "./object-service.js";
+import type { RoutedCalls } from "./routed-calls.js";
+import { ShardWaits } from "./shard-waits.js";
 
 /**
  * Maximum total size of the commands and queries that one stream has open, that is, not yet answered. It must exceed
@@ -56,11 +56,11 @@ export type CallsDuplex = Pick<ServerDuplexStream<OutgoingCallsRequest, Outgoing
 
 /** The dependencies of `CallStreams`: the services that execute calls, and the host's limits. */
 export interface CallStreamsOptions {
-  readonly calls: Pick<RoutedShardCalls, "propose" | "proposeBatch" | "read">;
+  readonly calls: Pick<RoutedCalls, "propose" | "proposeBatch" | "read">;
   readonly objects?: Pick<ObjectService, "call" | "callAll" | "list" | "forward">;
   readonly env: Env;
   /** Memory limits of the gRPC server. */
-  readonly limits?: Pick<GrpcServerLimiter, "of">;
+  readonly limits?: Pick<CallLimits, "of">;
   /**
    * The meter has two uses:
    * - It measures the time that calls spend in application code. If calls are expensive, the host lowers the minimum of
@@ -76,16 +76,16 @@ export interface CallStreamsOptions {
 /** Serves all call streams of a host. A call stream is a gRPC stream on which one client sends many calls. */
 export class CallStreams {
   readonly #options: CallStreamsOptions;
-  readonly #window: OpenCallsLimit;
+  readonly #window: CallWindow;
   readonly #turns: CallStartScheduler;
-  readonly #waits: ShardWaitTracker;
+  readonly #waits: ShardWaits;
   readonly #streams = new Set<CallStream>();
   #isClosing = false;
 
   constructor(options: CallStreamsOptions) {
     this.#options = options;
-    this.#window = new OpenCallsLimit(options.meter?.admitsAll === true ? undefined : options.meter);
-    this.#waits = new ShardWaitTracker(options.slices);
+    this.#window = new CallWindow(options.meter?.admitsAll === true ? undefined : options.meter);
+    this.#waits = new ShardWaits(options.slices);
     this.#turns = new CallStartScheduler(options.env.now, (call) => options.env.timers.soon(call));
   }
 
@@ -150,18 +150,18 @@ interface Waiting {
 
 /** The limits that all streams of a host share. */
 interface Shared {
-  readonly window: OpenCallsLimit;
+  readonly window: CallWindow;
   readonly turns: CallStartScheduler;
-  readonly waits: ShardWaitTracker;
+  readonly waits: ShardWaits;
   /** Returns the number of open calls that each stream may currently have. */
   readonly share: () => number;
 }
 
 class CallStream implements CallBlockStream {
   readonly #turns: CallStartScheduler;
-  readonly #waits: ShardWaitTracker;
+  readonly #waits: ShardWaits;
   readonly #duplex: CallsDuplex;
-  readonly #window: OpenCallsLimit;
+  readonly #window: CallWindow;
   readonly #options: CallStreamsOptions;
   readonly #share: () => number;
   readonly #memory: CallMemoryAccount;
@@ -173,7 +173,7 @@ class CallStream implements CallBlockStream {
    * all queued answers. To keep that order, the packed answers are moved to the queue before any further answer is
    * queued.
    */
-  #packing: CallBlockAnswers | undefined;
+  #packing: BlockAnswers | undefined;
   #unsentBytes = 0;
   #open = 0;
   #lastId = 0;
@@ -334,7 +334,7 @@ class CallStream implements CallBlockStream {
     return wire;
   }
 
-  onPacked(block: CallBlockAnswers): void {
+  onPacked(block: BlockAnswers): void {
     if (this.#packing !== block) this.#queuePacked();
     this.#packing = block;
     if (this.#isEnded) this.#queuePacked();

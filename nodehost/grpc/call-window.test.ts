@@ -1,10 +1,10 @@
 /** The window depends on the rate of answers, not on the number of calls that clients make. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { OpenCallsLimit } from "./call-window.js";
+import { CallWindow } from "./call-window.js";
 
 /** Answers `perMs` calls per millisecond for one second, each after `latencyMs`. */
-function run(window: OpenCallsLimit, fromMs: number, perMs: number, latencyMs: number): number {
+function run(window: CallWindow, fromMs: number, perMs: number, latencyMs: number): number {
   for (let ms = fromMs; ms < fromMs + 1_000; ms++) {
     for (let i = 0; i < perMs; i++) window.onAnswer(latencyMs, ms);
     window.measure(ms);
@@ -13,7 +13,7 @@ function run(window: OpenCallsLimit, fromMs: number, perMs: number, latencyMs: n
 }
 
 test("the window is the reply rate times the sum of the shortest latency and a short wait", () => {
-  const window = new OpenCallsLimit();
+  const window = new CallWindow();
   assert.equal(window.calls, 1_024);
   let nowMs = run(window, 0, 50, 10);
   const atBest = window.calls;
@@ -26,19 +26,19 @@ test("the window is the reply rate times the sum of the shortest latency and a s
 });
 
 test("half of the window keeps a slow network busy", () => {
-  const window = new OpenCallsLimit();
+  const window = new CallWindow();
   run(window, 0, 20, 300);
   assert.ok(window.calls / 2 >= 20 * 300, `${window.calls}`);
 });
 
 test("streams share the window, and each one gets a part", () => {
-  const window = new OpenCallsLimit();
+  const window = new CallWindow();
   assert.deepEqual([window.share(0), window.share(4), window.share(10_000)], [1_024, 256, 16]);
 });
 
 test("under overload, the window holds 400 ms of expensive calls, and grows again when calls are only slow", () => {
   const meter = { applicationMs: 0, hasRejectedRecently: false };
-  const window = new OpenCallsLimit(meter);
+  const window = new CallWindow(meter);
   let nowMs = 0;
   const measure = (costMs: number): number => {
     for (let i = 0; i < 25; i++) {

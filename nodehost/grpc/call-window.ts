@@ -49,7 +49,7 @@ const STREAM_MIN = 16;
 type CallMeter = Pick<OverloadMeter, "applicationMs" | "hasRejectedRecently">;
 
 /** Computes how many calls may be open on all call streams of a host together. */
-export class OpenCallsLimit {
+export class CallWindow {
   #calls = OPEN_CALLS_LIMIT_MIN;
   #answered = 0;
   #latencySumMs = 0;

@@ -9,7 +9,7 @@ import {
   ServerInterceptingCall,
   type ServerInterceptor,
 } from "@grpc/grpc-js";
-import { demandRole, GrpcServerLimiter, type Guard } from "../../shared/access/index.js";
+import { CallLimits, demandRole, type Guard } from "../../shared/access/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { isUnixSocketAddress } from "../../shared/input/host-port.js";
@@ -33,13 +33,13 @@ import type { RegistryFeed } from "../api/registry-feed.js";
 import { DEFAULT_DEPLOYMENT_ID } from "../datadir/host-dir.js";
 import type { App } from "../rsm/index.js";
 import { createAskHostHandlers } from "./ask-calls.js";
+import { CallForwarder } from "./call-forwarder.js";
 import { CallStreams, type CallsDuplex } from "./call-streams.js";
-import { LocalShardCalls, throwUnlessCompleted, toRemoteCallOptions } from "./data-calls.js";
-import { CallForwarder } from "./forwarder.js";
-import { holdsObjects, ObjectService } from "./object-calls.js";
+import { LocalCalls, throwUnlessCompleted, toRemoteCallOptions } from "./local-calls.js";
+import { holdsObjects, ObjectService } from "./object-service.js";
 import { NODE_HOST_REQUIRED_ROLES } from "./permissions.js";
 import { createBackupPinHandlers } from "./pin-calls.js";
-import { RoutedShardCalls } from "./routed-calls.js";
+import { RoutedCalls } from "./routed-calls.js";
 import { createExportUploadHandlers } from "./upload-calls.js";
 
 /** The options of `startNodeHostService`, which starts a host's gRPC API. */
@@ -78,7 +78,7 @@ interface Listener {
 export async function startNodeHostService(options: GrpcServiceOptions): Promise<GrpcService> {
   const { guard, host, registry, env } = options;
   const service = { ...NODE_HOST_SERVICE, calls: CALLS_STREAM_METHOD };
-  const limits = new GrpcServerLimiter(env);
+  const limits = new CallLimits(env);
   const deploymentId = deploymentOf(host);
   const network = host.options.factories?.api?.();
   const onBug = (method: string, error: unknown): void =>
@@ -96,7 +96,7 @@ export async function startNodeHostService(options: GrpcServiceOptions): Promise
     network,
   });
   const objects = new ObjectService({ host, registry, forwarder, isGuarded: guard !== undefined });
-  const calls = new RoutedShardCalls(new LocalShardCalls(host, registry, env, objects), forwarder);
+  const calls = new RoutedCalls(new LocalCalls(host, registry, env, objects), forwarder);
   const slices = host.slicer.calls;
   const streams = new CallStreams({ calls, objects, env, limits, meter: slices.meter, slices });
   const unary = createGrpcHandlers(NODE_HOST_SERVICE, handlers({ ...options, calls, deploymentId }), onBug, limits);
@@ -171,7 +171,7 @@ const LOG_QUERY_BYTES = 1024 * 1024;
 type Service = GrpcHandlers<typeof NODE_HOST_SERVICE>;
 
 function handlers(
-  options: GrpcServiceOptions & { readonly calls: RoutedShardCalls; readonly deploymentId: () => number },
+  options: GrpcServiceOptions & { readonly calls: RoutedCalls; readonly deploymentId: () => number },
 ): Service {
   const { host, apps, info, registry, deploymentId } = options;
   return {
@@ -272,7 +272,7 @@ type DataCallNames =
   | "markState"
   | "getStateHash";
 
-function dataHandlers(host: HostCalls, calls: RoutedShardCalls): Pick<Service, DataCallNames> {
+function dataHandlers(host: HostCalls, calls: RoutedCalls): Pick<Service, DataCallNames> {
   return {
     propose: (request, limit) => calls.propose(request, limit),
     proposeBatch: (request, limit) => calls.proposeBatch(request, limit),

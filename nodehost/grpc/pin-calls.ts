@@ -11,8 +11,8 @@ import type { ShardId } from "../../shared/types/ids.js";
 import type { GrpcHandlers, NODE_HOST_SERVICE } from "../../shared/wire/index.js";
 import type { PinnedReplicaState } from "../api/exporter.js";
 import type { HostCalls } from "../api/host-calls.js";
-import { toRemoteCallOptions } from "./data-calls.js";
-import { throwUnlessObjectShard } from "./object-calls.js";
+import { toRemoteCallOptions } from "./local-calls.js";
+import { throwUnlessObjectShard } from "./object-service.js";
 
 type PinHandlers = Pick<GrpcHandlers<typeof NODE_HOST_SERVICE>, "pinState" | "exportPinned" | "streamExport">;
 

@@ -1,20 +1,20 @@
 /** Serves each call with the replica on this host, or forwards it if this host cannot serve it. */
 
-import { createCallTimeLimits, type HostCallSender, LatestValueBuffer } from "../../shared/client/port.js";
+import { createCallTimeLimits, type HostCallSender, LatestValue } from "../../shared/client/port.js";
 import { NODE_HOST_SERVICE, type OutgoingAnswer } from "../../shared/wire/index.js";
+import type { CallForwarder } from "./call-forwarder.js";
 import type {
   BatchProposalRequestOnWire,
   CloseSessionRequestOnWire,
   GrpcCallContext,
-  LocalShardCalls,
+  LocalCalls,
   NullableFields,
   OpenSessionRequestOnWire,
   ProposeRequestOnWire,
   ReadRequestOnWire,
   WatchReply,
   WatchRequestOnWire,
-} from "./data-calls.js";
-import type { CallForwarder } from "./forwarder.js";
+} from "./local-calls.js";
 
 type Reply<Kind extends "propose" | "proposeBatch" | "read"> = NonNullable<OutgoingAnswer[Kind]>;
 type RemoteCall<T> = (link: HostCallSender, timeoutMs: number) => Promise<T>;
@@ -25,11 +25,11 @@ type Relayed = Omit<WatchReply, "data"> & { data: Uint8Array };
 type Replies = AsyncIterator<NullableFields<WatchReply>>;
 
 /** Serves proposals, reads, watches and sessions with the local replica, or else forwards them to another host. */
-export class RoutedShardCalls {
-  readonly #local: LocalShardCalls;
+export class RoutedCalls {
+  readonly #local: LocalCalls;
   readonly #forwarder: Pick<CallForwarder, "forward" | "forCaller">;
 
-  constructor(local: LocalShardCalls, forwarder: Pick<CallForwarder, "forward" | "forCaller">) {
+  constructor(local: LocalCalls, forwarder: Pick<CallForwarder, "forward" | "forCaller">) {
     this.#local = local;
     this.#forwarder = forwarder;
   }
@@ -160,7 +160,7 @@ export class RoutedShardCalls {
  */
 async function* relay(source: AsyncIterable<Relayed>, limit: GrpcCallContext): AsyncGenerator<WatchReply> {
   const waiting = limit.bytes.sibling();
-  const newest = new LatestValueBuffer<Relayed>();
+  const newest = new LatestValue<Relayed>();
   const read = async (): Promise<void> => {
     for await (const reply of source) {
       waiting.setAnswer(0);

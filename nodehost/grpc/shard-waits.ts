@@ -5,14 +5,14 @@
  * to the load that made it wait.
  */
 import { ANSWER_GRACE_MS, HOST_SILENCE_TIMEOUT_MS } from "../../shared/client/port.js";
-import type { CallScheduler } from "../../shared/scheduling/call-slices.js";
+import type { CallScheduler } from "../../shared/scheduling/call-scheduler.js";
 import type { ShardId, TimeMs } from "../../shared/types/ids.js";
 
 /** The largest value of `ShardWait.wait_ms`. */
 const UNLIMITED_MS = 2 ** 32 - 1;
 
 /** Tracks how long the calls of each shard currently wait on this host, so that clients can be told. */
-export class ShardWaitTracker {
+export class ShardWaits {
   readonly #slices: Pick<CallScheduler, "hasWaiting"> | undefined;
   /** The slowest recent answer of each shard. */
   readonly #slowest = new Map<ShardId, { readonly latencyMs: number; readonly answeredMs: TimeMs }>();

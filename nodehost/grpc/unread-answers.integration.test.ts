@@ -14,7 +14,7 @@ import { tempDir } from "../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { type App, type IMasterClient, NodeHost, type StateMachine } from "../index.js";
 import { defineObject, objectApp, objectCalls } from "../objects.js";
-import { SimBroker } from "../testkit/bus/sim-bus.js";
+import { SimBroker } from "../testkit/bus/sim-broker.js";
 
 setFlagsFromString("--expose-gc");
 const collect: () => void = runInNewContext("gc");

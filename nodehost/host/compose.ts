@@ -5,7 +5,7 @@
 
 import { type Env, noMetrics } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
-import { PrometheusTextMetrics, teeMetrics } from "../../shared/env/text-metrics.js";
+import { TextMetrics, teeMetrics } from "../../shared/env/text-metrics.js";
 import { OpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
@@ -14,12 +14,11 @@ import { LIMITS } from "../../shared/limits.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
 import { openCertificates } from "../../shared/tls/index.js";
 import { fetchDeploymentId } from "../agent/find-deployment.js";
-import { PostCrashDataCheck } from "../api/crash-check.js";
-import { PeriodicDataCheck } from "../api/data-check.js";
-import { ReplicaDataVerifier } from "../api/data-reader.js";
+import { CrashCheck } from "../api/crash-check.js";
+import { DataVerifier } from "../api/data-verifier.js";
 import { EventHub } from "../api/event-hub.js";
 import { HostClock } from "../api/host-clock.js";
-import { LeaderUpdateHub } from "../api/leader-hub.js";
+import { LeaderHub } from "../api/leader-hub.js";
 import { WhileLeaderRunners } from "../api/leader-runs.js";
 import {
   DEFAULT_CLOSE_TIMEOUT_MS,
@@ -28,11 +27,14 @@ import {
   type RegistryFactory,
 } from "../api/options.js";
 import type { Parts } from "../api/parts.js";
-import { SessionExpirer } from "../api/session-expiry.js";
-import { DurableAddressBook } from "../datadir/address-book.js";
+import { PeriodicDataCheck } from "../api/periodic-data-check.js";
+import { SessionExpiry } from "../api/session-expiry.js";
+import { DataDirMonitor } from "../datadir/data-dir-monitor.js";
 import { dataPathsOf } from "../datadir/data-paths.js";
-import { DataDirExistenceMonitor } from "../datadir/directory-watch.js";
 import { DiskReserve, writeReleasingReserveIfFull } from "../datadir/disk-reserve.js";
+import { DurableAddressBook } from "../datadir/durable-address-book.js";
+import { DurablePeerRecordStore, PEERS_FILE } from "../datadir/durable-peer-record-store.js";
+import { DurableStringMap } from "../datadir/durable-string-map.js";
 import {
   DEFAULT_DEPLOYMENT_ID,
   type ExpectedIdentity,
@@ -45,17 +47,15 @@ import {
   storeDeploymentId,
   storeFeatureLevels,
 } from "../datadir/host-dir.js";
-import { StateMachineDirectories } from "../datadir/machine-directories.js";
-import { DurablePeerRecordStore, PEERS_FILE } from "../datadir/peer-register.js";
-import { DurableStringMap } from "../datadir/row-file.js";
+import { MachineDirectories } from "../datadir/machine-directories.js";
 import { type DirectoryRefusal, Engine } from "../engine/index.js";
 import { createLmdbCheckpointFactory } from "../logdb/lmdb-checkpoint.js";
 import type { LogDb } from "../logdb/port.js";
 import { openWalLogDb } from "../logdb/wal-open.js";
-import { HostFeatureLevel } from "../peers/host-level.js";
+import { HostLevel } from "../peers/host-level.js";
+import { PeerMessageFilter } from "../peers/message-filter.js";
 import { PeerClocks } from "../peers/peer-clocks.js";
-import { PeerConnectivityCheck } from "../peers/peer-contacts.js";
-import { PeerMessageFilter } from "../peers/peer-gate.js";
+import { PeerContacts } from "../peers/peer-contacts.js";
 import { withPeerFeatureLevelCheck } from "../peers/peer-rules.js";
 import { createSnapshotStore, type SnapshotStore } from "../rsm/index.js";
 import { type AddressBook, createTcpTransport, type Transport, type TransportTls } from "../transport/index.js";
@@ -63,7 +63,7 @@ import { CleanupStack } from "./cleanup-stack.js";
 
 /** Opens all parts of a host in order: directory, identity, log, snapshots, engine, network. */
 export async function openHostParts(options: NodeHostOptions): Promise<Parts> {
-  const metrics = new PrometheusTextMetrics();
+  const metrics = new TextMetrics();
   const env = withMetrics(options, metrics);
   const files = options.files ?? createRealFiles();
   const cleanup = new CleanupStack();
@@ -87,13 +87,13 @@ export async function openHostParts(options: NodeHostOptions): Promise<Parts> {
       crc32: env.crc32,
     });
     await snapshots.removeOrphans(recordedSnapshots(logDb));
-    const machines = new StateMachineDirectories(files, options.dataDir);
+    const machines = new MachineDirectories(files, options.dataDir);
     await machines.removeOrphans(logDb.recovery().removed);
     const addressBook = await openRegistry(options, { env, files, identity });
     cleanup.add("address book", async () => addressBook.close?.());
     const peers = await openPeers(options, { env, files, identity, fatal });
     cleanup.add("memory of peers", () => peers.close());
-    const leaders = new LeaderUpdateHub();
+    const leaders = new LeaderHub();
     const events = new EventHub({ timers: env.timers, logger: env.logger, listeners: options.listeners });
     cleanup.add("events", async () => events.close());
     const level = makeLevel(options, files, env, levels);
@@ -108,12 +108,12 @@ export async function openHostParts(options: NodeHostOptions): Promise<Parts> {
     const parts = { env, identity, logDb, snapshots, machines, addressBook, transport, leaders, events, fatal, peers };
     const engine: Engine = makeEngine(options, parts);
     cleanup.add("replicas", () => engine.close());
-    const contacts = new PeerConnectivityCheck({ env, hostId: identity.hostId, transport });
+    const contacts = new PeerContacts({ env, hostId: identity.hostId, transport });
     const gate = new PeerMessageFilter({ env, engine, peers, addressBook, transport, contacts, clocks });
     const { raftAddress } = await transport.start(gate);
     addressBook.learn(identity.hostId, raftAddress, identity.incarnation.counter);
     engine.start();
-    const expiry = new SessionExpirer(engine, env, options.sessionTimeoutMs ?? 0);
+    const expiry = new SessionExpiry(engine, env, options.sessionTimeoutMs ?? 0);
     cleanup.add("expiry of sessions", async () => expiry.stop());
     const reader = checkData(options, { env, files, snapshots, engine }, cleanup);
     // Watch only a real directory: no other process can remove or fill a simulated one.
@@ -143,11 +143,11 @@ function checkData(
   { dataDir, dataCheckIntervalMs, files: simulated }: NodeHostOptions,
   { env, files, snapshots, engine }: Pick<Parts, "env" | "files" | "engine"> & { readonly snapshots: SnapshotStore },
   cleanup: CleanupStack,
-): ReplicaDataVerifier {
+): DataVerifier {
   const intervalMs = dataCheckIntervalMs ?? (simulated === undefined ? LIMITS.dataCheckIntervalMs : 0);
-  const reader = new ReplicaDataVerifier(env, snapshots, engine.slicer);
+  const reader = new DataVerifier(env, snapshots, engine.slicer);
   const check = new PeriodicDataCheck({ env, files, dataDir, engine, reader, intervalMs });
-  const afterCrash = new PostCrashDataCheck(env, reader);
+  const afterCrash = new CrashCheck(env, reader);
   engine.onStarted = (replica) => afterCrash.started(replica);
   cleanup.add("check of the data", async () => {
     afterCrash.close();
@@ -163,12 +163,7 @@ async function watchDirectory(
   cleanup: CleanupStack,
 ): Promise<void> {
   const place = { dataDir, walDir };
-  const watch = new DataDirExistenceMonitor(
-    env,
-    files,
-    { ...place, hasOwnLog: factories?.logDb !== undefined },
-    fatal.fromLog,
-  );
+  const watch = new DataDirMonitor(env, files, { ...place, hasOwnLog: factories?.logDb !== undefined }, fatal.fromLog);
   cleanup.add("watch of the directory", async () => watch.stop());
   const { capacity } = engine;
   const isLogFull = (): boolean => capacity.isLogFull;
@@ -205,7 +200,7 @@ function deploymentTaker(files: Files, dataDir: string, identity: HostIdentity):
 /**
  * Returns the host's Env, which sends metrics both to the host's own registry and to the registry that the caller gave.
  */
-function withMetrics({ env, logger, metrics }: NodeHostOptions, own: PrometheusTextMetrics): Env {
+function withMetrics({ env, logger, metrics }: NodeHostOptions, own: TextMetrics): Env {
   const given = env ?? createRealEnv(logger === undefined ? {} : { logger });
   const others = metrics ?? given.metrics;
   return { ...given, metrics: others === noMetrics ? own : teeMetrics(own, others) };
@@ -292,14 +287,9 @@ function openLogDb(options: NodeHostOptions, context: LogContext): Promise<LogDb
   });
 }
 
-function makeLevel(
-  { dataDir, master }: NodeHostOptions,
-  files: Files,
-  env: Env,
-  stored: StoredLevels,
-): HostFeatureLevel {
+function makeLevel({ dataDir, master }: NodeHostOptions, files: Files, env: Env, stored: StoredLevels): HostLevel {
   const hasMasters = master !== undefined;
-  return new HostFeatureLevel({
+  return new HostLevel({
     env,
     hasMasters,
     stored,
@@ -313,7 +303,7 @@ interface TransportContext {
   readonly logDb: LogDb;
   readonly addressBook: AddressBook;
   readonly tls: TransportTls | undefined;
-  readonly level: HostFeatureLevel;
+  readonly level: HostLevel;
   readonly clock: HostClock;
 }
 
@@ -348,9 +338,9 @@ function makeTransport(options: NodeHostOptions, context: TransportContext): Tra
 
 interface EngineContext extends Omit<TransportContext, "tls" | "level" | "clock"> {
   readonly snapshots: SnapshotStore;
-  readonly machines: StateMachineDirectories;
+  readonly machines: MachineDirectories;
   readonly transport: Transport;
-  readonly leaders: LeaderUpdateHub;
+  readonly leaders: LeaderHub;
   readonly events: EventHub;
   readonly fatal: FatalRelay;
   readonly peers: DurablePeerRecordStore;

@@ -10,7 +10,7 @@ import { checkNodeHostOptions } from "../api/check-options.js";
 import { HostCalls } from "../api/host-calls.js";
 import { DEFAULT_CLOSE_TIMEOUT_MS, type NodeHostOptions, resolveCallTimeoutMs } from "../api/options.js";
 import type { Parts } from "../api/parts.js";
-import { HostReadinessTracker } from "../api/readiness.js";
+import { Readiness } from "../api/readiness.js";
 import { awaitWithinTimeout } from "../api/waiting.js";
 import { injectStateMachineModule } from "../objects/app.js";
 import { objectCalls } from "../objects/host.js";
@@ -27,7 +27,7 @@ import { type HostServices, startHostServices } from "./services.js";
 export class NodeHost extends HostCalls implements AsyncDisposable {
   #services: HostServices | undefined;
   #closing: Promise<void> | undefined;
-  #readiness: HostReadinessTracker | undefined;
+  #readiness: Readiness | undefined;
 
   private constructor(parts: Parts, options: NodeHostOptions) {
     super(parts, options);
@@ -150,10 +150,10 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
   }
 
   /** Begins to watch whether the replicas with data on this host have started and caught up. @internal */
-  watchReadiness(hasNetwork?: () => boolean): HostReadinessTracker {
+  watchReadiness(hasNetwork?: () => boolean): Readiness {
     const { engine, logDb, env } = this.parts;
     const failures = this.#services?.startFailures;
-    return new HostReadinessTracker({ engine, logDb, env, calls: this.calls, failures, hasNetwork });
+    return new Readiness({ engine, logDb, env, calls: this.calls, failures, hasNetwork });
   }
 
   /**

@@ -5,24 +5,24 @@
 
 import { apiAccessWarning, Guard } from "../../shared/access/index.js";
 import type { Env } from "../../shared/env/env.js";
-import type { PrometheusTextMetrics } from "../../shared/env/text-metrics.js";
+import type { TextMetrics } from "../../shared/env/text-metrics.js";
 import { errorText } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import { withPortOf } from "../../shared/input/host-port.js";
-import { CertificateExpiryWatch } from "../../shared/tls/index.js";
+import { ExpiryWatch } from "../../shared/tls/index.js";
 import type { NodeHostInfo } from "../../shared/types/control.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { appNameForStorage, CREATE_DISK_STATE_MACHINE } from "../../shared/types/storage.js";
-import { HostAgent } from "../agent/agent.js";
+import { DiskSpaceMeter } from "../agent/disk-space-meter.js";
 import { waitForDeploymentId } from "../agent/find-deployment.js";
-import { DiskSpaceMeter } from "../agent/fullest-disk.js";
-import { HostLoadMeter } from "../agent/load-meter.js";
-import { StateMachineSizeCache } from "../agent/machine-sizes.js";
+import { HostAgent } from "../agent/host-agent.js";
+import { LoadMeter } from "../agent/load-meter.js";
+import { MachineSizes } from "../agent/machine-sizes.js";
 import { connectMasters } from "../agent/master-bus.js";
-import { ReplicationLagTracker } from "../agent/member-lags.js";
+import { MemberLags } from "../agent/member-lags.js";
 import { buildHostReport } from "../agent/report.js";
-import { ReportTiming } from "../agent/report-pace.js";
-import { MasterRequestExecutor } from "../agent/request-executor.js";
+import { ReportTiming } from "../agent/report-timing.js";
+import { RequestExecutor } from "../agent/request-executor.js";
 import { ShardLoadMeter } from "../agent/shard-loads.js";
 import type { CallOptions } from "../api/call-options.js";
 import type { HostCalls } from "../api/host-calls.js";
@@ -33,12 +33,12 @@ import type { Parts } from "../api/parts.js";
 import { RegistryFeed } from "../api/registry-feed.js";
 import { sleepUnlessCanceled } from "../api/waiting.js";
 import { logOrEmitWarning } from "../api/warn.js";
-import { StateMachineDirectories } from "../datadir/machine-directories.js";
+import { MachineDirectories } from "../datadir/machine-directories.js";
 import type { DirectoryRefusal, Engine } from "../engine/index.js";
 import { type GrpcService, startNodeHostService } from "../grpc/grpc-service.js";
 import type { LogDb } from "../logdb/port.js";
-import type { PeerConnectivityCheck } from "../peers/peer-contacts.js";
-import { REFUSED_DATA_DIRECTORY_ADVICE } from "../peers/peer-gate.js";
+import { REFUSED_DATA_DIRECTORY_ADVICE } from "../peers/message-filter.js";
+import type { PeerContacts } from "../peers/peer-contacts.js";
 import type { App } from "../rsm/index.js";
 
 /** The parts of an opened host that `startHostServices` needs. */
@@ -47,10 +47,10 @@ export interface HostServicesContext {
   readonly env: Env;
   readonly files: Files;
   readonly logDb: LogDb;
-  readonly metrics: Pick<PrometheusTextMetrics, "totals">;
+  readonly metrics: Pick<TextMetrics, "totals">;
   readonly engine: Pick<Engine, "replica" | "replicas" | "hosts" | "setSnapshotRate" | "whileOpening">;
   readonly refuse: (refusal: DirectoryRefusal) => void;
-  readonly contacts: PeerConnectivityCheck;
+  readonly contacts: PeerContacts;
   readonly takeDeployment: Parts["takeDeployment"];
   /**
    * Resolves when every restarted replica has finished waiting for its identity check: its peers have answered, or
@@ -92,10 +92,10 @@ export async function startHostServices(context: HostServicesContext): Promise<H
   const { options } = host;
   const apps = appsByName(options.apps ?? []);
   const startFailures = await context.engine.whileOpening(() => restartAll(context, apps));
-  const meter = new HostLoadMeter(env, context.logDb, () => context.metrics.totals("drumline_propose_ms"));
+  const meter = new LoadMeter(env, context.logDb, () => context.metrics.totals("drumline_propose_ms"));
   const openedMs = env.now();
   const disk = new DiskSpaceMeter(files, options);
-  const sizes = new StateMachineSizeCache(new StateMachineDirectories(files, options.dataDir));
+  const sizes = new MachineSizes(new MachineDirectories(files, options.dataDir));
   const loads = new ShardLoadMeter({ env, replicas: () => context.engine.replicas(), sizes, heap: host.capacity.heap });
   if (options.apiAddress !== undefined || options.master !== undefined) meter.start();
   const registry = new RegistryFeed(env);
@@ -108,7 +108,7 @@ export async function startHostServices(context: HostServicesContext): Promise<H
     for (const result of results) if (result.status === "rejected") throw result.reason;
   };
   try {
-    const expiry = options.mutualTls && new CertificateExpiryWatch(options.mutualTls, env);
+    const expiry = options.mutualTls && new ExpiryWatch(options.mutualTls, env);
     undo.push(async () => expiry?.close());
     let apiAddress = "";
     let service: GrpcService | undefined;
@@ -298,10 +298,10 @@ interface AgentContext {
   readonly openedMs: number;
   readonly apps: ReadonlyMap<string, App>;
   readonly apiAddress: string;
-  readonly meter: HostLoadMeter;
+  readonly meter: LoadMeter;
   readonly loads: ShardLoadMeter;
   readonly disk: DiskSpaceMeter;
-  readonly expiry: CertificateExpiryWatch | undefined;
+  readonly expiry: ExpiryWatch | undefined;
   /** Returns the warnings for the `accessWarnings` field of the reports to the masters. */
   readonly warnings: () => readonly string[];
   readonly registry: RegistryFeed;
@@ -314,10 +314,10 @@ async function startAgent(context: HostServicesContext, link: MasterLink, rest: 
   const { identity } = host;
   const late: { agent: HostAgent | undefined } = { agent: undefined };
   const poke = (): void => late.agent?.poke();
-  const executor = new MasterRequestExecutor({ host, identity, apps, files, dataDir, env, onDone: poke });
+  const executor = new RequestExecutor({ host, identity, apps, files, dataDir, env, onDone: poke });
   await executor.open();
   const pace = new ReportTiming(link);
-  const lags = new ReplicationLagTracker();
+  const lags = new MemberLags();
   const masters = connectMasters(link, { env, name: host.hostId, mutualTls });
   const clientHost: MasterClientHost = {
     hostId: host.hostId,

@@ -11,7 +11,7 @@ import { constants } from "node:os";
 import { join } from "node:path";
 import { isDiskFull, OpError } from "../../shared/errors.js";
 import { isError } from "../../shared/kinds.js";
-import type { InUseMarkerFile } from "./use-mark.js";
+import type { InUseMarker } from "./in-use-marker.js";
 
 /**
  * Size of the test file that is written after a commit has failed with EIO. A full disk can cause EIO. If the test file
@@ -32,12 +32,12 @@ const FREED_BYTES_MIN = 64 * 1024;
  */
 export class LmdbWriter {
   readonly #directory: string;
-  readonly #mark: Pick<InUseMarkerFile, "onCommit"> | undefined;
+  readonly #mark: Pick<InUseMarker, "onCommit"> | undefined;
   #full: unknown;
   /** Number of commits requested since the disk became full. */
   #asked = 0;
 
-  constructor(directory: string, mark?: Pick<InUseMarkerFile, "onCommit">) {
+  constructor(directory: string, mark?: Pick<InUseMarker, "onCommit">) {
     this.#mark = mark;
     this.#directory = directory;
   }

@@ -1,6 +1,6 @@
 /**
  * Opens the LMDB of a state machine, and checks it if the previous process crashed. A crash does not damage an LMDB,
- * but damaged pages may have been the cause of the crash. The in-use marker (use-mark.ts) decides when the check runs:
+ * but damaged pages may have been the cause of the crash. The in-use marker (in-use-marker.ts) decides when the check runs:
  * - If damage may have caused the crash, a child process reads all pages before the file is opened (walk.ts). Damage
  *   then becomes an error instead of a restart loop.
  * - After any other crash, the host checks the file while it is in use.
@@ -15,7 +15,7 @@ import { join } from "node:path";
 import type { RootDatabase } from "lmdb";
 import { isOpError } from "../../shared/errors.js";
 import type { SharedStoreResources } from "../../shared/types/storage.js";
-import { SharedLmdbResources } from "./host-resources.js";
+import { InUseMarker } from "./in-use-marker.js";
 import { checkLiveLmdb, type LiveLmdbCheckOptions } from "./live-check.js";
 import { type LmdbEncoding, openLmdb } from "./open.js";
 import {
@@ -25,7 +25,7 @@ import {
   removeRewriteLeftovers,
   rewriteLmdb,
 } from "./rewrite.js";
-import { InUseMarkerFile } from "./use-mark.js";
+import { SharedLmdbResources } from "./shared-resources.js";
 import { verifyLmdbInChildProcess } from "./walk.js";
 
 /**
@@ -56,8 +56,8 @@ export interface CheckedLmdb {
   readonly isUnclean: boolean;
   /** The path to pass to `withReadAhead`. This field and the other optional members are absent on a simulated disk. */
   readonly mappedFile?: string;
-  /** The marker that records on disk that the file is in use (use-mark.ts). Pass it to the file's `LmdbWriter`. */
-  readonly mark?: InUseMarkerFile;
+  /** The marker that records on disk that the file is in use (in-use-marker.ts). Pass it to the file's `LmdbWriter`. */
+  readonly mark?: InUseMarker;
   /**
    * Like `db.get`, but counts the read for `isCold`, and loads a large uncached value as a whole instead of page by
    * page.
@@ -89,7 +89,7 @@ export interface OpenOptions extends LmdbRewriteOptions {
   readonly coding?: LmdbEncoding;
   /**
    * Allows a file that was left by a crash to be opened without checking it first, unless damage may have caused the
-   * crash (use-mark.ts). If the result's `isUnchecked()` returns true, the caller must run the result's `check` soon.
+   * crash (in-use-marker.ts). If the result's `isUnchecked()` returns true, the caller must run the result's `check` soon.
    * Without this option, every file that was left by a crash is checked before it is opened.
    */
   readonly checksLater?: boolean;
@@ -106,7 +106,7 @@ export async function openCheckedLmdb<T>(
 ): Promise<T> {
   const { inTurn = (rewrite) => rewrite(), signal } = options;
   const file = join(directory, "data.mdb");
-  const mark = new InUseMarkerFile(directory);
+  const mark = new InUseMarker(directory);
   const isUnchecked = mark.found === "trusted" && options.checksLater === true;
   const isUnclean = mark.found !== "closed" && !isUnchecked;
   const bytes = existsSync(file) ? (await stat(file)).size : 0;
@@ -163,12 +163,12 @@ type CheckTarget = Pick<LiveLmdbCheckOptions, "db" | "directory" | "idle">;
 class Checks {
   /** True if the file was opened unchecked after a crash, and no check has passed since. */
   isDue: boolean;
-  readonly #mark: InUseMarkerFile;
+  readonly #mark: InUseMarker;
   readonly #target: CheckTarget;
   readonly #running = new Map<AbortController, Promise<void>>();
   #isClosed = false;
 
-  constructor(target: CheckTarget, mark: InUseMarkerFile, isDue: boolean) {
+  constructor(target: CheckTarget, mark: InUseMarker, isDue: boolean) {
     this.isDue = isDue;
     this.#mark = mark;
     this.#target = target;

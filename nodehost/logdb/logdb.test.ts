@@ -6,7 +6,7 @@ import { createRealEnv } from "../../shared/env/real-env.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { SimCheckpointDisk } from "../../test/kit/logdb/sim-checkpoint.js";
 import { ManualClock } from "../../test/kit/manual-clock.js";
-import { SimDisk } from "../testkit/files/sim-files.js";
+import { SimDisk } from "../testkit/files/sim-disk.js";
 import { createMemoryLogDb, MemoryLogStore } from "../testkit/logdb/memory-logdb.js";
 import { logDbSuite } from "../testkit/logdb/suite.js";
 import { createLmdbCheckpointFactory } from "./lmdb-checkpoint.js";

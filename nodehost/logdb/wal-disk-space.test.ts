@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isOpError } from "../../shared/errors.js";
 import { A, B, C, create, entry, Host, sixFrames } from "../../test/kit/logdb/log-host.js";
-import { SimDisk } from "../testkit/files/sim-files.js";
+import { SimDisk } from "../testkit/files/sim-disk.js";
 import { dumpLogDb, hardStateOf, makeSnapshotMeta, runPendingCallbacks } from "../testkit/logdb/support.js";
 import type { ReplicaKey } from "./port.js";
 import type { WalLogDb } from "./wal-logdb.js";

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { FatalStorageError } from "../../shared/errors.js";
 import { readWholeFile } from "../../shared/files/port.js";
 import { A, B, C, create, entry, Host, SEGMENT_BYTES, sixFrames } from "../../test/kit/logdb/log-host.js";
-import { SimDisk } from "../testkit/files/sim-files.js";
+import { SimDisk } from "../testkit/files/sim-disk.js";
 import {
   dumpLogDb,
   hardStateOf,

@@ -8,7 +8,7 @@ import { errorText, OpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import type { CheckpointStoreFactory } from "./checkpoint-store.js";
 import type { RecoveredReplica, ReplicaKey } from "./port.js";
-import { type VerifiedFrame, WalReplay } from "./wal-merge.js";
+import { type VerifiedFrame, WalReplay } from "./wal-replay.js";
 import { RemovedReplicaSet } from "./wal-replica.js";
 import {
   FORMAT_ROW_KEY,
@@ -18,7 +18,7 @@ import {
   readFormatRow,
   readNumberRow,
 } from "./wal-rows.js";
-import { WalScanner } from "./wal-scan.js";
+import { WalScanner } from "./wal-scanner.js";
 import { decodeSegmentList, SEGMENT_LIST_ROW_KEY, segmentFileName, segmentFromListItem } from "./wal-segments.js";
 
 /** The options of `inspectWal`: where the log is, and how to read it. */

@@ -17,7 +17,7 @@ import type { LogDiskUsage, LogSpaceState, ShrinkableLog } from "./types.js";
 import { describeReplicaKey } from "./update-check.js";
 import { type PreparedAppend, prepareAppend, type WalReplicaRegistry } from "./wal-batch.js";
 import { MovedError, readBlocks } from "./wal-reader.js";
-import { reclaimableBytes, WalBlockRelocator } from "./wal-relocate.js";
+import { reclaimableBytes, WalRelocator } from "./wal-relocator.js";
 import type { WalBlockLocation } from "./wal-replica.js";
 import { encodeNumberRow, MIN_DURABLE_SEQUENCE_ROW_KEY, removedReplicaRowKey } from "./wal-rows.js";
 import { WalWriter, type WalWriterOptions } from "./wal-writer.js";
@@ -72,7 +72,7 @@ export class WalLogDbImpl implements WalLogDb {
   readonly #env: Env;
   readonly #replicas: WalReplicaRegistry;
   readonly #writer: WalWriter;
-  readonly #relocator: WalBlockRelocator;
+  readonly #relocator: WalRelocator;
   readonly #queue: Job[] = [];
   readonly #whenIdle: (() => void)[] = [];
   #busy = false;
@@ -91,7 +91,7 @@ export class WalLogDbImpl implements WalLogDb {
     this.#replicas = start.replicas;
     this.#writer = new WalWriter(start, start.replicas.table);
     this.#removedRows = [...start.removedNow];
-    this.#relocator = new WalBlockRelocator({
+    this.#relocator = new WalRelocator({
       env: start.env,
       table: start.replicas.table,
       used: start.segments.used,

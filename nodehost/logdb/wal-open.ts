@@ -13,9 +13,10 @@ import type { Files } from "../../shared/files/port.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { DataSetId } from "../../shared/types/ids.js";
 import type { CheckpointStore, CheckpointStoreFactory } from "./checkpoint-store.js";
+import { IoWatchdog } from "./io-watchdog.js";
 import { FrameKind, WAL_BLOCK_BYTES } from "./wal-format.js";
 import { type WalLogDb, WalLogDbImpl, type WalStartState } from "./wal-logdb.js";
-import { WalReplay } from "./wal-merge.js";
+import { WalReplay } from "./wal-replay.js";
 import { RemovedReplicaSet, type WalSegment } from "./wal-replica.js";
 import {
   encodeFormatRow,
@@ -27,16 +28,15 @@ import {
   readFormatRow,
   readNumberRow,
 } from "./wal-rows.js";
-import { WalScanner, type WalScanResult } from "./wal-scan.js";
+import { WalScanner, type WalScanResult } from "./wal-scanner.js";
 import {
   decodeSegmentList,
   isSegmentFileName,
   SEGMENT_LIST_ROW_KEY,
   type SegmentList,
-  SegmentSet,
   type SegmentSizes,
+  WalSegments,
 } from "./wal-segments.js";
-import { IoDeadlineWatchdog } from "./wal-watch.js";
 import { PIECE_BYTES_MIN } from "./wal-writer.js";
 
 const MIB = 1024 * 1024;
@@ -70,8 +70,8 @@ export interface WalLogDbOptions {
 interface Opening {
   readonly options: WalLogDbOptions;
   readonly store: CheckpointStore;
-  readonly segments: SegmentSet;
-  readonly watch: IoDeadlineWatchdog;
+  readonly segments: WalSegments;
+  readonly watch: IoWatchdog;
   readonly merge: WalReplay;
 }
 
@@ -79,7 +79,7 @@ interface Opening {
 interface OpenResources {
   log: WalLogDbImpl | undefined;
   store: CheckpointStore | undefined;
-  segments: SegmentSet | undefined;
+  segments: WalSegments | undefined;
   fail: (error: Error) => void;
 }
 
@@ -93,7 +93,7 @@ export async function openWalLogDb(options: WalLogDbOptions): Promise<WalLogDb> 
     resources.fail = reject;
   });
   overdue.catch(() => undefined);
-  const watch = new IoDeadlineWatchdog(options.env, options.writeDeadlineMs ?? LIMITS.walWriteDeadlineMs, (what) => {
+  const watch = new IoWatchdog(options.env, options.writeDeadlineMs ?? LIMITS.walWriteDeadlineMs, (what) => {
     resources.log?.overdue(what);
     resources.fail(new FatalStorageError(`${what} did not settle in time`, { stuck: true }));
   });
@@ -108,11 +108,7 @@ export async function openWalLogDb(options: WalLogDbOptions): Promise<WalLogDb> 
   }
 }
 
-async function openWatched(
-  options: WalLogDbOptions,
-  watch: IoDeadlineWatchdog,
-  resources: OpenResources,
-): Promise<WalLogDb> {
+async function openWatched(options: WalLogDbOptions, watch: IoWatchdog, resources: OpenResources): Promise<WalLogDb> {
   const { files, walDir, dataDir, dataSetId } = options;
   const directory = `${dataDir}/checkpoint`;
   await watch.during("making the directories", files.makeDirectory(walDir));
@@ -122,7 +118,7 @@ async function openWatched(
   await watch.during("syncing the directory", files.syncDirectory(directory));
   const { crc32 } = options.env;
   const sizes = options.segmentSizes ?? { firstBytes: 8 * MIB, maxBytes: 64 * MIB };
-  const segments = new SegmentSet({ files, walDir, dataSetId, crc32, store, watch, sizes });
+  const segments = new WalSegments({ files, walDir, dataSetId, crc32, store, watch, sizes });
   resources.segments = segments;
   const rows = await store.load();
   const opening: Opening = { options, store, segments, watch, merge: new WalReplay(removedOf(rows)) };

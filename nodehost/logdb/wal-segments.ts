@@ -13,9 +13,9 @@ import type { FileHandle, Files } from "../../shared/files/port.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { DataSetId } from "../../shared/types/ids.js";
 import type { CheckpointChange, CheckpointStore } from "./checkpoint-store.js";
+import type { IoWatchdog } from "./io-watchdog.js";
 import { FRAME_HEADER_BYTES, isStartOfSegment, roundUpToWalBlock, segmentChecksumSeed } from "./wal-format.js";
 import type { WalSegment } from "./wal-replica.js";
-import type { IoDeadlineWatchdog } from "./wal-watch.js";
 
 /**
  * Size of each write that fills a segment with zeros. It is small on purpose. The kernel caches a file in units that
@@ -79,20 +79,20 @@ export interface SegmentSizes {
   readonly maxBytes: number;
 }
 
-/** The dependencies and settings of a `SegmentSet`. */
-export interface SegmentSetOptions {
+/** The dependencies and settings of a `WalSegments`. */
+export interface WalSegmentsOptions {
   readonly files: Files;
   readonly walDir: string;
   readonly dataSetId: DataSetId;
   readonly crc32: Crc32;
   readonly store: CheckpointStore;
-  readonly watch: IoDeadlineWatchdog;
+  readonly watch: IoWatchdog;
   readonly sizes: SegmentSizes;
 }
 
 /** Creates, reuses and removes the segment files of the write-ahead log, and keeps their durable list. */
-export class SegmentSet {
-  readonly #options: SegmentSetOptions;
+export class WalSegments {
+  readonly #options: WalSegmentsOptions;
   /** The segments in the durable list, oldest first. */
   readonly #used: WalSegment[] = [];
   readonly #spares: SegmentListItem[] = [];
@@ -100,7 +100,7 @@ export class SegmentSet {
   /** Maximum length of new segments. It is lowered while the disk has little free space. */
   lengthMax = Number.POSITIVE_INFINITY;
 
-  constructor(options: SegmentSetOptions) {
+  constructor(options: WalSegmentsOptions) {
     this.#options = options;
   }
 
@@ -382,7 +382,7 @@ interface ZeroFill {
   readonly length: number;
   /** Bytes of the current segment that are still free. */
   readonly spaceLeft: () => number;
-  readonly watch: IoDeadlineWatchdog;
+  readonly watch: IoWatchdog;
 }
 
 /**

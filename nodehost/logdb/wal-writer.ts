@@ -6,13 +6,13 @@
  */
 import type { Env, Histogram } from "../../shared/env/env.js";
 import { isOpError, OpError } from "../../shared/errors.js";
+import type { IoWatchdog } from "./io-watchdog.js";
 import type { LogDbMetrics } from "./port.js";
 import type { LogSpaceState } from "./types.js";
 import { type PreparedAppend, prepareCheckpoint, writeCheckpoint } from "./wal-batch.js";
 import { FrameBuilder, FrameKind, frameLayout, roundUpToWalBlock, WAL_BLOCK_BYTES } from "./wal-format.js";
 import type { WalBlockLocation, WalReplicaTable, WalSegment } from "./wal-replica.js";
-import type { SegmentSet } from "./wal-segments.js";
-import type { IoDeadlineWatchdog } from "./wal-watch.js";
+import type { WalSegments } from "./wal-segments.js";
 
 /**
  * Maximum size of the reserve at the end of each segment. Only appends without new entries, such as compactions and
@@ -42,8 +42,8 @@ const KEPT_BYTES_MAX = 4 * 1024 * 1024;
 /** The dependencies of a `WalWriter`, and the position in the log at which it continues after recovery. */
 export interface WalWriterOptions {
   readonly env: Env;
-  readonly segments: SegmentSet;
-  readonly watch: IoDeadlineWatchdog;
+  readonly segments: WalSegments;
+  readonly watch: IoWatchdog;
   readonly lastSequence: number;
   /** Where to continue; undefined if the first frame needs a new segment. */
   readonly place: { readonly segment: WalSegment; readonly offset: number; readonly sealed: boolean } | undefined;
@@ -54,8 +54,8 @@ export interface WalWriterOptions {
 /** Writes frames durably to the log's current segment, and continues in a new segment when that one is full. */
 export class WalWriter {
   readonly #env: Env;
-  readonly #segments: SegmentSet;
-  readonly #watch: IoDeadlineWatchdog;
+  readonly #segments: WalSegments;
+  readonly #watch: IoWatchdog;
   readonly #table: WalReplicaTable;
   readonly #frame: FrameBuilder;
   readonly #writeMs: Histogram;

@@ -2,7 +2,7 @@
  * Defines the app that runs on object shards. Clients load this file too, so the state machines are loaded only when a
  * replica starts.
  */
-import { IgnoredOptionWarner } from "../../shared/access/option-check.js";
+import { OptionCheck } from "../../shared/access/option-check.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import type { OptionNames } from "../../shared/input/option-names.js";
 import { LIMITS } from "../../shared/limits.js";
@@ -32,7 +32,7 @@ const OPTIONS: OptionNames<ObjectAppOptions> = { storage: true, cacheBytes: true
 
 /** Returns the app of shards that hold objects of these types. Start it on a NodeHost like any other app. */
 export function objectApp(name: string, definitions: readonly ObjectDefinition[], options: ObjectAppOptions = {}): App {
-  new IgnoredOptionWarner("objectApp").names(options, OPTIONS);
+  new OptionCheck("objectApp").names(options, OPTIONS);
   return createObjectApp(name, definitionsByName(name, definitions), options);
 }
 

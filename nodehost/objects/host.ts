@@ -29,19 +29,19 @@ import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
 import { type HostOperationDeps, runHostOperation } from "./admin/shard-operations.js";
 import { createSplitHooks } from "./admin/split-requests.js";
-import { type MethodNamesByType, RolloutDetector, UnknownMethod } from "./calls/rollout.js";
-import { HostObjectClient } from "./host-peers.js";
+import { type MethodNamesByType, RolloutDetector, UnknownMethod } from "./calls/rollout-detector.js";
+import { HostObjectClient } from "./host-object-client.js";
 import { KeyspaceMeter } from "./metrics/keyspace-meter.js";
 import { objectMetrics } from "./metrics/object-metrics.js";
 import type { ObjectHost } from "./object-host.js";
 import { ObjectReplica } from "./object-replica.js";
-import { ApplicationCodeInvoker } from "./run/application.js";
+import { AppInvoker } from "./run/app-invoker.js";
 import { CrashMarker } from "./run/crash-marker.js";
-import { EffectScopes } from "./run/effect-scope.js";
+import { EffectScopes } from "./run/effect-scopes.js";
 import { FIXED_SHARD_MEMORY_BUDGETS, HeapBudgets } from "./run/heap-budgets.js";
+import { InterruptedAttempts } from "./run/interrupted-attempts.js";
 import type { ObjectPeers, ReplicaPort } from "./run/replica-port.js";
 import { WITHDRAW_VERSIONS_MAX_MS } from "./run/runner-election.js";
-import { InterruptedAttemptsFile } from "./run/unsent-requeues.js";
 import { Watchdog } from "./run/watchdog.js";
 import { BaseObjectMachine } from "./state/machine.js";
 
@@ -116,7 +116,7 @@ class HostObjects implements ObjectCalls {
   readonly splits: ReturnType<typeof createSplitHooks>;
   readonly #host: ObjectHost;
   readonly #env: Env;
-  readonly #application: ApplicationCodeInvoker;
+  readonly #application: AppInvoker;
   readonly #marker: CrashMarker | undefined;
   readonly #peers: ObjectPeers;
   /**
@@ -157,12 +157,12 @@ class HostObjects implements ObjectCalls {
     const marker = commandLimitMs > 0 ? openNote(dataDir, this.#env) : undefined;
     const watchdog = marker && new Watchdog(commandLimitMs, marker.fd);
     const peers = new HostObjectClient(host);
-    const unsent = new InterruptedAttemptsFile(host.options.files ?? createRealFiles(), dataDir, this.#env.logger);
+    const unsent = new InterruptedAttempts(host.options.files ?? createRealFiles(), dataDir, this.#env.logger);
     this.#host = host;
     this.splits = createSplitHooks(host, (shardId) => this.#replicas.get(host.machineOf(shardId))?.backlog());
     this.#marker = marker;
     this.#budgets = this.#env.heap && new HeapBudgets(this.#env.heap, this.#env.timers);
-    this.#application = new ApplicationCodeInvoker(this.#env, {
+    this.#application = new AppInvoker(this.#env, {
       showErrors,
       watchdog,
       hostId: host.hostId,

@@ -4,42 +4,42 @@
  */
 
 import type { ErrorCode } from "../../shared/errors.js";
-import { CallScheduler } from "../../shared/scheduling/call-slices.js";
+import { CallScheduler } from "../../shared/scheduling/call-scheduler.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { CallAdmission } from "./calls/admission.js";
-import { ObjectCallDispatcher } from "./calls/calls.js";
+import { ObjectCallDispatcher } from "./calls/call-dispatcher.js";
 import { ObjectReads } from "./calls/reads.js";
-import type { MethodNamesByType } from "./calls/rollout.js";
-import { SplitCallForwarder } from "./calls/split-calls.js";
-import { EffectObjectCalls } from "./effects/inside-calls.js";
+import type { MethodNamesByType } from "./calls/rollout-detector.js";
+import { SplitCalls } from "./calls/split-calls.js";
+import { EffectCalls } from "./effects/effect-calls.js";
 import { EffectRunner } from "./effects/runner.js";
-import { ObjectShardMeter, type ObjectShardStats } from "./metrics/shard-figures.js";
-import type { ApplicationCodeInvoker } from "./run/application.js";
+import { ObjectShardMeter, type ObjectShardStats } from "./metrics/shard-meter.js";
+import type { AppInvoker } from "./run/app-invoker.js";
 import { BackpressuredTasks } from "./run/backpressure.js";
-import { TaskCrashGuard } from "./run/crash-guard.js";
+import { CommandExecutor } from "./run/command-executor.js";
+import { CrashGuard } from "./run/crash-guard.js";
 import type { CrashMarker } from "./run/crash-marker.js";
-import { CommandExecutor } from "./run/executor.js";
 import { canRunInShardState } from "./run/gate.js";
 import { publicMethodNames } from "./run/method.js";
 import { MethodCounters, type MethodRunCounts } from "./run/method-counters.js";
 import type { ReplicaPort } from "./run/replica-port.js";
 import { RunnerElection } from "./run/runner-election.js";
 import { isEffect } from "./state/task.js";
-import { OutboxSender } from "./tasks/courier.js";
 import { ObjectExpirer } from "./tasks/expirer.js";
-import { ExpiredObjectCallWaits } from "./tasks/expiry-waits.js";
+import { ExpiryWaits } from "./tasks/expiry-waits.js";
 import { Inbox } from "./tasks/inbox.js";
-import { ShardMaintenanceJob } from "./tasks/maintenance.js";
+import { MaintenanceJob } from "./tasks/maintenance-job.js";
+import { OutboxSender } from "./tasks/outbox-sender.js";
 import { TaskScheduler } from "./tasks/scheduler.js";
 import { ShardClock } from "./tasks/shard-clock.js";
 
-function partsOf(replica: ReplicaPort, application: ApplicationCodeInvoker, marker: CrashMarker | undefined) {
+function partsOf(replica: ReplicaPort, application: AppInvoker, marker: CrashMarker | undefined) {
   // The election decides whether this replica is the runner. The clock gives the time for the work that the runner
   // commits: commands, tasks and effects.
   const election = new RunnerElection(replica);
   const clock = new ShardClock(replica, election);
   const running = { ...replica, time: () => clock.now() };
-  const crashGuard = new TaskCrashGuard(replica, marker, () => election.wakeJobs());
+  const crashGuard = new CrashGuard(replica, marker, () => election.wakeJobs());
   const counters = new MethodCounters(application.countsKeys);
   const slices = replica.slices ?? new CallScheduler(replica.env);
 
@@ -50,7 +50,7 @@ function partsOf(replica: ReplicaPort, application: ApplicationCodeInvoker, mark
 
   // Commands and tasks.
   const expirer = new ObjectExpirer(running, application.effects);
-  const expiry = new ExpiredObjectCallWaits(replica, election, expirer);
+  const expiry = new ExpiryWaits(replica, election, expirer);
   const executor = new CommandExecutor(running, {
     election,
     application,
@@ -61,10 +61,10 @@ function partsOf(replica: ReplicaPort, application: ApplicationCodeInvoker, mark
     slices,
   });
   const scheduler = new TaskScheduler(running, { election, executor, crashGuard, waiting, expirer });
-  const maintenance = new ShardMaintenanceJob(replica, election, application);
+  const maintenance = new MaintenanceJob(replica, election, application);
 
   // Calls and operations.
-  const splitCalls = new SplitCallForwarder(replica);
+  const splitCalls = new SplitCalls(replica);
   const admission = new CallAdmission(replica, application, counters);
   const reads = new ObjectReads(replica, { application, admission, counters, expiry, splitCalls, slices });
   const delays = () => [...courier.delays(), ...scheduler.delays()];
@@ -81,7 +81,7 @@ function partsOf(replica: ReplicaPort, application: ApplicationCodeInvoker, mark
   });
 
   // Effects, which can themselves call objects.
-  const inside = new EffectObjectCalls(running, (call, options) => calls.call(call, options));
+  const inside = new EffectCalls(running, (call, options) => calls.call(call, options));
   const called = () => expirer.calledEffects();
   const effects = new EffectRunner(running, { election, application, crashGuard, inside, counters, called, slices });
 
@@ -100,7 +100,7 @@ export class ObjectReplica {
   readonly #replica: ReplicaPort;
   readonly #parts: ReturnType<typeof partsOf>;
 
-  constructor(replica: ReplicaPort, application: ApplicationCodeInvoker, onClosed: () => void, marker?: CrashMarker) {
+  constructor(replica: ReplicaPort, application: AppInvoker, onClosed: () => void, marker?: CrashMarker) {
     this.shardId = replica.shardId;
     this.#replica = replica;
     this.#parts = partsOf(replica, application, marker);

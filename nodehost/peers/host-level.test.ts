@@ -7,7 +7,7 @@ import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import { MessageType, type WireMessage } from "../../shared/raft/message.js";
 import { emptyMembership } from "../../shared/types/membership.js";
 import type { Hello, Transport, TransportFactory, TransportHandler } from "../transport/index.js";
-import { HostFeatureLevel, type HostFeatureLevelOptions } from "./host-level.js";
+import { HostLevel, type HostLevelOptions } from "./host-level.js";
 import { withPeerFeatureLevelCheck } from "./peer-rules.js";
 
 const FROM = { hostId: "host-1" } as Hello;
@@ -30,12 +30,12 @@ function promotion(replaces?: number): WireMessage {
 /** A host at level 9. `events` lists what it has stored, and what has reached its engine. */
 function hostAtLevel9(disk: { isBroken: boolean }) {
   const events: unknown[] = [];
-  const env = { now: () => 0, logger: { info() {}, warn() {} } } as unknown as HostFeatureLevelOptions["env"];
-  const store: HostFeatureLevelOptions["store"] = async ({ levelInForce }) => {
+  const env = { now: () => 0, logger: { info() {}, warn() {} } } as unknown as HostLevelOptions["env"];
+  const store: HostLevelOptions["store"] = async ({ levelInForce }) => {
     if (disk.isBroken) throw new Error("disk");
     events.push(`level ${levelInForce}`);
   };
-  const level = new HostFeatureLevel({ env, hasMasters: true, stored: { featureLevel: 9, levelInForce: 9 }, store });
+  const level = new HostLevel({ env, hasMasters: true, stored: { featureLevel: 9, levelInForce: 9 }, store });
   let incoming = {} as TransportHandler;
   const under = { start: (handler: TransportHandler) => (incoming = handler) } as unknown as Transport;
   const transport = withPeerFeatureLevelCheck(level.peers, () => under)({} as Parameters<TransportFactory>[0]);

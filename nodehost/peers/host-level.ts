@@ -11,7 +11,7 @@
  * version that would count a wrong quorum, even if some hosts have not heard from the masters since the level rose.
  */
 import type { Env } from "../../shared/env/env.js";
-import { createOncePerMinuteLogLimiter } from "../../shared/env/line-budget.js";
+import { createOncePerMinuteLogLimiter } from "../../shared/env/log-rate-limiter.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { MessageType, type WireMessage } from "../../shared/raft/message.js";
 import {
@@ -28,7 +28,7 @@ import type { StoredLevels } from "../datadir/host-dir.js";
 import { decodeBlockConfigChanges } from "../raft/index.js";
 import { PeerFeatureLevels } from "./peer-rules.js";
 
-export interface HostFeatureLevelOptions {
+export interface HostLevelOptions {
   readonly env: Pick<Env, "now" | "logger">;
   readonly hasMasters: boolean;
   readonly stored: StoredLevels;
@@ -37,10 +37,10 @@ export interface HostFeatureLevelOptions {
 }
 
 /** Tracks the feature level that this host and its shards may use, and records it durably in the data directory. */
-export class HostFeatureLevel {
+export class HostLevel {
   /** The feature levels that peers have reported in their handshakes. */
   readonly peers: PeerFeatureLevels;
-  readonly #options: HostFeatureLevelOptions;
+  readonly #options: HostLevelOptions;
   readonly #mayLog: (kind: string) => boolean;
   #stored: StoredLevels;
   #wanted: StoredLevels;
@@ -49,7 +49,7 @@ export class HostFeatureLevel {
   #storing: Promise<void> = Promise.resolve();
   #isClosed = false;
 
-  constructor(options: HostFeatureLevelOptions) {
+  constructor(options: HostLevelOptions) {
     this.#options = options;
     this.#mayLog = createOncePerMinuteLogLimiter(options.env.now);
     this.#stored = options.stored;

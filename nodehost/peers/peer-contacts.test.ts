@@ -1,7 +1,7 @@
 /** Tests the connections by which a host checks that it can reach its peers, and its reports about them. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { PeerConnectivityCheck } from "./peer-contacts.js";
+import { PeerContacts } from "./peer-contacts.js";
 
 function bench(hostId: string) {
   const state = { nowMs: 0, open: new Set<string>(), called: new Set<string>() };
@@ -10,7 +10,7 @@ function bench(hostId: string) {
     flush: (): void => {},
     hostAt: (target: string) => (state.open.has(target) ? target : undefined),
   };
-  const contacts = new PeerConnectivityCheck({ env: { now: () => state.nowMs }, hostId, transport });
+  const contacts = new PeerContacts({ env: { now: () => state.nowMs }, hostId, transport });
   const learn = (hostIds: readonly string[], removedHostIds: readonly string[] = []): void => {
     const hosts = hostIds.map((id) => ({ hostId: id, raftAddress: `${id}:1`, apiAddress: "", incarnation: 1 }));
     contacts.learn({ hosts, removedHostIds });

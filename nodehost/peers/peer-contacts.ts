@@ -28,7 +28,7 @@ interface Failure {
 /**
  * Keeps connections to a few other hosts, even if they share no shard with this one, and reports which of them respond.
  */
-export class PeerConnectivityCheck {
+export class PeerContacts {
   readonly #options: PeerConnectivityOptions;
   readonly #known = new Set<HostId>();
   /** Hosts that do not respond, with the time and reason. */

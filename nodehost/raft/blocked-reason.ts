@@ -1,6 +1,6 @@
 /**
  * Records why this replica cannot lead or follow, as reported by other members. The reason is for diagnosis only: no
- * rule depends on it. nodehost/engine/common/leaderless.ts adds what the host knows about the members' hosts.
+ * rule depends on it. nodehost/engine/diagnostics/leaderless-shards.ts adds what the host knows about the members' hosts.
  */
 
 import { isWitnessSnapshot, type LogAheadMessage, type Message, MessageType } from "../../shared/raft/message.js";

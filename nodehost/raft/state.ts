@@ -12,7 +12,6 @@ import type { Index, ReplicaId, ShardId, Term, TimeMs } from "../../shared/types
 import type { Membership } from "../../shared/types/membership.js";
 import { DEFAULT_BUSY_LOG_BYTES_MAX } from "./constants.js";
 import { RaftLog } from "./log/index.js";
-import { WitnessBlockCache } from "./metadata-blocks.js";
 import type { Progress } from "./progress.js";
 import { ReadQueue } from "./read-queue.js";
 import type {
@@ -30,6 +29,7 @@ import type {
   ReadState,
   SnapshotSendRequest,
 } from "./types.js";
+import { WitnessBlockCache } from "./witness-block-cache.js";
 
 /** Collects the messages and events that the next `takeOutput` returns. */
 export interface OutputBuffer {

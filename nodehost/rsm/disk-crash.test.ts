@@ -9,7 +9,7 @@ import type { SnapshotMeta } from "../../shared/raft/message.js";
 import { block, commands, drain, NEVER, type Rig } from "../../test/kit/rsm/rsm-kit.js";
 import { type DiskLogMachine, diskRig } from "../../test/kit/rsm/simulated-disk-machine.js";
 import { volume } from "../../test/kit/volume.js";
-import { SimDisk } from "../testkit/files/sim-files.js";
+import { SimDisk } from "../testkit/files/sim-disk.js";
 import { seededRandom } from "../testkit/seeded-random.js";
 import type { SnapshotStream } from "./types.js";
 

@@ -22,7 +22,7 @@ import {
   textOf,
 } from "../../test/kit/rsm/rsm-kit.js";
 import { type DiskLogMachine, diskRig } from "../../test/kit/rsm/simulated-disk-machine.js";
-import type { SimDisk } from "../testkit/files/sim-files.js";
+import type { SimDisk } from "../testkit/files/sim-disk.js";
 import { MachineFailure } from "./types.js";
 
 const CLIENT = "00112233445566aa";

@@ -9,21 +9,21 @@
 import { OpError } from "../../shared/errors.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index } from "../../shared/types/ids.js";
-import { checkStateMachineOpenIndex, type OnDiskApplyProgress } from "./disk-progress.js";
-import type { ErrorTrackingSnapshotSource } from "./guarded-source.js";
+import { checkStateMachineOpenIndex, type DiskProgress } from "./disk-progress.js";
+import type { GuardedSource } from "./guarded-source.js";
 import { openResultProblem } from "./results.js";
 import type { OnDiskSnapshotInfo } from "./snapshot-format.js";
 import type { OnDiskStateMachine } from "./state-machine.js";
 import type { LogStateAtStart, SnapshotStore } from "./types.js";
 
 /** Opens, syncs and recovers an on-disk state machine. */
-export class OnDiskStateMachineManager {
+export class DiskMachine {
   readonly #machine: OnDiskStateMachine;
-  readonly #progress: OnDiskApplyProgress;
+  readonly #progress: DiskProgress;
   readonly #store: SnapshotStore;
   #syncing: Promise<void> | undefined;
 
-  constructor(machine: OnDiskStateMachine, progress: OnDiskApplyProgress, store: SnapshotStore) {
+  constructor(machine: OnDiskStateMachine, progress: DiskProgress, store: SnapshotStore) {
     this.#machine = machine;
     this.#progress = progress;
     this.#store = store;
@@ -68,7 +68,7 @@ export class OnDiskStateMachineManager {
    * remove the snapshot's payload. `source` is the snapshot's payload and is always read to its end, to verify its
    * checksums.
    */
-  async recover(meta: SnapshotMeta, source: ErrorTrackingSnapshotSource, signal: AbortSignal): Promise<void> {
+  async recover(meta: SnapshotMeta, source: GuardedSource, signal: AbortSignal): Promise<void> {
     const { machineIndex, shrunk } = await this.#describe(meta);
     if (machineIndex > this.#progress.machineIndex) {
       if (shrunk) throw new OpError("DL_ERR_MACHINE_BEHIND", `snapshot ${meta.index} holds no state`);

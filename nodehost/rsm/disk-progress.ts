@@ -20,7 +20,7 @@ export interface LogAtStateMachineOpen {
 }
 
 /** Tracks the last entry that an on-disk state machine contains, and the last entry that it has synced. */
-export class OnDiskApplyProgress {
+export class DiskProgress {
   #held: Index = 0;
   #given: Index = 0;
   #synced: Index = 0;

@@ -5,7 +5,7 @@
 import type { SnapshotSource } from "./state-machine.js";
 
 /** A snapshot source that remembers read errors, so that a state machine cannot hide them. */
-export class ErrorTrackingSnapshotSource implements SnapshotSource {
+export class GuardedSource implements SnapshotSource {
   readonly #chunks: AsyncIterator<Uint8Array>;
   #done = false;
   error: unknown;

@@ -8,9 +8,9 @@ import type { Crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import { LIMITS } from "../../shared/limits.js";
-import { readChunks, WritableSnapshotFile } from "./snapshot-file.js";
 import { type ExternalSnapshotFile, externalFileName } from "./snapshot-files.js";
 import type { SnapshotParser } from "./snapshot-parser.js";
+import { readChunks, WritableSnapshotFile } from "./writable-snapshot-file.js";
 
 /** The options of an `IncomingSnapshot`. */
 export interface IncomingSnapshotOptions {

@@ -1,14 +1,13 @@
 /** Public API of nodehost/rsm: the state machine manager, state machine types, snapshots and the conformance check. */
 
 export type { Compression } from "../../shared/types/replica-config.js";
+export { isCorruptionError, type StateMachineCorruption } from "./corruption.js";
 export { checkStateMachineMethods, createAppStateMachine, missingStateMachineMethods } from "./create-machine.js";
-export { isCorruptionError, type StateMachineCorruption } from "./damage.js";
 export type { KitDisk } from "./machine-driver.js";
 export { applyConfigChange, witnessRoleChangeRefusal } from "./members.js";
 export { batchResultsProblem, copyIfBytes, copyResult, EntryFailure, errorTextWithoutStack } from "./results.js";
 export { Rsm } from "./rsm.js";
 export { compress, decompressedEntriesOf, isCompression, uncompress } from "./snappy.js";
-export { readChunks } from "./snapshot-file.js";
 export { SnapshotReader } from "./snapshot-reader.js";
 export { createSnapshotStore, replicaDirectoryName } from "./snapshot-store.js";
 export { STATE_HASH_COMMAND, type StateAt } from "./state-checks.js";
@@ -41,3 +40,4 @@ export {
   type StateMachineWithKind,
 } from "./types.js";
 export { WitnessRsm, witnessHasNoDataError } from "./witness.js";
+export { readChunks } from "./writable-snapshot-file.js";

@@ -1,7 +1,7 @@
 /**
  * The state machine manager of one replica. It applies the committed log to the application's state machine, keeps the
  * applied membership and client sessions, and coordinates applying entries with saving and restoring snapshots.
- * apply.ts handles single entries, jobs.ts tracks saves and restores, and disk-machine.ts handles on-disk state
+ * applier.ts handles single entries, replica-jobs.ts tracks saves and restores, and disk-machine.ts handles on-disk state
  * machines.
  *
  * Invariants:
@@ -18,26 +18,26 @@ import { assert } from "../../shared/assert.js";
 import { errorText, isOpError, OpError, systemErrorCode } from "../../shared/errors.js";
 import type { EntryBlock } from "../../shared/raft/block.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
-import type { ComputationPriority } from "../../shared/scheduling/slicer.js";
+import type { ComputationPriority } from "../../shared/scheduling/time-slicer.js";
 import type { Index, Term } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
-import { Applier } from "./apply.js";
-import { isCorruptionError, StateMachineCorruption } from "./damage.js";
+import { Applier } from "./applier.js";
+import { isCorruptionError, StateMachineCorruption } from "./corruption.js";
 import { isDiskFullError } from "./disk-full.js";
-import { OnDiskStateMachineManager } from "./disk-machine.js";
-import { ErrorTrackingSnapshotSource } from "./guarded-source.js";
-import { type ReplicaJob, ReplicaJobs } from "./jobs.js";
+import { DiskMachine } from "./disk-machine.js";
+import { GuardedSource } from "./guarded-source.js";
 import { callStateMachineAndReportErrors } from "./machine-errors.js";
+import { type ReplicaJob, ReplicaJobs } from "./replica-jobs.js";
 import { copyIfBytes, stateHashResultProblem } from "./results.js";
-import type { SessionIdleTracker } from "./sessions.js";
+import type { SessionIdleTracker } from "./session-table.js";
 import type { OnDiskSnapshotInfo, SnapshotHeader } from "./snapshot-format.js";
+import type { StateAt } from "./state-checks.js";
+import type { SnapshotSink } from "./state-machine.js";
 import {
   asStreamableStateMachine,
   StateMachineSnapshotStream,
   type StreamableStateMachine,
-} from "./snapshot-stream.js";
-import type { StateAt } from "./state-checks.js";
-import type { SnapshotSink } from "./state-machine.js";
+} from "./state-machine-snapshot-stream.js";
 import {
   type LogStateAtStart,
   type MachineFailure,
@@ -67,7 +67,7 @@ export class Rsm implements ReplicaStateMachine {
   damage: StateMachineCorruption | undefined;
   readonly #options: RsmOptions;
   readonly #applier: Applier;
-  readonly #disk: OnDiskStateMachineManager | undefined;
+  readonly #disk: DiskMachine | undefined;
   readonly #jobs = new ReplicaJobs();
   #saving: ReplicaJob | undefined;
   #streaming: ReplicaJob | undefined;
@@ -90,8 +90,7 @@ export class Rsm implements ReplicaStateMachine {
     });
     const { machine: owned, store } = options;
     const { disk } = this.#applier;
-    if (owned.kind === "onDisk" && disk !== undefined)
-      this.#disk = new OnDiskStateMachineManager(owned.machine, disk, store);
+    if (owned.kind === "onDisk" && disk !== undefined) this.#disk = new DiskMachine(owned.machine, disk, store);
   }
 
   get machine(): object {
@@ -540,7 +539,7 @@ export class Rsm implements ReplicaStateMachine {
     const blocks = pace?.paced(stored) ?? stored;
     const { pieceBytes = Number.POSITIVE_INFINITY } = owned.kind === "memory" ? {} : owned.machine;
     // The restore has urgent priority, because the shard lacks this replica until the restore ends.
-    const source = new ErrorTrackingSnapshotSource(slicer?.inPieces(blocks, pieceBytes, "urgent") ?? blocks);
+    const source = new GuardedSource(slicer?.inPieces(blocks, pieceBytes, "urgent") ?? blocks);
     try {
       signal.throwIfAborted();
       if (owned.kind === "onDisk") await this.#disk?.recover(meta, source, signal);

@@ -11,7 +11,7 @@ import type { SnapshotMeta } from "../../shared/raft/message.js";
 import { emptyMembership } from "../../shared/types/membership.js";
 import { NEVER, textOf } from "../../test/kit/rsm/rsm-kit.js";
 import { volume } from "../../test/kit/volume.js";
-import { SimDisk } from "../testkit/files/sim-files.js";
+import { SimDisk } from "../testkit/files/sim-disk.js";
 import { createSnapshotStore } from "./snapshot-store.js";
 import type { SnapshotStore } from "./types.js";
 

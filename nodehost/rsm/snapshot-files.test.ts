@@ -9,7 +9,7 @@ import type { SnapshotMeta } from "../../shared/raft/message.js";
 import { emptyMembership } from "../../shared/types/membership.js";
 import { FilingMachine, put } from "../../test/kit/rsm/filing-machine.js";
 import { block, drain, hasCode, key, NEVER, rig, textOf } from "../../test/kit/rsm/rsm-kit.js";
-import { SimDisk } from "../testkit/files/sim-files.js";
+import { SimDisk } from "../testkit/files/sim-disk.js";
 import { decodeFileListBlock, encodeFileListBlock, SnapshotFileCollector } from "./snapshot-files.js";
 import { SNAPSHOT_BLOCK_HEADER_BYTES } from "./snapshot-format.js";
 import { createSnapshotStore } from "./snapshot-store.js";

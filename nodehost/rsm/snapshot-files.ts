@@ -16,7 +16,6 @@ import type { Files } from "../../shared/files/port.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { LIMITS } from "../../shared/limits.js";
 import { isSafeUint } from "../../shared/types/ids.js";
-import { readChunks, WritableSnapshotFile } from "./snapshot-file.js";
 import {
   FILE_LIST_BLOCK_FLAG,
   SNAPSHOT_BLOCK_HEADER_BYTES,
@@ -24,6 +23,7 @@ import {
   sealSnapshotBlock,
 } from "./snapshot-format.js";
 import type { SnapshotFiles } from "./state-machine.js";
+import { readChunks, WritableSnapshotFile } from "./writable-snapshot-file.js";
 
 /** A file that a state machine has added to a snapshot, as the snapshot file lists it. */
 export interface ExternalSnapshotFile {

@@ -7,7 +7,7 @@
  *            u32 crc of the session area (only in versions 2 and 3, and in version 4 if that length is not 0)
  *            u64 machine index (only in version 3, and in version 4 with flag 2)
  *            u32 crc of all before it
- *   sessions from version 2: the session area, as sessions.ts writes it
+ *   sessions from version 2: the session area, as session-table.ts writes it
  *   block    u32 crc of all after it   u32 payload length (1 … 262144)   u32 ordinal (0, 1, …)   payload
  *   files    version 4 with flag 8: one more block with the list of external files (see snapshot-files.ts); 0x80000000
  *            is added to its length

@@ -11,7 +11,7 @@ import { LIMITS } from "../../shared/limits.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
 import { emptyMembership } from "../../shared/types/membership.js";
 import { hasCode, NEVER, textOf } from "../../test/kit/rsm/rsm-kit.js";
-import { SimDisk } from "../testkit/files/sim-files.js";
+import { SimDisk } from "../testkit/files/sim-disk.js";
 import { createSnapshotStore, replicaDirectoryName, snapshotDirectoryName } from "./snapshot-store.js";
 import type { SnapshotStore } from "./types.js";
 

@@ -14,9 +14,8 @@ import type { Files } from "../../shared/files/port.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
-import { PartialSnapshots } from "./broken-transfers.js";
 import { IncomingSnapshot } from "./incoming-snapshot.js";
-import { readChunks, WritableSnapshotFile } from "./snapshot-file.js";
+import { PartialSnapshots } from "./partial-snapshots.js";
 import { checkExternalFiles, SnapshotFileCollector, totalExternalFileBytes } from "./snapshot-files.js";
 import type { OnDiskSnapshotInfo, SnapshotHeader } from "./snapshot-format.js";
 import { SnapshotParser } from "./snapshot-parser.js";
@@ -24,6 +23,7 @@ import { SnapshotWriter } from "./snapshot-writer.js";
 import type { SnapshotFileInfo, SnapshotFiles, SnapshotSink, SnapshotSource } from "./state-machine.js";
 import { checkSnapshotMatches, SNAPSHOT_FILE_NAME as FILE_NAME, StoredSnapshot } from "./stored-snapshot.js";
 import type { SnapshotStore } from "./types.js";
+import { readChunks, WritableSnapshotFile } from "./writable-snapshot-file.js";
 
 const REPLICA_NAME = /^\d+-\d+$/;
 const SNAPSHOT_NAME = /^snapshot-[0-9a-f]{16}$/;

@@ -9,7 +9,6 @@ import { OpError, systemErrorCode, toDiskOpError } from "../../shared/errors.js"
 import type { FileHandle, Files } from "../../shared/files/port.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
-import { readChunks } from "./snapshot-file.js";
 import {
   checkExternalFiles,
   type ExternalSnapshotFile,
@@ -24,6 +23,7 @@ import {
 } from "./snapshot-format.js";
 import { SnapshotParser } from "./snapshot-parser.js";
 import type { SnapshotFileInfo } from "./state-machine.js";
+import { readChunks } from "./writable-snapshot-file.js";
 
 export const SNAPSHOT_FILE_NAME = "snapshot.dls";
 const CODE = "DL_ERR_LOGDB_CORRUPT";

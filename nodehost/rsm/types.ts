@@ -9,13 +9,13 @@ import type { Crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
 import type { EntryBlock } from "../../shared/raft/block.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
-import type { TimeSlicer } from "../../shared/scheduling/slicer.js";
+import type { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
 import type { Index, ReplicaId, RequestKey, ShardId, Term, TimeMs } from "../../shared/types/ids.js";
 import type { ConfigChange, Membership } from "../../shared/types/membership.js";
 import type { Compression } from "../../shared/types/replica-config.js";
 import type { SessionErrorCode } from "../../shared/types/session.js";
-import type { StateMachineCorruption } from "./damage.js";
-import type { SessionIdleTracker, SessionLimits } from "./sessions.js";
+import type { StateMachineCorruption } from "./corruption.js";
+import type { SessionIdleTracker, SessionLimits } from "./session-table.js";
 import type { OnDiskSnapshotInfo, SnapshotHeader } from "./snapshot-format.js";
 import type { StateAt } from "./state-checks.js";
 import type {

@@ -5,7 +5,7 @@ import { FilingMachine, put } from "../../test/kit/rsm/filing-machine.js";
 import { textOf } from "../../test/kit/rsm/rsm-kit.js";
 import type { KitDisk } from "../rsm/machine-driver.js";
 import type { App, SnapshotFileInfo, SnapshotFiles, SnapshotSink, SnapshotSource } from "../rsm/state-machine.js";
-import { SimDisk } from "./files/sim-files.js";
+import { SimDisk } from "./files/sim-disk.js";
 import { checkStateMachine } from "./machine-kit.js";
 
 const COMMANDS = Array.from({ length: 12 }, (_, i) => Buffer.from(`c${i};`));

@@ -5,7 +5,7 @@
  */
 import { once } from "node:events";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { CALL_OPTION_NAMES, IgnoredOptionWarner } from "../../shared/access/option-check.js";
+import { CALL_OPTION_NAMES, OptionCheck } from "../../shared/access/option-check.js";
 import type { ClientCallOptions } from "../../shared/client/index.js";
 import { Administration } from "../../shared/client/objects/administration.js";
 import {
@@ -61,13 +61,13 @@ import { type Attachment, attachGateway, type WebServer } from "../../shared/web
 import type { AttachOptions } from "../../shared/web/gateway/options.js";
 import { objectShardStatusOf, runHostOperation } from "../objects/admin/shard-operations.js";
 import { ObjectReplica } from "../objects/object-replica.js";
-import { ApplicationCodeInvoker } from "../objects/run/application.js";
+import { AppInvoker } from "../objects/run/app-invoker.js";
 import type { EffectLimiter } from "../objects/run/effect-host.js";
 import { FIXED_SHARD_MEMORY_BUDGETS } from "../objects/run/heap-budgets.js";
 import type { ReplicaPort } from "../objects/run/replica-port.js";
 import { encodeFeatureLevelEntry } from "../objects/state/entry.js";
 import { ObjectMachine } from "../objects/state/machine.js";
-import { ErrorCauseTracker } from "./test-causes.js";
+import { ErrorCauses } from "./error-causes.js";
 import { keysAsArrayAndGenerator } from "./test-keys.js";
 import { createTestGatewayTransport } from "./test-pages.js";
 
@@ -111,14 +111,14 @@ type RunOf<Effect> = Effect extends { readonly run: (context: never, ...args: in
 export class TestObjects extends Administration implements FeedClient {
   readonly #machine: ObjectMachine;
   readonly #replica: ObjectReplica;
-  readonly #application: ApplicationCodeInvoker;
+  readonly #application: AppInvoker;
   readonly #effects: EffectLimiter;
   readonly #replaced = new Map<string, EffectDefinition["run"]>();
   /** The timeouts of running effects. */
   readonly #timeouts = new Set<{ readonly dueMs: number; readonly call: () => void }>();
-  readonly #causes = new ErrorCauseTracker();
+  readonly #causes = new ErrorCauses();
   readonly #warnings = new CallWarningDeduplicator();
-  readonly #check = new IgnoredOptionWarner("TestObjects");
+  readonly #check = new OptionCheck("TestObjects");
   readonly #attachments = new Set<Attachment>();
   readonly #closing = new AbortController();
   readonly #changes = new EventTarget();
@@ -171,7 +171,7 @@ export class TestObjects extends Administration implements FeedClient {
       uuid: () => crypto.randomUUID(),
     };
     const effects = { replaced: this.#replaced, timers: { after: this.#after } };
-    const application = new ApplicationCodeInvoker(
+    const application = new AppInvoker(
       { random, logger: silentLogger },
       { showErrors: true, checksLateRows: true, effects, onError: this.#causes.add },
     );

@@ -4,7 +4,7 @@ import { cpSync, renameSync, rmSync } from "node:fs";
 import { test } from "node:test";
 import { APPS, Hosts, KV, SHARD } from "../../test/kit/hosts.js";
 import { eventually, insist } from "../../test/kit/wait.js";
-import { KvMachine } from "../apps/kv/kv.js";
+import { KvMachine } from "../apps/kv/kv-machine.js";
 import type { App, ConcurrentStateMachine, SmEntry } from "../index.js";
 import { shrinkToSurvivors } from "./index.js";
 

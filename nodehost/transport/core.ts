@@ -5,7 +5,7 @@
  * or checks `closed` first.
  */
 import type { Counter, Env } from "../../shared/env/env.js";
-import { createOncePerMinuteLogLimiter } from "../../shared/env/line-budget.js";
+import { createOncePerMinuteLogLimiter } from "../../shared/env/log-rate-limiter.js";
 import { OpError } from "../../shared/errors.js";
 import { TlsPeers } from "../../shared/tls/index.js";
 import type { Target } from "../../shared/types/ids.js";

@@ -11,7 +11,7 @@ interface Waiter {
 }
 
 /** The queue of an incoming snapshot's chunks. The connection pushes them, and one reader iterates over them. */
-export class IncomingSnapshotChunkQueue implements AsyncIterable<Uint8Array> {
+export class SnapshotInbox implements AsyncIterable<Uint8Array> {
   readonly #want: () => void;
   #queue: Uint8Array[] = [];
   #ended = false;

@@ -22,7 +22,7 @@ import {
   encodeSnapshotResumeOffsetFrame,
   encodeSnapshotStatusFrame,
 } from "./snapshot-codec.js";
-import { IncomingSnapshotChunkQueue } from "./snapshot-inbox.js";
+import { SnapshotInbox } from "./snapshot-inbox.js";
 
 /** The connection of a snapshot stream, real or simulated. */
 export interface StreamLink {
@@ -48,7 +48,7 @@ export interface SnapshotReceiverOptions {
 /** Receives one snapshot from another host, verifies it, and tells the sender whether it was stored. */
 export class SnapshotReceiver {
   readonly #options: SnapshotReceiverOptions;
-  readonly #inbox: IncomingSnapshotChunkQueue;
+  readonly #inbox: SnapshotInbox;
   #state: "header" | "chunks" | "ended" | "over" = "header";
   #receivedBytes = 0;
   /**
@@ -61,7 +61,7 @@ export class SnapshotReceiver {
 
   constructor(options: SnapshotReceiverOptions) {
     this.#options = options;
-    this.#inbox = new IncomingSnapshotChunkQueue(() => this.#wanted());
+    this.#inbox = new SnapshotInbox(() => this.#wanted());
     this.#watch();
   }
 

@@ -14,9 +14,9 @@ import type { HostId, Target, TimeMs } from "../../shared/types/ids.js";
 import { formatAddress, isWildcardHost, parseAddress } from "./address.js";
 import { type DetailedStats, TransportCore } from "./core.js";
 import { checkExpectedHost, Lane, type LocalHello } from "./hello.js";
-import { InboundConnection, type InboundConnectionContext } from "./inbound.js";
+import { InboundConnection, type InboundConnectionContext } from "./inbound-connection.js";
 import { DEFAULT_TRANSPORT_LIMITS, type TransportLimits } from "./limits.js";
-import { dial, OutboundPeerConnection } from "./peer.js";
+import { dial, OutboundConnection } from "./outbound-connection.js";
 import type { AddressBook, Hello, SnapshotHeader, SnapshotRange, Transport, TransportHandler } from "./port.js";
 import { SnapshotSender } from "./snapshot-sender.js";
 import { TlsAcceptor } from "./tls-acceptor.js";
@@ -54,13 +54,13 @@ export class TcpTransport implements Transport, InboundConnectionContext {
   readonly core: TransportCore;
   readonly #listenAddress: string;
   readonly #advertiseAddress: string | undefined;
-  readonly #peers = new Map<Target, OutboundPeerConnection>();
+  readonly #peers = new Map<Target, OutboundConnection>();
   readonly #inbounds = new Set<InboundConnection>();
   readonly #senders = new Set<SnapshotSender>();
   readonly #acceptor: TlsAcceptor | undefined;
-  #unflushed: OutboundPeerConnection[] = [];
+  #unflushed: OutboundConnection[] = [];
   /** The peers that have a delayed message, which was sent with `mayWait`. */
-  readonly #held: OutboundPeerConnection[] = [];
+  readonly #held: OutboundConnection[] = [];
   #server: Server | undefined;
   #snapshotsIn = 0;
   #closing: Promise<void> | undefined;
@@ -124,7 +124,7 @@ export class TcpTransport implements Transport, InboundConnectionContext {
     else this.#flushLater(peer);
   }
 
-  #hold(peer: OutboundPeerConnection): void {
+  #hold(peer: OutboundConnection): void {
     if (peer.held) return;
     peer.held = true;
     if (this.#held.push(peer) === 1) this.core.env.timers.after(MESSAGE_BATCH_DELAY_MAX_MS, () => this.#flushHeld());
@@ -164,15 +164,15 @@ export class TcpTransport implements Transport, InboundConnectionContext {
     return this.#peers.get(target)?.measure();
   }
 
-  #peer(target: Target): OutboundPeerConnection {
+  #peer(target: Target): OutboundConnection {
     const known = this.#peers.get(target);
     if (known !== undefined) return known;
-    const peer = new OutboundPeerConnection(this.core, target);
+    const peer = new OutboundConnection(this.core, target);
     this.#peers.set(target, peer);
     return peer;
   }
 
-  #flushLater(peer: OutboundPeerConnection): void {
+  #flushLater(peer: OutboundConnection): void {
     if (peer.unflushed) return;
     peer.unflushed = true;
     this.#unflushed.push(peer);

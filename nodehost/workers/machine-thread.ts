@@ -7,7 +7,7 @@ import { createRealEnv } from "../../shared/env/real-env.js";
 import { OpError } from "../../shared/errors.js";
 import { errorTextWithoutStack, missingStateMachineMethods, type StateMachineWithKind } from "../rsm/index.js";
 import { Channel } from "./channel.js";
-import { WorkerStateMachineRunner } from "./hosted-machine.js";
+import { MachineRunner } from "./machine-runner.js";
 import type { Answer, SnapshotStreamRequest, StateMachineRequest, StateMachineThreadParams } from "./protocol.js";
 
 type CreateRequest = Extract<StateMachineRequest, { readonly to: "create" }>;
@@ -46,7 +46,7 @@ function serveMachines(port: NonNullable<typeof parentPort>): void {
   const loading = loadFactory();
   // Ignore a load error here, because every request that creates a state machine reports it.
   loading.catch(() => {});
-  const machines = new Map<number, WorkerStateMachineRunner>();
+  const machines = new Map<number, MachineRunner>();
   const create = async ({ machine: id, kind, shardId, replicaId, place }: CreateRequest): Promise<Answer> => {
     const made = { kind, machine: await (await loading)(shardId, replicaId, place) };
     if (!isMachine(made)) {
@@ -54,7 +54,7 @@ function serveMachines(port: NonNullable<typeof parentPort>): void {
         `what it makes has no ${missingStateMachineMethods(kind, made.machine).join(", ")}, as kind "${kind}" must`,
       );
     }
-    const machine = new WorkerStateMachineRunner({
+    const machine = new MachineRunner({
       machine: made,
       now,
       ask: (request) => channel.call(request),

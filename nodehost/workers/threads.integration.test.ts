@@ -8,7 +8,7 @@ import { LIMITS } from "../../shared/limits.js";
 import { block, drain, hasCode, rig, SHARD } from "../../test/kit/rsm/rsm-kit.js";
 import { eventually } from "../../test/kit/wait.js";
 import { MachineFailure, MachineLost, type StateMachine } from "../rsm/index.js";
-import { WorkerStateMachineProxy } from "./remote-machine.js";
+import { MachineProxy } from "./machine-proxy.js";
 import { StateMachineThreadPool } from "./threads.js";
 
 const MODULE = new URL("../../test/kit/workers/worker-machines.js", import.meta.url).href;
@@ -20,7 +20,7 @@ function threadsOf(threadsMax: number, heapMiB?: number): StateMachineThreadPool
 
 async function make(threads: StateMachineThreadPool): Promise<StateMachine> {
   const replica = { kind: "memory", shardId: SHARD, replicaId: 1, place: { dataDir: "" } } as const;
-  return (await WorkerStateMachineProxy.create(threads, replica)).memory();
+  return (await MachineProxy.create(threads, replica)).memory();
 }
 
 test("machines are spread over the allowed threads, each of which ends with its last machine", async () => {

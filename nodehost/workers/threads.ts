@@ -16,8 +16,8 @@ import { Worker } from "node:worker_threads";
 import { OpError } from "../../shared/errors.js";
 import { MachineLost } from "../rsm/index.js";
 import { Channel } from "./channel.js";
-import type { HostSnapshotEndpoint } from "./host-stream.js";
 import type { Answer, SnapshotStreamRequest, StateMachineRequest } from "./protocol.js";
+import type { SnapshotEndpoint } from "./snapshot-endpoint.js";
 
 /** The options of a `StateMachineThreadPool`. */
 export interface ThreadPoolOptions {
@@ -61,7 +61,7 @@ export class StateMachineThread {
   readonly #running = new Int32Array(new SharedArrayBuffer(2 * Int32Array.BYTES_PER_ELEMENT));
   /** Maps the number of each state machine in this thread to the callback that runs if that state machine is lost. */
   readonly #machines = new Map<number, () => void>();
-  readonly #streams = new Map<number, HostSnapshotEndpoint>();
+  readonly #streams = new Map<number, SnapshotEndpoint>();
   readonly #onEnd: () => void;
   #ids = 0;
   #calls = 0;
@@ -134,7 +134,7 @@ export class StateMachineThread {
   }
 
   /** Registers the host's end of a stream while `work` runs, and passes the stream's number to `work`. */
-  async withStream<T>(stream: HostSnapshotEndpoint, work: (id: number) => Promise<T>): Promise<T> {
+  async withStream<T>(stream: SnapshotEndpoint, work: (id: number) => Promise<T>): Promise<T> {
     this.#ids += 1;
     const id = this.#ids;
     this.#streams.set(id, stream);

@@ -10,7 +10,7 @@ import type {
   StateMachineFactory,
   StateMachineWithKind,
 } from "../rsm/index.js";
-import { WorkerStateMachineProxy } from "./remote-machine.js";
+import { MachineProxy } from "./machine-proxy.js";
 import { StateMachineThreadPool } from "./threads.js";
 
 /** How state machines run in worker threads. */
@@ -62,8 +62,8 @@ export function workerMachine(
     threadsMax: threads,
     heapMiB: options.heapMiB,
   });
-  const create = (shardId: number, replicaId: number, place = NO_PLACE): Promise<WorkerStateMachineProxy> =>
-    WorkerStateMachineProxy.create(pool, { kind, shardId, replicaId, place });
+  const create = (shardId: number, replicaId: number, place = NO_PLACE): Promise<MachineProxy> =>
+    MachineProxy.create(pool, { kind, shardId, replicaId, place });
   const memory: StateMachineFactory = async (shardId, replicaId) => (await create(shardId, replicaId)).memory();
   const concurrent: ConcurrentStateMachineFactory = async (shardId, replicaId) =>
     (await create(shardId, replicaId)).concurrent();

@@ -19,7 +19,7 @@ import type { Timers } from "../env/env.js";
 import { createRealEnv } from "../env/real-env.js";
 import { CallMemoryBudget } from "../wire/call-memory.js";
 import { callUnary, createGrpcHandlers, GRPC_MESSAGE_SIZE_OPTIONS, NODE_HOST_SERVICE } from "../wire/grpc.js";
-import { GrpcServerLimiter } from "./call-limits.js";
+import { CallLimits } from "./call-limits.js";
 import { Access, GrpcClient } from "./index.js";
 
 const { propose, read } = NODE_HOST_SERVICE;
@@ -39,7 +39,7 @@ async function start(t: TestContext, idleMax?: number) {
     return { cancel() {} };
   };
   const env = { timers: { ...timers, every }, logger: { ...logger, warn: (fields: object) => warnings.push(fields) } };
-  const limits = new GrpcServerLimiter(env, new CallMemoryBudget(timers.soon, 2 * MIB), idleMax);
+  const limits = new CallLimits(env, new CallMemoryBudget(timers.soon, 2 * MIB), idleMax);
   // Takes the place of a Guard's interceptor.
   const interceptors: ServerInterceptor[] = [(_method, call) => new ServerInterceptingCall(call)];
   const server = new Server({ ...GRPC_MESSAGE_SIZE_OPTIONS, ...limits.serverOptions({ interceptors }) });

@@ -47,7 +47,7 @@ interface Seen {
 }
 
 /** Limits the memory that the calls of one gRPC server use, and closes its connections that are stuck or dead. */
-export class GrpcServerLimiter {
+export class CallLimits {
   readonly #env: Pick<Env, "timers" | "logger">;
   readonly #memory: CallMemoryBudget;
   readonly #calls = new WeakMap<Metadata, CallMemoryAccount>();

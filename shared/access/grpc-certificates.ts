@@ -7,7 +7,7 @@ type CaListener = Parameters<Provider["addCaCertificateListener"]>[0];
 type IdentityListener = Parameters<Provider["addIdentityCertificateListener"]>[0];
 
 /** A certificate provider for grpc-js. It watches the certificate files as long as a server or connection uses them. */
-export class GrpcCertificateProvider implements Provider {
+export class GrpcCertificates implements Provider {
   readonly #certificates: Certificates;
   readonly #ends = new Map<object, () => void>();
 

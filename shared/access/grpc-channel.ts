@@ -4,7 +4,7 @@ import { inEmptyContext } from "../patches/empty-context.js";
 import { CALLS_STREAM_METHOD } from "../wire/calls.js";
 import { callServerStreaming, callUnary, connectOrGetError } from "../wire/grpc.js";
 import { canConnectOverTcp } from "./accepts-connection.js";
-import type { Access } from "./client.js";
+import type { Access } from "./access.js";
 import { GrpcClient } from "./grpc-client.js";
 import type { HostChannel } from "./port.js";
 

@@ -10,7 +10,7 @@ import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { MasterClient } from "../client/index.js";
 import { fetchHostIdentity } from "../client/port.js";
 import { connect } from "../wire/channel.js";
-import { Access } from "./client.js";
+import { Access } from "./access.js";
 import { GrpcClient } from "./grpc-client.js";
 
 /** A port that accepts connections and answers nothing, like that of a frozen process. */

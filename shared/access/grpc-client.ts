@@ -30,7 +30,7 @@ import { OpError } from "../errors.js";
 import type { Certificates, TlsMaterial } from "../tls/index.js";
 import { GRPC_CHANNEL_OPTIONS } from "../wire/channel.js";
 import { errorToGrpcStatus } from "../wire/grpc-status.js";
-import type { Access } from "./client.js";
+import type { Access } from "./access.js";
 import { keepPingsWorkingWhileClosing, type PingableSession } from "./closing-session.js";
 
 const CONNECT_MS = 10_000;

@@ -1,11 +1,9 @@
 /** Exports of this folder: TLS, roles and memory limits for gRPC servers and clients. */
-export { GrpcServerLimiter } from "./call-limits.js";
-export { Access, type ClientAccess, type ClientTls, clientEnvOf, type OwnHost } from "./client.js";
+
+export { Access, type ClientAccess, type ClientTls, clientEnvOf, type OwnHost } from "./access.js";
+export { CallLimits } from "./call-limits.js";
 export { openHostChannel } from "./grpc-channel.js";
 export { GrpcClient } from "./grpc-client.js";
-export { bindHttpServer, type HttpServer, isAllowedHostName } from "./http.js";
-export type { ApiNetwork, CallsDuplex, HostChannel } from "./port.js";
-export { apiAccessWarning } from "./port-warning.js";
 export {
   type AuthorizedRequest,
   CALLER_METADATA_KEY,
@@ -14,4 +12,7 @@ export {
   Guard,
   type RoleTable,
   UnknownCaller,
-} from "./server.js";
+} from "./guard.js";
+export { bindHttpServer, type HttpServer, isAllowedHostName } from "./http.js";
+export type { ApiNetwork, CallsDuplex, HostChannel } from "./port.js";
+export { apiAccessWarning } from "./port-warning.js";

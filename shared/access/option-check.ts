@@ -5,7 +5,7 @@
  */
 import { findUnknownOptions, ignoredOptionWarning, type OptionNames } from "../input/option-names.js";
 
-/** The names of the options that every call accepts, for `IgnoredOptionWarner.names`. */
+/** The names of the options that every call accepts, for `OptionCheck.names`. */
 export const CALL_OPTION_NAMES: OptionNames<{ timeoutMs: number; signal: AbortSignal }> = {
   timeoutMs: true,
   signal: true,
@@ -15,7 +15,7 @@ export const CALL_OPTION_NAMES: OptionNames<{ timeoutMs: number; signal: AbortSi
 const WARNINGS_MAX = 100;
 
 /** Warns about the ignored options of one client. Each warning is emitted only once. */
-export class IgnoredOptionWarner {
+export class OptionCheck {
   readonly #client: string;
   #warned: Set<string> | undefined;
 

@@ -3,7 +3,7 @@
  * either the port is reachable from other machines without certificates, or a changed token file is not in use.
  */
 import { isLoopback, isUnixSocketAddress, parseHostPort } from "../input/host-port.js";
-import type { Guard } from "./server.js";
+import type { Guard } from "./guard.js";
 
 /** The text contains no address, so it is the same for every process, and `status` can show it just once. */
 const OPEN = "anyone who can reach the API from another machine has full access: there are no certificates (tlsDir)";

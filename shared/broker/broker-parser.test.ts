@@ -1,5 +1,5 @@
 /**
- * NatsCommandParser returns the same commands however the bytes are split into chunks. Invalid bytes end the session,
+ * BrokerParser returns the same commands however the bytes are split into chunks. Invalid bytes end the session,
  * and the limits hold.
  */
 
@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { it } from "node:test";
 import { withRun } from "../../test/kit/byte-runs.js";
 import { fc } from "../../test/kit/fast-check.js";
-import { NatsCommandParser, type NatsCommandSink, ProtocolViolation } from "./broker-parser.js";
+import { BrokerParser, type NatsCommandSink, ProtocolViolation } from "./broker-parser.js";
 
 const LIMITS = { controlLineBytesMax: 64, payloadBytesMax: 200 };
 
@@ -22,7 +22,7 @@ function recorder() {
     subscribe: (subject, queue, sid) => events.push(`subscribe ${subject} ${queue} ${sid}`),
     unsubscribe: (sid, max) => events.push(`unsubscribe ${sid} ${max}`),
   };
-  return { events, parser: new NatsCommandParser(LIMITS, sink) };
+  return { events, parser: new BrokerParser(LIMITS, sink) };
 }
 
 /** A command as bytes, and the event that it must cause. */
@@ -170,7 +170,7 @@ it("a payload within one chunk is not copied", () => {
     subscribe() {},
     unsubscribe() {},
   };
-  const parser = new NatsCommandParser(LIMITS, sink);
+  const parser = new BrokerParser(LIMITS, sink);
   const chunk = Buffer.from("PUB x 5\r\nhello\r\n");
   parser.push(chunk);
   assert.equal(seen[0]?.buffer, chunk.buffer);

@@ -13,7 +13,7 @@ export class ProtocolViolation extends Error {
   override readonly name = "ProtocolViolation";
 }
 
-/** The maximum sizes of a command line and of a payload that `NatsCommandParser` accepts. */
+/** The maximum sizes of a command line and of a payload that `BrokerParser` accepts. */
 export interface NatsParserLimits {
   readonly controlLineBytesMax: number;
   readonly payloadBytesMax: number;
@@ -27,7 +27,7 @@ export interface NatsPublishCommand {
   readonly payload: Uint8Array;
 }
 
-/** Receives the NATS commands that `NatsCommandParser` has parsed. */
+/** Receives the NATS commands that `BrokerParser` has parsed. */
 export interface NatsCommandSink {
   connect(options: string): void;
   ping(): void;
@@ -52,7 +52,7 @@ const COUNT = /^[0-9]{1,9}$/;
 const GAP = /[ \t]+/;
 
 /** A streaming parser for the commands (PUB, SUB and so on) that a NATS client sends to the embedded broker. */
-export class NatsCommandParser {
+export class BrokerParser {
   readonly #limits: NatsParserLimits;
   readonly #sink: NatsCommandSink;
   /** Beginning of an incomplete line. */

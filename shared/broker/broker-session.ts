@@ -7,15 +7,15 @@
 import type { Socket } from "node:net";
 import type { Env, TimerHandle } from "../env/env.js";
 import { errorText } from "../errors.js";
-import { isLiteralSubject, isValidSubscriptionSubject, type SubscriptionTrie } from "./broker-interest.js";
-import { BrokerOutputBuffer } from "./broker-output.js";
 import {
-  NatsCommandParser,
+  BrokerParser,
   type NatsCommandSink,
   type NatsParserLimits,
   type NatsPublishCommand,
   ProtocolViolation,
 } from "./broker-parser.js";
+import { BrokerOutputBuffer } from "./output-buffer.js";
+import { isLiteralSubject, isValidSubscriptionSubject, type SubscriptionTrie } from "./subscription-trie.js";
 
 /** The limits that the embedded NATS broker applies to each client connection. */
 export interface BrokerSessionLimits extends NatsParserLimits {
@@ -82,7 +82,7 @@ export class BrokerSession implements NatsCommandSink {
   readonly #owner: BrokerSessionContext;
   readonly #socket: Socket;
   readonly #output: BrokerOutputBuffer;
-  readonly #parser: NatsCommandParser;
+  readonly #parser: BrokerParser;
   readonly #subscriptions = new Map<string, BrokerSubscription>();
   #options: ConnectOptions | undefined;
   #over = false;
@@ -94,7 +94,7 @@ export class BrokerSession implements NatsCommandSink {
     this.#socket = socket;
     this.id = id;
     this.#output = new BrokerOutputBuffer(socket);
-    this.#parser = new NatsCommandParser(owner.limits, this);
+    this.#parser = new BrokerParser(owner.limits, this);
     socket.setNoDelay(true);
     socket.on("data", (chunk) => this.#onData(chunk));
     socket.on("error", () => this.#end());

@@ -14,7 +14,6 @@ import { type AddressInfo, createServer, isIPv6, type Server, type Socket } from
 import type { Env, TimerHandle } from "../env/env.js";
 import { createRealEnv } from "../env/real-env.js";
 import { errorText, OpError } from "../errors.js";
-import { SubscriptionTrie } from "./broker-interest.js";
 import type { NatsPublishCommand } from "./broker-parser.js";
 import {
   BrokerSession,
@@ -23,6 +22,7 @@ import {
   type BrokerSubscription,
   type ConnectOptions,
 } from "./broker-session.js";
+import { SubscriptionTrie } from "./subscription-trie.js";
 
 /** The address, credentials and limits of the small NATS broker that `startEmbeddedBroker` runs in this process. */
 export interface EmbeddedBrokerOptions {

@@ -15,10 +15,10 @@ import { MalformedError } from "../codec/bytes.js";
 import type { Env, TimerHandle } from "../env/env.js";
 import { errorText, isOpError, OpError } from "../errors.js";
 import { FRAMING_LIMITS, MessageIdGenerator, PayloadReassembler, splitPayload } from "./framing.js";
-import { LostSubscriptionRetrier } from "./lost-subscriptions.js";
+import { LostSubscriptions } from "./lost-subscriptions.js";
+import { PendingPromises } from "./pending-promises.js";
 import type { Bus, BusMessage, BusStatus, BusSubscription, RequestOptions } from "./port.js";
 import { checkSubject, checkSubjectPattern, isSubject } from "./subjects.js";
-import { PendingPromiseTable } from "./wait-table.js";
 
 /** A connection to a broker. A connection that has been lost is never used again. */
 export interface BrokerConnection {
@@ -69,11 +69,11 @@ export class BusCore implements Bus {
   readonly #inbox: string;
   readonly #ids: MessageIdGenerator;
   readonly #reassembler: PayloadReassembler;
-  readonly #requests: PendingPromiseTable<Uint8Array>;
-  readonly #readiness: PendingPromiseTable<undefined>;
+  readonly #requests: PendingPromises<Uint8Array>;
+  readonly #readiness: PendingPromises<undefined>;
   readonly #subscribers = new Map<number, Subscriber>();
   readonly #listeners = new Set<(status: BusStatus) => void>();
-  readonly #lostSubscriptions: LostSubscriptionRetrier;
+  readonly #lostSubscriptions: LostSubscriptions;
   #link: BrokerConnection | undefined;
   #connects = 0;
   #lost = 0;
@@ -89,9 +89,9 @@ export class BusCore implements Bus {
     this.#inbox = `${options.inboxPrefix ?? "_INBOX"}.${options.env.random.hex(12)}`;
     this.#ids = new MessageIdGenerator(options.env.random.int(2 ** 32));
     this.#reassembler = new PayloadReassembler({ crc32: options.env.crc32, onLost: (count) => this.countLost(count) });
-    this.#requests = new PendingPromiseTable(options.env.timers);
-    this.#readiness = new PendingPromiseTable(options.env.timers);
-    this.#lostSubscriptions = new LostSubscriptionRetrier({
+    this.#requests = new PendingPromises(options.env.timers);
+    this.#readiness = new PendingPromises(options.env.timers);
+    this.#lostSubscriptions = new LostSubscriptions({
       env: options.env,
       resubscribe: (sids, handled) => this.#resubscribe(sids, handled),
       onChange: () => this.#notify(),

@@ -3,7 +3,7 @@
  * it is installed.
  */
 
-import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
+import { SimBroker } from "../../nodehost/testkit/bus/sim-broker.js";
 import { type BusSetup, busSuite } from "../../nodehost/testkit/bus/suite.js";
 import { skipWithoutNatsServer, startNatsServer } from "../../test/kit/bus/nats-server.js";
 import { TcpRelay } from "../../test/kit/bus/tcp-relay.js";

@@ -8,7 +8,7 @@
 import { backoffMs } from "../backoff.js";
 import type { Env, TimerHandle } from "../env/env.js";
 
-export interface LostSubscriptionRetrierOptions {
+export interface LostSubscriptionsOptions {
   readonly env: Pick<Env, "timers" | "random" | "logger">;
   /**
    * Subscribes again, and calls `handled` once the broker has processed the attempt, and any refusals have arrived.
@@ -23,8 +23,8 @@ const RETRY_FIRST_MS = 200;
 const RETRY_MAX_MS = 5_000;
 
 /** Tracks the subscriptions that the broker has ended on an open connection, and retries them with backoff. */
-export class LostSubscriptionRetrier {
-  readonly #options: LostSubscriptionRetrierOptions;
+export class LostSubscriptions {
+  readonly #options: LostSubscriptionsOptions;
   /** The subject pattern of each lost subscription, by subscription id. */
   readonly #lost = new Map<number, string>();
   /** The subscription ids in the latest attempt to resubscribe. An id is removed when the broker refuses it. */
@@ -32,7 +32,7 @@ export class LostSubscriptionRetrier {
   #failures = 0;
   #timer: TimerHandle | undefined;
 
-  constructor(options: LostSubscriptionRetrierOptions) {
+  constructor(options: LostSubscriptionsOptions) {
     this.#options = options;
   }
 

@@ -3,7 +3,7 @@
  * may be lost at any time (broker restart, reconnect, slow consumer), so senders repeat requests that get no answer.
  * Never used for Raft.
  *
- * The NATS bus (`nats-bus.ts`) and the simulated bus (`sim-bus.ts`) must pass the suite in `suite.ts`. The NATS bus
+ * The NATS bus (`nats-bus.ts`) and the simulated bus (`sim-broker.ts`) must pass the suite in `suite.ts`. The NATS bus
  * must pass it both with nats-server and with the embedded broker. Both implementations split payloads that exceed the
  * broker's limit. A message is lost if one of its parts is lost.
  */

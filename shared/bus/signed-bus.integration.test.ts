@@ -1,7 +1,7 @@
 /** Signed control messages with real keys, and what a NATS user without a certificate can do in each mode. */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
+import { SimBroker } from "../../nodehost/testkit/bus/sim-broker.js";
 import { TestCa } from "../../test/kit/certificates.js";
 import { VirtualWorld } from "../../test/kit/virtual-world.js";
 import { type Env, type Logger, silentLogger } from "../env/env.js";

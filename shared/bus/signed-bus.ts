@@ -18,7 +18,7 @@
 import { createHash } from "node:crypto";
 import { ByteWriter } from "../codec/bytes.js";
 import { type Env, silentLogger } from "../env/env.js";
-import { createOncePerMinuteLogLimiter } from "../env/line-budget.js";
+import { createOncePerMinuteLogLimiter } from "../env/log-rate-limiter.js";
 import { errorText, OpError } from "../errors.js";
 import { MessageSigner, type MutualTls, openCertificates } from "../tls/index.js";
 import { appendSignature, type ControlSignature, splitOffSignature } from "../wire/signature-codec.js";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { it } from "node:test";
 import { fc } from "../../test/kit/fast-check.js";
-import { SubscriptionTrie } from "../broker/broker-interest.js";
+import { SubscriptionTrie } from "../broker/subscription-trie.js";
 import { isOpError } from "../errors.js";
 import {
   DISCOVER_DEPLOYMENT_SUBJECT,

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { after, describe, it, type TestContext } from "node:test";
 import { Metadata } from "@grpc/grpc-js";
-import { FORWARDED_METADATA_KEY } from "../../nodehost/grpc/forwarder.js";
+import { FORWARDED_METADATA_KEY } from "../../nodehost/grpc/call-forwarder.js";
 import { KvClient } from "../../nodehost/kv.js";
 import { collection, defineObject } from "../../nodehost/objects.js";
 import { TestCa } from "../../test/kit/certificates.js";
@@ -16,10 +16,10 @@ import { encodeShardOperationCall } from "../objects/operations.js";
 import { type ObjectCall, ON_BEHALF_TYPE_PREFIX } from "../objects/port.js";
 import { decodeValue, encodeValue } from "../objects/value.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../objects/watch-codec.js";
-import { MonitoredHostConnection } from "./hosts/connection.js";
-import { HostCallSender } from "./hosts/host-link.js";
+import { HostCallSender } from "./hosts/call-sender.js";
+import { MonitoredHostConnection } from "./hosts/monitored-connection.js";
 import { HostClient, ShardClient } from "./index.js";
-import { KeyspaceClient } from "./objects/connect.js";
+import { KeyspaceClient } from "./objects/keyspace-client.js";
 import { SlotMap } from "./shards/slot-map.js";
 
 const LONG_TIMEOUT = { timeoutMs: HANG_MS };

@@ -14,6 +14,8 @@ export {
   type ProposeOptions,
 } from "./hosts/host-client.js";
 export type { ReadFrom } from "./hosts/host-ranking.js";
+export type { BackupCalls, BackupProgress, ListedBackup } from "./masters/backup-calls.js";
+export type { DetailedMasterCalls, Planned } from "./masters/detailed-calls.js";
 export type {
   ChangedShard,
   ManagedHost,
@@ -26,9 +28,7 @@ export type {
   PlannerInput,
   ShardSelection,
 } from "./masters/index.js";
-export type { BackupCalls, BackupProgress, ListedBackup } from "./masters/master-backups.js";
 export { MasterClient } from "./masters/master-client.js";
-export type { DetailedMasterCalls, Planned } from "./masters/master-detailed.js";
 export type * from "./masters/master-types.js";
 export type { ShardReadOptions } from "./shards/read-options.js";
 export { type Route, ShardClient } from "./shards/shard-client.js";

@@ -1,11 +1,11 @@
 /** Exports for hosts, which forward calls to other hosts. Programs use index.ts. */
 
 export { fetchHostIdentity } from "./hosts/ask-host.js";
+export { checkUint, createCallTimeLimits, HostCallSender } from "./hosts/call-sender.js";
 export { SilenceError } from "./hosts/call-stream.js";
-export { MonitoredHostConnection } from "./hosts/connection.js";
-export { checkUint, createCallTimeLimits, HostCallSender } from "./hosts/host-link.js";
 export { HostRanking } from "./hosts/host-ranking.js";
-export { LatestValueBuffer } from "./hosts/newest.js";
+export { LatestValue } from "./hosts/latest-value.js";
+export { MonitoredHostConnection } from "./hosts/monitored-connection.js";
 export { canRetryOnAnotherHost, isErrorFromReplica } from "./hosts/retry.js";
 // `ASK_MS` is the timeout of `fetchHostIdentity`, and `RELAY_MS` is added if the request goes through another host.
 export {

@@ -9,7 +9,7 @@ import { CallStreams, type CallStreamsOptions, type CallsDuplex } from "../../no
 import { bindServer } from "../../nodehost/grpc/grpc-service.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { HANG_MS } from "../../test/kit/wait.js";
-import { GrpcServerLimiter } from "../access/index.js";
+import { CallLimits } from "../access/index.js";
 import { createRealEnv } from "../env/real-env.js";
 import { CALLS_STREAM_METHOD, createGrpcHandlers, type GrpcHandlers, NODE_HOST_SERVICE } from "../wire/index.js";
 import { ShardClient } from "./index.js";
@@ -25,7 +25,7 @@ const QUERY = { shardId: 1, type: "doc", key: "k", name: "body", args: new Uint8
 async function startHost(t: TestContext, value: Uint8Array) {
   const asked: string[] = [];
   const env = createRealEnv();
-  const limits = new GrpcServerLimiter(env);
+  const limits = new CallLimits(env);
   const server = new Server(limits.serverOptions());
   t.after(() => server.forceShutdown());
   const objects: Partial<CallStreamsOptions["objects"]> = {

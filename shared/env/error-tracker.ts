@@ -3,7 +3,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { inEmptyContext } from "../patches/empty-context.js";
 import { describeThrown } from "../text/thrown.js";
 import type { Logger } from "./env.js";
-import { LogRateLimiter } from "./line-budget.js";
+import { LogRateLimiter } from "./log-rate-limiter.js";
 
 const PERIOD_MS = 10_000;
 const TEXT_CHARS_MAX = 1_000;

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SlowCallLogger } from "../scheduling/slow-calls.js";
 import { createFallbackLogger } from "./fallback-logger.js";
-import { createOncePerMinuteLogLimiter, LOG_LINES_PER_PERIOD, LogRateLimiter } from "./line-budget.js";
+import { createOncePerMinuteLogLimiter, LOG_LINES_PER_PERIOD, LogRateLimiter } from "./log-rate-limiter.js";
 
 test("it prints errors and the warnings about objects, and no control characters", () => {
   const lines: string[] = [];

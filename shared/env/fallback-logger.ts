@@ -4,7 +4,7 @@
  */
 import { stackOf } from "../text/thrown.js";
 import { type Logger, silentLogger } from "./env.js";
-import { LogRateLimiter } from "./line-budget.js";
+import { LogRateLimiter } from "./log-rate-limiter.js";
 
 const PERIOD_MS = 60_000;
 /** A call that blocks the process for this long can cause elections and timeouts. */

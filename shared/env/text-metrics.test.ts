@@ -3,11 +3,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Counter, Gauge, Histogram, Registry } from "prom-client";
 import { AssertionError } from "../assert.js";
-import { PrometheusTextMetrics, teeMetrics } from "./text-metrics.js";
+import { TextMetrics, teeMetrics } from "./text-metrics.js";
 
 test("the text equals the output of prom-client for the same values", async () => {
-  const own = new PrometheusTextMetrics();
-  const other = new PrometheusTextMetrics();
+  const own = new TextMetrics();
+  const other = new TextMetrics();
   const metrics = teeMetrics(own, other);
   metrics.counter("drumline_a_total", "A").add();
   metrics.counter("drumline_a_total", "A").add(2.5);
@@ -60,7 +60,7 @@ test("the text equals the output of prom-client for the same values", async () =
 });
 
 test("a name cannot be used for two kinds of metric", () => {
-  const metrics = new PrometheusTextMetrics();
+  const metrics = new TextMetrics();
   metrics.counter("a", "A");
   assert.throws(() => metrics.gauge("a", "A"), AssertionError);
   assert.throws(() => metrics.histogram("a", "A"), AssertionError);

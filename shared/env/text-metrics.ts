@@ -43,7 +43,7 @@ class Buckets implements Histogram {
 }
 
 /** A `Metrics` that keeps its values in memory, and renders them in the text format of Prometheus. */
-export class PrometheusTextMetrics implements Metrics {
+export class TextMetrics implements Metrics {
   readonly #kept = new Map<string, Kept>();
   /** The counters and gauges, by name and then by rendered labels. */
   readonly #values = new Map<string, Map<string, Value>>();

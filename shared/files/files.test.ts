@@ -4,7 +4,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { SimDisk } from "../../nodehost/testkit/files/sim-files.js";
+import { SimDisk } from "../../nodehost/testkit/files/sim-disk.js";
 import { filesSuite } from "../../nodehost/testkit/files/suite.js";
 import { readWholeFile } from "./port.js";
 import { createRealFiles } from "./real-files.js";

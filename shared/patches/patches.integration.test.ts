@@ -27,7 +27,7 @@ async function warnings(program: string, flags?: readonly string[]): Promise<str
 }
 
 const TWO_EFFECTS = `
-  const { EffectScopes } = await import(${urlOf("nodehost/objects/run/effect-scope")});
+  const { EffectScopes } = await import(${urlOf("nodehost/objects/run/effect-scopes")});
   const scopes = new EffectScopes({});
   for (const number of [1, 2]) scopes.enter({ number, mark() {} }, () => {});`;
 

@@ -3,9 +3,10 @@
  * changed hosts and shards are queued, each id once. The reader then gets the latest state for each id. So the queue
  * cannot exceed the size of the registry, and no final state is lost.
  */
+
+import { PullIterator } from "../pull-iterator.js";
 import type { RegistryChange, RegistryHost, RegistryShard } from "../types/control.js";
 import type { HostId, ShardId } from "../types/ids.js";
-import { PullIterator } from "../waiting-iterator.js";
 
 /** Maximum number of hosts, and of shards, in one change. */
 const ROWS_MAX = 1_000;

@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { test } from "node:test";
 import { setImmediate as settled } from "node:timers/promises";
-import { CallScheduler } from "./call-slices.js";
-import { type QueryMemoryLimiter, ShardJobQueue } from "./shard-queue.js";
+import { CallScheduler } from "./call-scheduler.js";
+import { type QueryMemoryLimiter, ShardQueue } from "./shard-queue.js";
 
 function host() {
   let nowMs = 0;
@@ -22,8 +22,8 @@ function host() {
     for (const call of due.splice(0)) call();
     return nowMs - startMs;
   };
-  const queue = (shardId: number, jobs = 0): ShardJobQueue => {
-    const made = new ShardJobQueue(slices, shardId);
+  const queue = (shardId: number, jobs = 0): ShardQueue => {
+    const made = new ShardQueue(slices, shardId);
     for (let i = 0; i < jobs; i++) made.run(work(1));
     return made;
   };

@@ -1,7 +1,7 @@
 /**
  * A queue that holds one kind of application job for one shard, such as the shard's queries. Jobs run in order, in the
- * time slices that the host grants (call-slices.ts). A job that cannot run before its deadline is rejected
- * (queue-wait.ts).
+ * time slices that the host grants (call-scheduler.ts). A job that cannot run before its deadline is rejected
+ * (load-shedder.ts).
  *
  * Invariants:
  * - Each call of a job either runs or is rejected, never both.
@@ -12,13 +12,13 @@ import { AsyncResource } from "node:async_hooks";
 import { OpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
 import type { ShardId, TimeMs } from "../types/ids.js";
-import type { CallScheduler, TimeSlicedJobQueue } from "./call-slices.js";
-import { QueueLoadShedder } from "./queue-wait.js";
+import type { CallScheduler, TimeSlicedJobQueue } from "./call-scheduler.js";
+import { LoadShedder } from "./load-shedder.js";
 
 /** How often the queue checks the deadlines and abort signals of the jobs that wait behind the first job. */
 const SWEEP_MS = 50;
 
-/** The deadline and the abort signal of a job in a `ShardJobQueue`. */
+/** The deadline and the abort signal of a job in a `ShardQueue`. */
 export interface JobDeadline {
   readonly deadlineMs: TimeMs;
   /**
@@ -34,7 +34,7 @@ export interface JobDeadline {
   readonly isAdmissionOnly?: boolean;
 }
 
-/** One call, or a batch of calls, that runs application code in a `ShardJobQueue`. */
+/** One call, or a batch of calls, that runs application code in a `ShardQueue`. */
 export interface ShardQueueJob {
   /** The job's deadline and abort signal. Undefined if the job must never be rejected. */
   readonly limit: JobDeadline | undefined;
@@ -66,13 +66,13 @@ interface Entry {
 }
 
 /** Runs one shard's jobs of one kind in order, within the host's time budgets, and rejects those that are too late. */
-export class ShardJobQueue implements TimeSlicedJobQueue {
+export class ShardQueue implements TimeSlicedJobQueue {
   readonly shardId: ShardId;
   spentMs = 0;
   rank = 0;
   readonly #slices: CallScheduler;
   /** Measures waiting times and decides on rejections. Created when the first job has to wait. */
-  #wait: QueueLoadShedder | undefined;
+  #wait: LoadShedder | undefined;
   #first: Entry | undefined;
   #last: Entry | undefined;
   #calls = 0;
@@ -177,7 +177,7 @@ export class ShardJobQueue implements TimeSlicedJobQueue {
   #append(job: ShardQueueJob, sinceMs: TimeMs): void {
     const entry = { job, sinceMs, context: new AsyncResource("DrumlineCall"), calls: job.left, next: undefined };
     this.#calls += entry.calls;
-    this.#wait ??= new QueueLoadShedder(this.#slices.meter, this.shardId);
+    this.#wait ??= new LoadShedder(this.#slices.meter, this.shardId);
     if (this.#first !== undefined && this.#last !== undefined) this.#last.next = entry;
     else {
       this.#first = entry;

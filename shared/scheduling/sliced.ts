@@ -1,5 +1,5 @@
 /**
- * Helpers for long computations that run in small steps. The `TimeSlicer` (slicer.ts) shares the event loop between
+ * Helpers for long computations that run in small steps. The `TimeSlicer` (time-slicer.ts) shares the event loop between
  * these computations and the calls of clients.
  */
 // biome-ignore-all lint/style/noRestrictedGlobals: this file only declares the types of asynchronous steps

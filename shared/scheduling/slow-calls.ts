@@ -3,7 +3,7 @@
  * info.
  */
 import type { Logger } from "../env/env.js";
-import { LogRateLimiter } from "../env/line-budget.js";
+import { LogRateLimiter } from "../env/log-rate-limiter.js";
 
 /** A call is slow if it runs this long. */
 export const SLOW_CALL_RUN_TIME_MS = 200;

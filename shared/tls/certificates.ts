@@ -9,7 +9,7 @@ import {
   loadTlsMaterial,
   type TlsMaterial,
 } from "./material.js";
-import { type FileWatchEnv, WatchedFiles } from "./watched.js";
+import { type FileWatchEnv, WatchedFiles } from "./watched-files.js";
 
 const DAY_MS = 86_400_000;
 const HOUR_MS = 3_600_000;

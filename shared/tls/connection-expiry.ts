@@ -3,7 +3,7 @@
  * resumed session skips the check.
  */
 import type { PeerCertificate } from "node:tls";
-import type { FileWatchEnv } from "./watched.js";
+import type { FileWatchEnv } from "./watched-files.js";
 
 /** Returns true if the certificate expired more than `graceMs` ago. */
 export function hasCertificateExpired(

@@ -1,7 +1,7 @@
 /** Exports of this folder: certificates and tokens of a process, and the identities of callers. */
 export { type Certificates, openCertificates } from "./certificates.js";
 export { hasCertificateExpired } from "./connection-expiry.js";
-export { CertificateExpiryWatch } from "./expiry.js";
+export { ExpiryWatch } from "./expiry-watch.js";
 export {
   CALLER_ROLES,
   type CallerIdentity,

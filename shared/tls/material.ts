@@ -7,7 +7,7 @@ import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import { checkServerIdentity, createSecureContext, type DetailedPeerCertificate, type SecureContext } from "node:tls";
 import { errorText, OpError } from "../errors.js";
 import { HOST_EXTENDED_KEY_USAGE_OIDS } from "./identity.js";
-import { throwInvalidConfigFile, type WatchedFileContents } from "./watched.js";
+import { throwInvalidConfigFile, type WatchedFileContents } from "./watched-files.js";
 
 /** PEM files of a host or master. */
 export interface CertificateFiles {

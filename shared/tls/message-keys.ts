@@ -8,7 +8,7 @@ import { errorText } from "../errors.js";
 import type { Certificates } from "./certificates.js";
 import { HOST_EXTENDED_KEY_USAGE_OIDS } from "./identity.js";
 import { findCertificateChain, parsePemCertificates, type TlsMaterial } from "./material.js";
-import type { FileWatchEnv } from "./watched.js";
+import type { FileWatchEnv } from "./watched-files.js";
 
 /** The signature of a message, with the certificates that are needed to verify it. */
 export interface Signature {

@@ -11,7 +11,7 @@ import { createHash } from "node:crypto";
 import { OpError } from "../errors.js";
 import { decodeTextFile } from "../input/input-text.js";
 import { CALLER_ROLES, type CallerIdentity, isCallerRole } from "./identity.js";
-import { type FileWatchEnv, throwInvalidConfigFile, type WatchedFileContents, WatchedFiles } from "./watched.js";
+import { type FileWatchEnv, throwInvalidConfigFile, type WatchedFileContents, WatchedFiles } from "./watched-files.js";
 
 /** Minimum length of a token, because shorter tokens could be guessed. */
 const TOKEN_CHARS_MIN = 32;

@@ -11,7 +11,7 @@ export const GRPC_MESSAGE_SIZE_OPTIONS = {
 /** Options of every gRPC channel, both between the processes of a deployment and from clients to those processes. */
 export const GRPC_CHANNEL_OPTIONS = {
   ...GRPC_MESSAGE_SIZE_OPTIONS,
-  // grpc-js reads this only in clients. GrpcServerLimiter sets the window of servers.
+  // grpc-js reads this only in clients. CallLimits sets the window of servers.
   "grpc-node.flow_control_window": LIMITS.flowWindowBytes,
   // Without this option, grpc-js sends all calls, even those to this machine, through the web proxy in `http_proxy`.
   "grpc.enable_http_proxy": 0,

@@ -148,7 +148,7 @@ export function errorWithOutcome(error: OpError, outcome: Outcome): OpError {
 /**
  * Matches the error messages that grpc-js gives for a reset stream. Only the message identifies a reset: grpc-js
  * reports most resets as an internal failure or an exceeded size limit, and drops the HTTP/2 error code. `package.json`
- * pins the grpc-js version, and `client.test.ts` fails if the messages change.
+ * pins the grpc-js version, and `shared/client/client.test.ts` fails if the messages change.
  */
 const RESET = /^(Received RST_STREAM|Bandwidth exhausted)/;
 

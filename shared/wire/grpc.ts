@@ -223,7 +223,7 @@ type AnyHandler = (request: unknown, context: GrpcHandlerContext) => Promise<unk
 
 /**
  * Creates handlers for grpc-js. `onBug` gets every error that is neither an OpError nor a MalformedError. The remote
- * caller then gets only DL_ERR_INTERNAL. `limits` is the GrpcServerLimiter of the server.
+ * caller then gets only DL_ERR_INTERNAL. `limits` is the CallLimits of the server.
  */
 export function createGrpcHandlers<Service extends Record<string, AnyMethod>>(
   service: Service,
@@ -248,7 +248,7 @@ export function createGrpcHandlers<Service extends Record<string, AnyMethod>>(
 
 const INTERNAL = 13;
 
-/** The part of GrpcServerLimiter that looks up a call's memory account by the call's metadata. */
+/** The part of CallLimits that looks up a call's memory account by the call's metadata. */
 type Limits = { of(metadata: Metadata): CallMemoryAccount | undefined } | undefined;
 type Failed = (error: unknown) => ReturnType<typeof errorToGrpcStatus>;
 

@@ -9,7 +9,7 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
-import { KvDiskStateMachine } from "../../nodehost/apps/kv-disk/kv-disk.js";
+import { KvDiskMachine } from "../../nodehost/apps/kv-disk/kv-disk-machine.js";
 import { type Inspection, inspectData } from "../../nodehost/index.js";
 import { createLmdbCheckpointFactory } from "../../nodehost/logdb/index.js";
 import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
@@ -110,7 +110,7 @@ for (const release of recordings()) {
       const value = long[int(long.length)] ?? Buffer.alloc(0);
       const offset = bytes.indexOf(value) + int(value.length);
       flip(file, offset, 1);
-      const machine = new KvDiskStateMachine(directory);
+      const machine = new KvDiskMachine(directory);
       await assert.rejects(machine.open(), /fails its checksum/);
       flip(file, offset, 1);
     }

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { pathToFileURL } from "node:url";
 import * as library from "../../nodehost/index.js";
-import { RolloutDetector, UnknownMethod } from "../../nodehost/objects/calls/rollout.js";
+import { RolloutDetector, UnknownMethod } from "../../nodehost/objects/calls/rollout-detector.js";
 import * as objects from "../../nodehost/objects.js";
 import { ShardClient } from "../../shared/client/index.js";
 import { importRecords } from "../../shared/client/objects/transfer.js";

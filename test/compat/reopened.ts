@@ -10,7 +10,7 @@ import type { MasterMember } from "../../master/members/index.js";
 import { builtinApps } from "../../nodehost/apps/index.js";
 import { type App, exportedIds, importSnapshot, NodeHost } from "../../nodehost/index.js";
 import * as objects from "../../nodehost/objects.js";
-import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
+import { SimBroker } from "../../nodehost/testkit/bus/sim-broker.js";
 import type { Bus } from "../../shared/bus/index.js";
 import { HostClient } from "../../shared/client/index.js";
 import type { Env } from "../../shared/env/env.js";

@@ -12,7 +12,7 @@ import { deriveDetectorTiming } from "../../master/detect/index.js";
 import * as masters from "../../master/loop/index.js";
 import { KvClient, kvApp } from "../../nodehost/apps/index.js";
 import * as library from "../../nodehost/index.js";
-import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
+import { SimBroker } from "../../nodehost/testkit/bus/sim-broker.js";
 import { MasterClient, ShardClient } from "../../shared/client/index.js";
 import { silentLogger } from "../../shared/env/env.js";
 import { encodeShardOperationCall } from "../../shared/objects/operations.js";

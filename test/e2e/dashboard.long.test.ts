@@ -11,7 +11,7 @@ import { createDashboardHandler, type MasterDashboardAddress } from "../../maste
 import type { ReportStore } from "../../master/detect/index.js";
 import type { HttpServer } from "../../shared/access/index.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
-import { TimeSlicer } from "../../shared/scheduling/slicer.js";
+import { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
 import { bigDeployment, hostIdOf } from "../kit/big-deployment.js";
 import { openBrowser, skipWithoutChromium } from "../kit/browser.js";
 import { HANG_MS } from "../kit/wait.js";

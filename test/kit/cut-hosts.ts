@@ -11,7 +11,7 @@ import type { TestContext } from "node:test";
 import { type IMasterClient, NodeHost, type NodeHostOptions } from "../../nodehost/index.js";
 import { BaseObjectMachine } from "../../nodehost/objects/state/machine.js";
 import { type ObjectDefinition, objectApp, objectCalls } from "../../nodehost/objects.js";
-import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
+import { SimBroker } from "../../nodehost/testkit/bus/sim-broker.js";
 import { Access, type ClientAccess } from "../../shared/access/index.js";
 import { ShardRegistry } from "../../shared/client/index.js";
 import { KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";

@@ -14,7 +14,7 @@ import { Master } from "../../master/loop/index.js";
 import type { MasterMember } from "../../master/members/index.js";
 import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, encodeKvText, kvApp } from "../../nodehost/apps/index.js";
 import { type App, NodeHost, type NodeHostOptions } from "../../nodehost/index.js";
-import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
+import { SimBroker } from "../../nodehost/testkit/bus/sim-broker.js";
 import type { Bus } from "../../shared/bus/index.js";
 import { ShardClient } from "../../shared/client/index.js";
 import { isOpError } from "../../shared/errors.js";

@@ -1,7 +1,7 @@
 /** A plain model of a reader of the change feed, which is compared with an export. */
 import assert from "node:assert/strict";
 import type { ChangeBatch, ObjectChange, ObjectRecord, ObjectTimer } from "../../nodehost/objects.js";
-import type { FullRecordChange } from "../../shared/client/objects/feed.js";
+import type { FullRecordChange } from "../../shared/client/objects/feed-reader.js";
 
 type Change = ObjectChange & Partial<Omit<Extract<FullRecordChange, { removed: false }>, "removed" | "collections">>;
 

@@ -5,7 +5,7 @@
 
 import type { CallOptions } from "../../nodehost/api/call-options.js";
 import { ObjectReplica } from "../../nodehost/objects/object-replica.js";
-import { ApplicationCodeInvoker } from "../../nodehost/objects/run/application.js";
+import { AppInvoker } from "../../nodehost/objects/run/app-invoker.js";
 import type { CrashMarker } from "../../nodehost/objects/run/crash-marker.js";
 import { FIXED_SHARD_MEMORY_BUDGETS, type HeapBudgets } from "../../nodehost/objects/run/heap-budgets.js";
 import type { ReplicaPort } from "../../nodehost/objects/run/replica-port.js";
@@ -28,7 +28,7 @@ const WATCH_POLL_MS = 100;
 interface Shard {
   readonly machine: ObjectMachine;
   readonly replica: ObjectReplica;
-  readonly application: ApplicationCodeInvoker;
+  readonly application: AppInvoker;
 }
 
 export async function snapshotOf(machine: BaseObjectMachine): Promise<Uint8Array[]> {
@@ -88,7 +88,7 @@ export class ObjectShards {
     return this.#shard(shardId).replica;
   }
 
-  application(shardId = 1): ApplicationCodeInvoker {
+  application(shardId = 1): AppInvoker {
     return this.#shard(shardId).application;
   }
 
@@ -162,7 +162,7 @@ export class ObjectShards {
   }
 
   #start(shardId: number, machine: ObjectMachine, note?: CrashMarker): Shard {
-    const application = new ApplicationCodeInvoker(this.env, { showErrors: true });
+    const application = new AppInvoker(this.env, { showErrors: true });
     const shard = {
       machine,
       application,

@@ -2,7 +2,7 @@
 import type { Mutant } from "./mutant.js";
 
 const LOG = "nodehost/objects/state/change-log.ts";
-const PAGE = "nodehost/objects/admin/feed-page.ts";
+const PAGE = "nodehost/objects/admin/feed-page-builder.ts";
 
 const BUGS: readonly Mutant[] = [
   {

@@ -55,7 +55,7 @@ export const LEADER_WORK: readonly Mutant[] = [
   },
   {
     id: "term-falls-after-recovery",
-    file: "nodehost/engine/sole-member.ts",
+    file: "nodehost/engine/lifecycle/sole-member.ts",
     find: "firstTermOfLineage(after.lineage, hardState.term)",
     replace: "firstTermOfLineage(before.lineage, hardState.term)",
     invariant: "a survivor leads in a lower term than a lost member did",

@@ -293,7 +293,7 @@ export const MASTERS: readonly Mutant[] = [
   },
   {
     id: "stalled-leader-stays",
-    file: "nodehost/engine/apply-watch.ts",
+    file: "nodehost/engine/leadership/apply-monitor.ts",
     find: "if (successors.length === 0) return;",
     replace: "if (successors.length >= 0) return;",
     invariant: "a leader whose update hangs keeps leading (M12)",

@@ -330,7 +330,7 @@ export const RAFT: readonly Mutant[] = [
   {
     id: "lease-as-of-turn-start",
     file: "nodehost/engine/requests/request-tracker.ts",
-    find: "this.key(sequence), this.#ports.env.now());",
+    find: "this.key(sequence), this.#deps.env.now());",
     replace: "this.key(sequence), nowMs);",
     invariant: "a read that is requested during a long turn is answered under a lease that has ended (R24)",
     unseen: "simulated time does not advance during a turn",
@@ -354,7 +354,7 @@ export const RAFT: readonly Mutant[] = [
   },
   {
     id: "fence-not-durable",
-    file: "nodehost/engine/replica.ts",
+    file: "nodehost/engine/replica/replica.ts",
     find: "    this.#grace.fence(out.removed);\n",
     replace: "",
     invariant: "a replica that learned that it is removed or superseded starts again after a restart",
@@ -595,11 +595,11 @@ export const RAFT: readonly Mutant[] = [
   },
   {
     id: "peer-sequence-not-compared",
-    file: "nodehost/datadir/peer-register.ts",
+    file: "nodehost/datadir/durable-peer-record-store.ts",
     find: "if (recoveredWalSequence < known.sequence) {",
     replace: "if (recoveredWalSequence < 0) {",
     invariant: "an outdated image of a directory is accepted as the newest (P49)",
-    tests: ["nodehost/datadir/peer-register.test.ts"],
+    tests: ["nodehost/datadir/durable-peer-record-store.test.ts"],
   },
   {
     id: "origin-not-compared",
@@ -612,8 +612,8 @@ export const RAFT: readonly Mutant[] = [
   },
   {
     id: "probation-skipped",
-    file: "nodehost/engine/peers.ts",
-    find: "if (this.#options.ports.peers.isUnproven(shardId, replicaId)) {",
+    file: "nodehost/engine/peer-verifier.ts",
+    find: "if (this.#options.deps.peers.isUnproven(shardId, replicaId)) {",
     replace: "if (shardId < 0) {",
     invariant: "a replica with an empty directory takes part before any member has confirmed that it is new (P49)",
     tests: ["nodehost/api/identity.integration.test.ts"],

@@ -46,7 +46,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "effect-call-has-no-version",
-    file: "nodehost/objects/effects/inside-calls.ts",
+    file: "nodehost/objects/effects/effect-calls.ts",
     find: 'shardSupports(level, "callVersions")',
     replace: "level < 0",
     invariant: "the call of an effect is booked in the wrong unit",
@@ -62,7 +62,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "answers-stay-for-ever",
-    file: "nodehost/objects/state/answers.ts",
+    file: "nodehost/objects/state/stored-answers.ts",
     find: "if (due) this.#sweep();",
     replace: "if (due && timeMs < 0) this.#sweep();",
     invariant: "a shard keeps bytes beyond their time of retention",

@@ -3,14 +3,14 @@ import type { Mutant } from "./mutant.js";
 
 const ON_HOSTS = {
   unseen: "no simulated type has rights in its state",
-  tests: ["nodehost/objects/calls/rights.test.ts"],
+  tests: ["nodehost/objects/calls/authorizer.test.ts"],
 };
 const WITH_PAGES = { unseen: "no simulation has pages", tests: ["shared/web/gateway/rights.integration.test.ts"] };
 
 export const RIGHTS: readonly Mutant[] = [
   {
     id: "stranger-runs-command",
-    file: "nodehost/objects/calls/calls.ts",
+    file: "nodehost/objects/calls/call-dispatcher.ts",
     find: "if (admission.allows(admitted, subject))",
     replace: "if (admission.allows(admitted, subject) || true)",
     invariant: "a command runs although the state refuses its caller",
@@ -26,7 +26,7 @@ export const RIGHTS: readonly Mutant[] = [
   },
   {
     id: "verdict-without-state-counts",
-    file: "nodehost/objects/calls/rights.ts",
+    file: "nodehost/objects/calls/authorizer.ts",
     find: "this.#probes !== probes",
     replace: "this.#probes !== probes && verdict !== true",
     invariant: "an authorize that catches the error of the probe allows a stranger",

@@ -36,7 +36,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "courier-keeps-its-links",
-    file: "nodehost/objects/tasks/courier.ts",
+    file: "nodehost/objects/tasks/outbox-sender.ts",
     find: "if (mapVersion !== this.#mapVersion) this.reset();",
     replace: "",
     invariant: "messages on their way to a parent never reach its children",

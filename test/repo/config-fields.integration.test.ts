@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { checkNodeHostOptions } from "../../nodehost/api/check-options.js";
-import { completeReplicaConfig } from "../../nodehost/engine/common/config.js";
+import { completeReplicaConfig } from "../../nodehost/engine/ports/config.js";
 import { isOpError } from "../../shared/errors.js";
 import { read } from "./scan.js";
 

@@ -44,8 +44,8 @@ export const PURE_CODE = [
 ];
 /** Files with types of the environment and of ports, without code. */
 const PORTS = ["shared/env/env.ts", "shared/files/port.ts", "shared/bus/port.ts"];
-const SLICER = "shared/scheduling/slicer.ts";
-const CALL_QUEUES = ["shard-queue", "queue-wait", "overload-meter"].map((name) => `shared/scheduling/${name}.ts`);
+const SLICER = "shared/scheduling/time-slicer.ts";
+const CALL_QUEUES = ["shard-queue", "load-shedder", "overload-meter"].map((name) => `shared/scheduling/${name}.ts`);
 const ENGINE_PORTS = ["nodehost/logdb/port.ts", "nodehost/logdb/types.ts", "nodehost/transport/port.ts"];
 const RSM_TYPES = ["nodehost/rsm/index.ts", "nodehost/rsm/state-machine.ts", "nodehost/rsm/types.ts"];
 const ENGINE = ["nodehost/engine/", "nodehost/raft/", "nodehost/rsm/", "nodehost/logdb/", "nodehost/transport/"];
@@ -94,7 +94,7 @@ export const LAYERS: readonly Layer[] = [
   },
   {
     folder: "shared/scheduling/",
-    may: [...PURE, ...PORTS, "shared/env/line-budget.ts", "shared/overload-thresholds.ts"],
+    may: [...PURE, ...PORTS, "shared/env/log-rate-limiter.ts", "shared/overload-thresholds.ts"],
     packages: ["node:async_hooks"],
   },
   { folder: "shared/broker/", may: [...PURE, ...PORTS, "shared/env/real-env.ts"], packages: NODE },
@@ -105,14 +105,14 @@ export const LAYERS: readonly Layer[] = [
     may: [
       ...PURE,
       ...PORTS,
-      "shared/env/line-budget.ts",
+      "shared/env/log-rate-limiter.ts",
       "shared/tls/",
       "shared/wire/signature-codec.ts",
       "shared/bus/",
     ],
     packages: NODE,
   },
-  { folder: "shared/tls/", may: [...PURE, ...PORTS, "shared/env/line-budget.ts"], packages: NODE },
+  { folder: "shared/tls/", may: [...PURE, ...PORTS, "shared/env/log-rate-limiter.ts"], packages: NODE },
   {
     folder: "shared/access/",
     may: [
@@ -130,7 +130,7 @@ export const LAYERS: readonly Layer[] = [
     ],
     packages: [...NODE, ...GRPC],
   },
-  { folder: "shared/registry/", may: [...PURE, "shared/waiting-iterator.ts"], packages: [] },
+  { folder: "shared/registry/", may: [...PURE, "shared/pull-iterator.ts"], packages: [] },
   { folder: "shared/wire/", may: PURE, packages: [...PROTOBUF, ...GRPC] },
   {
     folder: "nodehost/lmdb/",
@@ -283,7 +283,7 @@ export const LAYERS: readonly Layer[] = [
     // Commands and the demo reach masters and hosts only through the public clients.
     folder: "deploy/cli/",
     may: ["shared/", ...NODEHOST_EXPORTS, "master/", "deploy/server/"],
-    mayNot: ["shared/wire/", "shared/client/masters/index.ts", "shared/client/masters/calls.ts"],
+    mayNot: ["shared/wire/", "shared/client/masters/index.ts", "shared/client/masters/call-sender.ts"],
     packages: [...NODE, "commander", "cli-progress", "yaml"],
   },
   {
@@ -325,7 +325,7 @@ export const ONE_DOOR: Readonly<Record<string, RegExp>> = {
   nats: /^shared\/bus\/nats-bus\.ts$/,
   lmdb: /^(nodehost\/lmdb|nodehost\/logdb|nodehost\/apps\/kv-disk|nodehost\/objects\/table)\/[\w-]+\.ts$/,
   esbuild: /^deploy\/cli\/process\/typescript\.ts$/,
-  ws: /^shared\/web\/gateway\/connection(-authenticator)?\.ts$/,
+  ws: /^shared\/web\/gateway\/(browser-connection|connection-authenticator)\.ts$/,
   pino: /^deploy\/cli\/process\/pino-logger\.ts$/,
   "prom-client": /^(deploy\/server\/process-metrics|nodehost\/host\/app)\.ts$/,
   "fs-native-extensions": /^nodehost\/datadir\/host-dir\.ts$/,

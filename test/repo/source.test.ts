@@ -46,7 +46,7 @@ test("no two folders import each other", () => {
       examplesByPair.set(`${folderOf(path)} ${folderOf(target)}`, `${path}:${line}: imports ${target}`);
     }
   }
-  assert.ok(examplesByPair.has("nodehost/engine nodehost/raft"));
+  assert.ok(examplesByPair.has("nodehost/engine/replica nodehost/raft"));
   none(
     [...examplesByPair].flatMap(([pair, one]) =>
       examplesByPair.has(pair.split(" ").reverse().join(" ")) ? [one] : [],
@@ -135,7 +135,7 @@ const REAL_TIME = new Map([
   ["shared/objects/json.ts", "makes the Dates of values, from given times"],
   ["shared/objects/value.ts", "makes the Dates of values, from given times"],
   ["nodehost/lmdb/check-process.ts", "waits for a real child process"],
-  ["nodehost/lmdb/page-cache.ts", "samples the page faults of a real process"],
+  ["nodehost/lmdb/page-cache-warmer.ts", "samples the page faults of a real process"],
   ["nodehost/lmdb/live-reader.ts", "is a child process that reads a real disk"],
   ["shared/wire/channel.ts", "waits for real connections"],
   ["shared/wire/grpc.ts", "deadlines of grpc-js are wall-clock times"],
@@ -143,7 +143,7 @@ const REAL_TIME = new Map([
   ["shared/client/masters/master-link.ts", "runs in applications, over real connections"],
   ["shared/client/objects/find-wait.ts", "runs in applications, over real connections"],
   ["shared/client/objects/page-window.ts", "runs in applications, over real connections"],
-  ["shared/client/masters/calls.ts", "runs in applications, over real connections"],
+  ["shared/client/masters/call-sender.ts", "runs in applications, over real connections"],
   ["shared/client/masters/views.ts", "writes the time for people"],
   ["nodehost/grpc/grpc-service.ts", "closes real connections"],
   ["nodehost/datadir/host-dir.ts", "writes the time for people"],
@@ -167,7 +167,7 @@ test("P51: hosts do not depend on the wall clock; masters use it for maintenance
   // An export contains its date, certificates expire, and hosts agree on a time (host-clock.ts). Test kits
   // supply a clock. The check of the data keeps its interval across restarts. The marks of the change feed are times of day.
   const may =
-    /^(shared\/(env|tls|client\/masters)\/|shared\/client\/(objects\/connect|shards\/shard-registry)\.ts$|master\/|nodehost\/.*\/(exporter|host-clock|data-check)\.ts$|nodehost\/testkit\/)/;
+    /^(shared\/(env|tls|client\/masters)\/|shared\/client\/(objects\/keyspace-client|shards\/shard-registry)\.ts$|master\/|nodehost\/.*\/(exporter|host-clock|periodic-data-check)\.ts$|nodehost\/testkit\/)/;
   none(places.filter((path) => !may.test(path)).map((path) => `${path}: asks for the wall clock`));
 });
 

@@ -15,7 +15,7 @@ import {
 } from "../../../master/backup/index.js";
 import { writeExport } from "../../../nodehost/backups.js";
 import type { BackupProgress } from "../../../shared/client/index.js";
-import type { BackupPart } from "../../../shared/client/masters/master-backups.js";
+import type { BackupPart } from "../../../shared/client/masters/backup-calls.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
 import type { CliContext } from "../common/call.js";

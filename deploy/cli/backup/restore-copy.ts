@@ -11,7 +11,7 @@
 import { createHash } from "node:crypto";
 import { findSplitThatRetiredShard, type MasterStateView, type ShardSpec } from "../../../master/db/index.js";
 import { readSnapshotLogIndex, rewriteSnapshotForRestore } from "../../../nodehost/backups.js";
-import type { KeyspaceRestoreRequest, RestoringShard } from "../../../shared/client/masters/master-backups.js";
+import type { KeyspaceRestoreRequest, RestoringShard } from "../../../shared/client/masters/backup-calls.js";
 import { firstSlotOfNthEqualRange } from "../../../shared/codec/slots.js";
 import { OpError } from "../../../shared/errors.js";
 import { REPEATED_EFFECT_IDS_WARNING } from "../../../shared/objects/message.js";

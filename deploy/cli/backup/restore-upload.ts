@@ -1,6 +1,6 @@
 /** Sends an export to a host in pieces, so that a restore needs no shared file system. */
 import type { ExportDescription } from "../../../nodehost/backups.js";
-import { ShardExportTransferClient } from "../../../shared/client/hosts/export-client.js";
+import { ExportClient } from "../../../shared/client/hosts/export-client.js";
 import { InFlightPageWindow } from "../../../shared/client/objects/page-window.js";
 import { errorDetailOf, isOpError, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -20,7 +20,7 @@ export interface ExportUpload {
   /** Produces the bytes of the snapshot, and passes them to `output` in order. */
   readonly write: (output: (bytes: Uint8Array) => Promise<void>) => Promise<void>;
   /** Called after the host has received the whole export. */
-  readonly use?: (host: ShardExportTransferClient) => Promise<void>;
+  readonly use?: (host: ExportClient) => Promise<void>;
 }
 
 /** Sends a shard's export to a host in pieces, and then calls `use`. */
@@ -30,7 +30,7 @@ export async function uploadShardExport(
 ): Promise<void> {
   const { shardId } = description;
   if (apiAddress === "") throw new OpError("DL_ERR_REJECTED", `the host for shard ${shardId} has no gRPC API`);
-  const host = new ShardExportTransferClient(apiAddress, access);
+  const host = new ExportClient(apiAddress, access);
   const window = new InFlightPageWindow(PIECES_MAX, 3);
   let piece = new Uint8Array(LIMITS.backupPieceBytes);
   let offset = 0;

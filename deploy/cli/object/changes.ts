@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { lockDirectory } from "../../../nodehost/datadir/host-dir.js";
-import type { FullRecordChangeBatch } from "../../../shared/client/objects/feed.js";
+import type { FullRecordChangeBatch } from "../../../shared/client/objects/feed-reader.js";
 import { errorText, isDiskFull, isOpError, OpError } from "../../../shared/errors.js";
 import { pluralize } from "../../../shared/text/count.js";
 import type { CliContext } from "../common/call.js";

@@ -2,7 +2,7 @@
 import { Console } from "node:console";
 import { tmpdir } from "node:os";
 import type { MasterStateView } from "../../../master/db/index.js";
-import { ReleaseDataCheck, type ReleaseDataCheckReport, type StoredDataFinding } from "../../../nodehost/backups.js";
+import { ReleaseCheck, type ReleaseDataCheckReport, type StoredDataFinding } from "../../../nodehost/backups.js";
 import { isObjectApp, type ObjectDefinition } from "../../../nodehost/objects.js";
 import { OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
@@ -55,7 +55,7 @@ async function rehearse(call: CliContext, module: string, flags: CheckFlags): Pr
   for (const { name: keyspace, shardIds } of keyspaces) {
     const waiting = new WaitReporter(output);
     let place = "";
-    const rehearsal = new ReleaseDataCheck(definitions, {
+    const rehearsal = new ReleaseCheck(definitions, {
       now: () => performance.now(),
       onProgress: (checked) => waiting.progress(`${place}: ${countsText(checked)} checked`),
     });

@@ -2,7 +2,7 @@
 
 import { pick } from "../../../shared/pick.js";
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
-import type { TimeSlicer } from "../../../shared/scheduling/slicer.js";
+import type { TimeSlicer } from "../../../shared/scheduling/time-slicer.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { MasterMember } from "../../members/index.js";
 import type { PlanView, ShardStatus } from "../../plan/index.js";

@@ -5,12 +5,12 @@ import { isOpError } from "../../../shared/errors.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import type { SmEntry } from "../../rsm/index.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
-import { KvDiskStateMachine } from "../kv-disk/kv-disk.js";
-import { KvMachine } from "./kv.js";
+import { KvDiskMachine } from "../kv-disk/kv-disk-machine.js";
 import { KvClient, type KvShards } from "./kv-client.js";
 import { KV_PAGE_KEYS_MAX } from "./kv-codec.js";
+import { KvMachine } from "./kv-machine.js";
 
-type Machine = KvMachine | KvDiskStateMachine;
+type Machine = KvMachine | KvDiskMachine;
 
 /** A shard without hosts: applies proposals directly to a machine. */
 function shardOf(machine: Machine): KvShards {
@@ -29,7 +29,7 @@ function shardOf(machine: Machine): KvShards {
 }
 
 async function apps(t: TestContext): Promise<Record<string, Machine>> {
-  const disk = new KvDiskStateMachine(await tempDir());
+  const disk = new KvDiskMachine(await tempDir());
   await disk.open();
   t.after(() => disk.close());
   return { kv: new KvMachine(), "kv-disk": disk };
@@ -72,7 +72,7 @@ test("pages contain every key with the prefix once, in byte order, while others 
         await kv.put(key, `${i}`);
       }
       // Part of the pairs is on disk, the others are still in memory.
-      if (i === 900 && machine instanceof KvDiskStateMachine) await machine.sync();
+      if (i === 900 && machine instanceof KvDiskMachine) await machine.sync();
     }
     for (const prefix of ["", "a", "a/", "ab/1", "é/", "none", "k".repeat(2_000)]) {
       const found: [string, string][] = [];

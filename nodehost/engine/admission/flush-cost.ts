@@ -15,7 +15,7 @@ const SIZE_RATIO_MIN = 1.25;
 const SLOWDOWN_MAX = 1.5;
 
 /** Estimates the fixed cost of an append to the host's log, from the sizes and durations of recent appends. */
-export class AppendFixedCostEstimator {
+export class FlushCost {
   /** The estimated fixed cost of an append in milliseconds, or 0 while it is unknown. */
   ms = 0;
   #lastBytes = 0;

@@ -7,7 +7,7 @@
  */
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
-import type { QueueLoadShedder } from "../../../shared/scheduling/queue-wait.js";
+import type { LoadShedder } from "../../../shared/scheduling/load-shedder.js";
 import { inFlightLimitError } from "../../../shared/types/capacity.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
 import type { QueuedProposal, RequestState } from "../requests/requests.js";
@@ -38,9 +38,9 @@ type Submit = (proposal: UnsequencedProposal, nowMs: TimeMs) => OpError | Propos
 const BACKLOG_BYTES_MAX = 3 * LIMITS.proposalQueueBytesMax;
 
 /** The queue of one replica's proposals that wait for memory, or for a busy log. */
-export class DelayedProposals {
+export class HeldProposals {
   readonly #submit: Submit;
-  readonly #wait: QueueLoadShedder;
+  readonly #wait: LoadShedder;
   /** Each proposal with its size in bytes, oldest first. */
   readonly #held = new Map<UnsequencedProposal, number>();
   #bytes = 0;
@@ -55,7 +55,7 @@ export class DelayedProposals {
   #isTiming = false;
   readonly #now: () => TimeMs;
 
-  constructor(submit: Submit, wait: QueueLoadShedder, now: () => TimeMs) {
+  constructor(submit: Submit, wait: LoadShedder, now: () => TimeMs) {
     this.#submit = submit;
     this.#wait = wait;
     this.#now = now;

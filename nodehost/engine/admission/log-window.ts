@@ -24,7 +24,7 @@
 import { OVERLOAD_THRESHOLDS } from "../../../shared/overload-thresholds.js";
 import type { CallDeadline } from "../../../shared/types/capacity.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
-import type { AppendFixedCostEstimator } from "./flush-cost.js";
+import type { FlushCost } from "./flush-cost.js";
 
 /**
  * The target for the queueing delay under overload. A host's target is half of the default election timeout, because
@@ -129,7 +129,7 @@ interface Batch {
 
 export class LogAdmissionWindow {
   readonly #owner: WindowOwner;
-  readonly #flush: Pick<AppendFixedCostEstimator, "ms">;
+  readonly #flush: Pick<FlushCost, "ms">;
   /** Time of the last progress: when a batch last left the log, or entered the empty log. */
   #progressMs: TimeMs = 0;
   #batches: Batch[] = [];
@@ -171,7 +171,7 @@ export class LogAdmissionWindow {
   #overloadEndMs: TimeMs = Number.NEGATIVE_INFINITY;
 
   /** `flush` is the fixed cost of a write to the host's log. */
-  constructor(owner: WindowOwner, flush: Pick<AppendFixedCostEstimator, "ms">) {
+  constructor(owner: WindowOwner, flush: Pick<FlushCost, "ms">) {
     this.#owner = owner;
     this.#flush = flush;
   }

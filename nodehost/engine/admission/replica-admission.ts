@@ -6,17 +6,17 @@
  */
 import type { OpError } from "../../../shared/errors.js";
 import { type EntrySession, EntryType } from "../../../shared/raft/block.js";
+import { LoadShedder } from "../../../shared/scheduling/load-shedder.js";
 import type { OverloadMeter } from "../../../shared/scheduling/overload-meter.js";
-import { QueueLoadShedder } from "../../../shared/scheduling/queue-wait.js";
 import type { CallDeadline } from "../../../shared/types/capacity.js";
 import type { ApplyTrouble } from "../../../shared/types/control.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
-import type { CapacityGuard } from "../capacity/capacity.js";
+import type { CapacityGuard } from "../capacity/capacity-guard.js";
 import type { CapacityGuardReplica } from "../capacity/ports.js";
 import type { ProposalObserver } from "../requests/request-tracker.js";
 import type { RequestState } from "../requests/requests.js";
-import type { AppendFixedCostEstimator } from "./flush-cost.js";
-import { DelayedProposals, type ProposalDelayReason, type UnsequencedProposal } from "./held-proposals.js";
+import type { FlushCost } from "./flush-cost.js";
+import { HeldProposals, type ProposalDelayReason, type UnsequencedProposal } from "./held-proposals.js";
 import { LogAdmissionWindow, urgentCall } from "./log-window.js";
 
 /** The fixed cost of applying a command, expressed as an equivalent number of bytes. */
@@ -50,7 +50,7 @@ export interface AdmissionReplica extends CapacityGuardReplica {
 interface AdmissionDeps {
   readonly env: { readonly now: () => TimeMs };
   readonly capacity: CapacityGuard;
-  readonly wal: { readonly window: LogAdmissionWindow; readonly flushCost: AppendFixedCostEstimator };
+  readonly wal: { readonly window: LogAdmissionWindow; readonly flushCost: FlushCost };
   readonly slicer: { readonly calls: { readonly meter: OverloadMeter } };
 }
 
@@ -61,7 +61,7 @@ export class ReplicaAdmission implements ProposalObserver {
   /** Times commands from their proposal until they are applied, even if their requests time out earlier. */
   readonly #window: LogAdmissionWindow;
   /** Created when the first proposal has to wait. */
-  #held: DelayedProposals | undefined;
+  #held: HeldProposals | undefined;
   #fastPathEndMs: TimeMs = Number.NEGATIVE_INFINITY;
 
   constructor(replica: AdmissionReplica, deps: AdmissionDeps) {
@@ -184,9 +184,9 @@ export class ReplicaAdmission implements ProposalObserver {
 
   #hold(proposal: UnsequencedProposal, obstacle: ProposalDelayReason | undefined): OpError | undefined {
     const { capacity, env, slicer } = this.#deps;
-    this.#held ??= new DelayedProposals(
+    this.#held ??= new HeldProposals(
       (next, nowMs) => this.#submitHeld(next, nowMs),
-      new QueueLoadShedder(slicer.calls.meter, this.#replica.shardId),
+      new LoadShedder(slicer.calls.meter, this.#replica.shardId),
       env.now,
     );
     const held = this.#held;

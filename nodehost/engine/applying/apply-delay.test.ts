@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ApplyDelayMeter } from "./apply-delay.js";
+import { ApplyDelay } from "./apply-delay.js";
 
 test("quick entries between two stalls do not make a replica look fast to other voters", () => {
-  const delay = new ApplyDelayMeter();
+  const delay = new ApplyDelay();
   delay.begin(1, 0);
   delay.onApplied(1, () => 800);
   for (let index = 2; index < 30; index++) {

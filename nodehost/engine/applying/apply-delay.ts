@@ -24,7 +24,7 @@ const LEAK_PER_MS = 0.1;
 const PEAK_MS = 2_000;
 
 /** Measures how long one replica's committed entries wait until they are applied. */
-export class ApplyDelayMeter {
+export class ApplyDelay {
   /** Time at which the last late entry was applied. */
   lastLateMs: TimeMs = Number.NEGATIVE_INFINITY;
   /** The entry that is being timed; 0 if there is none. */

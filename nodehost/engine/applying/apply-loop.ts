@@ -6,7 +6,7 @@ import type { TimerHandle } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { ReplicaStateMachine } from "../../rsm/types.js";
-import type { ReplicaDeps } from "../common/ports.js";
+import type { ReplicaDeps } from "../ports/ports.js";
 
 /** The replica whose entries an `ApplyLoop` applies. The loop reports its progress to this replica. */
 export interface ApplyLoopListener {
@@ -25,13 +25,13 @@ export interface ApplyLoopListener {
 export class ApplyLoop {
   readonly #rsm: ReplicaStateMachine;
   readonly #owner: ApplyLoopListener;
-  readonly #ports: Pick<ReplicaDeps, "env" | "logger">;
+  readonly #deps: Pick<ReplicaDeps, "env" | "logger">;
   #busy = false;
 
-  constructor(rsm: ReplicaStateMachine, owner: ApplyLoopListener, ports: Pick<ReplicaDeps, "env" | "logger">) {
+  constructor(rsm: ReplicaStateMachine, owner: ApplyLoopListener, deps: Pick<ReplicaDeps, "env" | "logger">) {
     this.#rsm = rsm;
     this.#owner = owner;
-    this.#ports = ports;
+    this.#deps = deps;
   }
 
   /** Applies entries for at most `budgetMs`. Returns true if more are waiting. */
@@ -49,7 +49,7 @@ export class ApplyLoop {
     this.#busy = true;
     const watch = this.#watch();
     const isHeld = this.#rsm.isSnapshotting === true && !this.#rsm.updatingTo;
-    const heldSinceMs = isHeld ? this.#ports.env.now() : undefined;
+    const heldSinceMs = isHeld ? this.#deps.env.now() : undefined;
     state
       .finally(() => watch.cancel())
       .then(() => {
@@ -66,7 +66,7 @@ export class ApplyLoop {
   }
 
   #watch(): TimerHandle {
-    const { env, logger } = this.#ports;
+    const { env, logger } = this.#deps;
     const afterMs = LIMITS.slowMachineMs;
     return env.timers.after(afterMs, () => {
       const { shardId, replicaId } = this.#owner;

@@ -1,6 +1,6 @@
 /**
  * Decides what is wrong with a replica that has not applied its committed entries, by comparing it with the other
- * voters. `ApplyTrouble` describes the results. damage-case.ts handles damaged state machines.
+ * voters. `ApplyTrouble` describes the results. healthy-voters.ts handles damaged state machines.
  *
  * Invariants:
  * - A replica is stalled or slow only on the evidence of a voter that is ahead of it, or applies entries faster. If all
@@ -70,7 +70,7 @@ export interface ApplyMeasurements {
 
 /**
  * Classifies one replica as stalled, stuck, slow or healthy. The `nowMs` arguments come from a clock that stops while
- * the whole process is blocked (`#runningMs` in apply-watch.ts).
+ * the whole process is blocked (`#runningMs` in apply-monitor.ts).
  */
 export class ApplyDiagnosis {
   kind: ApplyTrouble["kind"] | undefined;

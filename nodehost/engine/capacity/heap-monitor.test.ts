@@ -4,7 +4,7 @@ import { noMetrics, silentLogger } from "../../../shared/env/env.js";
 import { DISK_SHARD_OBJECT_CACHE, MEMORY_USE } from "../../../shared/types/heap.js";
 import { HeapMonitor } from "./heap-monitor.js";
 import type { CapacityGuardDeps, CapacityGuardReplica } from "./ports.js";
-import { InFlightWriteBudget } from "./write-budget.js";
+import { WriteBudget } from "./write-budget.js";
 
 const MIB = 2 ** 20;
 
@@ -21,7 +21,7 @@ test("large writes wait while the entries of another leader, once applied, would
     env,
     replicas: new Map([led, followed].entries()),
   } as unknown as CapacityGuardDeps);
-  const budget = new InFlightWriteBudget(monitor);
+  const budget = new WriteBudget(monitor);
   const passing = (): number[] => {
     nowMs += 1_000;
     monitor.tick(nowMs);

@@ -28,7 +28,7 @@ import type { HostId, ReplicaId, ShardId, Target, TimeMs } from "../../../shared
 import { membersOf, roleOf } from "../../../shared/types/membership.js";
 import { type Hello, WIRE_VERSION_WITH_HEAP_USAGE } from "../../transport/port.js";
 import type { CapacityGuardDeps, CapacityGuardReplica } from "./ports.js";
-import { ProcessMemoryMonitor } from "./process-memory.js";
+import { ProcessMemory } from "./process-memory.js";
 
 /** The heap figures in a host's report. */
 export type HeapUse = Pick<HostLoad, "heapLiveBytes" | "heapLimitBytes" | "heapDataBytes" | "heapFull">;
@@ -132,7 +132,7 @@ export class HeapMonitor {
   readonly #gauges: Readonly<Record<"ratio" | "full", Gauge>> | undefined;
   /** Heap use before any replica ran. */
   readonly #baseBytes: number;
-  readonly #memory: ProcessMemoryMonitor;
+  readonly #memory: ProcessMemory;
   readonly #caches = new Set<DecodedObjectCache>();
   readonly #newReplicas = new Map<ShardId, NewReplica>();
   /** The peers that have reported a full heap, keyed by both host id and address. */
@@ -168,7 +168,7 @@ export class HeapMonitor {
     this.#baseBytes = heap?.usedBytes?.() ?? 0;
     this.#liveBytes = this.#baseBytes;
     this.#writeBytesMax = heap === undefined ? Number.POSITIVE_INFINITY : this.#budgetAt(this.#baseBytes);
-    this.#memory = new ProcessMemoryMonitor(heap);
+    this.#memory = new ProcessMemory(heap);
     this.#gauges = heap && {
       ratio: metrics.gauge("drumline_heap_live_ratio", "Fraction of the heap in use after the last garbage collection"),
       full: metrics.gauge("drumline_heap_full", "1 while the heap is full, so in-memory shards accept only deletions"),

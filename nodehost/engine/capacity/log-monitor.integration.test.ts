@@ -17,7 +17,7 @@ import { noOpSession, type Result, type StateMachine } from "../../index.js";
 import { createLmdbCheckpointFactory } from "../../logdb/lmdb-checkpoint.js";
 import { openWalLogDb } from "../../logdb/wal-open.js";
 import { createMemoryLogDb, MemoryLogStore } from "../../testkit/logdb/memory-logdb.js";
-import { LogSizeMonitor } from "./log-monitor.js";
+import { LogMonitor } from "./log-monitor.js";
 
 const SEGMENT_BYTES = 1024 * 1024;
 
@@ -169,7 +169,7 @@ test("a log with far too many segments accepts no proposals until there is space
     writeMs: 0,
   });
   const logDb = Object.assign(createMemoryLogDb({ store: new MemoryLogStore() }), { metrics, pinning: () => [] });
-  const monitor = new LogSizeMonitor({ logDb, logger: silentLogger, now: () => 0, replica: () => undefined });
+  const monitor = new LogMonitor({ logDb, logger: silentLogger, now: () => 0, replica: () => undefined });
   const isShortAt = (segments: number): boolean => {
     state.segments = segments;
     monitor.check();

@@ -29,8 +29,8 @@ interface Failure {
   readonly retryAtMs: TimeMs;
 }
 
-/** The dependencies of a `LogSizeMonitor`. `replica` looks up this host's replica of a shard. */
-export interface LogSizeMonitorDeps {
+/** The dependencies of a `LogMonitor`. `replica` looks up this host's replica of a shard. */
+export interface LogMonitorDeps {
   readonly logDb: LogDb & LogDiskUsageReporter;
   readonly logger: Logger;
   readonly now: () => TimeMs;
@@ -48,8 +48,8 @@ export interface LogSizeMonitorDeps {
  * Only one situation makes this monitor refuse the proposals of all replicas of the host: the log is long, although
  * little of it is still needed. That means that compaction is not keeping up.
  */
-export class LogSizeMonitor {
-  readonly #ports: LogSizeMonitorDeps;
+export class LogMonitor {
+  readonly #deps: LogMonitorDeps;
   readonly #relieving = new Set<CapacityGuardReplica>();
   readonly #failures = new Map<CapacityGuardReplica, Failure>();
   /** The replicas that use more than their fair share of the log. */
@@ -60,8 +60,8 @@ export class LogSizeMonitor {
   /** The replicas that had entries in the oldest segment at the last check, and have not been asked to compact yet. */
   #waiting: ReplicaKey[] = [];
 
-  constructor(ports: LogSizeMonitorDeps) {
-    this.#ports = ports;
+  constructor(deps: LogMonitorDeps) {
+    this.#deps = deps;
   }
 
   /** True if the log lacks space for at least one replica. */
@@ -71,7 +71,7 @@ export class LogSizeMonitor {
 
   /** Called on the host's tick. */
   check(): void {
-    const { logDb } = this.#ports;
+    const { logDb } = this.#deps;
     const { segments } = logDb.metrics();
     if (segments <= LIMITS.logSegmentsMax) {
       this.#isCrowded = false;
@@ -128,7 +128,7 @@ export class LogSizeMonitor {
     for (const replica of heavy) {
       if (before.has(replica)) continue;
       const fields = { shardId: replica.shardId, replicaId: replica.replicaId, why: this.why(replica) };
-      this.#ports.logger.warn(fields, "a shard fills the log: its writes are refused");
+      this.#deps.logger.warn(fields, "a shard fills the log: its writes are refused");
     }
   }
 
@@ -154,7 +154,7 @@ export class LogSizeMonitor {
   }
 
   running({ shardId, replicaId }: ReplicaKey): CapacityGuardReplica | undefined {
-    const replica = this.#ports.replica(shardId);
+    const replica = this.#deps.replica(shardId);
     return replica?.working === true && replica.replicaId === replicaId ? replica : undefined;
   }
 
@@ -169,7 +169,7 @@ export class LogSizeMonitor {
 
   #relieve(replica: CapacityGuardReplica): void {
     const failure = this.#failures.get(replica);
-    if (this.#relieving.has(replica) || (failure !== undefined && this.#ports.now() < failure.retryAtMs)) return;
+    if (this.#relieving.has(replica) || (failure !== undefined && this.#deps.now() < failure.retryAtMs)) return;
     this.#relieving.add(replica);
     replica.snapshotter
       .relieve()
@@ -195,9 +195,9 @@ export class LogSizeMonitor {
       this.#failures.delete(replica);
     } else {
       const delayMs = before === undefined ? RETRY_MS : Math.min(RETRY_MS_MAX, before.delayMs * 2);
-      this.#failures.set(replica, { ...cause, delayMs, retryAtMs: this.#ports.now() + delayMs });
+      this.#failures.set(replica, { ...cause, delayMs, retryAtMs: this.#deps.now() + delayMs });
       const { shardId, replicaId } = replica;
-      this.#ports.logger.warn({ shardId, replicaId, error }, "could not free space in the log");
+      this.#deps.logger.warn({ shardId, replicaId, error }, "could not free space in the log");
     }
   }
 }

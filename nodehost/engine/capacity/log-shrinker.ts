@@ -36,7 +36,7 @@ export interface LogShrinkerDeps {
 
 /** Makes a host's log return disk space to the file system, when the disk fills up or on request. */
 export class LogShrinker {
-  readonly #ports: LogShrinkerDeps;
+  readonly #deps: LogShrinkerDeps;
   #isRequested = false;
   #isRunning = false;
   #isOnReserve = false;
@@ -48,8 +48,8 @@ export class LogShrinker {
   #last = { sequence: -1, roomBytes: 0 };
   #lastError = "";
 
-  constructor(ports: LogShrinkerDeps) {
-    this.#ports = ports;
+  constructor(deps: LogShrinkerDeps) {
+    this.#deps = deps;
   }
 
   /** Makes the next `check` shrink a long log, even if the disk has free space. */
@@ -59,7 +59,7 @@ export class LogShrinker {
 
   /** Called after each poll of the disk. */
   check({ reserve, logRoomBytes }: DiskSpaceState): void {
-    const { env, logDb } = this.#ports;
+    const { env, logDb } = this.#deps;
     this.#isOnReserve = reserve !== "whole";
     const { diskBytes } = logDb.metrics();
     const share = 2 ** Math.floor(Math.log2((logRoomBytes + diskBytes) * SEGMENT_SHARE));
@@ -81,7 +81,7 @@ export class LogShrinker {
   }
 
   async #run(segmentBytes: number): Promise<void> {
-    const { env, logDb } = this.#ports;
+    const { env, logDb } = this.#deps;
     const startMs = env.now();
     const errors: unknown[] = [];
     const note = (error: unknown): void => void errors.push(error);
@@ -103,7 +103,7 @@ export class LogShrinker {
 
   /** Takes a snapshot of the replica and drops its log entries. Returns undefined if the replica is not running. */
   #relieve(key: ReplicaKey): Promise<void> | undefined {
-    const snapshotter = this.#ports.running(key)?.snapshotter;
+    const snapshotter = this.#deps.running(key)?.snapshotter;
     snapshotter?.unpin("this host needs the disk space");
     return snapshotter?.relieve(this.#isOnReserve).catch((error: unknown) => {
       // Another snapshot is being saved, or nothing was applied yet. The next attempt to shrink the log handles this

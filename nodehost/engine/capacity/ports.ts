@@ -4,8 +4,8 @@ import type { CallDeadline } from "../../../shared/types/capacity.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { RaftCore, RaftStatus } from "../../raft/types.js";
 import type { ReplicaStateMachine } from "../../rsm/types.js";
-import type { FullReplicaConfig } from "../common/config.js";
-import type { ReplicaDeps } from "../common/ports.js";
+import type { FullReplicaConfig } from "../ports/config.js";
+import type { ReplicaDeps } from "../ports/ports.js";
 import type { Snapshotter } from "../snapshots/snapshotter.js";
 
 /** The part of a replica that the capacity checks need. See `Replica` in replica.ts for the meaning of each field. */

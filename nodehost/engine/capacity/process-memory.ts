@@ -12,7 +12,7 @@ import { HEAP_USE_THRESHOLDS } from "../../../shared/types/heap.js";
 const OUTSIDE_SHARE = 0.1;
 
 /** Measures how close the shards' data outside of the heap has brought the process to its memory limit. */
-export class ProcessMemoryMonitor {
+export class ProcessMemory {
   readonly limitBytes: number;
   /**
    * Memory use of the process at the last `measure`. It is 0 if the shards' off-heap data (Uint8Arrays) takes less than

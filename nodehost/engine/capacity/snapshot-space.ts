@@ -17,7 +17,7 @@ import type { CapacityGuardReplica } from "./ports.js";
 const MARGIN_BYTES = 4 * 1024 * 1024;
 
 /** Aborts an incoming snapshot for a new replica as soon as the rest of it will not fit on the disk. */
-export class SnapshotSpaceGuard {
+export class SnapshotSpace {
   readonly #giveUp: (replica: CapacityGuardReplica, error: OpError) => void;
   /**
    * Bytes that each transfer has yet to write to disk. For an on-disk state machine this includes the size of the

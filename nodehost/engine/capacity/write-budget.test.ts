@@ -2,13 +2,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RequestState } from "../requests/requests.js";
 import type { CapacityGuardReplica } from "./ports.js";
-import { InFlightWriteBudget } from "./write-budget.js";
+import { WriteBudget } from "./write-budget.js";
 
 const LARGE = 500_000;
 
 function budgetOf(writeBytesMax: number) {
   const source = { writeBytesMax, isSpokenFor: false, onWritten() {} };
-  const budget = new InFlightWriteBudget(source);
+  const budget = new WriteBudget(source);
   const open: RequestState[] = [];
   const write = (replica: CapacityGuardReplica, bytes = LARGE): boolean => {
     if (!budget.hasRoom(replica, bytes)) return false;

@@ -19,7 +19,7 @@ import type { CapacityGuardReplica } from "./ports.js";
  */
 const COUNTED_BYTES_MIN = 4 * 1024;
 
-/** Supplies the limit of an `InFlightWriteBudget`, and is told when writes end. `HeapMonitor` implements it. */
+/** Supplies the limit of an `WriteBudget`, and is told when writes end. `HeapMonitor` implements it. */
 export interface InFlightWriteBudgetSource {
   /** The host's current limit for the size of writes in flight. At 0, all writes must wait. */
   readonly writeBytesMax: number;
@@ -30,7 +30,7 @@ export interface InFlightWriteBudgetSource {
 }
 
 /** Limits the total size of a host's writes that are proposed but not applied yet. */
-export class InFlightWriteBudget {
+export class WriteBudget {
   readonly #source: InFlightWriteBudgetSource;
   readonly #own = new Map<CapacityGuardReplica, number>();
   /**

@@ -2,7 +2,7 @@
 import { OpError } from "../../../shared/errors.js";
 import type { Index } from "../../../shared/types/ids.js";
 import type { ReplicaKey } from "../../logdb/port.js";
-import type { ReplicaDeps } from "../common/ports.js";
+import type { ReplicaDeps } from "../ports/ports.js";
 
 /** The replica for which a log compaction was requested. */
 export interface CompactionRequest extends ReplicaKey {

@@ -5,7 +5,7 @@
 
 import { HostMessageType, type IdentityQueryMessage, type IdentityRespMessage } from "../../../shared/raft/message.js";
 import type { ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
-import type { ReplicaDeps } from "../common/ports.js";
+import type { ReplicaDeps } from "../ports/ports.js";
 import type { IdentityCheckedReplica } from "./identity-check.js";
 
 const RETRY_MS = 200;
@@ -27,17 +27,17 @@ interface OpenProbe extends NewMemberHostProbe {
 }
 
 /** Sends queries to the hosts of future members, to find out whether these hosts are running. */
-export class NewMemberHostProber {
-  readonly #ports: Pick<ReplicaDeps, "env" | "transport">;
+export class HostProbes {
+  readonly #deps: Pick<ReplicaDeps, "env" | "transport">;
   /** The probes that are waiting for an answer, by the nonce of their query. */
   readonly #open = new Map<number, OpenProbe>();
 
-  constructor(ports: Pick<ReplicaDeps, "env" | "transport">) {
-    this.#ports = ports;
+  constructor(deps: Pick<ReplicaDeps, "env" | "transport">) {
+    this.#deps = deps;
   }
 
   begin(probe: NewMemberHostProbe): void {
-    const { env } = this.#ports;
+    const { env } = this.#deps;
     const { shardId, replicaId: from, raft } = probe.asker;
     const nonce = 1 + Math.floor(env.random.next() * (NONCE_BOUND - 1));
     const { lineage } = raft.membership;
@@ -61,8 +61,8 @@ export class NewMemberHostProber {
 
   #ask(open: OpenProbe, nowMs: TimeMs): void {
     open.retryAtMs = nowMs + RETRY_MS;
-    this.#ports.transport.send(open.target, open.query);
-    this.#ports.transport.flush();
+    this.#deps.transport.send(open.target, open.query);
+    this.#deps.transport.flush();
   }
 
   #end(nonce: number, hasAnswered: boolean): void {

@@ -70,7 +70,7 @@ class Start {
       },
     };
     this.identityCheck = new IdentityCheck({
-      ports: {
+      deps: {
         env,
         logger: silentLogger,
         peers: {

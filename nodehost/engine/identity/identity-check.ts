@@ -15,7 +15,7 @@ import type { ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/i
 import type { Membership } from "../../../shared/types/membership.js";
 import { majorityOf } from "../../../shared/types/quorum.js";
 import type { Hello } from "../../transport/port.js";
-import type { ReplicaDeps } from "../common/ports.js";
+import type { ReplicaDeps } from "../ports/ports.js";
 
 const RETRY_MS = 200;
 const RETRY_MAX_MS = 10_000;
@@ -82,7 +82,7 @@ interface Introduction {
 }
 
 export interface IdentityCheckOptions {
-  readonly ports: Pick<ReplicaDeps, "env" | "logger" | "peers" | "send">;
+  readonly deps: Pick<ReplicaDeps, "env" | "logger" | "peers" | "send">;
   readonly replica: (shardId: ShardId) => IdentityCheckedReplica | undefined;
   readonly flush: () => void;
 }
@@ -213,7 +213,7 @@ export class IdentityCheck {
   }
 
   #add(replica: IdentityCheckedReplica, waiting: Map<ReplicaId, Target>, kind: IdentityCheckKind): Introduction {
-    const nonce = 1 + Math.floor(this.#options.ports.env.random.next() * (NONCE_BOUND - 1));
+    const nonce = 1 + Math.floor(this.#options.deps.env.random.next() * (NONCE_BOUND - 1));
     const untried = new Set(waiting.keys());
     const sinceMs = this.#now();
     const counts = { needed: 0, answers: 0, retryAtMs: sinceMs, tries: 0, isReported: false };
@@ -248,7 +248,7 @@ export class IdentityCheck {
       lineage,
       nonce,
     };
-    this.#options.ports.send(target, identityQuery);
+    this.#options.deps.send(target, identityQuery);
   }
 
   #plan(open: Introduction): void {
@@ -282,7 +282,7 @@ export class IdentityCheck {
   }
 
   #prove(replica: IdentityCheckedReplica): void {
-    const { peers, logger } = this.#options.ports;
+    const { peers, logger } = this.#options.deps;
     const { shardId, replicaId } = replica;
     // Do not wait for this write. If it is lost, the next start asks the members again, which is harmless.
     peers
@@ -301,11 +301,11 @@ export class IdentityCheck {
     open.isReported = true;
     const { shardId, replicaId, hold } = open.replica;
     const todo = "start those hosts; only if this replica certainly never ran before, start it with assumeNew";
-    this.#options.ports.logger.warn({ shardId, replicaId, hold, todo }, "a new replica may not take part yet");
+    this.#options.deps.logger.warn({ shardId, replicaId, hold, todo }, "a new replica may not take part yet");
   }
 
   #now(): TimeMs {
-    return this.#options.ports.env.now();
+    return this.#options.deps.env.now();
   }
 }
 

@@ -11,7 +11,7 @@ import { settled } from "../../../test/kit/virtual-world.js";
 import type { LogDb } from "../../logdb/port.js";
 import { createMemoryLogDb } from "../../testkit/logdb/memory-logdb.js";
 import type { Hello } from "../../transport/port.js";
-import { type LocalReplicaView, PeerDataDirGuard } from "./peer-data-dirs.js";
+import { type LocalReplicaView, PeerDataDirs } from "./peer-data-dirs.js";
 
 const SHARD = 4;
 
@@ -42,7 +42,7 @@ interface Origin {
   saved: boolean;
 }
 
-/** PeerDataDirGuard with a fake peer memory, whose writes complete when the test decides. */
+/** PeerDataDirs with a fake peer memory, whose writes complete when the test decides. */
 class World {
   nowMs = 0;
   readonly known = new Map<number, Origin>();
@@ -51,7 +51,7 @@ class World {
   readonly sent: WireMessage[] = [];
   resident: LocalReplicaView | undefined;
   readonly logDb: LogDb;
-  readonly peerDataDirs: PeerDataDirGuard;
+  readonly peerDataDirs: PeerDataDirs;
 
   constructor() {
     const env = { ...createRealEnv({ logger: silentLogger }), now: () => this.nowMs, metrics: noMetrics };
@@ -71,8 +71,8 @@ class World {
       isUnproven: () => false,
       setUnproven: async () => {},
     };
-    this.peerDataDirs = new PeerDataDirGuard({
-      ports: { env, logger: silentLogger, logDb: this.logDb, peers, send: (_to, message) => this.sent.push(message) },
+    this.peerDataDirs = new PeerDataDirs({
+      deps: { env, logger: silentLogger, logDb: this.logDb, peers, send: (_to, message) => this.sent.push(message) },
       replica: () => this.resident,
       deliver: (_from, message) => this.delivered.push(message),
       flush: () => {},

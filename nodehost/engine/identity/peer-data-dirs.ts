@@ -18,7 +18,7 @@ import type { ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/i
 import type { Membership } from "../../../shared/types/membership.js";
 import type { LogDb, RecoveredReplica } from "../../logdb/port.js";
 import type { Hello, SnapshotHeader } from "../../transport/port.js";
-import type { ReplicaDeps } from "../common/ports.js";
+import type { ReplicaDeps } from "../ports/ports.js";
 
 /**
  * When a replica's messages are dropped because it is known on another data directory, the replica gets a notice that
@@ -27,14 +27,14 @@ import type { ReplicaDeps } from "../common/ports.js";
 const NOTICE_INTERVAL_MS = 1_000;
 const NOTICES_MAX = 4_096;
 
-/** The part of a replica on this host that `PeerDataDirGuard` needs. */
+/** The part of a replica on this host that `PeerDataDirs` needs. */
 export interface LocalReplicaView {
   readonly replicaId: ReplicaId;
   readonly raft: { readonly membership: Pick<Membership, "lineage" | "removed"> };
 }
 
-export interface PeerDataDirGuardOptions {
-  readonly ports: Pick<ReplicaDeps, "env" | "logger" | "logDb" | "peers" | "send">;
+export interface PeerDataDirsOptions {
+  readonly deps: Pick<ReplicaDeps, "env" | "logger" | "logDb" | "peers" | "send">;
   readonly replica: (shardId: ShardId) => LocalReplicaView | undefined;
   /** Delivers a message that was buffered until its sender's data directory was recorded. */
   readonly deliver: (from: Hello, message: Message) => void;
@@ -50,8 +50,8 @@ export interface PeerDataDirGuardOptions {
  * - An IdentityQuery also causes its sender's directory to be recorded. Otherwise only the leader would know a
  *   follower's directory, because followers do not normally send to each other.
  */
-export class PeerDataDirGuard {
-  readonly #options: PeerDataDirGuardOptions;
+export class PeerDataDirs {
+  readonly #options: PeerDataDirsOptions;
   /** Messages of replicas whose directory is being recorded. */
   readonly #held = new Map<string, Message[]>();
   readonly #noticedAtMs = new Map<string, TimeMs>();
@@ -59,9 +59,9 @@ export class PeerDataDirGuard {
   readonly #shardsSeen: Set<ShardId>;
   readonly #refused: { add(value?: number): void };
 
-  constructor(options: PeerDataDirGuardOptions) {
+  constructor(options: PeerDataDirsOptions) {
     this.#options = options;
-    const { logDb, env } = options.ports;
+    const { logDb, env } = options.deps;
     this.#shardsSeen = shardsOf(logDb);
     this.#refused = env.metrics.counter(
       "drumline_messages_of_lost_replicas_total",
@@ -80,7 +80,7 @@ export class PeerDataDirGuard {
    */
   admits(from: Hello, message: Message): boolean {
     const { shardId, from: replicaId } = message;
-    const { peers } = this.#options.ports;
+    const { peers } = this.#options.deps;
     const origin = peers.originOf(shardId, replicaId);
     if (origin !== undefined && origin.dataSetId === from.dataSetId && origin.saved) return true;
     if (origin !== undefined && origin.dataSetId !== from.dataSetId && message.lineage <= origin.lineage) {
@@ -96,7 +96,7 @@ export class PeerDataDirGuard {
    * that replica is known to run on another data directory.
    */
   async admitStream(from: Hello, { shardId, from: replicaId, lineage }: SnapshotHeader): Promise<void> {
-    const { peers } = this.#options.ports;
+    const { peers } = this.#options.deps;
     const origin = peers.originOf(shardId, replicaId);
     const isOther = origin !== undefined && origin.dataSetId !== from.dataSetId;
     if (isOther && lineage <= origin.lineage) {
@@ -108,7 +108,7 @@ export class PeerDataDirGuard {
   /** Answers an IdentityQuery when its sender is durably recorded. */
   answer(from: Hello, identityQuery: IdentityQueryMessage): void {
     const { shardId, from: replicaId, to, nonce, lineage } = identityQuery;
-    const { peers, logger } = this.#options.ports;
+    const { peers, logger } = this.#options.deps;
     const reply = (verdict: IdentityVerdict): void => this.#reply(from, identityQuery, nonce, verdict);
     const origin = peers.originOf(shardId, replicaId);
     const isOther = origin !== undefined && origin.dataSetId !== from.dataSetId;
@@ -140,13 +140,13 @@ export class PeerDataDirGuard {
   #isActive(shardId: ShardId, replicaId: ReplicaId): boolean {
     if (!this.#shardsSeen.has(shardId)) return false;
     const running = this.#options.replica(shardId);
-    const found = this.#options.ports.logDb.state({ shardId, replicaId: running?.replicaId ?? replicaId });
+    const found = this.#options.deps.logDb.state({ shardId, replicaId: running?.replicaId ?? replicaId });
     return found === undefined || !isPristine(found);
   }
 
   #hold(from: Hello, message: Message): void {
     const { shardId, from: replicaId, lineage } = message;
-    const { peers, logger } = this.#options.ports;
+    const { peers, logger } = this.#options.deps;
     const key = `${shardId}.${replicaId}`;
     const waiting = this.#held.get(key);
     if (waiting !== undefined) {
@@ -171,7 +171,7 @@ export class PeerDataDirGuard {
   #refuse(from: Hello, message: Message): void {
     this.#refused.add();
     const key = `${message.shardId}.${message.from}`;
-    const { env } = this.#options.ports;
+    const { env } = this.#options.deps;
     const nowMs = env.now();
     if (nowMs - (this.#noticedAtMs.get(key) ?? Number.NEGATIVE_INFINITY) < NOTICE_INTERVAL_MS) return;
     if (this.#noticedAtMs.size >= NOTICES_MAX) this.#noticedAtMs.clear();
@@ -182,13 +182,13 @@ export class PeerDataDirGuard {
 
   #note(from: Hello, { shardId, from: replicaId }: WireMessage): void {
     const what = { shardId, replicaId, hostId: from.hostId, raftAddress: from.raftAddress, dataSetId: from.dataSetId };
-    this.#options.ports.logger.warn(what, "a replica that lost its data directory is refused");
+    this.#options.deps.logger.warn(what, "a replica that lost its data directory is refused");
   }
 
   #reply(from: Hello, { shardId, from: to, to: own }: WireMessage, nonce: number, verdict: IdentityVerdict): void {
     const target: Target = from.hostId;
     const lineage = this.#options.replica(shardId)?.raft.membership.lineage ?? 0;
-    this.#options.ports.send(target, {
+    this.#options.deps.send(target, {
       type: HostMessageType.RecallResp,
       shardId,
       from: own,

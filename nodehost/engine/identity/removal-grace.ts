@@ -7,7 +7,7 @@
 import type { TimerHandle } from "../../../shared/env/env.js";
 import type { ErrorCode } from "../../../shared/errors.js";
 import type { FenceReason, ReplicaKey } from "../../logdb/port.js";
-import type { ReplicaDeps } from "../common/ports.js";
+import type { ReplicaDeps } from "../ports/ports.js";
 
 const LINGER_ELECTION_TIMEOUTS = 10;
 
@@ -18,14 +18,14 @@ export const FENCE_CODES: Readonly<Record<FenceReason, ErrorCode>> = {
 };
 
 /** Fences a replica that leaves its shard, after a grace period if it has applied its own removal. */
-export class RemovedReplicaFencer {
+export class RemovalGrace {
   readonly #key: ReplicaKey;
-  readonly #ports: Pick<ReplicaDeps, "wal" | "env">;
+  readonly #deps: Pick<ReplicaDeps, "wal" | "env">;
   #lingerEnd: TimerHandle | undefined;
 
-  constructor(key: ReplicaKey, ports: Pick<ReplicaDeps, "wal" | "env">) {
+  constructor(key: ReplicaKey, deps: Pick<ReplicaDeps, "wal" | "env">) {
     this.#key = key;
-    this.#ports = ports;
+    this.#deps = deps;
   }
 
   /** True while the removed replica still answers its peers. */
@@ -34,7 +34,7 @@ export class RemovedReplicaFencer {
   }
 
   linger(electionTimeoutMs: number): void {
-    this.#lingerEnd = this.#ports.env.timers.after(LINGER_ELECTION_TIMEOUTS * electionTimeoutMs, () => {
+    this.#lingerEnd = this.#deps.env.timers.after(LINGER_ELECTION_TIMEOUTS * electionTimeoutMs, () => {
       this.#lingerEnd = undefined;
       this.fence("removed");
     });
@@ -42,8 +42,8 @@ export class RemovedReplicaFencer {
 
   fence(reason: FenceReason): void {
     const { shardId, replicaId } = this.#key;
-    this.#ports.wal.add({ shardId, replicaId, fence: reason }, () => {});
-    this.#ports.wal.start();
+    this.#deps.wal.add({ shardId, replicaId, fence: reason }, () => {});
+    this.#deps.wal.start();
   }
 
   /**

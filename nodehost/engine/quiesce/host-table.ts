@@ -10,7 +10,7 @@ import { emptyMembership, type Membership } from "../../../shared/types/membersh
 import type { ReplicaKey } from "../../logdb/port.js";
 import type { RaftCore } from "../../raft/types.js";
 import type { Hello } from "../../transport/port.js";
-import { QuiescedShardSet } from "./quiesced-shards.js";
+import { QuiescedShards } from "./quiesced-shards.js";
 
 /** An empty membership, which `QuiescenceHostWatch` uses for a replica that does not take part in its shard. */
 export const EMPTY_MEMBERSHIP = emptyMembership();
@@ -39,7 +39,7 @@ export interface QuiescedPeriod {
    * sets when it wakes.
    */
   links: readonly MemberTarget[];
-  /** Time at which packing.ts first saw the replica quiesced. */
+  /** Time at which replica-packer.ts first saw the replica quiesced. */
   seenMs: TimeMs | undefined;
 }
 
@@ -89,9 +89,9 @@ export class WatchedHost {
   /** Sequence number of the last digest (a summary of the quiesced shards) that was sent to the other host. */
   notified = 0;
   /** The quiesced shards that the two hosts share and whose leader is on this host. */
-  readonly led = new QuiescedShardSet<WatchedReplica>();
+  readonly led = new QuiescedShards<WatchedReplica>();
   /** The quiesced shards that the two hosts share and whose leader is on the other host. */
-  readonly followed = new QuiescedShardSet<WatchedReplica>();
+  readonly followed = new QuiescedShards<WatchedReplica>();
   /**
    * When the other host last confirmed that the shards in `followed` are still quiesced.
    *

@@ -1,9 +1,9 @@
-/** QuiescedShardSet: incremental sums equal recalculated ones, and differences between two hosts are found. */
+/** QuiescedShards: incremental sums equal recalculated ones, and differences between two hosts are found. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { QUIESCENT_DIGEST_GROUP_COUNT, type QuiescentShardRow } from "../../../shared/raft/pulse.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
-import { QuiescedShardSet, quiescentDigestGroupOf } from "./quiesced-shards.js";
+import { QuiescedShards, quiescentDigestGroupOf } from "./quiesced-shards.js";
 
 const ALL_GROUPS = (1 << QUIESCENT_DIGEST_GROUP_COUNT) - 1;
 
@@ -11,15 +11,15 @@ function row(shardId: number, over: Partial<QuiescentShardRow> = {}): QuiescentS
   return { shardId, term: 3, leaderId: 1, memberId: 2, ...over };
 }
 
-function rowsOf(...rows: readonly QuiescentShardRow[]): QuiescedShardSet<string> {
-  const set = new QuiescedShardSet<string>();
+function rowsOf(...rows: readonly QuiescentShardRow[]): QuiescedShards<string> {
+  const set = new QuiescedShards<string>();
   for (const r of rows) set.add(r, `s${r.shardId}`, 1);
   return set;
 }
 
 test("sums depend only on the rows, not on their history", () => {
   const random = seededRandom(3);
-  const set = new QuiescedShardSet<string>();
+  const set = new QuiescedShards<string>();
   const now = new Map<number, QuiescentShardRow>();
   for (let step = 0; step < 5_000; step++) {
     const shardId = 1 + random.int(200);
@@ -68,7 +68,7 @@ test("shards spread over the groups", () => {
 });
 
 test("missing rows of the other side are named, except those that it could not know yet", () => {
-  const led = new QuiescedShardSet<string>();
+  const led = new QuiescedShards<string>();
   led.add(row(1), "held alike", 1);
   led.add(row(2), "not held", 1);
   led.add(row(3), "held in another term", 1);

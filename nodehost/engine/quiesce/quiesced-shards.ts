@@ -43,7 +43,7 @@ interface Held<T> {
 }
 
 /** The quiesced (idle) shards that two hosts share, with a digest by which the hosts compare their sets. */
-export class QuiescedShardSet<T> {
+export class QuiescedShards<T> {
   /** The digest of this set: two sums of hashes for each group of shards. */
   readonly sums = new Uint32Array(2 * QUIESCENT_DIGEST_GROUP_COUNT);
   readonly #held = new Map<ShardId, Held<T>>();

@@ -18,7 +18,7 @@ interface OpenPromotion {
 }
 
 /** The pending leadership transfer and promotions of one replica. */
-export class PendingTransferAndPromotions {
+export class LeaderRequests {
   readonly #shardId: ShardId;
   readonly #logger: Logger;
   readonly #transfers = new PendingLeadershipTransfer();

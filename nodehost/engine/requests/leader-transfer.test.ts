@@ -8,7 +8,7 @@ import type { Logger } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { emptyMembership } from "../../../shared/types/membership.js";
 import type { LeaderTransferRefusal, PeerStatus, RaftStatus } from "../../raft/types.js";
-import { SlowDiskMonitor, type SlowDiskMonitorReplica } from "../slow-disk.js";
+import { SlowDiskMonitor, type SlowDiskMonitorReplica } from "../leadership/slow-disk-monitor.js";
 import { PendingLeadershipTransfer, pickLeadershipTransferTarget } from "./leader-transfer.js";
 import { RequestState } from "./requests.js";
 

@@ -13,7 +13,7 @@ import { type BlockBody, type BlockBuilder, EntryType } from "../../../shared/ra
 import { compressBlockBody } from "../../../shared/raft/compressed-block.js";
 import type { RequestKey } from "../../../shared/types/ids.js";
 import { compress, witnessHasNoDataError } from "../../rsm/index.js";
-import type { FullReplicaConfig } from "../common/config.js";
+import type { FullReplicaConfig } from "../ports/config.js";
 import type { QueuedProposal } from "./requests.js";
 
 /**

@@ -6,7 +6,7 @@ import { noMetrics, silentLogger } from "../../../shared/env/env.js";
 import { BlockBuilder } from "../../../shared/raft/block.js";
 import { OverloadMeter } from "../../../shared/scheduling/overload-meter.js";
 import { Net, SHARD, T } from "../../../test/kit/raft/raft-net.js";
-import { createLatencyMeters } from "../common/request-latency.js";
+import { createLatencyMeters } from "../diagnostics/latency-sampler.js";
 import { INITIAL_RETAINED_REQUEST_STATE, RequestTracker } from "./request-tracker.js";
 import { RequestState } from "./requests.js";
 

@@ -21,15 +21,15 @@ import type { Index, ReplicaId, RequestKey, ShardId, Term, TimeMs } from "../../
 import { roleOf } from "../../../shared/types/membership.js";
 import type { DroppedRequests, RaftCore, ReadState } from "../../raft/types.js";
 import { decompressedEntriesOf } from "../../rsm/index.js";
-import type { FullReplicaConfig } from "../common/config.js";
-import type { ReplicaDeps } from "../common/ports.js";
-import { RequestLatencySampler } from "../common/request-latency.js";
-import { PendingTransferAndPromotions } from "./leader-requests.js";
+import { LatencySampler } from "../diagnostics/latency-sampler.js";
+import type { FullReplicaConfig } from "../ports/config.js";
+import type { ReplicaDeps } from "../ports/ports.js";
+import { LeaderRequests } from "./leader-requests.js";
+import { LostProposalDetector } from "./lost-proposal-detector.js";
 import { PendingProposals, PendingReads } from "./pending.js";
 import { blockCompressorFor, ProposalQueue } from "./proposal-queue.js";
-import { LostProposalDetector } from "./proposal-terms.js";
 import { droppedRequestError, type QueuedProposal, type RequestState } from "./requests.js";
-import { ProposalsAwaitingLeaderTransfer } from "./waiting-proposals.js";
+import { WaitingProposals } from "./waiting-proposals.js";
 
 /**
  * Requests that wait for a leadership transfer are checked this many times per election timeout. They are also checked
@@ -94,18 +94,18 @@ export class RequestTracker implements RetainedRequestState {
   readonly proposals: PendingProposals;
   readonly reads: PendingReads;
   readonly queue: ProposalQueue;
-  readonly leading: PendingTransferAndPromotions;
+  readonly leading: LeaderRequests;
   droppedProposals: number;
   droppedReads: number;
   /** The sequence number of the last applied entry that this replica proposed. */
   lastApplied = 0;
   readonly #owner: RequestTrackerReplica;
-  readonly #ports: TrackerPorts;
+  readonly #deps: TrackerPorts;
   readonly #meter: OverloadMeter;
-  readonly #probe: RequestLatencySampler;
+  readonly #probe: LatencySampler;
   readonly #handed: LostProposalDetector;
   /** The proposals that wait for a leadership transfer to end. Created when the first proposal has to wait. */
-  #waiting: ProposalsAwaitingLeaderTransfer | undefined;
+  #waiting: WaitingProposals | undefined;
   /** True while queued reads wait for the next leader. */
   #areReadsWaiting = false;
   /**
@@ -115,19 +115,19 @@ export class RequestTracker implements RetainedRequestState {
   #remoteTransfer: { readonly term: Term; readonly endMs: TimeMs } | undefined;
   #nextCheckMs: TimeMs = 0;
 
-  constructor(owner: RequestTrackerReplica, ports: TrackerPorts, counts: RetainedRequestState, meter: OverloadMeter) {
+  constructor(owner: RequestTrackerReplica, deps: TrackerPorts, counts: RetainedRequestState, meter: OverloadMeter) {
     const { nextSequence } = counts;
     this.#owner = owner;
-    this.#ports = ports;
+    this.#deps = deps;
     this.#meter = meter;
     this.proposals = new PendingProposals(nextSequence);
     this.reads = new PendingReads(owner.electionTimeoutMs, nextSequence);
     this.reads.freshMs = counts.freshMs;
-    this.queue = new ProposalQueue(ports.builder, blockCompressorFor(owner.config));
-    this.leading = new PendingTransferAndPromotions(owner.shardId, ports.logger);
+    this.queue = new ProposalQueue(deps.builder, blockCompressorFor(owner.config));
+    this.leading = new LeaderRequests(owner.shardId, deps.logger);
     this.droppedProposals = counts.droppedProposals;
     this.droppedReads = counts.droppedReads;
-    this.#probe = new RequestLatencySampler(ports.latency, ports.env.now);
+    this.#probe = new LatencySampler(deps.latency, deps.env.now);
     this.#handed = new LostProposalDetector(nextSequence);
   }
 
@@ -194,11 +194,11 @@ export class RequestTracker implements RetainedRequestState {
   }
 
   key(sequence: number): RequestKey {
-    return { replicaId: this.#owner.replicaId, incarnation: this.#ports.incarnation, sequence };
+    return { replicaId: this.#owner.replicaId, incarnation: this.#deps.incarnation, sequence };
   }
 
   isOwn({ replicaId, incarnation }: RequestKey): boolean {
-    return replicaId === this.#owner.replicaId && incarnation === this.#ports.incarnation;
+    return replicaId === this.#owner.replicaId && incarnation === this.#deps.incarnation;
   }
 
   /** The reason for refusing these commands regardless of the load, or undefined. */
@@ -286,7 +286,7 @@ export class RequestTracker implements RetainedRequestState {
   }
 
   #wait(proposal: QueuedProposal, sequence: number, count: number): void {
-    this.#waiting ??= new ProposalsAwaitingLeaderTransfer();
+    this.#waiting ??= new WaitingProposals();
     this.#waiting.add(proposal, sequence, count);
   }
 
@@ -380,7 +380,7 @@ export class RequestTracker implements RetainedRequestState {
     // Read the clock again, because `nowMs` is the start of the engine's current pass. A callback may have requested
     // this read later in the pass, when the leader's read lease had already ended. At `nowMs`, that lease would still
     // seem valid.
-    this.#owner.raft.readIndex(this.key(sequence), this.#ports.env.now());
+    this.#owner.raft.readIndex(this.key(sequence), this.#deps.env.now());
   }
 
   /** Called when the state machine has applied the command with this sequence number. */
@@ -400,7 +400,7 @@ export class RequestTracker implements RetainedRequestState {
   committed(blocks: readonly EntryBlock[]): void {
     this.#probe.committed(blocks);
     const { proposals } = this;
-    if (!this.#ports.notifyCommit && !proposals.notifiesCommit) return;
+    if (!this.#deps.notifyCommit && !proposals.notifiesCommit) return;
     tellCommitted(blocks, proposals, (key) => this.isOwn(key));
   }
 
@@ -440,7 +440,7 @@ export class RequestTracker implements RetainedRequestState {
     const { proposals, reads } = this;
     this[kind === "readIndex" ? "droppedReads" : "droppedProposals"] += count;
     const error = droppedRequestError(reason, reason === "noLeader" ? this.#owner.waiting : "");
-    const nowMs = this.#ports.env.now();
+    const nowMs = this.#deps.env.now();
     if (kind !== "readIndex") this.#owner.admission.onLost(firstKey.sequence, count);
     if (kind === "readIndex") {
       const isLeaderChange = reason === "leaderChanged" || (reason === "noLeader" && this.#isElectingSuccessor(nowMs));

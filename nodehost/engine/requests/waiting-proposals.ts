@@ -24,7 +24,7 @@ export interface ProposalAwaitingLeaderTransfer {
 }
 
 /** The proposals of one replica that wait for the end of a leadership transfer. */
-export class ProposalsAwaitingLeaderTransfer {
+export class WaitingProposals {
   readonly #waiting = new Map<RequestState, ProposalAwaitingLeaderTransfer>();
   #count = 0;
   #bytes = 0;

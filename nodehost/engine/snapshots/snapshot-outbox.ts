@@ -1,6 +1,6 @@
 /**
  * Sends the snapshots of one replica: the newest snapshot file or, for an on-disk state machine, a stream that is read
- * while the state machine writes it. log-pins.ts keeps the entries that the receiver needs after the snapshot.
+ * while the state machine writes it. log-retention.ts keeps the entries that the receiver needs after the snapshot.
  */
 
 import type { Env } from "../../../shared/env/env.js";
@@ -14,10 +14,10 @@ import type { RaftCore, SnapshotSendRequest } from "../../raft/types.js";
 import { isCorruptionError } from "../../rsm/index.js";
 import type { ReplicaStateMachine, SnapshotStream } from "../../rsm/types.js";
 import type { SnapshotRange } from "../../transport/port.js";
-import type { FullReplicaConfig } from "../common/config.js";
-import type { ReplicaDeps } from "../common/ports.js";
-import { isSystemBusyError } from "../common/send-slots.js";
-import { SnapshotLogRetention } from "./log-pins.js";
+import type { FullReplicaConfig } from "../ports/config.js";
+import type { ReplicaDeps } from "../ports/ports.js";
+import { isSystemBusyError } from "../snapshot-limits/send-slots.js";
+import { LogRetention } from "./log-retention.js";
 
 /**
  * The longest pause, in election timeouts, before sending again to a receiver that had no disk space. The pause is
@@ -69,27 +69,27 @@ export interface SnapshotOutboxHooks {
 
 /** Sends the snapshots of one replica to the members that need them, with at most one transfer per receiver. */
 export class SnapshotOutbox {
-  readonly pins: SnapshotLogRetention;
+  readonly pins: LogRetention;
   readonly #replica: SnapshottingReplica;
-  readonly #ports: ReplicaDeps;
+  readonly #deps: ReplicaDeps;
   readonly #signal: AbortSignal;
   readonly #damaged: (meta: SnapshotMeta, why: string) => void;
   /** Transfers in progress. */
   readonly #sending = new Map<ReplicaId, Sending>();
   readonly #backoffs = new Map<ReplicaId, Backoff>();
 
-  constructor(replica: SnapshottingReplica, ports: ReplicaDeps, hooks: SnapshotOutboxHooks) {
+  constructor(replica: SnapshottingReplica, deps: ReplicaDeps, hooks: SnapshotOutboxHooks) {
     this.#replica = replica;
-    this.#ports = ports;
+    this.#deps = deps;
     this.#signal = hooks.signal;
     this.#damaged = hooks.damaged;
     const { shardId, replicaId } = replica;
-    this.pins = new SnapshotLogRetention({
-      now: ports.env.now,
+    this.pins = new LogRetention({
+      now: deps.env.now,
       status: () => replica.raft.status(),
       electionTimeoutMs: () => this.#electionTimeoutMs,
       onBehind: (to, why) =>
-        ports.logger.warn(
+        deps.logger.warn(
           { shardId, replicaId, to, why },
           "the log is not kept any longer for a member that catches up",
         ),
@@ -104,7 +104,7 @@ export class SnapshotOutbox {
     const { to } = request;
     if (this.#sending.has(to)) return;
     const backoff = this.#backoffs.get(to);
-    if (newest === undefined || (backoff !== undefined && this.#ports.env.now() < backoff.untilMs)) {
+    if (newest === undefined || (backoff !== undefined && this.#deps.env.now() < backoff.untilMs)) {
       this.#replica.raft.snapshotSent(to, 0, false);
       return;
     }
@@ -112,12 +112,12 @@ export class SnapshotOutbox {
     const sending: Sending = {
       index: newest.index,
       totalBytes: 0,
-      meter: new SnapshotTransferMeter(this.#ports.env.now),
+      meter: new SnapshotTransferMeter(this.#deps.env.now),
     };
     this.#sending.set(to, sending);
     this.pins.sending(to, newest.index);
     const stream = (): Promise<void> => this.#stream(request, newest, sending);
-    this.#ports.sendSlots.run(stream, this.#signal).then(
+    this.#deps.sendSlots.run(stream, this.#signal).then(
       () => {
         this.pins.sent(to);
         this.#ended(to, sending.index, true);
@@ -136,12 +136,12 @@ export class SnapshotOutbox {
   }
 
   get #electionTimeoutMs(): number {
-    return this.#replica.config.electionTicks * this.#ports.rttMs;
+    return this.#replica.config.electionTicks * this.#deps.rttMs;
   }
 
   #backOff(to: ReplicaId, last: Backoff | undefined): void {
     const timeouts = Math.min(2 * (last?.timeouts ?? 1), DISK_FULL_TIMEOUTS_MAX);
-    this.#backoffs.set(to, { timeouts, untilMs: this.#ports.env.now() + timeouts * this.#electionTimeoutMs });
+    this.#backoffs.set(to, { timeouts, untilMs: this.#deps.env.now() + timeouts * this.#electionTimeoutMs });
   }
 
   /** Progress of the transfer to this member; undefined if there is none. */
@@ -153,7 +153,7 @@ export class SnapshotOutbox {
   async #stream(request: SnapshotSendRequest, newest: SnapshotMeta, sending: Sending): Promise<void> {
     const { shardId, replicaId, raft } = this.#replica;
     const { to, term } = request;
-    const { events, transport, sendRate } = this.#ports;
+    const { events, transport, sendRate } = this.#deps;
     const target = memberAddressOf(raft.membership, to);
     if (target === undefined) throw new OpError("DL_ERR_INVALID_TARGET", `replica ${to} is not a member`);
     const source = request.witness ? nothingOf(newest) : await this.#open(newest, true);
@@ -165,14 +165,14 @@ export class SnapshotOutbox {
       const { lineage } = meta.membership;
       const header = { shardId, from: replicaId, to, term, lineage, snapshot: meta };
       events({ type: "snapshotSendStarted", shardId, replicaId, to, index: meta.index, why: "" });
-      const beganMs = this.#ports.env.now();
+      const beganMs = this.#deps.env.now();
       const { meter } = sending;
       const paced =
         Symbol.asyncIterator in chunks
           ? meter.count(sendRate.paced(chunks))
           : { from: (at: number) => meter.count(sendRate.paced(chunks.from(at)), at) };
       await transport.sendSnapshot(target, header, paced, this.#signal);
-      this.#ports.latency.sendSnapshot.observe(this.#ports.env.now() - beganMs);
+      this.#deps.latency.sendSnapshot.observe(this.#deps.env.now() - beganMs);
     } finally {
       await source.close();
     }
@@ -191,7 +191,7 @@ export class SnapshotOutbox {
       const stream = await rsm.streamSnapshot(this.#signal, isUrgent);
       return { meta: stream.meta, chunks: stream.chunks, close: () => stream.close() };
     }
-    const { snapshots } = this.#ports;
+    const { snapshots } = this.#deps;
     const close = async (): Promise<void> => {};
     return { meta: newest, chunks: { from: (at) => snapshots.readFile(newest, at) }, close };
   }
@@ -201,7 +201,7 @@ export class SnapshotOutbox {
     const why = errorText(error);
     // A busy receiver is normal while many shards are repaired, and the transfer is retried.
     const level = isSystemBusyError(error) ? "debug" : "warn";
-    this.#ports.logger[level]({ shardId, replicaId, to, error: why }, "sending a snapshot failed");
+    this.#deps.logger[level]({ shardId, replicaId, to, error: why }, "sending a snapshot failed");
     this.#ended(to, index, false, why);
   }
 
@@ -209,7 +209,7 @@ export class SnapshotOutbox {
     const { shardId, replicaId, working, raft } = this.#replica;
     this.#sending.delete(to);
     const type = ok ? "snapshotSendCompleted" : "snapshotSendAborted";
-    this.#ports.events({ type, shardId, replicaId, to, index, why });
+    this.#deps.events({ type, shardId, replicaId, to, index, why });
     if (!working) return;
     raft.snapshotSent(to, index, ok);
     this.#replica.ready();

@@ -13,9 +13,9 @@ import { ESTIMATE_STATE_BYTES, REPLAY_COST_BYTES, type SizedStateMachine } from 
 import type { LogUpdate } from "../../logdb/port.js";
 import type { SnapshotSendRequest } from "../../raft/types.js";
 import type { SnapshotStream } from "../../rsm/types.js";
-import { isSnapshotSettingUserSpecified } from "../common/config.js";
-import type { ReplicaDeps } from "../common/ports.js";
 import { releaseUnusedLogSpace } from "../disk/return-disk.js";
+import { isSnapshotSettingUserSpecified } from "../ports/config.js";
+import type { ReplicaDeps } from "../ports/ports.js";
 import { SnapshotOutbox, type SnapshottingReplica } from "./snapshot-outbox.js";
 
 /** Overrides the log compaction for one requested snapshot, or exports that snapshot. */
@@ -31,7 +31,7 @@ export interface SnapshotOptions {
 /** Creates, records, removes and sends the snapshots of one replica, and compacts its log. */
 export class Snapshotter {
   readonly #replica: SnapshottingReplica;
-  readonly #ports: ReplicaDeps;
+  readonly #deps: ReplicaDeps;
   /** This field and the next are created on demand, because an idle replica needs neither. */
   #cancel: AbortController | undefined;
   #outbox: SnapshotOutbox | undefined;
@@ -64,9 +64,9 @@ export class Snapshotter {
   #syncTimer: TimerHandle | undefined;
   #pruning: Promise<void> | undefined;
 
-  constructor(replica: SnapshottingReplica, ports: ReplicaDeps, newest: SnapshotMeta | undefined) {
+  constructor(replica: SnapshottingReplica, deps: ReplicaDeps, newest: SnapshotMeta | undefined) {
     this.#replica = replica;
-    this.#ports = ports;
+    this.#deps = deps;
     this.#newest = newest;
     this.#nextAt = this.#schedule(newest?.index ?? 0);
     this.#markIndex = newest?.index ?? 0;
@@ -128,7 +128,7 @@ export class Snapshotter {
     if (bytes < this.#compareAtBytes) return false;
     if (this.hasLogReader || isSnapshotSettingUserSpecified(this.#replica.config, "snapshotEntries")) return false;
     // With jitter, so that shards which grow alike do not take their snapshots together.
-    const limit = this.#logBytesMax() * (1 + this.#ports.env.random.next() / 4);
+    const limit = this.#logBytesMax() * (1 + this.#deps.env.random.next() / 4);
     const isLong = bytes - this.#markBytes >= this.#logBytesMax();
     // Raise the threshold before the snapshot is taken, so that a snapshot that fails is not retried immediately.
     this.#compareAtBytes = (isLong ? bytes : this.#markBytes) + limit;
@@ -172,7 +172,7 @@ export class Snapshotter {
    * state machines of a host do not sync together, even if they were started together.
    */
   #syncLater(): TimerHandle {
-    const { timers, random } = this.#ports.env;
+    const { timers, random } = this.#deps.env;
     return timers.after(LIMITS.machineSyncIntervalMs * (0.5 + random.next() / 2), () => {
       this.#syncTimer = undefined;
       if (!this.#replica.working) return;
@@ -199,7 +199,7 @@ export class Snapshotter {
             this.#saving = false;
             this.#replica.ready();
           });
-      this.#ports.snapshotJob(save, this.#saveCost());
+      this.#deps.snapshotJob(save, this.#saveCost());
     });
   }
 
@@ -234,7 +234,7 @@ export class Snapshotter {
     const { shardId, replicaId } = this.#replica;
     if (meta !== this.#newest) return;
     const about = { shardId, replicaId, index: meta.index, error: why };
-    this.#ports.logger.error(about, "a snapshot file is damaged; another takes its place");
+    this.#deps.logger.error(about, "a snapshot file is damaged; another takes its place");
     this.#request({}, true).catch((error: unknown) => this.#warn(error, "replacing a damaged snapshot failed"));
   }
 
@@ -279,10 +279,10 @@ export class Snapshotter {
     const meta = this.#newest;
     const wanted = (meta?.index ?? 0) - config.compactionOverhead;
     const index = this.#bound(wanted);
-    if (meta === undefined || index < first) return releaseUnusedLogSpace(this.#ports, { shardId, replicaId, first });
+    if (meta === undefined || index < first) return releaseUnusedLogSpace(this.#deps, { shardId, replicaId, first });
     await this.#giveUp(meta, index);
-    await this.#ports.logDb.returnDisk();
-    this.#ports.events({ type: "logDbCompacted", shardId, replicaId, index });
+    await this.#deps.logDb.returnDisk();
+    this.#deps.events({ type: "logDbCompacted", shardId, replicaId, index });
     return index;
   }
 
@@ -294,7 +294,7 @@ export class Snapshotter {
 
   #compacted(index: Index): void {
     const { shardId, replicaId } = this.#replica;
-    if (index > 0) this.#ports.events({ type: "logCompacted", shardId, replicaId, index });
+    if (index > 0) this.#deps.events({ type: "logCompacted", shardId, replicaId, index });
   }
 
   /** Recomputes when the next automatic snapshot is due. Must be called when the configuration has changed. */
@@ -315,7 +315,7 @@ export class Snapshotter {
     this.#nextAt = this.#schedule(meta.index);
     this.#mark();
     void this.#prune(meta);
-    this.#ports.events({ type: "snapshotRecovered", shardId, replicaId, index: meta.index });
+    this.#deps.events({ type: "snapshotRecovered", shardId, replicaId, index: meta.index });
   }
 
   /** Sends a snapshot to a follower that needs compacted entries. */
@@ -324,7 +324,7 @@ export class Snapshotter {
   }
 
   async #save(options: SnapshotOptions, again: boolean): Promise<Index> {
-    const { env, latency } = this.#ports;
+    const { env, latency } = this.#deps;
     const beganMs = env.now();
     const { rsm, shardId, replicaId } = this.#replica;
     // The masters budget disk space for two snapshots, so the older one is deleted before a third is written.
@@ -346,7 +346,7 @@ export class Snapshotter {
     if (this.#replica.working && (meta.index > newestIndex || (again && meta.index === newestIndex))) {
       this.#newest = meta;
       this.#replica.raft.snapshotCreated(meta, compactTo);
-      this.#ports.events({ type: "snapshotCreated", shardId, replicaId, index: meta.index });
+      this.#deps.events({ type: "snapshotCreated", shardId, replicaId, index: meta.index });
       this.#compacted(compactTo);
       void this.#prune(meta, options.dropsOlder === true ? 1 : undefined);
     }
@@ -378,7 +378,7 @@ export class Snapshotter {
   #record(change: Pick<LogUpdate, "snapshot" | "compactTo">): Promise<void> {
     const { shardId, replicaId } = this.#replica;
     return new Promise((resolve, reject) => {
-      this.#ports.wal.add({ shardId, replicaId, ...change }, resolve, { failed: reject });
+      this.#deps.wal.add({ shardId, replicaId, ...change }, resolve, { failed: reject });
       this.#replica.ready();
     });
   }
@@ -386,7 +386,7 @@ export class Snapshotter {
   #prune(meta: SnapshotMeta, kept: number = LIMITS.snapshotsKeptMax, isAnnounced = true): Promise<void> | undefined {
     const { shardId, replicaId, config } = this.#replica;
     if (config.isWitness) return undefined;
-    const { snapshots, events } = this.#ports;
+    const { snapshots, events } = this.#deps;
     const pruned = snapshots.prune(shardId, replicaId, meta, kept).then(
       () => (isAnnounced ? events({ type: "snapshotCompacted", shardId, replicaId, index: meta.index }) : undefined),
       (error: unknown) => this.#warn(error, "removing old snapshots failed"),
@@ -403,7 +403,7 @@ export class Snapshotter {
 
   get #sender(): SnapshotOutbox {
     const damaged = (meta: SnapshotMeta, why: string): void => this.replace(meta, why);
-    this.#outbox ??= new SnapshotOutbox(this.#replica, this.#ports, { signal: this.#signal, damaged });
+    this.#outbox ??= new SnapshotOutbox(this.#replica, this.#deps, { signal: this.#signal, damaged });
     return this.#outbox;
   }
 
@@ -422,11 +422,11 @@ export class Snapshotter {
   #schedule(from: Index): Index {
     const interval = this.#replica.config.snapshotEntries;
     if (interval === 0) return Number.POSITIVE_INFINITY;
-    return from + Math.max(1, Math.floor(interval * (0.75 + this.#ports.env.random.next() / 2)));
+    return from + Math.max(1, Math.floor(interval * (0.75 + this.#deps.env.random.next() / 2)));
   }
 
   #warn(error: unknown, message: string): void {
     const { shardId, replicaId } = this.#replica;
-    this.#ports.logger.warn({ shardId, replicaId, error: errorText(error) }, message);
+    this.#deps.logger.warn({ shardId, replicaId, error: errorText(error) }, message);
   }
 }

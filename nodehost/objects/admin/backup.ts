@@ -16,8 +16,7 @@ import { decodeRowKey, encodeSortableNumber, SORTABLE_NUMBER_CHARS } from "../..
 import { decodeValue, EXACT_ENCODING, encodeWith, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { producerToIterable } from "../../../shared/pulled.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { StoredAnswers } from "../state/answers.js";
-import { GivenUpEffects } from "../state/given-up.js";
+import { GivenUpEffects } from "../state/given-up-effects.js";
 import { readSentMessageFrame } from "../state/outbox.js";
 import type { TaskProvenance } from "../state/provenance.js";
 import { RESTORE_PAUSE_MARKER } from "../state/shard-state.js";
@@ -29,6 +28,7 @@ import {
   writeSnapshotHead,
 } from "../state/snapshot.js";
 import { NEVER_SPLIT } from "../state/split.js";
+import { StoredAnswers } from "../state/stored-answers.js";
 import {
   bytesOfRow,
   fallbackTypeVersionOf,

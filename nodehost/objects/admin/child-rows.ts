@@ -39,7 +39,7 @@ interface Tally {
 /**
  * Decides which objects and rows of a split's parent shard go to one child shard, and recomputes the child's totals.
  */
-export class SplitChildDataFilter {
+export class ChildRows {
   readonly #has: (slot: number) => boolean;
   /**
    * A bit set of the ids that belong to the other child of the split: its collection ids, and its objects' incarnations

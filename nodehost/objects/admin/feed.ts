@@ -13,12 +13,12 @@ import type { EncodedChange } from "../../../shared/objects/operations.js";
 import type { ObjectWatchOptions } from "../../../shared/objects/port.js";
 import { featureLevelNeededMessage, shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
-import type { ApplicationCodeInvoker } from "../run/application.js";
+import type { AppInvoker } from "../run/app-invoker.js";
 import { canRunInShardState, checkCanStillRunInShardState } from "../run/gate.js";
 import { commitEntry, ensureFeatureLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { encodeChangeLogSizeEntry } from "../state/change-log.js";
 import type { BaseObjectMachine } from "../state/machine.js";
-import { FEED_PAGE_LIMITS, FeedPageBuilder } from "./feed-page.js";
+import { FEED_PAGE_LIMITS, FeedPageBuilder } from "./feed-page-builder.js";
 import {
   checkFeedPosition,
   decodeFeedPosition,
@@ -32,7 +32,7 @@ type ObjectName = Pick<BacklogItem, "type" | "key">;
 
 interface Request {
   readonly replica: ReplicaPort;
-  readonly application: Pick<ApplicationCodeInvoker, "random">;
+  readonly application: Pick<AppInvoker, "random">;
   readonly options: CallOptions;
 }
 

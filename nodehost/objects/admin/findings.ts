@@ -1,5 +1,5 @@
 /**
- * The result of a rehearsal, which checks stored data against a new release (rehearsal.ts). The result's size is
+ * The result of a rehearsal, which checks stored data against a new release (release-check.ts). The result's size is
  * bounded, however many items fail.
  */
 
@@ -10,7 +10,7 @@ const FINDINGS_MAX = 100;
 const EXAMPLES_MAX = 3;
 const TEXT_CHARS_MAX = 500;
 
-/** The kinds of stored items that a rehearsal (rehearsal.ts) checks against a new release. */
+/** The kinds of stored items that a rehearsal (release-check.ts) checks against a new release. */
 export type StoredItemKind = "object" | "row" | "alarm" | "timer" | "message" | "reply" | "effect" | "result";
 
 /**
@@ -18,7 +18,7 @@ export type StoredItemKind = "object" | "row" | "alarm" | "timer" | "message" | 
  * - `missing`: the application's module lacks the name that the item refers to.
  * - `newer`: a newer version has stored the item.
  * - `hangs`: a function did not return.
- * - `unstable`, `repeated`, `drops`, `stale`, `unconverted`: mistakes that no host would detect (see data-checks.ts).
+ * - `unstable`, `repeated`, `drops`, `stale`, `unconverted`: mistakes that no host would detect (see data-checker.ts).
  */
 export type StoredItemProblemCause =
   | "missing"

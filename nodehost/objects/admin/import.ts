@@ -40,17 +40,11 @@ import {
 import { featureLevelNeededMessage, REQUIRED_FEATURE_LEVELS, shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { Result } from "../../rsm/state-machine.js";
-import {
-  type ApplicationCodeInvoker,
-  failedAnswer,
-  indexesTooNewReason,
-  initialOrMigratedStateOf,
-} from "../run/application.js";
+import { type AppInvoker, failedAnswer, indexesTooNewReason, initialOrMigratedStateOf } from "../run/app-invoker.js";
 import { checkAlarmTime } from "../run/context.js";
 import { indexDeclarationOf } from "../run/declarations.js";
 import { checkCanStillRunInShardState } from "../run/gate.js";
 import { commitEntry, ensureFeatureLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { answerBindingOf, checkCallId, storedAnswerOrError } from "../state/answers.js";
 import {
   countTimers,
   encodeImportEntry,
@@ -59,9 +53,10 @@ import {
   type ImportRule,
 } from "../state/apply-import.js";
 import { type CollectionAndIndexChanges, encodeSweepRowsEntry, INDEX_FAILURE_MARKER } from "../state/data-changes.js";
-import { encodeReplaceObjectsEntry, type GiveUpCause } from "../state/given-up.js";
+import { encodeReplaceObjectsEntry, type GiveUpCause } from "../state/given-up-effects.js";
 import type { BaseObjectMachine } from "../state/machine.js";
 import { AnswerKind, encodeOutcomesEntry, type Outcome, StateChangeKind } from "../state/outcome.js";
+import { answerBindingOf, checkCallId, storedAnswerOrError } from "../state/stored-answers.js";
 import { encodedContentOf, StoredObject } from "../state/stored-object.js";
 import { TaskKind } from "../state/task.js";
 import { objectIdOf } from "../state/task-store.js";
@@ -83,7 +78,7 @@ const TRIES_MAX = 20;
 interface Request {
   readonly replica: ReplicaPort;
   readonly machine: BaseObjectMachine;
-  readonly application: ApplicationCodeInvoker;
+  readonly application: AppInvoker;
   readonly call: ObjectCall;
   readonly options: CallOptions;
 }

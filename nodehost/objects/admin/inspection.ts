@@ -11,7 +11,7 @@ import {
 import { EXACT_ENCODING, encodeWith } from "../../../shared/objects/value.js";
 import { failureOfGivenUpEffect, parseStoredTaskError } from "../run/failures.js";
 import type { ReplicaPort } from "../run/replica-port.js";
-import type { GivenUpEffect } from "../state/given-up.js";
+import type { GivenUpEffect } from "../state/given-up-effects.js";
 import { effectNameOfTask, isEffectOrResult, TaskKind } from "../state/task.js";
 import {
   isAwaitingTypeVersion,
@@ -93,7 +93,7 @@ export function listFailingTasks(shard: Shard, { type, key, name }: TaskSelectio
 }
 
 /**
- * Lists the effects that were given up (state/given-up.ts), for `status`. The list omits details such as the effects'
+ * Lists the effects that were given up (state/given-up-effects.ts), for `status`. The list omits details such as the effects'
  * arguments, because the status is open to callers that have only the role `operate`.
  */
 export function givenUpEffectsStatus(shard: Shard): Pick<ObjectShardStatus, "givenUp" | "givenUpCount"> {

@@ -26,7 +26,7 @@ import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import { EXACT_ENCODING, encodeValue, encodeWith } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
-import type { ApplicationCodeInvoker } from "../run/application.js";
+import type { AppInvoker } from "../run/app-invoker.js";
 import { withoutIndexVersions } from "../run/declarations.js";
 import { parseStoredTaskError } from "../run/failures.js";
 import { type ActivityKind, canRunInShardState, checkCanStillRunInShardState } from "../run/gate.js";
@@ -39,7 +39,7 @@ import type { BaseObjectMachine } from "../state/machine.js";
 import { encodeResumeShardEntry, isPausedAfterRestore } from "../state/shard-state.js";
 import { isInheritedReplicaId } from "../state/split.js";
 import { isAwaitingTypeVersion, isTaskStoppedAfterCrash, type Task } from "../state/task-store.js";
-import type { ExpiredObjectCallWaits } from "../tasks/expiry-waits.js";
+import type { ExpiryWaits } from "../tasks/expiry-waits.js";
 import type { Inbox } from "../tasks/inbox.js";
 import { handleInheritedAttempts } from "../tasks/inherited-attempts.js";
 import { SHARD_CLOCK_AHEAD_OF_HOST_WARN_MS, shardClockAheadOfHostMs } from "../tasks/shard-clock.js";
@@ -68,9 +68,9 @@ import { exportedDueTimeOf, readTimerPage, toExportedAlarmFields } from "./timer
 export interface ShardOperationDeps {
   readonly replica: ReplicaPort;
   readonly inbox: Inbox;
-  readonly application: ApplicationCodeInvoker;
+  readonly application: AppInvoker;
   delays(): Iterable<Delay>;
-  readonly expiry: Pick<ExpiredObjectCallWaits, "serve">;
+  readonly expiry: Pick<ExpiryWaits, "serve">;
   /** The read operations. They run application code, such as `authorize`, in the same way as an object call. */
   readonly reads: {
     find(request: ShardOperationSignatures["find"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
@@ -89,7 +89,7 @@ export interface ShardOperationDeps {
 
 /** The parts of a host that are used by operations that need no replica. */
 export interface HostOperationDeps {
-  readonly application: ApplicationCodeInvoker;
+  readonly application: AppInvoker;
   methodsOf(app: string): ShardOperationSignatures["methods"][1];
 }
 
@@ -124,7 +124,7 @@ type Handler<Argument, Result> = { readonly work: ActivityKind; readonly isBackg
 /**
  * The operations that have a handler here. Two operations have no handler here. `caller` is answered by the gRPC
  * service, because only that service knows the caller. `inside` only wraps an effect's call to an object, which
- * calls/calls.ts handles.
+ * calls/call-dispatcher.ts handles.
  */
 type Handled = Exclude<ShardOperationName, "caller" | "inside">;
 
@@ -258,7 +258,7 @@ export function runHostOperation(host: HostOperationDeps, { name, args }: Object
 
 /** Runs a built-in operation, such as a page of an export, on a replica of an object shard. */
 export async function runShardOperation(
-  parts: ShardOperationDeps,
+  deps: ShardOperationDeps,
   call: ObjectCall,
   options: CallOptions,
 ): Promise<ObjectAnswer> {
@@ -269,9 +269,9 @@ export async function runShardOperation(
       `${STABLE_ERROR_PHRASES.unknownOperation}, expected the name given to defineObject`,
     );
   }
-  const { replica } = parts;
+  const { replica } = deps;
   const argument = spec.parse(call.args);
-  const request = { ...parts, machine: replica.machine, call, options };
+  const request = { ...deps, machine: replica.machine, call, options };
   if ("answer" in handler) return await handler.answer(argument, request);
   await replica.readPoint(options);
   if (handler.isBackground) await replica.nextStep?.();

@@ -19,7 +19,6 @@ import { readObjectMessage } from "../../../shared/objects/message.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { StepScheduler } from "../../../shared/scheduling/sliced.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import { readObjectKeyOfOneCallClient } from "../state/answers.js";
 import {
   EMPTY_FRAME,
   SNAPSHOT_SECTIONS,
@@ -30,9 +29,10 @@ import {
   writeSnapshotHead,
 } from "../state/snapshot.js";
 import { isSealedForSplit, NEVER_SPLIT, SplitPhase, toInheritedReplicaId } from "../state/split.js";
+import { readObjectKeyOfOneCallClient } from "../state/stored-answers.js";
 import { isEffect } from "../state/task.js";
 import { readTask, type Task, writeTask } from "../state/task-store.js";
-import { SplitChildDataFilter } from "./child-rows.js";
+import { ChildRows } from "./child-rows.js";
 
 type Chunks = AsyncIterable<Uint8Array>;
 
@@ -81,7 +81,7 @@ export async function* deriveChildSnapshot(payload: Chunks, options: ChildSnapsh
 class ChildSnapshot {
   readonly #splitId: number;
   readonly #has: (slot: number) => boolean;
-  readonly #rows: SplitChildDataFilter;
+  readonly #rows: ChildRows;
   readonly #writer = new ValueWriter();
   readonly #pieces: Uint8Array[] = [];
   /**
@@ -99,7 +99,7 @@ class ChildSnapshot {
   constructor({ splitId, firstSlot, lastSlot }: ChildSnapshotOptions) {
     this.#splitId = splitId;
     this.#has = (slot) => firstSlot <= slot && slot <= lastSlot;
-    this.#rows = new SplitChildDataFilter(this.#has);
+    this.#rows = new ChildRows(this.#has);
   }
 
   take(): Uint8Array {

@@ -11,7 +11,7 @@ import type {
 } from "../../../shared/objects/operations.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { encodeTaskRepairEntry } from "../state/entry.js";
-import { encodeForgetGivenUpEffectsEntry, type GivenUpEffect } from "../state/given-up.js";
+import { encodeForgetGivenUpEffectsEntry, type GivenUpEffect } from "../state/given-up-effects.js";
 import { effectNameOfTask, isEffect, isEffectOrResult, taskDisplayName } from "../state/task.js";
 import { isMessageAskOrReply, type Task } from "../state/task-store.js";
 
@@ -53,7 +53,7 @@ export async function repairTasks(
 
 /**
  * Returns the given-up effects that match the selection, oldest first. A given-up effect never runs again
- * (state/given-up.ts).
+ * (state/given-up-effects.ts).
  */
 export function selectGivenUpEffects(
   shard: Pick<ReplicaPort, "machine" | "time">,

@@ -1,4 +1,4 @@
-/** Checks a call before it runs: finds its method, checks its limits, and asks `authorize` (rights.ts). */
+/** Checks a call before it runs: finds its method, checks its limits, and asks `authorize` (authorizer.ts). */
 
 import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
 import { OpError } from "../../../shared/errors.js";
@@ -8,17 +8,17 @@ import { checkObjectKey, type ObjectDefinition } from "../../../shared/objects/d
 import type { FollowPageRequest } from "../../../shared/objects/follow.js";
 import type { BatchCallRef } from "../../../shared/objects/port.js";
 import { encodeValue, type PlainObjectOrArray } from "../../../shared/objects/value.js";
-import { type ApplicationCodeInvoker, AuthorizeFailure, initialOrMigratedStateOf } from "../run/application.js";
-import type { MethodCall } from "../run/executor.js";
+import { type AppInvoker, AuthorizeFailure, initialOrMigratedStateOf } from "../run/app-invoker.js";
+import type { MethodCall } from "../run/command-executor.js";
 import { checkObjectNotTooNew, objectTooNewReason } from "../run/gate.js";
 import { type Method, type MethodTarget, publicMethodNames } from "../run/method.js";
 import type { MethodCounters } from "../run/method-counters.js";
 import { type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { AnswerKind } from "../state/outcome.js";
 import type { StoredObject } from "../state/stored-object.js";
-import { FollowRequestHandler } from "./follow-reads.js";
-import { lazyAuthorizeContext, ObjectAuthorizer } from "./rights.js";
-import { UnknownMethod } from "./rollout.js";
+import { lazyAuthorizeContext, ObjectAuthorizer } from "./authorizer.js";
+import { FollowReads } from "./follow-reads.js";
+import { UnknownMethod } from "./rollout-detector.js";
 
 /** The encoded empty list of arguments. */
 export const ENCODED_EMPTY_ARGUMENTS: Uint8Array = encodeValue([], "arguments");
@@ -43,11 +43,11 @@ export interface AdmittedCall<Given extends Call = Call> extends BatchCallRef {
 /** Checks the calls of one replica before they run: finds the method, checks the limits, and asks `authorize`. */
 export class CallAdmission {
   readonly #replica: ReplicaPort;
-  readonly #application: ApplicationCodeInvoker;
+  readonly #application: AppInvoker;
   readonly #counters: MethodCounters;
   readonly #rights: ObjectAuthorizer;
 
-  constructor(replica: ReplicaPort, application: ApplicationCodeInvoker, counters: MethodCounters) {
+  constructor(replica: ReplicaPort, application: AppInvoker, counters: MethodCounters) {
     this.#replica = replica;
     this.#application = application;
     this.#counters = counters;
@@ -113,15 +113,10 @@ export class CallAdmission {
    * Prepares a read for `follow`. Throws if the caller is refused for a reason that does not depend on the object's
    * state.
    */
-  admitReader(followed: FollowPageRequest, call: Call): FollowRequestHandler {
+  admitReader(followed: FollowPageRequest, call: Call): FollowReads {
     const definition = this.definition(followed.type);
     if (call.needsAuthorize === true) demandAuthorize(definition);
-    return new FollowRequestHandler(
-      { rights: this.#rights, application: this.#application },
-      definition,
-      followed,
-      call,
-    );
+    return new FollowReads({ rights: this.#rights, application: this.#application }, definition, followed, call);
   }
 
   /** Returns the definition of a type. Throws UnknownMethod if this host has none. */

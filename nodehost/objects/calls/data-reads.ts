@@ -21,7 +21,7 @@ import type { ObjectAnswer } from "../../../shared/objects/port.js";
 import { decodeValue } from "../../../shared/objects/value.js";
 import { takeFirstKeys } from "../../../shared/sorted-keys.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import type { ApplicationCodeInvoker } from "../run/application.js";
+import type { AppInvoker } from "../run/app-invoker.js";
 import { isIndexDefinedByAnyReplica } from "../run/declarations.js";
 import { checkObjectNotTooNew } from "../run/gate.js";
 import { hasCollectionMigration } from "../run/row-migration.js";
@@ -85,7 +85,7 @@ export function collectionTailOf(
 function rowReader(
   machine: BaseObjectMachine,
   followed: FollowedCollection,
-  application: ApplicationCodeInvoker,
+  application: AppInvoker,
 ): (key: number, row: string) => Uint8Array {
   const stored = machine.find(followed.type, followed.key);
   const definition = machine.definitions.get(followed.type);
@@ -123,7 +123,7 @@ function keyBeforeLast(
 export function readFollowPage(
   machine: BaseObjectMachine,
   followed: FollowPageRequest,
-  application: ApplicationCodeInvoker,
+  application: AppInvoker,
   isTimeUp: () => boolean,
 ): FollowedPage {
   const definition = machine.definitions.get(followed.type);

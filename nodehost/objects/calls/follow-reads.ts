@@ -21,18 +21,18 @@ import {
   type UsersByLastAuthorizedState,
 } from "../../../shared/objects/follow.js";
 import type { ObjectCall } from "../../../shared/objects/port.js";
-import { type ApplicationCodeInvoker, initialOrMigratedStateOf } from "../run/application.js";
+import { type AppInvoker, initialOrMigratedStateOf } from "../run/app-invoker.js";
 import { checkObjectNotTooNew } from "../run/gate.js";
 import type { BaseObjectMachine } from "../state/machine.js";
+import { type AuthorizeArgs, lazyAuthorizeContext, type ObjectAuthorizer } from "./authorizer.js";
 import { checkFollowable, collectionTailOf, readFollowPage } from "./data-reads.js";
-import { type AuthorizeArgs, lazyAuthorizeContext, type ObjectAuthorizer } from "./rights.js";
 
 type Sender = Pick<ObjectCall, "caller" | "needsAuthorize">;
 
 /** Serves one read of `follow`: a request for a page of a collection's rows, or a watch of the collection's end. */
-export class FollowRequestHandler {
+export class FollowReads {
   readonly #rights: ObjectAuthorizer;
-  readonly #application: ApplicationCodeInvoker;
+  readonly #application: AppInvoker;
   readonly #definition: ObjectDefinition;
   readonly #request: FollowPageRequest;
   readonly #question: AuthorizeArgs;
@@ -46,7 +46,7 @@ export class FollowRequestHandler {
 
   /** Throws if the request is invalid, or is refused regardless of the state. */
   constructor(
-    { rights, application }: { rights: ObjectAuthorizer; application: ApplicationCodeInvoker },
+    { rights, application }: { rights: ObjectAuthorizer; application: AppInvoker },
     definition: ObjectDefinition,
     request: FollowPageRequest,
     { caller, needsAuthorize }: Sender,

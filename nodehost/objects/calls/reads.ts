@@ -21,14 +21,14 @@ import {
 } from "../../../shared/objects/port.js";
 import { encodeValue, type PlainObjectOrArray } from "../../../shared/objects/value.js";
 import { decodeWatchQuery, encodeWatchAnswer } from "../../../shared/objects/watch-codec.js";
-import type { CallScheduler } from "../../../shared/scheduling/call-slices.js";
-import { ShardJobQueue } from "../../../shared/scheduling/shard-queue.js";
+import type { CallScheduler } from "../../../shared/scheduling/call-scheduler.js";
+import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import { isSlowCall } from "../../../shared/scheduling/slow-calls.js";
 import { WATCH_ANSWER_UNCHANGED, type WatchedValue } from "../../../shared/types/watched-value.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { watchChangeLogEnd } from "../admin/feed.js";
-import { type ApplicationCodeInvoker, initialOrMigratedStateOf } from "../run/application.js";
-import { objectRemovedError } from "../run/executor.js";
+import { type AppInvoker, initialOrMigratedStateOf } from "../run/app-invoker.js";
+import { objectRemovedError } from "../run/command-executor.js";
 import {
   type ActivityKind,
   activityVerdictOf,
@@ -40,15 +40,15 @@ import {
 } from "../run/gate.js";
 import type { MethodCounters } from "../run/method-counters.js";
 import { jobDeadlineOf, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { CollectionRowsDraft } from "../run/row-draft.js";
+import { RowsDraft } from "../run/rows-draft.js";
 import type { ObjectName } from "../state/expiry.js";
 import type { BaseObjectMachine } from "../state/machine.js";
 import { AnswerKind, callResultOfAnswer } from "../state/outcome.js";
-import type { CallTarget, ExpiredObjectCallWaits } from "../tasks/expiry-waits.js";
+import type { CallTarget, ExpiryWaits } from "../tasks/expiry-waits.js";
 import { type AdmittedCall, type Call, type CallAdmission, ENCODED_EMPTY_ARGUMENTS } from "./admission.js";
 import { type OmitKeyPredicate, readFindPage, readKeyPage, unknownDefinitionMemberError } from "./data-reads.js";
 import { EXPENSIVE_QUERY_MS_MIN, HotObjects } from "./hot-objects.js";
-import type { SplitCallForwarder } from "./split-calls.js";
+import type { SplitCalls } from "./split-calls.js";
 
 type Values = AsyncIterable<WatchedValue<unknown>>;
 
@@ -61,26 +61,26 @@ const PAGE_MS = 25;
 /** The components of a replica that `ObjectReads` uses. */
 export interface ObjectReadsDeps {
   readonly slices: CallScheduler;
-  readonly application: ApplicationCodeInvoker;
+  readonly application: AppInvoker;
   readonly admission: CallAdmission;
   readonly counters: MethodCounters;
-  readonly expiry: ExpiredObjectCallWaits;
-  readonly splitCalls: SplitCallForwarder;
+  readonly expiry: ExpiryWaits;
+  readonly splitCalls: SplitCalls;
 }
 
 /** Serves the reads of one replica's objects: queries, watches, `keys`, `find`, `exists` and `follow`. */
 export class ObjectReads {
   /** The reads that have passed their linearizable read barrier, and wait for a time slice. */
-  readonly queue: ShardJobQueue;
+  readonly queue: ShardQueue;
   /** A separate queue for the objects with expensive queries. Undefined until a query is expensive. */
-  hot: { readonly objects: HotObjects; readonly queue: ShardJobQueue } | undefined;
+  hot: { readonly objects: HotObjects; readonly queue: ShardQueue } | undefined;
   readonly #replica: ReplicaPort;
-  readonly #parts: ObjectReadsDeps;
+  readonly #deps: ObjectReadsDeps;
 
-  constructor(replica: ReplicaPort, parts: ObjectReadsDeps) {
+  constructor(replica: ReplicaPort, deps: ObjectReadsDeps) {
     this.#replica = replica;
-    this.#parts = parts;
-    this.queue = new ShardJobQueue(parts.slices, replica.shardId);
+    this.#deps = deps;
+    this.queue = new ShardQueue(deps.slices, replica.shardId);
   }
 
   /** A linearizable read. If `object` is given and has expired, the read waits for the expiry to be processed. */
@@ -92,7 +92,7 @@ export class ObjectReads {
   ): Promise<T> {
     const limit = jobDeadlineOf(options, this.#replica.env.now());
     await this.#replica.readPoint(options);
-    const ended = object && this.#parts.expiry.wait(work, object, options);
+    const ended = object && this.#deps.expiry.wait(work, object, options);
     if (ended !== undefined) await ended;
     const find = (): T => {
       this.#checkReadable(work);
@@ -129,7 +129,7 @@ export class ObjectReads {
     arrivedMs = this.#replica.env.now(),
   ): ObjectAnswer {
     const { machine, env, shardId } = this.#replica;
-    const { application, admission, counters } = this.#parts;
+    const { application, admission, counters } = this.#deps;
     const startMs = env.now();
     const stored = machine.find(call.type, call.key);
     if (call.origin !== undefined && call.origin.incarnation !== stored?.refs?.incarnation)
@@ -141,7 +141,7 @@ export class ObjectReads {
       machine,
       now: shardTime(this.#replica),
       state,
-      rows: () => new CollectionRowsDraft(machine.data, stored),
+      rows: () => new RowsDraft(machine.data, stored),
     };
     checkObjectNotTooNew(work, stored, method.definition);
     if (!isDecided) admission.demand(call, method, state);
@@ -153,7 +153,7 @@ export class ObjectReads {
     counters.count(method, call.key, answer.kind, endMs - arrivedMs);
     if (answer.kind === AnswerKind.Failed) application.failures.remember(shardId, call, answer, subject.now);
     if (endMs - startMs >= EXPENSIVE_QUERY_MS_MIN) {
-      this.hot ??= { objects: new HotObjects(), queue: new ShardJobQueue(this.#parts.slices, shardId) };
+      this.hot ??= { objects: new HotObjects(), queue: new ShardQueue(this.#deps.slices, shardId) };
       this.hot.objects.charge(call, endMs - startMs, endMs);
     }
     if (isSlowCall(endMs - startMs, endMs - arrivedMs)) {
@@ -173,7 +173,7 @@ export class ObjectReads {
    */
   leftOut(work: "keys" | "find", type: string): OmitKeyPredicate {
     const { machine } = this.#replica;
-    const { expiry, application } = this.#parts;
+    const { expiry, application } = this.#deps;
     const highest = machine.highestVersion(type);
     const skipsNewer = conditionBlocks("tooNew", work) && highest < (machine.written.get(type) ?? 0);
     if (!skipsNewer && !expiry.isNeeded) return undefined;
@@ -191,8 +191,8 @@ export class ObjectReads {
    * page as the last one.
    */
   async keys({ type, after: first, limit, caller }: ObjectListing, given: CallOptions): Promise<readonly string[]> {
-    this.#parts.admission.admitListing(type, caller);
-    const options = await this.#parts.splitCalls.wait("keys", given);
+    this.#deps.admission.admitListing(type, caller);
+    const options = await this.#deps.splitCalls.wait("keys", given);
     if (!canRunInShardState("keys", this.#replica.machine)) throw frozenOrRetiredShardError(this.#replica);
     const all: string[] = [];
     for (let after = first; ; ) {
@@ -206,7 +206,7 @@ export class ObjectReads {
   }
 
   async find(first: FindRequest, { caller }: Call, options: CallOptions): Promise<ObjectAnswer> {
-    const { admission } = this.#parts;
+    const { admission } = this.#deps;
     const { type, query: name } = first;
     const definition = admission.definition(type);
     admission.admitListing(type, caller);
@@ -233,14 +233,14 @@ export class ObjectReads {
   exists(object: ObjectName, { caller }: Call, options: CallOptions): Promise<ObjectAnswer> {
     const answer = (machine: BaseObjectMachine): ObjectAnswer => {
       const stored = machine.find(object.type, object.key);
-      this.#parts.admission.admitExists(object, caller, stored);
+      this.#deps.admission.admitExists(object, caller, stored);
       return { value: encodeValue(stored !== undefined, "exists"), index: machine.index };
     };
     return this.read("query", options, answer, object);
   }
 
   follow(followed: FollowPageRequest, call: Call, options: CallOptions): Promise<ObjectAnswer> {
-    const read = this.#parts.admission.admitReader(followed, call);
+    const read = this.#deps.admission.admitReader(followed, call);
     const page = (machine: BaseObjectMachine): ObjectAnswer => {
       return { value: encodeValue(read.page(machine, this.#pageTimer()), "follow"), index: machine.index };
     };
@@ -252,7 +252,7 @@ export class ObjectReads {
    * `authorize` is called again whenever the query runs again.
    */
   watch(query: Uint8Array, { callerOf, needsAuthorize, ...options }: ObjectWatchOptions): Values {
-    const { admission, splitCalls } = this.#parts;
+    const { admission, splitCalls } = this.#deps;
     const named = { ...decodeWatchQuery(query), needsAuthorize };
     const call = callerOf === undefined ? named : { ...named, caller: callerOf(named.caller) };
     if (isShardOperationCall(call) && call.name === "changes")
@@ -268,7 +268,7 @@ export class ObjectReads {
 
   #watchQuery(call: Call, options: ObjectWatchOptions): Values {
     const query = this.#perDefinition(call.type, () => {
-      const admitted = this.#parts.admission.admit(call);
+      const admitted = this.#deps.admission.admit(call);
       const { kind, what } = admitted.method;
       if (kind !== "query")
         throw invalidArgumentWithReason(
@@ -282,7 +282,7 @@ export class ObjectReads {
 
   /** Watches the end of a collection (see `collectionTailOf`), so that `follow` learns of changes such as new rows. */
   #watchEnd(followed: FollowPageRequest, call: Call, options: ObjectWatchOptions): Values {
-    const read = this.#perDefinition(followed.type, () => this.#parts.admission.admitReader(followed, call));
+    const read = this.#perDefinition(followed.type, () => this.#deps.admission.admitReader(followed, call));
     const tail = (machine: BaseObjectMachine) => encodeValue(read().tail(machine), "follow");
     return this.#watch(followed, options, (machine) => ({ value: tail(machine), index: machine.index }));
   }
@@ -305,7 +305,7 @@ export class ObjectReads {
     options: ObjectWatchOptions,
     answer: (machine: BaseObjectMachine) => ObjectAnswer,
   ): Values {
-    const { expiry } = this.#parts;
+    const { expiry } = this.#deps;
     const object = { type, key };
     let seen: number | undefined;
     return this.#replica.watch((machine) => {

@@ -23,7 +23,7 @@ import type { WatchedValue } from "../../../shared/types/watched-value.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { type ActivityKind, activityVerdictOf } from "../run/gate.js";
 import { DEFAULT_OBJECT_CALL_TIMEOUT_MS, type ReplicaPort, shardWasSplitError } from "../run/replica-port.js";
-import { WaitingCalls } from "../run/waits.js";
+import { WaitingCalls } from "../run/waiting-calls.js";
 import { shardLifecycleStateOf } from "../state/shard-state.js";
 import { childShardForKey } from "../state/split.js";
 
@@ -34,7 +34,7 @@ type Query = Omit<ObjectCall, "shardId">;
 type Values = AsyncIterable<WatchedValue<unknown>>;
 
 /** Makes the calls of a shard wait while it is being split, and afterwards forwards them to its child shards. */
-export class SplitCallForwarder {
+export class SplitCalls {
   readonly #replica: ReplicaPort;
   readonly #waits: WaitingCalls;
   #frozenSinceMs: number | undefined;
@@ -123,7 +123,7 @@ export class SplitCallForwarder {
   }
 
   /**
-   * Rewrites a call so that the child shard's gRPC service gives it the same caller and checks (grpc/object-calls.ts).
+   * Rewrites a call so that the child shard's gRPC service gives it the same caller and checks (grpc/object-service.ts).
    */
   #forChild(call: Query, isWatch = false): Query {
     const { type, key, name, args, id, caller, needsSchema, needsAuthorize = false } = call;

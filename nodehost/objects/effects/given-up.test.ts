@@ -13,7 +13,7 @@ import { TestObjects } from "../../testkit/test-objects.js";
 import { readSnapshotInventory, rewriteSnapshotForRestore } from "../admin/backup.js";
 import { DiskObjectMachine } from "../state/disk-machine.js";
 import { encodeFeatureLevelEntry } from "../state/entry.js";
-import { encodeForgetGivenUpEffectsEntry, GivenUpEffects } from "../state/given-up.js";
+import { encodeForgetGivenUpEffectsEntry, GivenUpEffects } from "../state/given-up-effects.js";
 import { ObjectMachine } from "../state/machine.js";
 import { readSnapshotHead } from "../state/snapshot.js";
 import { TaskKind } from "../state/task.js";

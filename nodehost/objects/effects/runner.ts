@@ -18,17 +18,18 @@
 
 import type { TimerHandle } from "../../../shared/env/env.js";
 import type { EffectDefinition } from "../../../shared/objects/definition.js";
-import type { CallScheduler } from "../../../shared/scheduling/call-slices.js";
-import { ShardJobQueue } from "../../../shared/scheduling/shard-queue.js";
+import type { CallScheduler } from "../../../shared/scheduling/call-scheduler.js";
+import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import { truncateText } from "../../../shared/text/thrown.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import { failedAnswer } from "../run/application.js";
+import { failedAnswer } from "../run/app-invoker.js";
 import { BackgroundJob } from "../run/background-job.js";
-import type { TaskCrashGuard } from "../run/crash-guard.js";
+import type { CrashGuard } from "../run/crash-guard.js";
 import type { EffectLimiter } from "../run/effect-host.js";
 import { EFFECT_LEASE_MS, EFFECT_LEASE_SPLIT_EXTRA_MS } from "../run/effect-host.js";
 import { parseStoredTaskError } from "../run/failures.js";
 import { activityVerdictOf, taskTooNewReason } from "../run/gate.js";
+import type { InterruptedAttempt, InterruptedAttempts } from "../run/interrupted-attempts.js";
 import type { MethodCounters } from "../run/method-counters.js";
 import {
   commitEntry,
@@ -39,7 +40,6 @@ import {
 } from "../run/replica-port.js";
 import { effectBackoffOf, jitteredRetryDelayMs, retryAfterDueMs } from "../run/retry-delays.js";
 import type { RunnerElection } from "../run/runner-election.js";
-import type { InterruptedAttempt, InterruptedAttemptsFile } from "../run/unsent-requeues.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
 import { isInheritedReplicaId } from "../state/split.js";
 import {
@@ -57,9 +57,9 @@ import {
   qualifiedMethodName,
 } from "../state/task-store.js";
 import { sendAttemptsToChildShards } from "../tasks/inherited-attempts.js";
-import { type EffectAttemptDeps, giveUpEffect, RunningEffectAttempt, reportFailedAttempt } from "./attempt.js";
 import { EffectQueue, type EffectStarter } from "./queue.js";
-import { EffectStallDetector } from "./stalls.js";
+import { type EffectAttemptDeps, giveUpEffect, RunningAttempt, reportFailedAttempt } from "./running-attempt.js";
+import { EffectStallDetector } from "./stall-detector.js";
 
 const BEAT_MS = 500;
 /** The longest sleep until the next effect is due. It is short, because the host's time may be corrected meanwhile. */
@@ -102,7 +102,7 @@ interface UncommittedReport extends EffectAttemptReport {
 export interface EffectRunnerDeps extends Pick<EffectAttemptDeps, "application" | "inside"> {
   readonly slices: CallScheduler;
   readonly election: Pick<RunnerElection, "isRunner">;
-  readonly crashGuard: TaskCrashGuard;
+  readonly crashGuard: CrashGuard;
   readonly counters: Pick<MethodCounters, "count">;
   /**
    * Returns the due effects that must start before all others. They belong to expired objects that are being called.
@@ -111,7 +111,7 @@ export interface EffectRunnerDeps extends Pick<EffectAttemptDeps, "application" 
   called(): Iterable<EffectTask>;
 }
 
-function claimOf({ task, number }: RunningEffectAttempt): EffectAttemptClaim {
+function claimOf({ task, number }: RunningAttempt): EffectAttemptClaim {
   return { id: task.id, attempt: number };
 }
 
@@ -123,21 +123,21 @@ export class EffectRunner {
    * Spreads the starts of effects over time slices. Their synchronous part is application code, and hundreds may be due
    * together.
    */
-  readonly #starts: ShardJobQueue;
+  readonly #starts: ShardQueue;
   readonly #replica: ReplicaPort;
-  readonly #parts: EffectRunnerDeps;
+  readonly #deps: EffectRunnerDeps;
   readonly #host: EffectLimiter;
   readonly #attemptParts: EffectAttemptDeps;
   /**
    * This replica's attempts by task id. An attempt is kept from the moment that the replica claims it, until the report
    * of how it ended is applied.
    */
-  readonly #attempts = new Map<number, RunningEffectAttempt>();
+  readonly #attempts = new Map<number, RunningAttempt>();
   /** The attempts that occupy a concurrency slot. */
-  readonly #holding = new Set<RunningEffectAttempt>();
+  readonly #holding = new Set<RunningAttempt>();
   /** The number of attempts in `#holding` for each object (identified by its incarnation) and effect name. */
   readonly #slots = new Map<string, number>();
-  #unclaimed: RunningEffectAttempt[] = [];
+  #unclaimed: RunningAttempt[] = [];
   readonly #reports: UncommittedReport[] = [];
   /** The waiting effects. Used only on the runner. */
   #queue: EffectQueue | undefined;
@@ -157,15 +157,15 @@ export class EffectRunner {
   #isStopping = false;
   #hasSentEarlier = false;
 
-  constructor(replica: ReplicaPort, parts: EffectRunnerDeps) {
+  constructor(replica: ReplicaPort, deps: EffectRunnerDeps) {
     this.#replica = replica;
-    this.#starts = new ShardJobQueue(parts.slices, replica.shardId);
-    this.#parts = parts;
-    this.#host = parts.application.effects;
-    this.stalls = new EffectStallDetector(replica, parts.application, this.#holding, () => this.job.wake());
+    this.#starts = new ShardQueue(deps.slices, replica.shardId);
+    this.#deps = deps;
+    this.#host = deps.application.effects;
+    this.stalls = new EffectStallDetector(replica, deps.application, this.#holding, () => this.job.wake());
     this.#attemptParts = {
       keyspace: () => replica.keyspace?.(),
-      ...parts,
+      ...deps,
       machine: replica.machine,
       timers: replica.env.timers,
       now: () => replica.env.now(),
@@ -292,7 +292,7 @@ export class EffectRunner {
    * Reports the attempts that an earlier shutdown has interrupted, but could not requeue through the log. These reports
    * must be sent first, or this replica would count the attempts as failed.
    */
-  async #sendEarlier(unsent: InterruptedAttemptsFile): Promise<void> {
+  async #sendEarlier(unsent: InterruptedAttempts): Promise<void> {
     const { shardId, machine } = this.#replica;
     const items = await unsent.of(shardId);
     if (items.length > 0) {
@@ -324,7 +324,7 @@ export class EffectRunner {
     if (unsent !== undefined && !this.#hasSentEarlier) return await this.#sendEarlier(unsent).then(() => 0);
     if (this.#isForwarding) return await this.#stepForwarding();
     if (activityVerdictOf("effect", machine) === "waits") return void this.#stepWaiting();
-    const { isRunner } = this.#parts.election;
+    const { isRunner } = this.#deps.election;
     this.stalls.check();
     const startMs = env.now();
     let sleepMs: number | undefined;
@@ -354,7 +354,7 @@ export class EffectRunner {
     return 0;
   }
 
-  #begin(attempt: RunningEffectAttempt): void {
+  #begin(attempt: RunningAttempt): void {
     if (!this.#holding.has(attempt)) return;
     if (this.#host.isFinishing && shardSupports(this.#replica.machine.level, "requeues")) this.#stop(attempt);
     else attempt.begin();
@@ -415,7 +415,7 @@ export class EffectRunner {
    * heartbeats for them. Returns the delay until the next step is needed.
    */
   #serve(): number | undefined {
-    if (this.#parts.crashGuard.isReporting) return undefined;
+    if (this.#deps.crashGuard.isReporting) return undefined;
     this.#replica.checkReadable();
     const queue = this.#currentQueue();
     this.#endSilentAttempts();
@@ -425,7 +425,7 @@ export class EffectRunner {
     // Without this check, results could pile up in `#reports` unnoticed by that budget.
     if (this.#nextReports().length === this.#reports.length) {
       const turns = this.#turns;
-      for (const task of this.#parts.called()) {
+      for (const task of this.#deps.called()) {
         const effect = qualifiedEffectName(task);
         if (turns.hasCapacity(effect) && turns.objectHasCapacity(effect, task.incarnation)) turns.begin(task);
       }
@@ -473,7 +473,7 @@ export class EffectRunner {
   }
 
   /** Ends an attempt to run an effect on this replica, because the host or the replica is being stopped on purpose. */
-  #stop(attempt: RunningEffectAttempt): void {
+  #stop(attempt: RunningAttempt): void {
     const { replicaId: runner, level } = this.#replica.machine;
     const hasBegun = attempt.state === "running";
     // If the shard's feature level lacks "requeues", `#stopped` reports a failure instead of a requeue. That is unsafe
@@ -524,7 +524,7 @@ export class EffectRunner {
     if (runner !== 0) this.#heardMs.set(task.id, runner === machine.replicaId ? Number.NEGATIVE_INFINITY : env.now());
     else {
       this.#heardMs.delete(task.id);
-      queue.add(this.#parts.crashGuard.scheduled(task));
+      queue.add(this.#deps.crashGuard.scheduled(task));
     }
   }
 
@@ -554,20 +554,20 @@ export class EffectRunner {
     const { attempts, uncounted = 0 } = task;
     const newer = taskTooNewReason(this.#replica.machine, task, undefined);
     if (newer !== undefined) {
-      const error = this.#parts.application.failures.textOfTask(failedAnswer(newer), shardTime(this.#replica));
+      const error = this.#deps.application.failures.textOfTask(failedAnswer(newer), shardTime(this.#replica));
       this.#reports.push({ id: task.id, attempt: attempts, retry: { dueMs: AWAITS_TYPE_VERSION_DUE_MS, error } });
       this.#warn(task, failedAnswer(newer), "an effect waits for a newer version");
       return;
     }
     const reason = effect
-      ? this.#parts.crashGuard.blockReason(task)
+      ? this.#deps.crashGuard.blockReason(task)
       : `the module has no effect ${task.type}.${effectNameOfTask(task)}`;
     const isUsedUp = attempts - uncounted >= (effect?.attempts ?? Number.POSITIVE_INFINITY);
     if (effect === undefined || reason !== undefined || isUsedUp) {
       this.#failed(task, attempts, failedAnswer(reason ?? parseStoredTaskError(task.error).error));
       return;
     }
-    const attempt = new RunningEffectAttempt(task, effect, this.#replica.env.now(), this.#attemptParts);
+    const attempt = new RunningAttempt(task, effect, this.#replica.env.now(), this.#attemptParts);
     this.#attempts.set(task.id, attempt);
     this.#holding.add(attempt);
     this.#unclaimed.push(attempt);
@@ -588,7 +588,7 @@ export class EffectRunner {
     else this.#slots.set(name, count);
   }
 
-  #release(attempt: RunningEffectAttempt): void {
+  #release(attempt: RunningAttempt): void {
     this.stalls.check();
     if (!this.#holding.delete(attempt)) return;
     this.#countSlot(attempt.task, -1);
@@ -597,7 +597,7 @@ export class EffectRunner {
   }
 
   /** Drops the attempt unless the state machine still has its claim, or could still accept that claim. */
-  #check(attempt: RunningEffectAttempt): void {
+  #check(attempt: RunningAttempt): void {
     // After a split, the child shards have the tasks of this retired shard, and they decide which claims are still
     // valid.
     if (this.#isForwarding) return;
@@ -607,7 +607,7 @@ export class EffectRunner {
     else if (!this.#hasClaim(attempt) && !isFree) this.#drop(attempt, "another host has taken the effect over");
   }
 
-  #hasClaim({ task, number }: RunningEffectAttempt): boolean {
+  #hasClaim({ task, number }: RunningAttempt): boolean {
     const stored = this.#stored(task.id);
     return stored?.attempts === number && stored.runner === this.#replica.machine.replicaId;
   }
@@ -616,7 +616,7 @@ export class EffectRunner {
    * Abandons the attempt. This may be called while an entry is being applied. So the attempt's signal is aborted in a
    * microtask, because aborting runs the application's listeners.
    */
-  #drop(attempt: RunningEffectAttempt, reason: string): void {
+  #drop(attempt: RunningAttempt, reason: string): void {
     this.#attempts.delete(attempt.task.id);
     if (attempt.state === "running") queueMicrotask(() => attempt.abort(reason));
     attempt.state = "ended";
@@ -624,10 +624,10 @@ export class EffectRunner {
     this.#host.close();
   }
 
-  readonly #onEnded = (attempt: RunningEffectAttempt, answer: Answer, completion?: EffectOrAskResult): void => {
+  readonly #onEnded = (attempt: RunningAttempt, answer: Answer, completion?: EffectOrAskResult): void => {
     const { task, number, claimedMs } = attempt;
     const kind = answer.kind === AnswerKind.WrongArguments ? AnswerKind.Failed : answer.kind;
-    this.#parts.counters.count(task, task.key, kind, this.#replica.env.now() - claimedMs);
+    this.#deps.counters.count(task, task.key, kind, this.#replica.env.now() - claimedMs);
     if (completion === undefined) this.#failed(task, number, answer, attempt.retryAfterMs);
     else this.#conclude(task, number, completion, answer);
     this.#release(attempt);
@@ -648,14 +648,14 @@ export class EffectRunner {
     const now = shardTime(this.#replica);
     const error = this.#isShortOfHeap(task)
       ? truncateText(answer.code, SHORT_ERROR_CHARS)
-      : this.#parts.application.failures.textOfTask(answer, now);
-    const { random } = this.#parts.application;
+      : this.#deps.application.failures.textOfTask(answer, now);
+    const { random } = this.#deps.application;
     const dueMs =
       retryAfterMs > 0
         ? retryAfterDueMs(now, retryAfterMs, random)
         : now + jitteredRetryDelayMs(effectBackoffOf(effect), task.failures, random);
     this.#reports.push({ id: task.id, attempt, retry: { dueMs, error } });
-    reportFailedAttempt(this.#parts.application.failures, { task, attempt, answer }, false);
+    reportFailedAttempt(this.#deps.application.failures, { task, attempt, answer }, false);
     this.#warn(task, answer, "an effect failed, and runs again later");
   }
 
@@ -671,7 +671,7 @@ export class EffectRunner {
   #conclude(task: EffectTask, attempt: number, completion: EffectOrAskResult, answer: Answer): void {
     const hasReturned = completion.kind === EffectOrAskResultKind.Returned;
     const isWanted = this.#effectOf(task)?.[hasReturned ? "done" : "failed"] !== undefined;
-    const { failures } = this.#parts.application;
+    const { failures } = this.#deps.application;
     const failed = { task, attempt, answer };
     const givenUp = hasReturned || isWanted ? undefined : giveUpEffect(this.#replica, failures, failed, completion);
     this.#reports.push({ id: task.id, attempt, completion: isWanted ? completion : undefined, givenUp, hasReturned });
@@ -716,10 +716,10 @@ export class EffectRunner {
    * must not be suspected of the crash.
    */
   readonly #mark = (task: EffectTask): void => {
-    this.#parts.crashGuard.begin(task);
+    this.#deps.crashGuard.begin(task);
     this.#marked ??= this.#replica.env.timers.soon(() => {
       this.#marked = undefined;
-      this.#parts.crashGuard.end();
+      this.#deps.crashGuard.end();
     });
   };
 }

@@ -9,7 +9,7 @@
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { type AuthorizedRequest, bindHttpServer, Guard, type HttpServer } from "../../../shared/access/index.js";
-import { CallIdAllocator } from "../../../shared/client/objects/call-ids.js";
+import { CallIds } from "../../../shared/client/objects/call-ids.js";
 import { deriveIdempotentClientIds } from "../../../shared/client/objects/idempotency-key.js";
 import { Route } from "../../../shared/client/objects/route.js";
 import type { SlotMap } from "../../../shared/client/shards/slot-map.js";
@@ -23,15 +23,15 @@ import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { hostEnvOrDefault } from "../host.js";
-import { HostObjectClient } from "../host-peers.js";
+import { HostObjectClient } from "../host-object-client.js";
 import type { ObjectHost } from "../object-host.js";
+import { HttpCallLimiter } from "./call-limiter.js";
+import { CallerTimeoutEstimator } from "./caller-timeout-estimator.js";
 import { runFindAsJson, type ServerSentEvent, streamFollowedRowsAsEvents } from "./data-requests.js";
 import { failureOf, HttpError, type HttpErrorResponse, RETRY_AFTER_SECONDS } from "./failure.js";
-import { CallerTimeoutEstimator } from "./hang-ups.js";
-import { HttpCallLimiter } from "./open-calls.js";
 import { answerPreflight, OriginPolicy } from "./origin-policy.js";
 import { type HttpCall, parseRequestTarget, readHttpCall } from "./request.js";
-import { ClientWaitLimiter } from "./waiting-connections.js";
+import { WaitingConnections } from "./waiting-connections.js";
 
 /** Address, timeout and allowed origins of the HTTP server that `serveObjects` starts. */
 export interface ServeObjectsOptions {
@@ -99,8 +99,8 @@ class Gateway {
   readonly #guard: Guard | undefined;
   readonly #timeoutMs: number;
   readonly #peers: HostObjectClient;
-  readonly #ids: CallIdAllocator;
-  readonly #waiting: ClientWaitLimiter;
+  readonly #ids: CallIds;
+  readonly #waiting: WaitingConnections;
   readonly #open: HttpCallLimiter;
   readonly #hangUps: CallerTimeoutEstimator;
 
@@ -112,8 +112,8 @@ class Gateway {
     this.#guard = mutualTls === undefined ? undefined : new Guard({ mutualTls, tokenFile, env: this.#env });
     this.#timeoutMs = options.timeoutMs ?? 10_000;
     this.#peers = new HostObjectClient(host);
-    this.#ids = new CallIdAllocator(() => host.time());
-    this.#waiting = new ClientWaitLimiter(this.#env, WAITING_MAX);
+    this.#ids = new CallIds(() => host.time());
+    this.#waiting = new WaitingConnections(this.#env, WAITING_MAX);
     this.#open = new HttpCallLimiter(host.slicer.calls.meter);
     this.#hangUps = new CallerTimeoutEstimator(this.#env.now, host.slicer.calls.meter, this.#timeoutMs);
   }

@@ -13,7 +13,7 @@ import { fc } from "../../../test/kit/fast-check.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
 import { defineObject, objectApp, objectCalls, type ServeObjectsOptions, serveObjects } from "../../objects.js";
 import { parseRequestTarget } from "./request.js";
-import { ClientWaitLimiter } from "./waiting-connections.js";
+import { WaitingConnections } from "./waiting-connections.js";
 
 const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 const WATCH = { headers: { accept: "text/event-stream" } };
@@ -147,7 +147,7 @@ async function outage({ deployment, openHost, serve }: Opened): Promise<void> {
 
 test("at a limit the connection that has waited longest is closed, and none with a call", () => {
   const closed: string[] = [];
-  const waiting = new ClientWaitLimiter({ now: () => 0, logger: silentLogger }, { connections: 3, bytes: 100 });
+  const waiting = new WaitingConnections({ now: () => 0, logger: silentLogger }, { connections: 3, bytes: 100 });
   const add = (name: string) => {
     const connection = { destroy: () => void closed.push(name), once() {} };
     waiting.add(connection);

@@ -6,7 +6,7 @@
  * stall cannot keep others out. A connection with a call or watch in progress is closed only to enforce the byte limit.
  */
 import type { Env } from "../../../shared/env/env.js";
-import { createOncePerMinuteLogLimiter } from "../../../shared/env/line-budget.js";
+import { createOncePerMinuteLogLimiter } from "../../../shared/env/log-rate-limiter.js";
 
 /** The limits on connections on which the server waits for the client. */
 export interface ClientWaitLimits {
@@ -21,7 +21,7 @@ interface Connection {
 }
 
 /** Limits the HTTP connections on which the server waits for the client, by closing those that have waited longest. */
-export class ClientWaitLimiter {
+export class WaitingConnections {
   readonly #env: Pick<Env, "now" | "logger">;
   readonly #limits: ClientWaitLimits;
   readonly #mayLog: (kind: string) => boolean;

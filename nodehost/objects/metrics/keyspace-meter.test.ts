@@ -1,7 +1,7 @@
 /** What a host counts and measures of its objects, on virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { PrometheusTextMetrics } from "../../../shared/env/text-metrics.js";
+import { TextMetrics } from "../../../shared/env/text-metrics.js";
 import { OBJECT_STATS_ROWS_MAX, OTHER_STATS_ROW_NAME } from "../../../shared/types/object-reports.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { defineObject, Refusal } from "../../objects.js";
@@ -129,7 +129,7 @@ test("labels are bounded, hold no keys, and are escaped", () => {
     runs.count({ type: "job", name: `a"\\\n\tü${i}` }, "secret", AnswerKind.Failed, 1e9);
   const measurement = meter.measure();
   assert.equal(measurement.runs.length, OBJECT_STATS_ROWS_MAX + 1);
-  const text = new PrometheusTextMetrics();
+  const text = new TextMetrics();
   for (const family of objectMetrics(measurement)) text.family(family);
   const lines = text.render().split("\n");
   assert.ok(

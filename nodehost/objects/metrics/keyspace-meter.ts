@@ -20,7 +20,7 @@ import {
 import { emptyTimedRunCounts, type MethodRunCounts, type TimedRunCounts } from "../run/method-counters.js";
 import { taskDisplayName } from "../state/task.js";
 import { SHARD_CLOCK_AHEAD_OF_HOST_WARN_MS } from "../tasks/shard-clock.js";
-import type { ObjectShardStats } from "./shard-figures.js";
+import type { ObjectShardStats } from "./shard-meter.js";
 
 /** The part of a replica that the meter reads. */
 export interface MeteredObjectReplica {

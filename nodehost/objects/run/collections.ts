@@ -1,6 +1,6 @@
 /**
  * The collection objects that commands and queries receive. They validate and encode the application's keys and values,
- * and store the rows in a `CollectionRowsDraft`.
+ * and store the rows in a `RowsDraft`.
  *
  * Invariant: a method that throws has changed nothing, so a command may catch the error and continue.
  */
@@ -23,11 +23,11 @@ import {
   successorKey,
 } from "../../../shared/objects/order.js";
 import { decodeValue, type ValueEncoding, ValueWriter } from "../../../shared/objects/value.js";
-import { Mistake } from "../state/draft-part.js";
+import { Mistake } from "../state/draft-node.js";
 import { bytesOfRow, latin1Of } from "../state/stored-object.js";
 import type { Method } from "./method.js";
-import type { CollectionRowsDraft } from "./row-draft.js";
 import { hasCollectionMigration, migrateAndEncodeRow } from "./row-migration.js";
+import type { RowsDraft } from "./rows-draft.js";
 import type { CollectionWarningContext, CollectionWarnings } from "./warnings.js";
 
 const LIST_OPTIONS = ["limit", "after", "before", "prefix", "reverse"];
@@ -36,7 +36,7 @@ const LIST_OPTIONS = ["limit", "after", "before", "prefix", "reverse"];
 export interface CollectionRunContext {
   readonly method: Method;
   readonly warnings: CollectionWarnings;
-  readonly rows: CollectionRowsDraft;
+  readonly rows: RowsDraft;
   readonly draft: ValueEncoding["draft"];
   /** The feature level of the shard. */
   readonly level: number;

@@ -18,7 +18,7 @@ import { checkArguments } from "../../../shared/objects/schemas.js";
 import { PORTABLE_ENCODING, ValueWriter } from "../../../shared/objects/value.js";
 import { featureLevelNeededMessage, shardSupports } from "../../../shared/types/features.js";
 import type { Draft } from "../state/draft.js";
-import { Mistake } from "../state/draft-part.js";
+import { Mistake } from "../state/draft-node.js";
 import type { TaskProvenance } from "../state/provenance.js";
 import { type Envelope, EXPIRY_TASK_NAME, EXPIRY_TIMER_LABEL, TaskKind } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
@@ -31,9 +31,9 @@ import {
   type MethodTrigger,
   storedVersionOfTask,
 } from "./method.js";
-import type { CollectionRowsDraft } from "./row-draft.js";
+import type { RowsDraft } from "./rows-draft.js";
+import { TaskIds } from "./task-ids.js";
 import type { MethodWarnings } from "./warnings.js";
-import { TaskIdGenerator } from "./work-ids.js";
 
 const NOTHING = new Uint8Array(0);
 /**
@@ -55,13 +55,13 @@ export interface MethodRun {
   readonly subject: MethodTarget;
   readonly draft: Draft;
   /** Undefined if the type has no collections. */
-  readonly rows: CollectionRowsDraft | undefined;
+  readonly rows: RowsDraft | undefined;
   readonly result: MethodRunResult;
   readonly random: Pick<Random, "uuid">;
   readonly warnings: Pick<MethodWarnings, "once">;
   readonly sendBlockReason: ((message: Envelope) => string | undefined) | undefined;
   /** The id generator for new tasks. Created when the command first needs an id. */
-  ids: TaskIdGenerator | undefined;
+  ids: TaskIds | undefined;
   /** The changes that the command had made when it called `remove`. */
   atRemoval: Uint8Array | undefined;
   hasEnded: boolean;
@@ -101,15 +101,15 @@ function commandContext(running: MethodRun, collections: object): { state: unkno
   return invocation.kind === TaskKind.Result ? Object.assign(context, { id: invocation.label }) : context;
 }
 
-function idsOf(running: MethodRun): TaskIdGenerator {
+function idsOf(running: MethodRun): TaskIds {
   const { invocation, random } = running;
-  running.ids ??= new TaskIdGenerator(invocation.kind === undefined ? undefined : invocation, random);
+  running.ids ??= new TaskIds(invocation.kind === undefined ? undefined : invocation, random);
   return running.ids;
 }
 
 /**
  * Returns what a new task for an object of this type records about its origin: the type's current version, and a seed.
- * When the new task runs, it derives the ids of the tasks that it creates from that seed (work-ids.ts).
+ * When the new task runs, it derives the ids of the tasks that it creates from that seed (task-ids.ts).
  *
  * The seed depends on `name`, which says how the task is created. For example, a timer passes "schedule" and its label.
  * Without `name`, the task gets no seed.

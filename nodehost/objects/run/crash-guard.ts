@@ -33,7 +33,7 @@ const STOPPED_OF_METHOD = 5;
 const LEVEL_POLL_MS = 1_000;
 
 /** Stops the tasks of a shard that crash their host, so that they do not crash one host after another. */
-export class TaskCrashGuard {
+export class CrashGuard {
   readonly #replica: ReplicaPort;
   readonly #marker: CrashMarker | undefined;
   readonly #onReported: () => void;

@@ -7,7 +7,7 @@ import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { collection, defineObject } from "../../objects.js";
 import { encodeStageRowsEntry, encodeSweepRowsEntry } from "../state/data-changes.js";
 import { EntryKind, FEATURE_LEVEL_4, readEntryKind } from "../state/entry.js";
-import { encodeForgetGivenUpEffectsEntry } from "../state/given-up.js";
+import { encodeForgetGivenUpEffectsEntry } from "../state/given-up-effects.js";
 import { encodeOutcomesEntry, StateChangeKind } from "../state/outcome.js";
 import { encodeEffectAttemptsEntry } from "../state/task-changes.js";
 

@@ -1,9 +1,9 @@
 /** Says which commands may be written while a disk or a heap is full: those that only delete. */
 import { EXACT_ENCODING, encodeWith, type PlainObjectOrArray } from "../../../shared/objects/value.js";
 import { applyChanges } from "../state/draft.js";
-import { mustStoreState } from "./application.js";
+import { mustStoreState } from "./app-invoker.js";
 import type { MethodRunResult } from "./method.js";
-import type { CollectionRowsDraft } from "./row-draft.js";
+import type { RowsDraft } from "./rows-draft.js";
 
 /**
  * The bytes that a deleting command may still add to its state and timers. For example, a cleanup command may update a
@@ -18,7 +18,7 @@ const BOOKKEEPING_BYTES = 256;
 export function isDeleteOnlyRun(
   result: MethodRunResult,
   state: PlainObjectOrArray | undefined,
-  rows: CollectionRowsDraft | undefined,
+  rows: RowsDraft | undefined,
 ): boolean {
   const { removed, changes, rowBytes, sent = [], sentBytes, startedBytes, taskChanges = [], alarmMs } = result;
   if (sent.length > 0 || startedBytes > 0) return false;

@@ -7,8 +7,8 @@ import type { Timers } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { EffectDefinition } from "../../../shared/objects/definition.js";
 import type { BackgroundJob } from "./background-job.js";
-import type { EffectScopes } from "./effect-scope.js";
-import type { InterruptedAttemptsFile } from "./unsent-requeues.js";
+import type { EffectScopes } from "./effect-scopes.js";
+import type { InterruptedAttempts } from "./interrupted-attempts.js";
 
 /**
  * One object may use this fraction of the host's limit for each effect (the lower of `eachMax` and `max`), so that the
@@ -33,7 +33,7 @@ export interface EffectLimiterOptions {
    * what tests want.
    */
   readonly scopes?: EffectScopes;
-  readonly unsent?: InterruptedAttemptsFile;
+  readonly unsent?: InterruptedAttempts;
   /** The timers for the timeouts of attempts. Default: the replica's timers. */
   readonly timers?: Pick<Timers, "after">;
   /** Replacements for the `run` functions of effects, by object type and effect name. */

@@ -20,7 +20,7 @@ import {
 } from "../../../shared/objects/operations.js";
 import { describeThrown, stackOf, truncateText } from "../../../shared/text/thrown.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import type { GivenUpEffect } from "../state/given-up.js";
+import type { GivenUpEffect } from "../state/given-up-effects.js";
 import type { Answer } from "../state/outcome.js";
 import { ALARM_TASK_NAME, TaskKind, taskDisplayName } from "../state/task.js";
 import type { Task } from "../state/task-store.js";
@@ -41,8 +41,8 @@ const CALL_ARGUMENTS_BYTES = 4096;
 export const ERROR_CHARS_MAX = 1000;
 const STACK_CHARS_MAX = 2000;
 /** The modules that call the application's code. Stack traces are cut off at their frames. */
-const RUN_URL = new URL("./application.js", import.meta.url).href;
-const ATTEMPT_URL = new URL("../effects/attempt.js", import.meta.url).href;
+const RUN_URL = new URL("./app-invoker.js", import.meta.url).href;
+const ATTEMPT_URL = new URL("../effects/running-attempt.js", import.meta.url).href;
 
 /** Identifies the call or task whose application code has failed: its object, its method and its caller. */
 export interface FailedMethodRef extends Message {
@@ -178,8 +178,7 @@ export function thrownTextAndStack(thrown: unknown): NonNullable<Answer["thrown"
   const frames = stackOf(thrown).match(/(?<=^ +)at .*/gm) ?? [];
   // Find the frame from which Drumline has called the application's code. That frame and all later ones are dropped.
   const own = frames.findIndex(
-    (frame) =>
-      frame.includes(ATTEMPT_URL) || (frame.includes(RUN_URL) && frame.startsWith("at ApplicationCodeInvoker.")),
+    (frame) => frame.includes(ATTEMPT_URL) || (frame.includes(RUN_URL) && frame.startsWith("at AppInvoker.")),
   );
   return {
     text: thrownValueText(thrown),

@@ -4,7 +4,7 @@
  * frozen shard themselves. A new activity is a row and a new condition is a column, so that no code path can forget a
  * condition.
  *
- * The gate only decides, and the component that runs the activity acts on the verdict. Calls wait in waits.ts, and
+ * The gate only decides, and the component that runs the activity acts on the verdict. Calls wait in waiting-calls.ts, and
  * tasks in the task scheduler. The state machine checks again when it applies an entry, because the shard may have been
  * frozen for a split since the gate's verdict.
  */

@@ -22,7 +22,7 @@ import {
 } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
 import type { Task } from "../state/task-store.js";
-import type { CollectionRowsDraft } from "./row-draft.js";
+import type { RowsDraft } from "./rows-draft.js";
 
 /**
  * A function that belongs to an object definition and runs on an object: a command, a query, the alarm, or the handler
@@ -67,7 +67,7 @@ export interface MethodTarget {
   /** Returns the object's state. May throw, because it can run the application's `initial` or `migrate`. */
   state(definition: ObjectDefinition): PlainObjectOrArray;
   /** Returns the object's rows, after discarding the uncommitted changes of an earlier run. */
-  rows(): CollectionRowsDraft;
+  rows(): RowsDraft;
   /**
    * Returns the reason why the memory budget does not let the run start `effect`, or undefined if it does. `bytes` is
    * the total size of the effects that this run has started, including `effect`.

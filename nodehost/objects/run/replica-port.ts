@@ -7,7 +7,7 @@ import type { Env } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { OUTCOMES_PER_ENTRY_MAX } from "../../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall, ObjectWatchOptions } from "../../../shared/objects/port.js";
-import type { CallScheduler } from "../../../shared/scheduling/call-slices.js";
+import type { CallScheduler } from "../../../shared/scheduling/call-scheduler.js";
 import type { JobDeadline } from "../../../shared/scheduling/shard-queue.js";
 import { inFlightLimitError, type ShardWriteAdmission, SMALL_WRITE_BYTES_MAX } from "../../../shared/types/capacity.js";
 import { FEATURE_LEVEL_MAX, versionOfLevel } from "../../../shared/types/features.js";

@@ -7,7 +7,7 @@ import type { RowKey } from "../../../shared/objects/order.js";
 import { detectThenableAndIgnoreRejection } from "../../../shared/objects/schemas.js";
 import { ValueWriter } from "../../../shared/objects/value.js";
 import { featureLevelNeededMessage } from "../../../shared/types/features.js";
-import { Mistake } from "../state/draft-part.js";
+import { Mistake } from "../state/draft-node.js";
 import type { StoredObject } from "../state/stored-object.js";
 
 /** A decoded row, and the version that wrote it. */

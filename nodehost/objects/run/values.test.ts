@@ -14,8 +14,8 @@ import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { TestObjects } from "../../testkit/test-objects.js";
 import { ObjectMachine } from "../state/machine.js";
-import { ApplicationCodeInvoker } from "./application.js";
-import { OutcomeBuilder } from "./command-batch.js";
+import { AppInvoker } from "./app-invoker.js";
+import { OutcomeBuilder } from "./outcome-builder.js";
 
 interface State {
   n: number;
@@ -147,7 +147,7 @@ test("a query that changes a Map is answered, and logged once", (t) => {
   });
   const warn = t.mock.fn();
   const logger = Object.assign(Object.create(silentLogger), { warn });
-  const application = new ApplicationCodeInvoker({ random: seededRandom(1), logger }, {});
+  const application = new AppInvoker({ random: seededRandom(1), logger }, {});
   const machine = new ObjectMachine(1, new Map());
   const subject = new OutcomeBuilder(machine, { type: "t", key: "k" }, 0);
   const answers = ["read", "take", "take", "read"].map((name) => {

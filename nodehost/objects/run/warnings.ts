@@ -14,7 +14,7 @@ import {
 import { encodeRowKey, type RowKey } from "../../../shared/objects/order.js";
 import type { PlainObject } from "../../../shared/objects/value.js";
 import type { Method } from "./method.js";
-import type { CollectionRowsDraft } from "./row-draft.js";
+import type { RowsDraft } from "./rows-draft.js";
 
 /** Warns the developer about likely mistakes in the methods of objects, once for each method and topic. */
 export class MethodWarnings {
@@ -40,7 +40,7 @@ const FIRST_STRING = encodeRowKey("", "a key");
 /** The collection that a warning is about, with the command or query that is using it. */
 export interface CollectionWarningContext {
   readonly method: Method;
-  readonly rows: CollectionRowsDraft;
+  readonly rows: RowsDraft;
   readonly name: string;
 }
 

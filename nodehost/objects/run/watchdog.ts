@@ -8,7 +8,7 @@
  *
  * Effects need another mechanism. An effect may block after any of its `await`s, and nothing marks the point at which
  * it resumes. So while effects run, the event loop sends heartbeats to the thread. If the heartbeats stop, the thread
- * interrupts the main thread, where effect-scope.ts finds out which effect is blocking.
+ * interrupts the main thread, where effect-scopes.ts finds out which effect is blocking.
  */
 import { Worker } from "node:worker_threads";
 import { checkWatchdogCanInterrupt } from "../../../shared/patches/interrupt.js";

@@ -2,7 +2,7 @@
  * The log entries of an import, from feature level 8 on (docs/internals/imports.md). There are three kinds of entries,
  * and a `rule` is part of an `import` entry:
  *
- *   import    failure (given-up.ts); varint count, each a rule; bytes of an entry with outcomes (outcome.ts)
+ *   import    failure (given-up-effects.ts); varint count, each a rule; bytes of an entry with outcomes (outcome.ts)
  *   rule      u8 1 if `keepsWork`, varint `missingPages` + 1 (0: the timers are not suspended), varint `timerCount` + 1
  *             (0: any count)
  *   release   varint count, each a text type and a text key
@@ -20,7 +20,7 @@ import { encodeValue, ValueReader } from "../../../shared/objects/value.js";
 import type { TaskApplyContext } from "./apply-tasks.js";
 import { beginEntry, EntryKind, OUTCOME_ENTRY_KINDS, readEntryKind } from "./entry.js";
 import type { ObjectName } from "./expiry.js";
-import { type GiveUpCause, readGiveUpCause, writeGiveUpCause } from "./given-up.js";
+import { type GiveUpCause, readGiveUpCause, writeGiveUpCause } from "./given-up-effects.js";
 import { type DecodedOutcome, type OutcomeApplier, StateChangeKind } from "./outcome.js";
 import { latin1Of } from "./stored-object.js";
 import { isEffectOrResult, TaskKind } from "./task.js";

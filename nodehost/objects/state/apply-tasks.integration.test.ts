@@ -14,7 +14,7 @@ import { seededRandom } from "../../testkit/seeded-random.js";
 import { TestObjects } from "../../testkit/test-objects.js";
 import { readSnapshotInventory, readSnapshotObjects } from "../admin/backup.js";
 import { objectApp } from "../app.js";
-import { MemoryRowTable } from "../table/row-table.js";
+import { MemoryRowTable } from "../table/memory-row-table.js";
 import { DiskMirror } from "./disk-mirror.js";
 import { EntryKind, encodeFeatureLevelEntry, encodeIncomingMessagesEntry, encodeTaskRepairEntry } from "./entry.js";
 import { ObjectMachine } from "./machine.js";

@@ -13,7 +13,7 @@ import type { Message } from "../../../shared/objects/message.js";
 import { encodeValue } from "../../../shared/objects/value.js";
 import type { ChangeLog } from "./change-log.js";
 import type { TypeVersions } from "./entry.js";
-import type { GivenUpEffects } from "./given-up.js";
+import type { GivenUpEffects } from "./given-up-effects.js";
 import type { Outbox, SentMessage } from "./outbox.js";
 import { legacyTimerSeed, type TaskProvenance } from "./provenance.js";
 import type { ShardData } from "./shard-data.js";

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { ValueWriter } from "../../../shared/objects/value.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { Shelf } from "../../../test/kit/shelves.js";
-import { MemoryRowTable } from "../table/row-table.js";
+import { MemoryRowTable } from "../table/memory-row-table.js";
 import { CHANGE_LOG_PREFIX, ChangeLog, encodeChangeLogSizeEntry, writeChangeLogHead } from "./change-log.js";
 import { ROW_CODEC, StoredObject } from "./stored-object.js";
 

@@ -5,10 +5,10 @@
 import { encodeSortableNumber } from "../../../shared/objects/order.js";
 import { ValueWriter } from "../../../shared/objects/value.js";
 import type { Table } from "../table/port.js";
-import { type ClientAnswersSnapshot, writeClientAnswers } from "./answers.js";
-import { writeGivenUpEffect } from "./given-up.js";
+import { writeGivenUpEffect } from "./given-up-effects.js";
 import { writeSentMessage } from "./outbox.js";
 import { type ShardStateWithoutTables, snapshotFormatVersionOf, writeSnapshotHead } from "./snapshot.js";
+import { type ClientAnswersSnapshot, writeClientAnswers } from "./stored-answers.js";
 import { bytesOfRow, latin1Of } from "./stored-object.js";
 import { writeTask } from "./task-store.js";
 

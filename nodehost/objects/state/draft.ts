@@ -37,7 +37,7 @@ import {
   ValueWriter,
 } from "../../../shared/objects/value.js";
 import { epochMsOfDate, findDates } from "../../../shared/objects/value-kinds.js";
-import { DraftNode, type DraftNodeOwner, Mistake, shallowCopy } from "./draft-part.js";
+import { DraftNode, type DraftNodeOwner, Mistake, shallowCopy } from "./draft-node.js";
 import { INITIAL_FEATURE_LEVEL } from "./entry.js";
 
 /** The operation codes in the encoded changes of a state. The top of this file describes them. */

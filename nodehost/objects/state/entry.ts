@@ -23,7 +23,7 @@
  *   fire       (16) turns due timers into tasks: task-changes.ts, as is the next one
  *   effects    (17) attempts of effects that a replica claims, or that have ended
  *   fireNamed  (18) turns the named timers into tasks: expiry.ts
- *   forget     (19) removes effects from the list of effects that were given up: given-up.ts
+ *   forget     (19) removes effects from the list of effects that were given up: given-up-effects.ts
  *   declare    (20) the indexes of a type: data-changes.ts, as are the next two
  *   indexPage  (21) the values of a page of objects in some of these indexes
  *   recount    (22) counts a page of objects by their versions
@@ -31,7 +31,7 @@
  *   freeze     (26) the steps of a split: split.ts, as are the next two
  *   thaw       (27)
  *   retire     (28)
- *   replace    (30) outcomes of an import, which give up the effects of the objects that they replace: given-up.ts
+ *   replace    (30) outcomes of an import, which give up the effects of the objects that they replace: given-up-effects.ts
  *   changeLog  (31) turns the change log on or off, or sets its bound: change-log.ts
  *   import     (32) outcomes of an import, with rules for their timers and work: apply-import.ts, as are the next two
  *   release    (33) resumes the timers, alarms and expiries that an import has held

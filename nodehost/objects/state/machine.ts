@@ -36,7 +36,6 @@ import type {
   SnapshotSource,
 } from "../../rsm/state-machine.js";
 import { TableCache } from "../table/slot-cache.js";
-import { StoredAnswers } from "./answers.js";
 import { applyImport, applyReleaseTimers } from "./apply-import.js";
 import {
   addToOutbox,
@@ -69,7 +68,7 @@ import {
   type VersionAnnouncement,
 } from "./entry.js";
 import { applyFireNamedTimers } from "./expiry.js";
-import { GivenUpEffects, readGiveUpCause, writeGivenUpEffect } from "./given-up.js";
+import { GivenUpEffects, readGiveUpCause, writeGivenUpEffect } from "./given-up-effects.js";
 import { activeBackupHold, applyBackupHold, type BackupHolds, readBackupHold } from "./holds.js";
 import {
   Outbox,
@@ -116,6 +115,7 @@ import {
   SplitPhase,
   type SplitState,
 } from "./split.js";
+import { StoredAnswers } from "./stored-answers.js";
 import { createEncodedObjectReader, encodedContentOf, StoredObject } from "./stored-object.js";
 import { isEffectOrResult } from "./task.js";
 import { type EventLoopStall, readEffectAttemptBatch } from "./task-changes.js";

@@ -17,7 +17,7 @@
  *   task     varint id, varint time of the next run (0: done), text of the failure
  *   call     text client ("": the client of the previous call)
  *            from `BoundOutcomes` on, unless the client is "": text caller, u8 (1 if the call has an idempotency key)
- *            from `BoundOutcomes` on: varint fingerprint (answers.ts)
+ *            from `BoundOutcomes` on: varint fingerprint (stored-answers.ts)
  *            varints `number`, `latestMs` and `confirmed` of the `CallId`
  *            answer
  *   answer   u8 kind, text code, bytes of the value
@@ -306,7 +306,7 @@ export interface AnswerCallerBinding {
   readonly fingerprint: number;
   /**
    * True if the call is treated as having an idempotency key. This is inferred from a long deadline (`KEYED_MS` in
-   * answers.ts).
+   * stored-answers.ts).
    *
    * An answer is normally kept until its client confirms that it has received the answer. A client that uses an
    * idempotency key never confirms, so its answer is kept for minutes.

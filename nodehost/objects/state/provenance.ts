@@ -17,7 +17,7 @@ export interface TaskProvenance {
   /** The version that the receiving object type had when the task was stored. 0 if that is not known. */
   readonly version: number;
   /**
-   * The seed for the work that this task creates (run/work-ids.ts). It determines the ids of the task's effects, and
+   * The seed for the work that this task creates (run/task-ids.ts). It determines the ids of the task's effects, and
    * the seeds of its timers, alarms and messages. If the seed is "", those ids and seeds are random.
    *
    * A task that runs an effect's `done` or `failed` handler ignores this field, and uses the effect's id as its seed.

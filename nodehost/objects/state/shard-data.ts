@@ -36,9 +36,9 @@ import {
   rangeWithPrefix,
 } from "../../../shared/objects/order.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
+import { MemoryRowTable } from "../table/memory-row-table.js";
 import { MemoryObjectTable } from "../table/object-table.js";
 import type { Table } from "../table/port.js";
-import { MemoryRowTable } from "../table/row-table.js";
 import type { TableCache } from "../table/slot-cache.js";
 import { CHANGE_LOG_PREFIX, type ChangeLog } from "./change-log.js";
 import {
@@ -64,7 +64,7 @@ import {
   withRowVersion,
 } from "./stored-object.js";
 import { TIMER_ROW_PREFIX, TimerRows } from "./timer-rows.js";
-import { ObjectCountsByVersion } from "./version-counts.js";
+import { VersionCounts } from "./version-counts.js";
 
 /**
  * The maximum number of rows that one sweep of garbage removes. All replicas must apply an entry alike, so this limit
@@ -152,7 +152,7 @@ export class ShardData {
   readonly timers: TimerRows;
   readonly imports: ImportRows;
   readonly indexSets: IndexSets;
-  readonly versionCounts: ObjectCountsByVersion;
+  readonly versionCounts: VersionCounts;
   readonly #objects: Table<StoredObject>;
   readonly #rows: Table<string>;
   readonly #listener: ShardDataListener;
@@ -172,7 +172,7 @@ export class ShardData {
     this.timers = new TimerRows(tables.rows);
     this.imports = new ImportRows(tables.rows);
     this.#listener = listener;
-    this.versionCounts = new ObjectCountsByVersion(tables.objects, tables.rows);
+    this.versionCounts = new VersionCounts(tables.objects, tables.rows);
     this.indexSets = new IndexSets({
       ...tables,
       newId: () => this.#newId(),

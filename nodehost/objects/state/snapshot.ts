@@ -2,8 +2,8 @@
  * The snapshot of an object shard. It is a sequence of frames, each a u32 length followed by the content.
  *
  * The first frame is the head. Six sections follow in this order, with one frame for each item: objects
- * (stored-object.ts), clients with their stored answers (answers.ts), tasks (task-store.ts), sent messages (outbox.ts),
- * rows, and effects that were given up (given-up.ts). The objects are in no particular order, and neither are the rows,
+ * (stored-object.ts), clients with their stored answers (stored-answers.ts), tasks (task-store.ts), sent messages (outbox.ts),
+ * rows, and effects that were given up (given-up-effects.ts). The objects are in no particular order, and neither are the rows,
  * so the snapshots of equal replicas may differ.
  *
  *   head    u8 format version (1 to 6)
@@ -35,7 +35,6 @@ import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
 import { type TableEntry, type TableView, writeEntryFrame } from "../table/port.js";
 import type { TableCache } from "../table/slot-cache.js";
-import { type ClientAnswersSnapshot, writeClientAnswers } from "./answers.js";
 import { type ChangeLogHead, readChangeLogHead, writeChangeLogHead } from "./change-log.js";
 import {
   FEATURE_LEVEL_3,
@@ -47,10 +46,11 @@ import {
   writeTypeVersions,
   writeVersionAnnouncements,
 } from "./entry.js";
-import { type GivenUpEffect, writeGivenUpEffect } from "./given-up.js";
+import { type GivenUpEffect, writeGivenUpEffect } from "./given-up-effects.js";
 import { type BackupHolds, readBackupHold, writeBackupHold } from "./holds.js";
 import { type SentMessage, writeSentMessage } from "./outbox.js";
 import { NEVER_SPLIT, readSplitState, type SplitState, writeSplitState } from "./split.js";
+import { type ClientAnswersSnapshot, writeClientAnswers } from "./stored-answers.js";
 import { type Task, writeTask } from "./task-store.js";
 
 const HEAD_BYTES = 4;

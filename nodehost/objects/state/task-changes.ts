@@ -15,13 +15,13 @@
  *            - u8 1, completion (task.ts): the effect has ended with this result
  *            - u8 2, varint time of the next attempt, text of the failure: the effect is retried
  *            - u8 3, varint replica: that replica's attempt is requeued (from feature level 4 on)
- *            - u8 4, failure (given-up.ts): the effect is given up (from feature level 4 on)
+ *            - u8 4, failure (given-up-effects.ts): the effect is given up (from feature level 4 on)
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { DATE_MAX_MS } from "../../../shared/objects/define.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { beginEntry, EntryKind } from "./entry.js";
-import { type GiveUpCause, readGiveUpCause, writeGiveUpCause } from "./given-up.js";
+import { type GiveUpCause, readGiveUpCause, writeGiveUpCause } from "./given-up-effects.js";
 import { HAS_PROVENANCE_BIT, readProvenance, type TaskProvenance, writeKindAndProvenance } from "./provenance.js";
 import {
   ALARM_TASK_NAME,

@@ -29,7 +29,7 @@ const RECOUNT = "census";
 const COUNTED = { objects: 512, bytes: 1024 * 1024 };
 
 /** A shard's replicated counts of its objects, by type and by the version that last wrote them. */
-export class ObjectCountsByVersion {
+export class VersionCounts {
   readonly #objects: Table<StoredObject>;
   readonly #rows: Table<string>;
   /**

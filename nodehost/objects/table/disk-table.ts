@@ -11,7 +11,7 @@
 import type { KeyRange } from "../../../shared/objects/order.js";
 import { mergeSortedKeys, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
 import { estimateBytesCopiedForSnapshotRecord } from "../../../shared/types/change-budget.js";
-import { DeletedKeyRanges } from "./key-gaps.js";
+import { KeyGaps } from "./key-gaps.js";
 import { estimateDecodedHeapBytes, type Table, type TableEntry, type TableView, type ValueCodec } from "./port.js";
 import { encodeRecordName, type LmdbRecordStore, type LmdbTableRecord, RecordNameReader } from "./records.js";
 import { type TableCache, TableCacheEntry } from "./slot-cache.js";
@@ -40,7 +40,7 @@ class Prefix<Value> {
    */
   readonly added = new SortedKeys();
   /** Runs of deleted keys that LMDB still has. */
-  readonly gaps = new DeletedKeyRanges();
+  readonly gaps = new KeyGaps();
   count = 0;
 
   constructor(name: string, kind: ValueCodec<Value>) {

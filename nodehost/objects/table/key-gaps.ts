@@ -25,7 +25,7 @@ export interface SortedKeySource {
 }
 
 /** Remembers the runs of hidden (deleted) keys in a `SortedKeySource` as gaps, so that later scans can skip them. */
-export class DeletedKeyRanges {
+export class KeyGaps {
   #starts = new SortedKeys();
   readonly #ends = new Map<string, string>();
 

@@ -12,9 +12,9 @@ import {
 import { seedsOf } from "../../../test/kit/volume.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { createObjectCodec, ROW_CODEC, StoredObject, writeObject } from "../state/stored-object.js";
+import { MemoryRowTable } from "./memory-row-table.js";
 import { MemoryObjectTable } from "./object-table.js";
 import { latin1Of } from "./port.js";
-import { MemoryRowTable } from "./row-table.js";
 import { TableCache } from "./slot-cache.js";
 
 const MIB = 1024 * 1024;

@@ -20,7 +20,7 @@ import type { ValueWriter } from "../../../shared/objects/value.js";
 import type { StepScheduler } from "../../../shared/scheduling/sliced.js";
 import { type KeyRange, mergeSortedKeys, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
 import { heapPageGapBytesPerValue } from "../../../shared/types/heap.js";
-import { type MemoryFootprint, MemoryFootprintTotals } from "./footprint.js";
+import { Footprints, type MemoryFootprint } from "./footprints.js";
 import { PackedSortedMap, type PagesView } from "./packed-sorted-map.js";
 import { PageReader } from "./page.js";
 import {
@@ -92,7 +92,7 @@ type Item<Value> = string | Tree<Value> | Slot<Value>;
 class Prefix<Value> {
   readonly name: string;
   readonly kind: ObjectCodec<Value>;
-  readonly footprints: MemoryFootprintTotals;
+  readonly footprints: Footprints;
   readonly pages: PackedSortedMap;
   /**
    * The values that are cached, or too large for a page. If a key has both a `Slot` here and an entry in the pages, the
@@ -103,7 +103,7 @@ class Prefix<Value> {
   readonly unpaged = new SortedKeys();
   count = 0;
 
-  constructor(name: string, kind: ObjectCodec<Value>, footprints: MemoryFootprintTotals, pool: BlockPool) {
+  constructor(name: string, kind: ObjectCodec<Value>, footprints: Footprints, pool: BlockPool) {
     this.pages = new PackedSortedMap(pool);
     this.name = name;
     this.kind = kind;
@@ -258,7 +258,7 @@ export class MemoryObjectTable<Value> implements Table<Value> {
    */
   coldChanges = 0;
   readonly #prefixes = new Map<string, Prefix<Value>>();
-  readonly #footprints = new MemoryFootprintTotals();
+  readonly #footprints = new Footprints();
   readonly #kind: ObjectCodec<Value>;
   readonly #cache: TableCache;
   readonly #pool: BlockPool;
@@ -530,7 +530,7 @@ function storedSizeOf<Value>(item: Item<Value>): number | MemoryFootprint {
   return typeof item === "string" ? item.length : item instanceof Slot ? item.stored : item;
 }
 
-function countStored(footprints: MemoryFootprintTotals, stored: number | MemoryFootprint, sign: number): void {
+function countStored(footprints: Footprints, stored: number | MemoryFootprint, sign: number): void {
   if (typeof stored === "number") footprints.addString(stored, sign);
   else footprints.add(stored, sign);
 }

@@ -5,9 +5,9 @@ import { tempDir } from "../../../test/kit/temp.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { ROW_CODEC } from "../state/stored-object.js";
 import { DiskStore } from "./disk-store.js";
+import { MemoryRowTable } from "./memory-row-table.js";
 import { MemoryObjectTable } from "./object-table.js";
 import { latin1Of, type Table, type TableEntry } from "./port.js";
-import { MemoryRowTable } from "./row-table.js";
 import { TableCache } from "./slot-cache.js";
 
 interface Opened {

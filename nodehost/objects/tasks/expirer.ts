@@ -39,7 +39,7 @@ import {
 import type { StoredObject } from "../state/stored-object.js";
 import { isEffect, isEffectOrResult, TaskKind } from "../state/task.js";
 import { type EffectTask, objectIdOf, qualifiedMethodName, type Task, taskSizeBytes } from "../state/task-store.js";
-import { EffectsBlockingExpiry } from "./overdue-effects.js";
+import { OverdueEffects } from "./overdue-effects.js";
 import { compareTasks } from "./task-heap.js";
 
 /** A task that runs this long after its due time counts as overdue. A shorter delay is normal queueing. */
@@ -91,7 +91,7 @@ export class ObjectExpirer {
   listener: ObjectExpirerListener | undefined;
   readonly #replica: ReplicaPort;
   readonly #host: Pick<EffectLimiter, "options" | "takeLogLine">;
-  readonly #effects: EffectsBlockingExpiry;
+  readonly #effects: OverdueEffects;
   readonly #objects = new Map<string, Expiring>();
   /** The expired objects that calls are waiting for. */
   readonly #called = new Set<Expiring>();
@@ -107,7 +107,7 @@ export class ObjectExpirer {
   constructor(replica: ReplicaPort, host: EffectLimiter) {
     this.#replica = replica;
     this.#host = host;
-    this.#effects = new EffectsBlockingExpiry(replica);
+    this.#effects = new OverdueEffects(replica);
   }
 
   /** Number of objects that `take` has yet to examine. */

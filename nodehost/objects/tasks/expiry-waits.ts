@@ -11,7 +11,7 @@ import type { CallOptions } from "../../api/call-options.js";
 import { type ActivityKind, conditionBlocks, expiredObjectWaitReason } from "../run/gate.js";
 import { INTERNAL_REQUEST_OPTIONS, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
-import { WaitingCalls } from "../run/waits.js";
+import { WaitingCalls } from "../run/waiting-calls.js";
 import { mayHaveDueTimers, type ObjectName } from "../state/expiry.js";
 import type { StoredObject } from "../state/stored-object.js";
 import { objectIdOf } from "../state/task-store.js";
@@ -38,7 +38,7 @@ interface Awaited extends ObjectName {
 }
 
 /** Makes calls wait for an object that has expired but is not removed yet. */
-export class ExpiredObjectCallWaits {
+export class ExpiryWaits {
   readonly #replica: ReplicaPort;
   readonly #election: RunnerElection;
   readonly #expirer: Pick<ObjectExpirer, "hasExpired" | "hurry" | "onChanged">;

@@ -39,7 +39,7 @@ interface Wait {
 }
 
 /** Tracks the effects that must be waited for before an expired object is removed, and for how long. */
-export class EffectsBlockingExpiry {
+export class OverdueEffects {
   readonly #replica: Pick<ReplicaPort, "env" | "machine">;
   /**
    * What each object's expiry is waiting for, by the object's incarnation (an id that changes when an object is removed

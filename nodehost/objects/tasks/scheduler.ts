@@ -12,8 +12,8 @@
 import type { Delay } from "../../../shared/objects/operations.js";
 import { BackgroundJob } from "../run/background-job.js";
 import type { BackpressuredTasks } from "../run/backpressure.js";
-import type { TaskCrashGuard } from "../run/crash-guard.js";
-import type { CommandExecutor } from "../run/executor.js";
+import type { CommandExecutor } from "../run/command-executor.js";
+import type { CrashGuard } from "../run/crash-guard.js";
 import { activityOfTask, canRunInShardState, conditionBlocks, expiredObjectWaitReason } from "../run/gate.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
@@ -40,7 +40,7 @@ const REPORT_MS = 1_500;
 export interface TaskSchedulerDeps {
   readonly election: RunnerElection;
   readonly executor: CommandExecutor;
-  readonly crashGuard: TaskCrashGuard;
+  readonly crashGuard: CrashGuard;
   readonly waiting: BackpressuredTasks;
   readonly expirer: ObjectExpirer;
 }
@@ -56,7 +56,7 @@ interface Heaps {
 /** The task scheduler of one replica. On the runner, it hands the shard's due tasks to the executor. */
 export class TaskScheduler {
   readonly #replica: ReplicaPort;
-  readonly #parts: TaskSchedulerDeps;
+  readonly #deps: TaskSchedulerDeps;
   readonly job: BackgroundJob;
   /** The queues of pending tasks. Undefined unless this replica is the runner. */
   #heaps: Heaps | undefined;
@@ -69,9 +69,9 @@ export class TaskScheduler {
   /** The number of tasks that must still run one at a time because of `#suspect`. */
   #singleRuns = 0;
 
-  constructor(replica: ReplicaPort, parts: TaskSchedulerDeps) {
+  constructor(replica: ReplicaPort, deps: TaskSchedulerDeps) {
     this.#replica = replica;
-    this.#parts = parts;
+    this.#deps = deps;
     this.job = new BackgroundJob(replica, "alarms and messages of objects cannot run", () => this.#step());
   }
 
@@ -84,11 +84,11 @@ export class TaskScheduler {
 
   /** The objects whose messages wait for capacity, or for the end of an expiry. */
   *delays(): Iterable<Delay> {
-    for (const { tasks, backpressure } of this.#parts.waiting.objects) {
+    for (const { tasks, backpressure } of this.#deps.waiting.objects) {
       const [first] = tasks;
       const what = `for ${first?.type} ${JSON.stringify(first?.key)}`;
       const messages = tasks.filter(isMessageAskOrReply).length;
-      if (first !== undefined && this.#parts.expirer.has(first))
+      if (first !== undefined && this.#deps.expirer.has(first))
         yield { what, messages, reason: expiredObjectWaitReason(first) };
       else yield { what, messages, reason: `it cannot send: ${backpressure() ?? "there was no room"}` };
     }
@@ -103,10 +103,10 @@ export class TaskScheduler {
   onTask(task: Task): void {
     if (this.#heaps === undefined) return;
     const heap = heapOf(this.#heaps, task);
-    heap.push(this.#parts.crashGuard.scheduled(task));
+    heap.push(this.#deps.crashGuard.scheduled(task));
     if (heap.first?.id === task.id) this.job.wake();
     // Notify the `ObjectExpirer`, which runs the effect results of expired objects ahead of the queue.
-    if (task.kind === TaskKind.Result) this.#parts.expirer.onChanged(task);
+    if (task.kind === TaskKind.Result) this.#deps.expirer.onChanged(task);
   }
 
   /**
@@ -122,12 +122,12 @@ export class TaskScheduler {
   /** Discards the queues, so that the next step reads all tasks from the state machine again. */
   reset(): void {
     this.#heaps = undefined;
-    this.#parts.waiting.clear();
-    this.#parts.expirer.reset();
+    this.#deps.waiting.clear();
+    this.#deps.expirer.reset();
   }
 
   async #step(): Promise<number | undefined> {
-    const { election, crashGuard, waiting, expirer } = this.#parts;
+    const { election, crashGuard, waiting, expirer } = this.#deps;
     const { machine, env } = this.#replica;
     // The shard's state is checked only for "message", but the result applies to all kinds of tasks. They share these
     // queues, so a paused, frozen or retired shard stops them together.
@@ -170,14 +170,14 @@ export class TaskScheduler {
    * until the earlier tasks have left the queue.
    */
   #fire({ timed }: Heaps, now: number): Promise<unknown> | undefined {
-    const named = this.#parts.expirer.fire(now);
+    const named = this.#deps.expirer.fire(now);
     if (this.#timerMs > now || this.#timerMs >= firstDueMs(timed)) return named;
     const isDue = this.#replica.machine.data.timers.hasDue(now);
     return Promise.all([named, isDue && commitEntry(this.#replica, encodeFireTimersEntry(now))]);
   }
 
   #currentHeaps(now: number): Heaps {
-    const { crashGuard, waiting, expirer } = this.#parts;
+    const { crashGuard, waiting, expirer } = this.#deps;
     const { tasks, data } = this.#replica.machine;
     const old = this.#heaps;
     if (old !== undefined && old.timed.size + old.arrived.size <= 2 * tasks.all.size + SLICE_TASKS) return old;
@@ -219,7 +219,7 @@ export class TaskScheduler {
     const { all } = this.#replica.machine.tasks;
     // The `timed` queue holds the expiries, which go to the `ObjectExpirer`. Take nothing from that queue while the
     // expirer has a large backlog, so that it gets newly expired objects only as fast as it processes them.
-    const timedMs = this.#parts.expirer.backlog > SLICE_TASKS ? -1 : Math.min(now, this.#timerMs);
+    const timedMs = this.#deps.expirer.backlog > SLICE_TASKS ? -1 : Math.min(now, this.#timerMs);
     const due: Task[] = [];
     for (let ofTimed = 0, ofArrived = 0; ofTimed + ofArrived < count; ) {
       const timer = firstDueMs(timed) <= timedMs ? timed.first : undefined;
@@ -244,7 +244,7 @@ export class TaskScheduler {
    * are waiting for capacity, either to send messages or to store data.
    */
   #setAside(task: Task, now: number): boolean {
-    const { expirer, waiting } = this.#parts;
+    const { expirer, waiting } = this.#deps;
     const { machine } = this.#replica;
     // Drop an alarm that an import has suspended. When the import releases the alarm, a new task is created for it.
     if (machine.data.imports.held(task)?.alarmId === task.id) return true;
@@ -262,7 +262,7 @@ export class TaskScheduler {
   }
 
   async #run({ due, ofExpired, now }: Slice, heaps: Heaps): Promise<void> {
-    const { executor, crashGuard, waiting, expirer } = this.#parts;
+    const { executor, crashGuard, waiting, expirer } = this.#deps;
     const tasks = [...ofExpired, ...due];
     try {
       expirer.beginSlice(tasks, now);

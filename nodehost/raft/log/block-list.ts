@@ -10,7 +10,7 @@ import type { Index } from "../../../shared/types/ids.js";
 const HEAD_SLACK = 8;
 
 /** A list of contiguous blocks of log entries, oldest first, with cheap removal at both ends. */
-export class EntryBlockList {
+export class BlockList {
   #blocks: (EntryBlock | undefined)[] = [];
   /** Array position of the oldest block. */
   #head = 0;

@@ -11,7 +11,7 @@
 import { assert, defined } from "../../../shared/assert.js";
 import { type EntryBlock, EntryType, entriesOf } from "../../../shared/raft/block.js";
 import type { Index, Term } from "../../../shared/types/ids.js";
-import { EntryBlockList } from "./block-list.js";
+import { BlockList } from "./block-list.js";
 import { type PendingWrite, PendingWrites } from "./pending-writes.js";
 
 /** The state from which a `RaftLog` is created when its replica starts. */
@@ -41,7 +41,7 @@ export type AppendResult = "ok" | "contradiction";
  * older entries from disk (LogReader).
  */
 export class RaftLog {
-  readonly #memory = new EntryBlockList();
+  readonly #memory = new BlockList();
   readonly #pending = new PendingWrites();
   readonly #cacheBytesMax: number;
   #first: Index;

@@ -1,6 +1,6 @@
 /**
  * The outgoing message connection to one target in a simulated network. It behaves like the TCP transport's connection
- * (nodehost/transport/peer.ts), but uses no sockets.
+ * (nodehost/transport/outbound-connection.ts), but uses no sockets.
  */
 import { OpError } from "../../../shared/errors.js";
 import type { WireMessage } from "../../../shared/raft/message.js";
@@ -11,7 +11,7 @@ import { checkExpectedHost, encodeEmptyFrame, Lane } from "../../transport/hello
 import { reconnectDelayMs } from "../../transport/limits.js";
 import { MessageBatch } from "../../transport/message-batch.js";
 import type { Hello } from "../../transport/port.js";
-import { SimOrderedChannel } from "./sim-line.js";
+import { SimChannel } from "./sim-channel.js";
 import { simulateHandshake } from "./sim-meet.js";
 import type { SimStation, SimWorld } from "./sim-world.js";
 
@@ -28,7 +28,7 @@ export class SimLink {
   #beatDue = false;
   #remote: SimStation | undefined;
   #address = "";
-  #line: SimOrderedChannel;
+  #line: SimChannel;
   /** Number of connections so far. Events of earlier connections are ignored. */
   #generation = 0;
   #failures = 0;
@@ -38,7 +38,7 @@ export class SimLink {
     this.#local = local;
     this.#network = network;
     this.target = target;
-    this.#line = new SimOrderedChannel(network);
+    this.#line = new SimChannel(network);
   }
 
   send(message: WireMessage): void {
@@ -146,7 +146,7 @@ export class SimLink {
     }
     this.#address = address;
     this.#state = "connecting";
-    this.#line = new SimOrderedChannel(this.#network);
+    this.#line = new SimChannel(this.#network);
     this.#line.after(() => this.#meet(generation, address));
   }
 

@@ -8,7 +8,7 @@ import type { TransportCore } from "../../transport/core.js";
 import { FRAME_HEADER_BYTES, FrameKind, FrameReader, type FrameSink } from "../../transport/frame.js";
 import { readErrorFromPeer, toErrorForPeer, writeRefuseFrame } from "../../transport/hello.js";
 import type { StreamLink } from "../../transport/snapshot-receiver.js";
-import { type Delays, SimOrderedChannel } from "./sim-line.js";
+import { type Delays, SimChannel } from "./sim-channel.js";
 
 /** `write` returns false once more bytes than this are in flight. This imitates the buffers of a socket. */
 const WINDOW_BYTES = 256 * 1024;
@@ -37,7 +37,7 @@ export interface PipeSide {
 export class PipeEnd implements StreamLink, FrameSink {
   readonly #network: PipeNetwork;
   readonly #side: PipeSide;
-  readonly #line: SimOrderedChannel;
+  readonly #line: SimChannel;
   readonly #reader: FrameReader;
   #other: PipeEnd | undefined;
   #arrived: Uint8Array[] = [];
@@ -48,7 +48,7 @@ export class PipeEnd implements StreamLink, FrameSink {
   constructor(network: PipeNetwork, side: PipeSide) {
     this.#network = network;
     this.#side = side;
-    this.#line = new SimOrderedChannel(network);
+    this.#line = new SimChannel(network);
     this.#reader = new FrameReader(side.core.env.crc32, this, side.core.limits.frameBytesMax);
     side.core.track(this);
   }

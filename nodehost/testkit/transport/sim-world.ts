@@ -5,7 +5,7 @@ import { formatAddress, parseAddress } from "../../transport/address.js";
 import type { TransportCore } from "../../transport/core.js";
 import type { Lane } from "../../transport/hello.js";
 import type { Hello } from "../../transport/port.js";
-import type { Delays } from "./sim-line.js";
+import type { Delays } from "./sim-channel.js";
 import type { PipeEnd } from "./sim-pipe.js";
 
 /** Faults between simulated hosts. All rates are probabilities from 0 to 1. */

@@ -5,8 +5,8 @@ import { isOpError, OpError } from "../../errors.js";
 import { buildHostProbeAnswer, type HostProbeAnswer } from "../../types/host-answer.js";
 import type { HostId } from "../../types/ids.js";
 import { NODE_HOST_SERVICE, nodeHostInfoFromWire } from "../../wire/index.js";
-import type { MonitoredHostConnection } from "./connection.js";
-import { HostCallSender } from "./host-link.js";
+import { HostCallSender } from "./call-sender.js";
+import type { MonitoredHostConnection } from "./monitored-connection.js";
 import { HEALTHY_RESPONSE_MAX_MS, HOST_CONNECT_TIMEOUT_MS } from "./timing.js";
 
 /** Tells `fetchHostIdentity` which host to ask. That host answers with its ids and its replicas. */

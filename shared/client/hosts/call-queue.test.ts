@@ -1,8 +1,8 @@
 /** The queue of a call stream: which calls are sent, and which ones wait in the client. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { QueuedCall } from "./call-lane.js";
 import { HostCallQueue, QUEUED_CALLS_PER_HOST_MAX, SHARD_SEND_WINDOW_BYTES } from "./call-queue.js";
+import type { QueuedCall } from "./shard-call-queue.js";
 
 interface Call extends QueuedCall {
   isSettled: boolean;

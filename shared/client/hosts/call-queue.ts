@@ -3,7 +3,7 @@
  * open, which means sent and not yet answered. Further calls wait here, where they cost the host nothing. The shards
  * with waiting calls are served round-robin.
  *
- * A shard has up to three FIFO queues, called lanes (call-lane.ts), which are also served round-robin: a main lane, a
+ * A shard has up to three FIFO queues, called lanes (shard-call-queue.ts), which are also served round-robin: a main lane, a
  * lane for calls to hot objects, and a lane for large calls. Hot and large calls therefore wait and are rejected
  * independently of their shard's other calls. All waiting calls of one object are in the same lane.
  *
@@ -16,8 +16,8 @@
  * all those bytes before it reaches a small call to another shard.
  */
 import type { ShardId } from "../../types/ids.js";
-import { type QueuedCall, ShardCallQueue } from "./call-lane.js";
 import { NEVER_TIMESTAMP_MS } from "./fate.js";
+import { type QueuedCall, ShardCallQueue } from "./shard-call-queue.js";
 
 /**
  * A call may be sent while the unanswered calls of its shard have fewer bytes than this. The size of the new call is

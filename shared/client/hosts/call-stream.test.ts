@@ -8,10 +8,10 @@ import { REAL_CLIENT_ENV } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
 import type { OutgoingCallsReply, OutgoingCallsRequest } from "../../wire/index.js";
 import { SHARD_SEND_WINDOW_BYTES } from "./call-queue.js";
-import type { MonitoredHostConnection } from "./connection.js";
+import { HostCallSender } from "./call-sender.js";
 import { NEVER_TIMESTAMP_MS } from "./fate.js";
-import { HostCallSender } from "./host-link.js";
-import { HostLivenessMonitor } from "./liveness.js";
+import { HostLivenessMonitor } from "./liveness-monitor.js";
+import type { MonitoredHostConnection } from "./monitored-connection.js";
 import { innerRequestOf, type RepeatableCall, type StreamCallRequest } from "./open-calls.js";
 
 const GREETING: OutgoingCallsReply = { windowCalls: 100, windowBytes: 1_000, takesBlocks: true };

@@ -27,10 +27,10 @@ import {
   type OutgoingCallsReply,
   type OutgoingCallsRequest,
 } from "../../wire/index.js";
+import { BatchingPolicy, HANGING_CALL_THRESHOLD_MS } from "./batching-policy.js";
 import { HostCallQueue, QUEUED_CALLS_PER_HOST_MAX } from "./call-queue.js";
-import type { MonitoredHostConnection } from "./connection.js";
 import { decideAttemptAction, NEVER_TIMESTAMP_MS } from "./fate.js";
-import { CallBatchingPolicy, HANGING_CALL_THRESHOLD_MS } from "./gathering.js";
+import type { MonitoredHostConnection } from "./monitored-connection.js";
 import {
   type BatchedObjectCall,
   type CallTimeLimits,
@@ -151,7 +151,7 @@ export class CallStream {
   #outgoingWeight = 0;
   /** The part of the window that separate gRPC calls use. */
   #separateWeight = 0;
-  readonly #gathering = new CallBatchingPolicy();
+  readonly #gathering = new BatchingPolicy();
   /**
    * The timer that sends the outgoing calls. The timer is set while those calls wait for more calls to share their
    * message.

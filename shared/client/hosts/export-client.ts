@@ -5,11 +5,11 @@
 import { Access, type ClientAccess } from "../../access/index.js";
 import type { Index, ReplicaId, ShardId } from "../../types/ids.js";
 import { NODE_HOST_SERVICE } from "../../wire/index.js";
-import { MonitoredHostConnection } from "./connection.js";
-import { createCallTimeLimits, HostCallSender } from "./host-link.js";
+import { createCallTimeLimits, HostCallSender } from "./call-sender.js";
+import { MonitoredHostConnection } from "./monitored-connection.js";
 
 /** Downloads exports of shards from one host, and uploads them to it. See proto/backups.proto for the requests. */
-export class ShardExportTransferClient {
+export class ExportClient {
   readonly #link: HostCallSender;
 
   /** Connects at the first call. */

@@ -4,7 +4,7 @@
  */
 
 import { Access, type ClientAccess } from "../../access/index.js";
-import { CALL_OPTION_NAMES, IgnoredOptionWarner } from "../../access/option-check.js";
+import { CALL_OPTION_NAMES, OptionCheck } from "../../access/option-check.js";
 import { OpError } from "../../errors.js";
 import { type BytesInput, copyInputBytes, inputListToBytes, inputToBytes } from "../../input/input-bytes.js";
 import type { ObjectCall, ObjectListing } from "../../objects/port.js";
@@ -21,14 +21,14 @@ import {
   type OutgoingAnswer,
   registryChangeFromWire,
 } from "../../wire/index.js";
-import { MonitoredHostConnection } from "./connection.js";
 import {
   type ClientCallOptions,
   checkUint,
   createAttemptTimeLimits,
   createCallTimeLimits,
   HostCallSender,
-} from "./host-link.js";
+} from "./call-sender.js";
+import { MonitoredHostConnection } from "./monitored-connection.js";
 import {
   copyToNewBuffer,
   type ObjectAnswerWithLeader,
@@ -38,7 +38,7 @@ import {
 } from "./open-calls.js";
 import { DEFAULT_TIMEOUT_MS } from "./timing.js";
 
-export type { ClientCallOptions } from "./host-link.js";
+export type { ClientCallOptions } from "./call-sender.js";
 
 /** Options of a proposal. */
 export interface ProposeOptions extends ClientCallOptions {
@@ -108,7 +108,7 @@ type ChangeMethod = typeof NODE_HOST_SERVICE.requestAddReplica;
 export class HostClient {
   readonly address: string;
   readonly #link: HostCallSender;
-  readonly #check = new IgnoredOptionWarner("HostClient");
+  readonly #check = new OptionCheck("HostClient");
 
   /** Connects at the first call. Throws DL_ERR_INVALID_CONFIG if the certificate files cannot be used. */
   constructor(address: string, access?: ClientAccess | Access);

@@ -11,9 +11,9 @@ import { CallPacker, canShareCallBlock } from "../../objects/call-block.js";
 import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import type { ReplicaId, ShardId, Term } from "../../types/ids.js";
 import { callPayloadBytes, type OutgoingAnswer, type OutgoingCall, openCallSlotsOf } from "../../wire/index.js";
-import type { QueuedCall } from "./call-lane.js";
+import { BATCH_DELAY_MAX_MS } from "./batching-policy.js";
 import { type AttemptState, NEVER_TIMESTAMP_MS } from "./fate.js";
-import { BATCH_DELAY_MAX_MS } from "./gathering.js";
+import type { QueuedCall } from "./shard-call-queue.js";
 
 /**
  * The longest timeout that a host is given for a repeatable call. The client may abandon the attempt and try another
@@ -178,12 +178,12 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
    * The exception is a host that only forwards the call, which gets just the attempt's limit. The client cannot see
    * whether the target host is silent, so the forwarding host must end the attempt in time.
    */
-  get #outlastsAttempt(): boolean {
+  #outlastsAttempt(): boolean {
     return this.attemptMs < this.timeoutMs && !this.isForwarded;
   }
 
   get limitMs(): number {
-    return this.#outlastsAttempt ? this.attemptMs : this.#withGraceMs;
+    return this.#outlastsAttempt() ? this.attemptMs : this.#withGraceMs;
   }
 
   get endMs(): number {
@@ -201,7 +201,7 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
    * not against the limit of one attempt.
    */
   get hostEndMs(): number {
-    const hostMs = this.#outlastsAttempt ? Math.max(this.attemptMs, HOST_TIMEOUT_MAX_MS) : this.attemptMs;
+    const hostMs = this.#outlastsAttempt() ? Math.max(this.attemptMs, HOST_TIMEOUT_MAX_MS) : this.attemptMs;
     return Math.min(this.startedMs + hostMs, this.askedMs + this.timeoutMs);
   }
 

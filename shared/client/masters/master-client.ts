@@ -12,6 +12,8 @@ import { pluralize } from "../../text/count.js";
 import type { ShardId } from "../../types/ids.js";
 import { MASTER_SERVICE } from "../../wire/index.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
+import { BackupCalls } from "./backup-calls.js";
+import { DetailedMasterCalls } from "./detailed-calls.js";
 import {
   type CallMastersFunction,
   type ChangedShard,
@@ -30,8 +32,6 @@ import {
   shardFromWire,
   updateSelectedShards,
 } from "./index.js";
-import { BackupCalls } from "./master-backups.js";
-import { DetailedMasterCalls } from "./master-detailed.js";
 import {
   auditAndDryRunFields,
   auditRequestFields,

@@ -1,5 +1,5 @@
 /** What all calls of a MasterClient share: the check of their options, their timeouts, and polling. */
-import { IgnoredOptionWarner } from "../../access/option-check.js";
+import { OptionCheck } from "../../access/option-check.js";
 import { sleep } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
 import { invalidArgument } from "../../input/arguments.js";
@@ -17,7 +17,7 @@ export const MASTER_POLL_MS = 500;
 /** What all calls of a MasterClient share: the connections, the check of options, the default timeout, and polling. */
 export class MasterLink {
   readonly calls: MasterCallSender;
-  readonly check = new IgnoredOptionWarner("MasterClient");
+  readonly check = new OptionCheck("MasterClient");
   readonly timeoutMs: number;
 
   constructor(calls: MasterCallSender, options: { readonly timeoutMs?: number } | undefined) {

@@ -2,7 +2,7 @@
  * Checks the options of MasterClient calls. A request that changes something is rejected if it cannot honor an option,
  * such as an unsupported `dryRun`. Any other option that has no effect causes a warning.
  */
-import { CALL_OPTION_NAMES, type IgnoredOptionWarner } from "../../access/option-check.js";
+import { CALL_OPTION_NAMES, type OptionCheck } from "../../access/option-check.js";
 import { invalidArgument } from "../../input/arguments.js";
 import { findUnknownOptions, type OptionNames } from "../../input/option-names.js";
 import { isSafeUint } from "../../types/ids.js";
@@ -87,11 +87,7 @@ const COUNTS: ReadonlyMap<string, number> = new Map([
 ]);
 
 /** Warns about unknown options, and about boolean options that have a truthy value of another type. */
-export function warnAboutIgnoredOptions(
-  check: IgnoredOptionWarner,
-  options: object | undefined,
-  names: AnyNames,
-): void {
+export function warnAboutIgnoredOptions(check: OptionCheck, options: object | undefined, names: AnyNames): void {
   check.names(options, names);
   for (const [name, value] of Object.entries(options ?? {})) {
     if (names[name] !== true || !SWITCHES.has(name) || !value || value === true) continue;
@@ -100,11 +96,7 @@ export function warnAboutIgnoredOptions(
 }
 
 /** Checks the options of a request that changes something. Throws DL_ERR_INVALID_ARGUMENT. */
-export function checkMutatingRequestOptions(
-  check: IgnoredOptionWarner,
-  options: object | undefined,
-  names: AnyNames,
-): void {
+export function checkMutatingRequestOptions(check: OptionCheck, options: object | undefined, names: AnyNames): void {
   for (const [name, value] of Object.entries(options ?? {})) {
     const isKnown = names[name] === true;
     // A caller that asks for a dry run must never get the real change. So reject a `dryRun` that is written as a
@@ -140,7 +132,7 @@ export function checkOptionalCount(name: string, value: unknown, least: number):
  * Checks a selection of shards, because a misspelled field would select more shards than were meant. Throws
  * DL_ERR_INVALID_ARGUMENT.
  */
-export function checkShardSelection(check: IgnoredOptionWarner, selection: ShardSelection): void {
+export function checkShardSelection(check: OptionCheck, selection: ShardSelection): void {
   const given = new Set(Object.entries(selection).flatMap(([name, value]) => (value === undefined ? [] : name)));
   const selectsAll = Object.keys(SELECTION).every((name) => !given.has(name));
   for (const { name, meant } of findUnknownOptions("", selection, SELECTION)) {

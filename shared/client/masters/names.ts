@@ -11,7 +11,7 @@ import { MASTER_SERVICE, type Method } from "../../wire/index.js";
 
 const HOST_PREFIX_MIN = 4;
 
-/** A function that calls one gRPC method of the masters, and resolves to the reply; see calls.ts. */
+/** A function that calls one gRPC method of the masters, and resolves to the reply; see call-sender.ts. */
 export type CallMastersFunction = <Sent, Got>(
   method: Method<Sent, unknown, never, Got, false>,
   request: Sent,

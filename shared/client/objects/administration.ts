@@ -1,5 +1,5 @@
 /** The methods of an `ObjectClient` that need role admin. They are the same over gRPC and in `TestObjects`. */
-import { IgnoredOptionWarner } from "../../access/option-check.js";
+import { OptionCheck } from "../../access/option-check.js";
 import { invalidArgument } from "../../input/arguments.js";
 import type { ChangeBatch, ChangesOptions, ObjectChange } from "../../objects/changes.js";
 import { checkObjectKey, type ObjectDefinition, type ObjectWatch } from "../../objects/define.js";
@@ -16,13 +16,13 @@ import {
 import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import type { ShardId } from "../../types/ids.js";
 import {
-  ChangeFeedReader,
   checkChangesOptions,
   type FeedKeyspaceAccess,
   type FeedOptions,
+  FeedReader,
   type FullRecordChangeBatch,
   toChangeLogVersionError,
-} from "./feed.js";
+} from "./feed-reader.js";
 import {
   type FixedCallIdSender,
   type KeyspaceShardLookup,
@@ -63,7 +63,7 @@ export interface AdministrationParts extends KeyspaceShardLookup {
  */
 export class Administration {
   readonly #parts: AdministrationParts;
-  readonly #check = new IgnoredOptionWarner("ObjectClient");
+  readonly #check = new OptionCheck("ObjectClient");
   readonly #operate: CallShardOperation = createShardOperationCaller((call) => {
     const { shards, timeoutMs } = this.#parts.links();
     return shards.callObject(call, { timeoutMs });
@@ -148,7 +148,7 @@ export class Administration {
   }
 
   async *#feed(options: FeedOptions, asRecords: boolean, left?: AbortSignal): AsyncGenerator<FullRecordChangeBatch> {
-    yield* new ChangeFeedReader(await this.#parts.feed(), options, asRecords).batches(left);
+    yield* new FeedReader(await this.#parts.feed(), options, asRecords).batches(left);
   }
 
   /** @internal */

@@ -8,7 +8,7 @@ import { checkDeadlineNotTooFar, deadlinePassedError, shardTimeMsFromDeadlineErr
 import type { CallId } from "../../objects/port.js";
 import { errorFromWire } from "../../wire/grpc-status.js";
 import { errorWithOutcome } from "../../wire/index.js";
-import { CallIdAllocator } from "./call-ids.js";
+import { CallIds } from "./call-ids.js";
 
 const NOON = 1_800_000_000_000;
 const MINUTE = 60_000;
@@ -28,8 +28,8 @@ function rig(aheadMs: number) {
     kept.set(name, id.latestMs);
     return ++state.runs;
   };
-  const client = (): CallIdAllocator =>
-    new CallIdAllocator(
+  const client = (): CallIds =>
+    new CallIds(
       () => NOON + state.nowMs,
       () => state.nowMs,
     );

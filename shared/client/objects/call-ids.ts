@@ -63,7 +63,7 @@ interface OpenId {
  * receives the outcome of the attempts under the current id.
  */
 class Command<T> implements Settler<T> {
-  readonly #ids: CallIdAllocator;
+  readonly #ids: CallIds;
   readonly #shardId: ShardId;
   readonly #send: CommandSender<T>;
   readonly #endMs: number;
@@ -72,7 +72,7 @@ class Command<T> implements Settler<T> {
   #resolve: ((answer: T) => void) | undefined;
   #reject: ((error: unknown) => void) | undefined;
 
-  constructor(ids: CallIdAllocator, shardId: ShardId, timeoutMs: number, send: CommandSender<T>) {
+  constructor(ids: CallIds, shardId: ShardId, timeoutMs: number, send: CommandSender<T>) {
     this.#ids = ids;
     this.#shardId = shardId;
     this.#send = send;
@@ -120,7 +120,7 @@ class Command<T> implements Settler<T> {
  * Creates the call ids of one client's commands. Also tracks which ids are finished, and the time on each shard's
  * clock.
  */
-export class CallIdAllocator {
+export class CallIds {
   readonly #client: string;
   readonly #time: () => number;
   readonly now: () => number;

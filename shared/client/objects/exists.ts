@@ -3,7 +3,7 @@
  * `exists` needs exactly the same permissions as `keys`. With `caller`, the client sends a dedicated request, and the
  * host calls `authorize` for that user and that single object.
  */
-import { CALL_OPTION_NAMES, type IgnoredOptionWarner } from "../../access/option-check.js";
+import { CALL_OPTION_NAMES, type OptionCheck } from "../../access/option-check.js";
 import { isOpError, OpError } from "../../errors.js";
 import { encodeShardOperationCall, type ShardOperationSignatures } from "../../objects/operations.js";
 import type { ObjectListing } from "../../objects/port.js";
@@ -18,7 +18,7 @@ const OPTIONS = { ...CALL_OPTION_NAMES, caller: true } as const;
  * Checks the options of `exists`, and returns `caller`. A `caller` that is not a string gets a warning instead of an
  * error, so that code written for version 0.4, which ignored the option, keeps working.
  */
-export function readExistsCallerOption(options: object | undefined, check: IgnoredOptionWarner): string | undefined {
+export function readExistsCallerOption(options: object | undefined, check: OptionCheck): string | undefined {
   check.names(options, OPTIONS);
   if (typeof Object(options).caller === "string") return readCallerOption(options);
   if ("caller" in Object(options)) check.ignores("a caller of exists that is not a string, and asks in its own name");

@@ -33,7 +33,7 @@ export interface ImportKeyspaceAccess {
 /**
  * Keeps the timers, alarms and expiries of imported objects from firing until one import has written all its objects.
  */
-export class ImportTimerSuspension {
+export class ImportHold {
   readonly #keyspace: ImportKeyspaceAccess;
   /** Sends operations to the shard that has the import's first object, even if that shard is split meanwhile. */
   readonly #operate: CallShardOperation;

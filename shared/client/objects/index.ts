@@ -1,3 +1,3 @@
 /** Exports of this folder: the client of replicated objects. */
-export { type ConnectOptions, connect } from "./connect.js";
+export { type ConnectOptions, connect } from "./keyspace-client.js";
 export type { FeedClient, ObjectClient } from "./object-client.js";

@@ -5,7 +5,7 @@ import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import type { PerCallerHostTransport } from "../../web/gateway/route.js";
 import type { ClientCallOptions, ShardClient } from "../index.js";
-import type { CallIdAllocator } from "./call-ids.js";
+import type { CallIds } from "./call-ids.js";
 import { createFollowTransport, type KeyspaceCallRoute } from "./data-calls.js";
 
 /** The caller of a `Route`'s calls, and the additional checks that hosts must apply to those calls. */
@@ -77,7 +77,7 @@ export class Route implements KeyspaceCallRoute {
   }
 
   /** Sends a call that may be a command, with an id from `ids`. */
-  command(ids: CallIdAllocator, shardId: ShardId, message: Message, options?: CommandOptions): Promise<ObjectAnswer> {
+  command(ids: CallIds, shardId: ShardId, message: Message, options?: CommandOptions): Promise<ObjectAnswer> {
     const timeoutMs = options?.timeoutMs ?? this.#timeoutMs;
     const signal = options?.signal;
     const names = options?.names;

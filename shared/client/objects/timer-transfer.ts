@@ -19,7 +19,7 @@ import {
 import { describeWithoutContent } from "../../objects/order.js";
 import { decodeValue, encodeValue, holdsDate } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
-import { checksumOf } from "./fingerprints.js";
+import { checksumOf } from "./duplicate-detector.js";
 import { formatObjectName, isNonNullish, orphanedRecordsError, rowOrTimerCountMismatchError } from "./record-kinds.js";
 
 const TIMER_FIELDS = ["name", "time", "command", "args", "version", "seed"];

@@ -9,7 +9,7 @@ import { all } from "../../../test/kit/data-model.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { isOpError } from "../../errors.js";
 import type { CallShardOperation, ObjectRecord } from "../../objects/operations.js";
-import { ImportDuplicateDetector } from "./fingerprints.js";
+import { DuplicateDetector } from "./duplicate-detector.js";
 import { exportShard, type ImportOptions, importRecords } from "./transfer.js";
 
 const Room = defineObject("room", {
@@ -228,7 +228,7 @@ test("an export from a backup is the same whether its rows fit into memory or no
 
 test("fingerprints agree with a Map", () => {
   const random = seededRandom(1);
-  const [table, model] = [new ImportDuplicateDetector(), new Map<string, readonly [number, number]>()];
+  const [table, model] = [new DuplicateDetector(), new Map<string, readonly [number, number]>()];
   for (let i = 0; i < 50_000; i++) {
     const name = `room "${random.int(40_000)}"`;
     assert.deepEqual([table.has(name), table.add(name, [i, -1 - i])], [model.has(name), model.get(name)]);

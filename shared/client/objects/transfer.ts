@@ -28,8 +28,8 @@ import {
 import { featureLevelNeededMessage } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
 import { errorWithOutcome } from "../../wire/grpc-status.js";
-import { checksumOf, ImportDuplicateDetector } from "./fingerprints.js";
-import { type ImportKeyspaceAccess, ImportTimerSuspension, type ObjectName } from "./import-hold.js";
+import { checksumOf, DuplicateDetector } from "./duplicate-detector.js";
+import { ImportHold, type ImportKeyspaceAccess, type ObjectName } from "./import-hold.js";
 import { ImportReport } from "./import-report.js";
 import { InFlightPageWindow } from "./page-window.js";
 import {
@@ -40,7 +40,7 @@ import {
   withRecordLocation,
 } from "./record-kinds.js";
 import { findDataLossWarnings, type ReplacingRecord } from "./replaced-rows.js";
-import { exportObjectRecords, ImportRowCollector } from "./row-transfer.js";
+import { exportObjectRecords, RowCollector } from "./row-collector.js";
 import { NEVER_SPLIT_SUCCESSOR_FINDER, PREFETCHED_SHARDS_MAX, readShardPagesWithPrefetch } from "./successors.js";
 import { checkTimerVersionAndSeed, ImportTimerCollector } from "./timer-transfer.js";
 
@@ -287,10 +287,10 @@ interface PassParts extends ImportTarget {
  */
 class Pass {
   readonly #parts: PassParts;
-  readonly #rows: ImportRowCollector;
+  readonly #rows: RowCollector;
   readonly #timers: ImportTimerCollector;
   readonly #pages = new Map<ShardId, Page>();
-  readonly #objects = new ImportDuplicateDetector();
+  readonly #objects = new DuplicateDetector();
   /** The kinds of records that a shard has accepted. */
   readonly #accepted = new Set<string>();
   readonly #statuses = new Map<ShardId, ObjectShardStatus>();
@@ -309,7 +309,7 @@ class Pass {
   #total = 0;
   readonly #report: ImportReport;
   /** Suspends imported timers until the import ends (import-hold.ts). Undefined until the first object is read. */
-  #hold: ImportTimerSuspension | undefined;
+  #hold: ImportHold | undefined;
   /** The sum of the checksums of all objects so far. */
   #checksum = 0;
   /**
@@ -321,7 +321,7 @@ class Pass {
    * The objects whose record has `ifRevision`. Such a record is a conditional correction of an existing object, and the
    * import does not release that object's timers.
    */
-  readonly #corrected = new ImportDuplicateDetector();
+  readonly #corrected = new DuplicateDetector();
   /** True once an object without `ifRevision` has had a timer, an alarm or an expiry. */
   #hasTimers = false;
   readonly #window = new InFlightPageWindow();
@@ -339,7 +339,7 @@ class Pass {
   constructor(parts: PassParts) {
     this.#parts = parts;
     this.#report = new ImportReport(parts.onSkipped);
-    this.#rows = new ImportRowCollector(parts.operate, parts.writes, this.#warn);
+    this.#rows = new RowCollector(parts.operate, parts.writes, this.#warn);
     this.#timers = new ImportTimerCollector(parts.operate);
     this.#checksForLosses = parts.onWarning !== undefined;
   }
@@ -390,7 +390,7 @@ class Pass {
     // Check for support again at the first object with timers. A deployment that has just been created may have raised
     // its feature level since the first object.
     const begins = this.#hold === undefined || (!this.#hold.isSupported && hasTimers && !this.#hasTimers);
-    this.#hold ??= new ImportTimerSuspension(keyspace, operate, shardId, { key: record.key, checksum: this.#checksum });
+    this.#hold ??= new ImportHold(keyspace, operate, shardId, { key: record.key, checksum: this.#checksum });
     if (begins) await this.#hold.begin(writes);
     this.#hasTimers ||= hasTimers;
     if (isCorrection) this.#corrected.add(formatObjectName(record), [0, 0]);

@@ -10,15 +10,15 @@ import {
   SHARD_OPERATION_TYPE,
 } from "../../objects/port.js";
 import type { ShardId } from "../../types/ids.js";
+import { type AttemptOptions, PARENT_CALL_OPTION_KEY } from "../hosts/call-sender.js";
 import { BacklogError } from "../hosts/call-stream.js";
 import type { HostClient } from "../hosts/host-client.js";
-import { type AttemptOptions, PARENT_CALL_OPTION_KEY } from "../hosts/host-link.js";
 import type { KnownLeader, ObjectAnswerWithLeader, RepeatableCall, Settler } from "../hosts/open-calls.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
 import { HOST_SILENCE_TIMEOUT_MS } from "../hosts/timing.js";
-import type { AttemptPolicy } from "./attempts.js";
 import type { MethodName } from "./quick-methods.js";
-import { PerCallSilentHostTracker } from "./silent-hosts.js";
+import type { AttemptPolicy } from "./retrying-call.js";
+import { SilentHosts } from "./silent-hosts.js";
 
 /** Lets an object call find the current shard of its key, and tell the client which replica leads that shard. */
 export interface ObjectShardLocator {
@@ -28,13 +28,13 @@ export interface ObjectShardLocator {
 }
 
 /** The retry policy of one object call. It keeps its state across all attempts of that call. */
-export class ObjectAttemptPolicy implements AttemptPolicy<ObjectAnswerWithLeader> {
+export class ObjectAttempt implements AttemptPolicy<ObjectAnswerWithLeader> {
   readonly limitMs = HOST_SILENCE_TIMEOUT_MS;
   readonly #shards: ObjectShardLocator;
   readonly #signal: AbortSignal | undefined;
   #call: ObjectCall;
   /** The hosts that stopped responding during this call. It is created only when an attempt fails. */
-  #silent: PerCallSilentHostTracker | undefined;
+  #silent: SilentHosts | undefined;
   /** The error from a host that lacks the type or method because a rolling deployment has not reached that host. */
   #deploying: unknown;
 
@@ -79,7 +79,7 @@ export class ObjectAttemptPolicy implements AttemptPolicy<ObjectAnswerWithLeader
   onError(address: string, error: unknown): void {
     // A rejection by the client's queue says nothing about the host. Most calls end this way under overload.
     if (error instanceof BacklogError) return;
-    this.#silent ??= new PerCallSilentHostTracker();
+    this.#silent ??= new SilentHosts();
     this.#silent.note(address, error);
     if (hasErrorReason(error, "deploying")) this.#deploying = error;
   }

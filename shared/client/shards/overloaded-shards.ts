@@ -18,7 +18,7 @@ const REMEMBERED_TIMEOUTS = 2;
 /**
  * The shards on which a call has recently failed because of overload, despite its retries. When such a shard rejects
  * another call as overloaded, the client starts no further pass over the hosts for that call. `#onOverloaded` in
- * attempts.ts lists the two exceptions.
+ * retrying-call.ts lists the two exceptions.
  */
 export class OverloadedShards {
   readonly #periods = new Map<ShardId, OverloadPeriod>();

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { QuickMethodTracker } from "./quick-methods.js";
+import { QuickMethods } from "./quick-methods.js";
 
 test("a method is quick after one quick answer, and after a slow answer it needs a hundred", () => {
-  const methods = new QuickMethodTracker();
+  const methods = new QuickMethods();
   const add = { type: "cart", name: "add" };
   const known = (): boolean[] => [add, { ...add, name: "report" }, { ...add, type: "user" }].map((m) => methods.has(m));
   assert.deepEqual(known(), [false, false, false]);

@@ -18,7 +18,7 @@ const PROBATION_CALLS = 100;
  * Tracks which application methods have been answered quickly. A call of such a method can safely move from a silent
  * host to another host, because the call is unlikely to have blocked the silent host.
  */
-export class QuickMethodTracker {
+export class QuickMethods {
   /** For each method, by type and name: how many more quick calls it needs before it counts as quick. */
   readonly #needed = new Map<string, Map<string, number>>();
 

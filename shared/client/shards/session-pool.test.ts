@@ -1,7 +1,7 @@
 /** SessionPool in virtual time, against the real session table behind a network that loses and delays messages. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SessionTable } from "../../../nodehost/rsm/sessions.js";
+import { SessionTable } from "../../../nodehost/rsm/session-table.js";
 import { VirtualWorld } from "../../../test/kit/virtual-world.js";
 import { seedsOf } from "../../../test/kit/volume.js";
 import { type Env, pause, silentLogger } from "../../env/env.js";

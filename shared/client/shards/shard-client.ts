@@ -11,7 +11,7 @@
 
 import { Metadata } from "@grpc/grpc-js";
 import { Access, type ClientAccess, clientEnvOf } from "../../access/index.js";
-import { CALL_OPTION_NAMES, IgnoredOptionWarner } from "../../access/option-check.js";
+import { CALL_OPTION_NAMES, OptionCheck } from "../../access/option-check.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
 import { type BytesInput, copyInputBytes, inputToBytes } from "../../input/input-bytes.js";
@@ -21,25 +21,25 @@ import type { Index, ShardId } from "../../types/ids.js";
 import type { SessionState } from "../../types/session.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import { DEPLOYMENT_METADATA_KEY } from "../../wire/index.js";
-import { MonitoredHostConnection } from "../hosts/connection.js";
+import { type AttemptOptions, HostCallSender, PARENT_CALL_OPTION_KEY } from "../hosts/call-sender.js";
 import { type ClientCallOptions, type CommitAnswer, HostClient, type ProposeAnswer } from "../hosts/host-client.js";
-import { type AttemptOptions, HostCallSender, PARENT_CALL_OPTION_KEY } from "../hosts/host-link.js";
 import { HostRanking, type ReadFrom } from "../hosts/host-ranking.js";
+import { MonitoredHostConnection } from "../hosts/monitored-connection.js";
 import type { RepeatableCall, Settler } from "../hosts/open-calls.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
 import { DEFAULT_TIMEOUT_MS, HOST_SILENCE_TIMEOUT_MS } from "../hosts/timing.js";
+import { ObjectAttempt, type ObjectShardLocator } from "./object-attempt.js";
+import { OverloadedShards } from "./overloaded-shards.js";
+import { type MethodName, QuickMethods } from "./quick-methods.js";
+import type { ShardReadOptions } from "./read-options.js";
+import { RetryScheduler } from "./retry-scheduler.js";
 import {
   type AttemptPolicy,
   type ClientViewOfHosts,
   clientClosedError,
   deploymentChangedError,
   RetryingCall,
-} from "./attempts.js";
-import { ObjectAttemptPolicy, type ObjectShardLocator } from "./object-attempt.js";
-import { OverloadedShards } from "./overloaded-shards.js";
-import { type MethodName, QuickMethodTracker } from "./quick-methods.js";
-import type { ShardReadOptions } from "./read-options.js";
-import { RetryScheduler } from "./retries.js";
+} from "./retrying-call.js";
 import { OpenedKeyspaces, type ShardKeyspace } from "./shard-keyspace.js";
 import type { ShardRegistry } from "./shard-registry.js";
 import { mayRetryInSession, type SessionCalls, ShardSession } from "./shard-session.js";
@@ -86,7 +86,7 @@ export class ShardClient {
   readonly #unfollow: (() => void) | undefined;
   #ranking: HostRanking;
   #epoch = 0;
-  readonly #check = new IgnoredOptionWarner("ShardClient");
+  readonly #check = new OptionCheck("ShardClient");
   readonly #hosts: ClientViewOfHosts;
   readonly #objectShards: ObjectShardLocator = {
     locate: (shardId, key) => this.locate?.(shardId, key) ?? shardId,
@@ -165,7 +165,7 @@ export class ShardClient {
 
   /** Calls an object through the leader's host (object-attempt.ts). @internal */
   callObject(call: ObjectCall, options?: ClientCallOptions): Promise<ObjectAnswer> {
-    return this.#try(call.shardId, options, new ObjectAttemptPolicy(this.#objectShards, call, options?.signal));
+    return this.#try(call.shardId, options, new ObjectAttempt(this.#objectShards, call, options?.signal));
   }
 
   /** Like `callObject`, but passes the result to `settler` instead of allocating a promise. @internal */
@@ -175,7 +175,7 @@ export class ShardClient {
     signal: AbortSignal | undefined,
     settler: Settler<ObjectAnswer>,
   ): void {
-    const attempt = new ObjectAttemptPolicy(this.#objectShards, call, signal);
+    const attempt = new ObjectAttempt(this.#objectShards, call, signal);
     new RetryingCall(this.#hosts, call.shardId, signal, attempt).start(timeoutMs, settler);
   }
 
@@ -361,7 +361,7 @@ export class ShardClient {
       deletionOf: (shardId, canWait) =>
         this.deletionOf?.(shardId, canWait) ?? this.#keyspaces?.deletionOf(shardId, canWait),
       retries: new RetryScheduler(env),
-      quickMethods: new QuickMethodTracker(),
+      quickMethods: new QuickMethods(),
       overloaded: new OverloadedShards(),
     };
   }
@@ -447,7 +447,7 @@ export class ShardClient {
   }
 
   /**
-   * Returns the method name under which `QuickMethodTracker` tracks whether the reads of this shard are answered
+   * Returns the method name under which `QuickMethods` tracks whether the reads of this shard are answered
    * quickly. The queries of a state machine are opaque, so all queries of an app count as one method.
    */
   #lookupOf(shardId: ShardId): MethodName {

@@ -6,7 +6,7 @@
  * old ones may still answer.
  */
 
-import { IgnoredOptionWarner } from "../../access/option-check.js";
+import { OptionCheck } from "../../access/option-check.js";
 import { hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../codec/slots.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
@@ -154,7 +154,7 @@ class RoutedKeyspace implements ShardKeyspace {
   readonly #owner: OpenedKeyspaces;
   readonly #slots: SlotMap;
   readonly #watches = new Set<OpenWatch>();
-  readonly #check = new IgnoredOptionWarner("ShardKeyspace");
+  readonly #check = new OptionCheck("ShardKeyspace");
   /** The number of `ready` calls that are waiting or have succeeded. */
   #users = 0;
 

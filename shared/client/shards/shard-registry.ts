@@ -8,7 +8,7 @@
  */
 
 import { Access, type ClientAccess, clientEnvOf } from "../../access/index.js";
-import { IgnoredOptionWarner } from "../../access/option-check.js";
+import { OptionCheck } from "../../access/option-check.js";
 import { pause } from "../../env/env.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { isOpError, OpError } from "../../errors.js";
@@ -18,10 +18,10 @@ import type { RegistryChange, RegistryHost, RegistryShard } from "../../types/co
 import type { HostId, ShardId } from "../../types/ids.js";
 import { NODE_HOST_SERVICE, registryChangeFromWire } from "../../wire/index.js";
 import { fetchHostDeploymentId } from "../hosts/ask-host.js";
-import { MonitoredHostConnection } from "../hosts/connection.js";
+import { HostCallSender } from "../hosts/call-sender.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import { HostFinder } from "../hosts/host-finder.js";
-import { HostCallSender } from "../hosts/host-link.js";
+import { MonitoredHostConnection } from "../hosts/monitored-connection.js";
 import { DEFAULT_TIMEOUT_MS, retryPauseMs, UNREACHABLE_RETRY_MAX_MS } from "../hosts/timing.js";
 
 /** Selects shards. A shard must match all given fields. */
@@ -63,7 +63,7 @@ export class ShardRegistry {
    */
   #timeOffsetMs: number;
   #lastError: OpError;
-  readonly #check = new IgnoredOptionWarner("ShardRegistry");
+  readonly #check = new OptionCheck("ShardRegistry");
 
   private constructor(addresses: readonly string[], access: ClientAccess | Access) {
     this.access = Access.of(access);

@@ -12,7 +12,7 @@ import { isOpError, type OpError } from "../../errors.js";
 import type { Index } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import { GRPC_CHANNEL_OPTIONS } from "../../wire/channel.js";
-import { SilentHostError } from "../hosts/connection.js";
+import { SilentHostError } from "../hosts/monitored-connection.js";
 import { retryPauseMs } from "../hosts/timing.js";
 
 type Value = WatchedValue<Uint8Array | undefined>;

@@ -3,14 +3,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { OpError } from "../../errors.js";
 import { SilenceError } from "../hosts/call-stream.js";
-import { PerCallSilentHostTracker } from "./silent-hosts.js";
+import { SilentHosts } from "./silent-hosts.js";
 
 const LATE = new SilenceError({ isAnswered: false });
 const DOWN = new OpError("DL_ERR_UNREACHABLE", "", { outcome: "rejected" });
 const FOLLOWS = new OpError("DL_ERR_NOT_LEADER");
 
-function afterTwoLateHosts(): PerCallSilentHostTracker {
-  const silent = new PerCallSilentHostTracker();
+function afterTwoLateHosts(): SilentHosts {
+  const silent = new SilentHosts();
   for (const address of ["a", "b"]) silent.note(address, LATE);
   return silent;
 }
@@ -22,7 +22,7 @@ test("after two silent hosts only these get the call", () => {
 });
 
 test("an abort is DL_ERR_CANCELED once an attempt may have been applied, however many hosts are silent", () => {
-  const silent = new PerCallSilentHostTracker();
+  const silent = new SilentHosts();
   const endOf = (given: "DL_ERR_ABORTED" | "DL_ERR_CANCELED"): string => {
     const { code, outcome } = silent.explain(new OpError(given)) as OpError;
     return `${code} ${outcome}`;
@@ -51,7 +51,7 @@ test("a silent host that was restarted still counts", () => {
 });
 
 test("a host whose answer comes after the timeout was only slow", () => {
-  const silent = new PerCallSilentHostTracker();
+  const silent = new SilentHosts();
   const attempt = { isAnswered: false };
   silent.note("a", new SilenceError(attempt));
   silent.note("b", LATE);
@@ -62,7 +62,7 @@ test("a host whose answer comes after the timeout was only slow", () => {
 });
 
 test("a host that responds while it has the call counts only once it stops responding", () => {
-  const silent = new PerCallSilentHostTracker();
+  const silent = new SilentHosts();
   let isResponsive = true;
   silent.note("a", new SilenceError({ isAnswered: false }, () => isResponsive));
   silent.note("b", LATE);
@@ -72,7 +72,7 @@ test("a host that responds while it has the call counts only once it stops respo
 });
 
 test("an abandoned attempt makes the outcome unknown, unless its host rejects it later", () => {
-  const silent = new PerCallSilentHostTracker();
+  const silent = new SilentHosts();
   const attempt = { isAnswered: false };
   const last = new OpError("DL_ERR_NOT_LEADER");
   silent.note("a", new SilenceError(attempt, () => true));

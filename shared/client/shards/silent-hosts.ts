@@ -16,7 +16,7 @@ import { SilenceError } from "../hosts/call-stream.js";
 const HOSTS_MAX = 2;
 
 /** Records which hosts stopped responding during one call, and limits the hosts on which the call is retried. */
-export class PerCallSilentHostTracker {
+export class SilentHosts {
   /** The hosts that have not answered an attempt, and the errors of these attempts. */
   readonly #silent = new Map<string, OpError>();
   /**

@@ -9,9 +9,9 @@ import { invalidArgument } from "../../input/arguments.js";
 import { FOLLOW_OPTION_NAMES, parseFollowStartPosition } from "../../objects/cursor.js";
 import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../../objects/definition.js";
 import type { CollectionName, FollowedRow, FollowOptions } from "../../objects/follow.js";
-import { BrowserCallQueue } from "./calls.js";
+import { BrowserCallQueue } from "./call-queue.js";
+import { type Address, type ConnectionState, GatewayLink, type SocketClass } from "./gateway-link.js";
 import { HANDLE_IDENTITY, type HandleIdentity, IS_LOGGED_OUT } from "./internals.js";
-import { type Address, type ConnectionState, GatewayLink, type SocketClass } from "./link.js";
 import { BROWSER_CALL_TIMEOUT_MAX_MS, type ObjectMethodInvocation, type WelcomeMessage } from "./protocol.js";
 import { decodeAnswerOrThrow } from "./replies.js";
 import { BrowserSubscriptions } from "./subscriptions.js";
@@ -20,7 +20,7 @@ import { encodeBrowserValue } from "./values.js";
 export { isOpError, OpError } from "../../errors.js";
 export type { ObjectHandle, ObjectWatch } from "../../objects/definition.js";
 export { isRefusal, Refusal } from "../../objects/refusal.js";
-export type { Address, ConnectionState, Socket, SocketClass } from "./link.js";
+export type { Address, ConnectionState, Socket, SocketClass } from "./gateway-link.js";
 
 /** Options of the browser client's `connect`. */
 export interface BrowserOptions {

@@ -151,7 +151,7 @@ export interface FailureReply {
 /**
  * A piece of a large encoded reply. A browser delivers only whole messages. Without parts, a client would receive
  * nothing while a large reply arrives, and could not tell a slow link from a dead link. `lane` identifies the server's
- * send queue (gateway/sender.ts). The parts of one lane arrive in order, and other messages may come between them.
+ * send queue (gateway/reply-sender.ts). The parts of one lane arrive in order, and other messages may come between them.
  */
 export interface ReplyPart {
   readonly kind: "part";

@@ -11,8 +11,8 @@
 import { OpError } from "../../errors.js";
 import { type FollowPosition, formatFollowCursor, rowWithCursor } from "../../objects/cursor.js";
 import type { ObjectWatch } from "../../objects/definition.js";
+import { type GatewayLink, jittered } from "./gateway-link.js";
 import { type FollowPositionEmitter, ON_FOLLOW_POSITION } from "./internals.js";
-import { type GatewayLink, jittered } from "./link.js";
 import {
   type Answer,
   type FailureReply,

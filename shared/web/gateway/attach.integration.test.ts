@@ -14,8 +14,8 @@ import { TestCa } from "../../../test/kit/certificates.js";
 import { collect, listening, pageOf, RawPage, socketsOf, userOf, webServer } from "../../../test/kit/pages.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
+import { GatewayLink } from "../browser/gateway-link.js";
 import { connect, isRefusal } from "../browser/index.js";
-import { GatewayLink } from "../browser/link.js";
 import { SUBSCRIPTION_WINDOW_BYTES } from "../browser/protocol.js";
 
 const banned = new Set<string | undefined>();

@@ -12,7 +12,7 @@ import { errorText } from "../../errors.js";
 import { parseOrigin } from "../../input/origins.js";
 import { isRefusal } from "../../objects/refusal.js";
 import { CLOSE_CODE_NOT_LOGGED_IN, WEBSOCKET_SUBPROTOCOL } from "../browser/protocol.js";
-import { BrowserConnection, CLOSE_CODES, closeOrTerminateWebSocket } from "./connection.js";
+import { BrowserConnection, CLOSE_CODES, closeOrTerminateWebSocket } from "./browser-connection.js";
 import { GatewayCollectionFollows } from "./feeds.js";
 import type { GatewayContext } from "./route.js";
 import { GatewayWatches } from "./watches.js";

@@ -33,9 +33,9 @@ import { unwrapAnswer } from "../../objects/handle.js";
 import { encodeValue } from "../../objects/value.js";
 import { decodeWatchAnswer } from "../../objects/watch-codec.js";
 import type { FollowRowsReply } from "../browser/protocol.js";
-import { encodeReplyFrame } from "./frames.js";
-import type { ServerSubscription } from "./outlet.js";
+import { encodeReplyFrame } from "./frame-writer.js";
 import type { GatewayContext } from "./route.js";
+import type { ServerSubscription } from "./server-subscription.js";
 
 /**
  * If an object is removed or created between the feed's read and a reader's individual read, the two disagree about the

@@ -3,7 +3,7 @@
  * so that no client can flood the log.
  */
 import type { Env, Logger } from "../../env/env.js";
-import { createOncePerMinuteLogLimiter } from "../../env/line-budget.js";
+import { createOncePerMinuteLogLimiter } from "../../env/log-rate-limiter.js";
 
 /**
  * The statistics of one `attach` gateway about its browser clients (pages). `pages`, `watches` and `upstreams` are

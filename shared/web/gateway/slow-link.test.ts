@@ -7,7 +7,7 @@ import { collection, defineObject, type PageLimits } from "../../../nodehost/obj
 import { collect, pageOf, RawPage, socketsOf, userOf, webServer } from "../../../test/kit/pages.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
-import { ReplySender } from "./sender.js";
+import { ReplySender } from "./reply-sender.js";
 
 const banned = new Set<string>();
 const Room = defineObject("room", {

@@ -14,8 +14,8 @@ import { OpError } from "../../errors.js";
 import type { Message } from "../../objects/message.js";
 import type { ObjectAnswer } from "../../objects/port.js";
 import { decodeWatchAnswer } from "../../objects/watch-codec.js";
-import type { ServerSubscription } from "./outlet.js";
 import type { GatewayContext } from "./route.js";
+import type { ServerSubscription } from "./server-subscription.js";
 
 interface Shared {
   readonly readers: Set<ServerSubscription>;

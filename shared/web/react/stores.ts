@@ -11,9 +11,9 @@ import { backoffMs } from "../../backoff.js";
 import type { ErrorCode } from "../../errors.js";
 import type { ObjectWatch } from "../../objects/definition.js";
 import { isRefusal } from "../../objects/refusal.js";
+import { jittered } from "../browser/gateway-link.js";
 import type { BrowserClient } from "../browser/index.js";
 import { IS_LOGGED_OUT } from "../browser/internals.js";
-import { jittered } from "../browser/link.js";
 import { encodeBrowserValue } from "../browser/values.js";
 import type { HookDataSource } from "./sources.js";
 

@@ -4,7 +4,7 @@
  */
 
 import { CallStreams, type CallsDuplex } from "../../../nodehost/grpc/call-streams.js";
-import { ObjectService } from "../../../nodehost/grpc/object-calls.js";
+import { ObjectService } from "../../../nodehost/grpc/object-service.js";
 import type { App, NodeHost } from "../../../nodehost/index.js";
 import { hostEnvOrDefault } from "../../../nodehost/objects/host.js";
 import { objectCalls } from "../../../nodehost/objects.js";

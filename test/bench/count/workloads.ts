@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { type App, noOpSession } from "../../../nodehost/index.js";
 import { defineObject, objectApp } from "../../../nodehost/objects.js";
-import { CallIdAllocator } from "../../../shared/client/objects/call-ids.js";
+import { CallIds } from "../../../shared/client/objects/call-ids.js";
 import { Route } from "../../../shared/client/objects/route.js";
 import { hashKeyToSlot } from "../../../shared/codec/slots.js";
 import { createObjectHandle, type HandleTransport } from "../../../shared/objects/handle.js";
@@ -69,7 +69,7 @@ export async function prepare({ callers, payloadBytes }: Workload): Promise<Run>
 async function deposits(): Promise<{ deployment: Deployment; call: Call }> {
   const deployment = await Deployment.open(objectApp("accounts", [Account]), KEYSPACE_SHARDS);
   const route = new Route(deployment.connect(), TIMEOUT_MS);
-  const ids = new CallIdAllocator(deployment.cluster.env.wallClockMs, deployment.cluster.env.now);
+  const ids = new CallIds(deployment.cluster.env.wallClockMs, deployment.cluster.env.now);
   const transport: HandleTransport = {
     call: (message) => route.command(ids, 1 + (hashKeyToSlot(message.key) % KEYSPACE_SHARDS), message),
     watch: () => assert.fail("nothing is watched"),

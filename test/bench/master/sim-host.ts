@@ -2,7 +2,7 @@
  * A simulated host: reports through the real master client what a host with that many replicas would report. Its
  * replicas are only rows. When another host dies, they report it as missing, and followers take over from its leaders.
  */
-import { HostAgent } from "../../../nodehost/agent/agent.js";
+import { HostAgent } from "../../../nodehost/agent/host-agent.js";
 import { NatsMasterClient } from "../../../nodehost/agent/nats-master-client.js";
 import type { IMasterClient } from "../../../nodehost/api/imaster-client.js";
 import type { Bus } from "../../../shared/bus/port.js";

@@ -2,7 +2,7 @@
  * The real log behind its append queue, for append.ts. Measures everything between the updates of a turn and the
  * callback that reports them as durable.
  */
-import { WalQueue } from "../../../nodehost/engine/common/wal-queue.js";
+import { WalQueue } from "../../../nodehost/engine/wal/wal-queue.js";
 import { createLmdbCheckpointFactory } from "../../../nodehost/logdb/lmdb-checkpoint.js";
 import type { WalLogDb } from "../../../nodehost/logdb/wal-logdb.js";
 import { openWalLogDb } from "../../../nodehost/logdb/wal-open.js";

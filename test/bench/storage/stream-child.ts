@@ -8,7 +8,7 @@ import { open } from "node:fs/promises";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import type { SnapshotSendEvent } from "../../../nodehost/engine/common/events.js";
+import type { SnapshotSendEvent } from "../../../nodehost/engine/ports/events.js";
 import { NodeHost, noOpSession } from "../../../nodehost/index.js";
 import { serveTask } from "./child.js";
 import { CountingMachine } from "./machine.js";

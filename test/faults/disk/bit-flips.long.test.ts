@@ -8,7 +8,7 @@ import { cpSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { encodeKvCommand, encodeKvText } from "../../../nodehost/apps/kv/kv-codec.js";
-import { KvDiskStateMachine } from "../../../nodehost/apps/kv-disk/kv-disk.js";
+import { KvDiskMachine } from "../../../nodehost/apps/kv-disk/kv-disk-machine.js";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { Hosts, KV, SHARD } from "../../kit/hosts.js";
 import { tempDir } from "../../kit/temp.js";
@@ -153,7 +153,7 @@ test("P48: a damaged row of the checkpoint store is reported with file and key, 
 /** The directory of a kv-disk machine as a killed process leaves it, so that the next start checks all pages. */
 async function machineDirectory(t: TestContext): Promise<string> {
   const directory = await tempDir();
-  const machine = new KvDiskStateMachine(directory);
+  const machine = new KvDiskMachine(directory);
   await machine.open();
   const command = (i: number): Uint8Array =>
     encodeKvCommand({

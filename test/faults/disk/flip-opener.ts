@@ -6,7 +6,7 @@
 import { createHash } from "node:crypto";
 import { createInterface } from "node:readline";
 import { dataPathsOf, readIdentity } from "../../../nodehost/api/index.js";
-import { KvDiskStateMachine } from "../../../nodehost/apps/kv-disk/kv-disk.js";
+import { KvDiskMachine } from "../../../nodehost/apps/kv-disk/kv-disk-machine.js";
 import { createLmdbCheckpointFactory } from "../../../nodehost/logdb/lmdb-checkpoint.js";
 import type { RecoveredReplica } from "../../../nodehost/logdb/port.js";
 import type { WalLogDb } from "../../../nodehost/logdb/wal-logdb.js";
@@ -95,7 +95,7 @@ async function readReplica(replica: RecoveredReplica, { logDb, paths, reported }
 
 /** Opens a kv-disk machine and digests all its pairs, by writing a snapshot. */
 async function openMachine(directory: string): Promise<Opened> {
-  const machine = new KvDiskStateMachine(directory);
+  const machine = new KvDiskMachine(directory);
   const index = await machine.open();
   try {
     const hash = createHash("sha256");

@@ -5,7 +5,7 @@
  */
 import { decodeKvAnswer, encodeKvQuery, encodeKvText } from "../../../nodehost/apps/index.js";
 import { type App, type DataOptions, type NodeHost, noOpSession } from "../../../nodehost/index.js";
-import type { SimFault } from "../../../nodehost/testkit/files/sim-files.js";
+import type { SimFault } from "../../../nodehost/testkit/files/sim-disk.js";
 import { errorText, FatalStorageError, isOpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { diskKvApp } from "../../sim/hosts/disk-kv.js";

@@ -5,8 +5,8 @@
  * no Date may be stored.
  */
 import assert from "node:assert/strict";
-import { ApplicationCodeInvoker } from "../../../nodehost/objects/run/application.js";
-import { OutcomeBuilder } from "../../../nodehost/objects/run/command-batch.js";
+import { AppInvoker } from "../../../nodehost/objects/run/app-invoker.js";
+import { OutcomeBuilder } from "../../../nodehost/objects/run/outcome-builder.js";
 import {
   encodeFeatureLevelEntry,
   FEATURE_LEVEL_3,
@@ -29,7 +29,7 @@ const CALL = { key: OBJECT.key, args: encodeValue([], "arguments") };
 const PLACE = /state\b.*[.[]|state (would|is|has|refers)|context\.state|after remove\(\)/;
 
 const PRESENT = {
-  Application: ApplicationCodeInvoker,
+  Application: AppInvoker,
   defineObject,
   encodeEntry: encodeOutcomesEntry,
   encodeValue,
@@ -60,7 +60,7 @@ export class Differential {
   #command = new Command(0);
   readonly #subject: Subject;
   readonly #onHuge: (() => void) | undefined;
-  readonly #application: ApplicationCodeInvoker;
+  readonly #application: AppInvoker;
   readonly #definition: ObjectDefinition;
 
   /** `onHuge` is called before a command that exhausts the heap unless the subject refuses it. */

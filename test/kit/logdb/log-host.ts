@@ -15,7 +15,7 @@ import {
 import type { WalLogDb } from "../../../nodehost/logdb/wal-logdb.js";
 import { openWalLogDb, type WalLogDbOptions } from "../../../nodehost/logdb/wal-open.js";
 import { decodeSegmentList, segmentFileName } from "../../../nodehost/logdb/wal-segments.js";
-import { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
+import { SimDisk } from "../../../nodehost/testkit/files/sim-disk.js";
 import {
   hardStateOf,
   makeEntryBlock,

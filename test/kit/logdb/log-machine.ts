@@ -6,7 +6,7 @@
 
 import type { WalLogDb } from "../../../nodehost/logdb/wal-logdb.js";
 import { openWalLogDb } from "../../../nodehost/logdb/wal-open.js";
-import { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
+import { SimDisk } from "../../../nodehost/testkit/files/sim-disk.js";
 import { ManualClock } from "../manual-clock.js";
 import { SimCheckpointDisk } from "./sim-checkpoint.js";
 

@@ -7,7 +7,7 @@ import type {
   SnapshotSource,
   StateMachine,
 } from "../../../nodehost/rsm/state-machine.js";
-import type { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
+import type { SimDisk } from "../../../nodehost/testkit/files/sim-disk.js";
 import { readWholeFile } from "../../../shared/files/port.js";
 import { textOf } from "./rsm-kit.js";
 

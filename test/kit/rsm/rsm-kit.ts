@@ -11,7 +11,7 @@ import type {
   StateMachine,
 } from "../../../nodehost/rsm/state-machine.js";
 import type { RsmListener, SnapshotStore, StateMachineWithKind } from "../../../nodehost/rsm/types.js";
-import { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
+import { SimDisk } from "../../../nodehost/testkit/files/sim-disk.js";
 import { crc32 } from "../../../shared/codec/crc32.js";
 import { isOpError, type OpError } from "../../../shared/errors.js";
 import { BlockBuilder, type EntryBlock, type EntrySession, EntryType, sealBlock } from "../../../shared/raft/block.js";

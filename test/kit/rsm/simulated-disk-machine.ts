@@ -10,7 +10,7 @@ import type {
   SnapshotSink,
   SnapshotSource,
 } from "../../../nodehost/rsm/state-machine.js";
-import type { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
+import type { SimDisk } from "../../../nodehost/testkit/files/sim-disk.js";
 import { readWholeFile } from "../../../shared/files/port.js";
 import { type Rig, rig, textOf } from "./rsm-kit.js";
 

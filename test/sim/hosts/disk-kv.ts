@@ -3,7 +3,7 @@
  * replaces one file with the list of applied commands and the index of the last one. The real one is
  * nodehost/apps/kv-disk.
  */
-import { KvMachine } from "../../../nodehost/apps/kv/kv.js";
+import { KvMachine } from "../../../nodehost/apps/kv/kv-machine.js";
 import type {
   App,
   OnDiskStateMachine,

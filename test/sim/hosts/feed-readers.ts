@@ -12,10 +12,10 @@
  * - No log is much larger than that bound.
  */
 import assert from "node:assert/strict";
-import { FEED_PAGE_LIMITS } from "../../../nodehost/objects/admin/feed-page.js";
+import { FEED_PAGE_LIMITS } from "../../../nodehost/objects/admin/feed-page-builder.js";
 import { decodeFeedPosition } from "../../../nodehost/objects/admin/feed-position.js";
-import { ChangeFeedReader, type FeedKeyspaceAccess } from "../../../shared/client/objects/feed.js";
 import { decodeFeedCursor } from "../../../shared/client/objects/feed-cursor.js";
+import { type FeedKeyspaceAccess, FeedReader } from "../../../shared/client/objects/feed-reader.js";
 import { isShardSplitError } from "../../../shared/client/objects/successors.js";
 import { exportShards } from "../../../shared/client/objects/transfer.js";
 import { pause } from "../../../shared/env/env.js";
@@ -180,7 +180,7 @@ export class FeedReaders {
     let acknowledged = [...this.#lasting];
     mirror.revisions.clear();
     const isTrimmed = this.#isTrimmed(cursors.at(-1));
-    for await (const batch of new ChangeFeedReader(this.#port(), { after: cursors.at(-1) }, asRecords).batches()) {
+    for await (const batch of new FeedReader(this.#port(), { after: cursors.at(-1) }, asRecords).batches()) {
       assert.ok(!isTrimmed, "a reader continues although its next changes were trimmed");
       mirror.apply(batch.changes);
       cursors.push(batch.cursor);

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { KvMachine } from "../../../nodehost/apps/kv/kv.js";
+import { KvMachine } from "../../../nodehost/apps/kv/kv-machine.js";
 import { collection, defineObject } from "../../../nodehost/objects.js";
 import { MEMORY_USE, type StateMachineMemory } from "../../../shared/types/heap.js";
 import { ObjectShards } from "../../kit/object-shards.js";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { encodeKvCommand, encodeKvText, kvApp } from "../../../nodehost/apps/index.js";
-import type { KvMachine } from "../../../nodehost/apps/kv/kv.js";
+import type { KvMachine } from "../../../nodehost/apps/kv/kv-machine.js";
 import { type App, noOpSession } from "../../../nodehost/index.js";
 import { pause, silentLogger } from "../../../shared/env/env.js";
 import { MEMORY_USE, type StateMachineMemory } from "../../../shared/types/heap.js";

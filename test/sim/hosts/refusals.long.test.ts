@@ -7,7 +7,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
 import type { Parts } from "../../../nodehost/api/parts.js";
 import { encodeKvCommand, encodeKvText } from "../../../nodehost/apps/index.js";
-import { LeadershipHandovers } from "../../../nodehost/engine/hand-over.js";
+import { Handovers } from "../../../nodehost/engine/replica/handovers.js";
 import { isOpError, noOpSession, OpError } from "../../../nodehost/index.js";
 import { defineObject } from "../../../nodehost/objects.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -69,7 +69,7 @@ test("each combination of shortages gives the answer in refusals.txt", async (t)
   }
   const { engine, logDb } = Reflect.get(host, "parts") as Parts;
   const replicas = shardIds.map((shardId) => engine.replica(shardId) ?? assert.fail());
-  const handovers = t.mock.method(LeadershipHandovers.prototype, "begin", () => {});
+  const handovers = t.mock.method(Handovers.prototype, "begin", () => {});
   const metrics = logDb.metrics();
 
   const set = async ({ logRoom, log, reserve, heap, state }: Facts): Promise<void> => {

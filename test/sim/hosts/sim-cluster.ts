@@ -17,7 +17,7 @@ import type { LogDb } from "../../../nodehost/logdb/port.js";
 import { openWalLogDb } from "../../../nodehost/logdb/wal-open.js";
 import type { SegmentSizes } from "../../../nodehost/logdb/wal-segments.js";
 import type { App } from "../../../nodehost/rsm/index.js";
-import { SimDisk, type SimOperation } from "../../../nodehost/testkit/files/sim-files.js";
+import { SimDisk, type SimOperation } from "../../../nodehost/testkit/files/sim-disk.js";
 import { SimDirectory } from "../../../nodehost/testkit/files/sim-node.js";
 import {
   createMemoryLogDb,

@@ -1,7 +1,7 @@
 /** Sliced work on busy hosts gets its share, and costs no leader its term. Real engine; rounds and steps take virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { KvMachine } from "../../../nodehost/apps/kv/kv.js";
+import { KvMachine } from "../../../nodehost/apps/kv/kv-machine.js";
 import { hostEnvOrDefault } from "../../../nodehost/objects/host.js";
 import { HASH_IN_STEPS, type SteppedComputation, type StepScheduler } from "../../../shared/scheduling/sliced.js";
 import { SimCluster, type SimMachine } from "./sim-cluster.js";

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { hostEnvOrDefault } from "../../../nodehost/objects/host.js";
 import { decodeValue, defineObject } from "../../../nodehost/objects.js";
 import { type Logger, silentLogger } from "../../../shared/env/env.js";
-import { LOG_LINES_PER_PERIOD } from "../../../shared/env/line-budget.js";
+import { LOG_LINES_PER_PERIOD } from "../../../shared/env/log-rate-limiter.js";
 import { seedsOf } from "../../kit/volume.js";
 import { SHARD, SimCluster } from "./sim-cluster.js";
 import { CONFIG, SimObjects, shardOf } from "./sim-objects.js";

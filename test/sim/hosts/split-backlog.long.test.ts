@@ -6,7 +6,7 @@ import { runSplitPhaseRequest, type SplitRequestContext } from "../../../nodehos
 import { createSplitHooks } from "../../../nodehost/objects/admin/split-requests.js";
 import { defineObject } from "../../../nodehost/objects.js";
 import type { ObjectCall } from "../../../shared/objects/port.js";
-import { TimeSlicer } from "../../../shared/scheduling/slicer.js";
+import { TimeSlicer } from "../../../shared/scheduling/time-slicer.js";
 import { ELSEWHERE, SplitShards } from "../../kit/split-shards.js";
 
 const Box = defineObject("box", {

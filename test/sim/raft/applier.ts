@@ -4,7 +4,7 @@
  */
 import type { ReadState } from "../../../nodehost/raft/types.js";
 import { applyConfigChange } from "../../../nodehost/rsm/members.js";
-import { SessionTable } from "../../../nodehost/rsm/sessions.js";
+import { SessionTable } from "../../../nodehost/rsm/session-table.js";
 import { type EntryBlock, EntryType } from "../../../shared/raft/block.js";
 import type { SnapshotMeta } from "../../../shared/raft/message.js";
 import type { Index, Term } from "../../../shared/types/ids.js";

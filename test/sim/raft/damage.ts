@@ -11,7 +11,7 @@ import {
   WAL_BLOCK_BYTES,
 } from "../../../nodehost/logdb/wal-format.js";
 import { decodeSegmentList, SEGMENT_LIST_ROW_KEY, segmentFileName } from "../../../nodehost/logdb/wal-segments.js";
-import type { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
+import type { SimDisk } from "../../../nodehost/testkit/files/sim-disk.js";
 import type { Crc32 } from "../../../shared/codec/crc32.js";
 import type { SimCheckpointDisk } from "../../kit/logdb/sim-checkpoint.js";
 import type { Prng } from "./prng.js";

@@ -4,7 +4,7 @@
  * recovers it from a streamed snapshot, which is shrunk afterwards. The real rules of nodehost/rsm/disk-progress.ts run
  * here.
  */
-import { checkStateMachineOpenIndex, OnDiskApplyProgress } from "../../../nodehost/rsm/disk-progress.js";
+import { checkStateMachineOpenIndex, DiskProgress } from "../../../nodehost/rsm/disk-progress.js";
 import { errorText } from "../../../shared/errors.js";
 import type { SnapshotMeta } from "../../../shared/raft/message.js";
 import type { Index } from "../../../shared/types/ids.js";
@@ -15,7 +15,7 @@ import { EventKind } from "./queue.js";
 
 export class DiskSide {
   readonly machine: ModelMachine;
-  readonly progress = new OnDiskApplyProgress();
+  readonly progress = new DiskProgress();
   readonly #node: SimNode;
 
   constructor(node: SimNode, machine: ModelMachine) {

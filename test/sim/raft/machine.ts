@@ -1,6 +1,6 @@
 /**
  * The small replicated state machine of a simulated node: a hash per index and a count of updates. Membership and
- * sessions use the real code (members.ts and sessions.ts in nodehost/rsm/). Each block is decoded once for all nodes,
+ * sessions use the real code (members.ts and session-table.ts in nodehost/rsm/). Each block is decoded once for all nodes,
  * which keeps applying cheap.
  */
 

@@ -13,7 +13,7 @@ import type {
   ReadState,
   SnapshotSendRequest,
 } from "../../../nodehost/raft/types.js";
-import type { SessionTable } from "../../../nodehost/rsm/sessions.js";
+import type { SessionTable } from "../../../nodehost/rsm/session-table.js";
 import type { BlockBody, EntryBlock, EntrySession, EntryType } from "../../../shared/raft/block.js";
 import type { Message, SnapshotMeta } from "../../../shared/raft/message.js";
 import type { Index, ReplicaId, RequestKey, Term, TimeMs } from "../../../shared/types/ids.js";

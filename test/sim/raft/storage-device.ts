@@ -4,7 +4,7 @@
  */
 
 import { decodeSegmentList, SEGMENT_LIST_ROW_KEY } from "../../../nodehost/logdb/wal-segments.js";
-import { SimDisk, type SimFault, type SimOperation } from "../../../nodehost/testkit/files/sim-files.js";
+import { SimDisk, type SimFault, type SimOperation } from "../../../nodehost/testkit/files/sim-disk.js";
 import type { Env } from "../../../shared/env/env.js";
 import { SimCheckpointDisk, type SimCheckpointFault } from "../../kit/logdb/sim-checkpoint.js";
 import type { SimNode } from "./model.js";

@@ -5,8 +5,8 @@
  * may be the append that was in flight, complete. The node continues with the recovered state.
  */
 
-import { WalQueue } from "../../../nodehost/engine/common/wal-queue.js";
-import { AsyncLogReader } from "../../../nodehost/engine/disk/entry-reader.js";
+import { AsyncLogReader } from "../../../nodehost/engine/disk/async-log-reader.js";
+import { WalQueue } from "../../../nodehost/engine/wal/wal-queue.js";
 import type { LogUpdate, RecoveredReplica, ReplicaKey } from "../../../nodehost/logdb/port.js";
 import type { WalLogDb } from "../../../nodehost/logdb/wal-logdb.js";
 import { openWalLogDb } from "../../../nodehost/logdb/wal-open.js";
@@ -169,7 +169,7 @@ export class WalDisk extends DurableState implements NodeDisk {
     this.#installedIndex = this.snapshot?.index ?? 0;
   }
 
-  /** The same first update as nodehost/engine/start.ts writes. */
+  /** The same first update as nodehost/engine/lifecycle/start.ts writes. */
   #firstUpdate(): LogUpdate {
     const initial = this.#node.world.initialMembership;
     const join = this.#initial === undefined;

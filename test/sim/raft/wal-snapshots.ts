@@ -8,7 +8,7 @@ import type { SnapshotHeader } from "../../../nodehost/rsm/snapshot-format.js";
 import { createSnapshotStore, replicaDirectoryName } from "../../../nodehost/rsm/snapshot-store.js";
 import { SnapshotWriter } from "../../../nodehost/rsm/snapshot-writer.js";
 import type { SnapshotStore } from "../../../nodehost/rsm/types.js";
-import type { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
+import type { SimDisk } from "../../../nodehost/testkit/files/sim-disk.js";
 import { ByteReader, ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
 import { crc32 } from "../../../shared/codec/crc32.js";
 import type { Env } from "../../../shared/env/env.js";

@@ -3,7 +3,7 @@
  * With `~` in place of `@`, an `update` waits for that time, as it would for a database. A write appends its tag to a key,
  * so the history checker can tell which writes were applied. Padding makes a write larger, and is not appended.
  */
-import { KvMachine } from "../../../nodehost/apps/kv/kv.js";
+import { KvMachine } from "../../../nodehost/apps/kv/kv-machine.js";
 import type { App, ConcurrentStateMachine } from "../../../nodehost/index.js";
 import { type CommandContext, defineObject } from "../../../nodehost/objects.js";
 import { pause, type Timers } from "../../../shared/env/env.js";

@@ -15,14 +15,14 @@ import {
   encodeKvText,
 } from "../../../nodehost/apps/index.js";
 import { type App, type NodeHost, noOpSession } from "../../../nodehost/index.js";
-import { CallerTimeoutEstimator } from "../../../nodehost/objects/http/hang-ups.js";
+import { CallerTimeoutEstimator } from "../../../nodehost/objects/http/caller-timeout-estimator.js";
 import { DiskObjectMachine } from "../../../nodehost/objects/state/disk-machine.js";
 import { TableCache } from "../../../nodehost/objects/table/slot-cache.js";
 import { objectApp, objectCalls } from "../../../nodehost/objects.js";
 import type { OnDiskStateMachineEnv } from "../../../nodehost/rsm/state-machine.js";
 import { defined } from "../../../shared/assert.js";
 import { ShardClient, ShardRegistry, type ShardSession } from "../../../shared/client/index.js";
-import { connectWithAccess } from "../../../shared/client/objects/connect.js";
+import { connectWithAccess } from "../../../shared/client/objects/keyspace-client.js";
 import type { ObjectClient } from "../../../shared/client/objects/object-client.js";
 import type { Env } from "../../../shared/env/env.js";
 import { isOpError, type OpError } from "../../../shared/errors.js";

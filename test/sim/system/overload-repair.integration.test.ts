@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { noOpSession } from "../../../nodehost/index.js";
-import { ShardJobQueue } from "../../../shared/scheduling/shard-queue.js";
+import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import { kvPut, SHARD } from "../hosts/sim-cluster.js";
 import { drawOptions } from "./options.js";
 import { SystemRun } from "./seeded-run.js";
@@ -18,7 +18,7 @@ test("M18: a slow follower stays during an overload, and is replaced if it is st
   const voters = () => [...(ledger.newest(SHARD)?.voters.values() ?? [])].map((hostId) => system.numberOf(hostId));
   const leader = ledger.leaderOf(SHARD) ?? assert.fail();
   const follower = voters().find((number) => number !== leader) ?? assert.fail();
-  const queue = new ShardJobQueue(cluster.host(leader).slicer.calls, SHARD);
+  const queue = new ShardQueue(cluster.host(leader).slicer.calls, SHARD);
   const queries = cluster.env.timers.every(50, () => {
     const slowQuery = () => cluster.machine(leader).block(10);
     for (let i = 0; i < 12; i++) queue.call(slowQuery, { deadlineMs: world.nowMs + 500 }).catch(() => {});

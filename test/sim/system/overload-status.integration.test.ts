@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { describeOverloadedHosts } from "../../../master/views/overload-notes.js";
 import { buildHostListReply } from "../../../master/views/views.js";
-import { ShardJobQueue } from "../../../shared/scheduling/shard-queue.js";
+import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import { SHARD } from "../hosts/sim-cluster.js";
 import { drawOptions } from "./options.js";
 import { SystemRun } from "./seeded-run.js";
@@ -20,7 +20,7 @@ test("the masters and the metrics name an overloaded host and its hot shard, unt
   const view = () => system.leader()?.master.loop.view() ?? assert.fail();
   assert.deepEqual(describeOverloadedHosts(view()), []);
 
-  const queue = new ShardJobQueue(host.slicer.calls, SHARD);
+  const queue = new ShardQueue(host.slicer.calls, SHARD);
   const load = cluster.env.timers.every(50, () => {
     const slowQuery = () => cluster.machine(system.numberOf(host.hostId)).block(20);
     for (let i = 0; i < 8; i++) queue.call(slowQuery, { deadlineMs: world.nowMs + 500 }).catch(() => {});

@@ -8,7 +8,7 @@
  */
 import type { NodeHost } from "../../../nodehost/index.js";
 import type { App } from "../../../nodehost/rsm/index.js";
-import type { SimOperation } from "../../../nodehost/testkit/files/sim-files.js";
+import type { SimOperation } from "../../../nodehost/testkit/files/sim-disk.js";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import type { DiskSpace } from "../../../shared/files/port.js";
 import { reservedFreeBytes } from "../../../shared/types/disk-state.js";

@@ -11,7 +11,7 @@ import { grpcScrubHostCalls } from "../../../master/loop/scrubber.js";
 import type { ReportedMasterMembership } from "../../../master/members/index.js";
 import { kvApp } from "../../../nodehost/apps/index.js";
 import type { App, HostListeners, NodeHost, NodeHostOptions } from "../../../nodehost/index.js";
-import { SimBroker } from "../../../nodehost/testkit/bus/sim-bus.js";
+import { SimBroker } from "../../../nodehost/testkit/bus/sim-broker.js";
 import { Access, type ApiNetwork } from "../../../shared/access/index.js";
 import type { Bus } from "../../../shared/bus/port.js";
 import type { Env } from "../../../shared/env/env.js";

@@ -9,7 +9,7 @@ import { featureLevelNoteLines, type PlanView } from "../../../master/plan/index
 import { buildHostListReply } from "../../../master/views/views.js";
 import { encodeKvCommand, encodeKvText } from "../../../nodehost/apps/index.js";
 import { type NodeHostOptions, noOpSession, readIdentity } from "../../../nodehost/index.js";
-import { SimBroker } from "../../../nodehost/testkit/bus/sim-bus.js";
+import { SimBroker } from "../../../nodehost/testkit/bus/sim-broker.js";
 import type { Bus } from "../../../shared/bus/port.js";
 import { silentLogger } from "../../../shared/env/env.js";
 import { FEATURE_LEVEL_MAX, PEER_FEATURE_LEVEL_MIN, versionOfLevel } from "../../../shared/types/features.js";

@@ -8,7 +8,7 @@
  * including the tags for non-JSON types.
  */
 import { crc32 } from "node:zlib";
-import type { FullRecordChange } from "../../../../shared/client/objects/feed.js";
+import type { FullRecordChange } from "../../../../shared/client/objects/feed-reader.js";
 import { escapeJsonForDisplay } from "../../../../shared/codec/json-text.js";
 import { EXPORT_PAGE_LIMITS } from "../../../../shared/objects/operations.js";
 import { encodeSortableNumber, type RowKey } from "../../../../shared/objects/order.js";

@@ -1,7 +1,7 @@
 /** `object export --from --at`: exports the objects as of one mark of an archive, without masters or hosts. */
 
 import { basename, dirname } from "node:path";
-import type { FullRecordChange } from "../../../../shared/client/objects/feed.js";
+import type { FullRecordChange } from "../../../../shared/client/objects/feed-reader.js";
 import { invalidArgument } from "../../../../shared/input/arguments.js";
 import { roundedDurationText } from "../../../../shared/text/duration.js";
 import { ArchiveExportBuilder } from "./export-builder.js";

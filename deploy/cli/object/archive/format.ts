@@ -8,7 +8,7 @@
  */
 import { crc32 } from "node:zlib";
 import { valueToJson } from "../../../../nodehost/objects.js";
-import type { FullRecordChange, FullRecordChangeBatch } from "../../../../shared/client/objects/feed.js";
+import type { FullRecordChange, FullRecordChangeBatch } from "../../../../shared/client/objects/feed-reader.js";
 import { formatIsoTime } from "./time.js";
 
 /** The version of the archive's file format. */

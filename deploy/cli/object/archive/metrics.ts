@@ -1,6 +1,6 @@
 /** The metrics of an archiver, which `object changes --http-address` serves. */
 import type { HttpServer } from "../../../../shared/access/http.js";
-import { MS_PER_SECOND, PrometheusTextMetrics } from "../../../../shared/env/text-metrics.js";
+import { MS_PER_SECOND, TextMetrics } from "../../../../shared/env/text-metrics.js";
 import type { Mark } from "./format.js";
 
 /** The state of a running `object changes --to` (an archiver), from which its metrics are computed. */
@@ -12,7 +12,7 @@ export interface ArchiverStatus {
 }
 
 export function renderArchiverMetrics({ keyspace, directory, mark }: ArchiverStatus, nowMs: number): string {
-  const metrics = new PrometheusTextMetrics();
+  const metrics = new TextMetrics();
   const help = "Age of the archive's latest recovery point (mark); infinite if there is none";
   // Use the absolute value: after the clock was set back, a negative age would hide a stuck archiver.
   const ageMs = mark === undefined ? Number.POSITIVE_INFINITY : Math.abs(nowMs - Date.parse(mark.from));

@@ -9,7 +9,7 @@
 import * as fs from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { crc32 } from "node:zlib";
-import type { FullRecordChangeBatch } from "../../../../shared/client/objects/feed.js";
+import type { FullRecordChangeBatch } from "../../../../shared/client/objects/feed-reader.js";
 import { isOldestBaseExpired } from "./base-times.js";
 import {
   ARCHIVE_FILE_PATTERN,

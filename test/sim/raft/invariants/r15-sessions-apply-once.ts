@@ -5,7 +5,7 @@
  * With on-disk machines a replica may report an answer as lost, but not one that it computed itself since its last
  * start or restore.
  */
-import type { SessionTable } from "../../../../nodehost/rsm/sessions.js";
+import type { SessionTable } from "../../../../nodehost/rsm/session-table.js";
 import type { Result } from "../../../../nodehost/rsm/state-machine.js";
 import type { EntrySession } from "../../../../shared/raft/block.js";
 import { SERIES_ID_CLOSE_SESSION, SERIES_ID_OPEN_SESSION } from "../../../../shared/types/session.js";

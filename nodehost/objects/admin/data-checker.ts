@@ -1,0 +1,325 @@
+/**
+ * Checks one stored object, row or task against the definitions of a module. No command and no effect runs.
+ *
+ * Invariant: every reported failure is one that a host would hit too, because it comes from the same function that a
+ * host calls for that item. Mistakes that a host would not notice are reported as warnings.
+ */
+import { isDeepStrictEqual } from "node:util";
+import { MalformedError } from "../../../shared/codec/bytes.js";
+import { isOpError } from "../../../shared/errors.js";
+import type { ObjectDefinition } from "../../../shared/objects/define.js";
+import type { RowKey } from "../../../shared/objects/order.js";
+import { checkArguments, WrongArguments } from "../../../shared/objects/schemas.js";
+import {
+  copyValue,
+  decodeValue,
+  EXACT_ENCODING,
+  encodeWith,
+  isPlain,
+  type PlainObject,
+  type PlainObjectOrArray,
+} from "../../../shared/objects/value.js";
+import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
+import { indexValueOf, initialOrMigratedStateOf } from "../run/app-invoker.js";
+import { indexDeclarationOf } from "../run/declarations.js";
+import { drumlineErrorMessageOf, thrownTextAndStack } from "../run/failures.js";
+import { objectTooNewReason, taskTooNewReason } from "../run/gate.js";
+import { decodeAndCheckArguments, type Methods, methodsOf } from "../run/method.js";
+import { isDiscardableEffectResult, stateTooLargeReason } from "../run/outcome-builder.js";
+import { hasCollectionMigration, migrateAndEncodeRow } from "../run/row-migration.js";
+import { INDEX_FAILURE_MARKER } from "../state/data-changes.js";
+import { Mistake } from "../state/draft-node.js";
+import { type IndexSet, isSameIndex, type StoredIndex } from "../state/index-sets.js";
+import { bytesOfRow, type StoredObject, valueOfRow, versionOfRow } from "../state/stored-object.js";
+import { type Ask, effectNameOfTask, isEffectOrResult, TaskKind } from "../state/task.js";
+import { type EffectTask, qualifiedMethodName, type Task } from "../state/task-store.js";
+import {
+  StoredDataFindings,
+  type StoredItemProblem,
+  type StoredItemProblemCause,
+  type StoredItemRef,
+} from "./findings.js";
+
+/** Identifies a stored row's collection, and the object that owns the collection. */
+export interface StoredCollectionRef extends Pick<StoredItemRef, "type" | "key" | "name"> {
+  /** The type version that is assumed for rows which store no version themselves. */
+  readonly baseVersion: number;
+}
+
+const KINDS = {
+  [TaskKind.Message]: "message",
+  [TaskKind.Ask]: "message",
+  [TaskKind.Reply]: "reply",
+  [TaskKind.Timer]: "timer",
+  [TaskKind.Expiry]: "timer",
+  [TaskKind.Effect]: "effect",
+  [TaskKind.Result]: "result",
+  [TaskKind.Alarm]: "alarm",
+} as const;
+
+const REMEDIES = {
+  unstable: "each read migrates anew, so make random values and times in a command",
+  repeated: "it changes a value that it has converted: give migrate one step for each version, as in { 2: (old) => … }",
+  drops: "it ignores the version that wrote the value: give migrate one step for each version, as in { 2: (old) => … }",
+  stale: "the stored value differs from the new one: raise the version of the index",
+  unconverted: "several older versions wrote rows: give the collection a migrate, which is {} if all have one form",
+} as const;
+/** How long to wait between two runs of a `migrate`, so that `Date.now()` returns a different value. */
+const TICK_MS = 2;
+
+/** Converts a state or row from one version to another. */
+type Convert<Value> = (value: Value, from: number, to: number) => Value;
+
+/** Checks stored objects, rows and tasks against the object definitions of a new release, and collects the findings. */
+export class DataChecker {
+  readonly findings = new StoredDataFindings();
+  readonly checked = { objects: 0, rows: 0, work: 0 };
+  /** The number of checked objects and rows for which a `migrate` was called. */
+  readonly migrated = { objects: 0, rows: 0 };
+  /** The stored item for which application code was last called. If that code hangs, this item is reported. */
+  current: StoredItemRef | undefined;
+  readonly #definitions: ReadonlyMap<string, ObjectDefinition>;
+  readonly #methods: ReadonlyMap<string, Methods>;
+  /**
+   * The stored indexes of the shard being checked that the new release would keep instead of rebuilding, by type.
+   * Indexes that are not completely built yet are left out.
+   */
+  readonly keptIndexes = new Map<string, readonly StoredIndex[]>();
+  /**
+   * The stored version of the first outdated value that the checks have met. There is one entry for the states of each
+   * type, and one for the rows of each collection. A value is outdated if its version is lower than the module's
+   * version.
+   */
+  readonly #firstVersions = new Map<string, number>();
+  readonly #now: () => number;
+
+  constructor(definitions: ReadonlyMap<string, ObjectDefinition>, now: () => number) {
+    this.#now = now;
+    this.#definitions = definitions;
+    this.#methods = new Map([...definitions].map(([type, definition]) => [type, methodsOf(definition)]));
+  }
+
+  indexes(type: string, { indexes }: IndexSet): void {
+    const definition = this.#definitions.get(type);
+    if (definition === undefined) return;
+    const declared = indexDeclarationOf(definition, FEATURE_LEVEL_MAX);
+    const isKept = (index: StoredIndex): boolean => isSameIndex(declared, declared.names.indexOf(index.name), index);
+    this.keptIndexes.set(
+      type,
+      indexes.filter((index) => index.next === undefined && isKept(index)),
+    );
+  }
+
+  object(stored: StoredObject): void {
+    const { type, key } = stored;
+    const place: StoredItemRef = { kind: "object", type, key, name: "" };
+    this.checked.objects += 1;
+    const definition = this.#definitions.get(type);
+    const state = definition && this.#state(place, stored, definition);
+    if (definition === undefined) this.#missing(place, `type ${type}`);
+    if (definition === undefined || state === undefined) return;
+    for (const name of Object.keys(definition.indexes ?? {})) {
+      const value = this.#try({ ...place, name }, "index", () => indexValueOf(definition, name, state));
+      const start = this.keptIndexes.get(type)?.find((index) => index.name === name)?.start;
+      if (value === undefined || start === undefined) continue;
+      const kept = stored.refs?.entries.find((entry) => entry.startsWith(start))?.slice(start.length) ?? "";
+      if (kept !== value && kept !== INDEX_FAILURE_MARKER) this.#warn({ ...place, name }, "stale");
+    }
+  }
+
+  #state(place: StoredItemRef, stored: StoredObject, definition: ObjectDefinition): PlainObjectOrArray | undefined {
+    const newer = objectTooNewReason("command", stored, definition);
+    if (newer !== undefined) return void this.findings.add(place, { cause: "newer", error: newer });
+    if (stored.version === definition.version || definition.migrate === undefined) return stored.state;
+    this.migrated.objects += 1;
+    return this.#migrate(place, stored.state, [stored.version, definition.version], (old, from, to) => {
+      const state = initialOrMigratedStateOf(
+        { ...stored, state: old, version: from },
+        { ...definition, version: to },
+        FEATURE_LEVEL_MAX,
+      );
+      const error = stateTooLargeReason(stored.type, encodeWith(state, "state", EXACT_ENCODING).length);
+      if (error !== undefined) throw new Mistake(error);
+      return state;
+    });
+  }
+
+  /**
+   * Migrates `old` from version `from` to version `to`, and warns unless the migration has these properties:
+   * - A second run gives the same result.
+   * - Migrating the result from `to` to `to + 1` leaves it unchanged. Otherwise the next release would convert the
+   *   already converted value again.
+   */
+  #migrate<Value>(
+    place: StoredItemRef,
+    old: Value,
+    [from, to]: [number, number],
+    convert: Convert<Value>,
+  ): Value | undefined {
+    const value = this.#try(place, from > to ? "newer" : "migrate", () => convert(old, from, to));
+    if (value === undefined) return undefined;
+    if (this.#firstVersion(place, from) === undefined) for (const endMs = this.#now() + TICK_MS; this.#now() < endMs; );
+    try {
+      if (!isDeepStrictEqual(convert(old, from, to), value)) this.#warn(place, "unstable");
+      else if (!isDeepStrictEqual(convert(value, to, to + 1), value)) this.#warn(place, "repeated");
+      // If the migration has dropped data, that may be intended. To find out, migrate `old` again as if it already had
+      // version `to`. A correct `migrate` (one step per version, or one that checks `from`) then leaves `old` as it is.
+      // If the data is dropped again, `migrate` ignores the version, and gets a warning.
+      else if (drops(old, value) && isDeepStrictEqual(convert(old, to, to + 1), value)) this.#warn(place, "drops");
+    } catch {
+      // Ignore an error in these extra runs. A `migrate` that throws corrupts nothing, and the error is reported when
+      // the stored data is checked against the next version.
+    }
+    return value;
+  }
+
+  /**
+   * Returns the entry of `#firstVersions` for this type's states or this collection's rows. If there is no entry yet,
+   * it records `version` and returns undefined.
+   */
+  #firstVersion({ type, name }: StoredItemRef, version: number): number | undefined {
+    const first = this.#firstVersions.get(`${type} ${name}`);
+    if (first === undefined) this.#firstVersions.set(`${type} ${name}`, version);
+    return first;
+  }
+
+  #warn(place: StoredItemRef, cause: keyof typeof REMEDIES): void {
+    this.findings.add(place, { cause, isWarning: true, error: REMEDIES[cause] });
+  }
+
+  row({ type, key, name, baseVersion }: StoredCollectionRef, item: RowKey, row: string): void {
+    const place: StoredItemRef = { kind: "row", type, key, name, item };
+    this.checked.rows += 1;
+    const definition = this.#definitions.get(type);
+    // The missing type has already been reported for the row's object.
+    if (definition === undefined) return;
+    if (!Object.hasOwn(definition.collections ?? {}, name)) {
+      const error = `the module has no collection ${type}.${name}, so its rows stay stored but cannot be read`;
+      this.findings.add(place, { cause: "missing", isWarning: true, error });
+      return;
+    }
+    const from = versionOfRow(row, baseVersion);
+    const isOlder = from < definition.version;
+    if (from === definition.version) return;
+    if (isOlder && !hasCollectionMigration(definition, name)) {
+      const isMixed = (this.#firstVersion(place, from) ?? from) !== from;
+      if (isMixed && definition.migrate !== undefined) this.#warn(place, "unconverted");
+      return;
+    }
+    if (isOlder) this.migrated.rows += 1;
+    this.#migrate(place, decodeValue(bytesOfRow(valueOfRow(row))), [from, definition.version], (old, of, version) =>
+      decodeValue(
+        migrateAndEncodeRow({ ...definition, version }, name, { key: item, value: copyValue(old), from: of }),
+      ),
+    );
+  }
+
+  task(task: Task): void {
+    this.checked.work += 1;
+    // An expiry runs no code.
+    if (task.kind === TaskKind.Expiry) return;
+    const place = placeOf(task);
+    const definition = this.#definitions.get(task.type);
+    const newer = taskTooNewReason({ definitions: this.#definitions }, task, undefined);
+    if (newer !== undefined) this.findings.add(place, { cause: "newer", error: newer });
+    else if (task.kind === TaskKind.Effect) this.#effect(place, task, definition);
+    else {
+      const methods = this.#methods.get(task.type);
+      const method = (task.kind === TaskKind.Result ? methods?.results : methods?.named)?.get(task.name);
+      if (method !== undefined) this.#try(place, "arguments", () => decodeAndCheckArguments(task, method));
+      else if (!isDiscardableEffectResult(task, definition)) this.#missing(place, qualifiedMethodName(task));
+    }
+    if (task.kind === TaskKind.Ask) this.#reply(task);
+  }
+
+  /**
+   * Checks the command that will receive the reply to an ask (a message that expects a reply). The reply does not exist
+   * yet, but the ask names its command.
+   */
+  #reply({ asker: { type, key }, label: name }: Ask): void {
+    if (this.#methods.get(type)?.named.has(name) !== true)
+      this.#missing({ kind: "reply", type, key, name }, `${type}.${name}`);
+  }
+
+  /**
+   * Checks a stored effect. Arguments that fail the new schemas are only a warning, because a host would still run the
+   * effect. Hosts validate the arguments only once, when a command calls `start`, and store what the schemas return.
+   */
+  #effect(place: StoredItemRef, task: EffectTask, definition: ObjectDefinition | undefined): void {
+    const { effects = {} } = definition ?? {};
+    const what = `effect ${task.type}.${place.name}`;
+    if (!Object.hasOwn(effects, place.name)) {
+      this.#missing(place, what);
+      return;
+    }
+    const schemas = effects[place.name]?.args;
+    if (schemas === undefined) return;
+    const args = decodeValue(task.args) as unknown[];
+    this.current = place;
+    try {
+      checkArguments(args, schemas, what);
+    } catch (error) {
+      const problem = problemOf("arguments", error);
+      this.findings.add(place, { ...problem, isWarning: true, error: `${problem.error}; run gets them as they are` });
+    }
+  }
+
+  #missing(place: StoredItemRef, what: string): void {
+    this.findings.add(place, { cause: "missing", error: `the module has no ${what}` });
+  }
+
+  #try<T>(place: StoredItemRef, cause: StoredItemProblemCause, run: () => T): T | undefined {
+    this.current = place;
+    try {
+      return run();
+    } catch (error) {
+      return void this.findings.add(place, problemOf(cause, error));
+    }
+  }
+}
+
+/**
+ * True if the migration loses data: a non-empty field or array item of `old` is empty in `next`, or is gone without a
+ * new field that could have taken its value.
+ */
+function drops(old: unknown, next: unknown): boolean {
+  if (Array.isArray(old) && Array.isArray(next)) return old.some((item, at) => drops(item, next[at]));
+  if (!isPlain(old) || !isPlain(next)) return isFilled(old) && !isFilled(next);
+  const onlyIn = (one: PlainObject, other: PlainObject): number =>
+    Object.keys(one).filter((name) => isFilled(one[name]) && !Object.hasOwn(other, name)).length;
+  if (onlyIn(old, next) > onlyIn(next, old)) return true;
+  return Object.keys(old).some((name) => Object.hasOwn(next, name) && drops(old[name], next[name]));
+}
+
+/**
+ * True unless the value is empty. For example, a `migrate` that computes `old.name ?? ""` produces the empty value ""
+ * if `old` has no field `name`.
+ */
+function isFilled(value: unknown): boolean {
+  if (Array.isArray(value) || isPlain(value)) return Object.keys(value).length > 0;
+  return Boolean(value) && Object(value).size !== 0;
+}
+
+function placeOf(task: Task): StoredItemRef {
+  const { type, key, kind } = task;
+  if (isEffectOrResult(task)) return { kind: KINDS[kind], type, key, name: effectNameOfTask(task), item: task.label };
+  return { kind: KINDS[kind], type, key, name: task.name, ...(task.kind === TaskKind.Timer && { item: task.label }) };
+}
+
+function problemOf(cause: StoredItemProblemCause, error: unknown): StoredItemProblem {
+  if (error instanceof WrongArguments && "cause" in error) {
+    const inner = problemOf(cause, error.cause);
+    return { ...inner, error: `${error.message}: ${inner.error}` };
+  }
+  if (
+    error instanceof WrongArguments ||
+    error instanceof Mistake ||
+    error instanceof MalformedError ||
+    isOpError(error)
+  ) {
+    return { cause, error: drumlineErrorMessageOf(error) };
+  }
+  const { text, stack } = thrownTextAndStack(error);
+  const at = stack.split("\n").find((frame) => /:\d+\)?$/.test(frame) && !frame.includes("node:"));
+  return { cause, error: text, ...(at !== undefined && { at }) };
+}

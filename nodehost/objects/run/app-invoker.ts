@@ -1,0 +1,549 @@
+/**
+ * Runs the application's code: commands, queries, alarms, indexes, `authorize` and `migrate`. Nothing here modifies a
+ * stored state, because a command works on a draft and returns its changes. No exception of the application leaves this
+ * file.
+ */
+
+import { MalformedError } from "../../../shared/codec/bytes.js";
+import type { Env } from "../../../shared/env/env.js";
+import type { ErrorHandler } from "../../../shared/env/error-tracker.js";
+import { isDefaultLogger } from "../../../shared/env/fallback-logger.js";
+import { isOpError, OpError } from "../../../shared/errors.js";
+import { isError } from "../../../shared/kinds.js";
+import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
+import { LIMITS } from "../../../shared/limits.js";
+import { copyStateAsStored, isRefusal, type ObjectDefinition, type Refusal } from "../../../shared/objects/define.js";
+import type { FollowedCollection } from "../../../shared/objects/follow.js";
+import { encodeIndexValue } from "../../../shared/objects/order.js";
+import { detectThenableAndIgnoreRejection, WrongArguments } from "../../../shared/objects/schemas.js";
+import {
+  copyValue,
+  EXACT_ENCODING,
+  encodeWith,
+  type PlainObjectOrArray,
+  supportsExactValues,
+  ValueWriter,
+} from "../../../shared/objects/value.js";
+import { formatPropertyPath } from "../../../shared/objects/value-kinds.js";
+import { SlowCallLogger } from "../../../shared/scheduling/slow-calls.js";
+import { errorLogFields } from "../../../shared/text/thrown.js";
+import { FEATURE_LEVEL_MAX, featureLevelNeededMessage, shardSupports } from "../../../shared/types/features.js";
+import { INDEX_FAILURE_MARKER, type IndexDeclaration, type ObjectIndexValues } from "../state/data-changes.js";
+import { applyChanges, Draft } from "../state/draft.js";
+import { Mistake } from "../state/draft-node.js";
+import type { BaseObjectMachine } from "../state/machine.js";
+import { type Answer, AnswerKind } from "../state/outcome.js";
+import type { StoredObject } from "../state/stored-object.js";
+import { openCollectionsForRun } from "./collections.js";
+import {
+  createMethodContext,
+  ENCODER_BYTES_MAX,
+  encodeCallValue,
+  encodeFinalStateChanges,
+  type MethodRun,
+  takeBytesWithinLimit,
+  warnOfUnversionedTasks,
+} from "./context.js";
+import { indexDeclarationOf } from "./declarations.js";
+import { EffectLimiter, type EffectLimiterOptions } from "./effect-host.js";
+import {
+  drumlineErrorMessageOf,
+  ERROR_CHARS_MAX,
+  FailureRecorder,
+  thrownTextAndStack,
+  thrownValueText,
+} from "./failures.js";
+import {
+  decodeAndCheckArguments,
+  type Method,
+  type MethodRunResult,
+  type Methods,
+  type MethodTarget,
+  type MethodTrigger,
+  methodsOf,
+} from "./method.js";
+import { checkRowMigrationSupported, migrateAndEncodeRow, type RowToMigrate } from "./row-migration.js";
+import type { RowsDraft } from "./rows-draft.js";
+import { CollectionWarnings, MethodWarnings } from "./warnings.js";
+import type { Watchdog } from "./watchdog.js";
+
+const NOTHING = new Uint8Array(0);
+const EMPTY = {};
+const NO_COLLECTIONS = Object.freeze({});
+/**
+ * A query gets copies of the state's Maps, Sets and byte arrays. Checking whether the query changed these copies costs
+ * as much as making them. So each query is checked only once in this many runs.
+ */
+const QUERIES_PER_CHECK = 100;
+
+/** The settings of an `AppInvoker`: how it reports errors, and how it limits the application's code. */
+export interface ApplicationOptions {
+  /** Tells callers the text of the application's exceptions. For development. Default false. */
+  readonly showErrors?: boolean;
+  readonly watchdog?: Pick<Watchdog, "begin" | "end" | "close"> | undefined;
+  /** The id of this host, which is recorded with each failure. */
+  readonly hostId?: string;
+  /** Whether replicas count runs per object key. Default false. */
+  readonly countsKeys?: boolean;
+  readonly effects?: EffectLimiterOptions;
+  /** Warns when a command inserts a row that a running `follow` would miss. Meant for tests. Default false. */
+  readonly checksLateRows?: boolean;
+  /** Receives the application's errors. It must not throw. */
+  readonly onError?: ErrorHandler | undefined;
+}
+
+/**
+ * The error for an `authorize` function that has thrown. The details are in a private field, so that they are never
+ * passed on to the caller.
+ */
+export class AuthorizeFailure extends OpError {
+  readonly #answer: Answer;
+
+  constructor(answer: Answer) {
+    super("DL_ERR_COMMAND_FAILED", answer.code);
+    this.#answer = answer;
+  }
+
+  get answer(): Answer {
+    return this.#answer;
+  }
+}
+
+/** The answer of a task that has nothing to do. */
+export const EMPTY_ANSWER: Answer = { kind: AnswerKind.Returned, code: "", value: NOTHING };
+
+/** Runs the application's code on a host, such as commands, queries and `authorize`, and catches its exceptions. */
+export class AppInvoker {
+  readonly failures: FailureRecorder;
+  readonly countsKeys: boolean;
+  readonly effects: EffectLimiter;
+  readonly random: Env["random"];
+  readonly warnings: MethodWarnings;
+  readonly slowCalls: SlowCallLogger;
+  readonly #env: Pick<Env, "random" | "logger">;
+  readonly #options: ApplicationOptions;
+  readonly #rowWarnings: CollectionWarnings;
+  readonly #writer = new ValueWriter(ENCODER_BYTES_MAX);
+  /** The run count of each query; -1 once the query was found to change the state. */
+  readonly #queryRuns = new Map<Method, number>();
+  readonly #methods = new Map<ObjectDefinition, Methods>();
+  readonly #declarations = new Map<
+    ObjectDefinition,
+    { readonly level: number; readonly declaration: IndexDeclaration }
+  >();
+
+  constructor(env: Pick<Env, "random" | "logger">, options: ApplicationOptions) {
+    this.#env = env;
+    this.#options = options;
+    this.#rowWarnings = new CollectionWarnings(env.logger, options.checksLateRows === true);
+    this.random = env.random;
+    this.warnings = new MethodWarnings(env.logger);
+    this.slowCalls = new SlowCallLogger(env.logger);
+    this.failures = new FailureRecorder(options.hostId ?? "", options.onError);
+    this.effects = new EffectLimiter(options.effects ?? {});
+    this.countsKeys = options.countsKeys === true;
+  }
+
+  methods(definition: ObjectDefinition): Methods {
+    let methods = this.#methods.get(definition);
+    if (methods === undefined) {
+      methods = methodsOf(definition);
+      this.#methods.set(definition, methods);
+    }
+    return methods;
+  }
+
+  /**
+   * Calls the type's `authorize`, and returns its verdict. A `Refusal` counts as false. Any other exception is returned
+   * as `thrown`, to be passed to `authorizeFailure`. calls/authorizer.ts decides when to call this.
+   */
+  authorize(
+    definition: ObjectDefinition,
+    { caller, key, name }: { readonly caller?: string | undefined; readonly key: string; readonly name: string },
+    context: { readonly state: PlainObjectOrArray },
+  ): boolean | { readonly thrown: unknown } {
+    if (definition.authorize === undefined) return true;
+    const what = `${definition.name}.authorize`;
+    this.#options.watchdog?.begin(what);
+    try {
+      return requireSync(definition.authorize(caller, key, name, context), what) === true;
+    } catch (thrown) {
+      return isRefusal(thrown) ? false : { thrown };
+    } finally {
+      this.#options.watchdog?.end();
+    }
+  }
+
+  /** Logs an exception that `authorize` has thrown, and returns the error for the caller. */
+  authorizeFailure({ name }: ObjectDefinition, key: string, thrown: unknown): AuthorizeFailure {
+    return new AuthorizeFailure(this.failed(thrown, `${name}.authorize`, key, { logs: this.#logsCalls }));
+  }
+
+  /**
+   * Runs a method on an object, and returns its answer and changes. `sendBlockReason` is asked when the method sends a
+   * message. If the message cannot be sent right now, `sendBlockReason` returns the reason.
+   */
+  run(
+    method: Method,
+    invocation: MethodTrigger,
+    subject: MethodTarget,
+    sendBlockReason?: MethodRun["sendBlockReason"],
+  ): MethodRunResult {
+    const { key } = invocation;
+    const { what, kind } = method;
+    const { indexes, collections } = method.definition;
+    // A query's answer is not stored, so it may use the newest formats, whatever the shard's feature level. This
+    // matters for a new shard, which answers queries before it has raised its feature level.
+    const level = kind === "query" ? FEATURE_LEVEL_MAX : subject.machine.level;
+    const result = unchangedRunResult(EMPTY_ANSWER);
+    let running: MethodRun | undefined;
+    const inherited = inheritedKeys();
+    this.#options.watchdog?.begin(what, invocation.kind !== undefined);
+    try {
+      const given = decodeAndCheckArguments(invocation, method);
+      const state = subject.state(method.definition);
+      const draft = new Draft(state, kind !== "query");
+      const rows = collections === undefined ? undefined : subject.rows();
+      const { random } = this.#env;
+      running = {
+        method,
+        invocation,
+        subject,
+        draft,
+        rows,
+        result,
+        random,
+        warnings: this.warnings,
+        sendBlockReason,
+        ids: undefined,
+        atRemoval: undefined,
+        hasEnded: false,
+      };
+      const context = createMethodContext(
+        running,
+        rows === undefined ? NO_COLLECTIONS : collectionsIn(running, rows, this.#rowWarnings),
+      );
+      const value = requireSync(Reflect.apply(method.run, undefined, [context, ...given]), what);
+      const writer = this.#writer.begin(method.ofAnswer, { exact: false, strict: false, draft }, level);
+      const bytesMax = kind === "query" ? LIMITS.objectQueryBytesMax : LIMITS.objectCallBytesMax;
+      result.answer = {
+        kind: AnswerKind.Returned,
+        code: "",
+        value: takeBytesWithinLimit(bytesMax, writer.value(value)),
+      };
+      draft.close();
+      running.hasEnded = true;
+      const polluted = restorePrototype(inherited);
+      if (polluted !== undefined) throw new Mistake(`${what} has set ${polluted}: keep the keys of callers in a Map`);
+      if (kind === "query") this.#checkQuery(method, draft);
+      else result.changes = encodeFinalStateChanges(context.state, running, this.#writer);
+      result.rowBytes = rows?.bytes ?? 0;
+      if (rows !== undefined && !shardSupports(level, "rowVersions") && mustStoreState(result)) {
+        checkRowMigrationSupported(rows.stored, method.definition);
+      }
+      if (!shardSupports(level, "provenance") && mustStoreState(result)) warnOfUnversionedTasks(running);
+      if (indexes !== undefined && shardSupports(subject.machine.level, "indexes") && mustStoreState(result)) {
+        const next = result.changes === undefined ? state : applyChanges(state, result.changes);
+        result.indexed = this.#indexedOf(method.definition, next, level);
+      }
+      return result;
+    } catch (error) {
+      running?.draft.close();
+      if (running !== undefined) running.hasEnded = true;
+      restorePrototype(inherited);
+      return unchangedRunResult(
+        this.failed(error, what, key, { logs: invocation.kind !== undefined || this.#logsCalls, level }),
+      );
+    } finally {
+      this.#options.watchdog?.end();
+    }
+  }
+
+  /**
+   * Computes the values of these indexes for a state outside of a command. A value that cannot be computed is returned
+   * as `INDEX_FAILURE_MARKER` followed by the reason. With `reports`, the failure is also logged.
+   */
+  indexValues(
+    definition: ObjectDefinition,
+    {
+      key,
+      state,
+      reports,
+    }: { readonly key: string; readonly state: () => PlainObjectOrArray; readonly reports: boolean },
+    names: readonly string[],
+  ): string[] {
+    const type = definition.name;
+    const leftOut = (error: unknown, what: string): string => {
+      const answer = this.failed(error, what, key, { logs: reports });
+      if (reports) this.failures.track(answer, { kind: "index", type, key });
+      return INDEX_FAILURE_MARKER + (answer.code || what);
+    };
+    this.#options.watchdog?.begin(`${type}.indexes`);
+    try {
+      const tree = state();
+      return names.map((name) => {
+        try {
+          return indexValueOf(definition, name, tree);
+        } catch (error) {
+          return leftOut(error, `${type}.indexes.${name}`);
+        }
+      });
+    } catch (error) {
+      const value = leftOut(error, `${type}.migrate`);
+      return names.map(() => value);
+    } finally {
+      this.#options.watchdog?.end();
+    }
+  }
+
+  /**
+   * Converts a row of an older version, using its collection's `migrate`. This is for `follow`. Throws
+   * DL_ERR_COMMAND_FAILED.
+   */
+  migratedRow(definition: ObjectDefinition, { key, collection }: FollowedCollection, row: RowToMigrate): Uint8Array {
+    const what = `${definition.name}.${collection}.migrate`;
+    this.#options.watchdog?.begin(what);
+    try {
+      return migrateAndEncodeRow(definition, collection, row);
+    } catch (error) {
+      throw new OpError("DL_ERR_COMMAND_FAILED", this.failed(error, what, key, { logs: this.#logsCalls }).code);
+    } finally {
+      this.#options.watchdog?.end();
+    }
+  }
+
+  #indexedOf(definition: ObjectDefinition, state: PlainObjectOrArray, level: number): ObjectIndexValues {
+    let known = this.#declarations.get(definition);
+    if (known?.level !== level) {
+      known = { level, declaration: indexDeclarationOf(definition, level) };
+      this.#declarations.set(definition, known);
+    }
+    const { version, names, versions } = known.declaration;
+    return { version, names, versions, values: names.map((name) => indexValueOf(definition, name, state)) };
+  }
+
+  /**
+   * Checks that a query has not changed the state. A changed Date throws. A changed Map, Set or Uint8Array only logs a
+   * warning, because the answer may still be right, for example if the query only sorts a list inside a Map.
+   */
+  #checkQuery(method: Method, draft: Draft): void {
+    draft.checkDates();
+    const runs = this.#queryRuns.get(method) ?? 0;
+    if (runs === -1) return;
+    const hasChanged = runs % QUERIES_PER_CHECK === 0 && draft.hasChangedCopies();
+    this.#queryRuns.set(method, hasChanged ? -1 : runs + 1);
+    if (!hasChanged) return;
+    const message = "a query changes a Map, Set or Uint8Array of the state, which is not stored: use a command";
+    this.#env.logger.warn({ method: method.what }, message);
+  }
+
+  /** Converts a value that the application has thrown into an answer. An exception is logged unless `logs` is false. */
+  failed(error: unknown, what: string, key: string, { logs = true, level = FEATURE_LEVEL_MAX } = {}): Answer {
+    try {
+      return {
+        error,
+        ...(isRefusal(error) ? this.#refused(error, what, key, level) : this.#threw(error, what, key, logs)),
+      };
+    } catch {
+      // Inspecting the thrown value has itself thrown, from a getter or a proxy.
+      return {
+        ...failedAnswer(`${what}, ${this.#logged(error, what, key, logs)}`),
+        thrown: thrownTextAndStack(error),
+        error,
+      };
+    }
+  }
+
+  /**
+   * Whether to log the exceptions of calls. False if callers see the errors (`showErrors`) and no logger is configured.
+   * The default logger would only print the error that the caller already gets.
+   */
+  get #logsCalls(): boolean {
+    return this.#options.showErrors !== true || !isDefaultLogger(this.#env.logger);
+  }
+
+  #threw(error: unknown, what: string, key: string, logs: boolean): Answer {
+    if (error instanceof WrongArguments) {
+      const text = "cause" in error ? `${error.message}, ${this.#logged(error.cause, what, key, logs)}` : error.message;
+      return {
+        ...failedAnswer(text, AnswerKind.WrongArguments),
+        ...("cause" in error && { thrown: thrownTextAndStack(error.cause), error: error.cause }),
+      };
+    }
+    // A Drumline error, for example from a call that an effect has made. Its code and cause become the failure message.
+    if (isOpError(error) && error.code !== "DL_ERR_INVALID_ARGUMENT")
+      return { ...failedAnswer(drumlineErrorMessageOf(error)), thrown: thrownTextAndStack(error) };
+    if (error instanceof Mistake || error instanceof MalformedError || isOpError(error))
+      return failedAnswer(drumlineErrorMessageOf(error));
+    const isClone = isError(error) && error.name === "DataCloneError";
+    const hint = isClone ? "; the state is a proxy: copy it with copyValue, not with structuredClone" : "";
+    return {
+      ...failedAnswer(`${what}, ${this.#logged(error, what, key, logs)}${hint}`),
+      thrown: thrownTextAndStack(error),
+    };
+  }
+
+  #refused(refusal: Refusal, what: string, key: string, level: number): Answer {
+    try {
+      const value = encodeCallValue(refusal.data, `the data of refusal ${refusal.code}`, level, this.#writer);
+      return { kind: AnswerKind.Refused, code: refusal.code, value };
+    } catch (cause) {
+      return isRefusal(cause) ? this.#refused(cause, what, key, level) : this.failed(cause, what, key);
+    }
+  }
+
+  /**
+   * Logs an exception of the application, and returns what the caller may see: an error id, plus the exception's text
+   * if `showErrors` is set.
+   */
+  #logged(error: unknown, what: string, key: string, logs = true): string {
+    const errorId = this.#env.random.hex(4);
+    if (logs)
+      this.#env.logger.error({ errorId, method: what, key, ...errorLogFields(error) }, "a command or query failed");
+    return this.#options.showErrors === true ? `${errorId}: ${thrownValueText(error)}` : errorId;
+  }
+}
+
+/** Builds the answer of a failed run. The text is truncated to `ERROR_CHARS_MAX`. */
+export function failedAnswer(text: string, kind: number = AnswerKind.Failed): Answer {
+  return { kind, code: text.slice(0, ERROR_CHARS_MAX).toWellFormed(), value: NOTHING };
+}
+
+/** Returns a `MethodRunResult` that has this answer and changes nothing. */
+export function unchangedRunResult(answer: Answer): MethodRunResult {
+  return {
+    answer,
+    changes: undefined,
+    rowBytes: 0,
+    indexed: undefined,
+    removed: false,
+    alarmMs: undefined,
+    alarmProvenance: undefined,
+    sent: undefined,
+    sentBytes: 0,
+    taskChanges: undefined,
+    startedBytes: 0,
+    isAwaited: false,
+  };
+}
+
+/**
+ * True if the run must store the object's state. That includes a run that only changes rows, sets an alarm or a timer,
+ * starts an effect, or sends a message that expects a reply. The object must then exist, even with its initial state.
+ */
+export function mustStoreState({ removed, changes, rowBytes, alarmMs, isAwaited }: MethodRunResult): boolean {
+  return !removed && (changes !== undefined || rowBytes > 0 || isAwaited || typeof alarmMs === "number");
+}
+
+/**
+ * Computes a state's encoded value for one index, or "" if the state has no value in that index. Throws what the
+ * application throws.
+ */
+export function indexValueOf(definition: ObjectDefinition, name: string, state: PlainObjectOrArray): string {
+  const what = `the value of index ${definition.name}.${name}`;
+  const draft = new Draft(state, false, "an index function");
+  const value = requireSync(definition.indexes?.[name]?.(draft.state as never), what);
+  draft.checkDates();
+  return value === undefined ? "" : encodeIndexValue(value, what);
+}
+
+function collectionsIn(running: MethodRun, rows: RowsDraft, warnings: CollectionWarnings): object {
+  const { method, subject, draft, result } = running;
+  const check = (what: string, writes: boolean): void => {
+    if (running.hasEnded) throw new Mistake(`${method.what} has ended, so it cannot use ${what}`);
+    if (!writes) return;
+    if (method.kind === "query") throw new Mistake(`${method.what} calls ${what}, but a query cannot change rows`);
+    if (result.removed) throw new Mistake(`${method.what} calls ${what} after remove(): call remove() last`);
+    if (!shardSupports(subject.machine.level, "collections"))
+      throw new Mistake(featureLevelNeededMessage(what, "collections"));
+  };
+  return openCollectionsForRun(method.definition, {
+    method,
+    warnings,
+    rows,
+    draft,
+    check,
+    level: subject.machine.level,
+  });
+}
+
+/** The enumerable keys of `Object.prototype`. Usually there are none. */
+function inheritedKeys(): readonly string[] {
+  let keys: readonly string[] = EMPTY_LIST;
+  for (const key in EMPTY) keys = pushOrCreate(keys, key);
+  return keys;
+}
+
+/**
+ * Undoes prototype pollution: removes the properties that were added to `Object.prototype`, and returns the name of one
+ * of them.
+ *
+ * Pollution can happen when a method uses a caller's string as a property key. The key can reach the prototype through
+ * an object in a Map, or through `constructor`. Even an object that the application created without a prototype is at
+ * risk, because version 0.2 stored such objects with a prototype.
+ */
+function restorePrototype(before: readonly string[]): string | undefined {
+  let added: string | undefined;
+  for (const key in EMPTY) {
+    if (before.includes(key)) continue;
+    Reflect.deleteProperty(Object.prototype, key);
+    added = `Object.prototype${formatPropertyPath([key])}`;
+  }
+  return added;
+}
+
+function requireSync(value: unknown, what: string): unknown {
+  if (!detectThenableAndIgnoreRejection(value)) return value;
+  throw new Mistake(`${what} returned a promise, but must be synchronous: do asynchronous work in an effect`);
+}
+
+/**
+ * Returns an error message if the shard's indexes were built by a newer version of the type than this host has. This
+ * can happen only below feature level 4.
+ */
+export function indexesTooNewReason(
+  { data }: BaseObjectMachine,
+  { name, version }: ObjectDefinition,
+): string | undefined {
+  const needed = data.indexes.get(name)?.version ?? 0;
+  if (needed <= version) return undefined;
+  const ways = `deploy version ${needed} again, release this code as version ${needed + 1}, or`;
+  const level = featureLevelNeededMessage("going back", "indexVersions");
+  return `version ${needed} made the indexes of ${name}, and this host has version ${version}: ${ways} upgrade Drumline (${level})`;
+}
+
+/**
+ * Returns an error message if a shard at this feature level cannot store the state. `initialOrMigratedStateOf` does not
+ * check that, because a query or an index may use an initial or migrated state that is never stored.
+ */
+export function explainUnstorableState(level: number, state: PlainObjectOrArray, type: string): string | undefined {
+  try {
+    if (!shardSupports(level, "dates")) encodeWith(state, `${type}: state`, EXACT_ENCODING, level);
+    return undefined;
+  } catch (error) {
+    return drumlineErrorMessageOf(error);
+  }
+}
+
+/**
+ * Returns an object's state for the definition's version: the initial state if the object does not exist, or the
+ * migrated state if another version wrote it.
+ */
+export function initialOrMigratedStateOf(
+  stored: StoredObject | undefined,
+  definition: ObjectDefinition,
+  level: number,
+): PlainObjectOrArray {
+  const { name, version, initial, migrate } = definition;
+  const exact = supportsExactValues(level);
+  // `strict` rejects a state with parts that encoding would lose, such as a getter. It is off for the initial state,
+  // because `defineObject` has already warned about such parts.
+  if (stored === undefined) return copyStateAsStored(initial(), `${name}: the initial state`, { exact, strict: false });
+  if (stored.version === version || migrate === undefined) return stored.state;
+  const copy = copyValue(stored.state);
+  const migrated = requireSync(
+    Reflect.apply(migrate, undefined, [copy, stored.version, { key: stored.key }]),
+    `${name}.migrate`,
+  );
+  return copyStateAsStored(migrated, `${name}: the migrated state`, { exact, strict: true });
+}

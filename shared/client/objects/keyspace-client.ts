@@ -1,0 +1,425 @@
+/**
+ * Implements `connect`, which lets any Node program call replicated objects. The program needs the addresses of only
+ * some hosts, because those hosts know which shards have the objects, and which hosts run the shards.
+ */
+
+import { Access, type ClientAccess, clientEnvOf, type OwnHost } from "../../access/index.js";
+import { CALL_OPTION_NAMES, OptionCheck } from "../../access/option-check.js";
+import { hashKeyToSlot } from "../../codec/slots.js";
+import { createPureJsEnv, sleep } from "../../env/plain-env.js";
+import { copyError, isOpError, OpError } from "../../errors.js";
+import { isApiAddress, splitCommaList } from "../../input/host-port.js";
+import type { OptionNames } from "../../input/option-names.js";
+import {
+  CallWarningDeduplicator,
+  type OnWarning,
+  warnOfUnknownOptionsOfKeysMethod,
+} from "../../objects/call-warnings.js";
+import {
+  checkObjectKey,
+  isObjectDefinition,
+  type ObjectDefinition,
+  type ObjectHandle,
+  type ObjectWatch,
+} from "../../objects/define.js";
+import { type FindOptions, findAcrossShards, type Hit, type IndexName } from "../../objects/find.js";
+import { type CollectionName, type FollowedRow, followCollection, parseFollowOptions } from "../../objects/follow.js";
+import { createObjectHandle, type HandleTransport } from "../../objects/handle.js";
+import type { Message } from "../../objects/message.js";
+import {
+  type CallShardOperation,
+  createShardOperationCaller,
+  type ObjectShardStatus,
+} from "../../objects/operations.js";
+import type { IndexInput } from "../../objects/order.js";
+import type { ObjectAnswer } from "../../objects/port.js";
+import type { ShardId } from "../../types/ids.js";
+import type { WatchedValue } from "../../types/watched-value.js";
+import { type Attachment, attachGateway, type WebServer } from "../../web/gateway/attach.js";
+import type { AttachOptions } from "../../web/gateway/options.js";
+import type { ClientCallOptions } from "../hosts/host-client.js";
+import { ShardClient } from "../shards/shard-client.js";
+import { ShardRegistry } from "../shards/shard-registry.js";
+import { SlotMap } from "../shards/slot-map.js";
+import { Administration } from "./administration.js";
+import { CallIds } from "./call-ids.js";
+import { createFindPageReaders, createFollowTransport, withRowPagePrefetch } from "./data-calls.js";
+import { objectExistsByListingKeys, objectExistsForUser, readExistsCallerOption } from "./exists.js";
+import { createIndexRetrySchedule } from "./find-wait.js";
+import { deriveIdempotentClientIds } from "./idempotency-key.js";
+import type { ClientConnections } from "./inspect.js";
+import type { FeedClient } from "./object-client.js";
+import {
+  type ClientFollowOptions,
+  checkObjectOptionsWithCaller,
+  type HandleOptions,
+  readCallerOption,
+} from "./object-options.js";
+import { InFlightPageWindow } from "./page-window.js";
+import { createBrowserUserRoute, createServerRouteForUser, Route } from "./route.js";
+import { askEachShard, readShardPagesWithPrefetch, type SplitSuccessorFinder } from "./successors.js";
+
+const DEFAULT_TIMEOUT_MS = 10_000;
+/** Keys in one page of a listing. */
+const PAGE_KEYS = 1_000;
+
+/** Keyspace, timeout and credentials of a connection made by `connect`. */
+export interface ConnectOptions extends ClientAccess {
+  /** Name of the keyspace that has the objects. Default: the deployment's only keyspace. */
+  readonly keyspace?: string;
+  /** Timeout of `connect` and of each call, in milliseconds. Default 10,000. */
+  readonly timeoutMs?: number;
+}
+
+const CONNECT_OPTIONS: OptionNames<ConnectOptions> = { keyspace: true, timeoutMs: true, tls: true, token: true };
+
+/**
+ * Implements the public `connect`. The public function is documented in nodehost/objects-on-demand.ts, and loads this
+ * file when it is first called.
+ */
+export async function connect(
+  hosts: string | readonly string[],
+  options: ConnectOptions = {},
+  ownHost?: OwnHost,
+): Promise<FeedClient> {
+  const { tls, token } = options;
+  new OptionCheck("connect").names(options, CONNECT_OPTIONS);
+  const addresses = typeof hosts === "string" ? splitCommaList(hosts) : hosts;
+  const wrong = addresses.find((address) => !isApiAddress(address));
+  if (wrong !== undefined) {
+    throw new OpError("DL_ERR_INVALID_ADDRESS", `host is ${JSON.stringify(wrong)}, expected host:port`);
+  }
+  return await connectWithAccess(new Access({ tls, token }, ownHost), addresses, options);
+}
+
+/** Like `connect`, for addresses and options that are already validated. */
+export async function connectWithAccess(
+  access: Access,
+  addresses: readonly string[],
+  { keyspace, timeoutMs = DEFAULT_TIMEOUT_MS, tls }: ConnectOptions,
+): Promise<FeedClient> {
+  const registry = ShardRegistry.create(addresses, access);
+  const shards = new ShardClient(registry);
+  await shards.connectDuring(registry.start({ timeoutMs }), addresses);
+  // Create the map from keys to shards only after the registry has started. With an incomplete registry, the map could
+  // mistake one of several keyspaces for the only keyspace.
+  const slots = new SlotMap(registry, keyspace);
+  const client = new KeyspaceClient(registry, slots, timeoutMs, { isNamed: tls !== undefined, shards });
+  try {
+    await client.ready();
+    return client;
+  } catch (error) {
+    client.close();
+    throw error;
+  }
+}
+
+function nameOf(type: string | ObjectDefinition): string {
+  return isObjectDefinition(type) ? type.name : type;
+}
+
+/**
+ * Asks a host for this client's caller name, which the host takes from the certificate or token. The name is part of
+ * the call id of a command with an idempotency key.
+ */
+async function askCaller(shards: ShardClient, shardId: ShardId, limit: ClientCallOptions): Promise<string | undefined> {
+  try {
+    return await createShardOperationCaller((call) => shards.callObject(call, limit))(shardId, "caller", []);
+  } catch (error) {
+    if (!isOpError(error)) throw error;
+    // The command itself was not sent.
+    throw copyError(error, { outcome: "rejected" });
+  }
+}
+
+/** The client that reaches objects over gRPC. */
+export class KeyspaceClient extends Administration implements FeedClient {
+  readonly #registry: ShardRegistry;
+  readonly #slots: SlotMap;
+  readonly #successors: SplitSuccessorFinder;
+  readonly #shards: ShardClient;
+  readonly #timeoutMs: number;
+  readonly #ids: CallIds;
+  readonly #route: Route;
+  readonly #keyspace = (): string | undefined => this.#slots.keyspace;
+  readonly #transport: HandleTransport = {
+    keyspace: this.#keyspace,
+    call: this.#call.bind(this),
+    watch: this.#watch.bind(this),
+  };
+  readonly #check = new OptionCheck("ObjectClient");
+  readonly #warnings = new CallWarningDeduplicator();
+  /**
+   * The caller name by which the hosts know this client.
+   * - With TLS, the field is undefined until `askCaller` has asked a host for the name.
+   * - Without TLS, the client has no name, so the field is `{ caller: undefined }` from the start.
+   */
+  #identity: { readonly caller: string | undefined } | undefined;
+  readonly #attachments = new Set<Attachment>();
+  readonly #closing = new AbortController();
+
+  /** @internal */
+  constructor(
+    registry: ShardRegistry,
+    slots: SlotMap,
+    timeoutMs: number,
+    { isNamed = false, shards = new ShardClient(registry) },
+  ) {
+    const successors = slots.successorsWithin(timeoutMs);
+    super({
+      successors,
+      links: () => this.#links(),
+      time: () => registry.time(),
+      feed: async () => {
+        const shards = () => slots.ranges(timeoutMs);
+        return {
+          route: this.#route,
+          successors,
+          closed: this.#closing.signal,
+          shards,
+          now: createPureJsEnv().wallClockMs,
+          sleep,
+        };
+      },
+      shardIds: () => this.#shardIds(),
+      shardOf: (key) => this.#shardOf(key),
+      withId: (shardId, use) =>
+        this.#ids.send(shardId, timeoutMs, (id, leftMs) =>
+          use((call) => this.#route.send(call.shardId, call, id, { timeoutMs: leftMs })),
+        ),
+      call: (call) => this.#route.call(call),
+    });
+    this.#identity = isNamed ? undefined : { caller: undefined };
+    this.#registry = registry;
+    this.#slots = slots;
+    this.#shards = shards;
+    this.#shards.locate = slots.locate;
+    this.#shards.isRetired = slots.isRetired;
+    this.#shards.deletionOf = slots.deletionOf;
+    // When a restored keyspace takes over the name of this keyspace, reopen the watches that serve browser clients.
+    // They would otherwise stay on the shards of the former keyspace.
+    slots.onPromotion = () => {
+      for (const attachment of this.#attachments) void attachment.recheck();
+    };
+    this.#successors = successors;
+    this.#timeoutMs = timeoutMs;
+    this.#route = new Route(this.#shards, timeoutMs);
+    const { now, random } = clientEnvOf(registry.access);
+    this.#ids = new CallIds(() => registry.time(), now, random.uuid());
+  }
+
+  /** Resolves when all shards are known. @internal */
+  async ready(): Promise<void> {
+    await this.#shardIds();
+  }
+
+  object<Definition extends ObjectDefinition>(
+    type: string | Definition,
+    key: string,
+    options?: HandleOptions,
+  ): ObjectHandle<Definition> {
+    if (typeof options !== "object" || options === null) {
+      if (options !== undefined)
+        this.#check.ignores("the third argument of object, which is not an object with options");
+      return createObjectHandle(nameOf(type), key, this.#transport);
+    }
+    const checked = checkObjectOptionsWithCaller(options);
+    const { signal, timeoutMs, caller } = checked;
+    const route = caller === undefined ? this.#route : createServerRouteForUser(caller, this.#shards, this.#timeoutMs);
+    return createObjectHandle(nameOf(type), key, {
+      keyspace: this.#keyspace,
+      call: (message) => this.#callWith(route, message, checked),
+      watch: (of, query, left) =>
+        this.#watch(of, query, signal ? AbortSignal.any([signal, left]) : left, { route, timeoutMs }),
+    });
+  }
+
+  async exists(
+    type: string | ObjectDefinition,
+    key: string,
+    options?: ClientCallOptions & { readonly caller?: string | undefined },
+  ): Promise<boolean> {
+    checkObjectKey(key);
+    const caller = readExistsCallerOption(options, this.#check);
+    const { timeoutMs = this.#timeoutMs, signal } = options ?? {};
+    if (caller !== undefined) {
+      const route = createServerRouteForUser(caller, this.#shards, timeoutMs);
+      return await objectExistsForUser(route, await this.#shardOf(key), { type: nameOf(type), key }, signal);
+    }
+    const limit = { timeoutMs, ...(signal === undefined ? {} : { signal }) };
+    for (;;) {
+      const shardId = await this.#shardOf(key);
+      try {
+        return await objectExistsByListingKeys(key, (range) =>
+          this.#shards.listObjects({ shardId, type: nameOf(type), ...range }, limit),
+        );
+      } catch (error) {
+        await this.#successors(shardId, error);
+      }
+    }
+  }
+
+  keys(definition: string | ObjectDefinition, options?: ClientCallOptions): AsyncGenerator<string> {
+    if (options !== undefined)
+      warnOfUnknownOptionsOfKeysMethod(options, Object.keys(CALL_OPTION_NAMES), this.#warnings.at(this.keys));
+    return this.#keys(definition, options);
+  }
+
+  async *#keys(definition: string | ObjectDefinition, options?: ClientCallOptions): AsyncGenerator<string> {
+    const type = nameOf(definition);
+    let hasBegun = false;
+    try {
+      for await (const key of this.#listedKeys(type, options)) {
+        hasBegun = true;
+        yield key;
+      }
+    } catch (error) {
+      const isUnknown = !hasBegun && isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT";
+      const shards = isUnknown ? await this.status().catch(() => []) : [];
+      if (!shards.some(({ objects }) => Object.hasOwn(objects, type))) throw error;
+      yield* this.storedKeys(type);
+    }
+  }
+
+  async *#listedKeys(type: string, options?: ClientCallOptions): AsyncGenerator<string> {
+    const { timeoutMs = this.#timeoutMs, signal } = options ?? {};
+    const limit = { timeoutMs, ...(signal === undefined ? {} : { signal }) };
+    const shardIds = await this.#slots.shards(AbortSignal.timeout(timeoutMs));
+    const window = new InFlightPageWindow();
+    const read = async (shardId: ShardId, after: string | undefined) => {
+      const listing = { shardId, type, limit: PAGE_KEYS, ...(after === undefined ? {} : { after }) };
+      const page = await window.carry(1, this.#shards.listObjects(listing, limit));
+      return { page, next: page.length < PAGE_KEYS ? undefined : page.at(-1) };
+    };
+    for await (const keys of readShardPagesWithPrefetch(this.#successors, shardIds, read, window)) {
+      // The page may have been read before the signal aborted.
+      if (signal?.aborted === true) throw new OpError("DL_ERR_ABORTED");
+      yield* keys;
+    }
+  }
+
+  find<
+    Definition extends ObjectDefinition,
+    Name extends IndexName<Definition> = IndexName<Definition>,
+    Query extends (keyof Definition["queries"] & string) | undefined = undefined,
+  >(
+    type: Definition | string,
+    index: Name,
+    options?: FindOptions<Query, IndexInput>,
+  ): AsyncGenerator<Hit<Definition, Name, Query>> {
+    // Capture the caller's source location for warnings now. The generator runs later, when the caller is off the
+    // stack.
+    const hits = this.#find(type, index, options, this.#warnings.at(this.find));
+    return hits as AsyncGenerator<Hit<Definition, Name, Query>>;
+  }
+
+  async *#find(type: ObjectDefinition | string, index: string, options: unknown, onWarning: OnWarning) {
+    const shards = createFindPageReaders(this.#route, await this.#shardIds(), this.#successors);
+    const rounds = createIndexRetrySchedule(this.#timeoutMs);
+    yield* findAcrossShards(
+      shards,
+      { type: typeof type === "string" ? type : type.name, index, rounds },
+      options,
+      onWarning,
+    );
+  }
+
+  follow<Definition extends ObjectDefinition, Name extends CollectionName<Definition> = CollectionName<Definition>>(
+    type: Definition | string,
+    key: string,
+    collection: Name,
+    options?: ClientFollowOptions,
+  ): ObjectWatch<FollowedRow<Definition, Name>> {
+    const followed = { type: typeof type === "string" ? type : type.name, key, collection };
+    const caller = readCallerOption(options);
+    const shardOf = (of: string) => this.#shardOf(of);
+    const route = caller === undefined ? this.#route : createServerRouteForUser(caller, this.#shards, this.#timeoutMs);
+    const transport = withRowPagePrefetch(createFollowTransport(route, shardOf));
+    const rows = followCollection(transport, followed, parseFollowOptions(options, ["caller"]), {
+      hasEnded: () => this.#isClosed(),
+    });
+    return rows as ObjectWatch<FollowedRow<Definition, Name>>;
+  }
+
+  attach(server: WebServer, options: AttachOptions): Attachment {
+    if (this.#isClosed()) throw new OpError("DL_ERR_CLOSED", "the client is closed", { outcome: "rejected" });
+    const links = { shards: this.#shards, timeoutMs: this.#timeoutMs, shardOf: (key: string) => this.#shardOf(key) };
+    const route = { time: () => this.#registry.time(), as: (caller: string) => createBrowserUserRoute(caller, links) };
+    const attachment = attachGateway(server, options, route, () => this.#attachments.delete(attachment));
+    this.#attachments.add(attachment);
+    return attachment;
+  }
+
+  async status(): Promise<ObjectShardStatus[]> {
+    return await askEachShard(this.#successors, await this.#shardIds(), async (shardId) => {
+      const status = await this.#operate(shardId, "status", undefined);
+      // A shard's status lists the object type versions that each replica has reported, even for removed replicas. The
+      // shard drops such an entry only if it stops the leader from running commands. So filter out the removed replicas
+      // here.
+      const members = this.#registry.shards.get(shardId)?.replicas.map(({ replicaId }) => String(replicaId)) ?? [];
+      return {
+        ...status,
+        versions: Object.fromEntries(Object.entries(status.versions).filter(([id]) => members.includes(id))),
+      };
+    });
+  }
+
+  close(): void {
+    this.#closing.abort();
+    for (const attachment of this.#attachments) void attachment.close();
+    this.#slots.close();
+    this.#shards.close();
+    this.#registry.close();
+  }
+
+  #isClosed(): boolean {
+    return this.#closing.signal.aborted;
+  }
+
+  #links(): ClientConnections {
+    return { registry: this.#registry, shards: this.#shards, timeoutMs: this.#timeoutMs };
+  }
+
+  #shardIds(): Promise<readonly ShardId[]> {
+    return this.#slots.shards(AbortSignal.timeout(this.#timeoutMs));
+  }
+
+  async #shardOf(key: string): Promise<ShardId> {
+    const slot = hashKeyToSlot(key);
+    return this.#slots.known(slot) ?? (await this.#slots.shardOf(slot, AbortSignal.timeout(this.#timeoutMs)));
+  }
+
+  #call(message: Message): Promise<ObjectAnswer> {
+    const known = this.#slots.known(hashKeyToSlot(message.key));
+    if (known !== undefined) return this.#route.command(this.#ids, known, message);
+    return this.#shardOf(message.key).then((shardId) => this.#route.command(this.#ids, shardId, message));
+  }
+
+  async #callWith(route: Route, message: Message, options: HandleOptions): Promise<ObjectAnswer> {
+    const { idempotencyKey, signal, timeoutMs = this.#timeoutMs, caller } = options;
+    const shardId = await this.#shardOf(message.key);
+    if (idempotencyKey === undefined) return await route.command(this.#ids, shardId, message, options);
+    if (caller === undefined) {
+      this.#identity ??= { caller: await askCaller(this.#shards, shardId, { timeoutMs, ...(signal && { signal }) }) };
+    }
+    const names = deriveIdempotentClientIds({ ...message, caller: caller ?? this.#identity?.caller }, [idempotencyKey]);
+    return await route.command(this.#ids, shardId, message, { timeoutMs, signal, names });
+  }
+
+  async *#watch(
+    key: string,
+    query: Uint8Array,
+    signal: AbortSignal,
+    { route = this.#route, timeoutMs }: { readonly route?: Route; readonly timeoutMs?: number | undefined } = {},
+  ): AsyncGenerator<WatchedValue<unknown>> {
+    try {
+      yield* route.watch(await this.#shardOf(key), query, signal, timeoutMs);
+    } catch (error) {
+      if (!this.#isClosed()) throw error;
+    }
+  }
+
+  readonly #operate: CallShardOperation = createShardOperationCaller((call) =>
+    this.#shards.callObject(call, { timeoutMs: this.#timeoutMs }),
+  );
+}
