@@ -1,6 +1,6 @@
 /**
  * Tries each kind of work against each obstacle, on a real replica. What must happen is read from the table in
- * docs/internals/architecture.md, and not from the gate, so a cell changes only if both say so.
+ * docs/internals/objects.md, and not from the gate, so a cell changes only if both say so.
  */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
@@ -209,7 +209,7 @@ async function observe(
 }
 
 function documentedTable(): Record<string, Record<string, string | undefined>> {
-  const page = readFileSync("docs/internals/architecture.md", "utf8");
+  const page = readFileSync("docs/internals/objects.md", "utf8");
   const [table = ""] = page.slice(page.indexOf("| work | paused |")).split("\n\n");
   const [head = [], , ...rows] = table.split("\n").map((line) => line.split(/ ?\| ?/).slice(1, -1));
   const cellsOf = (row: string[]) => Object.fromEntries(head.slice(1).map((name, at) => [name, row[at + 1]]));
