@@ -14,7 +14,7 @@ interface ChangeRequest extends AuditFields {
 
 /**
  * Adds, removes or replaces a master. Rejects with DL_ERR_INVALID_ARGUMENT, DL_ERR_INVALID_ADDRESS, DL_ERR_UNSAFE,
- * DL_ERR_VERSION, DL_ERR_NOT_LEADER or DL_ERR_CONFIG_CHANGE_PENDING.
+ * DL_ERR_VERSION, DL_ERR_REJECTED, DL_ERR_NOT_LEADER or DL_ERR_CONFIG_CHANGE_PENDING.
  */
 export async function changeMasters({ env, master }: AdminContext, request: ChangeRequest) {
   const { action, raftAddress, replaces, dryRun } = request;

@@ -90,7 +90,7 @@ export class RequestedMasterReplacer {
   /**
    * On the leader: records that the master at `raftAddress` is to replace the voter at `oldAddress`. A repeated request
    * changes nothing. Rejects with DL_ERR_VERSION below feature level 10, with DL_ERR_INVALID_ARGUMENT unless another
-   * voter is at `oldAddress`, and with DL_ERR_CONFIG_CHANGE_PENDING during another replacement.
+   * voter is at `oldAddress`, and with DL_ERR_REJECTED during another replacement.
    */
   async request(oldAddress: string, raftAddress: string, dryRun: boolean): Promise<MasterChange> {
     const { store } = this.#options;
@@ -105,7 +105,8 @@ export class RequestedMasterReplacer {
     if (recorded !== undefined && (recorded.oldId !== oldId || recorded.raftAddress !== raftAddress)) {
       const what = `the master at ${recorded.raftAddress} is replacing master ${recorded.oldId}`;
       const next = `wait for that, or run drumline master remove ${recorded.raftAddress} --yes`;
-      throw new OpError("DL_ERR_CONFIG_CHANGE_PENDING", `${what}: ${next}`);
+      // Clients would retry DL_ERR_CONFIG_CHANGE_PENDING until their timeout, but a replacement can wait for an hour.
+      throw new OpError("DL_ERR_REJECTED", `${what}: ${next}`);
     }
     const needed = recorded === undefined && !dryRun;
     const replacement = { raftAddress, oldId, newId, lineage: store.lineage() };

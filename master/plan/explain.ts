@@ -34,10 +34,12 @@ export function explainShard(view: PlanView, nowMs: number, shardId: ShardId): r
   const shard = view.db.shards.get(shardId);
   if (shard === undefined) return [`shard ${shardId} is not known`];
   const { facts, status, wantedOperation } = checkShardAndPlanActions(new PlanContext(view, nowMs, 0), shard);
-  const { name, app, voters, nonVotings } = shard.spec;
+  const { name, app, voters, nonVotings, witnesses } = shard.spec;
   const title = name === "" ? `shard ${shardId}` : `shard ${shardId} (${name})`;
   const state = status.unavailable && status.health === "degraded" ? "unavailable" : status.health;
-  const lines = [`${title} of app ${app}: ${state}, wanted ${pluralize(voters, "voter")}, ${nonVotings} non-voting`];
+  const wanted = [pluralize(voters, "voter"), `${nonVotings} non-voting`];
+  if (witnesses > 0) wanted.push(pluralize(witnesses, "witness", "witnesses"));
+  const lines = [`${title} of app ${app}: ${state}, wanted ${wanted.join(", ")}`];
   const children = findSplitThatRetiredShard(view.db, shardId)?.children.map((child) => child.shardId);
   if (children !== undefined)
     lines.push(`retired: split into shards ${children.join(" and ")}, to which it forwards calls`);

@@ -170,7 +170,7 @@ const nodehost = {
     .toLowerCase()
     .refine(isUuid, { error: "expected a UUID" })
     .optional()
-    .describe("identity of this host; generated at the first start"),
+    .describe("identity of this host, a UUID; generated at the first start"),
   instances: countOrAutoSetting(INSTANCES_MAX)
     .default(1)
     .describe(

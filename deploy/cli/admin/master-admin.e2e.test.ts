@@ -31,7 +31,7 @@ test("the masters finish the replacement of their leader after the command has t
     return /replaces master \d when it has started/.test((await d.status()).replacement);
   });
   const change = { action: "replace", raftAddress: other, replaces: old, reason: "", by: "" };
-  await assert.rejects(d.call(MASTER_SERVICE.changeMasters, change), { code: "DL_ERR_CONFIG_CHANGE_PENDING" });
+  await assert.rejects(d.call(MASTER_SERVICE.changeMasters, change), { code: "DL_ERR_REJECTED" });
   await d.openMasterAt("next", next);
   await eventually("it has ended", async () => {
     const { masters, replacement } = await d.status();
@@ -41,6 +41,12 @@ test("the masters finish the replacement of their leader after the command has t
   });
   // A real master exits when it is removed. This one would keep answering with its last state.
   await d.closeMaster(oldId);
+
+  const third = d.members[oldId % 3]?.raftAddress;
+  assert.match(
+    (await drumline(`master replace ${next} ${third} --dry-run`)).stderr,
+    /already votes.* leaves 2 of 3 masters/,
+  );
 
   const replacing = drumline(`master replace ${next} ${other} --yes`);
   await eventually("it is added", async () => (await d.status()).masters.some((m) => m.raftAddress === other));

@@ -74,6 +74,7 @@ export async function replaceMaster(
     call.output.note(`then start it${howToStart(next)}`);
     if (!dry && flags.wait === true) await untilVoter(call, next, waitMs);
   } else {
+    await warnIfOnlyRemoved(call, { old, next });
     const removesFirst = await isRemovedFirst(call, old);
     // The new master is added without a vote, and the leader promotes it automatically once it has caught up. With
     // `removesFirst`, that promotion must not raise the quorum, so the old master is removed right after the addition.
@@ -115,6 +116,18 @@ async function isRemovedFirst({ admin }: CliContext, raftAddress: string): Promi
   if (!(await isSilent())) return false;
   await sleep(POLL_MS);
   return await isSilent();
+}
+
+/** A new master that already votes is normal if the command is repeated. It can also be a mistyped address. */
+async function warnIfOnlyRemoved(
+  { admin, output }: CliContext,
+  { old, next }: Record<"old" | "next", string>,
+): Promise<void> {
+  const voters = (await admin.detailed.status()).masters.filter((m) => m.role === "voter").map((m) => m.raftAddress);
+  if (!voters.includes(old) || !voters.includes(next)) return;
+  output.note(
+    `warning: ${next} already votes, so this only removes ${old}, and leaves ${voters.length - 1} of ${voters.length} masters`,
+  );
 }
 
 /** Returns the id of the voter at this address, if the feature level lets the masters replace it themselves. */
