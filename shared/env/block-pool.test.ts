@@ -44,6 +44,15 @@ test("after nine in ten blocks are released, compaction frees their slabs in bou
   assert.equal(pool.slabBytes, pool.bytes);
 });
 
+test("a pool that has always been small shrinks no buffer", () => {
+  const pool = new BlockPool(16 * MIB);
+  const blocks = Array.from({ length: 48 }, (_, at) => pool.allocate(256 * (at + 1)));
+  const buffers = blocks.map(({ slab }) => slab.buffer);
+  for (const block of blocks) pool.release(block);
+  for (let step = 0; step < 200; step++) pool.compact();
+  assert.ok(buffers.every(({ byteLength }) => byteLength > 0));
+});
+
 test("compaction keeps pace while all blocks change their size", () => {
   const pool = new BlockPool();
   const blocks = Array.from({ length: 8_192 }, () => pool.allocate(8_192));

@@ -18,6 +18,13 @@ const COMPACTED_BYTES = 8 * 1024 * 1024;
 /** A size class keeps this part of a slab free, until it has had no new block for this many calls of `compact`. */
 const RESERVE = { slabs: 0.5, calls: 100 };
 
+/**
+ * The thread's pool frees nothing until it has once been larger than this. The first time that any buffer shrinks, V8
+ * discards all optimized code that uses typed arrays. A host with little data would lose more memory by that than it
+ * could free.
+ */
+const SMALL_POOL_BYTES = 16 * 1024 * 1024;
+
 /** TypeScript declares resizable buffers only together with methods that Node 20 lacks. */
 type ResizableBuffer = ArrayBuffer & { resize(bytes: number): void };
 const ResizableBuffer = ArrayBuffer as unknown as new (
@@ -139,6 +146,13 @@ export class BlockPool {
   readonly #abandoned = new FinalizationRegistry<Map<unknown, Block>>((blocks) => this.releaseAll(blocks));
   /** `slabBytes` after the last call of `compact`. */
   #compactedSlabBytes = 0;
+  readonly #smallBytes: number;
+  #wasLarge = false;
+
+  /** `compact` does nothing until the slabs have once exceeded `smallBytes`. */
+  constructor(smallBytes = 0) {
+    this.#smallBytes = smallBytes;
+  }
 
   /** The total size of the slabs, including holes and parts that were never used. */
   get slabBytes(): number {
@@ -180,6 +194,8 @@ export class BlockPool {
 
   /** Does a bounded step towards freeing the memory of released blocks. A host calls this ten times a second. */
   compact(): void {
+    this.#wasLarge ||= this.slabBytes > this.#smallBytes;
+    if (!this.#wasLarge) return;
     // Keep pace with allocation. If all blocks change their size class, the old classes must shrink as fast as the new
     // ones grow, and freeing a slab may take moving as much again.
     let bytesLeft = COMPACTED_BYTES + 2 * Math.max(0, this.slabBytes - this.#compactedSlabBytes);
@@ -196,4 +212,4 @@ export class BlockPool {
  * The pool of this thread. It extends V8's heap, which all hosts of a thread share too: `realHeap` counts its blocks
  * as heap, so that they fall under the heap limit.
  */
-export const threadBlockPool = new BlockPool();
+export const threadBlockPool = new BlockPool(SMALL_POOL_BYTES);
