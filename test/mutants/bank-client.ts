@@ -98,8 +98,8 @@ export const CLIENT: readonly Mutant[] = [
   {
     id: "admission-limits-a-log-without-a-queue",
     file: "nodehost/engine/admission/log-window.ts",
-    find: "const isOverloaded = this.#isOverloaded(nowMs) ||",
-    replace: "const isOverloaded = nowMs > 0 ||",
+    find: "const isOverloaded = this.#isOverloaded(nowMs);",
+    replace: "const isOverloaded = nowMs > 0;",
     invariant: "a burst over slow flushes needs more round trips than its timeout allows (O1)",
     tests: ORACLE,
   },

@@ -13,9 +13,12 @@ test("light traffic before a burst does not lower the limit for that burst", () 
   };
   for (let i = 0; i < 40; i++) pass(1_000, 130);
   // The log shows that it can process 7.5 MB per second.
+  pass(1_125_000, 150);
   pass(4_500_000, 600);
   const call = { timeoutMs: 2_000, deadlineMs: nowMs + 2_000 };
   window.enter(++position, 3_000_000, nowMs);
+  // A call that has waited for most of its timeout begins an overload, so the limit applies.
+  assert.equal(window.hasCapacity({ ...call, deadlineMs: nowMs + 300 }, 300_000, nowMs), false);
   assert.equal(window.hasCapacity(call, 300_000, nowMs), true);
   window.enter(++position, 12_000_000, nowMs);
   assert.equal(window.hasCapacity(call, 300_000, nowMs), false);

@@ -25,6 +25,7 @@ import { OVERLOAD_THRESHOLDS } from "../../../shared/overload-thresholds.js";
 import type { CallDeadline } from "../../../shared/types/capacity.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
 import type { FlushCost } from "./flush-cost.js";
+import { ThroughputPlateau } from "./throughput-plateau.js";
 
 /**
  * The target for the queueing delay under overload. A host's target is half of the default election timeout, because
@@ -52,8 +53,6 @@ const NOTICEABLE_MS = 25;
 const PERIOD_MS = 1_000;
 /** A batch must be this many times larger than the one that gave the base delay to reveal the fixed cost of a batch. */
 const BATCH_RATIO_MIN = 4;
-/** A caller can afford to wait for a measurement only if its timeout is as long as this many batches. */
-const PATIENT_BATCHES = 4;
 /** A window predicts that a command would be late only while entries take at least this fraction of its timeout. */
 const OBSERVED_SHARE = 0.1;
 /**
@@ -130,6 +129,8 @@ interface Batch {
 export class LogAdmissionWindow {
   readonly #owner: WindowOwner;
   readonly #flush: Pick<FlushCost, "ms">;
+  readonly #waitsForStorage: () => boolean;
+  readonly #plateau = new ThroughputPlateau();
   /** Time of the last progress: when a batch last left the log, or entered the empty log. */
   #progressMs: TimeMs = 0;
   #batches: Batch[] = [];
@@ -156,10 +157,9 @@ export class LogAdmissionWindow {
   /**
    * When the throughput last fell by `THROUGHPUT_DROP`, and the delay that was measured then. That delay may be a new,
    * higher base delay. But it may also be just the first stall of storage that buffers writes. So it becomes the base
-   * delay only if a batch that entered after the drop confirms it. `isSudden` is false if the delay has grown
-   * gradually, as it does in a queue.
+   * delay only if a batch that entered after the drop confirms it.
    */
-  #drop: { readonly atMs: TimeMs; readonly delayMs: number; readonly isSudden: boolean } | undefined;
+  #drop: { readonly atMs: TimeMs; readonly delayMs: number } | undefined;
   /**
    * The earliest deadline among the commands admitted since the log last made progress. Later commands must respect
    * that deadline too, because they share a flush with the most urgent command, and so delay that command.
@@ -170,10 +170,14 @@ export class LogAdmissionWindow {
   #hadBacklog = false;
   #overloadEndMs: TimeMs = Number.NEGATIVE_INFINITY;
 
-  /** `flush` is the fixed cost of a write to the host's log. */
-  constructor(owner: WindowOwner, flush: Pick<FlushCost, "ms">) {
+  /**
+   * `flush` is the fixed cost of a write to the host's log. `waitsForStorage` is true while a long delay most likely
+   * comes from a state machine on disk.
+   */
+  constructor(owner: WindowOwner, flush: Pick<FlushCost, "ms">, waitsForStorage: () => boolean = () => false) {
     this.#owner = owner;
     this.#flush = flush;
+    this.#waitsForStorage = waitsForStorage;
   }
 
   get isEmpty(): boolean {
@@ -196,8 +200,7 @@ export class LogAdmissionWindow {
    */
   hasCapacity(call: CallDeadline, size: number, nowMs: TimeMs, replica?: LogAdmissionWindow): boolean {
     if (this.isQuick(nowMs)) return true;
-    // The replica's window is asked first, so it may be the only one that has seen commands wait.
-    const isOverloaded = this.#isOverloaded(nowMs) || (replica ?? this).#isOverloaded(nowMs);
+    const isOverloaded = this.#isOverloaded(nowMs);
     if (isOverloaded) {
       const isQuiet = replica !== undefined && replica.#size + replica.#reserved <= QUIET_SHARE * this.#size;
       const limit = this.#limitFor(call, nowMs, isQuiet ? 2 : 1);
@@ -205,7 +208,7 @@ export class LogAdmissionWindow {
         this.#urgentMs = Math.min(this.#urgentMs, call.deadlineMs);
         return true;
       }
-    } else if (this.#mayBeNewBase(call, nowMs) || !this.#wouldBeLate(withTimeoutMin(call), nowMs)) return true;
+    } else if (!this.#wouldBeLate(withTimeoutMin(call), nowMs)) return true;
     if (this.isEmpty || this.#needsProbe(nowMs)) return true;
     this.#noteRefusal(call, isOverloaded, nowMs);
     return false;
@@ -256,9 +259,8 @@ export class LogAdmissionWindow {
     }
     if (last === undefined) return false;
     const nowMs = now();
-    const earlierDelayMs = this.#lastDelayMs;
     this.#lastDelayMs = nowMs - oldestEnteredMs;
-    this.#measure(last, sizeBefore - this.#size, earlierDelayMs, nowMs);
+    this.#measure(last, sizeBefore - this.#size, nowMs);
     this.#hadBacklog = this.#hasRefused;
     this.#hasRefused = false;
     return this.#hadBacklog;
@@ -274,7 +276,8 @@ export class LogAdmissionWindow {
   #noteRefusal(call: CallDeadline, isOverloaded: boolean, nowMs: TimeMs): void {
     this.#hasRefused = true;
     const longShare = isOverloaded ? OVERLOAD.lastsFrom : OVERLOAD.beginsFrom[this.#owner];
-    const hasWaitedLong = waitedShareOf(call, nowMs) > longShare || this.#hasLateEntry(withTimeoutMin(call), nowMs);
+    const hasLateEntry = this.#oldestMs(nowMs) >= OVERLOAD_THRESHOLDS.waited * withTimeoutMin(call).timeoutMs;
+    const hasWaitedLong = hasLateEntry || waitedShareOf(call, nowMs) > longShare;
     if (!hasWaitedLong || this.isStalled(nowMs)) return;
     const endMs = nowMs + Math.min(OVERLOAD.timeouts * call.timeoutMs, OVERLOAD.msMax);
     this.#overloadEndMs = Math.max(this.#overloadEndMs, endMs);
@@ -303,35 +306,28 @@ export class LogAdmissionWindow {
     return nowMs < this.#overloadEndMs;
   }
 
-  /** True if the oldest entry has been in the log for most of this call's timeout. */
-  #hasLateEntry({ timeoutMs }: CallDeadline, nowMs: TimeMs): boolean {
-    return nowMs - (this.#batches[0]?.enteredMs ?? nowMs) >= OVERLOAD_THRESHOLDS.waited * timeoutMs;
+  /** How long the oldest entry has been in the log. */
+  #oldestMs(nowMs: TimeMs): number {
+    return nowMs - (this.#batches[0]?.enteredMs ?? nowMs);
   }
 
   /** True if the command would miss its deadline, or nearly so, if it entered the log now. */
-  #wouldBeLate(call: CallDeadline, nowMs: TimeMs): boolean {
-    if (this.#hasLateEntry(call, nowMs)) return true;
-    const { timeoutMs, deadlineMs } = call;
+  #wouldBeLate({ timeoutMs, deadlineMs }: CallDeadline, nowMs: TimeMs): boolean {
+    if (this.#oldestMs(nowMs) >= timeoutMs) return true;
     // Under a steep overload, the log would be far too long by the time that its oldest entry is late. So predict the
-    // latency, if there is a queue and the last measurement allows it. Even without a queue, an entry can take two
-    // flushes longer than the pipeline explains.
-    const normalMs = PIPELINE_FACTOR * this.#baseMs + 2 * this.#flush.ms;
-    const hasQueue = this.#delayMs(nowMs) >= Math.max(OBSERVED_SHARE * timeoutMs, normalMs);
+    // latency, if there is a queue and the last measurement allows it. Storage that buffers writes progresses in a few
+    // long steps, so it would show a plateau only when it is too late.
+    const queueFromMs = this.#waitsForStorage() ? this.#pipelineMs() : this.#plateau.queueFromMs;
+    const hasQueue = this.#delayMs(nowMs) >= Math.max(OBSERVED_SHARE * timeoutMs, queueFromMs);
     if (!hasQueue || this.#size > EXTRAPOLATION_MAX * this.#measuredSize) return false;
     const contentsMs = ((this.#size + this.#reserved) * this.#measuredMs) / this.#measuredSize;
     const leftMs = deadlineMs - nowMs;
     return contentsMs >= LATE_SHARE[this.#owner] * (leftMs - WAIT_MARGIN * (timeoutMs - leftMs));
   }
 
-  /**
-   * True if the delay may be a fixed latency that has just risen, and the caller cannot afford to wait until the next
-   * measurement tells. For example, batches suddenly take 700 ms. A caller with a timeout of 2 s has time for the batch
-   * in progress and for its own, but not for a third one.
-   */
-  #mayBeNewBase({ timeoutMs }: CallDeadline, nowMs: TimeMs): boolean {
-    const dropMs = this.#drop?.isSudden === true ? this.#drop.delayMs : 0;
-    const delayMs = this.#delayMs(nowMs);
-    return PATIENT_BATCHES * dropMs > timeoutMs && delayMs < Math.min(PIPELINE_FACTOR * dropMs, timeoutMs);
+  /** The longest delay of a log that is busy, but has no queue. An entry can just miss a flush at leader and follower. */
+  #pipelineMs(): number {
+    return PIPELINE_FACTOR * this.#baseMs + 2 * this.#flush.ms;
   }
 
   /**
@@ -355,11 +351,7 @@ export class LogAdmissionWindow {
     // Leave half of the remaining time as a margin. It is better to lose the last bit of throughput
     // than to waste effort on commands that time out.
     const batchingMs = Math.min(BATCHING_FACTOR * this.#perBatchMs(), leftMs / 2);
-    return Math.max(
-      PIPELINE_FACTOR * this.#baseMs,
-      batchingMs,
-      Math.min(TARGET_MS[this.#owner], TIMEOUT_SHARE * leftMs),
-    );
+    return Math.max(this.#pipelineMs(), batchingMs, Math.min(TARGET_MS[this.#owner], TIMEOUT_SHARE * leftMs));
   }
 
   /**
@@ -372,7 +364,7 @@ export class LogAdmissionWindow {
     return this.#reserved === 0 && nowMs - Math.max(enteredMs, this.#progressMs) > pauseMs;
   }
 
-  #measure(batch: Batch, doneSize: number, earlierDelayMs: number, nowMs: TimeMs): void {
+  #measure(batch: Batch, doneSize: number, nowMs: TimeMs): void {
     const { ahead, beganMs } = batch;
     const busyMs = nowMs - this.#progressMs;
     // Without a queue, the throughput shows how much callers send, and not how much the log can process. So start the
@@ -385,12 +377,12 @@ export class LogAdmissionWindow {
     this.#urgentMs = Number.POSITIVE_INFINITY;
     this.#measuredSize = ahead;
     this.#measuredMs = Math.max(1, nowMs - beganMs);
+    this.#plateau.add(ahead, this.#measuredMs);
     const perMs = ahead / this.#measuredMs;
     const hasDropped = THROUGHPUT_DROP * perMs < this.#bestPerMs;
     if (hasDropped || perMs > this.#bestPerMs) this.#bestPerMs = perMs;
     this.#measureBase(batch, nowMs);
-    const delayMs = nowMs - batch.enteredMs;
-    if (hasDropped) this.#drop = { atMs: nowMs, delayMs, isSudden: delayMs > PIPELINE_FACTOR * earlierDelayMs };
+    if (hasDropped) this.#drop = { atMs: nowMs, delayMs: nowMs - batch.enteredMs };
     // A host's window covers only the write to disk, so its base delay is simply the fixed cost of a flush.
     if (this.#owner === "host") this.#setBase(this.#flush.ms, 0);
   }

@@ -67,7 +67,8 @@ export class ReplicaAdmission implements ProposalObserver {
   constructor(replica: AdmissionReplica, deps: AdmissionDeps) {
     this.#replica = replica;
     this.#deps = deps;
-    this.#window = new LogAdmissionWindow("replica", deps.wal.flushCost);
+    const waitsForStorage = (): boolean => replica.rsm.onDisk && !deps.wal.window.isSlow;
+    this.#window = new LogAdmissionWindow("replica", deps.wal.flushCost, waitsForStorage);
   }
 
   /** True while proposals are waiting for capacity before they may enter the log. */
@@ -101,10 +102,10 @@ export class ReplicaAdmission implements ProposalObserver {
    */
   fitsInLog(call: CallDeadline, count: number, bytes: number, nowMs: TimeMs): boolean {
     const window = this.#window;
-    const fits =
-      window.hasCapacity(call, sizeOf(count, bytes), nowMs) &&
-      this.#deps.wal.window.hasCapacity(call, bytes, nowMs, window);
-    return fits || this.#isExempt(nowMs);
+    // Always ask both windows, because each recognizes an overload by the commands that it holds back.
+    const fitsReplica = window.hasCapacity(call, sizeOf(count, bytes), nowMs);
+    const fitsHost = this.#deps.wal.window.hasCapacity(call, bytes, nowMs, window);
+    return (fitsReplica && fitsHost) || this.#isExempt(nowMs);
   }
 
   /**

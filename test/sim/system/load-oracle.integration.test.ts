@@ -7,9 +7,9 @@ import { describeWorkload, drawOrdinary, drawOverload, type OverloadShape } from
 
 /**
  * Work after an overload, HTTP callers that hang up, flushes that become slow, a stalled log, a round trip that rises,
- * and a stalled leader.
+ * a stalled leader, and a surge just after flushes or batches have become slow.
  */
-const ORDINARY_SEEDS = [1_000, 1_006, 1_010, 1_026, 1_036, 1_038];
+const ORDINARY_SEEDS = [1_000, 1_006, 1_010, 1_026, 1_036, 1_038, 60_396_957, 60_397_119];
 
 const OVERLOADS: readonly Partial<OverloadShape>[] = [
   { bottleneck: "update", clients: 20 },

@@ -85,7 +85,7 @@ async function primeLogs(run: LoadRun, resources: Resources): Promise<void> {
 function beginStall(run: LoadRun, { forMs, of }: Stall, { kind }: Stream): void {
   const { system } = run;
   const endMs = system.world.nowMs + forMs;
-  if (of === "leader") return void system.freeze(run.ledger.leaderOf(run.shardOf(kind)) ?? 0, forMs);
+  if (of === "leader") return void run.freezeLeader(kind, forMs);
   for (const { disk } of system.hostMachines) {
     const { durableWriteMs } = disk;
     disk.durableWriteMs = (bytes) => Math.max(0, endMs - system.world.nowMs) + (durableWriteMs?.(bytes) ?? 0);

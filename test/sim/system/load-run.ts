@@ -118,6 +118,7 @@ export class LoadRun extends SystemRun {
   #openCalls = 0;
   /** The time for which application code has blocked the hosts so far. */
   #blockedMs = 0;
+  #freeze = { fromMs: 0, toMs: 0 };
 
   /** Starts four hosts and a master, with one kv shard and a keyspace, and connects the clients. */
   static async open(
@@ -165,6 +166,13 @@ export class LoadRun extends SystemRun {
       records(this)?.find(({ spec }) => spec.app === app),
       `a shard of ${app}`,
     ).shardId;
+  }
+
+  /** Stops the process of the leader that serves this kind of call, and with it the callers that it embeds. */
+  freezeLeader(kind: CallKind, forMs: number): void {
+    const { nowMs } = this.system.world;
+    this.#freeze = { fromMs: nowMs, toMs: nowMs + forMs };
+    this.system.freeze(this.ledger.leaderOf(this.shardOf(kind)) ?? 0, forMs);
   }
 
   /** Starts one call. */
@@ -279,8 +287,10 @@ export class LoadRun extends SystemRun {
     world.note(`${tag} ${operation.outcome}`);
     // Opening a session has its own timeout, and so has connecting for a proposal without a session.
     const limitMs = (kind === "session" || kind === "propose" ? 2 : 1) * (timeoutMs + LATE_MS);
-    // An embedded caller cannot get its timeout while application code blocks its process.
-    const blockedMs = call.caller === "embedded" ? this.#blockedMs - blockedBeforeMs : 0;
+    // An embedded caller cannot get its timeout while its process is frozen, or blocked by application code.
+    const { fromMs, toMs } = this.#freeze;
+    const frozenMs = Math.max(0, Math.min(toMs, world.nowMs) - Math.max(fromMs, call.startedMs));
+    const blockedMs = call.caller === "embedded" ? this.#blockedMs - blockedBeforeMs + frozenMs : 0;
     if (call.latencyMs > limitMs + blockedMs)
       this.fail(`C2: ${kind} ${tag} took ${call.latencyMs} ms of ${timeoutMs} ms`);
   }
