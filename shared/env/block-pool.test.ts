@@ -67,11 +67,9 @@ test("compaction keeps pace while all blocks change their size", () => {
   }
 });
 
-test("a shared block is freed by its last owner", () => {
+test("a block cannot be released twice", () => {
   const pool = new BlockPool();
-  const block = pool.share(pool.allocate(10));
-  pool.release(block);
-  assert.equal(pool.bytes, 10);
+  const block = pool.allocate(10);
   pool.release(block);
   assert.equal(pool.bytes, 0);
   assert.throws(() => pool.release(block), { name: "AssertionError" });

@@ -39,8 +39,6 @@ export class Block {
   start = 0;
   /** The block's position among the blocks of its size class. */
   position = 0;
-  /** The number of owners. The block is freed when the last one releases it. */
-  owners = 1;
 
   constructor(length: number, slab: Uint8Array) {
     this.length = length;
@@ -136,7 +134,7 @@ function freeSlab(slab: Uint8Array | undefined): void {
   (defined(slab, "a slab to free").buffer as ResizableBuffer).resize(0);
 }
 
-/** Allocates blocks, and counts their owners. */
+/** Allocates and frees blocks. */
 export class BlockPool {
   /** The total length of the blocks in use. */
   bytes = 0;
@@ -159,7 +157,7 @@ export class BlockPool {
     return this.#classes.reduce((sum, { slabs }) => sum + slabs.length * SLAB_BYTES, 0);
   }
 
-  /** Returns a block with one owner. Its content is arbitrary. */
+  /** Returns a block whose content is arbitrary. */
   allocate(length: number): Block {
     const block = new Block(length, NO_SLAB);
     this.#classOf(length).add(block);
@@ -167,16 +165,8 @@ export class BlockPool {
     return block;
   }
 
-  /** Adds an owner, who must release the block too. */
-  share(block: Block): Block {
-    block.owners += 1;
-    return block;
-  }
-
   release(block: Block): void {
-    assert(block.owners > 0, "a block is released more often than it was shared");
-    block.owners -= 1;
-    if (block.owners > 0) return;
+    assert(block.slab !== NO_SLAB, "a block is released twice");
     this.#classOf(block.length).remove(block);
     this.bytes -= block.length;
   }

@@ -234,8 +234,8 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
   {
     id: "object-shared-page-overwritten",
     file: "nodehost/objects/table/packed-sorted-map.ts",
-    find: "if (page?.owners === 1 && valueLength",
-    replace: "if (page !== undefined && valueLength",
+    find: "else view.save(key);",
+    replace: "else view.save(key.slice(1));",
     invariant: "a snapshot holds a write from after its index, which a replay then applies again",
     tests: ["nodehost/objects/table/packed-sorted-map.test.ts"],
   },

@@ -108,13 +108,32 @@ test("a stalled view holds one copy of the pages at most, and frees them as it a
   const { pool, map, keys } = filled(2_000, 100);
   const [bytes, view] = [pool.bytes, map.view()];
   for (let round = 0; round < 3; round++) for (const key of keys) map.set(key, Buffer.alloc(100, round));
-  assert.equal(pool.bytes, 2 * bytes);
+  // A saved entry has one more byte.
+  assert.equal(pool.bytes, 2 * bytes + keys.length);
   const entries = entriesOf(view);
   for (let left = keys.length / 2; left > 0; left--) entries.next();
   assert.ok(pool.bytes < 1.55 * bytes, `${pool.bytes} of ${bytes}`);
   view.close();
   assert.equal(pool.bytes, bytes);
   assert.throws(() => [...entries], { name: "AssertionError" });
+});
+
+test("a stalled view holds only the entries that have changed", () => {
+  const { pool, map, keys } = filled(2_000, 100);
+  const [bytes, view] = [pool.bytes, map.view()];
+  for (const [at, key] of keys.entries()) if (at % 10 === 0) map.set(key, Buffer.alloc(100));
+  assert.ok(pool.bytes < 1.11 * bytes, `${pool.bytes} of ${bytes}`);
+  view.close();
+});
+
+test("a view has all entries of a map that was emptied", () => {
+  const { map, keys } = filled(2_000, 500);
+  const view = map.view();
+  for (const key of keys) map.delete(key);
+  assert.deepEqual(
+    [...entriesOf(view)],
+    keys.map((key) => [key, hexOf(Buffer.alloc(500, key))]),
+  );
 });
 
 test("a view outlives the release of its map", () => {

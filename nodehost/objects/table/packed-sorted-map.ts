@@ -8,11 +8,12 @@
  * Invariants:
  * - Each page has a lower bound, and holds the keys from there up to the next page's bound. The first bound is "".
  * - No page is empty.
- * - A page that is shared with a view is never changed. So a view costs at most one more copy of the map.
+ * - Before an entry changes, each view that has not read it yet saves its old value. So a view costs only as much memory
+ *   as the entries that change, and at most one more copy of the map.
  */
 import { assert, defined } from "../../../shared/assert.js";
 import type { Block, BlockPool } from "../../../shared/env/block-pool.js";
-import { type KeyRange, SortedKeys } from "../../../shared/sorted-keys.js";
+import { type KeyRange, mergeSortedKeys, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
 import {
   allEntriesOf,
   compareName,
@@ -38,6 +39,10 @@ const PAGE_BYTES = 8 * 1024;
 /** A smaller page is merged with a neighbor if both fit into one page. */
 const SMALL_PAGE_BYTES = PAGE_BYTES / 4;
 const ENTRY_BYTES_MAX = 512;
+/** A view merges at most this many saved entries into one page, whose offsets have only 16 bits. */
+const MERGED_ENTRIES_MAX = 64;
+/** Precedes a saved value, so that an empty value differs from an absent one. */
+const PRESENT = Uint8Array.of(1);
 const NO_PAGE: Page = { slab: Buffer.alloc(0), start: 0, length: 0 };
 
 /** The position at which a key's entry is stored, or would be inserted. */
@@ -68,6 +73,9 @@ export class PackedSortedMap {
    * the `get` and the `set` share one search.
    */
   #found: Position | undefined;
+  /** The open views. The references are weak, so that a view that nobody closes does not collect old values forever. */
+  #views: WeakRef<PagesView>[] = [];
+  #isReleased = false;
 
   constructor(pool: BlockPool) {
     this.#pool = pool;
@@ -93,9 +101,10 @@ export class PackedSortedMap {
   }
 
   set(key: string, value: Uint8Array): void {
+    this.#saveForViews(key);
     const found = this.#find(key);
     const { name, page, valueAt, valueLength } = found;
-    if (page?.owners === 1 && valueLength === value.length) {
+    if (page !== undefined && valueLength === value.length) {
       page.slab.set(value, page.start + valueAt);
       return;
     }
@@ -105,7 +114,9 @@ export class PackedSortedMap {
 
   delete(key: string): void {
     const found = this.#find(key);
-    if (found.valueLength !== undefined) this.#replaceEntry(found, NO_PAGE);
+    if (found.valueLength === undefined) return;
+    this.#saveForViews(key);
+    this.#replaceEntry(found, NO_PAGE);
   }
 
   /**
@@ -114,6 +125,7 @@ export class PackedSortedMap {
    */
   append(key: string, value: Uint8Array): boolean {
     if (this.#highest !== undefined && key <= this.#highest) return false;
+    this.#saveForViews(key);
     const name = nameOfKey(key);
     if (this.#appended?.hasCapacity(name, value) === false) this.endAppending();
     this.#appended ??= new PageWriter(PAGE_BYTES);
@@ -143,19 +155,41 @@ export class PackedSortedMap {
     }
   }
 
-  /** Returns a point-in-time view of the pages, which must be closed. */
-  view(): PagesView {
-    this.endAppending();
-    return new PagesView(
-      this.#pool,
-      Array.from(this.#bounds.within({}), (bound) => this.#pageAt(bound)),
-    );
+  /** Returns the page that would hold the key, and the range of keys that belong into that page. */
+  pageOf(key: string): { readonly page: Page; readonly from: string; readonly to: string | undefined } {
+    const { page = NO_PAGE, bound } = this.#find(key);
+    const [, to] = this.#bounds.within({ from: bound });
+    return { page, from: bound, to };
   }
 
-  /** Frees the pages now, instead of at a garbage collection. Views stay valid, but the map must not be used again. */
+  /** Returns a point-in-time view of the pages, which must be closed. */
+  view(): PagesView {
+    const view: PagesView = new PagesView(this, new PackedSortedMap(this.#pool), () => this.#dropView(view));
+    this.#views.push(new WeakRef(view));
+    return view;
+  }
+
+  /**
+   * Frees the pages as soon as no view is open, instead of at a garbage collection. The map must not be used again.
+   */
   release(): void {
+    this.#isReleased = true;
+    if (this.#views.length > 0) return;
     this.#found = undefined;
     this.#pool.releaseAll(this.#pages);
+  }
+
+  #saveForViews(key: string): void {
+    for (const reference of this.#views) {
+      const view = reference.deref();
+      if (view === undefined) this.#dropView(undefined);
+      else view.save(key);
+    }
+  }
+
+  #dropView(view: PagesView | undefined): void {
+    this.#views = this.#views.filter((reference) => reference.deref() !== view);
+    if (this.#isReleased) this.release();
   }
 
   #pageAt(bound: string): Block {
@@ -229,37 +263,68 @@ export class PackedSortedMap {
 }
 
 /**
- * The pages of a `PackedSortedMap` at one point in time, in key order. The view can be read only once, because it
- * releases each page that it has passed. The map can then change that page in place again.
+ * The entries of a `PackedSortedMap` at one point in time, in key order. The view reads the map itself, and replaces the
+ * entries that have changed since with their old values. It can be read only once, because it forgets what it has passed.
  */
 export class PagesView implements Iterable<Page> {
-  readonly #pool: BlockPool;
-  /** The pages that are not read yet, by their position. */
-  readonly #pages = new Map<number, Block>();
-  readonly #count: number;
+  readonly #map: PackedSortedMap;
+  /** For each unread key that has changed: one byte and then its old value, or no bytes if the key was absent. */
+  readonly #saved: PackedSortedMap;
+  readonly #onClose: () => void;
+  /** The keys from here on are not read yet. Undefined once the view is closed. */
+  #from: string | undefined = "";
+  #wasRead = false;
 
-  constructor(pool: BlockPool, pages: readonly Block[]) {
-    this.#pool = pool;
-    this.#count = pages.length;
-    for (const page of pages) this.#pages.set(this.#pages.size, pool.share(page));
-    pool.releaseWith(this, this.#pages);
+  constructor(map: PackedSortedMap, saved: PackedSortedMap, onClose: () => void) {
+    this.#map = map;
+    this.#saved = saved;
+    this.#onClose = onClose;
   }
 
-  /** Yields copies of the pages. Each copy is valid only until the iterator advances. */
+  /** The map calls this before it changes the key. */
+  save(key: string): void {
+    if (this.#from === undefined || key < this.#from || this.#saved.lengthOf(key) !== undefined) return;
+    const value = this.#map.get(key);
+    this.#saved.set(key, value === undefined ? NO_PAGE.slab : Buffer.concat([PRESENT, value]));
+  }
+
+  /** Yields pages in ordinary buffers. Each is valid only until the iterator advances. */
   *[Symbol.iterator](): Generator<Page> {
+    assert(!this.#wasRead, "a view is read twice");
+    this.#wasRead = true;
     const slab = Buffer.allocUnsafe(PAGE_BYTES);
-    for (let position = 0; position < this.#count; position++) {
-      const page = this.#pages.get(position);
-      assert(page !== undefined, "a view is read twice, or after it was closed");
-      const { start, length } = page;
-      slab.set(page.slab.subarray(start, start + length));
-      this.#pages.delete(position);
-      this.#pool.release(page);
-      yield { slab, start: 0, length };
+    for (let isLast = false; !isLast; ) {
+      const from = defined(this.#from, "a view is read after it was closed");
+      const { page, from: bound, to: pageEnd } = this.#map.pageOf(from);
+      const changed = takeFirstKeys(this.#saved.keys({ from, to: pageEnd }), MERGED_ENTRIES_MAX + 1);
+      const to = changed.length > MERGED_ENTRIES_MAX ? changed.pop() : pageEnd;
+      const isUnchanged = changed.length === 0 && from === bound;
+      if (isUnchanged) slab.set(page.slab.subarray(page.start, page.start + page.length));
+      const read = isUnchanged ? { slab, start: 0, length: page.length } : this.#restore({ from, to }, changed);
+      isLast = to === undefined;
+      if (isLast) this.close();
+      else this.#from = to;
+      yield read;
     }
   }
 
   close(): void {
-    this.#pool.releaseAll(this.#pages);
+    if (this.#from === undefined) return;
+    this.#from = undefined;
+    this.#saved.release();
+    this.#onClose();
+  }
+
+  /** Builds a page with the entries that the range had when the view began, and forgets their saved values. */
+  #restore(range: KeyRange, changed: readonly string[]): Page {
+    const writer = new PageWriter(PAGE_BYTES + changed.length * ENTRY_BYTES_MAX);
+    const saved = new Map(changed.map((key) => [key, this.#saved.get(key)]));
+    for (const key of mergeSortedKeys(this.#map.keys(range), changed)) {
+      const old = saved.get(key);
+      if (old === undefined) writer.add(nameOfKey(key), defined(this.#map.get(key), "the value of a listed key"));
+      else if (old.length > 0) writer.add(nameOfKey(key), old.subarray(PRESENT.length));
+    }
+    for (const key of changed) this.#saved.delete(key);
+    return writer.finish();
   }
 }
