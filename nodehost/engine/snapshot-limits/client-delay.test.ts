@@ -40,6 +40,17 @@ test("an election and a cold start hardly change the usual latency, a lasting ch
   assert.equal(host.run(1_000, 16, true), 0);
 });
 
+test("a few late writes slow a transfer down only by their own delay", () => {
+  const host = new Host();
+  host.run(2_000, 2);
+  let reportedMs = 0;
+  for (let chunk = 0; chunk < 200; chunk++, host.nowMs += 5) {
+    reportedMs += host.delay.copied();
+    if (chunk % 40 === 0) host.delay.observe(13);
+  }
+  assert.ok(reportedMs > 40 && reportedMs < 51, `${reportedMs}`);
+});
+
 test("a host without clients transfers snapshots at full speed", () => {
   const host = new Host();
   assert.equal(host.delay.copied(), 0);

@@ -3,8 +3,10 @@
  * snapshot counts as a transfer too. Latency covers every resource that a transfer can take from clients: the event
  * loop, the cores, the disk and the network.
  *
- * Invariant: the usual latency is learned only while no snapshot is transferred, so that a long repair never becomes
- * the norm.
+ * Invariants:
+ * - The usual latency is learned only while no snapshot is transferred, so that a long repair never becomes the norm.
+ * - The delays that are reported add up to no more than those of the proposals. So a few late writes cannot slow down
+ *   hundreds of chunks.
  */
 import type { TimeMs } from "../../../shared/types/ids.js";
 
@@ -34,6 +36,8 @@ export class ClientDelay {
   readonly #now: () => TimeMs;
   #usualMs: number | undefined;
   #recentMs = 0;
+  /** The sum of the proposals' delays during the current transfer, less what `copied` has reported. */
+  #unreportedMs = 0;
   #sampledMs: TimeMs = Number.NEGATIVE_INFINITY;
   #copiedMs: TimeMs = Number.NEGATIVE_INFINITY;
 
@@ -46,18 +50,25 @@ export class ClientDelay {
     const nowMs = this.#now();
     this.#recentMs += (tookMs - this.#recentMs) * (nowMs - this.#sampledMs > RECENT_MS ? 1 : WEIGHT);
     this.#sampledMs = nowMs;
-    if (nowMs - this.#copiedMs <= RECENT_MS) return;
     const usualMs = this.#usualMs ?? tookMs;
+    if (nowMs - this.#copiedMs <= RECENT_MS) {
+      this.#unreportedMs += Math.max(0, tookMs - TOLERANCE * usualMs);
+      return;
+    }
+    this.#unreportedMs = 0;
     this.#usualMs = Math.max(USUAL_MS_MIN, tookMs > usualMs ? usualMs * STEP : usualMs / STEP);
   }
 
   /**
    * Records that a snapshot chunk was transferred. Returns by how many milliseconds the recent write latency exceeds
-   * the tolerated latency; 0 on a host without recent writes.
+   * the tolerated latency; 0 on a host without recent writes. A chunk that has only the fraction `share` of the full
+   * size gets that fraction of the delay.
    */
-  copied(): number {
+  copied(share = 1): number {
     this.#copiedMs = this.#now();
     if (this.#usualMs === undefined || this.#copiedMs - this.#sampledMs > RECENT_MS) return 0;
-    return Math.max(0, this.#recentMs - TOLERANCE * this.#usualMs);
+    const delayMs = Math.min(this.#unreportedMs, share * Math.max(0, this.#recentMs - TOLERANCE * this.#usualMs));
+    this.#unreportedMs -= delayMs;
+    return delayMs;
   }
 }

@@ -18,7 +18,9 @@ async function passed(bytesPerSecond: number, delayMs = 0): Promise<number[]> {
     return { cancel: () => {} };
   };
   const timers = { after, soon: (call: () => void) => after(0, call), every: after };
-  const limit = new SnapshotRateLimiter({ now: () => nowMs, timers }, bytesPerSecond, { copied: () => delayMs });
+  const limit = new SnapshotRateLimiter({ now: () => nowMs, timers }, bytesPerSecond, {
+    copied: (share = 1) => share * delayMs,
+  });
   async function* chunks() {
     for (let i = 0; i < 4; i++) yield CHUNK;
   }

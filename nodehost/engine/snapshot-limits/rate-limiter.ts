@@ -69,7 +69,7 @@ export class SnapshotRateLimiter {
   }
 
   #pauseForClients(bytes: number): number {
-    const wantedMs = (PAUSE_FACTOR * this.#clients.copied() * bytes) / LIMITS.snapshotChunkBytes;
+    const wantedMs = PAUSE_FACTOR * this.#clients.copied(bytes / LIMITS.snapshotChunkBytes);
     const chunkMs = (1000 * bytes) / (this.#bytesPerSecond || LIMITS.snapshotBytesPerSecond);
     return Math.min(wantedMs, (SLOWDOWN_MAX - 1) * chunkMs);
   }
