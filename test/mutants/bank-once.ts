@@ -232,7 +232,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     tests: ["nodehost/objects/table/table.integration.test.ts"],
   },
   {
-    id: "object-shared-page-overwritten",
+    id: "object-snapshot-misses-an-old-value",
     file: "nodehost/objects/table/packed-sorted-map.ts",
     find: "else view.save(key);",
     replace: "else view.save(key.slice(1));",
