@@ -276,7 +276,7 @@ export class LogAdmissionWindow {
   #noteRefusal(call: CallDeadline, isOverloaded: boolean, nowMs: TimeMs): void {
     this.#hasRefused = true;
     const longShare = isOverloaded ? OVERLOAD.lastsFrom : OVERLOAD.beginsFrom[this.#owner];
-    const hasLateEntry = this.#oldestMs(nowMs) >= OVERLOAD_THRESHOLDS.waited * withTimeoutMin(call).timeoutMs;
+    const hasLateEntry = this.#delayMs(nowMs) >= OVERLOAD_THRESHOLDS.waited * withTimeoutMin(call).timeoutMs;
     const hasWaitedLong = hasLateEntry || waitedShareOf(call, nowMs) > longShare;
     if (!hasWaitedLong || this.isStalled(nowMs)) return;
     const endMs = nowMs + Math.min(OVERLOAD.timeouts * call.timeoutMs, OVERLOAD.msMax);
@@ -306,20 +306,18 @@ export class LogAdmissionWindow {
     return nowMs < this.#overloadEndMs;
   }
 
-  /** How long the oldest entry has been in the log. */
-  #oldestMs(nowMs: TimeMs): number {
-    return nowMs - (this.#batches[0]?.enteredMs ?? nowMs);
-  }
-
   /** True if the command would miss its deadline, or nearly so, if it entered the log now. */
   #wouldBeLate({ timeoutMs, deadlineMs }: CallDeadline, nowMs: TimeMs): boolean {
-    if (this.#oldestMs(nowMs) >= timeoutMs) return true;
+    if (nowMs - (this.#batches[0]?.enteredMs ?? nowMs) >= timeoutMs) return true;
     // Under a steep overload, the log would be far too long by the time that its oldest entry is late. So predict the
     // latency, if there is a queue and the last measurement allows it. Storage that buffers writes progresses in a few
     // long steps, so it would show a plateau only when it is too late.
     const queueFromMs = this.#waitsForStorage() ? this.#pipelineMs() : this.#plateau.queueFromMs;
-    const hasQueue = this.#delayMs(nowMs) >= Math.max(OBSERVED_SHARE * timeoutMs, queueFromMs);
-    if (!hasQueue || this.#size > EXTRAPOLATION_MAX * this.#measuredSize) return false;
+    const delayMs = this.#delayMs(nowMs);
+    if (delayMs < Math.max(OBSERVED_SHARE * timeoutMs, queueFromMs)) return false;
+    // If clients limit their open calls, the queue stops growing. Instead, calls arrive with less and less time left.
+    if (delayMs >= OVERLOAD_THRESHOLDS.waited * timeoutMs) return true;
+    if (this.#size > EXTRAPOLATION_MAX * this.#measuredSize) return false;
     const contentsMs = ((this.#size + this.#reserved) * this.#measuredMs) / this.#measuredSize;
     const leftMs = deadlineMs - nowMs;
     return contentsMs >= LATE_SHARE[this.#owner] * (leftMs - WAIT_MARGIN * (timeoutMs - leftMs));

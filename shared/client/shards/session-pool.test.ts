@@ -153,3 +153,24 @@ test("a proposal that waits for a session is rejected by its timeout, its signal
     [102],
   );
 });
+
+test("under overload, a command is sent only if it has time to finish", async () => {
+  const shard = new Shard();
+  const tookMs: number[] = [];
+  const calls: Promise<unknown>[] = [];
+  const timeoutMs = 2_000;
+  // A command takes 300 ms, so the pool serves 107 per second. It gets 250.
+  shard.propose = async (...call) => {
+    await pause(shard.env.timers, 2 * ATTEMPT_MS);
+    return await Shard.prototype.propose.apply(shard, call);
+  };
+  for (let command = 0; command < 1_000; command++) {
+    const startMs = shard.env.now();
+    const note = (end: number | string) => end === command && tookMs.push(shard.env.now() - startMs);
+    calls.push(shard.send(command, timeoutMs).then(note));
+    await shard.world.run(4);
+  }
+  await shard.world.until(Promise.all(calls));
+  assert.ok(tookMs.length > 550 && tookMs.length < 1_000, `${tookMs.length}`);
+  assert.ok(Math.max(...tookMs) <= timeoutMs, `${Math.max(...tookMs)}`);
+});

@@ -9,6 +9,7 @@
 
 import type { ClientEnv } from "../../env/plain-env.js";
 import { copyError, isOpError, OpError } from "../../errors.js";
+import { OVERLOAD_THRESHOLDS } from "../../overload-thresholds.js";
 import type { ShardId, TimeMs } from "../../types/ids.js";
 import type { SessionState } from "../../types/session.js";
 import type { ClientCallOptions, ProposeAnswer } from "../hosts/host-client.js";
@@ -27,6 +28,9 @@ import {
  */
 export const POOL_SESSIONS_MAX = 32;
 
+/** A proposal is assumed to need this multiple of the time for which the previous one used the session. */
+const NEEDED_FACTOR = 2;
+
 const REJECTED = { outcome: "rejected" } as const;
 
 /** An entry of the session pool. Only the proposal that has taken the entry uses the entry's session. */
@@ -39,6 +43,8 @@ interface Seat {
 }
 
 interface Waiter {
+  readonly sinceMs: TimeMs;
+  readonly timeoutMs: number;
   resolve(seat: Seat): void;
   reject(error: OpError): void;
 }
@@ -67,6 +73,7 @@ export class SessionPool {
   async propose(command: Uint8Array, timeoutMs: number, signal: AbortSignal | undefined): Promise<ProposeAnswer> {
     const endMs = this.#env.now() + timeoutMs;
     const seat = this.#free.pop() ?? this.#addSeat() ?? (await this.#waitForSeat(timeoutMs, signal));
+    const seatedMs = this.#env.now();
     try {
       for (;;) {
         const isNew = seat.session === undefined;
@@ -91,7 +98,7 @@ export class SessionPool {
         }
       }
     } finally {
-      this.#release(seat);
+      this.#release(seat, seatedMs);
     }
   }
 
@@ -109,10 +116,28 @@ export class SessionPool {
     return seat;
   }
 
-  #release(seat: Seat): void {
-    const waiter = this.#waiters.size === 0 ? undefined : this.#waiters.values().next().value;
-    if (waiter === undefined) this.#free.push(seat);
-    else waiter.resolve(seat);
+  /**
+   * Passes the seat to the first waiter that can still finish. Under overload, the first waiter always has almost no time
+   * left, so every command would be applied after its caller has given up.
+   */
+  #release(seat: Seat, seatedMs: TimeMs): void {
+    for (const waiter of this.#waiters) {
+      const { sinceMs, timeoutMs } = waiter;
+      const nowMs = this.#env.now();
+      const waitedMs = nowMs - sinceMs;
+      const wouldBeLate = waitedMs + NEEDED_FACTOR * (nowMs - seatedMs) > timeoutMs;
+      if (!wouldBeLate || waitedMs <= OVERLOAD_THRESHOLDS.waited * timeoutMs) {
+        waiter.resolve(seat);
+        return;
+      }
+      waiter.reject(this.#busyError(waitedMs));
+    }
+    this.#free.push(seat);
+  }
+
+  #busyError(waitedMs: number): OpError {
+    const sessions = `the ${POOL_SESSIONS_MAX} sessions of this client on shard ${this.#shardId}`;
+    return new OpError("DL_ERR_SYSTEM_BUSY", `${sessions} were in use for ${Math.round(waitedMs)} ms`);
   }
 
   #waitForSeat(timeoutMs: number, signal: AbortSignal | undefined): Promise<Seat> {
@@ -127,6 +152,8 @@ export class SessionPool {
         signal?.removeEventListener("abort", abort);
       };
       const waiter: Waiter = {
+        sinceMs: this.#env.now(),
+        timeoutMs,
         resolve: (seat) => {
           leave();
           resolve(seat);
@@ -137,10 +164,7 @@ export class SessionPool {
         },
       };
       const abort = (): void => waiter.reject(new OpError("DL_ERR_ABORTED"));
-      const timer = this.#env.timers.after(waitMs, () => {
-        const sessions = `the ${POOL_SESSIONS_MAX} sessions of this client on shard ${this.#shardId}`;
-        waiter.reject(new OpError("DL_ERR_SYSTEM_BUSY", `${sessions} were in use for ${Math.round(waitMs)} ms`));
-      });
+      const timer = this.#env.timers.after(waitMs, () => waiter.reject(this.#busyError(waitMs)));
       signal?.addEventListener("abort", abort);
       this.#waiters.add(waiter);
     });

@@ -40,6 +40,11 @@ for (const shape of OVERLOADS) {
   });
 }
 
+test("O2, O3, O4: an overload whose backlog is split between the log and the client's queue", async () => {
+  const overload = drawOverload(1, { bottleneck: "update", clients: 1, factor: 3, timeoutMs: 10_000, capacity: 100 });
+  await playOverload(await openFor(1, overload), overload);
+});
+
 for (const seed of [...OVERLOAD_SEEDS, ...seedsOf(0, 15)]) {
   test(`O2, O3, O4: overload ${seed}`, async (t) => {
     const overload = drawOverload(seed);

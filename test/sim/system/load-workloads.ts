@@ -261,6 +261,8 @@ export interface OverloadShape {
   readonly factor: number;
   readonly timeoutMs: number;
   readonly flushMs: number;
+  /** Calls per second. By default it is so low that the run is short. */
+  readonly capacity: number;
 }
 
 /** An open loop beyond the capacity of one resource. `given` replaces what the seed would draw. */
@@ -273,7 +275,7 @@ export function drawOverload(seed: number, given: Partial<OverloadShape> = {}): 
   const timeoutsMs = seed % 5 === 0 ? [300, 1_000] : [2_000, 2_000, 4_000, 10_000];
   const { timeoutMs = dice.any(...timeoutsMs), flushMs = dice.any(0, 0, 5) } = given;
   const seconds = ((onsetOf(factor) + PHASES.lasting) * timeoutMs) / 1_000;
-  const capacity = (1.5 * STREAM_CALLS_MAX) / seconds / factor;
+  const { capacity = (1.5 * STREAM_CALLS_MAX) / seconds / factor } = given;
   const isCostly = bottleneck === "application" || bottleneck === "update";
   const leastBytesPerSecond = LOG_BYTES_PER_SECOND_MIN * shards;
   const leastBytes = bottleneck === "log" ? Math.ceil(leastBytesPerSecond / capacity) : 0;
