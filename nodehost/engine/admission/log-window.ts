@@ -312,7 +312,7 @@ export class LogAdmissionWindow {
     // Under a steep overload, the log would be far too long by the time that its oldest entry is late. So predict the
     // latency, if there is a queue and the last measurement allows it. Storage that buffers writes progresses in a few
     // long steps, so it would show a plateau only when it is too late.
-    const queueFromMs = this.#waitsForStorage() ? this.#pipelineMs() : this.#plateau.queueFromMs;
+    const queueFromMs = Math.max(this.#pipelineMs(), this.#waitsForStorage() ? 0 : this.#plateau.queueFromMs);
     const delayMs = this.#delayMs(nowMs);
     if (delayMs < Math.max(OBSERVED_SHARE * timeoutMs, queueFromMs)) return false;
     // If clients limit their open calls, the queue stops growing. Instead, calls arrive with less and less time left.
@@ -325,7 +325,7 @@ export class LogAdmissionWindow {
 
   /** The longest delay of a log that is busy, but has no queue. An entry can just miss a flush at leader and follower. */
   #pipelineMs(): number {
-    return PIPELINE_FACTOR * this.#baseMs + 2 * this.#flush.ms;
+    return PIPELINE_FACTOR * Math.max(this.#baseMs, this.#flush.ms) + 2 * this.#flush.ms;
   }
 
   /**

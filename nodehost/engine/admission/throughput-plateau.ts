@@ -13,6 +13,8 @@ const THROUGHPUT_RATIO_MAX = 2;
 const JUMP_MAX = 8;
 /** Without a queue, an entry can wait for this many batches: for one in progress and its own, at leader and follower. */
 const BATCHES_MAX = 4;
+/** Until the latency has grown by this factor, an equal throughput only shows that the load is steady. */
+const GROWTH_MIN = 2;
 
 /** The most recent measurements of a log that all show about the same throughput. */
 export class ThroughputPlateau {
@@ -22,7 +24,7 @@ export class ThroughputPlateau {
 
   /** The delay from which the log has a queue. A shorter one may be the fixed cost of its batches. */
   get queueFromMs(): number {
-    return BATCHES_MAX * this.#shortestMs;
+    return this.#lastMs < GROWTH_MIN * this.#shortestMs ? Number.POSITIVE_INFINITY : BATCHES_MAX * this.#shortestMs;
   }
 
   /** Records that the log processed `size` in `tookMs`. */
