@@ -160,7 +160,8 @@ test("writes behind a log that hangs time out without effect, and are not report
   cluster.machine(0).disk.durableWriteMs = () => 9_000;
   const results = await world.until(offer(cluster, 50, 6_000, () => write(host, {}, { timeoutMs: 2_000 })));
   assert.deepEqual(new Set(results.map(({ error }) => error?.code)), new Set(["DL_ERR_TIMEOUT"]));
-  assert.ok(results.filter(({ error }) => error?.outcome === "rejected").length > 200);
+  // The first 101 writes arrive before the oldest one has timed out.
+  assert.deepEqual(new Set(results.slice(101).map(({ error }) => error?.outcome)), new Set(["rejected"]));
   assert.equal(host.slicer.calls.meter.rejected.host, 0);
 });
 
