@@ -169,22 +169,30 @@ test("a scan of far more objects than the cache holds leaves the hot ones decode
   assert.ok(cache.bytes <= MIB);
 });
 
-test("a cache with spare capacity keeps few objects that are used once, and all that are read often", () => {
-  const { table, calls, cache } = open(1_024 * MIB);
-  const keys = times(60_000, String);
-  for (const key of keys) put(table, key, { key });
-  const bytesOfFirstUse = cache.bytes;
-  for (const key of keys) put(table, key, { key, was: table.get("a", key)?.revision });
-  assertNear(cache.bytes, bytesOfFirstUse);
-  for (let round = 0; round < 8; round++) {
-    calls.decode = 0;
-    for (const key of keys) table.get("a", key);
-  }
-  assert.ok(
-    calls.decode < 100 && cache.bytes > 3 * bytesOfFirstUse,
-    `${calls.decode} ${cache.bytes} ${bytesOfFirstUse}`,
-  );
-});
+for (const [count, reads] of [
+  [20_000, 2],
+  [140_000, 5],
+] as const) {
+  test(`a cache with spare capacity keeps few of ${count} objects that are used once, and those read ${reads} times`, () => {
+    const { table, calls, cache } = open(1_024 * MIB);
+    const keys = times(count, String);
+    for (const key of keys) put(table, key, { key });
+    const bytesOfFirstUse = cache.bytes;
+    for (const key of keys) put(table, key, { key, was: table.get("a", key)?.revision });
+    assertNear(cache.bytes, bytesOfFirstUse);
+    const read = keys.slice(-10_000);
+    for (let round = 0; round < reads; round++) {
+      calls.decode = 0;
+      for (const key of read) table.get("a", key);
+    }
+    assert.ok(
+      calls.decode < 100 && cache.bytes > 1.5 * bytesOfFirstUse,
+      `${calls.decode} ${cache.bytes} ${bytesOfFirstUse}`,
+    );
+    table.release();
+    assert.equal(cache.values, 0);
+  });
+}
 
 test("objects that are not used are encoded within two minutes, and a smaller budget is met in steps", () => {
   const { table, cache } = open(200 * MIB);

@@ -102,8 +102,10 @@ class Prefix<Value> {
   /** The keys that have no entry in the pages. */
   readonly unpaged = new SortedKeys();
   count = 0;
+  readonly #cache: TableCache;
 
-  constructor(name: string, kind: ObjectCodec<Value>, footprints: Footprints, pool: BlockPool) {
+  constructor(name: string, kind: ObjectCodec<Value>, footprints: Footprints, pool: BlockPool, cache: TableCache) {
+    this.#cache = cache;
     this.pages = new PackedSortedMap(pool);
     this.name = name;
     this.kind = kind;
@@ -114,6 +116,7 @@ class Prefix<Value> {
     if (!isPaged) this.unpaged.add(key);
     this.footprints.addKey(key, 1, isPaged);
     this.count += 1;
+    this.#cache.values += 1;
   }
 
   /** Removes a key from the counts and from `unpaged`. It does not remove the key's entry from the pages. */
@@ -121,6 +124,7 @@ class Prefix<Value> {
     if (!isPaged) this.unpaged.delete(key);
     this.footprints.addKey(key, -1, isPaged);
     this.count -= 1;
+    this.#cache.values -= 1;
   }
 
   /**
@@ -415,7 +419,8 @@ export class MemoryObjectTable<Value> implements Table<Value> {
    * whole table alive. Open views stay valid.
    */
   release(): void {
-    for (const { items, pages } of this.#prefixes.values()) {
+    for (const { items, pages, count } of this.#prefixes.values()) {
+      this.#cache.values -= count;
       for (const item of items.values()) if (item instanceof Slot) this.#cache.delete(item);
       pages.release();
     }
@@ -425,7 +430,7 @@ export class MemoryObjectTable<Value> implements Table<Value> {
   #prefix(name: string): Prefix<Value> {
     let prefix = this.#prefixes.get(name);
     if (prefix === undefined) {
-      prefix = new Prefix(name, this.#kind, this.#footprints, this.#pool);
+      prefix = new Prefix(name, this.#kind, this.#footprints, this.#pool, this.#cache);
       this.#prefixes.set(name, prefix);
     }
     return prefix;

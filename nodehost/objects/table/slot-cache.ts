@@ -32,9 +32,10 @@ const RECENT_KEYS = 2 * KEPT_SLOTS_MAX;
 /**
  * A value that bypasses the cache is hot once its key was read `hot` times within a period of `period` such reads. A
  * command reads its object at least twice on the leader, and once on a follower. Keys share `counters` counters by
- * their hash. A collision only caches a value too early, so the hash needs no seed.
+ * their hash. A collision only caches a value too early, so the hash needs no seed. If the cache could hold all values,
+ * none would displace another, so `hotIfAllFit` reads are enough.
  */
-const READS = { hot: 5, period: 2 * KEPT_SLOTS_MAX, counters: 1024 * 1024 };
+const READS = { hot: 5, hotIfAllFit: 2, period: 2 * KEPT_SLOTS_MAX, counters: 1024 * 1024 };
 /** Limits of the trial queue, where new entries stay on probation: its length, and its share of the memory budget. */
 const TRIAL = { slots: 1_024, share: 1 / 16 };
 /** The share of entries that move from the trial queue to the main cache even though the cache is full. */
@@ -109,6 +110,8 @@ export class TableCache {
   /** The memory budget of the cache. If it shrinks, `add` and `tidy` evict the excess in small steps. */
   bytesMax: number;
   readonly boundBytes: number;
+  /** The number of values in the tables in memory that share this cache. The tables keep it current. */
+  values = 0;
   readonly #kept = new Queue();
   readonly #trial = new Queue();
   #recent = new Uint8Array(0);
@@ -141,9 +144,10 @@ export class TableCache {
     this.#reads = (this.#reads + 1) % READS.period;
     if (this.#reads === 0) this.#readCounts.fill(0);
     const at = hashOfKey(key) % READS.counters;
-    const count = ((this.#readCounts[at] ?? 0) + 1) % READS.hot;
-    this.#readCounts[at] = count;
-    return count === 0;
+    const count = (this.#readCounts[at] ?? 0) + 1;
+    const isHot = count >= (this.values <= KEPT_SLOTS_MAX && this.#hasCapacity(0) ? READS.hotIfAllFit : READS.hot);
+    this.#readCounts[at] = isHot ? 0 : count;
+    return isHot;
   }
 
   /**
