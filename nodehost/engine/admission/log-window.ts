@@ -312,9 +312,9 @@ export class LogAdmissionWindow {
     // Under a steep overload, the log would be far too long by the time that its oldest entry is late. So predict the
     // latency, if there is a queue and the last measurement allows it. Storage that buffers writes progresses in a few
     // long steps, so it would show a plateau only when it is too late.
-    const queueFromMs = Math.max(this.#pipelineMs(), this.#waitsForStorage() ? 0 : this.#plateau.queueFromMs);
+    const provenFromMs = this.#waitsForStorage() ? 0 : this.#plateau.queueFromMs(this.#baseMs);
     const delayMs = this.#delayMs(nowMs);
-    if (delayMs < Math.max(OBSERVED_SHARE * timeoutMs, queueFromMs)) return false;
+    if (delayMs < Math.max(OBSERVED_SHARE * timeoutMs, this.#pipelineMs(), provenFromMs)) return false;
     // If clients limit their open calls, the queue stops growing. Instead, calls arrive with less and less time left.
     if (delayMs >= OVERLOAD_THRESHOLDS.waited * timeoutMs) return true;
     if (this.#size > EXTRAPOLATION_MAX * this.#measuredSize) return false;

@@ -15,6 +15,6 @@ for (const { name, sizes, ms, isQueue } of CASES) {
   test(`${name}: ${isQueue ? "a" : "no"} queue`, () => {
     const plateau = new ThroughputPlateau();
     for (const [at, size] of sizes.entries()) plateau.add(size, ms[at] ?? 0);
-    assert.equal((ms.at(-1) ?? 0) >= plateau.queueFromMs, isQueue);
+    assert.equal((ms.at(-1) ?? 0) >= plateau.queueFromMs(Math.min(...ms)), isQueue);
   });
 }

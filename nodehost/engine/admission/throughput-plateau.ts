@@ -22,9 +22,13 @@ export class ThroughputPlateau {
   #shortestMs = Number.POSITIVE_INFINITY;
   #lastMs = 0;
 
-  /** The delay from which the log has a queue. A shorter one may be the fixed cost of its batches. */
-  get queueFromMs(): number {
-    return this.#lastMs < GROWTH_MIN * this.#shortestMs ? Number.POSITIVE_INFINITY : BATCHES_MAX * this.#shortestMs;
+  /**
+   * The delay from which the log has a queue. A shorter one may be a new fixed cost of its batches. There is no such
+   * doubt if the plateau began at `baseMs`, the known latency without a queue.
+   */
+  queueFromMs(baseMs: number): number {
+    if (this.#lastMs < GROWTH_MIN * this.#shortestMs) return Number.POSITIVE_INFINITY;
+    return this.#shortestMs <= baseMs ? 0 : BATCHES_MAX * this.#shortestMs;
   }
 
   /** Records that the log processed `size` in `tookMs`. */

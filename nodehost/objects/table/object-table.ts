@@ -88,6 +88,14 @@ class Tree<Value> implements MemoryFootprint {
 
 type Item<Value> = string | Tree<Value> | Slot<Value>;
 
+/** What the prefixes of a table share. */
+interface PrefixDeps<Value> {
+  readonly kind: ObjectCodec<Value>;
+  readonly footprints: Footprints;
+  readonly pool: BlockPool;
+  readonly cache: TableCache;
+}
+
 /** The values under one prefix. */
 class Prefix<Value> {
   readonly name: string;
@@ -104,7 +112,7 @@ class Prefix<Value> {
   count = 0;
   readonly #cache: TableCache;
 
-  constructor(name: string, kind: ObjectCodec<Value>, footprints: Footprints, pool: BlockPool, cache: TableCache) {
+  constructor(name: string, { kind, footprints, pool, cache }: PrefixDeps<Value>) {
     this.#cache = cache;
     this.pages = new PackedSortedMap(pool);
     this.name = name;
@@ -430,7 +438,12 @@ export class MemoryObjectTable<Value> implements Table<Value> {
   #prefix(name: string): Prefix<Value> {
     let prefix = this.#prefixes.get(name);
     if (prefix === undefined) {
-      prefix = new Prefix(name, this.#kind, this.#footprints, this.#pool, this.#cache);
+      prefix = new Prefix(name, {
+        kind: this.#kind,
+        footprints: this.#footprints,
+        pool: this.#pool,
+        cache: this.#cache,
+      });
       this.#prefixes.set(name, prefix);
     }
     return prefix;

@@ -146,9 +146,7 @@ for (const [name, open] of Object.entries(SUBJECTS)) {
     const { cluster } = subject;
     const host = cluster.host(cluster.leaderNow());
     const all = await cluster.world.until(offer(subject, 15, 8_000));
-    // A log admits commands until its latency has grown fourfold, and must then work off that backlog.
-    const onsetMs = (name === "update" ? 2.5 : 2) * TIMEOUT_MS;
-    const lasting = all.filter(({ startMs }) => startMs >= onsetMs);
+    const lasting = all.filter(({ startMs }) => startMs >= 2 * TIMEOUT_MS);
     assert.deepEqual(new Set(lasting.map(({ result }) => result)), new Set(["ok", "overloaded"]));
     // A proposal first waits like any call, and then for the short queue in the log.
     const answeredShare = name === "update" ? 0.95 : 0.75;
