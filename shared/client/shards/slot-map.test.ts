@@ -44,6 +44,36 @@ test("while a restored keyspace takes the name of a deleted keyspace, no message
   assert.deepEqual([map.known(0), map.beside(3, LAST), map.beside(1, LAST)], [3, 4, undefined]);
 });
 
+test("a promotion is reported whichever of its stages the registry skips, and a split is not", async (t) => {
+  const rest = { name: "", app: "a", configChangeIndex: 0, leaderReplicaId: 0, leaderTerm: 0, replicas: [] };
+  const shard = (shardId: number, fields = {}) => ({ shardId, ...rest, ...fields });
+  const range = (keyspace: string, firstSlot = 0, lastSlot = LAST) => ({ keyspace, firstSlot, lastSlot });
+  const promotionsAfter = async (...batches: ReturnType<typeof shard>[][]): Promise<number> => {
+    const table = new RegistryTable();
+    t.after(() => table.close());
+    let promotions = 0;
+    new SlotMap(table as unknown as ShardRegistry, "main").onPromotion = () => promotions++;
+    const change = { revision: 1, hosts: [], removedHostIds: [], removedShardIds: [], isCurrent: true };
+    for (const shards of [[shard(1, { slots: range("main") })], ...batches]) {
+      table.apply({ ...change, shards, isComplete: true });
+      await setImmediate();
+    }
+    return promotions;
+  };
+  const [restoring, copy] = [shard(2), shard(2, { copySlots: range("copy") })];
+  const [deleted, promoted] = [shard(1), shard(2, { slots: range("main") })];
+  for (const before of [[], [[restoring]], [[copy]], [[restoring], [copy]]]) {
+    assert.equal(await promotionsAfter(...before, [deleted], [promoted], [promoted]), 1);
+    assert.equal(await promotionsAfter(...before, [deleted, promoted]), 1);
+    assert.equal(await promotionsAfter(...before, [promoted, deleted]), 1);
+    assert.equal(await promotionsAfter(...before, [promoted], [deleted]), 1);
+  }
+  const parent = shard(1, { retiredSlots: range("main") });
+  const [left, right] = [shard(2, { slots: range("main", 0, 9) }), shard(3, { slots: range("main", 10) })];
+  assert.equal(await promotionsAfter([left, right, parent]), 0);
+  assert.equal(await promotionsAfter([parent], [left], [right]), 0);
+});
+
 test("a lookup waits for a keyspace that is being created, and fails for an unknown name", async (t) => {
   const table = new RegistryTable();
   t.after(() => table.close());

@@ -267,14 +267,11 @@ export class SlotMap {
         this.#owners.delete(shardId);
         if (this.#ranges.has(shardId)) this.#deleted.add(shardId);
       }
-      const isPromotion = shards.some(({ shardId, slots }) => {
-        const former = this.#ranges.get(shardId)?.keyspace;
-        return (
-          former !== undefined && former !== slots?.keyspace && slots !== undefined && slots.keyspace === this.#wanted
-        );
-      });
+      // Judge a promotion by the shards that lose their slots. The registry skips states that last only briefly, so it
+      // may never have shown the new shards as a copy.
+      const replaced = shards.flatMap((shard) => this.#replacedBy(shard));
       for (const shard of shards) this.#put(shard);
-      if (isPromotion) this.onPromotion?.();
+      if (replaced.some((shardId) => !this.#retired.has(shardId))) this.onPromotion?.();
       if (shards.some(({ retiredSlots }) => retiredSlots !== undefined)) this.#refillAll();
       if (!isCurrent) continue;
       this.#isCurrent = true;
@@ -288,6 +285,12 @@ export class SlotMap {
       this.onChange?.();
     }
     this.close();
+  }
+
+  /** Returns the shard of this map's keyspace whose place the given shard is about to take, if there is one. */
+  #replacedBy({ shardId, slots }: RegistryShard): ShardId[] {
+    const holder = slots !== undefined && slots.keyspace === this.#wanted ? this.known(slots.firstSlot) : undefined;
+    return holder === undefined || holder === shardId ? [] : [holder];
   }
 
   /**
