@@ -36,6 +36,8 @@ import { WaitingProposals } from "./waiting-proposals.js";
  * in every `step` of the replica.
  */
 const CHECKS_PER_ELECTION_TIMEOUT = 10;
+/** The share of an election timeout in which a new leader is expected to hear from all running members. */
+const FIRST_CONTACT_SHARE = 0.2;
 
 /** Learns how a replica's proposals pass through the log. Admission control implements this interface. */
 export interface ProposalObserver {
@@ -113,6 +115,10 @@ export class RequestTracker implements RetainedRequestState {
    * the term of the last such refusal, and the time by which that transfer must end.
    */
   #remoteTransfer: { readonly term: Term; readonly endMs: TimeMs } | undefined;
+  /** The last membership change that had to wait, until it is refused as unsafe. */
+  #waitedChange: RequestState | undefined;
+  /** Nothing is submitted again before this time. */
+  #resubmitMs: TimeMs = Number.NEGATIVE_INFINITY;
   #nextCheckMs: TimeMs = 0;
 
   constructor(owner: RequestTrackerReplica, deps: TrackerPorts, counts: RetainedRequestState, meter: OverloadMeter) {
@@ -277,6 +283,7 @@ export class RequestTracker implements RetainedRequestState {
     // A new leader refuses membership changes until it has committed an entry of its own term.
     const isEarly = request.kind === "configChange" && raft.leaderId !== 0 && !raft.hasCommitInTerm();
     if (mustWait || isEarly || this.#waitingCount() > 0) {
+      if (request.kind === "configChange") this.#waitedChange = request;
       this.proposals.withdraw(firstSequence, commands.length);
       this.#wait(proposal, firstSequence, commands.length);
       return false;
@@ -341,7 +348,7 @@ export class RequestTracker implements RetainedRequestState {
 
   #mayResubmit(nowMs: TimeMs): boolean {
     const { raft } = this.#owner;
-    if (raft.isChangingLeader(nowMs)) return false;
+    if (raft.isChangingLeader(nowMs) || nowMs < this.#resubmitMs) return false;
     if (raft.leaderId === 0) return true;
     // Wait while the leader, on another host, may still be transferring its leadership. A follower is not told when its
     // leader abandons a transfer, but no transfer outlasts an election timeout, so the wait ends then.
@@ -361,6 +368,17 @@ export class RequestTracker implements RetainedRequestState {
     if (request.resubmittable === undefined) return false;
     this.#wait(request.resubmittable, sequence, count);
     return true;
+  }
+
+  /**
+   * Gives a second attempt to a membership change that waited for a new leader, and was then refused as unsafe. Such a
+   * change arrives with the leader's first commit, when only a bare quorum has answered and the other members seem silent.
+   */
+  #keepEarlyChange(request: RequestState, sequence: number, count: number): boolean {
+    if (request !== this.#waitedChange) return false;
+    this.#waitedChange = undefined;
+    this.#resubmitMs = this.#deps.env.now() + FIRST_CONTACT_SHARE * this.#owner.electionTimeoutMs;
+    return this.#keep(request, sequence, count);
   }
 
   #propose(body: BlockBody, nowMs: TimeMs): void {
@@ -454,7 +472,9 @@ export class RequestTracker implements RetainedRequestState {
       if (term === this.#owner.raft.term && this.#owner.raft.role !== "leader")
         this.#remoteTransfer = { term, endMs: nowMs + this.#owner.electionTimeoutMs };
       proposals.drop(firstKey.sequence, count, error, (...kept) => this.#keep(...kept));
-    } else proposals.drop(firstKey.sequence, count, error);
+    } else if (reason === "unsafe")
+      proposals.drop(firstKey.sequence, count, error, (...kept) => this.#keepEarlyChange(...kept));
+    else proposals.drop(firstKey.sequence, count, error);
   }
 }
 

@@ -121,6 +121,23 @@ test("a membership change during or right after a transfer succeeds on every hos
   await cluster.close();
 });
 
+test("a change that needs every voter succeeds right after a transfer, and is unsafe only if a voter is down", async () => {
+  for (let round = 0; round < 12; round++) {
+    const cluster = await started(round + 1);
+    const { world } = cluster;
+    const leader = await cluster.leader();
+    const [next, third] = [(leader + 1) % 3, (leader + 2) % 3];
+    const isDown = round >= 10;
+    if (isDown) cluster.crash(third);
+    const host = cluster.host(round % 2 === 0 ? next : leader);
+    cluster.host(leader).requestLeaderTransfer(SHARD, next + 1);
+    await world.when("the new leader is known", () => host.getLeaderId(SHARD)?.leaderId === next + 1);
+    const { error } = await world.until(host.requestAddWitness(SHARD, 10, "absent.sim:7500", 0).completed);
+    assert.equal(error?.code, isDown ? "DL_ERR_UNSAFE" : undefined, `round ${round}`);
+    await cluster.close();
+  }
+});
+
 test("proposals outlast an abandoned transfer, also a batch of several blocks", async () => {
   const cluster = await started(2);
   const { leader, follower } = await hopelessTransfer(cluster);
