@@ -6,6 +6,7 @@ import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { KvMachine } from "../../../nodehost/apps/kv/kv-machine.js";
 import { collection, defineObject } from "../../../nodehost/objects.js";
+import { threadBlockPool } from "../../../shared/env/block-pool.js";
 import { MEMORY_USE, type StateMachineMemory } from "../../../shared/types/heap.js";
 import { ObjectShards } from "../../kit/object-shards.js";
 import { kvPut } from "./sim-cluster.js";
@@ -18,7 +19,8 @@ async function liveBytes(): Promise<number> {
   collect();
   await setImmediate();
   collect();
-  return getHeapStatistics().used_heap_size;
+  // Pages of small objects lie outside of V8's heap, but a host counts them as heap.
+  return getHeapStatistics().used_heap_size + threadBlockPool.bytes;
 }
 
 function heapOf({ heapBytes, cache }: StateMachineMemory): number {
