@@ -104,7 +104,7 @@ const BUGS: readonly Mutant[] = [
     find: 'if (activityVerdictOf("watch", machine) === "waits") return WATCH_ANSWER_UNCHANGED;',
     replace: 'if (activityVerdictOf("watch", machine) !== "runs") return WATCH_ANSWER_UNCHANGED;',
     invariant: "a watch gets no value after a split",
-    seed: ["objects", 1],
+    seed: ["objects", 4],
   },
   {
     id: "retired-parent-lists-nothing",
