@@ -115,7 +115,9 @@ test("moves continue during an upgrade from 0.9, and its hosts receive no joint 
   writers.phase = "away";
   await deployment.kill("h5");
   const isEmpty = async (name: Name) => (await control.shards({ host: deployment.raftAddress(name) })).length === 0;
-  await limit.until("the replicas of h5 are replaced", () => isEmpty("h5"), { everyMs: 200 });
+  // A repair removes the lost replica before it promotes the new one, and a pause in between would leave the shard degraded.
+  const isRepaired = async () => (await isEmpty("h5")) && (await control.operations()).length === 0;
+  await limit.until("the replicas of h5 are replaced", isRepaired, { everyMs: 200 });
   await ask(() => control.pauseScheduler());
   await deployment.restart("h1", MAIN);
   await deployment.kill("h1");
