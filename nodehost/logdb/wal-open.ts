@@ -174,13 +174,15 @@ async function recover(opening: Opening, rows: ReadonlyMap<string, Uint8Array>):
   await segments.openListed(listOf(rows));
   const scan = new WalScanner(merge, options.env.crc32);
   const progress = new Progress(options.env, segments.used.length);
+  // All segments share one buffer, because each new buffer of this size triggers a full garbage collection.
+  const buffer = new Uint8Array(segments.used.reduce((most, { length }) => Math.max(most, length), 0));
   for (const segment of segments.used) {
     progress.begins();
     if (segment.handle === undefined) {
       scan.missing(segment);
       continue;
     }
-    const bytes = new Uint8Array(segment.length);
+    const bytes = buffer.subarray(0, segment.length);
     scan.segment(segment, bytes.subarray(0, await segment.handle.read(bytes, 0)));
   }
   const floor = rows.get(MIN_DURABLE_SEQUENCE_ROW_KEY);
@@ -242,7 +244,7 @@ async function syncRecoveredLog(opening: Opening, found: WalScanResult): Promise
   }
   if (current?.handle !== undefined && lastFrame !== undefined) {
     // Each write has a deadline, so a slow disk must get a large frame in pieces, as it did the first time.
-    const bytes = lastFrame.restored();
+    const { bytes } = lastFrame;
     for (let from = 0; from < bytes.length; from += PIECE_BYTES_MIN) {
       const piece = bytes.subarray(from, from + PIECE_BYTES_MIN);
       await watch.during("rewriting the last frame", current.handle.write(piece, lastFrame.at + from));

@@ -29,7 +29,7 @@ export interface VerifiedFrame {
   readonly kind: FrameKind;
   readonly sequence: number;
   readonly segment: WalSegment;
-  /** The bytes of the whole segment. */
+  /** The bytes of the whole segment, which are valid only during the call. */
   readonly bytes: Uint8Array;
   /** The offset of the frame's body in `bytes`. */
   readonly bodyAt: number;
@@ -165,7 +165,7 @@ export class WalReplay {
     }
     if (update.bootstrap !== undefined) {
       // Decode the record first, which throws if it is invalid, so that an invalid record is not stored. Then store a
-      // copy, because a view would keep the whole segment in memory.
+      // copy, because the next segment overwrites these bytes.
       decodeBootstrap(update.bootstrap);
       replica.bootstrapBytes = Buffer.from(update.bootstrap);
     }

@@ -46,8 +46,8 @@ export interface WalScanResult {
 export interface LastVerifiedFrame {
   readonly at: number;
   readonly kind: FrameKind;
-  /** Returns the frame's bytes as they were written. */
-  readonly restored: () => Uint8Array;
+  /** The frame's bytes as they were written. */
+  readonly bytes: Uint8Array;
 }
 
 /**
@@ -89,21 +89,29 @@ export class WalScanner {
     this.#openGap(`missing segment ${segment.fileName}`).certain = true;
   }
 
-  /** Call it for each segment, in order. If `bytes` is shorter than the segment, the rest is lost. */
+  /**
+   * Call it for each segment, in order. If `bytes` is shorter than the segment, the rest is lost. Nothing keeps a view of
+   * `bytes`, so the caller may overwrite them afterwards.
+   */
   segment(segment: WalSegment, bytes: Uint8Array): void {
     const parser = new FrameParser(bytes, segment, this.#crc32);
+    let lastGood: FrameHeader | undefined;
     for (let block = 0; block < parser.blockCount; ) {
       const header = parser.header(block);
       if (header === undefined || header.sequence <= this.#last) {
         this.#openGap(`${segment.fileName} at offset ${block * WAL_BLOCK_BYTES}`);
         block += 1;
       } else if (header.part === FrameHeaderPlacement.Head) {
-        this.#head(segment, parser, header, bytes);
+        if (this.#head(segment, parser, header, bytes)) lastGood = header;
         block += header.frameBlocks;
       } else {
         this.#unreadable(segment, header, parser);
         block += 1;
       }
+    }
+    if (lastGood !== undefined) {
+      const at = lastGood.startBlock * WAL_BLOCK_BYTES;
+      this.#lastFrame = { at, kind: lastGood.kind, bytes: parser.restored(lastGood) };
     }
     if (bytes.length >= segment.length) return;
     segment.damaged = true;
@@ -135,12 +143,13 @@ export class WalScanner {
     return this.#gap;
   }
 
-  #head(segment: WalSegment, parser: FrameParser, header: FrameHeader, bytes: Uint8Array): void {
+  /** Replays the frame and returns true, or records it as damaged and returns false. */
+  #head(segment: WalSegment, parser: FrameParser, header: FrameHeader, bytes: Uint8Array): boolean {
     const toc = parser.toc(header);
     const bodyAt = parser.body(header);
     if (toc === undefined || bodyAt === undefined) {
       this.#unreadable(segment, header, parser);
-      return;
+      return false;
     }
     const { kind, sequence } = header;
     const begins =
@@ -151,7 +160,7 @@ export class WalScanner {
     this.#last = sequence;
     this.#current = segment;
     this.#offset = (header.startBlock + header.frameBlocks) * WAL_BLOCK_BYTES;
-    this.#lastFrame = { at: header.startBlock * WAL_BLOCK_BYTES, kind, restored: () => parser.restored(header) };
+    return true;
   }
 
   /**

@@ -127,7 +127,7 @@ export class PackedSortedMap {
     if (this.#highest !== undefined && key <= this.#highest) return false;
     this.#saveForViews(key);
     const name = nameOfKey(key);
-    if (this.#appended?.hasCapacity(name, value) === false) this.endAppending();
+    if (this.#appended?.hasCapacity(name, value) === false) this.#addLastPage(this.#appended.finish());
     this.#appended ??= new PageWriter(PAGE_BYTES);
     this.#appended.add(name, value);
     this.#highest = key;
@@ -139,9 +139,7 @@ export class PackedSortedMap {
     const page = this.#appended?.finish();
     if (page === undefined) return;
     this.#appended = undefined;
-    const bound = this.#pages.size === 0 ? "" : keyAt(page, 0);
-    this.#setPage(bound, [allEntriesOf(page)]);
-    this.#mergeIfSmall(bound);
+    this.#addLastPage(page);
   }
 
   /** Yields the keys in the range. The map must not change during the iteration. */
@@ -177,6 +175,12 @@ export class PackedSortedMap {
     if (this.#views.length > 0) return;
     this.#found = undefined;
     this.#pool.releaseAll(this.#pages);
+  }
+
+  #addLastPage(page: Page): void {
+    const bound = this.#pages.size === 0 ? "" : keyAt(page, 0);
+    this.#setPage(bound, [allEntriesOf(page)]);
+    this.#mergeIfSmall(bound);
   }
 
   #saveForViews(key: string): void {

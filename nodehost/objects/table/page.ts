@@ -129,12 +129,15 @@ export class PageWriter {
     return this;
   }
 
+  /** Returns the page, and begins a new one in the same buffer. So the page is valid only until the next `add`. */
   finish(): Page {
     let length = this.#end;
     for (const end of this.#ends) {
       writeU16(this.#bytes, length, end);
       length += OFFSET_BYTES;
     }
+    this.#ends.length = 0;
+    this.#end = 0;
     return { slab: this.#bytes, start: 0, length };
   }
 }
