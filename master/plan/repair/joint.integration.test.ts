@@ -6,7 +6,7 @@ import { type Membership, membersOf } from "../../../shared/types/membership.js"
 import { survives } from "../../../test/kit/survival.js";
 import { TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import type { ShardSpec } from "../../db/index.js";
-import { explainShard } from "../index.js";
+import { assessQuorumLossById, explainShard } from "../index.js";
 
 const ZONES = ["z0", "z1", "z2"];
 
@@ -98,6 +98,22 @@ test("the status shows a joint configuration", () => {
   const text = explainShard(world.view(), 0, 1).join("\n");
   assert.ok(text.includes(`joint consensus: replica ${incoming} replaces replica ${outgoing}`), text);
   assert.ok(text.includes("quorum 2, margin 1"), text);
+});
+
+test("after a loss of quorum, the member that a move removes is the last choice among equal logs", () => {
+  for (const keepsIncoming of [true, false]) {
+    const { world } = beginDrain({}, "voters");
+    const { outgoing, incoming } = runUntilJoint(world);
+    world.step();
+    world.commit({ kind: "setScheduler", paused: true, reason: "", atMs: world.nowMs });
+    world.run(2_000);
+    const { voters } = membershipOf(world);
+    const kept = keepsIncoming ? incoming : [...voters.keys()].find((id) => id !== outgoing && id !== incoming);
+    for (const [id, hostId] of voters) if (id !== outgoing && id !== kept) world.kill(Number(hostId.slice(1)));
+    world.run(3 * TIMING.downMs);
+    const loss = assessQuorumLossById(world.view(), 1);
+    assert.deepEqual("code" in loss ? loss : loss.survivors.map(({ replicaId }) => replicaId), [kept, outgoing]);
+  }
 });
 
 test("the pair of a canceled move ends even on hold: the new member leaves, unless the old one must", () => {

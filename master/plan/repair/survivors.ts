@@ -16,7 +16,7 @@ import type { LogEnd } from "../../../shared/types/control.js";
 import type { DataSetId, HostId, Index, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { type Membership, membersOf, type Role } from "../../../shared/types/membership.js";
 import { isAmong, isQuorum } from "../../../shared/types/quorum.js";
-import { compareMembershipVersions, type ShardRecord } from "../../db/index.js";
+import { compareMembershipVersions, type ShardRecord, stepTargetOf } from "../../db/index.js";
 import { CurrentReports } from "../../detect/index.js";
 import type { MemberFacts } from "../facts/member-facts.js";
 import { deriveShardFacts, type ShardFacts } from "../facts/shard-facts.js";
@@ -132,7 +132,7 @@ export function assessQuorumLoss(
   }
   const unsure = statuses.filter((s) => s.state === "unsure").map((s) => s.why);
   if (unsure.length > 0) return no(unsure.join("; "));
-  const survivors = statuses.flatMap((s) => s.survivor ?? []).sort(compareSurvivors);
+  const survivors = statuses.flatMap((s) => s.survivor ?? []).sort((a, b) => compareSurvivors(facts, a, b));
   const [best] = survivors;
   if (best === undefined) {
     return { ...no("no member with data is left: drumline restore brings it back from a backup", true), allLost: lost };
@@ -150,14 +150,27 @@ export function assessQuorumLoss(
   };
 }
 
-/** Orders survivors by the most complete log first, then voters before non-voting members, then by lower id. */
-function compareSurvivors(a: SurvivingMember, b: SurvivingMember): number {
+/**
+ * Orders survivors by the most complete log first, then members that stay before those that may be leaving, then voters
+ * before non-voting members, then by lower id.
+ */
+function compareSurvivors(facts: ShardFacts, a: SurvivingMember, b: SurvivingMember): number {
   return (
     b.logEnd.term - a.logEnd.term ||
     b.logEnd.index - a.logEnd.index ||
+    removalRiskOf(facts, a) - removalRiskOf(facts, b) ||
     Number(b.role === "voter") - Number(a.role === "voter") ||
     a.replicaId - b.replicaId
   );
+}
+
+/**
+ * Rates how likely a survivor's log has an uncommitted entry that removes the survivor itself. Its host then refuses to
+ * let it continue alone. Either member of a joint pair may be the one that leaves.
+ */
+function removalRiskOf({ operation, membership: { joint } }: ShardFacts, { replicaId }: SurvivingMember): number {
+  if (operation !== undefined && stepTargetOf(operation, "remove")?.replicaId === replicaId) return 2;
+  return replicaId === joint?.outgoing || replicaId === joint?.incoming ? 1 : 0;
 }
 
 /**
