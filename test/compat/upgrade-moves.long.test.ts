@@ -116,8 +116,8 @@ test("moves continue during an upgrade from 0.9, and its hosts receive no joint 
   await deployment.kill("h5");
   const isEmpty = async (name: Name) => (await control.shards({ host: deployment.raftAddress(name) })).length === 0;
   // A repair removes the lost replica before it promotes the new one, and a pause in between would leave the shard degraded.
-  const isRepaired = async () => (await isEmpty("h5")) && (await control.operations()).length === 0;
-  await limit.until("the replicas of h5 are replaced", isRepaired, { everyMs: 200 });
+  const isReplaced = async (name: Name) => (await isEmpty(name)) && (await control.operations()).length === 0;
+  await limit.until("the replicas of h5 are replaced", () => isReplaced("h5"), { everyMs: 200 });
   await ask(() => control.pauseScheduler());
   await deployment.restart("h1", MAIN);
   await deployment.kill("h1");
@@ -132,6 +132,9 @@ test("moves continue during an upgrade from 0.9, and its hosts receive no joint 
 
   writers.phase = "level 10";
   await deployment.crash("h5", MAIN);
+  // These moves take the replicas that h1 still has. A repair may cancel and replace them, because h1 is refused.
+  await moves.begin(["h5", "h2", "h3", "h4", "h1"]);
+  await limit.until("the replicas of h1 are replaced", () => isReplaced("h1"), { everyMs: 200 });
   await moves.run("h5", "h2", "h3", "h4");
   assert.ok((await moves.jointChangesOn("h5")) > 0, "the moves use joint consensus");
   assert.equal(await moves.jointChangesOn("h1"), 0);

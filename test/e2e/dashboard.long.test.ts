@@ -181,7 +181,8 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
     });
     try {
       await page.goto(`http://${other.address}/`);
-      const words = "host-0:7500 is not reporting: its 2 replicas will be replaced in 6 s, unless it returns.";
+      const words =
+        "host-0:7500 (00000000) is not reporting: its 2 replicas will be replaced in 6 s, unless it returns.";
       await page.getByText(words).waitFor();
     } finally {
       await other.close();
