@@ -79,7 +79,8 @@ for (const [name, shows] of Object.entries(SHOWS)) {
 test("every file of examples/ that runs is in the list of examples and in its README", () => {
   const folder = join(cwd, "examples");
   const readme = readFileSync(join(folder, "README.md"), "utf8");
-  const files = readdirSync(folder, { recursive: true, encoding: "utf8" }).filter((file) => file.endsWith(".ts"));
+  const paths = readdirSync(folder, { recursive: true, encoding: "utf8" });
+  const files = paths.filter((file) => file.endsWith(".ts") && !file.endsWith(".test.ts"));
   const runnable = files.filter((file) =>
     /^\S.*await open(Cluster|Deployment)?\(|^await withObjects\(/m.test(readFileSync(join(folder, file), "utf8")),
   );
