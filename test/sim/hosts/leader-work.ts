@@ -196,7 +196,13 @@ class LeaderWork {
     await world.until(leader.syncRequestAddNonVoting(SHARD, replicaId, address, 0));
     await world.until(host.startApp(new Map(), true, cluster.appOf(number), { shardId: SHARD, replicaId }));
     await world.until(host.waitReady(SHARD));
-    await world.until(leader.syncRequestAddReplica(SHARD, replicaId, address, 0));
+    const promote = () => world.until(leader.syncRequestAddReplica(SHARD, replicaId, address, 0));
+    await promote().catch(async (error: unknown) => {
+      // The member can be ready before the leader has heard that it has caught up.
+      if (!isOpError(error) || error.code !== "DL_ERR_NOT_CAUGHT_UP") throw error;
+      await world.run(1_000);
+      await promote();
+    });
   }
 
   #checkTermRises({ context: { term }, lineage, applied }: Run): void {
