@@ -77,7 +77,8 @@ test("an outdated copy that peers refused cannot be the survivor, because no rep
   const [dataDir, copy] = [cluster.dataDir(1), `${cluster.dataDir(1)}-copy`];
   cpSync(dataDir, copy, { recursive: true });
   const restart = async (): Promise<void> => {
-    for (const i of [0, 1, 2]) await (await cluster.openHost(i)).restartReplica(SHARD, i + 1, APPS);
+    // Host 1 comes first: a running peer could refuse the copy before its replica has started.
+    for (const i of [1, 0, 2]) await (await cluster.openHost(i)).restartReplica(SHARD, i + 1, APPS);
   };
   await restart();
   await cluster.put(1, "after", "2");
