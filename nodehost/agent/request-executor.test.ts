@@ -6,6 +6,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { HostAction, HostRequest, HostResult, RequestFence } from "../../shared/types/control.js";
 import { APPS, KV, SHARD, SimCluster } from "../../test/sim/hosts/sim-cluster.js";
+import { KvMachine } from "../apps/kv/kv-machine.js";
 import { RequestExecutor } from "./request-executor.js";
 
 const SETTINGS = { electionTicks: 10, heartbeatTicks: 1, snapshotEntries: 0, compactionOverhead: 10 };
@@ -105,6 +106,17 @@ test("repeated requests have no further effect: create, restart, stop, removal",
   assert.equal(await cluster.get(0, "a"), "1");
   for (let i = 0; i < 2; i++) assert.equal((await run({ kind: "stop", replicaId: 1 })).ok, true);
   for (let i = 0; i < 2; i++) assert.equal((await run({ kind: "removeData", replicaId: 1 })).ok, true);
+  await cluster.close();
+});
+
+test("a request does not hash the state, which may take a pass over all data", async (t) => {
+  const getHash = t.mock.method(KvMachine.prototype, "getHash");
+  const { cluster, run } = await rig();
+  assert.equal((await run(create(cluster))).ok, true);
+  await cluster.put(0, "a", "1");
+  for (const action of [create(cluster), { kind: "restart", replicaId: 1 }, { kind: "stop", replicaId: 1 }] as const)
+    assert.equal((await run(action)).ok, true);
+  assert.equal(getHash.mock.callCount(), 0);
   await cluster.close();
 });
 

@@ -299,7 +299,7 @@ export class RequestExecutor {
 
   #infoOf(shardId: ShardId, replicaId: ReplicaId): ClusterInfo | undefined {
     try {
-      const info = this.#options.host.getShardInfo(shardId);
+      const info = this.#options.host.getShardInfo(shardId, { skipStateHash: true });
       return info.replicaId === replicaId ? info : undefined;
     } catch (error) {
       if (isOpError(error) && error.code === "DL_ERR_SHARD_NOT_FOUND") return undefined;

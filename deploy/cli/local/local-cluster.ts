@@ -7,7 +7,7 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { type DetailedStatus, HostClient, MasterClient } from "../../../shared/client/index.js";
+import { type DetailedStatus, MasterClient } from "../../../shared/client/index.js";
 import { initFileText } from "../../../shared/config/index.js";
 import { errorText } from "../../../shared/errors.js";
 import { ClusterFailure } from "./deadline.js";
@@ -286,12 +286,7 @@ async function awaitMember(member: LocalClusterNode): Promise<void> {
 
 async function awaitHost(host: LocalClusterNode): Promise<void> {
   await awaitMember(host);
-  const client = new HostClient(host.apiAddress);
-  try {
-    host.hostId = (await client.info()).hostId;
-  } finally {
-    client.close();
-  }
+  host.hostId = (await host.process.ready()).hostId;
 }
 
 /**
