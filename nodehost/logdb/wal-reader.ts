@@ -51,11 +51,10 @@ export async function readBlocks(
     last: Math.min(range.last, wanted.last),
   }));
   const blocks: EntryBlock[] = [];
-  const buffer = new SpanBuffer();
   for (let at = 0; at < ranges.length; ) {
     const count = spanLength(ranges, at);
     const span = ranges.slice(at, at + count);
-    for (const [i, stored] of (await readSpan(replica, span, buffer)).entries()) {
+    for (const [i, stored] of (await readSpan(replica, span)).entries()) {
       const range = span[i] as WalBlockLocation;
       const clip = clips[at + i] as Wanted;
       blocks.push(check(stored, { replica, range, clip }, crc32));
@@ -84,14 +83,19 @@ function allocate(length: number): Uint8Array {
   return new Uint8Array(Buffer.allocUnsafeSlow(length).buffer);
 }
 
-/** A buffer that is reused for consecutive reads, because allocating many buffers triggers full garbage collections. */
-class SpanBuffer {
-  #bytes: Uint8Array | undefined;
+/**
+ * The buffers of finished reads, which the next reads of any replica reuse, because allocating many buffers triggers
+ * full garbage collections. The references are weak, so that a host that no longer reads keeps no buffer.
+ */
+const spareBuffers: WeakRef<Uint8Array>[] = [];
 
-  take(length: number): Uint8Array {
-    if (this.#bytes === undefined || this.#bytes.length < length) this.#bytes = allocate(2 * length);
-    return this.#bytes.subarray(0, length);
+/** Returns a buffer that is large enough for any span of several blocks. */
+function takeSpanBuffer(): Uint8Array {
+  for (let spare = spareBuffers.pop(); spare !== undefined; spare = spareBuffers.pop()) {
+    const bytes = spare.deref();
+    if (bytes !== undefined) return bytes;
   }
+  return allocate(SPAN_BYTES_MAX);
 }
 
 /**
@@ -99,16 +103,13 @@ class SpanBuffer {
  * keep the gaps between the blocks in memory. These gaps can be a hundred times larger than the blocks, and no memory
  * budget counts them.
  */
-async function readSpan(
-  replica: WalReplica,
-  span: readonly WalBlockLocation[],
-  buffer: SpanBuffer,
-): Promise<Uint8Array[]> {
+async function readSpan(replica: WalReplica, span: readonly WalBlockLocation[]): Promise<Uint8Array[]> {
   const head = span[0] as WalBlockLocation;
   const tail = span[span.length - 1] as WalBlockLocation;
   const { handle } = head.segment;
   const packed = allocate(span.reduce((sum, { length }) => sum + length, 0));
-  const target = span.length === 1 ? packed : buffer.take(tail.offset + tail.length - head.offset);
+  const buffer = span.length === 1 ? undefined : takeSpanBuffer();
+  const target = buffer?.subarray(0, tail.offset + tail.length - head.offset) ?? packed;
   try {
     if (handle === undefined) throw new Error("the file is missing");
     const count = await handle.read(target, head.offset);
@@ -120,13 +121,15 @@ async function readSpan(
     const code = isSystemError(cause) ? "DL_ERR_STORAGE_FAILED" : "DL_ERR_LOGDB_CORRUPT";
     throw new OpError(code, what, { cause });
   }
-  if (target === packed) return [packed];
+  if (buffer === undefined) return [packed];
   let end = 0;
-  return span.map(({ offset, length }) => {
+  const blocks = span.map(({ offset, length }) => {
     packed.set(target.subarray(offset - head.offset, offset - head.offset + length), end);
     end += length;
     return packed.subarray(end - length, end);
   });
+  spareBuffers.push(new WeakRef(buffer));
+  return blocks;
 }
 
 interface Stored {
