@@ -53,6 +53,17 @@ test("a pool that has always been small shrinks no buffer", () => {
   assert.ok(buffers.every(({ byteLength }) => byteLength > 0));
 });
 
+test("the first buffer shrinks as soon as the pool is large, even if nothing is released", (t) => {
+  const { mock } = t.mock.method(ArrayBuffer.prototype as unknown as { resize(bytes: number): void }, "resize");
+  const pool = new BlockPool(MIB);
+  const counts = [128, 1, 128].map((blocks) => {
+    for (let i = 0; i < blocks; i++) pool.allocate(8_192);
+    pool.compact();
+    return mock.callCount();
+  });
+  assert.deepEqual(counts, [0, 1, 1]);
+});
+
 test("compaction keeps pace while all blocks change their size", () => {
   const pool = new BlockPool();
   const blocks = Array.from({ length: 8_192 }, () => pool.allocate(8_192));

@@ -184,8 +184,13 @@ export class BlockPool {
 
   /** Does a bounded step towards freeing the memory of released blocks. A host calls this ten times a second. */
   compact(): void {
-    this.#wasLarge ||= this.slabBytes > this.#smallBytes;
-    if (!this.#wasLarge) return;
+    if (!this.#wasLarge) {
+      if (this.slabBytes <= this.#smallBytes) return;
+      this.#wasLarge = true;
+      // Let V8 discard its optimized code now (see SMALL_POOL_BYTES). A restarting host has hardly any yet. Otherwise
+      // it would compile the code for the replay of its log twice.
+      freeSlab(createSlab());
+    }
     // Keep pace with allocation. If all blocks change their size class, the old classes must shrink as fast as the new
     // ones grow, and freeing a slab may take moving as much again.
     let bytesLeft = COMPACTED_BYTES + 2 * Math.max(0, this.slabBytes - this.#compactedSlabBytes);
