@@ -136,10 +136,16 @@ longTest("a split waits until a joint configuration has ended, also one that no 
   await system.world.when("the promotion is in flight", isAsked);
   const split = () => system.world.until(ask(MASTER_SERVICE.splitShard, { shardId: 1 }));
   await assert.rejects(split(), { code: "DL_ERR_OPERATION_OPEN" });
+  const pause = (paused: boolean) =>
+    void system.leader()?.master.store.commit({ kind: "setScheduler", paused, reason: "test", atMs: 0 });
+  // Without the pause, the drain could open a new operation before the pair is confirmed.
+  pause(true);
   void ask(MASTER_SERVICE.cancelOperation, { operationId: record()?.operationId ?? 0 });
   await system.world.when("the pair is confirmed", () => record()?.confirmed?.joint !== undefined);
   assert.equal(record()?.operationId, 0);
-  await assert.rejects(split(), { code: "DL_ERR_REJECTED" });
+  pause(false);
+  await system.world.when("the pause has ended", () => dbOf(run)?.scheduler.paused === false);
+  await assert.rejects(split(), { code: "DL_ERR_REJECTED", message: /joint consensus/ });
   await system.world.when("the pair has ended", () => record()?.confirmed?.joint === undefined);
   await splitUntil(run, "published");
   await untilEnded(run);
