@@ -89,13 +89,13 @@ function allocate(length: number): Uint8Array {
  */
 const spareBuffers: WeakRef<Uint8Array>[] = [];
 
-/** Returns a buffer that is large enough for any span of several blocks. */
-function takeSpanBuffer(): Uint8Array {
+/** Returns a buffer of at least this length. A new one is sized to the read, because thousands may run at once. */
+function takeSpanBuffer(length: number): Uint8Array {
   for (let spare = spareBuffers.pop(); spare !== undefined; spare = spareBuffers.pop()) {
     const bytes = spare.deref();
-    if (bytes !== undefined) return bytes;
+    if (bytes !== undefined && bytes.length >= length) return bytes;
   }
-  return allocate(SPAN_BYTES_MAX);
+  return allocate(2 * length);
 }
 
 /**
@@ -108,8 +108,9 @@ async function readSpan(replica: WalReplica, span: readonly WalBlockLocation[]):
   const tail = span[span.length - 1] as WalBlockLocation;
   const { handle } = head.segment;
   const packed = allocate(span.reduce((sum, { length }) => sum + length, 0));
-  const buffer = span.length === 1 ? undefined : takeSpanBuffer();
-  const target = buffer?.subarray(0, tail.offset + tail.length - head.offset) ?? packed;
+  const spanBytes = tail.offset + tail.length - head.offset;
+  const buffer = span.length === 1 ? undefined : takeSpanBuffer(spanBytes);
+  const target = buffer?.subarray(0, spanBytes) ?? packed;
   try {
     if (handle === undefined) throw new Error("the file is missing");
     const count = await handle.read(target, head.offset);
