@@ -15,7 +15,7 @@ import { exportUrl } from "./build.js";
 const ROOT = dirname(createRequire(import.meta.url).resolve("drumline/package.json"));
 
 /** The release before. */
-export const PREVIOUS = "99555bc6";
+export const PREVIOUS = "2698ab05";
 
 /** The releases whose servers work together with those of the present build (`PEER_FEATURE_LEVEL_MIN`). */
 export const PEERS = [
@@ -24,7 +24,8 @@ export const PEERS = [
   { release: "75b19900", version: "0.6.0", featureLevel: 5 },
   { release: "5fc49092", version: "0.7.0", featureLevel: 7 },
   { release: "74d273cd", version: "0.8.0", featureLevel: 8 },
-  { release: PREVIOUS, version: "0.9.0", featureLevel: 9 },
+  { release: "99555bc6", version: "0.9.0", featureLevel: 9 },
+  { release: PREVIOUS, version: "0.10.0", featureLevel: 10 },
 ] as const;
 
 export interface OldBuild {
