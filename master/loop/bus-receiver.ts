@@ -17,7 +17,7 @@ import { LIMITS } from "../../shared/limits.js";
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import type { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
 import type { NodeHostInfo, RegistryView, ReportReply } from "../../shared/types/control.js";
-import { FEATURE_LEVEL_MAX, FIRST_LEVEL_NEEDING_ALL_HOSTS } from "../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX, PEER_FEATURE_LEVEL_MIN } from "../../shared/types/features.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import {
   decodeDiscoverRequest,
@@ -118,13 +118,11 @@ export class BusReceiver {
    * Returns the highest feature level to which the deployment may be raised, as far as unreported hosts are concerned.
    * A host is unreported if this master has deltas (partial reports) from it, but no full report.
    *
-   * If an unreported host of an older version was heard in the last `withinMs`, the result is the last level that does
-   * not need the support of all hosts. Otherwise it is `FEATURE_LEVEL_MAX`.
+   * If an unreported host of an older version was heard in the last `withinMs`, the result is the floor.
+   * Otherwise it is `FEATURE_LEVEL_MAX`.
    */
   levelOfUnreportedHosts(withinMs: number): number {
-    return this.#options.env.now() - this.#olderUnreportedMs < withinMs
-      ? FIRST_LEVEL_NEEDING_ALL_HOSTS - 1
-      : FEATURE_LEVEL_MAX;
+    return this.#options.env.now() - this.#olderUnreportedMs < withinMs ? PEER_FEATURE_LEVEL_MIN : FEATURE_LEVEL_MAX;
   }
 
   start(): void {

@@ -54,6 +54,7 @@ function rig(sliceMs: number, commands = false, logger = silentLogger) {
       leadership: () => ({ leading: true, leaderId: 1, term: 3 }),
       lineage: () => 0,
       catchUp: async () => {},
+      liftToFloor: async () => {},
       view,
       commit: async () => 0,
       propose: async ({ kind }) => {

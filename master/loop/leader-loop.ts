@@ -39,7 +39,10 @@ import { StateEvents } from "./state-events.js";
 export interface LeaderLoopOptions {
   readonly env: Env;
   readonly slicer: Pick<TimeSlicer, "run">;
-  readonly store: Pick<MasterStore, "leadership" | "catchUp" | "lineage" | "view" | "commit" | "propose">;
+  readonly store: Pick<
+    MasterStore,
+    "leadership" | "catchUp" | "lineage" | "liftToFloor" | "view" | "commit" | "propose"
+  >;
   readonly detector: Pick<
     FailureDetector,
     "onLeadership" | "gapsUntil" | "setHosts" | "setMaintenances" | "tick" | "view" | "onCoverage"
@@ -261,6 +264,7 @@ export class LeaderLoop {
     if (this.#leadershipProof.taken?.term !== term) await this.#takeOver(term);
     else if (this.fence === undefined) await this.#leadershipProof.prove();
     await this.#initialise();
+    await store.liftToFloor();
     this.#refreshRegistry();
     await this.#promoteMasters();
     const view = this.view();

@@ -20,8 +20,8 @@ type Hello = ReturnType<Parameters<NonNullable<NonNullable<NodeHostOptions["fact
 type Disguise = (hello: Hello) => Hello;
 
 const asToday: Disguise = (hello) => hello;
-const as01: Disguise = ({ build: _build, ...hello }) => hello;
-const as04: Disguise = (hello) => ({ ...hello, build: { version: "0.4.0", featureLevel: 4, requiredLevel: 0 } });
+const as09: Disguise = (hello) => ({ ...hello, build: { version: "0.9.0", featureLevel: 9, requiredLevel: 0 } });
+const as10: Disguise = (hello) => ({ ...hello, build: { version: "0.10.0", featureLevel: 10, requiredLevel: 0 } });
 const asLater: Disguise = (hello) => ({ ...hello, build: { version: "0.99.0", featureLevel: 99, requiredLevel: 99 } });
 
 const TODAY = `${VERSION}/${FEATURE_LEVEL_MAX}`;
@@ -70,7 +70,7 @@ class Masters {
     const master = await this.cluster.world.until(opening);
     this.#masters[number] = master;
     // The disguise does not reach the loop, which would raise the level as the present version.
-    if (disguise === as01 || disguise === as04) await this.cluster.world.until(master.loop.stop());
+    if (disguise === as09 || disguise === as10) await this.cluster.world.until(master.loop.stop());
   }
 
   crash(number: number): void {
@@ -109,25 +109,26 @@ test("the level rises when the last master runs the new version; then older ones
   const masters = new Masters();
   const { world } = masters.cluster;
   for (const number of [0, 1]) await masters.open(number, asToday);
+  await world.when("the deployment begins", () => masters.get(0).store.view().deploymentId === 7);
   await world.run(QUIET_MS);
-  assert.deepEqual(masters.levels(), [1, 1], "one that was never heard may be of any version");
-  await masters.open(2, as01);
+  assert.deepEqual(masters.levels(), [10, 10], "the floor waits for nobody, but one that was never heard may be older");
+  await masters.open(2, as09);
   await world.run(QUIET_MS);
   assert.equal(masters.get(2).store.leadership().leaderId, 0, "one outside the upgrade window is refused at any level");
-  assert.deepEqual(masters.levels(), [1, 1, 1]);
+  assert.deepEqual(masters.levels(), [10, 10, 1]);
   masters.crash(2);
-  await masters.open(2, as04);
+  await masters.open(2, as10);
   await world.run(QUIET_MS);
-  assert.deepEqual(masters.versions(), [TODAY, TODAY, "0.4.0/4"]);
+  assert.deepEqual(masters.versions(), [TODAY, TODAY, "0.10.0/10"]);
   await masters.raise();
-  assert.deepEqual(masters.levels(), [4, 4, 4]);
+  assert.deepEqual(masters.levels(), [10, 10, 10]);
   masters.crash(2);
   await masters.open(2, asToday);
   await world.run(QUIET_MS);
   masters.crash(2);
   await world.run(QUIET_MS);
   await masters.raise();
-  assert.deepEqual(masters.levels(), [4, 4, undefined], "a silent one may come back with another version");
+  assert.deepEqual(masters.levels(), [10, 10, undefined], "a silent one may come back with another version");
   await masters.open(2, asToday);
   await world.run(QUIET_MS);
   await masters.raise();
@@ -136,12 +137,12 @@ test("the level rises when the last master runs the new version; then older ones
 
   masters.crash(2);
   const { revision } = masters.get(0).store.view();
-  await masters.open(2, as04);
+  await masters.open(2, as10);
   await world.run(QUIET_MS);
   const old = masters.get(2).store;
   assert.equal(old.leadership().leaderId, 0, "nobody talks to it");
   assert.ok(old.view().revision <= revision);
-  const found = [TODAY, TODAY, "0.4.0/4"];
+  const found = [TODAY, TODAY, "0.10.0/10"];
   assert.deepEqual(masters.versions(), found, "people see why");
   assert.deepEqual(masters.levels().slice(0, 2), [FEATURE_LEVEL_MAX, FEATURE_LEVEL_MAX]);
   masters.crash(2);
@@ -153,7 +154,7 @@ test("the level rises when the last master runs the new version; then older ones
 test("an older master that is connected when the level rises receives nothing that follows", async () => {
   const masters = new Masters();
   const { world } = masters.cluster;
-  for (const [number, disguise] of [asToday, asToday, as04].entries()) await masters.open(number, disguise);
+  for (const [number, disguise] of [asToday, asToday, as10].entries()) await masters.open(number, disguise);
   const { store } = masters.get(0);
   await world.run(QUIET_MS);
   if (store.leadership().leaderId === 3) await world.until(masters.get(2).store.stepDown());

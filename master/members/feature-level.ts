@@ -6,7 +6,7 @@
  * so masters of older versions cannot take part afterwards (version-guard.ts).
  */
 import type { Logger } from "../../shared/env/env.js";
-import { FIRST_LEVEL_NEEDING_ALL_HOSTS, versionOfLevel } from "../../shared/types/features.js";
+import { versionOfLevel } from "../../shared/types/features.js";
 import { featureLevelNoteLines, type PlanView } from "../plan/index.js";
 import type { MasterMemberStatus } from "./master-members.js";
 import type { MasterStore } from "./store.js";
@@ -32,8 +32,7 @@ export async function raiseFeatureLevel(
   const level = Math.min(commonFeatureLevel(members), hostsLevel);
   if (level <= store.view().featureLevel) return;
   await store.raiseFeatureLevel(level);
-  const who = level < FIRST_LEVEL_NEEDING_ALL_HOSTS ? "masters" : "masters and hosts";
-  const text = `feature level ${level} is in force: ${who} need version ${versionOfLevel(level)} or later`;
+  const text = `feature level ${level} is in force: masters and hosts need version ${versionOfLevel(level)} or later`;
   const event = { kind: "appendEvent", severity: "info", event: "masters.level" } as const;
   await store.commit({ ...event, subject: "", text, atMs: wallClockMs });
 }

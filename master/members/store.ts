@@ -6,7 +6,7 @@
 import { NodeHost, type NodeHostOptions, VERSION, withPeerRules } from "../../nodehost/index.js";
 import { isErrorCode, isOpError, OpError } from "../../shared/errors.js";
 import type { ClusterInfo } from "../../shared/types/control.js";
-import { type Build, FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
+import { type Build, FEATURE_LEVEL_MAX, PEER_FEATURE_LEVEL_MIN } from "../../shared/types/features.js";
 import { MASTER_SHARD_ID, type ReplicaId, type ShardId, type Term } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
 import {
@@ -175,10 +175,20 @@ export class MasterStore {
   }
 
   /**
+   * Raises an initialised deployment, new or old, to the level that every peer supports. This waits for no host, master
+   * or operator, because this version has no rules for proposing below that level.
+   */
+  async liftToFloor(): Promise<void> {
+    if (this.featureLevel >= PEER_FEATURE_LEVEL_MIN || this.view().deploymentId === 0) return;
+    await this.raiseFeatureLevel(PEER_FEATURE_LEVEL_MIN);
+  }
+
+  /**
    * Commits one command and returns its result. Throws OpError if the command was not applied or its outcome is
    * unknown, and DL_ERR_VERSION if some master might not support the command.
    */
   async propose(command: MasterCommand): Promise<MasterCommandResult> {
+    if (this.featureLevel < PEER_FEATURE_LEVEL_MIN && command.kind !== "setFeatureLevel") await this.liftToFloor();
     checkCommandFeatureLevel(this.#db, command.kind);
     const session = this.#host.getNoOPSession(MASTER_SHARD_ID);
     const result = await this.#host.syncPropose(session, encodeMasterCommand(command), {

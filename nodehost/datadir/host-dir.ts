@@ -36,10 +36,10 @@ export interface HostIdentity {
   readonly incarnation: Incarnation;
 }
 
-/**
- * The feature levels that are stored in host.json. Only levels from FIRST_LEVEL_NEEDING_ALL_HOSTS on are recorded, so 0
- * stands for any lower level.
- */
+/** The lowest feature level that host.json records. */
+export const FIRST_STORED_LEVEL = 3;
+
+/** The feature levels that are stored in host.json. 0 stands for any level below `FIRST_STORED_LEVEL`. */
 export interface StoredLevels {
   /**
    * The directory may hold data of this feature level. Drumline versions that do not support the level refuse to open

@@ -3,8 +3,10 @@
  * force*), and refuses peers that do not support that level. The host learns the level from the masters' replies.
  * Without masters, each shard uses the lowest level of its members' hosts, and no peer is refused.
  *
- * Invariants: a level never falls. The level in force is durable before `of` returns it, so that neither a restart nor
- * an older version can fall below the level at which data was written.
+ * Invariants: a level never falls, and is at least the floor (`PEER_FEATURE_LEVEL_MIN`). A level above the floor is
+ * durable before `of` returns it, so that neither a restart nor an older version can fall below the level at which data
+ * was written. The floor is stored only when it is learned or used, so that a host that was upgraded too early can
+ * return to its previous version.
  *
  * A host with masters proposes or stores a joint configuration only once the level of joint consensus is durable on that
  * host. From then on it neither starts with an older version nor talks to one. So no joint configuration reaches a
@@ -16,15 +18,14 @@ import { errorText, OpError } from "../../shared/errors.js";
 import { MessageType, type WireMessage } from "../../shared/raft/message.js";
 import {
   FEATURE_LEVEL_MAX,
-  FEATURE_LEVEL_MIN,
-  FIRST_LEVEL_NEEDING_ALL_HOSTS,
   newerVersionNeededMessage,
+  PEER_FEATURE_LEVEL_MIN,
   REQUIRED_FEATURE_LEVELS,
   versionOfLevel,
 } from "../../shared/types/features.js";
 import type { ReplicaId } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
-import type { StoredLevels } from "../datadir/host-dir.js";
+import { FIRST_STORED_LEVEL, type StoredLevels } from "../datadir/host-dir.js";
 import { decodeBlockConfigChanges } from "../raft/index.js";
 import { PeerFeatureLevels } from "./peer-rules.js";
 
@@ -44,8 +45,6 @@ export class HostLevel {
   readonly #mayLog: (kind: string) => boolean;
   #stored: StoredLevels;
   #wanted: StoredLevels;
-  /** The highest level that the masters have announced, durable or not. */
-  #told = FEATURE_LEVEL_MIN;
   #storing: Promise<void> = Promise.resolve();
   #isClosed = false;
 
@@ -60,15 +59,14 @@ export class HostLevel {
 
   /** Returns the feature level that all replicas of a shard are known to support. `replica` is this host's replica. */
   of(replica: { readonly replicaId: ReplicaId; readonly membership: Membership } | undefined): number {
-    if (this.#options.hasMasters)
-      return Math.max(this.#stored.levelInForce, Math.min(this.#told, FIRST_LEVEL_NEEDING_ALL_HOSTS - 1));
+    if (this.#options.hasMasters) return Math.max(this.#stored.levelInForce, PEER_FEATURE_LEVEL_MIN);
     // A joining replica does not know the members yet.
-    if (replica === undefined || replica.membership.voters.size === 0) return FEATURE_LEVEL_MIN;
+    if (replica === undefined || replica.membership.voters.size === 0) return PEER_FEATURE_LEVEL_MIN;
     let level = FEATURE_LEVEL_MAX;
     for (const [replicaId, target] of membersOf(replica.membership)) {
-      if (replicaId !== replica.replicaId) level = Math.min(level, this.peers.of(target) ?? FEATURE_LEVEL_MIN);
+      if (replicaId !== replica.replicaId) level = Math.min(level, this.peers.of(target) ?? 0);
     }
-    return level;
+    return Math.max(level, PEER_FEATURE_LEVEL_MIN);
   }
 
   /**
@@ -78,8 +76,8 @@ export class HostLevel {
     if (level > FEATURE_LEVEL_MAX && this.#mayLog("newer")) {
       this.#options.env.logger.error({ error: newerVersionNeededMessage(level) }, "other hosts refuse this host");
     }
-    this.#told = Math.max(this.#told, Math.min(level, FEATURE_LEVEL_MAX));
-    return this.#raise(this.#told, this.#told);
+    const supported = Math.min(level, FEATURE_LEVEL_MAX);
+    return this.#raise(supported, supported);
   }
 
   /**
@@ -122,7 +120,7 @@ export class HostLevel {
   #raise(featureLevel: number, levelInForce: number): Promise<void> {
     const stored = this.#stored;
     const isNew = featureLevel > stored.featureLevel || levelInForce > stored.levelInForce;
-    if (!isNew || featureLevel < FIRST_LEVEL_NEEDING_ALL_HOSTS || this.#isClosed) return Promise.resolve();
+    if (!isNew || featureLevel < FIRST_STORED_LEVEL || this.#isClosed) return Promise.resolve();
     this.#wanted = {
       featureLevel: Math.max(this.#wanted.featureLevel, featureLevel),
       levelInForce: Math.max(this.#wanted.levelInForce, levelInForce),

@@ -7,12 +7,7 @@
  * explain the refusal.
  */
 import { OpError } from "../../../shared/errors.js";
-import {
-  type Feature,
-  FIRST_LEVEL_NEEDING_ALL_HOSTS,
-  REQUIRED_FEATURE_LEVELS,
-  versionOfLevel,
-} from "../../../shared/types/features.js";
+import { type Feature, REQUIRED_FEATURE_LEVELS, versionOfLevel } from "../../../shared/types/features.js";
 import type { MasterStateView } from "./state.js";
 
 type Levelled = Pick<MasterStateView, "featureLevel">;
@@ -30,11 +25,7 @@ export function checkCommandFeatureLevel(state: Levelled, kind: string): void {
   if (!isFeature(kind) || isFeatureEnabled(state, kind)) return;
   const version = versionOfLevel(REQUIRED_FEATURE_LEVELS[kind]);
   const what = `${kind} needs feature level ${REQUIRED_FEATURE_LEVELS[kind]}, ${state.featureLevel} is in force`;
-  const hosts =
-    REQUIRED_FEATURE_LEVELS[kind] < FIRST_LEVEL_NEEDING_ALL_HOSTS
-      ? ""
-      : " and hosts, or in a new deployment wait until a host is up";
-  throw new OpError("DL_ERR_VERSION", `${what}: install version ${version} or later on all masters${hosts}`);
+  throw new OpError("DL_ERR_VERSION", `${what}: install version ${version} or later on all masters and hosts`);
 }
 
 function isFeature(name: string): name is Feature {

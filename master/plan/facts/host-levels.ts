@@ -1,35 +1,25 @@
 /**
- * Determines how high the feature level may rise, given the versions of the hosts. From FIRST_LEVEL_NEEDING_ALL_HOSTS
- * on, a level must be supported by the hosts as well as the masters. Otherwise a host of version 0.2, for example,
- * would receive log entries of object shards that it does not understand. It would skip those entries, and could then
- * become the leader with a stale state.
+ * Determines how high the feature level may rise above the floor (`PEER_FEATURE_LEVEL_MIN`), given the versions of the
+ * hosts. A host would otherwise receive log entries that it does not understand.
  *
  * Invariants:
  * - The level never rises above what a host supports, if that host has a member or may get one.
  * - A silent host with members counts as running an old version, because it may return with any version.
- * - A host gets no replicas if it does not support the current level, or if it is too old to work with this version
- *   (outside the upgrade window). Its reports are still accepted, so that it is not mistaken for a dead host.
+ * - A host gets no replicas if it does not support the current level. Its reports are still accepted, so that it is
+ *   not mistaken for a dead host.
  */
-import {
-  FEATURE_LEVEL_MAX,
-  FIRST_LEVEL_NEEDING_ALL_HOSTS,
-  PEER_FEATURE_LEVEL_MIN,
-  peerTooOldMessage,
-  versionOfLevel,
-} from "../../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX, PEER_FEATURE_LEVEL_MIN, versionOfLevel } from "../../../shared/types/features.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { PlanView } from "../pass/types.js";
 
 /** The part of the planner's input that is needed to decide which feature level the hosts allow. */
 export type FeatureLevelView = Pick<PlanView, "db" | "detector" | "reports">;
 
-/** The highest feature level that concerns only the masters, and that therefore works with hosts of any version. */
-const ANY_HOST = FIRST_LEVEL_NEEDING_ALL_HOSTS - 1;
 const NAMED_MAX = 5;
 
 /**
- * The highest feature level that the hosts allow. Until the first host reports, the result stays below the levels that
- * need the support of the hosts, so that hosts of an older version can still join new masters.
+ * The highest feature level that the hosts allow. Until the first host reports, the result is the floor, so that hosts
+ * of the previous release can still join new masters.
  */
 export function maxFeatureLevelAllowedByHosts(view: FeatureLevelView): number {
   let lowest: number | undefined;
@@ -37,17 +27,12 @@ export function maxFeatureLevelAllowedByHosts(view: FeatureLevelView): number {
     const level = allowedBy(view, hostId);
     if (level !== undefined) lowest = Math.min(lowest ?? level, level);
   }
-  return lowest ?? ANY_HOST;
+  return lowest ?? PEER_FEATURE_LEVEL_MIN;
 }
 
-/**
- * True if the highest feature level that the host supports is below the current one, or if the host is too old to work
- * with this version (outside the upgrade window). Its peers refuse such a host.
- */
+/** True if the highest feature level that the host supports is below the current one. Its peers refuse such a host. */
 export function isHostTooOld({ db, reports }: FeatureLevelView, hostId: HostId): boolean {
-  return (
-    (reports.of(hostId)?.featureLevel ?? Number.POSITIVE_INFINITY) < Math.max(db.featureLevel, PEER_FEATURE_LEVEL_MIN)
-  );
+  return (reports.of(hostId)?.featureLevel ?? Number.POSITIVE_INFINITY) < db.featureLevel;
 }
 
 /**
@@ -58,7 +43,6 @@ export function hostFeatureLevelNote(view: FeatureLevelView, hostId: HostId): st
   const { db, reports } = view;
   const report = reports.of(hostId);
   if (isHostTooOld(view, hostId) && db.hosts.get(hostId)?.removed !== true) {
-    if (db.featureLevel < PEER_FEATURE_LEVEL_MIN) return `too old: it ${peerTooOldMessage(report?.version)}`;
     const why = `it runs version ${report?.version}, feature level ${db.featureLevel} is in force`;
     return `refused by other hosts: ${why}; install version ${versionOfLevel(db.featureLevel)} or later`;
   }
@@ -99,11 +83,10 @@ function allowedBy({ db, detector, reports }: FeatureLevelView, hostId: HostId):
   const record = db.hosts.get(hostId);
   const hasMembers = (db.placedCounts.get(hostId) ?? 0) > 0;
   const isRunning = seen?.fresh === true && seen.state !== "Stopping";
-  const level = reports.of(hostId)?.featureLevel ?? 0;
-  const reported = level < PEER_FEATURE_LEVEL_MIN ? ANY_HOST : level;
+  const reported = Math.max(reports.of(hostId)?.featureLevel ?? 0, PEER_FEATURE_LEVEL_MIN);
   if (record?.removed === true) return hasMembers && isRunning ? reported : undefined;
   if (isRunning) return reported;
-  if (hasMembers) return ANY_HOST;
+  if (hasMembers) return PEER_FEATURE_LEVEL_MIN;
   const isGone = record === undefined || seen?.liveness === "disconnected" || seen?.liveness === "down";
   return isGone ? undefined : reported;
 }
