@@ -37,6 +37,7 @@ export async function openHost(settings: HostSettings, parts: OpenHostOptions): 
     ...parts.options,
     ...tlsAndTokenOptionsOf(settings),
     master: { ...parts.master, reportIntervalMs, peerSilenceMs: peerEvidenceMs },
+    insecure: settings.insecure === true,
     rttMs,
     labels,
     sessionTimeoutMs: sessionTimeout,

@@ -26,6 +26,7 @@ export const SINGLE_PROCESS_SETTING_KEYS = [
     "tlsKey",
     "tlsCheckNames",
     "tokenFile",
+    "insecure",
     "objectsPort",
     "objectsHosts",
     "objectsOrigins",

@@ -13,6 +13,7 @@ import { logOrEmitWarning } from "../../nodehost/api/warn.js";
 import { CleanupStack } from "../../nodehost/host/cleanup-stack.js";
 import { type App, type NodeHost, readIdentity, VERSION } from "../../nodehost/index.js";
 import { isObjectApp, type ObjectCallsOptions } from "../../nodehost/objects.js";
+import { checkLoopbackOnly, SETTINGS_REMEDY } from "../../shared/access/exposure.js";
 import type { OwnHost } from "../../shared/access/index.js";
 import { createLoopbackBus } from "../../shared/bus/loopback-bus.js";
 import type { Bus } from "../../shared/bus/port.js";
@@ -20,7 +21,7 @@ import { type Env, type Logger, noMetrics } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
-import { isLoopback, parseHostPort, withPortOf } from "../../shared/input/host-port.js";
+import { withPortOf } from "../../shared/input/host-port.js";
 import { newDeploymentId } from "../../shared/types/ids.js";
 import type { ObjectStorage } from "../../shared/types/storage.js";
 import type { ChangeLogSizeSetting } from "./change-log.js";
@@ -128,7 +129,7 @@ interface Context {
 export async function startSingleProcess(options: SingleProcessOptions): Promise<SingleProcessDeployment> {
   const settings = withSingleProcessDefaults(options.settings);
   const env = createRealEnv(options.logger === undefined ? {} : { logger: options.logger });
-  checkSettings(settings, env);
+  await checkSettings(settings);
   const cleanup = new CleanupStack();
   const started: StartedSingleProcessComponents = { notReady: () => "starting" };
   const keepAlive = setInterval(() => {}, KEEP_ALIVE_MS);
@@ -153,7 +154,7 @@ export async function startSingleProcess(options: SingleProcessOptions): Promise
   }
 }
 
-function checkSettings(settings: SingleProcessSettingsWithDefaults, { logger }: Env): void {
+async function checkSettings(settings: SingleProcessSettingsWithDefaults): Promise<void> {
   checkSchedules({ ...settings });
   const { ports = 0 } = settings;
   if (ports + SINGLE_PROCESS_PORT_OFFSETS.admin > PORT_MAX) {
@@ -162,14 +163,9 @@ function checkSettings(settings: SingleProcessSettingsWithDefaults, { logger }: 
       `ports is ${ports}, expected at most ${PORT_MAX - SINGLE_PROCESS_PORT_OFFSETS.admin}`,
     );
   }
-  const listening = (["api", "admin"] as const).flatMap((name) => portAddressesOf(settings, name)?.listen ?? []);
-  const open = listening.filter((address) => !isLoopback(parseHostPort(address)?.host ?? ""));
-  if (open.length === 0 || tlsAndTokenOptionsOf(settings) !== undefined) return;
-  logOrEmitWarning(
-    logger,
-    {},
-    `anyone who can reach ${open.join(" or ")} has full access: there are no certificates (tlsDir)`,
-  );
+  if (settings.insecure === true || tlsAndTokenOptionsOf(settings) !== undefined) return;
+  const listening = (["api", "admin", "objects"] as const).map((name) => portAddressesOf(settings, name)?.listen);
+  await checkLoopbackOnly(listening, SETTINGS_REMEDY);
 }
 
 /** Reads the id of the deployment. In a new directory, creates the deployment by storing its id in serve.json. */
@@ -297,7 +293,7 @@ async function openMaster(context: Context): Promise<{ master: Master; admin: st
   cleanup.add("admin socket", started.admin.close);
   const port = portAddressesOf(settings, "admin");
   if (port !== undefined) {
-    const service = await startAdminService({ ...api, address: port.listen, security });
+    const service = await startAdminService({ ...api, address: port.listen, security, insecure: settings.insecure });
     cleanup.add("admin port", service.close);
     // If the setting `ports` is 0, the system chooses the port, so the address is known only now.
     member.apiAddress = withPortOf(port.address, service.address);

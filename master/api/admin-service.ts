@@ -4,7 +4,7 @@
  */
 import { Metadata, Server } from "@grpc/grpc-js";
 import { bindServer, closeServer } from "../../nodehost/index.js";
-import { Access, apiAccessWarning, CallLimits, demandRole, Guard } from "../../shared/access/index.js";
+import { Access, CallLimits, demandRole, Guard, INSECURE_NOTICE } from "../../shared/access/index.js";
 import { natsUrlWithoutCredentials } from "../../shared/bus/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
@@ -77,6 +77,8 @@ export interface AdminServiceOptions {
   readonly backupDir?: string | undefined;
   /** Certificates and roles. Default: everyone who can reach the port has all permissions. */
   readonly security?: AdminServiceAuthOptions | undefined;
+  /** The setting `insecure`, which the status reply shows. The caller checks whether `address` may be bound. */
+  readonly insecure?: boolean | undefined;
 }
 
 /** The TLS certificates and the token file with which a master's admin service authenticates callers. */
@@ -110,7 +112,8 @@ export async function startAdminService(options: AdminServiceOptions): Promise<A
   server.addService(MASTER_SERVICE, createGrpcHandlers(MASTER_SERVICE, handlers(options, forwarder), onBug, limits));
   const address = await bindServer(server, options.address, guard);
   limits.limitConnections(server);
-  const removePort = master.certificates.addPort(() => apiAccessWarning(address, guard));
+  const notice = options.insecure === true && guard === undefined ? INSECURE_NOTICE : undefined;
+  const removePort = master.certificates.addPort(() => notice ?? guard?.tokenRefusal);
   const close = async (): Promise<void> => {
     removePort();
     forwarder.close();

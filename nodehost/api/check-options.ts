@@ -41,6 +41,7 @@ const OPTIONS: OptionNames<NodeHostOptions> = {
   apiAddress: true,
   apiListenAddress: true,
   mutualTls: true,
+  insecure: true,
   tokenFile: true,
   apps: true,
   master: true,
@@ -113,7 +114,7 @@ export function checkNodeHostOptions(options: NodeHostOptions): void {
   checkNumbers(options);
   checkSessionTimeout(options);
   checkDataCheckInterval(options);
-  for (const name of ["notifyCommit", "shardMetrics"] as const) {
+  for (const name of ["insecure", "notifyCommit", "shardMetrics"] as const) {
     const value: unknown = options[name];
     if (value !== undefined && typeof value !== "boolean") bad(name, value, "true or false");
   }

@@ -60,6 +60,11 @@ export interface NodeHostOptions {
    */
   readonly mutualTls?: MutualTls;
   /**
+   * Without `mutualTls`, the Raft port, the gRPC API and the port of `serveObjects` may listen only on loopback. If
+   * true, they may listen on any address, and whoever reaches them has full access. Default false.
+   */
+  readonly insecure?: boolean;
+  /**
    * File with tokens that callers of the gRPC API can use instead of a certificate. Needs `mutualTls`. Default: none.
    */
   readonly tokenFile?: string;
@@ -140,7 +145,8 @@ export interface MasterLink extends NatsAccess {
   readonly peerSilenceMs?: number;
   /**
    * What the host does when messages from the masters lack a valid signature: "accept" obeys them, "require" refuses
-   * them and needs `mutualTls`. With `mutualTls` the host signs its own messages in both cases. Default "accept".
+   * them and needs `mutualTls`. With `mutualTls` the host signs its own messages in both cases. Default:
+   * "require" with `mutualTls`, and otherwise "accept".
    */
   readonly controlSignatures?: ControlSignatures;
 }

@@ -18,6 +18,7 @@ import { CrashCheck } from "../api/crash-check.js";
 import { DataVerifier } from "../api/data-verifier.js";
 import { EventHub } from "../api/event-hub.js";
 import { HostClock } from "../api/host-clock.js";
+import { boundAddressesOf, checkHostMayListen } from "../api/host-exposure.js";
 import { LeaderHub } from "../api/leader-hub.js";
 import { WhileLeaderRunners } from "../api/leader-runs.js";
 import {
@@ -67,7 +68,8 @@ export async function openHostParts(options: NodeHostOptions): Promise<Parts> {
   const env = withMetrics(options, metrics);
   const files = options.files ?? createRealFiles();
   const cleanup = new CleanupStack();
-  // Invalid certificates must fail before anything is created or opened.
+  // An unprotected address and invalid certificates must fail before anything is created or opened.
+  await checkHostMayListen(options, boundAddressesOf(options));
   const tls = tlsOf(options, env);
   try {
     const lock = await (options.factories?.lock ?? lockDirectory)(options.dataDir);

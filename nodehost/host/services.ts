@@ -3,7 +3,7 @@
  * module also restarts every replica whose data and app are on this host. These restarts need no master.
  */
 
-import { apiAccessWarning, Guard } from "../../shared/access/index.js";
+import { Guard, INSECURE_NOTICE } from "../../shared/access/index.js";
 import type { Env } from "../../shared/env/env.js";
 import type { TextMetrics } from "../../shared/env/text-metrics.js";
 import { errorText } from "../../shared/errors.js";
@@ -127,10 +127,9 @@ export async function startHostServices(context: HostServicesContext): Promise<H
     const { master } = options;
     const reporter: Reporter = { agent: undefined };
     if (master !== undefined) {
+      const notice = options.insecure === true && options.mutualTls === undefined ? INSECURE_NOTICE : undefined;
       const warnings = (): string[] =>
-        [expiry?.refusal, service && apiAccessWarning(service.address, guard)].filter(
-          (warning) => warning !== undefined,
-        );
+        [expiry?.refusal, guard?.tokenRefusal, notice].filter((warning) => warning !== undefined);
       const parts = { apps, apiAddress, openedMs, meter, loads, disk, registry, reporter, expiry, warnings };
       undo.push(await runAgent(context, () => startAgent(context, master, parts)));
       void reportElections(host, reporter);

@@ -2,6 +2,7 @@
 
 export { Access, type ClientAccess, type ClientTls, clientEnvOf, type OwnHost } from "./access.js";
 export { CallLimits } from "./call-limits.js";
+export { checkLoopbackOnly, INSECURE_NOTICE } from "./exposure.js";
 export { openHostChannel } from "./grpc-channel.js";
 export { GrpcClient } from "./grpc-client.js";
 export {
@@ -15,4 +16,3 @@ export {
 } from "./guard.js";
 export { bindHttpServer, type HttpServer, isAllowedHostName } from "./http.js";
 export type { ApiNetwork, CallsDuplex, HostChannel } from "./port.js";
-export { apiAccessWarning } from "./port-warning.js";

@@ -93,6 +93,9 @@ const common = {
   tlsCheckNames: booleanSetting
     .default(true)
     .describe("whether to verify that a server's certificate matches its host name or address"),
+  insecure: booleanSetting
+    .default(false)
+    .describe("whether ports may listen beyond loopback without certificates; whoever reaches them has full access"),
   controlSignatures: enumSetting("expected accept or require", ["accept", "require"])
     .default("accept")
     .describe("`require` rejects NATS control messages that no host or master has signed; `accept` allows them"),

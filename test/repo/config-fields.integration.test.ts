@@ -73,6 +73,7 @@ const HOST: Readonly<Record<string, Field>> = {
   apps: { bad: [7, {}, [{}], [{ name: "a", kind: "other" }]], unit: /name/ },
   master: { bad: [7, null, "nats://h:1"] },
   limits: { bad: [7, null] },
+  insecure: flag,
   notifyCommit: flag,
   dataCheckIntervalMs: { bad: [-1, 999, Number.POSITIVE_INFINITY, Number.NaN, "5000", null], unit: /milliseconds/ },
   sessionTimeoutMs: { bad: [-1, 999, 2 ** 32, Number.NaN, "5000", null], unit: /milliseconds/ },

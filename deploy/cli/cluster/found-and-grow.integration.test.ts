@@ -40,7 +40,7 @@ async function project() {
     foundOrGrowCluster(
       new Silent(false),
       kind,
-      { data, masters: "a,b,c", nats: "nats://n:4222", ...flags },
+      { data, masters: "a,b,c", nats: "nats://n:4222", insecure: true, ...flags },
       { configPath: path, resolve: async () => undefined },
     );
   const claim = (host: string): Promise<void> => {
@@ -133,7 +133,7 @@ test("grow refuses what serve would refuse, and asks about names and ports, befo
       resolve: async (name: string) => addresses[name],
       confirm: async () => false,
     };
-    const all = { data, masters, nats: "nats://n:4222", ...flags };
+    const all = { data, masters, nats: "nats://n:4222", insecure: true, ...flags };
     const error = await foundOrGrowCluster(output, "grow", all, context).then(
       () => assert.fail("it has grown"),
       String,
@@ -153,6 +153,17 @@ test("grow refuses what serve would refuse, and asks about names and ports, befo
   assert.match(await grow("", {}, { tlsDir }), /^OpError.*tls.key does not belong to/);
   assert.match(await grow("backupDir: /b\nbackupSchedule: nightly\n", {}), /^OpError.*backupSchedule/);
   assert.match(await grow("", {}, { masters: "127.0.0.1,b,c" }), /^OpError.*cannot reach it/);
+});
+
+test("found and grow need certificates or --insecure for other machines, and write --insecure to the settings", async () => {
+  const { data, config, runCommand } = await project();
+  for (const kind of ["found", "grow"] as const) {
+    await assert.rejects(runCommand(kind, { insecure: false }), /a is not a loopback address.*set insecure/);
+  }
+  assert.ok(!existsSync(data) && !existsSync(config));
+  await runCommand("found", { insecure: false, masters: "127.0.0.1,127.0.0.2,127.0.0.3" });
+  await runCommand("found");
+  assert.match(readFileSync(config, "utf8"), /^insecure: true$/m);
 });
 
 test("--master with the directory of a cluster machine uses the masters in its settings", async () => {

@@ -32,6 +32,7 @@ import { DEFAULT_CONFIG_FILE, readConfigFile, readConfigFileEntries } from "../c
 import { escapeControlChars, quoteForShell } from "../common/escape.js";
 import type { Output } from "../common/output.js";
 import { type HostNameResolver, resolveHostName } from "../process/own-name.js";
+import { checkAddressesProtected } from "../process/port-check.js";
 import { checkSettingsForClusterGrow } from "./growth-checks.js";
 import { type PendingClusterGrowth, readPendingClusterGrowth, writePendingClusterGrowth } from "./growth-file.js";
 import { checkMasterAddresses, FAULT_TOLERANT_VOTERS_MIN, machineOfAddress } from "./machines.js";
@@ -45,6 +46,7 @@ export interface FoundOrGrowFlags {
   readonly masters?: string;
   readonly nats?: string;
   readonly tlsDir?: string;
+  readonly insecure?: boolean | string;
 }
 
 /** What the commands `cluster found` and `cluster grow` need besides their flags. */
@@ -89,6 +91,11 @@ export async function foundOrGrowCluster(
     throw new OpError("DL_ERR_INVALID_CONFIG", `masters names ${pluralize(masters.length, "machine")}, ${expected}`);
   }
   checkMasterAddresses(masters);
+  // Check all machines: each of them would refuse to start, and `cluster grow` cannot be undone.
+  const listening = values.listenHost === undefined ? masters : [values.listenHost];
+  await checkAddressesProtected(values, listening, async (name) =>
+    [await resolve(name)].filter((ip) => ip !== undefined),
+  );
   const beforeMove = async (deploymentId: number): Promise<void> => {
     const doubts = await checkSettingsForClusterGrow({ ...config, values: { ...values, deploymentId } }, resolve);
     for (const doubt of doubts) output.note(`warning: ${escapeControlChars(doubt)}`);
@@ -103,6 +110,7 @@ export async function foundOrGrowCluster(
     ...(flags.masters === undefined ? {} : { masters }),
     ...(flags.nats === undefined ? {} : { nats: values.nats }),
     ...(flags.tlsDir === undefined ? {} : { tlsDir: flags.tlsDir }),
+    ...(flags.insecure === undefined ? {} : { insecure: values.insecure }),
   };
   const path = await withSettingsFile(configPath, shared, () => (kind === "found" ? found : grow)(setup, deploymentId));
   if (output.json) {
@@ -258,6 +266,7 @@ interface SharedSettings {
   readonly masters?: readonly string[];
   readonly nats?: readonly string[];
   readonly tlsDir?: string;
+  readonly insecure?: boolean;
 }
 
 /**

@@ -19,6 +19,7 @@ import { tlsAndTokenOptionsOf } from "../../server/settings.js";
 import type { Output } from "../common/output.js";
 import { createProcessLogger } from "../process/logger.js";
 import { withReachableListenHost } from "../process/own-name.js";
+import { checkPortsProtected } from "../process/port-check.js";
 import { ProcessLifecycle } from "../process/process-lifecycle.js";
 import { EXIT_GRACE_MS, HOST_INSTANCE_SCRIPT_URL, type HostInstanceStartMessage } from "../process/run-instances.js";
 import { resolveHostInstanceCount } from "../process/run-nodehost.js";
@@ -67,6 +68,9 @@ export async function runCluster(serving: ClusterServeOptions): Promise<never> {
   for (const text of given.warnings) logger.warn({}, text);
   const config = { ...given, values: await withReachableListenHost(given.values, logger) };
   const settings = deriveMachineSettings(config);
+  // The NATS server listens on the same interface as the master beside it.
+  if (settings.master !== undefined) await checkPortsProtected(settings.master.values);
+  await checkPortsProtected(settings.host);
   const lifecycle = new ProcessLifecycle(output.json, logger);
   const machine = { ...serving, config, settings, lifecycle, logger, stopMs: shutdownTimeout + EXIT_GRACE_MS };
   return await lifecycle.run(2 * machine.stopMs, async () => {

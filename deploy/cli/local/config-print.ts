@@ -7,7 +7,7 @@ import { ConfigError } from "../../../shared/config/load.js";
 import { OpError } from "../../../shared/errors.js";
 import type { Output } from "../common/output.js";
 import { type Flags, loadSettings } from "../common/settings.js";
-import { unprotectedAddresses } from "../process/process-setup.js";
+import { checkPortsProtected } from "../process/port-check.js";
 
 /** Prints the settings of a master or NodeHost (`kind`), each with its value and origin. */
 export async function runConfigPrint(
@@ -21,12 +21,7 @@ export async function runConfigPrint(
   }
   const { loaded, missing } = await loadedFor(kind, flags, configPath);
   for (const text of loaded.warnings) output.note(`warning: ${text}`);
-  // Without the setting `ports`, the addresses have the placeholder port 0, which is not shown.
-  const open = unprotectedAddresses(loaded.values).map((address) => address.replace(/:0$/, ""));
-  if (open.length > 0) {
-    const where = [...new Set(open)].join(" or ");
-    output.note(`warning: anyone who can reach ${where} has full access: there are no certificates (tlsDir)`);
-  }
+  await checkPortsProtected(loaded.values);
   const rows = describeConfig(loaded);
   const shown = rows.map((row) => (missing.has(row.key) ? { ...row, value: "", origin: "missing" } : row));
   if (output.json) output.object({ kind, settings: shown });

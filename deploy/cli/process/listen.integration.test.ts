@@ -1,11 +1,15 @@
 /** Tests the listen addresses of a process, the addresses that it announces, and addresses that do not exist yet. */
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { once } from "node:events";
+import { existsSync } from "node:fs";
 import { type AddressInfo, connect, createServer } from "node:net";
 import * as path from "node:path";
 import { type TestContext, test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
 import { tempDir } from "../../../test/kit/temp.js";
+import { HANG_MS } from "../../../test/kit/wait.js";
 import { DrumlineProcess } from "../local/drumline-process.js";
 import { freePortTriples } from "../local/ports.js";
 
@@ -58,9 +62,29 @@ for (const kind of ["master", "nodehost"]) {
   });
 }
 
+test("without certificates or insecure, no process starts beyond loopback, and its directory is not created", async () => {
+  const folder = await tempDir();
+  const data = path.join(folder, "data");
+  const own = ["--data", data, "--deployment-id", "5", "--ports", "7400"];
+  const commands = [
+    ["broker", "--host", MISSING],
+    ["nodehost", ...own, "--host", MISSING],
+    // The master binds its address in the list, although `host` is loopback.
+    ["master", ...own, "--masters", `${MISSING}:7400`],
+    ["serve", "--data", data, "--listen-host", MISSING],
+    ["serve", ...own, "--host", MISSING, "--masters", `${MISSING}:7300,192.0.2.2:7300,192.0.2.3:7300`],
+  ];
+  for (const args of commands) {
+    const started = promisify(execFile)(process.execPath, [MAIN, ...args], { cwd: folder, timeout: HANG_MS });
+    await assert.rejects(started, { code: 2, stderr: /192\.0\.2\.1 is not a loopback address.*insecure/ });
+    assert.ok(!existsSync(data), args[0]);
+  }
+});
+
 test("an address that this machine does not have yet leads to a retry, not to a usage error", async (t) => {
   for (const flag of ["--raft-address", "--http-address"]) {
-    const child = await start(t, "nodehost", ["--raft-address", "127.0.0.1:0", flag, `${MISSING}:0`]);
+    const args = ["--raft-address", "127.0.0.1:0", flag, `${MISSING}:0`, "--insecure", "true"];
+    const child = await start(t, "nodehost", args);
     await assert.rejects(child.ready());
     assert.deepEqual(await child.exited, { code: 1, signal: null }, flag);
   }

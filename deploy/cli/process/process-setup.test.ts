@@ -12,7 +12,7 @@ import { loadNatsCredentials } from "../../../shared/bus/index.js";
 import { loadConfig } from "../../../shared/config/index.js";
 import { createSteadyEnv } from "../../../test/kit/steady.js";
 import { eventually } from "../../../test/kit/wait.js";
-import { connectBus, unprotectedAddresses } from "./process-setup.js";
+import { connectBus, listenAddressOptionOf } from "./process-setup.js";
 
 const directory = mkdtempSync(join(tmpdir(), "drumline-setup-"));
 after(() => rmSync(directory, { recursive: true }));
@@ -122,16 +122,11 @@ test("answers over NATS arrive below the configured prefix", () => {
   }
 });
 
-test("listeners beyond this machine without certificates are named in a warning", () => {
-  const of = (flags: object): readonly string[] => {
-    const sources = { flags: { data: "d", ports: 7500, ...flags }, env: {}, file: undefined };
-    return unprotectedAddresses(loadConfig("nodehost", sources).values);
-  };
-  assert.deepEqual(of({}), []);
-  assert.deepEqual(of({ listenHost: "0.0.0.0" }), ["0.0.0.0:7500"]);
-  assert.deepEqual(of({ listenHost: "::" }), ["[::]:7500"], "IPv6 in brackets, or the Raft port cannot be bound");
-  assert.deepEqual(of({ host: "db1" }), ["db1:7500", "db1:7501"]);
-  assert.deepEqual(of({ host: "db1", tlsCa: "a", tlsCert: "b", tlsKey: "c" }), []);
+test("the Raft port listens at listenHost, with IPv6 in brackets", () => {
+  const sources = { flags: { data: "d", ports: 7500, listenHost: "::" }, env: {}, file: undefined };
+  assert.deepEqual(listenAddressOptionOf(loadConfig("nodehost", sources).values, "a:7500"), {
+    listenAddress: "[::]:7500",
+  });
 });
 
 test("a token with a character that is invalid in headers is rejected, and the error names the cause", () => {

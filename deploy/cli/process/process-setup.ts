@@ -1,9 +1,10 @@
 /** Common setup of master and NodeHost processes: environment, metrics, bus. */
+import { INSECURE_NOTICE } from "../../../shared/access/exposure.js";
 import { type Bus, connectNats, type NatsBusOptions } from "../../../shared/bus/index.js";
-import { advertisedAddressesOf, type MasterConfig, type NodeHostConfig } from "../../../shared/config/index.js";
+import type { MasterConfig, NodeHostConfig } from "../../../shared/config/index.js";
 import type { Env } from "../../../shared/env/env.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
-import { formatHostPort, isLoopback, parseHostPort } from "../../../shared/input/host-port.js";
+import { formatHostPort } from "../../../shared/input/host-port.js";
 import { ProcessMetrics } from "../../server/process-metrics.js";
 import type { Output } from "../common/output.js";
 import { createProcessLogger } from "./logger.js";
@@ -19,12 +20,7 @@ export function createProcessEnv(
 ): EnvWithMetricsRegistry {
   const registry = new ProcessMetrics();
   const logger = createProcessLogger(output, settings.logLevel).child(logFields);
-  const open = unprotectedAddresses(settings);
-  if (open.length > 0) {
-    const what =
-      "anyone who can reach these addresses has full access: there are no certificates (tlsCa, tlsCert, tlsKey)";
-    logger.warn({ addresses: open.join(" ") }, what);
-  }
+  if (settings.insecure && settings.tlsCert === undefined) logger.warn({}, INSECURE_NOTICE);
   return { env: createRealEnv({ logger, metrics: registry }), registry };
 }
 
@@ -32,18 +28,6 @@ export function createProcessEnv(
 export interface EnvWithMetricsRegistry {
   readonly env: Env;
   readonly registry: ProcessMetrics;
-}
-
-/** Returns the Raft and gRPC addresses that other machines can reach although no certificates are configured. */
-export function unprotectedAddresses(settings: MasterConfig | NodeHostConfig): readonly string[] {
-  if (settings.tlsCert !== undefined) return [];
-  const { raftAddress, apiAddress } = advertisedAddressesOf(settings);
-  const raft = listenAddressOptionOf(settings, raftAddress).listenAddress ?? raftAddress;
-  return [raft, apiAddress].filter((address) => address !== undefined).filter((address) => !isLocal(address));
-}
-
-function isLocal(address: string): boolean {
-  return isLoopback(parseHostPort(address)?.host ?? address);
 }
 
 /** Connects to the NATS servers of these settings; see `connectNats`. */

@@ -1,16 +1,21 @@
 /** `drumline broker`: runs the embedded broker, for development. Production uses nats-server. */
+import { checkLoopbackOnly } from "../../../shared/access/exposure.js";
 import { startEmbeddedBroker } from "../../../shared/broker/embedded-broker.js";
+import { booleanSetting } from "../../../shared/config/values.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { OpError } from "../../../shared/errors.js";
+import { describeMismatch, invalidConfig } from "../../../shared/input/arguments.js";
 import type { Output } from "../common/output.js";
 import { createProcessLogger } from "./logger.js";
 import { ProcessLifecycle } from "./process-lifecycle.js";
 
 const SHUTDOWN_TIMEOUT_MS = 5_000;
+const REMEDY = "run nats-server with TLS, or, on a network that you trust, give --insecure";
 
 export interface BrokerFlags {
   readonly host: string;
   readonly port: string;
+  readonly insecure?: boolean | string;
 }
 
 export async function runBroker(output: Output, flags: BrokerFlags): Promise<never> {
@@ -18,6 +23,10 @@ export async function runBroker(output: Output, flags: BrokerFlags): Promise<nev
   if (!/^\d+$/.test(flags.port) || port > 65_535) {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `port is ${flags.port}, expected an integer from 0 to 65535`);
   }
+  const given = flags.insecure ?? process.env["DRUMLINE_INSECURE"] ?? false;
+  const { data: insecure } = booleanSetting.safeParse(given);
+  if (insecure === undefined) throw invalidConfig(describeMismatch("insecure", given, "true or false"));
+  if (!insecure) await checkLoopbackOnly([flags.host], REMEDY);
   const lifecycle = new ProcessLifecycle(output.json);
   return await lifecycle.run(SHUTDOWN_TIMEOUT_MS, async () => {
     const env = createRealEnv({ logger: createProcessLogger(output, "warn") });

@@ -39,6 +39,7 @@ import { fetchShardZeroMembership } from "./find-shard-zero.js";
 import { createProcessLogger } from "./logger.js";
 import { withReachableListenHost } from "./own-name.js";
 import { PlannerProcess } from "./planner-process.js";
+import { checkPortsProtected } from "./port-check.js";
 import { ProcessLifecycle } from "./process-lifecycle.js";
 import { connectBus, createProcessEnv, listenAddressOptionOf } from "./process-setup.js";
 
@@ -51,6 +52,7 @@ export async function runMaster(output: Output, flags: Flags, configPath: string
   checkSchedules(values);
   const members = initialMasterMembersOf(values);
   const raftAddress = ownAddress(values, members);
+  await checkPortsProtected(values, raftAddress);
   const spares = values.spareMasters ?? [];
   const all = [...members.map((m) => m.raftAddress), ...spares].filter((address) => address !== raftAddress);
   const mutualTls = tlsAndTokenOptionsOf(values)?.mutualTls;
@@ -173,7 +175,6 @@ export async function openMaster(context: OpenMasterOptions): Promise<Master> {
   const { electionTicks, heartbeatTicks, snapshotEntries, compactionOverhead } = values;
   const settings = { electionTicks, heartbeatTicks, snapshotEntries, compactionOverhead };
   const address = listen.apiAddress ?? withPortOffset(listen.listenAddress ?? raftAddress, 1);
-  const apiSecurity = mutualTls === undefined ? {} : { security: { mutualTls, tokenFile } };
   const api = await startAdminService({
     backupDir: values.backupDir,
     env,
@@ -182,7 +183,8 @@ export async function openMaster(context: OpenMasterOptions): Promise<Master> {
     version: programVersion(),
     settings,
     nats: values.nats,
-    ...apiSecurity,
+    insecure: values.insecure,
+    security: mutualTls && { mutualTls, tokenFile },
   });
   late.api = api;
   lifecycle.defer(() => api.close());

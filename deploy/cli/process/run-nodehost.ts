@@ -16,6 +16,7 @@ import type { Output } from "../common/output.js";
 import { type Flags, loadSettings } from "../common/settings.js";
 import { createProcessLogger } from "./logger.js";
 import { withReachableListenHost } from "./own-name.js";
+import { checkPortsProtected } from "./port-check.js";
 import { ProcessLifecycle } from "./process-lifecycle.js";
 
 /** Highest value of the setting `ports`. It leaves room for the two ports that follow. */
@@ -26,6 +27,7 @@ export async function runNodeHost(output: Output, flags: Flags, configPath: stri
   const logger = createProcessLogger(output, given.logLevel);
   for (const text of warnings) logger.warn({}, text);
   const values = await withReachableListenHost(given, logger);
+  await checkPortsProtected(values);
   const hasNats = origins["nats"] !== "default";
   const count = await resolveHostInstanceCount(values);
   if (count > 1) {

@@ -27,6 +27,7 @@ export function addClusterVerbs(program: Command, run: CliActionWrapper): void {
       .option("--masters <list>", "name or name:port of each machine that runs a master (default port 7400)")
       .option("--nats <list>", "external NATS servers (default: `serve` runs nats-server next to each master)")
       .option("--tls-dir <dir>", "certificate directory, which must have the same path on all machines")
+      .option("--insecure [value]", "run without certificates: whoever reaches a port has full access")
       .action((flags: FoundOrGrowFlags) =>
         run(async ({ output, configPath }) => {
           const { foundOrGrowCluster } = await import("../cluster/found-and-grow.js");

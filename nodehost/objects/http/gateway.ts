@@ -22,6 +22,7 @@ import { valueToJson } from "../../../shared/objects/json.js";
 import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import type { ShardId } from "../../../shared/types/ids.js";
+import { checkHostMayListen } from "../../api/host-exposure.js";
 import { hostEnvOrDefault } from "../host.js";
 import { HostObjectClient } from "../host-object-client.js";
 import type { ObjectHost } from "../object-host.js";
@@ -35,7 +36,7 @@ import { WaitingConnections } from "./waiting-connections.js";
 
 /** Address, timeout and allowed origins of the HTTP server that `serveObjects` starts. */
 export interface ServeObjectsOptions {
-  /** `host:port` to listen on; port 0 = any free port. */
+  /** `host:port` to listen on; port 0 = any free port. Beyond loopback, the host needs `mutualTls` or `insecure`. */
   readonly address: string;
   /** Timeout of a call, in milliseconds. Default 10,000. */
   readonly timeoutMs?: number;
@@ -74,6 +75,7 @@ const HEADERS = Object.entries({
 export async function serveObjects(host: ObjectHost, options: ServeObjectsOptions): Promise<HttpServer> {
   const gateway = new Gateway(host, options);
   try {
+    await checkHostMayListen(host.options, [options.address]);
     return await bindHttpServer(gateway.createServer(), options.address);
   } catch (error) {
     gateway.close();
