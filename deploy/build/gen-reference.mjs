@@ -172,11 +172,8 @@ async function metrics() {
   const all = [...text.matchAll(/^# HELP (\S+) (.*)\n# TYPE \S+ (\S+)$/gm)].map(([, name, help, kind]) => {
     return { name, help, kind };
   });
-  const names = new Set(all.map(({ name }) => name));
-  // If a duration is exported in both units, only the metric in seconds is listed.
-  const listed = all.filter(({ name }) => !names.has(name.replace(/_ms$/, "_seconds")) || !name.endsWith("_ms"));
-  const ofReplicas = listed.filter(({ name }) => name.startsWith("drumline_raftnode_"));
-  const ofHosts = listed.filter((metric) => !ofReplicas.includes(metric));
+  const ofReplicas = all.filter(({ name }) => name.startsWith("drumline_raftnode_"));
+  const ofHosts = all.filter((metric) => !ofReplicas.includes(metric));
   const { objectMetrics } = await load("nodehost/objects/metrics/object-metrics.js");
   const ofObjects = objectMetrics({ keyspaces: new Map(), objects: [], failing: [], givenUp: [], runs: [] });
   const recorder = new Recorder();
@@ -198,7 +195,6 @@ async function metrics() {
 ${source("the metrics of a host and a master")}
 Every process serves Prometheus metrics at \`/metrics\` on its HTTP port (\`ports\` + 2), including Node's own metrics
 (\`nodejs_…\`, \`process_…\`). An embedded host returns its metrics from \`writeHealthMetrics()\`. Durations are in seconds.
-Their equivalents in milliseconds (\`…_ms\`) are kept for older dashboards.
 
 The gauges \`nodejs_eventloop_lag_…\` measure the delay of a timer that fires every 100 ms. An idle process shows about 0.
 An event loop stall shorter than 100 ms may be missed, and a longer stall may appear up to 100 ms shorter.

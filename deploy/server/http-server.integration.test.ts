@@ -58,8 +58,7 @@ test("/metrics has the metrics of Node and of Drumline, and the global registry 
   assert.equal(response.headers.get("content-type"), register.contentType);
   const text = await response.text();
   assert.match(text, /^nodejs_heap_size_used_bytes \d+$/m);
-  assert.match(text, /^# HELP drumline_a_ms A\n# TYPE drumline_a_ms gauge\ndrumline_a_ms 250$/m);
-  assert.match(text, /^drumline_a_seconds 0\.25$/m);
+  assert.match(text, /^# HELP drumline_a_seconds A\n# TYPE drumline_a_seconds gauge\ndrumline_a_seconds 0\.25$/m);
   assert.equal(await register.metrics(), "\n");
 });
 

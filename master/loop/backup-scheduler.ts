@@ -10,7 +10,7 @@
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import type { BackupOptions } from "../backup/index.js";
-import { type BackupScheduleProgress, isFeatureEnabled } from "../db/index.js";
+import type { BackupScheduleProgress } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
 import { nextCronTime } from "./cron.js";
@@ -96,8 +96,7 @@ export class BackupScheduler {
   }
 
   async #save(schedule: BackupScheduleProgress): Promise<void> {
-    const { store } = this.#master;
-    if (isFeatureEnabled(store, "setBackupSchedule")) await store.commit({ kind: "setBackupSchedule", schedule });
+    await this.#master.store.commit({ kind: "setBackupSchedule", schedule });
   }
 
   #finish(doneUntilMs: number): Promise<void> {

@@ -12,7 +12,7 @@ const BACKUP = { expression: "0 3 * * *", directory: "/backups", keep: 1, master
 
 /** Shard 0, a clock, and one shard. Times are written as day of January, hour and minute. */
 class World {
-  readonly state = Object.assign(new MasterState(), { deploymentId: 1, featureLevel: 4 });
+  readonly state = Object.assign(new MasterState(), { deploymentId: 1 });
   /** When backups and windows began, and what was logged as a warning. */
   readonly seen: string[] = [];
   readonly #polls = new Set<() => void>();
@@ -40,12 +40,12 @@ class World {
       }),
     };
     const commit = async (command: MasterCommand): Promise<void> => {
-      assert.ok(this.hasQuorum && this.state.featureLevel >= 4, "shard 0 takes no command");
+      assert.ok(this.hasQuorum, "shard 0 takes no command");
       applyMasterCommand(this.state, command);
     };
     const master = {
       loop,
-      store: { view: () => this.state.view(), commit, featureLevel: this.state.featureLevel },
+      store: { view: () => this.state.view(), commit },
       backups: {
         history: this.state.backups,
         get isBusy() {
@@ -158,16 +158,6 @@ test("backups continue after a clock that was far ahead is corrected", async () 
   w.start();
   assert.deepEqual(await w.at("01T12:00", "25T12:00"), ["backup 25T12:00"]);
   assert.deepEqual(await w.at("01T13:00", "02T03:00"), ["backup 02T03:00"]);
-});
-
-test("below feature level 4 a leader makes the backups of its own term", async () => {
-  const w = new World();
-  w.state.featureLevel = 3;
-  const [a, b] = [w.start(), w.start(false)];
-  assert.deepEqual(await w.at("01T12:00", "02T03:00", "02T03:01"), ["backup 02T03:00"]);
-  a.kill();
-  b.loop.fence = 2;
-  assert.deepEqual(await w.at("02T03:02", "03T03:00"), ["backup 03T03:00"]);
 });
 
 test("a master that starts inside a window for balancing balances until that window ends", () => {

@@ -16,7 +16,7 @@ import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import type { ClusterInfo } from "../../shared/types/control.js";
 import type { TimeMs } from "../../shared/types/ids.js";
-import { isFeatureEnabled, type MasterReplacement } from "../db/index.js";
+import type { MasterReplacement } from "../db/index.js";
 import {
   addMaster,
   masterSilenceMs,
@@ -160,9 +160,7 @@ export class EmptyMasterReplacer {
   }
 
   #whyNot(): string {
-    const { store } = this.#options;
-    if (isFeatureEnabled(store.view(), "setMasterReplacement")) return whyMasterReplacementIsBlocked(store);
-    return "that needs version 0.4 on all masters and hosts; run drumline master replace";
+    return whyMasterReplacementIsBlocked(this.#options.store);
   }
 
   async #carryOut({ kind, replacement }: EmptyMasterReplacementStep): Promise<void> {

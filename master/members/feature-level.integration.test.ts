@@ -109,13 +109,12 @@ test("the level rises when the last master runs the new version; then older ones
   const masters = new Masters();
   const { world } = masters.cluster;
   for (const number of [0, 1]) await masters.open(number, asToday);
-  await world.when("the deployment begins", () => masters.get(0).store.view().deploymentId === 7);
   await world.run(QUIET_MS);
-  assert.deepEqual(masters.levels(), [10, 10], "the floor waits for nobody, but one that was never heard may be older");
+  assert.deepEqual(masters.levels(), [1, 1], "the first election needs all masters");
   await masters.open(2, as09);
   await world.run(QUIET_MS);
   assert.equal(masters.get(2).store.leadership().leaderId, 0, "one outside the upgrade window is refused at any level");
-  assert.deepEqual(masters.levels(), [10, 10, 1]);
+  assert.deepEqual(masters.levels(), [1, 1, 1]);
   masters.crash(2);
   await masters.open(2, as10);
   await world.run(QUIET_MS);

@@ -45,9 +45,8 @@ test("followers count only if those that store entries are no quorum", () => {
   );
 });
 
-test("a shard that writes on the reserve of a disk does not count, unless its host is too old to say so", () => {
-  const [present, old] = [threeHosts(), threeHosts()];
-  for (const host of old.hosts) host.version = "0.6.0";
-  for (const host of [...present.hosts, ...old.hosts]) host.disk.diskFull = true;
-  assert.deepEqual([present.shown(), old.shown()], ["", `the disk of its leader's host ${old.ids[0]} is full`]);
+test("a shard that writes on the reserve of a disk does not count", () => {
+  const { hosts, shown } = threeHosts();
+  for (const host of hosts) host.disk.diskFull = true;
+  assert.equal(shown(), "");
 });

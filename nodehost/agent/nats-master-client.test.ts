@@ -112,8 +112,18 @@ async function rig() {
   return { world, broker, master, bus, client, executed, learned, results, state, metrics };
 }
 
-/** A master that replies to every report with these requests. */
+/** A master that asks for a full report every time, and replies to it with these requests. */
 function answering(master: Bus, requests: () => readonly HostRequest[], refusal?: ReportRefusal): NodeHostInfo[] {
+  const pull = encodeReportReply({ ...REPLY, pullAll: true });
+  master.subscribe(deltaReportSubject(DEPLOYMENT), (message) => message.respond?.(pull));
+  return answeringFullReports(master, requests, refusal);
+}
+
+function answeringFullReports(
+  master: Bus,
+  requests: () => readonly HostRequest[],
+  refusal?: ReportRefusal,
+): NodeHostInfo[] {
   const reports: NodeHostInfo[] = [];
   master.subscribe(fullReportSubject(DEPLOYMENT), (message) => {
     reports.push(decodeNodeHostInfo(message.payload));
@@ -126,7 +136,7 @@ test("a report reaches the master; the returned requests are executed and answer
   const { world, master, client, executed, results } = await rig();
   const reports = answering(master, () => [hostRequest("a"), hostRequest("b")]);
   await world.until(client.sendNodeHostInfo("", REPORT, { timeoutMs: 1_000 }));
-  assert.deepEqual(reports, [decodeNodeHostInfo(encodeNodeHostInfo(REPORT))]);
+  assert.deepEqual(reports, [decodeNodeHostInfo(encodeNodeHostInfo({ ...REPORT, sequence: 2 }))]);
   assert.deepEqual(executed, [], "not before they are asked for");
   await world.until(client.handleMasterRequests());
   await world.run(10);
@@ -172,7 +182,7 @@ function row(shardId: number, change: Partial<ClusterInfo> = {}): ClusterInfo {
 
 /** A master that accepts deltas. `answer` returns its replies. */
 function takingDeltas(master: Bus, answer: () => Partial<ReportReply>) {
-  const whole = answering(master, () => []);
+  const whole = answeringFullReports(master, () => []);
   const deltas: HostDelta[] = [];
   master.subscribe(deltaReportSubject(DEPLOYMENT), (message) => {
     deltas.push(decodeHostDelta(message.payload));
@@ -183,20 +193,17 @@ function takingDeltas(master: Bus, answer: () => Partial<ReportReply>) {
 
 test("a host sends what has changed; buckets and a full report are sent immediately when the master asks", async () => {
   const { world, master, client } = await rig();
-  const state: { answer: Partial<ReportReply> } = { answer: {} };
-  const subscription = master.subscribe(fullReportSubject(DEPLOYMENT), (message) => {
-    message.respond?.(encodeReportReply(REPLY));
-  });
+  const state: { answer: Partial<ReportReply> } = { answer: { pullAll: true } };
   const send = (rows: readonly ClusterInfo[]) =>
     world.until(client.sendNodeHostInfo("", { ...REPORT, clusterInfo: rows }, { timeoutMs: 1_000 }));
-  await send([row(1), row(2)]);
-  subscription.close();
   const { whole, deltas } = takingDeltas(master, () => {
     const { answer } = state;
     state.answer = {};
     return answer;
   });
   await world.run(10);
+  await send([row(1), row(2)]);
+  deltas.length = whole.length = 0;
   await send([row(1), row(2, { term: 2 })]);
   const [first] = deltas;
   const rows = first?.info.clusterInfo.map((info) => info.shardId);
@@ -231,7 +238,7 @@ async function silentMasters(takesDeltas: boolean | undefined) {
       encodeDiscoverReply({ deploymentId: DEPLOYMENT + 1, masters: [], takesDeltas: !takesDeltas }),
     );
   });
-  const whole = answering(master, () => []);
+  const whole = answeringFullReports(master, () => []);
   await world.run(10);
   const send = () => world.until(client.sendNodeHostInfo("", REPORT, { timeoutMs: 200 }));
   return { ...parts, whole, send };
@@ -290,7 +297,9 @@ test("a request is executed once per round, even if it arrives several times", a
 
 test("a roll call ends the wait for a reply that will not come, and triggers a report", async () => {
   const { world, master, client, state } = await rig();
-  master.subscribe(fullReportSubject(DEPLOYMENT), () => master.publish(rollCallSubject(DEPLOYMENT), new Uint8Array(0)));
+  master.subscribe(deltaReportSubject(DEPLOYMENT), () =>
+    master.publish(rollCallSubject(DEPLOYMENT), new Uint8Array(0)),
+  );
   await world.run(10);
   await assert.rejects(world.until(client.sendNodeHostInfo("", REPORT)), { code: "DL_ERR_CANCELED" });
   assert.equal(state.pushed, 1);

@@ -17,7 +17,7 @@ import {
   rollCallSubject,
 } from "../../shared/bus/subjects.js";
 import { type Env, pause } from "../../shared/env/env.js";
-import { errorText, isOpError, OpError } from "../../shared/errors.js";
+import { errorText, OpError } from "../../shared/errors.js";
 import type { HostRequest, NodeHostInfo, RegistryView, ReportReply } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import {
@@ -174,15 +174,7 @@ export class NatsMasterClient implements IMasterClient {
     if (this.#failures > 0 && this.#failures % ASK_AFTER_FAILURES === 0) this.#askWhoLeads();
     const whole = info.stopping || this.#isAsked;
     this.#isAsked = false;
-    try {
-      return await this.#report(info, timeoutMs, whole);
-    } catch (error) {
-      // DL_ERR_UNREACHABLE means that nobody subscribes to delta reports, which contain only the changes. So either the
-      // masters run an earlier version, or no master runs. Try a full report.
-      if (whole || !isOpError(error) || error.code !== "DL_ERR_UNREACHABLE") throw error;
-      this.#sequence -= 1;
-      return await this.#report(info, timeoutMs, true);
-    }
+    return await this.#report(info, timeoutMs, whole);
   }
 
   async #report(made: NodeHostInfo, timeoutMs: number, all: boolean): Promise<ReportReply> {

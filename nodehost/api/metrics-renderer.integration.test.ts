@@ -25,10 +25,10 @@ test("latencies, queues, log, network and events are counted, and replicas only 
   const of = (name: string): number => after.get(name) ?? Number.NaN;
   const grew = (name: string): number => of(name) - (before.get(name) ?? 0);
   for (const name of ["propose", "commit", "apply"]) assert.equal(grew(`drumline_${name}_ms_count`), 20, name);
-  assert.ok(of("drumline_propose_ms_sum") >= of("drumline_commit_ms_sum"));
-  assert.ok(of("drumline_commit_ms_sum") > 0, "a round trip and a disk write take time");
-  assert.ok(grew("drumline_read_index_ms_count") >= 5);
-  assert.equal(grew("drumline_snapshot_save_ms_count"), 1);
+  assert.ok(of("drumline_propose_seconds_sum") >= of("drumline_commit_seconds_sum"));
+  assert.ok(of("drumline_commit_seconds_sum") > 0, "a round trip and a disk write take time");
+  assert.ok(grew("drumline_read_index_seconds_count") >= 5);
+  assert.equal(grew("drumline_snapshot_save_seconds_count"), 1);
   assert.ok(grew("drumline_log_appends_total") >= 20);
   assert.ok(grew("drumline_transport_message_send_success_total") >= 40);
   assert.deepEqual([of("drumline_replicas"), of("drumline_leaders"), of("drumline_replicas_faulty")], [1, 1, 0]);
@@ -71,9 +71,9 @@ test("proposals that cannot be appended count as dropped; a lost sample does not
     await world.until(cluster.host(number).restartReplica(SHARD, number + 1, new Map([["kv", cluster.appOf(number)]])));
   }
   await world.run(11_000);
-  const before = numbersOf(host).get("drumline_propose_ms_count") ?? 0;
+  const before = numbersOf(host).get("drumline_propose_seconds_count") ?? 0;
   await cluster.put(alone, "b", "1");
-  assert.equal(numbersOf(host).get("drumline_propose_ms_count"), before + 1);
+  assert.equal(numbersOf(host).get("drumline_propose_seconds_count"), before + 1);
   await cluster.close();
 });
 

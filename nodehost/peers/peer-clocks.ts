@@ -21,8 +21,7 @@ interface Clock extends HostClockOffset {
 export class PeerClocks {
   readonly #addressBook: Pick<AddressBook, "resolve">;
   /**
-   * The clock of each peer. `offsetMs` is undefined for a host that reports no time, because it has no masters or is
-   * older than version 0.5.
+   * The clock of each peer. `offsetMs` is undefined for a host that reports no time, because it has no masters.
    */
   readonly #clocks = new Map<HostId, Clock>();
   /** The host ids of members that are addressed by `host:port`. */

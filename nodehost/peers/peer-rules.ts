@@ -107,7 +107,7 @@ export class PeerFeatureLevels {
 
   /**
    * Builds the error that refuses a peer whose feature level is too low. `version` is undefined if the peer reports no
-   * version, as is the case for hosts older than 0.3.
+   * version.
    */
   refusal(peer: Target, version?: string): OpError {
     const required = this.#rules.requiredLevel();

@@ -16,7 +16,6 @@ import {
   MessageType,
   type PreVoteMessage,
   type PreVoteRespMessage,
-  type ProposeDroppedMessage,
   type ProposeMessage,
   type ProposeRefusedMessage,
   type QuiesceMessage,
@@ -46,7 +45,7 @@ import { handleHeartbeat, handleInstallSnapshot, handleReplicate } from "./follo
 import { handleLeaseAsk, handleLeaseGrant, isVotingBarredByLease } from "./lease.js";
 import { handleRemovalNotice, rejectIfLineageOutdated, rejectIfSenderRemoved } from "./membership.js";
 import { handleMemoryReport } from "./memory-limit.js";
-import { handlePropose, handleProposeAfterStepDown, handleProposeDropped } from "./proposals.js";
+import { handlePropose, handleProposeAfterStepDown, handleProposeRefused } from "./proposals.js";
 import { endsQuiescence, handleQuiesce, wake } from "./quiesce.js";
 import { handleReadIndex, handleReadIndexResp } from "./readindex.js";
 import { handleHeartbeatResp, handleReplicateResp } from "./replication.js";
@@ -70,7 +69,6 @@ interface MessageByType {
   [MessageType.ReadIndex]: ReadIndexMessage;
   [MessageType.ReadIndexResp]: ReadIndexRespMessage;
   [MessageType.Propose]: ProposeMessage;
-  [MessageType.ProposeDropped]: ProposeDroppedMessage;
   [MessageType.ProposeRefused]: ProposeRefusedMessage;
   [MessageType.MemoryReport]: MemoryReportMessage;
   [MessageType.LeaseAsk]: LeaseAskMessage;
@@ -88,11 +86,10 @@ type Cell<M> = Handler<M> | "ignore" | "impossible";
 type Row = { readonly [T in MessageType]: Cell<MessageByType[T]> };
 
 /** Message types that every role handles alike. */
-const ALL: Pick<Row, 1 | 3 | 13 | 15 | 16 | 18 | 26 | 27> = {
+const ALL: Pick<Row, 1 | 3 | 15 | 16 | 18 | 26 | 27> = {
   [MessageType.PreVote]: handlePreVote,
   [MessageType.Vote]: handleVote,
-  [MessageType.ProposeDropped]: handleProposeDropped,
-  [MessageType.ProposeRefused]: handleProposeDropped,
+  [MessageType.ProposeRefused]: handleProposeRefused,
   [MessageType.RemovedNotice]: handleRemovalNotice,
   [MessageType.Superseded]: handleRemovalNotice,
   [MessageType.LogAhead]: handleLogAheadOfCandidate,
@@ -234,7 +231,7 @@ function answerLowerTerm(s: RaftState, m: Message): void {
   // The refusal of a forwarded proposal stays valid in any later term, because a proposal is forwarded only once. Such
   // a late refusal is normal during a leadership transfer: the leader refuses proposals and also sends TimeoutNow, so
   // the transfer's target may already be a candidate in the next term when the refusal arrives.
-  else if (m.type === MessageType.ProposeDropped || m.type === MessageType.ProposeRefused) handleProposeDropped(s, m);
+  else if (m.type === MessageType.ProposeRefused) handleProposeRefused(s, m);
   else if (m.type === MessageType.Replicate || m.type === MessageType.Heartbeat || m.type === MessageType.Quiesce) {
     sendHeartbeatResp(s, m.from, 0);
   }

@@ -8,7 +8,6 @@ import { type BlockBody, buildSingleEntryBlockBody, EntryType } from "../../shar
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import {
   MessageType,
-  type ProposeDroppedMessage,
   type ProposeMessage,
   type ProposeRefusedMessage,
   type RefusalReason,
@@ -132,7 +131,7 @@ function refuse(s: RaftState, m: ProposeMessage, reason: RefusalReason): void {
   });
 }
 
-export function handleProposeDropped(s: RaftState, m: ProposeDroppedMessage | ProposeRefusedMessage): void {
+export function handleProposeRefused(s: RaftState, m: ProposeRefusedMessage): void {
   const firstKey = { replicaId: s.id, incarnation: m.incarnation, sequence: m.firstSequence };
-  dropProposal(s, firstKey, m.count, m.type === MessageType.ProposeRefused ? m.reason : "busy");
+  dropProposal(s, firstKey, m.count, m.reason);
 }

@@ -53,7 +53,6 @@ export function isWellFormedMessage(s: RaftState, m: Message): boolean {
       return m.term > 0 && inRange(m.index);
     case MessageType.Propose:
       return m.body.count > 0 && m.body.firstKey.replicaId === m.from && isSafeUint(m.body.firstKey.sequence);
-    case MessageType.ProposeDropped:
     case MessageType.ProposeRefused:
       return isSafeUint(m.firstSequence) && isSafeUint(m.count) && isSafeUint(m.firstSequence + m.count);
     default:

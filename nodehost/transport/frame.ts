@@ -22,7 +22,7 @@ export const FRAME_HEADER_BYTES = 20;
  * This host supports the wire versions from WIRE_VERSION_MIN to WIRE_VERSION_MAX. A connection uses the highest version
  * that both sides support. If the sides have no common version, the connection is refused.
  */
-export const WIRE_VERSION_MIN = 2;
+export const WIRE_VERSION_MIN = 4;
 export const WIRE_VERSION_MAX = 4;
 /**
  * The version byte in a frame header. It is separate from the wire version: all wire versions so far use this value.

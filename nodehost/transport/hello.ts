@@ -6,9 +6,9 @@
  * Bodies, after the frame header. Later versions may only append fields:
  *   Hello   u32 magic, u8 lane, u8 zero, u16 wireVersionMin, u16 wireVersionMax, u64 deploymentId, 16 bytes hostId,
  *           16 bytes dataSetId, u32 incarnation, 8 bytes nonce, u64 recovered WAL sequence, text raftAddress;
- *           then the build, which masters send since release 0.2 and hosts since 0.3: u32 known feature level,
+ *           then the build: u32 known feature level,
  *           u32 required feature level, text version, u64 sender's start time (wall clock; optional; 0 if unknown);
- *           then the clock, which hosts send since release 0.5 if they have masters: u64 host's time, text machine
+ *           then the clock, which hosts send if they have masters: u64 host's time, text machine
  *   Accept  nothing
  *   Refuse  text code, text detail
  */
@@ -40,8 +40,8 @@ export interface HelloFrameBody {
 }
 
 /**
- * A handshake message (hello) with the sender's build: its release version and its feature levels. Hosts before 0.3 and
- * masters of 0.1 send no build.
+ * A handshake message (hello) with the sender's build: its release version and its feature levels. A peer without
+ * a build is too old.
  */
 export interface HelloWithBuild extends Hello {
   readonly build?: HelloBuild | undefined;

@@ -127,7 +127,14 @@ test("any integers survive in every compact row", () => {
         { ...head, type: MessageType.MemoryReport, bytes: e.a },
         { ...head, type: MessageType.Replicate, prevIndex: e.a, prevTerm: e.b, commit: e.c, blocks: [] },
         { ...head, type: MessageType.ReadIndexResp, key, index: e.b },
-        { ...head, type: MessageType.ProposeDropped, incarnation: e.small, firstSequence: e.b, count: e.c },
+        {
+          ...head,
+          type: MessageType.ProposeRefused,
+          incarnation: e.small,
+          firstSequence: e.b,
+          count: e.c,
+          reason: "busy",
+        },
       ];
       for (const message of messages) assert.deepEqual(decode(encode(message)), [message]);
     }),

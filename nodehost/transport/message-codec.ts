@@ -7,7 +7,7 @@
  * 3 = u64. Integers 0–4 are shardId, from, to, term, lineage; 5–7 depend on the type.
  *
  * The table lists integers 5–7 of each type and, after "then", the fields that follow the integers. "flag 1" is the
- * lowest bit of `flags`. A wire version is the first version that has the type.
+ * lowest bit of `flags`.
  *
  *   PreVote, Vote       lastIndex, lastTerm                       flag 1 of Vote: transfer
  *   PreVoteResp, VoteResp                                         flag 1: granted
@@ -20,18 +20,17 @@
  *   ReadIndex           key replicaId, key incarnation, key sequence
  *   ReadIndexResp       as ReadIndex; then u64 index
  *   Propose             then u32 length, body
- *   ProposeDropped      incarnation, firstSequence, count
- *   ProposeRefused      as ProposeDropped; then u8 reason         wire version 2
- *   MemoryReport        bytes                                     wire version 2
- *   LeaseAsk            round                                     wire version 2
- *   LeaseGrant          round, promiseMs                          wire version 2
- *   Quiesce             index                                     wire version 2
- *   LogAhead            lastIndex, lastTerm                       wire version 2
- *   CommitNews          index, entryTerm                          wire version 2
- *   IdentityQuery       nonce                                     wire version 2
- *   RecallResp          nonce; then u8 verdict                    wire version 2
- *   ApplyQuery                                                    wire version 3
- *   ApplyResp           applied, delayMs; flag 1: mayLead         wire version 3
+ *   ProposeRefused      incarnation, firstSequence, count; then u8 reason
+ *   MemoryReport        bytes
+ *   LeaseAsk            round
+ *   LeaseGrant          round, promiseMs
+ *   Quiesce             index
+ *   LogAhead            lastIndex, lastTerm
+ *   CommitNews          index, entryTerm
+ *   IdentityQuery       nonce
+ *   RecallResp          nonce; then u8 verdict
+ *   ApplyQuery
+ *   ApplyResp           applied, delayMs; flag 1: mayLead
  *
  * Blocks are sent unchanged. They are fully verified when they arrive. They are copied out of the frame, so that a
  * long-lived block does not keep a whole socket chunk in memory. The decoder throws only MalformedError.
@@ -151,9 +150,6 @@ export class MessageEncoder {
         return;
       case MessageType.Quiesce:
         this.#put(w, m.type, this.#extra(m.index, 0, 0));
-        return;
-      case MessageType.ProposeDropped:
-        this.#put(w, m.type, this.#extra(m.incarnation, m.firstSequence, m.count));
         return;
       case MessageType.LeaseAsk:
         this.#put(w, m.type, this.#extra(m.round, 0, 0));
@@ -326,8 +322,6 @@ export class MessageDecoder {
         return { type, shardId, from, to, term, lineage, index: a };
       case MessageType.Propose:
         return { type, shardId, from, to, term, lineage, body: this.#body(r) };
-      case MessageType.ProposeDropped:
-        return { type, shardId, from, to, term, lineage, incarnation: incarnation(a), firstSequence: b, count: c };
       case MessageType.LeaseAsk:
         return { type, shardId, from, to, term, lineage, round: a };
       case MessageType.LeaseGrant:

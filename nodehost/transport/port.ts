@@ -26,9 +26,6 @@ import type {
   TimeMs,
 } from "../../shared/types/ids.js";
 
-/** The wire version of release 0.5, the first in which hosts report their heap use (a pulse of the kind "heap"). */
-export const WIRE_VERSION_WITH_HEAP_USAGE = 4;
-
 /** Identity of a host. The first frame on every connection. */
 export interface Hello {
   readonly wireVersionMin: number;

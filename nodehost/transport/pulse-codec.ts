@@ -5,7 +5,7 @@
  *   1 digest   u64 sequence, u32 count, 2 × 16 u32 sums: first hash of groups 0 … 15, then their second hash
  *   2 held     u64 sequence, u16 groups, rows
  *   3 stale    rows
- *   4 heap     u8 1 if full, u64 live bytes, u64 limit; since wire version 4
+ *   4 heap     u8 1 if full, u64 live bytes, u64 limit
  *
  * `rows` is a u32 count, followed for each row by u64 shardId, u64 term, u64 leaderId and u64 memberId.
  *

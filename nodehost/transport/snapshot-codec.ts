@@ -4,7 +4,7 @@
  *   SnapshotHeader  u64 shardId, u64 from, u64 to, u64 term, u64 lineage, snapshot record      (sender, first)
  *   SnapshotChunk   u64 offset, bytes; contiguous from 0, or from the offset in SnapshotResume   (sender)
  *   SnapshotEnd     u64 total bytes, u32 crc of the chunks' bytes                              (sender, last)
- *   SnapshotResume  u64 offset of the first chunk; since wire version 2, for snapshots with a known size
+ *   SnapshotResume  u64 offset of the first chunk, for snapshots with a known size
  *                                                                                              (receiver, first)
  *   Ack             nothing: still storing                                                     (receiver)
  *   SnapshotStatus  u8 stored; when 0: text code, text detail                                  (receiver, last)

@@ -39,23 +39,22 @@ test("the text equals the output of prom-client for the same values", async () =
       .split("\n")
       .filter((line) => line !== "")
       .sort();
-  const lines = normal(own.render());
+  const [lines, inMs] = [normal(own.render()), normal(await registry.metrics())];
   assert.deepEqual(
     lines.filter((line) => !line.includes("_seconds")),
-    normal(await registry.metrics()),
+    inMs.filter((line) => !line.includes("_ms")),
   );
   for (const line of [
     "# TYPE drumline_c_seconds histogram",
-    'drumline_c_ms_bucket{le="5"} 4',
     'drumline_c_seconds_bucket{le="0.005"} 4',
     'drumline_c_seconds_bucket{le="+Inf"} 6',
     "drumline_c_seconds_count 6",
-    "drumline_e_ms 250",
     "drumline_e_seconds 0.25",
   ]) {
     assert.ok(lines.includes(line), `${line} in ${lines.join("\n")}`);
   }
-  const sumOf = (name: string): number => Number(lines.find((line) => line.startsWith(`${name} `))?.split(" ")[1]);
+  const sumOf = (name: string): number =>
+    Number([...lines, ...inMs].find((line) => line.startsWith(`${name} `))?.split(" ")[1]);
   assert.equal(Math.round(1_000 * sumOf("drumline_c_seconds_sum")), Math.round(sumOf("drumline_c_ms_sum")));
 });
 

@@ -78,14 +78,13 @@ export class TextMetrics implements Metrics {
     return { count: counts.reduce((all, count) => all + count, 0), sum };
   }
 
-  /** The text format of Prometheus, sorted by name. Metrics in milliseconds are also rendered in seconds. */
+  /** The text format of Prometheus, sorted by name. Metrics in milliseconds are rendered in seconds. */
   render(): string {
     const blocks = [...this.#kept]
       .sort(([a], [b]) => (a < b ? -1 : 1))
-      .flatMap(([name, kept]) => {
+      .map(([name, kept]) => {
         const inSeconds = secondsName(name);
-        const own = block(name, kept, 1);
-        return inSeconds === undefined ? [own] : [own, block(inSeconds, kept, MS_PER_SECOND)];
+        return inSeconds === undefined ? block(name, kept, 1) : block(inSeconds, kept, MS_PER_SECOND);
       });
     return blocks.map((lines) => `${lines}\n`).join("");
   }
@@ -114,8 +113,8 @@ export class TextMetrics implements Metrics {
 }
 
 /**
- * Prometheus expects durations in seconds. So each metric in milliseconds has a copy in seconds, calculated when it is
- * read. Returns the copy's name; undefined for other metrics.
+ * Prometheus expects durations in seconds. So each metric in milliseconds is converted when it is
+ * read. Returns its name in seconds; undefined for other metrics.
  */
 function secondsName(name: string): string | undefined {
   return name.endsWith("_ms") ? `${name.slice(0, -"_ms".length)}_seconds` : undefined;

@@ -24,7 +24,7 @@ export const MessageType = {
   ReadIndex: 10,
   ReadIndexResp: 11,
   Propose: 12,
-  ProposeDropped: 13,
+  // 13 is retired.
   TimeoutNow: 14,
   RemovedNotice: 15,
   Superseded: 16,
@@ -104,8 +104,7 @@ export interface ReplicateRespMessage extends Header<typeof MessageType.Replicat
    * - If rejected: the highest index at which the two logs might agree. `hintTerm` is the term of the responder's entry
    *   at that index.
    * - If accepted: normally 0. If the responder is a non-voting member that is still restoring a snapshot, it is the
-   *   index of that snapshot. Versions before 0.3 always send 0 when they accept, and ignore the field in an accepting
-   *   response.
+   *   index of that snapshot.
    */
   readonly hintIndex: Index;
   readonly hintTerm: Term;
@@ -145,16 +144,6 @@ export interface ProposeMessage extends Header<typeof MessageType.Propose> {
   readonly body: BlockBody;
 }
 /**
- * Tells a follower that the leader has not appended proposals that the follower forwarded. These proposals come from
- * the given `incarnation`, and have the sequence numbers [firstSequence, firstSequence + count). Version 0.1.0 sends
- * this message while it opens a connection. Later versions only read it, and send ProposeRefused instead.
- */
-export interface ProposeDroppedMessage extends Header<typeof MessageType.ProposeDropped> {
-  readonly incarnation: number;
-  readonly firstSequence: number;
-  readonly count: number;
-}
-/**
  * Why a leader did not append a forwarded proposal. A reason is encoded as its position in this list, so new reasons
  * must be added at the end.
  */
@@ -168,7 +157,8 @@ export const PROPOSAL_REFUSAL_REASONS = [
 ] as const;
 export type RefusalReason = (typeof PROPOSAL_REFUSAL_REASONS)[number];
 /**
- * Tells a follower that the leader has not appended its forwarded proposals. Like ProposeDropped, but with a reason.
+ * Tells a follower that the leader has not appended proposals that the follower forwarded. These proposals come from
+ * the given `incarnation`, and have the sequence numbers [firstSequence, firstSequence + count).
  */
 export interface ProposeRefusedMessage extends Header<typeof MessageType.ProposeRefused> {
   readonly incarnation: number;
@@ -245,7 +235,6 @@ export type Message =
   | ReadIndexMessage
   | ReadIndexRespMessage
   | ProposeMessage
-  | ProposeDroppedMessage
   | ProposeRefusedMessage
   | MemoryReportMessage
   | LeaseAskMessage
@@ -298,7 +287,7 @@ export interface IdentityRespMessage extends Header<typeof HostMessageType.Recal
 
 /**
  * Asks a voter how well its state machine keeps up. A replica sends this query if its own state machine lags or is
- * damaged, or if the replica is not ready to lead. This message requires wire version 3 or later.
+ * damaged, or if the replica is not ready to lead.
  */
 export interface ApplyQueryMessage extends Header<typeof HostMessageType.ApplyQuery> {}
 /** The answer to an ApplyQuery: how well the sender's state machine keeps up. */

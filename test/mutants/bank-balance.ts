@@ -54,8 +54,8 @@ const BUGS: readonly Mutant[] = [
   {
     id: "witnesses-stay",
     file: "master/plan/placement/layout-search.ts",
-    find: "isMovable: mayMoveWitness(db, shard, replicaId) };",
-    replace: "isMovable: !mayMoveWitness(db, shard, replicaId) };",
+    find: 'role === "voter" || dataSets.has(replicaId) };',
+    replace: 'role === "voter" || (role === "witness") !== dataSets.has(replicaId) };',
     invariant: "a witness stays beside a voter although another zone is free (B9)",
   },
   {

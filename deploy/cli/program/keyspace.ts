@@ -1,11 +1,9 @@
 /** `keyspace create|list|show|change|delete`. */
 import type { Command } from "commander";
 import type { MasterClient } from "../../../shared/client/index.js";
-import { OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { byteSizeText } from "../../../shared/text/size-text.js";
-import { featureLevelNeededMessage, shardSupports } from "../../../shared/types/features.js";
 import { appNameForStorage } from "../../../shared/types/storage.js";
 import { type ChangeLogSizeSetting, parseChangeLogFlag } from "../../server/change-log.js";
 import {
@@ -117,7 +115,6 @@ async function createKeyspace(call: CliContext, name: string, flags: CreateFlags
   const bound = parseChangeLogFlag(flags.changeLog);
   if (bound !== undefined && flags.wait === false)
     throw invalidArgument("--change-log must wait for the shards: leave out --no-wait");
-  await checkChangeLogLevel(admin, bound);
   const dryRun = flags.dryRun === true;
   const shards = omitUndefinedProperties({ shards: parseShardsFlag(flags.shards), existingShards: flags.existing });
   const options = { app: appNameForStorage(flags.app, flags.storage), ...shards, ...parseMemberFlags(flags), dryRun };
@@ -131,16 +128,6 @@ async function createKeyspace(call: CliContext, name: string, flags: CreateFlags
     for (const line of plan) output.line(dryRun ? `would: ${line}` : line);
   }
   if (shouldWait(output, flags)) await answers();
-}
-
-/**
- * Throws DL_ERR_VERSION if the feature level is too low for a change log. The hosts check the level too, but by then
- * the masters would already have carried out the rest of the CLI command.
- */
-async function checkChangeLogLevel(admin: MasterClient, bound: ChangeLogSizeSetting | undefined): Promise<void> {
-  if (bound === undefined || bound === 0 || shardSupports((await admin.status()).featureLevel, "changeLog")) return;
-  const needed = featureLevelNeededMessage("the change log", "changeLog");
-  throw new OpError("DL_ERR_VERSION", `${needed}; in a new deployment, wait until its hosts have joined`);
 }
 
 /**
@@ -210,7 +197,6 @@ async function changeKeyspace(call: CliContext, name: string, flags: ChangeFlags
   const growth = omitUndefinedProperties({ shards, allowPause: flags.allowPause });
   const change = { ...parseMemberFlags(flags), ...growth, force: flags.force === true, ...adminRequestOptions(flags) };
   const dryRun = flags.dryRun === true;
-  await checkChangeLogLevel(admin, bound);
   const isOnlyLog = bound !== undefined && Object.keys({ ...parseMemberFlags(flags), ...growth }).length === 0;
   const steps = isOnlyLog ? await admin.keyspace(name).then(() => []) : await admin.changeKeyspace(name, change);
   const result = { name, dryRun, plan: [...steps, ...(await setChangeLog(call, name, bound, dryRun))] };

@@ -83,7 +83,6 @@ test("a restored keyspace that is promoted is the default only if it takes the n
 test("below feature level 4 nothing is remembered; the only keyspace of an upgraded deployment is", () => {
   const m = mastersAt(3);
   m.create("main");
-  assert.match(describeDefaultKeyspaceOnCreate(m.state.view(), "second").join(), /must name their keyspace/);
   m.create("second");
   assert.equal(m.state.lastOnlyKeyspace, "");
   m.remove("second");

@@ -40,9 +40,7 @@ export function defaultKeyspaceOf(db: Keyspaces): string | undefined {
 export function describeDefaultKeyspaceOnCreate(db: MasterStateView, name: string): string[] {
   const names = ordinaryNames(db);
   if (names.length === 0 || names.includes(name)) return [];
-  if (!isFeatureEnabled(db, "commandsOf04")) return ["new clients must name their keyspace from now on"];
-  if (names.length === 1)
-    return [`clients that name no keyspace keep ${names[0]}; before version 0.4 they must name it`];
+  if (names.length === 1) return [`clients that name no keyspace keep ${names[0]}`];
   return name === db.lastOnlyKeyspace ? [`new clients that name no keyspace use ${name} again`] : [];
 }
 

@@ -11,7 +11,6 @@ import { fillsSameSlots, isCovered } from "../facts/non-voter-slots.js";
 import { deriveShardFacts, hostsWithReplicaOf, type ShardFacts } from "../facts/shard-facts.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import type { PlannedAction } from "../pass/types.js";
-import { mayMoveWitness } from "../placement/layout-search.js";
 import { countHostsOnSameMachine, whyHostCannotTakeReplica } from "../placement/placement.js";
 import { buildMasterCommandAction } from "../repair/host-requests.js";
 import { buildMoveCommand } from "../repair/move-command.js";
@@ -101,7 +100,7 @@ export function mayMoveMemberTo(ctx: PlanContext, facts: ShardFacts, oldMember: 
   // A covered host would get a new member, so the move would take nothing off that host.
   if (from === undefined || isCovered(rules, from)) return false;
   if (role === "nonVoting" && !fillsSameSlots(rules, from, to)) return false;
-  if (role === "witness" && !mayMoveWitness(ctx.view.db, facts.shard, replicaId)) return false;
+  if (role === "witness" && !facts.shard.dataSets.has(replicaId)) return false;
   const [taken, staying] = [hostsWithReplicaOf(ctx, facts), stayingMembers(facts.members, oldMember)];
   const request = { spec, role, staying, shardId, taken, avoid: "", limited: true, mark: "balance" } as const;
   if (whyHostCannotTakeReplica(ctx, to, request) !== undefined) return false;

@@ -87,18 +87,12 @@ for (const name of ["disk", "heap"] as const) {
     assert.ok(s.run(30_000, () => s.world.whole));
   });
 
-  test(`${name}: a full host is named and relieved immediately, by no more moves than it needs`, () => {
+  test(`${name}: a full host is relieved immediately, by no more moves than it needs`, () => {
     const s = new Sized(name, 5, many(10));
     const { hostId, replicas } =
       s.world.hosts.get(s.leading.view.reports.leaderOf(1, () => true)?.hostId ?? "") ?? assert.fail();
     const before = replicas.size;
-    // For hosts of this version the masters derive which shards refuse writes.
-    for (const host of s.world.hosts.values()) host.version = "0.6.0";
     s.fill(full, hostId);
-    assert.match(
-      collectShardWarnings(s.leading).shardNotes.join(),
-      new RegExp(`shard \\d+ refuses writes: the ${name} of .*${hostId}`),
-    );
     s.run(3 * TIMING.zombieHoldMs);
     assert.ok(s.shareOf(hostId) <= relief && s.shareOf(hostId) > relief - 0.06, `${s.shareOf(hostId)}`);
     assert.equal(moves(s.world), before - replicas.size);

@@ -62,7 +62,7 @@ export class CapacityTracker {
     let lack: ResourceShortage | undefined;
     for (const account of this.#accountsOf(hostId)) {
       const { resource } = account;
-      const need = this.#needOf(resource, hostId, shardId);
+      const need = this.#needOf(resource, shardId);
       if (need === undefined || (need.peakBytes === 0 && (mark === "repair" || mark === "admin"))) continue;
       if (!fits(account, mark, need, UNKNOWN_RESOURCE_NEED)) return { resource, isTemporary: false };
       if (!fits(account, mark, need, account)) lack = { resource, isTemporary: true };
@@ -87,7 +87,7 @@ export class CapacityTracker {
   /** Reserves capacity for a replica that is planned or being transferred. */
   countSnapshotTransfer(hostId: HostId, shardId: ShardId): void {
     for (const account of this.#accountsOf(hostId)) {
-      const { restBytes, peakBytes } = this.#needOf(account.resource, hostId, shardId) ?? UNKNOWN_RESOURCE_NEED;
+      const { restBytes, peakBytes } = this.#needOf(account.resource, shardId) ?? UNKNOWN_RESOURCE_NEED;
       account.restBytes += restBytes;
       account.peakBytes += peakBytes;
     }
@@ -99,7 +99,7 @@ export class CapacityTracker {
    */
   assume(hostId: HostId, shardId: ShardId): void {
     for (const account of this.#accountsOf(hostId)) {
-      account.assumedBytes += this.#needOf(account.resource, hostId, shardId)?.restBytes ?? 0;
+      account.assumedBytes += this.#needOf(account.resource, shardId)?.restBytes ?? 0;
     }
   }
 
@@ -136,15 +136,15 @@ export class CapacityTracker {
   /** The space that the host gains when its replica of the shard leaves. */
   freedBytes(hostId: HostId, resource: HostResource, shardId: ShardId): number {
     const { overheadBytes = 0 } = this.#accountOf(hostId, resource)?.gauge ?? {};
-    return overheadBytes + (this.#needOf(resource, hostId, shardId)?.restBytes ?? 0);
+    return overheadBytes + (this.#needOf(resource, shardId)?.restBytes ?? 0);
   }
 
-  #needOf(resource: HostResource, to: HostId, shardId: ShardId): ReplicaResourceNeed | undefined {
+  #needOf(resource: HostResource, shardId: ShardId): ReplicaResourceNeed | undefined {
     const reports = this.#reports;
     if (this.#leader?.shardId !== shardId) this.#leader = { shardId, claim: reports.lastLeaderOf(shardId) };
     const { claim } = this.#leader;
     if (claim === undefined) return UNKNOWN_RESOURCE_NEED;
-    return resource.needOf(claim.info, reports.of(claim.hostId)?.version ?? "", reports.of(to)?.version ?? "");
+    return resource.needOf(claim.info);
   }
 
   #accountOf(hostId: HostId, resource: HostResource): Account | undefined {

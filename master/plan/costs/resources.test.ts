@@ -4,8 +4,8 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { ClusterInfo, HostLoad } from "../../../shared/types/control.js";
-import { capacityWarning, HEAP_RESOURCE } from "./resources.js";
+import type { HostLoad } from "../../../shared/types/control.js";
+import { capacityWarning } from "./resources.js";
 
 const GIB = 2 ** 30;
 const LOAD: HostLoad = {
@@ -25,16 +25,4 @@ test("`host list` reports a full or nearly full disk, whichever program filled i
   for (const [load, text] of cases)
     assert.equal(capacityWarning("disk", { ...LOAD, ...load }), text, JSON.stringify(load));
   assert.equal(capacityWarning("disk", undefined), "");
-});
-
-test("objects that a host of 0.6 keeps encoded take four times the heap on an older host", () => {
-  const load = { writesPerSecond: 0, readsPerSecond: 0, bytesPerSecond: 0, sizeBytes: 1, heapBytes: 100 };
-  const kv = { app: "kv", load } as ClusterInfo;
-  const objects: ClusterInfo = { ...kv, app: "main", split: { splitId: 0, phase: "open" } };
-  const needs = (row: ClusterInfo, from: string, to: string) => HEAP_RESOURCE.needOf(row, from, to)?.restBytes;
-  assert.deepEqual([needs(objects, "0.6.0", "0.5.0"), needs(objects, "0.10.1", "0.4.2")], [400, 400]);
-  assert.deepEqual([needs(objects, "0.6.0", "0.6.1"), needs(objects, "0.5.0", "0.4.0")], [100, 100]);
-  assert.equal(needs(kv, "0.6.0", "0.5.0"), 100);
-  const tiny = { ...objects, load: { ...load, sizeBytes: 2_000, heapBytes: 3_000, items: 100 } };
-  assert.equal(needs(tiny, "0.6.0", "0.5.0"), 40_000);
 });

@@ -59,10 +59,10 @@ export interface HostResource {
    */
   bytesAt(mark: CapacityThresholdName, gauge: HostResourceUsage, addedBytes: number): number;
   /**
-   * Estimates how much a new replica of the shard needs, from the leader's report and the versions of the sending and
-   * the receiving host. Undefined if the shard does not use the resource.
+   * Estimates how much a new replica of the shard needs, from the leader's report. Undefined if the shard does not use
+   * the resource.
    */
-  needOf(leader: ClusterInfo, fromVersion: string, toVersion: string): ReplicaResourceNeed | undefined;
+  needOf(leader: ClusterInfo): ReplicaResourceNeed | undefined;
 }
 
 /** The need that is assumed for a replica whose size is not known. */
@@ -116,13 +116,6 @@ const HEAP_MARKS = { balance: nearlyFull, relief: relieved, repair: planned, adm
  * the estimate itself may be too low by another 1/16.
  */
 const HEAP_ERROR = 9 / 8;
-/**
- * Hosts before 0.6 keep objects as trees of JavaScript values, and later hosts keep them encoded, which is smaller. So
- * a replica needs more heap when it is transferred from a newer host to an older one. The heap size of one object as a
- * tree is estimated as `factor` × (encoded size + `itemBytes`). `itemBytes` is added so that a tiny object does not
- * appear to cost nothing.
- */
-const TREES = { versions: /^0\.[0-5](\.|$)/, factor: 4, itemBytes: 80 };
 
 export const HEAP_RESOURCE: HostResource = {
   name: "heap",
@@ -139,11 +132,9 @@ export const HEAP_RESOURCE: HostResource = {
     const isMinor = dataBytes + addedBytes < HEAP_USE_THRESHOLDS.data * limitBytes;
     return (isMinor ? HEAP_USE_THRESHOLDS.exhausted : HEAP_MARKS[mark]) * limitBytes;
   },
-  needOf(leader, fromVersion, toVersion) {
-    const { heapBytes: bytes = 0, sizeBytes = 0, items = 0 } = leader.load ?? {};
-    if (bytes === 0) return refusesWritesOnFullHeap(leader) ? UNKNOWN_RESOURCE_NEED : undefined;
-    const expands = leader.split !== undefined && !TREES.versions.test(fromVersion) && TREES.versions.test(toVersion);
-    const restBytes = expands ? TREES.factor * Math.max(bytes, sizeBytes + TREES.itemBytes * items) : bytes;
+  needOf(leader) {
+    const restBytes = leader.load?.heapBytes ?? 0;
+    if (restBytes === 0) return refusesWritesOnFullHeap(leader) ? UNKNOWN_RESOURCE_NEED : undefined;
     return { restBytes, peakBytes: HEAP_ERROR * restBytes };
   },
 };
@@ -151,7 +142,7 @@ export const HEAP_RESOURCE: HostResource = {
 export const HOST_RESOURCES: readonly HostResource[] = [DISK_RESOURCE, LOG_DISK, HEAP_RESOURCE];
 
 /** True for the shards that refuse writes while the heap of a member is full: `kv`, and objects in memory. */
-export function refusesWritesOnFullHeap({ app, split }: ClusterInfo): boolean {
+function refusesWritesOnFullHeap({ app, split }: ClusterInfo): boolean {
   return app === "kv" || (split !== undefined && storageOfApp(app) === "memory");
 }
 

@@ -18,12 +18,8 @@ import type { Membership, Role } from "../../../shared/types/membership.js";
 import { isAmong, isQuorum } from "../../../shared/types/quorum.js";
 import type { ShardRecord } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
-import { refusesWritesOnFullHeap } from "../costs/resources.js";
 import type { MemberCondition } from "../pass/member-condition.js";
 import type { PlanContext } from "../pass/plan-context.js";
-
-/** Matches the host versions (0.0 to 0.6) whose replicas do not report that they refuse writes. */
-const NO_REFUSALS = /^0\.[0-6](\.|$)/;
 
 /**
  * Whether a leader or a quorum is shown by current reports, is presumed to exist despite missing reports, or is lost.
@@ -97,11 +93,8 @@ function refusalOf(ctx: PlanContext, { shard, members, membership }: Evidence, l
     const replicaId = members.find((member) => member.hostId === hostId)?.replicaId ?? 0;
     return ctx.view.reports.replicaOn(hostId, shard.shardId, replicaId);
   };
-  const refusalOn = (hostId: HostId): WriteRefusal | undefined => {
-    const row = ctx.current.has(hostId) || hostId === leaderHostId ? rowOn(hostId) : undefined;
-    const isOld = row !== undefined && NO_REFUSALS.test(ctx.view.reports.of(hostId)?.version ?? "");
-    return isOld ? guessedRefusal(ctx, row, hostId, members) : row?.refusal;
-  };
+  const refusalOn = (hostId: HostId): WriteRefusal | undefined =>
+    ctx.current.has(hostId) || hostId === leaderHostId ? rowOn(hostId)?.refusal : undefined;
   if (rowOn(leaderHostId)?.split?.phase === "retired") return "";
   const refusal = refusalOn(leaderHostId);
   if (refusal?.cause === "log") return `the log of its leader's host ${leaderHostId} is full`;
@@ -116,24 +109,6 @@ function refusalOf(ctx: PlanContext, { shard, members, membership }: Evidence, l
   const full = voting.filter(({ hostId }) => refusalOn(hostId)?.takesEntries === false).map(({ hostId }) => hostId);
   if (full[0] === undefined || isQuorum(membership, isAmong(voting.filter((m) => !full.includes(m.hostId))))) return "";
   return `its quorum needs the full ${refusalOn(full[0])?.cause} of host ${full[0]}`;
-}
-
-/**
- * Infers whether a replica refuses writes, for a host whose version is too old to report refusals (`NO_REFUSALS`). Such
- * a host reports only whether its disk or heap is full. In those versions, a `kv` or in-memory object shard refuses all
- * writes except deletions if any member other than a witness has a full heap.
- */
-function guessedRefusal(
-  { fullHosts }: PlanContext,
-  row: ClusterInfo,
-  hostId: HostId,
-  members: readonly Member[],
-): WriteRefusal | undefined {
-  if (fullHosts.get(hostId)?.diskFull === true)
-    return { accepts: "nothing", cause: "disk", peerId: "", takesEntries: false };
-  const peer = members.find((member) => member.role !== "witness" && fullHosts.get(member.hostId)?.heapFull === true);
-  if (peer === undefined || !refusesWritesOnFullHeap(row)) return undefined;
-  return { accepts: "deletions", cause: "heap", peerId: peer.hostId, takesEntries: true };
 }
 
 /**

@@ -7,7 +7,6 @@ import { type ErrorCode, OpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { storageOfApp } from "../../../shared/types/storage.js";
 import {
-  isFeatureEnabled,
   KEYSPACE_SHARDS_MAX,
   type KeyspaceRecord,
   keyspaceGrowthOf,
@@ -72,14 +71,13 @@ export interface AcceptedSplit extends Omit<PlannedSplit, "cautions"> {
 }
 
 /**
- * Returns an obstacle that rules out splitting any shard of the keyspace, if there is one: the feature level is too
- * low, or the keyspace is of a kind that cannot be split.
+ * Returns an obstacle that rules out splitting any shard of the keyspace: the keyspace is of a kind that cannot be
+ * split.
  */
 export function findKeyspaceSplitObstacle(
   ctx: PlanContext,
   { name, isCopy, ranges }: KeyspaceRecord,
 ): SplitObstacle | undefined {
-  if (!isFeatureEnabled(ctx.view.db, "beginSplit")) return { kind: "featureLevel" };
   if (isCopy === true) return { kind: "isCopy", keyspace: name };
   const leaders = ranges.flatMap(({ shardId }) => ctx.current.leaderOf(shardId) ?? []);
   const other = leaders.find(({ info }) => info.split === undefined && !info.pending && info.fault === "");
@@ -150,7 +148,6 @@ export function toSplitRefusal(obstacle: SplitObstacle): SplitRefusal {
 }
 
 function codeOf(obstacle: SplitObstacle): ErrorCode {
-  if (obstacle.kind === "featureLevel") return "DL_ERR_VERSION";
   if (obstacle.kind === "changing" || obstacle.kind === "siblingSplit") return "DL_ERR_OPERATION_OPEN";
   const isWarming = obstacle.kind === "restrained" && obstacle.restraints.some(({ kind }) => kind === "warmUp");
   return isWarming ? "DL_ERR_WARMING_UP" : "DL_ERR_REJECTED";

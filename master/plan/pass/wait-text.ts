@@ -7,7 +7,6 @@
 import { pluralize } from "../../../shared/text/count.js";
 import { exactDurationText, roundedDurationText } from "../../../shared/text/duration.js";
 import { transferProgressText, transferTimeLeftMs } from "../../../shared/text/size-text.js";
-import { REQUIRED_FEATURE_LEVELS, versionOfLevel } from "../../../shared/types/features.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { capacityShortageText } from "../costs/capacity-tracker.js";
 import { SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX, secondsText } from "../costs/split-pause.js";
@@ -414,10 +413,6 @@ const moduleStepText = renderer<BlockedPlannerModuleStep>({
 
 /** Describes why a split does not begin. */
 export const splitObstacleText = renderer<SplitObstacle>({
-  featureLevel: () => {
-    const level = REQUIRED_FEATURE_LEVELS.beginSplit;
-    return `a split needs feature level ${level}: install version ${versionOfLevel(level)} or later on all hosts and masters`;
-  },
   backup: "a backup is in progress",
   fewObjects: "the other shards are far smaller, so it holds a few large objects, which a split does not divide",
   window: WINDOW,

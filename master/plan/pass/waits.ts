@@ -258,7 +258,7 @@ export type BlockedPlannerModuleStep =
 
 /** Why a split does not begin. */
 export type SplitObstacle =
-  | Case<"featureLevel" | "backup" | "fewObjects" | "window" | "paused" | "repairs">
+  | Case<"backup" | "fewObjects" | "window" | "paused" | "repairs">
   | Case<"isCopy", { keyspace: string }>
   | Case<"noObjects", { app: string }>
   | Case<"shardsMax", { max: number }>

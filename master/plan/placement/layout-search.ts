@@ -7,15 +7,9 @@
  *
  * No move makes the loss of a domain fatal (`PlacementCosts.exposesDomain`).
  */
-import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
+import type { HostId } from "../../../shared/types/ids.js";
 import { membersOf, type Role, roleOf } from "../../../shared/types/membership.js";
-import {
-  type HostRecord,
-  isFeatureEnabled,
-  type MasterStateView,
-  type ShardRecord,
-  type ShardSpec,
-} from "../../db/index.js";
+import type { HostRecord, MasterStateView, ShardRecord, ShardSpec } from "../../db/index.js";
 import {
   addCosts,
   type Cost,
@@ -43,24 +37,14 @@ export interface LayoutMove {
 /** Says whether a host can take a replica at the moment, for a move with this change of the cost. */
 type Accepts = (role: Role, to: HostRecord, change: Cost) => boolean;
 
-/**
- * True if balancing may move this witness. It must be one that the masters have added. And below feature level 10, a
- * new witness raises the quorum before it runs, which is too great a risk for an optional move.
- */
-export function mayMoveWitness(db: MasterStateView, { dataSets }: ShardRecord, replicaId: ReplicaId): boolean {
-  return dataSets.has(replicaId) && isFeatureEnabled(db, "commandsOf10");
-}
-
 /** Creates the searches for shards on one set of hosts. Shards with the same needs share a search. */
 export class LayoutSearches {
-  readonly #db: MasterStateView;
   readonly #byId: ReadonlyMap<HostId, HostRecord>;
   readonly #targets: readonly HostRecord[];
   readonly #searches = new Map<string, LayoutSearch>();
 
   /** Members may move to the hosts `targets`, and are preferably placed on the earlier ones. */
   constructor(db: MasterStateView, targets: readonly HostRecord[]) {
-    this.#db = db;
     // A lookup in a plain map is faster than in shard 0's table of hosts.
     this.#byId = new Map(db.hosts.entries());
     this.#targets = targets;
@@ -75,7 +59,7 @@ export class LayoutSearches {
     )
       return undefined;
     const kind = `${spec.voters} ${spec.witnesses} ${spec.app} ${spec.region} ${spec.placement.join(" ")}`;
-    const search = this.#searches.get(kind) ?? new LayoutSearch(this.#db, spec, this.#byId, this.#targets);
+    const search = this.#searches.get(kind) ?? new LayoutSearch(spec, this.#byId, this.#targets);
     this.#searches.set(kind, search);
     return search;
   }
@@ -93,7 +77,6 @@ export class LayoutSearches {
 /** The search for the shards that have the same numbers of members, app, region and placement rules. */
 export class LayoutSearch {
   readonly costs: PlacementCosts;
-  readonly #db: MasterStateView;
   readonly #spec: ShardSpec;
   readonly #byId: ReadonlyMap<HostId, HostRecord>;
   /**
@@ -105,15 +88,9 @@ export class LayoutSearch {
   /** The cost of the best layout, by its numbers of voters and witnesses. Undefined if there are too few hosts. */
   readonly #best = new Map<string, Cost | undefined>();
 
-  constructor(
-    db: MasterStateView,
-    spec: ShardSpec,
-    byId: ReadonlyMap<HostId, HostRecord>,
-    targets: readonly HostRecord[],
-  ) {
+  constructor(spec: ShardSpec, byId: ReadonlyMap<HostId, HostRecord>, targets: readonly HostRecord[]) {
     const { rules } = parsePlacementRules(spec.placement);
     this.costs = new PlacementCosts(spec, rules, (hostId) => byId.get(hostId));
-    this.#db = db;
     this.#spec = spec;
     this.#byId = byId;
     this.#targets = new Set(targets.filter(({ region }) => spec.region === "" || region === spec.region));
@@ -129,7 +106,7 @@ export class LayoutSearch {
 
   /** Returns how the cost of the shard's layout differs from the best that the targets allow, if that is known. */
   excessOf(shard: ShardRecord): Cost | undefined {
-    const voting = stayingMembers(membersOfLayout(this.#db, shard));
+    const voting = stayingMembers(membersOfLayout(shard));
     const roles = voting.map(({ role }) => role).sort();
     const key = roles.join();
     if (!this.#best.has(key)) this.#best.set(key, this.#findBestCost(roles));
@@ -142,7 +119,7 @@ export class LayoutSearch {
     const isWorseThanBest = excess !== undefined && signOf(excess) > 0;
     // The best cost is exact only if the domains are nested, which those of `vary` rules need not be.
     if (excess !== undefined && !isWorseThanBest && this.costs.rules.vary.length === 0) return undefined;
-    const members = membersOfLayout(this.#db, shard);
+    const members = membersOfLayout(shard);
     const single = this.#findImprovement(members, accepts);
     if (single !== undefined || !isWorseThanBest) return single;
     let best: { readonly first: LayoutMove; readonly change: Cost } | undefined;
@@ -235,7 +212,7 @@ export class LayoutSearch {
   }
 }
 
-function membersOfLayout(db: MasterStateView, shard: ShardRecord): Member[] {
+function membersOfLayout(shard: ShardRecord): Member[] {
   const { confirmed, dataSets } = shard;
   if (confirmed === undefined) return [];
   // The two members of a joint configuration share one vote, which is about to be the new member's alone.
@@ -243,7 +220,7 @@ function membersOfLayout(db: MasterStateView, shard: ShardRecord): Member[] {
     .filter(([replicaId]) => replicaId !== confirmed.joint?.outgoing)
     .map(([replicaId, hostId]) => {
       const role = roleOf(confirmed, replicaId) ?? "voter";
-      if (role === "witness") return { hostId, role, isMovable: mayMoveWitness(db, shard, replicaId) };
+      // Balancing moves a witness or a non-voting member only if the masters have added it.
       return { hostId, role, isMovable: role === "voter" || dataSets.has(replicaId) };
     });
 }

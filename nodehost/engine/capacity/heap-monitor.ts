@@ -26,7 +26,7 @@ import {
 } from "../../../shared/types/heap.js";
 import type { HostId, ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/ids.js";
 import { membersOf, roleOf } from "../../../shared/types/membership.js";
-import { type Hello, WIRE_VERSION_WITH_HEAP_USAGE } from "../../transport/port.js";
+import type { Hello } from "../../transport/port.js";
 import type { CapacityGuardDeps, CapacityGuardReplica } from "./ports.js";
 import { ProcessMemory } from "./process-memory.js";
 
@@ -561,10 +561,7 @@ export class HeapMonitor {
     return sum;
   }
 
-  /**
-   * Tells the hosts of all other members whether this host's heap is full. Hosts older than version 0.5 are skipped,
-   * because they would close the connection on this message.
-   */
+  /** Tells the hosts of all other members whether this host's heap is full. */
   #tell(): void {
     const { transport, env } = this.#parts;
     const [liveBytes, limitBytes] = this.#figuresOf(this.#reached ?? "heap");
@@ -579,7 +576,7 @@ export class HeapMonitor {
       // Followers may have no connection with each other yet. Skip such a peer this time: `beat` opens a connection,
       // which the next notification can use.
       if (peer === undefined) transport.beat(target);
-      else if (peer.wireVersionMax >= WIRE_VERSION_WITH_HEAP_USAGE) transport.pulse(target, pulse);
+      else transport.pulse(target, pulse);
     }
     transport.flush();
     this.#toldMs = env.now();

@@ -82,7 +82,6 @@ export function sampleMessages(): WireMessage[] {
     { ...head, type: MessageType.ReadIndex, key },
     { ...head, type: MessageType.ReadIndexResp, key, index: 12 },
     { ...head, type: MessageType.Propose, body: body.finish() },
-    { ...head, type: MessageType.ProposeDropped, incarnation: 9, firstSequence: 70_000, count: 3 },
     { ...head, type: MessageType.TimeoutNow },
     { ...head, type: MessageType.RemovedNotice },
     { ...head, type: MessageType.Superseded },

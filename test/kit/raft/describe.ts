@@ -46,7 +46,6 @@ function details(m: Message): string {
       return ` #${m.key.sequence} at ${m.index}`;
     case MessageType.Propose:
       return ` #${m.body.firstKey.sequence} ×${m.body.count}`;
-    case MessageType.ProposeDropped:
     case MessageType.ProposeRefused:
       return ` #${m.firstSequence} ×${m.count}`;
     default:

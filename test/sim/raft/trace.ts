@@ -109,7 +109,6 @@ function formatMessage(m: Message): string {
       return `${head} seq ${m.key.sequence} index ${m.index}`;
     case MessageType.Propose:
       return `${head} of ${m.body.firstKey.replicaId} seq ${m.body.firstKey.sequence} count ${m.body.count}`;
-    case MessageType.ProposeDropped:
     case MessageType.ProposeRefused:
       return `${head} seq ${m.firstSequence} count ${m.count}`;
     default:

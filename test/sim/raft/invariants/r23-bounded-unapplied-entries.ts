@@ -53,7 +53,7 @@ export function memoryIsBounded(world: World): Invariant {
     },
     onDeliver(node, message) {
       const known = leaderships.get(node.id);
-      const isRefusal = message.type === MessageType.ProposeDropped || message.type === MessageType.ProposeRefused;
+      const isRefusal = message.type === MessageType.ProposeRefused;
       if (isRefusal && known !== undefined) known.mayRefuse = true;
       if (message.type !== MessageType.MemoryReport || message.term !== node.core?.term) return;
       known?.reports.set(message.from, { bytes: message.bytes, atMs: node.clock() });

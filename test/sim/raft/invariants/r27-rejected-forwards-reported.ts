@@ -37,7 +37,7 @@ export function refusalsReachOwners(_world: World): Invariant {
 
 function refusedKey(node: SimNode, message: Message): string | undefined {
   const { core } = node;
-  if (message.type !== MessageType.ProposeDropped && message.type !== MessageType.ProposeRefused) return undefined;
+  if (message.type !== MessageType.ProposeRefused) return undefined;
   if (core === undefined || message.incarnation !== node.incarnation) return undefined;
   const { removed, lineage } = core.membership;
   if (removed.has(message.from) || message.lineage < lineage) return undefined;
