@@ -3,13 +3,14 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { Server, ServerCredentials } from "@grpc/grpc-js";
 import { startEmbeddedBroker } from "../../../shared/broker/embedded-broker.js";
-import { natsUrlWithoutCredentials } from "../../../shared/bus/index.js";
+import { createNatsBus, natsUrlWithoutCredentials } from "../../../shared/bus/index.js";
+import { DISCOVER_DEPLOYMENT_SUBJECT } from "../../../shared/bus/subjects.js";
 import { loadConfig } from "../../../shared/config/index.js";
 import { silentLogger } from "../../../shared/env/env.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
-import { MASTER_SERVICE } from "../../../shared/wire/index.js";
+import { decodeDiscoverRequest, encodeDiscoverReply, MASTER_SERVICE } from "../../../shared/wire/index.js";
 import { tempDir } from "../../../test/kit/temp.js";
-import { eventually } from "../../../test/kit/wait.js";
+import { eventually, HANG_MS } from "../../../test/kit/wait.js";
 import { joinDeployment } from "./join-masters.js";
 
 /** A master that answers with `answer.status`, or fails while there is none. Resolves to its Raft port. */
@@ -26,13 +27,13 @@ async function fakeMaster(t: TestContext, answer: { status?: object }): Promise<
 }
 
 /** The setting `nats` stands for the default server, at which nothing listens. */
-async function join(t: TestContext, flags: Readonly<Record<string, string>>) {
+async function join(t: TestContext, flags: Readonly<Record<string, string>>, note = (): void => {}) {
   const all = { data: await tempDir(), ports: "0", nats: "127.0.0.1:1", ...flags };
   const { values } = loadConfig("nodehost", { flags: all, env: {}, file: undefined });
   const warnings: string[] = [];
   const logger = { ...silentLogger, warn: (_fields: object, text: string) => void warnings.push(text) };
   const env = createRealEnv({ logger });
-  const joined = await joinDeployment({ values, hasNats: false, env, signal: t.signal, note: () => {} });
+  const joined = await joinDeployment({ values, hasNats: false, env, signal: t.signal, note });
   t.after(() => joined.bus.close());
   return { ...joined, warned: (text: RegExp) => warnings.some((warning) => text.test(warning)) };
 }
@@ -48,6 +49,26 @@ test("a host that knows its deployment starts without masters, and takes only th
   assert.equal(bus.status().connected, false);
   answer.status = { deploymentId: 5, natsServers: [broker.url] };
   await eventually("it is connected", () => bus.status().connected);
+});
+
+test("a new host waits for the masters that it names, although another deployment answers on NATS", async (t) => {
+  const env = createRealEnv();
+  const broker = await startEmbeddedBroker({ host: "127.0.0.1", port: 0, env });
+  t.after(() => broker.close());
+  const foreign = createNatsBus({ servers: broker.url, env });
+  t.after(() => foreign.close());
+  foreign.subscribe(DISCOVER_DEPLOYMENT_SUBJECT, ({ payload }) => {
+    const reply = encodeDiscoverReply({ deploymentId: 6, masters: [], takesDeltas: true });
+    foreign.publish(decodeDiscoverRequest(payload).replyTo, reply);
+  });
+  await foreign.ready({ timeoutMs: HANG_MS });
+  assert.equal((await join(t, { nats: broker.url })).deploymentId, 6, "a host without masters takes any");
+  const answer: { status?: object } = {};
+  const start = (): void => {
+    answer.status = { deploymentId: 5 };
+  };
+  const joined = await join(t, { nats: broker.url, masters: `${await fakeMaster(t, answer)}` }, start);
+  assert.equal(joined.deploymentId, 5);
 });
 
 test("masters of version 0.2 name only the deployment; those of two deployments are refused", async (t) => {

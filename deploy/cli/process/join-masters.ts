@@ -1,7 +1,10 @@
 /**
  * Determines the NATS servers and the deployment id of a NodeHost process. Configured values take precedence. With the
- * setting `masters`, the masters are asked for the missing values. Without that setting, or if the masters do not
- * answer, the deployment id is requested over NATS.
+ * setting `masters`, the masters are asked for the missing values. Without that setting, the deployment id is
+ * requested over NATS.
+ *
+ * Invariant: a host with the setting `masters` never takes its deployment id from NATS, because the masters of another
+ * deployment may answer there.
  *
  * Invariant: only a new host without a deployment id waits for a master. A host that knows its deployment id starts
  * immediately, with the NATS servers that the masters named most recently, or with the default server. Whenever the
@@ -13,7 +16,7 @@ import { discoverDeployment, readIdentity } from "../../../nodehost/index.js";
 import { Access } from "../../../shared/access/index.js";
 import { type Bus, natsUrlWithoutCredentials, withMessageSigning } from "../../../shared/bus/index.js";
 import type { NodeHostConfig } from "../../../shared/config/index.js";
-import type { Env } from "../../../shared/env/env.js";
+import { type Env, pause } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
 import { parseHostPort, withPortOffset } from "../../../shared/input/host-port.js";
@@ -47,10 +50,7 @@ export interface JoinedDeployment {
 
 interface Answer {
   readonly deploymentId: number;
-  /**
-   * The NATS servers that the masters name. The list is empty if the masters name none. It is also empty if they have
-   * answered only over NATS, and not through their API.
-   */
+  /** The NATS servers that the masters name. The list is empty if they name none, or were asked over NATS. */
   readonly servers: readonly string[];
 }
 
@@ -92,36 +92,26 @@ export async function joinDeployment(options: JoinDeploymentOptions): Promise<Jo
   return { bus, deploymentId, onOpen };
 }
 
-/**
- * Waits until a master reports the deployment id. Asks through the masters' API first, and then over NATS (the bus).
- * NATS may reach a master even if this machine cannot reach that master's API.
- */
+/** Waits until a master reports the deployment id: one of those in `masters`, or else any master on NATS. */
 async function untilNamed({ values, env, signal, note }: JoinDeploymentOptions, masters: Masters): Promise<Answer> {
   const mutualTls = tlsAndTokenOptionsOf(values)?.mutualTls;
-  const unanswered = values.masters === undefined ? "" : `no master answers at ${masters.apiAddresses.join(", ")}`;
-  let bus: Bus | undefined;
+  const bus = masters.apiAddresses.length === 0 ? connectBus(values, env, "nodehost") : undefined;
+  const ask = async (): Promise<Answer> => {
+    if (bus === undefined) return await masters.ask();
+    const signed = withMessageSigning(bus, { mutualTls, signatures: values.controlSignatures, env });
+    return { deploymentId: await discoverDeployment(signed, env, { timeoutMs: ASK_BUS_MS, signal }), servers: [] };
+  };
   let said = false;
   try {
     while (!signal.aborted) {
-      const answer = await masters.ask();
-      if (answer !== undefined) return answer;
-      bus ??= connectBus(values, env, "nodehost");
       try {
-        const signed = withMessageSigning(bus, { mutualTls, signatures: values.controlSignatures, env });
-        const deploymentId = await discoverDeployment(signed, env, { timeoutMs: ASK_BUS_MS, signal });
-        // Ask the masters' API once more, because they may have started just now.
-        const late = await masters.ask();
-        if (late === undefined && unanswered !== "") {
-          env.logger.warn({ deploymentId }, `${unanswered}, so this host joins the deployment that answers on the bus`);
-        }
-        return late ?? { deploymentId, servers: [] };
+        return await ask();
       } catch (error) {
         if (!isOpError(error) || error.code === "DL_ERR_DEPLOYMENT_MISMATCH") throw error;
-        const why = [unanswered, errorText(error)].filter((text) => text !== "").join("; ");
-        if (!said) note(`waiting for a master to name the deployment (${why})`);
+        if (!said) note(`waiting for a master to name the deployment (${errorText(error)})`);
         said = true;
       }
-      await new Promise<void>((resolve) => env.timers.after(PAUSE_MS, resolve));
+      await pause(env.timers, PAUSE_MS, signal);
     }
   } finally {
     await bus?.close();
@@ -145,17 +135,19 @@ class Masters {
   }
 
   /**
-   * Asks the masters for the deployment id and NATS servers. Resolves to undefined if none answers. Rejects with
-   * DL_ERR_DEPLOYMENT_MISMATCH if they belong to several deployments.
+   * Asks the masters for the deployment id and NATS servers. Rejects with DL_ERR_UNREACHABLE if none answers, and
+   * with DL_ERR_DEPLOYMENT_MISMATCH if they belong to several deployments.
    */
-  async ask(): Promise<Answer | undefined> {
+  async ask(): Promise<Answer> {
     const answers = await this.#answers();
     const ids = [...new Set(answers.map(({ deploymentId }) => deploymentId))];
     if (ids.length > 1) {
       const what = `masters lists masters of the deployments ${ids.join(" and ")}; correct it, or give deploymentId`;
       throw new OpError("DL_ERR_DEPLOYMENT_MISMATCH", what);
     }
-    return ids[0] === undefined ? undefined : { deploymentId: ids[0], servers: serversIn(answers) };
+    if (ids[0] !== undefined) return { deploymentId: ids[0], servers: serversIn(answers) };
+    const what = `no master answers at ${this.apiAddresses.join(", ")}; start one, or give deploymentId and nats`;
+    throw new OpError("DL_ERR_UNREACHABLE", what);
   }
 
   /** The NATS servers of this deployment. If no master names any, the log says why. */
