@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { createSocket } from "node:dgram";
-import { getServers, setServers } from "node:dns";
+import dns, { getServers, setServers } from "node:dns";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, it } from "node:test";
@@ -12,6 +12,7 @@ import { skipWithoutNatsServer, startNatsServer } from "../../test/kit/bus/nats-
 import { RawClient } from "../../test/kit/bus/raw-nats-client.js";
 import { TcpRelay } from "../../test/kit/bus/tcp-relay.js";
 import { tempDir } from "../../test/kit/temp.js";
+import { eventually } from "../../test/kit/wait.js";
 import { type EmbeddedBroker, type EmbeddedBrokerOptions, startEmbeddedBroker } from "../broker/embedded-broker.js";
 import type { Logger } from "../env/env.js";
 import { createRealEnv } from "../env/real-env.js";
@@ -19,7 +20,7 @@ import { isOpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
 import { createNatsBus, type NatsBusOptions } from "./nats-bus.js";
 import type { Bus, BusStatus } from "./port.js";
-import { formatNatsHostPort, parseNatsServerAddress } from "./server-address.js";
+import { formatNatsHostPort, parseNatsServerAddress, probeNatsServer } from "./server-address.js";
 
 const LONG_TIMEOUT = { timeoutMs: 20_000 };
 const code = (wanted: string) => (error: unknown) => isOpError(error) && error.code === wanted;
@@ -229,9 +230,45 @@ describe("NATS bus", () => {
     }));
 
   it("authenticates with a token", () =>
-    withWorld({ token: "t" }, async ({ bus }) => {
+    withWorld({ token: "t" }, async ({ relay, bus }) => {
       await bus({ token: "t" }).ready(LONG_TIMEOUT);
+      await bus({ servers: `nats://t@127.0.0.1:${relay.port}` }).ready(LONG_TIMEOUT);
     }));
+
+  it("authenticates a user without a password", () =>
+    withWorld({ user: "u" }, async ({ relay, bus }) => {
+      await bus({ servers: `nats://u@127.0.0.1:${relay.port}` }).ready(LONG_TIMEOUT);
+    }));
+
+  it("says why each address of a name is unreachable", async (t) => {
+    const closed = await TcpRelay.start();
+    await closed.close();
+    const addresses = [
+      { address: "127.0.0.1", family: 4 },
+      { address: "::ffff:127.0.0.1", family: 6 },
+    ];
+    t.mock.method(dns, "lookup", (_name: string, _options: object, done: (error: null, found: object) => void) =>
+      done(null, addresses),
+    );
+    const options = { timers: createRealEnv().timers, ...LONG_TIMEOUT, signal: t.signal, greeting: true };
+    const probe = probeNatsServer(parseNatsServerAddress(`nats.test:${closed.port}`), options);
+    await assert.rejects(probe, { message: /ECONNREFUSED 127\.0\.0\.1/ });
+  });
+
+  it("names the subject to which it may not publish", { skip: skipWithoutNatsServer() }, async (t) => {
+    const config = join(await tempDir(), "nats.conf");
+    await writeFile(config, `authorization { users: [{ user: u, password: p, permissions: { publish: ["a"] } }] }`);
+    const server = await startNatsServer(["-c", config]);
+    t.after(() => server.stop());
+    const warned: object[] = [];
+    const env = createRealEnv({ logger: { ...notes().logger, warn: (fields) => void warned.push(fields) } });
+    const bus = createNatsBus({ servers: `nats://u:p@127.0.0.1:${server.port}`, env });
+    t.after(() => bus.close());
+    await bus.ready(LONG_TIMEOUT);
+    bus.publish("denied", new Uint8Array());
+    await eventually("it warns", () => warned.length > 0);
+    assert.match(JSON.stringify(warned), /"subject":"denied"/);
+  });
 
   it("tries the servers in turn", () =>
     withWorld({}, async ({ relay, bus }) => {
@@ -351,9 +388,22 @@ describe("NATS bus", () => {
       assert.equal(Buffer.compare(await one.request("echo", payload, LONG_TIMEOUT), payload), 0);
     }));
 
+  it("obeys the limit of its account, which NATS announces after the connection is established", () =>
+    withWorld({}, async ({ relay, bus }) => {
+      const one = bus();
+      one.subscribe("echo", (message) => message.respond?.(message.payload));
+      await one.ready(LONG_TIMEOUT);
+      const echo = (bytes: number) => one.request("echo", new Uint8Array(bytes), LONG_TIMEOUT);
+      await echo(1);
+      relay.inject('INFO {"max_payload":1000}\r\n');
+      // The announcement arrives before this reply.
+      await echo(1);
+      assert.equal((await echo(100_000)).length, 100_000);
+    }));
+
   it("addresses: invalid ones are rejected immediately, without showing a password", () => {
     const env = createRealEnv();
-    for (const servers of ["", "http://x:1", "nats://", "nats://h:99999", "nats://u:secret@h:x", []]) {
+    for (const servers of ["", "http://x:1", "nats://", "nats://h:99999", "nats://u:secret@h:x", "secret@h:x", []]) {
       assert.throws(
         () => createNatsBus({ servers, env }),
         (error: unknown) => code("DL_ERR_INVALID_ADDRESS")(error) && !String(error).includes("secret"),

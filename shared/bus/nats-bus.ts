@@ -87,6 +87,7 @@ const MOVE_GREETING_MS = 1000;
 const PROTOCOL_ERROR = "NATS_PROTOCOL_ERR";
 const REFUSED =
   "the message bus refuses the credentials; retrying. Set natsUser and natsPassword, natsToken, natsCreds or natsNkey";
+const DENIED = "the NATS server denies publishing to this subject: add it to the publish permissions of this NATS user";
 const ONE_ADDRESS =
   "the NATS server is one of a cluster, but only one address is set, so this process cannot move to another server when a route between servers is cut; list each server in the setting nats";
 const NO_TLS = "the NATS server does not offer TLS, which natsCa or an address with tls:// requires";
@@ -258,7 +259,9 @@ class Connector {
         // A denied subscription is not handled here, because the client reports it to that subscription's callback.
         if (status.type === "error" && status.permissionContext?.operation !== "subscription") {
           const code = String(status.data);
-          this.#env.logger.warn({ code }, "the message broker reports an error");
+          const subject = status.permissionContext?.subject;
+          if (subject === undefined) this.#env.logger.warn({ code }, "the message broker reports an error");
+          else this.#env.logger.warn({ code, subject }, DENIED);
           if (code === PROTOCOL_ERROR) link.doubtSubscriptions();
         }
         // Destroy the socket, because the client would wait until its last bytes are written, which never happens if
@@ -321,7 +324,6 @@ class Connector {
 }
 
 class NatsLink implements BrokerConnection {
-  readonly frameBytesMax: number;
   readonly #connection: NatsConnection;
   readonly #core: BusCore;
   readonly #env: Env;
@@ -333,7 +335,11 @@ class NatsLink implements BrokerConnection {
     this.#core = core;
     this.#env = env;
     this.#socket = socketOf(connection);
-    this.frameBytesMax = Math.min(LIMITS.busPayloadBytesMax, connection.info?.max_payload ?? LIMITS.busPayloadBytesMax);
+  }
+
+  /** NATS announces the lower limit of an account only after the connection is established. */
+  get frameBytesMax(): number {
+    return Math.min(LIMITS.busPayloadBytesMax, this.#connection.info?.max_payload ?? LIMITS.busPayloadBytesMax);
   }
 
   send(subject: string, reply: string | undefined, frame: Uint8Array): void {
@@ -435,7 +441,9 @@ function clientOptions(
     client.user = user;
     client.pass = options.pass ?? server.pass;
   }
-  if (options.token !== undefined) client.token = options.token;
+  // In nats://NAME@host, the name is a token or a user without a password. The server checks the kind that it expects.
+  const token = options.token ?? (options.user === undefined && client.pass === "" ? user : undefined);
+  if (token !== undefined) client.token = token;
   const encoder = new TextEncoder();
   const { nkeySeed, creds } = options.renewSecrets?.() ?? options;
   if (nkeySeed !== undefined) client.authenticator = nats.nkeyAuthenticator(encoder.encode(nkeySeed));

@@ -14,7 +14,7 @@ import { readFileSync } from "node:fs";
 import { connect, isIP, type Socket } from "node:net";
 import { checkServerIdentity, connect as connectTls, type PeerCertificate } from "node:tls";
 import type { Timers } from "../env/env.js";
-import { OpError } from "../errors.js";
+import { errorText, OpError } from "../errors.js";
 import { isLoopback } from "../input/host-port.js";
 
 /** The parsed address of a NATS server (see `parseNatsServerAddress`). */
@@ -32,7 +32,7 @@ const GREETING = "INFO ";
 /** Maximum size of a server's INFO greeting. It is enough for a server that lists its whole cluster. */
 const GREETING_BYTES_MAX = 64 * 1024;
 
-/** Parses `host`, `host:port`, `nats://user:pass@host:port` or `tls://…`. Throws DL_ERR_INVALID_ADDRESS. */
+/** Parses `host`, `host:port`, `nats://user:pass@host:port`, `nats://token@host` or `tls://…`. Throws DL_ERR_INVALID_ADDRESS. */
 export function parseNatsServerAddress(text: string): NatsServerAddress {
   const withScheme = text.includes("://") ? text : `nats://${text}`;
   let url: URL;
@@ -148,7 +148,10 @@ export function probeNatsServer(server: NatsServerAddress, options: NatsProbeOpt
     const onAbort = (): void => done(new OpError("DL_ERR_CANCELED", `connecting to ${formatNatsHostPort(server)}`));
     const timer = options.timers.after(options.timeoutMs, () => unreachable(`no answer in ${options.timeoutMs} ms`));
     let greeting = "";
-    socket.on("error", (error) => unreachable(error.message));
+    socket.on("error", (error) => {
+      // If a name has several addresses, Node reports an AggregateError with an empty message.
+      unreachable((error instanceof AggregateError ? error.errors : [error]).map(errorText).join(", "));
+    });
     socket.on("close", () => unreachable("closed the connection"));
     socket.on("connect", () => {
       if (!options.greeting) answered(true, true);
@@ -192,6 +195,6 @@ function decode(part: string, text: string): string {
 }
 
 function invalidAddress(text: string): OpError {
-  const shown = text.replace(/\/\/[^@/]*@/, "//***@");
+  const shown = text.replace(/^(\w+:\/\/)?.*@/s, "$1***@");
   return new OpError("DL_ERR_INVALID_ADDRESS", `${JSON.stringify(shown)}, expected nats://host:port`);
 }

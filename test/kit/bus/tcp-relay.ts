@@ -47,6 +47,11 @@ export class TcpRelay {
     this.#target = target;
   }
 
+  /** Sends text to every client, as if the target had sent it. */
+  inject(text: string): void {
+    for (const client of this.#pairs.keys()) client.write(text);
+  }
+
   /** Resets every connection. */
   cut(): void {
     for (const [client, upstream] of this.#pairs) {
