@@ -73,7 +73,7 @@ test("the name of an unreachable host is resolved again after a second, because 
   await new Promise<void>((done) => broken.listen(0, "127.0.0.1", done));
   t.after(() => broken.close());
   const lookup = t.mock.method(dns, "lookup", async () => [{ address: "127.0.0.1", family: 4 }]);
-  t.mock.method(dns, "resolveTxt", async () => []);
+  const resolveTxt = t.mock.method(dns, "resolveTxt", async () => []);
   t.mock.timers.enable({ apis: ["setTimeout"] });
   const { port } = broken.address() as AddressInfo;
   const client = new Client(`host7.example:${port}`, credentials.createInsecure(), GRPC_CHANNEL_OPTIONS);
@@ -83,4 +83,5 @@ test("the name of an unreachable host is resolved again after a second, because 
   assert.equal(lookup.mock.callCount(), 1);
   t.mock.timers.tick(1_000);
   assert.equal(lookup.mock.callCount(), 2);
+  assert.equal(resolveTxt.mock.callCount(), 0, "an unanswered DNS query would delay the exit");
 });

@@ -15,6 +15,8 @@ export const GRPC_CHANNEL_OPTIONS = {
   "grpc-node.flow_control_window": LIMITS.flowWindowBytes,
   // Without this option, grpc-js sends all calls, even those to this machine, through the web proxy in `http_proxy`.
   "grpc.enable_http_proxy": 0,
+  // Without this option, grpc-js asks DNS for a TXT record. If no server answers, the query keeps the process alive.
+  "grpc.service_config_disable_resolution": 1,
   // Detects within 20 s that the other side has disappeared, also while there are no calls.
   "grpc.keepalive_time_ms": 10_000,
   "grpc.keepalive_timeout_ms": 10_000,
