@@ -164,6 +164,19 @@ test("NATS accepts every password as a string", { skip: skipWithoutNatsServer() 
   }
 });
 
+test("NATS accepts any host name from its unit, and stops in order", { skip: skipWithoutNatsServer() }, async (t) => {
+  const unit = read("deploy/systemd/drumline-nats.service");
+  const [, , name = ""] = /^Environment=('?)NATS_SERVER_NAME=(.*)\1$/m.exec(unit) ?? [];
+  const file = join(dir, "named.conf");
+  writeFileSync(file, "listen: 127.0.0.1:-1\nserver_name: $NATS_SERVER_NAME\n");
+  const variables = { ...process.env, NATS_SERVER_NAME: name.replace("%H", "10-0-0-1") };
+  const running = run("nats-server", ["-c", file], { env: variables });
+  t.after(() => running.child.kill("SIGKILL"));
+  const signal = /^KillSignal=SIGINT$/m.test(unit) ? "SIGINT" : "SIGTERM";
+  running.child.stderr?.on("data", (text) => String(text).includes("Server is ready") && running.child.kill(signal));
+  await running;
+});
+
 const DEPLOYMENT = 7;
 const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 const code = (wanted: string) => (error: unknown) => isOpError(error) && error.code === wanted;
