@@ -60,7 +60,7 @@ class Shell {
     const direct = line
       .replace(/^node /, '"$NODE" ')
       .replace(/^npx drumline /, '"$NODE" "$DRUMLINE" ')
-      .replace(/ &$/, () => ` >>"${log}" 2>&1 & started="$started $!"`)
+      .replace(/ &$/, () => ` ${line.includes(">") ? "" : `>>"${log}"`} 2>>"${log}" & started="$started $!"`)
       // A plain `wait` forgets the exit codes.
       .replace(/ && wait$/, () => ' && for job in $started; do wait $job; echo "exit code $?"; done');
     const mark = `line ${++this.#lines}`;
@@ -81,7 +81,7 @@ test("the lines of the README work in their order, with drumline broker", async 
 test("the lines of the README work with nats-server", { skip: skipWithoutNatsServer() }, async (t) => {
   const server = await startNatsServer();
   t.after(() => server.stop());
-  await walkThrough(t, server.port, (line) => line.replace(/^npx drumline broker &$| && kill %\?broker/, ""));
+  await walkThrough(t, server.port, (line) => line.replace(/^npx drumline broker .*| \$\(node -p .*pid'\)/, ""));
 });
 
 test("the custom state machine of the guide is repaired, and counts each vote once", async (t) => {

@@ -148,10 +148,10 @@ test("the commands of the guide print what it says", { skip }, async (t) => {
     readFileSync(join(ROOT, GUIDE), "utf8").matchAll(/^```sh\n([\s\S]*?)^```$/gm),
     ([, code]) => (code?.includes("kill -0") ? `cp ../second-release.mts ../tasks-app.mts\n${code}` : code),
   );
-  const script = withFreePorts(blocks.join(""))
-    .replaceAll(/^(.*?) +# prints (.*)$/gm, (_, command, line) => `${command} | grep -xF '${line}'`)
-    // A script has no job control, which the clean-up needs. The end of the test stops all processes.
-    .replace(printed(GUIDE, "rm -r cluster"), "");
+  const script = withFreePorts(blocks.join("")).replaceAll(
+    /^(.*?) +# prints (.*)$/gm,
+    (_, command, line) => `${command} | grep -xF '${line}'`,
+  );
   const env = { ...childEnvironment(), PATH: `${dirname(process.execPath)}:${process.env["PATH"]}` };
   const shell = spawn("bash", ["-exc", script], {
     cwd,
@@ -159,7 +159,8 @@ test("the commands of the guide print what it says", { skip }, async (t) => {
     detached: true,
     stdio: ["ignore", "pipe", "pipe"],
   });
-  t.after(() => process.kill(-(shell.pid ?? assert.fail()), "SIGKILL"));
+  // The guide's last lines stop all processes, so only a script that has failed leaves any.
+  t.after(() => shell.exitCode === 0 || process.kill(-(shell.pid ?? assert.fail()), "SIGKILL"));
   let output = "";
   for (const stream of [shell.stdout, shell.stderr]) stream.on("data", (text) => (output += text));
   assert.deepEqual(await once(shell, "exit"), [0, null], output);
