@@ -182,7 +182,7 @@ test("files that are not YAML maps are refused", () => {
 });
 
 test("durations are shown in the form in which they are parsed", () => {
-  const flags = { deploymentId: 5, balanceWindowLength: "90m" };
+  const flags = { deploymentId: 5, balanceWindow: "0 3 * * *", balanceWindowLength: "90m" };
   const rows = describeConfig(loadConfig("master", sources({ flags })));
   const shown = ["balanceWindowLength", "shutdownTimeout"].map((key) => rows.find((row) => row.key === key)?.value);
   assert.deepEqual(shown, ["90m", "15s"]);

@@ -8,6 +8,7 @@ import { OpError } from "../errors.js";
 import { parseHostPort } from "../input/host-port.js";
 import { closestSpelling } from "../input/nearest.js";
 import { type ConfigFile, parseConfigEntries } from "./file.js";
+import { findSettingMistake } from "./mistakes.js";
 import { findPasteMistake } from "./pasted-text.js";
 import {
   type ConfigByProcessKind,
@@ -36,7 +37,7 @@ export interface LoadedConfig<Kind extends ProcessKind> {
   readonly values: ConfigByProcessKind[Kind];
   /** Origin of each value: "--wal-dir", "DRUMLINE_WAL_DIR", the path of the file, or "default". */
   readonly origins: Readonly<Record<string, string>>;
-  /** One line for each setting that has no effect, or whose effect is probably not the intended one. */
+  /** One line for each setting that is unnecessary or unwise, but harmless. */
   readonly warnings: readonly string[];
 }
 
@@ -73,6 +74,10 @@ export function loadConfig<Kind extends ProcessKind>(kind: Kind, sources: Config
     problems.push(describeProblem(key, entries.get(key), issue.message));
   }
   if (parsed.data !== undefined) {
+    for (const [key, found] of entries) {
+      const mistake = findSettingMistake(kind, key, parsed.data, found.origin in sources.env);
+      if (mistake !== undefined) problems.push(describeProblem(key, found, mistake));
+    }
     addTlsFiles(parsed.data, origins);
     problems.push(...mismatches(parsed.data));
     if (lacksPorts(parsed.data)) missing.push("ports");

@@ -8,7 +8,7 @@ import { BANDWIDTH_FORMAT_HINT, parseBandwidth } from "../input/bandwidth.js";
 import { parseHostPort, parseMasterList, splitCommaList } from "../input/host-port.js";
 import { findSettingTextMistake } from "../input/input-text.js";
 import { HOST_NAME_FORMAT_HINT, ORIGIN_FORMAT_HINT, parseHostName, parseOrigin } from "../input/origins.js";
-import { exactDurationText, parseDuration } from "../text/duration.js";
+import { exactDurationText, isMonthsOrMinutes, MONTHS_OR_MINUTES_HINT, parseDuration } from "../text/duration.js";
 
 /**
  * Creates a zod schema from the function `read`. That function returns either the parsed value, or a `Refused` object
@@ -49,6 +49,7 @@ function durationReader(minMs: number, maxMs: number, orElse: string): (value: u
   const range = `from ${exactDurationText(minMs)} to ${exactDurationText(maxMs)}`;
   const expected = `expected a duration ${range}, such as ${examples.join(" or ")}${orElse}`;
   return (value) => {
+    if (isMonthsOrMinutes(String(value))) return new Refused(MONTHS_OR_MINUTES_HINT);
     const ms = typeof value === "string" ? parseDuration(value) : undefined;
     return fits(ms) ? ms : new Refused(expected);
   };
@@ -198,6 +199,8 @@ function natsServer(item: unknown): string | undefined {
 
 const LABELS_EXPECTED = "expected key=value pairs with keys of letters, digits and . _ - /, separated by commas";
 const LABEL_KEY = /^[A-Za-z0-9._/-]{1,128}$/;
+/** Matches a second pair inside a value, as in "zone=a machine=m1". */
+const SECOND_PAIR = /\s[\w./-]+\s*=/;
 
 /** The schema of a host's labels: a string such as "zone=a,machine=m1", a list of such pairs, or a map. */
 export const labelsSetting = form((value) => {
@@ -207,6 +210,7 @@ export const labelsSetting = form((value) => {
   const found = new Map<string, string>();
   for (const [key, label] of pairs) {
     if (!LABEL_KEY.test(key) || typeof label !== "string" || label.includes(";")) return new Refused(LABELS_EXPECTED);
+    if (SECOND_PAIR.test(label)) return new Refused(`of ${key}: it contains another label: separate labels by commas`);
     if (found.has(key)) return new Refused(`${key} occurs twice`);
     const problem = findSettingTextMistake(label);
     if (problem !== undefined) return new Refused(`of ${key}: ${problem}`);

@@ -34,10 +34,8 @@ export function isMonthsOrMinutes(text: string): boolean {
   return /^\s*[\d.]+ ?M(?![a-zA-Z])/.test(text);
 }
 
-/** Returns the warning for such a duration. It follows the name of the setting or option. */
-export function describeMonthsOrMinutes(text: string): string {
-  return `is ${text.trim()}, which means minutes and not months: write it like 30min or 30d`;
-}
+/** Explains why such a duration is refused. It follows the value. */
+export const MONTHS_OR_MINUTES_HINT = "which could mean months or minutes: write it like 30d or 30min";
 
 /** Formats a duration in the largest unit that needs no fraction. For example, 5000 becomes "5s". */
 export function exactDurationText(ms: number): string {

@@ -27,7 +27,6 @@ export function addSettings(command: Command, kind: ProcessKind): Command {
     const shown = defaultText === "" ? help : `${help} (default ${defaultText})`;
     command.addOption(new Option(`${flag} <value>`, shown));
   }
-  command.option("--http <address>", "same as --http-address");
   if (kind !== "master") {
     command.option("--label <key=value>", "add a label to `labels`, or override one (repeatable)", gathered);
     command.option(
@@ -53,9 +52,7 @@ export function loadSettings<Kind extends ProcessKind>(
   flags: Flags,
   configPath: string | undefined,
 ): LoadedConfig<Kind> {
-  const { label, appModule, http, ...rest } = flags;
-  const long: Record<string, unknown> = { ...rest };
-  if (http !== undefined) long["httpAddress"] ??= http;
+  const { label, appModule, ...long } = flags;
   const sources = { env: process.env, file: readConfigFile(configPath) };
   const added: Record<string, unknown> = {};
   if (Array.isArray(label)) added["labels"] = label.join(",");

@@ -47,8 +47,8 @@ test("config print refuses the same schedules as a master", async () => {
     await runConfigPrint(output, "master", { deploymentId: "5", ...flags }, undefined);
     return output.objects.length;
   };
-  assert.equal(await print({ backupSchedule: "0 3 * * *" }), 1);
-  await assert.rejects(print({ backupSchedule: "0 25 * * *" }), { message: /backupSchedule/ });
+  assert.equal(await print({ backupDir: "/b", backupSchedule: "0 3 * * *" }), 1);
+  await assert.rejects(print({ backupDir: "/b", backupSchedule: "0 25 * * *" }), { message: /backupSchedule/ });
   await assert.rejects(print({ balanceWindow: "nightly" }), { message: /balanceWindow/ });
 });
 

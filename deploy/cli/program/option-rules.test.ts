@@ -45,6 +45,16 @@ test("a command that would not do what its options say is rejected", async () =>
     ["master recover --survivor --data d --lineage 9", /--lineage .* without --from/],
     ["master remove 7400 --yes --masters other:7400", /--masters is a setting .* --master names/],
     ["master backup --to /b --backup-keep 2", /--backup-keep is a setting/],
+    ["master status --masters other:7400", /--masters is a setting .* --master names/],
+    ["nodehost --master a:7401", /--master has no effect .* --masters/],
+    ["serve --master a:7400", /--master has no effect .* --masters/],
+    ["config print --master a:7400", /--master has no effect .* --masters/],
+    ["cluster grow --master a,b,c", /--master has no effect .* --masters/],
+    ["nodehost --labels zone=a --labels machine=m1", /--labels is given several times, .* commas/],
+    ["master --masters a:1 --masters b:1", /--masters is given several times, .* commas/],
+    ['nodehost --label "" --label machine=m1', /--label is empty/],
+    ['broker --host ""', /--host is empty/],
+    ["shard hold 1 --for 1M", /--for is 1M, which could mean months or minutes/],
   ] as const;
   for (const [line, expected] of cases) {
     const verdict = await verdictOf(line);
@@ -53,12 +63,10 @@ test("a command that would not do what its options say is rejected", async () =>
   }
 });
 
-test("a server, or a command whose result is still right, runs with a warning", async () => {
+test("a command whose result is still right, runs with a warning", async () => {
   const cases = [
-    ["nodehost --master a:7401", /--master has no effect .* --masters/],
     ["nodehost --data a --data b", /--data is given several times: the last one counts/],
     ["nodehost --nats-password a1 --nats-password b2", /^[^12]*$/],
-    ["master --http :1 --http-address :2", /--http has no effect/],
     ["master status --data d", /--data is a setting/],
     ["master backup --to /b --keep 0", /all backups are kept/],
     ["status --timeout 1s --timeout 2s", /--timeout is given several times/],
@@ -79,11 +87,7 @@ test("options that take effect cause no warning", async () => {
     'shard change 1 --name "" --reason ""',
     "master recover --survivor --data d --ports 7400 --yes",
     "op cancel 3 --hold 0",
+    "shard hold 1 --for 1H30M",
   ];
   for (const line of lines) assert.equal(await verdictOf(line), "", line);
-});
-
-test("a duration that could mean months gets a warning", async () => {
-  assert.match(await verdictOf("shard hold 1 --for 1M"), /^warning: --for is 1M, which means minutes and not months/);
-  assert.equal(await verdictOf("shard hold 1 --for 1H30M"), "");
 });

@@ -2,13 +2,11 @@
  * Before a command runs, finds the options that the command would accept and then ignore.
  *
  * Invariant: no option is ignored silently. A command is refused if it would do something other than its options say.
- * If the result is right despite the ignored option, the command runs and prints a warning. Commands that run a server
- * process, such as `nodehost`, are never refused here, because a command line that works today must still start its
- * process after an upgrade that adds rules.
+ * If the result is right despite the ignored option, the command runs and prints a warning.
  */
 import type { Command } from "commander";
 import { OpError } from "../../../shared/errors.js";
-import { describeMonthsOrMinutes, isMonthsOrMinutes } from "../../../shared/text/duration.js";
+import { isMonthsOrMinutes, MONTHS_OR_MINUTES_HINT } from "../../../shared/text/duration.js";
 
 /** Maps each option's name, without dashes, to its values in command-line order. A switch has the value "". */
 type Given = ReadonlyMap<string, readonly string[]>;
@@ -32,8 +30,9 @@ function notZero(name: string, advice: string, finding = refusal): Rule {
 }
 
 /** A rule against an empty value, which usually comes from an unset shell variable. */
-function notEmpty(name: string, advice: string, finding = refusal): Rule {
-  return (given) => (last(given, name)?.trim() === "" ? finding(`--${name} is empty, ${advice}`) : undefined);
+function notEmpty(name: string, advice: string): Rule {
+  const text = `--${name} is empty, ${advice}`;
+  return (given) => (given.get(name)?.some((value) => value.trim() === "") ? refusal(text) : undefined);
 }
 
 function notWith(name: string, other: string, finding = refusal): Rule {
@@ -51,25 +50,21 @@ function unused(...names: readonly string[]): Rule[] {
 }
 
 const LOCAL = unused("master", "timeout", "config");
-const HTTP = notWith("http", "http-address", warning);
-const LABELS = [
-  notEmpty("label", "so it adds no label", warning),
-  notEmpty("app-module", "so it adds no app", warning),
-];
+/** Without the setting `masters`, `serve` would found a separate deployment, and a host would join any deployment. */
+const MASTER_FOR_MASTERS: Rule = (given) =>
+  given.has("master")
+    ? refusal("--master has no effect here: give --masters, with the Raft ports of the masters")
+    : undefined;
+const SETUP: readonly Rule[] = [...unused("timeout"), MASTER_FOR_MASTERS];
 const PROCESS: readonly Rule[] = [
-  ...unused("timeout"),
-  ...LABELS,
-  HTTP,
-  (given) =>
-    given.has("master")
-      ? warning("--master has no effect here: a process takes --masters, with the Raft ports of the masters")
-      : undefined,
+  ...SETUP,
+  notEmpty("label", "expected key=value"),
+  notEmpty("app-module", "expected the path of a module"),
 ];
 const PLACE = notWith("place", "no-place");
 const DIRECT = notWith("master", "api", warning);
 const ONE_SHARD = notZero("shard", "expected the id or the name of a shard; leave it out to see all shards");
 const DATA = [...LOCAL, notEmpty("data", "expected a directory"), notEmpty("wal-dir", "expected a directory")];
-const FOUND_OR_GROW = unused("master", "timeout");
 const LIMITS = ["copies", "copies-per-host", "restarts-per-host", "requests-per-host"];
 const BACKUP = [
   notZero("keep", "so all backups are kept", warning),
@@ -85,11 +80,11 @@ function onlyWithCopy(name: string, finding = refusal): Rule {
 const RULES: Readonly<Record<string, readonly Rule[]>> = {
   demo: [...LOCAL, notEmpty("keep", "expected a directory")],
   dev: [...LOCAL, notEmpty("data", "expected a directory")],
-  broker: [...LOCAL, notEmpty("host", "so the broker listens on all addresses", warning)],
+  broker: [...LOCAL, notEmpty("host", "expected an address to listen on")],
   completion: [...LOCAL, ...unused("json")],
   init: unused("master", "timeout"),
-  "cluster found": FOUND_OR_GROW,
-  "cluster grow": FOUND_OR_GROW,
+  "cluster found": SETUP,
+  "cluster grow": SETUP,
   master: PROCESS,
   nodehost: PROCESS,
   serve: PROCESS,
@@ -150,6 +145,11 @@ const SELECTORS: ReadonlySet<string> = new Set([
   ...["from", "to", "on", "data", "file", "plan", "survivor", "survivors", "members", "masters"],
 ]);
 
+/** Settings that are lists. A process may get any other setting twice, so that a wrapper script can override it. */
+const LISTS: ReadonlySet<string> = new Set([
+  ...["masters", "spare-masters", "nats", "labels", "apps", "objects-hosts", "objects-origins"],
+]);
+
 /** Checks the options of every command of `program` before it runs. Refusals are DL_ERR_INVALID_ARGUMENT. */
 export function installOptionChecks(program: Command, note: (text: string) => void): void {
   const given = new Map<Command, Map<string, string[]>>();
@@ -187,17 +187,17 @@ function findingsOf(command: Command, givenTo: (command: Command) => Given): Fin
     ...(/^(keyspace|object) /.test(path) && command.args[0] === ""
       ? [refusal("the name of the keyspace is empty")]
       : []),
-    ...chain.flatMap((one) => repeated(one, givenTo(one), one === command && !PROCESSES.has(path))),
+    ...chain.flatMap((one) => repeated(one, givenTo(one), one === command, PROCESSES.has(path))),
     ...(PROCESSES.has(path) ? [] : ambiguousDurations(given)),
     ...(master === null ? [] : settingsBesideVerb(path, givenTo(master), given)),
   ];
 }
 
-/** Finds durations such as 1M. The settings of a process, and `--keep`, have warnings of their own. */
+/** Finds durations such as 1M. The settings of a process, and `--keep`, have checks of their own. */
 function ambiguousDurations(given: Given): Finding[] {
   return ["for", "hold", "timeout", "down-after"].flatMap((name) => {
     const value = last(given, name) ?? "";
-    return isMonthsOrMinutes(value) ? warning(`--${name} ${describeMonthsOrMinutes(value)}`) : [];
+    return isMonthsOrMinutes(value) ? refusal(`--${name} is ${value}, ${MONTHS_OR_MINUTES_HINT}`) : [];
   });
 }
 
@@ -205,13 +205,14 @@ function ambiguousDurations(given: Given): Finding[] {
  * Finds options that are given several times with different values. The messages do not quote the values, because they
  * may be passwords.
  */
-function repeated(command: Command, given: Given, mayRefuse: boolean): Finding[] {
+function repeated(command: Command, given: Given, mayRefuse: boolean, isProcess: boolean): Finding[] {
   const single = command.options.filter((option) => !option.variadic && option.parseArg === undefined);
   return single.flatMap((option) => {
     const name = option.name();
     if (new Set(given.get(name)).size < 2) return [];
     const what = `--${name} is given several times`;
-    return mayRefuse && SELECTORS.has(name)
+    if (mayRefuse && LISTS.has(name)) return refusal(`${what}, expected once, with commas between the values`);
+    return mayRefuse && !isProcess && SELECTORS.has(name)
       ? refusal(`${what}, expected once`)
       : warning(`${what}: the last one counts`);
   });
@@ -225,8 +226,9 @@ function repeated(command: Command, given: Given, mayRefuse: boolean): Finding[]
 function settingsBesideVerb(path: string, settings: Given, given: Given): Finding[] {
   const isRecovery = path === "master recover";
   if (isRecovery && !given.has("confirm")) return [];
-  const finding = isRecovery || path === "master status" ? warning : refusal;
   return [...settings.keys()].map((name) => {
+    // `master status --masters` would show the status of other masters than those that it names.
+    const finding = isRecovery || (path === "master status" && name !== "masters") ? warning : refusal;
     const advice = name === "masters" ? ": --master names the masters to ask, by their API ports" : "";
     return finding(`--${name} is a setting of a master's process, and has no effect on ${path}${advice}`);
   });
