@@ -86,6 +86,9 @@ test("only peers with a host's certificate of the CA are accepted, others get th
   assert.match(await refusal(stranger, TLS), /the certificate of "stranger" is refused: /);
   const operator = unchecked(ca.issue("ann", { usage: "clientAuth", subject: "/OU=drumline-admin/CN=ann" }));
   assert.match(await refusal(operator, TLS), /the certificate of ann is a client's, not a host's/);
+  const reader = unchecked(ca.issue("reader", { subject: "/OU=drumline-read/CN=reader" }));
+  assert.match(await refusal(reader, TLS), /the certificate of reader is a client's, not a host's/);
+  assert.match(await refusal(TLS, reader), /not a host's/);
   const anything = unchecked(ca.issue("any", { usage: "" }));
   assert.match(await refusal(anything, TLS), /the certificate of any is a client's, not a host's/);
   other.remove();

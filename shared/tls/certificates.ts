@@ -2,12 +2,14 @@
  * Loads the certificate of this process, and reloads it when its files change. New connections use the renewed
  * certificate. A warning is logged before the certificate expires.
  */
+import { checkKeyIsPrivate } from "./key-mode.js";
 import {
   type CertificateUse,
   type ClientCertificateFiles,
   certificateWarnings,
   loadTlsMaterial,
   type TlsMaterial,
+  withoutRemovedCas,
 } from "./material.js";
 import { type FileWatchEnv, WatchedFiles } from "./watched-files.js";
 
@@ -15,9 +17,6 @@ const DAY_MS = 86_400_000;
 const HOUR_MS = 3_600_000;
 /** Days before the expiry at which daily warnings begin. */
 const WARN_DAYS = 7;
-
-/** Permission bits for users that are neither the owner nor in the group. */
-const OTHERS = 0o007;
 
 /** The certificate files of a process, which are reloaded when they change. */
 export type Certificates = WatchedFiles<keyof ClientCertificateFiles, TlsMaterial>;
@@ -53,14 +52,13 @@ export function openCertificates(
     deleted: "refused",
     make: (contents) => {
       const material = loadTlsMaterial(contents, { files, use, wallClockMs: env.wallClockMs() });
-      const mode = contents.keyFile?.mode ?? 0;
-      if ((mode & OTHERS) !== 0) {
-        env.logger.warn({ keyFile, mode: mode.toString(8) }, "others can read the private key: give its file mode 600");
-      }
+      if (keyFile !== undefined) checkKeyIsPrivate("keyFile", keyFile, contents.keyFile?.mode ?? 0);
       for (const doubt of use === "host" ? certificateWarnings(material, name) : [])
         env.logger.warn({ certFile, caFile }, doubt);
       return material;
     },
+    narrow: (current, contents) =>
+      withoutRemovedCas(current, contents?.caFile?.bytes, { files, use, wallClockMs: env.wallClockMs() }),
     onPoll,
   });
 }

@@ -1,11 +1,13 @@
 /**
  * Derives the caller's role from a certificate. The certificate of a host or master is valid both as a server and as a
  * client certificate (extendedKeyUsage serverAuth and clientAuth). All other callers have client certificates. The
- * subject of a client certificate may name a role in its organizational unit (OU) field.
+ * subject of a certificate may name a role in its organizational unit (OU) field.
  *
- * Invariant: a client certificate never allows its owner to act as a host or master.
+ * Invariant: neither a client certificate nor a certificate with a role below admin allows its owner to act as a host
+ * or master. Many CAs issue both usages by default, so the role wins over the usages.
  */
 import type { PeerCertificate } from "node:tls";
+import { closestSpelling } from "../input/nearest.js";
 
 /** Roles of callers. Each of the first four roles includes the permissions of the roles before it. */
 export const CALLER_ROLES = ["read", "data", "operate", "admin", "web"] as const;
@@ -52,8 +54,28 @@ export function roleIncludes(role: Role, needed: Role): boolean {
 type Shown = Pick<PeerCertificate, "subject" | "ext_key_usage">;
 
 /** True for the certificate of a host or master. The certificate chain must already be verified. */
-export function isHostCertificate({ ext_key_usage: purposes }: Pick<Shown, "ext_key_usage">): boolean {
-  return HOST_EXTENDED_KEY_USAGE_OIDS.every((purpose) => purposes?.includes(purpose) === true);
+export function isHostCertificate(certificate: Shown): boolean {
+  const purposes = certificate.ext_key_usage ?? [];
+  const hasUsages = HOST_EXTENDED_KEY_USAGE_OIDS.every((purpose) => purposes.includes(purpose));
+  return hasUsages && limitingUnitOf(certificate) === undefined;
+}
+
+/**
+ * Returns the organizational unit that gives a certificate a role below admin, if there is one. A misspelled role
+ * counts too, so that a typo does not grant full access. Other units, such as drumline-hosts, name no role.
+ */
+export function limitingUnitOf(certificate: Pick<Shown, "subject">): string | undefined {
+  return unitsOf(certificate).find((unit) => {
+    if (!unit.toLowerCase().startsWith(UNIT_PREFIX)) return false;
+    const word = unit.slice(UNIT_PREFIX.length).toLowerCase();
+    const meant = closestSpelling(word, CALLER_ROLES);
+    // The role names are short, so the first letter must match: "dev" is as close to "web" as "wbe" is.
+    return meant !== undefined && meant !== "admin" && meant[0] === word[0];
+  });
+}
+
+function unitsOf({ subject }: Partial<Pick<Shown, "subject">>): string[] {
+  return [subject?.OU ?? []].flat();
 }
 
 /**
@@ -61,13 +83,11 @@ export function isHostCertificate({ ext_key_usage: purposes }: Pick<Shown, "ext_
  * names several roles, or if an organizational unit starts with `UNIT_PREFIX` but names no valid role.
  */
 export function callerForCertificate(certificate: Shown): CallerIdentity | undefined {
-  const { CN, OU } = certificate.subject;
-  const name = [CN].flat()[0] ?? "";
+  const name = [certificate.subject.CN].flat()[0] ?? "";
   if (isHostCertificate(certificate)) return { name, role: "admin", isHost: true };
-  const named = [OU]
-    .flat()
-    .filter((unit) => unit?.startsWith(UNIT_PREFIX))
-    .map((unit) => unit?.slice(UNIT_PREFIX.length) ?? "");
+  const named = unitsOf(certificate)
+    .filter((unit) => unit.startsWith(UNIT_PREFIX) || unit === limitingUnitOf(certificate))
+    .map((unit) => unit.slice(UNIT_PREFIX.length));
   if (named.length === 0) return { name, role: ROLE_OF_CLIENTS, isHost: false };
   const [role, ...more] = named;
   // Refuse a certificate with two roles or an unknown role, because its intention is unclear.

@@ -8,6 +8,7 @@ export {
   callerForCertificate,
   isCallerRole,
   isHostCertificate,
+  limitingUnitOf,
   type Role,
   roleIncludes,
 } from "./identity.js";

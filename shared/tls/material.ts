@@ -6,7 +6,7 @@
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import { checkServerIdentity, createSecureContext, type DetailedPeerCertificate, type SecureContext } from "node:tls";
 import { errorText, OpError } from "../errors.js";
-import { HOST_EXTENDED_KEY_USAGE_OIDS } from "./identity.js";
+import { HOST_EXTENDED_KEY_USAGE_OIDS, limitingUnitOf } from "./identity.js";
 import { throwInvalidConfigFile, type WatchedFileContents } from "./watched-files.js";
 
 /** PEM files of a host or master. */
@@ -116,6 +116,29 @@ function issuersExpiry(chain: readonly X509Certificate[], authorities: readonly 
   }
   // A certificate that is itself in the CA file needs no issuer.
   return Math.min(...(issuers.length > 0 ? issuers : chain.slice(0, 1)).map(endOf));
+}
+
+/**
+ * Returns `current` without the CAs that the text `ca` no longer has, so that a revocation takes effect even if the
+ * changed files are refused. Returns `current` itself if its own certificate would lose its CA, or if `ca` is unusable.
+ */
+export function withoutRemovedCas(
+  current: TlsMaterial,
+  ca: Buffer | undefined,
+  options: TlsMaterialOptions,
+): TlsMaterial {
+  const fileOf = (bytes: Buffer | undefined) => bytes && { bytes, mode: 0 };
+  try {
+    const listed = parsePemCertificates("caFile", "", ca ?? Buffer.of());
+    const before = parsePemCertificates("caFile", "", current.pem.ca);
+    // Compare keys, because a CA that was renewed has another certificate, but is not removed.
+    const kept = before.filter((old) => listed.some(({ publicKey }) => publicKey.equals(old.publicKey)));
+    if (kept.length === before.length) return current;
+    const { cert, key } = current.pem;
+    return loadTlsMaterial({ caFile: fileOf(pemOf(kept)), certFile: fileOf(cert), keyFile: fileOf(key) }, options);
+  } catch {
+    return current;
+  }
 }
 
 /** True if `after` no longer trusts some CA that `before` trusted. */
@@ -232,6 +255,15 @@ function checkOwn(
   if (use === "host" && !HOST_EXTENDED_KEY_USAGE_OIDS.every((purpose) => purposes.includes(purpose))) {
     const expected = "extendedKeyUsage serverAuth and clientAuth: they distinguish hosts and masters from clients";
     throwInvalidConfigFile("certFile", certFile, "is not a host's certificate", expected);
+  }
+  const unit = use === "host" ? limitingUnitOf(own.toLegacyObject()) : undefined;
+  if (unit !== undefined) {
+    throwInvalidConfigFile(
+      "certFile",
+      certFile,
+      `names a caller's role (OU=${unit})`,
+      "a host's certificate without it",
+    );
   }
   return own;
 }

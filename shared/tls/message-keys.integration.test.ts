@@ -58,6 +58,8 @@ test("a signature needs a valid certificate of a host, issued by a CA of the dep
   assert.match(keys.whyUnverified(text, { ...other, certificates: [text] }), /^its certificate cannot be read/);
   const client = ca.issue("client", { usage: "clientAuth" });
   assert.equal(why(client), "the certificate of client is a client's, not a host's");
+  const reader = ca.issue("reader", { subject: "/OU=drumline-read/CN=reader" });
+  assert.equal(why(reader), "the certificate of reader is a client's, not a host's", "although it has both usages");
   assert.equal(why(ca.issue("ended", { days: -1 })), "the certificate of ended has expired");
   const stranger = new TestCa("stranger");
   assert.equal(why(stranger.issue("foreign")), "the certificate of foreign is not issued by a CA of tlsCa");

@@ -6,7 +6,7 @@
 import { createPrivateKey, type KeyObject, sign, verify, X509Certificate } from "node:crypto";
 import { errorText } from "../errors.js";
 import type { Certificates } from "./certificates.js";
-import { HOST_EXTENDED_KEY_USAGE_OIDS } from "./identity.js";
+import { HOST_EXTENDED_KEY_USAGE_OIDS, isHostCertificate } from "./identity.js";
 import { findCertificateChain, parsePemCertificates, type TlsMaterial } from "./material.js";
 import type { FileWatchEnv } from "./watched-files.js";
 
@@ -132,7 +132,7 @@ function checkChain(
   ) {
     return `the certificate of ${name} is not issued by a CA of tlsCa`;
   }
-  if (!isForHosts(own.keyUsage ?? [])) return `the certificate of ${name} is a client's, not a host's`;
+  if (!isHostCertificate(own.toLegacyObject())) return `the certificate of ${name} is a client's, not a host's`;
   return {
     name,
     key: own.publicKey,

@@ -1,15 +1,16 @@
 /** Certificate and token files: errors for invalid files name the file, and renewed files are used. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
-import { chmodSync, copyFileSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, copyFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import type { AddressInfo } from "node:net";
 import { after, test } from "node:test";
 import { connect, createServer } from "node:tls";
 import { TestCa } from "../../test/kit/certificates.js";
 import { type Logger, noMetrics, silentLogger } from "../env/env.js";
 import { createRealEnv } from "../env/real-env.js";
-import { callerForCertificate, callerForToken, openCertificates, openTokenFile } from "./index.js";
+import { callerForCertificate, callerForToken, hasRemovedCa, openCertificates, openTokenFile } from "./index.js";
 
 const ca = new TestCa();
 after(() => ca.remove());
@@ -89,7 +90,10 @@ test("renewed files are loaded; an incomplete renewal and an approaching expiry 
   await certificates.look();
   assert.equal(certificates.current, before);
   assert.equal(lines.length, 1);
-  assert.match(lines[0] ?? "", /cannot be used; keeping their previous contents .*renewed.key does not belong to/);
+  assert.match(
+    lines[0] ?? "",
+    /cannot be used; the previous certificates stay in force .*renewed.key does not belong to/,
+  );
   copyFileSync(next.keyFile, files.keyFile);
   await certificates.look();
   assert.ok(certificates.current.expiresAtMs > before.expiresAtMs);
@@ -146,19 +150,30 @@ test("files that could not be used are retried: after a corrected mode, or when 
   assert.ok(certificates.current.expiresAtMs > before.expiresAtMs);
 });
 
-test("a private key that others can read is reported at the start, and when its mode changes", async () => {
-  const { lines, logger } = recordingLogger();
+test("a private key that everybody can read is refused, at the start and later; its group may read it", async () => {
   const files = ca.issue("open-key");
-  const env = { ...createRealEnv(), logger };
   chmodSync(files.keyFile, 0o640);
-  const certificates = openCertificates(files, "host", env);
-  assert.deepEqual(lines, []);
+  const certificates = openCertificates(files, "host", createRealEnv({ logger: silentLogger }));
   chmodSync(files.keyFile, 0o644);
   await certificates.look();
-  assert.match(lines[0] ?? "", /^others can read the private key: give its file mode 600 .*open-key.key","mode":"644"/);
-  lines.length = 0;
-  openCertificates(files, "host", env);
-  assert.equal(lines.length, 1);
+  assert.match(certificates.refusal ?? "", /open-key.key has mode 644/);
+  for (const use of ["host", "client"] as const) refused(files, /open-key.key has mode 644.*chmod 600/, use);
+});
+
+test("a removed CA is no longer trusted, even if the changed files are refused", async (t) => {
+  const other = new TestCa("removed CA");
+  t.after(() => other.remove());
+  const files = { ...ca.issue("rotating"), caFile: ca.path("two-cas.crt") };
+  writeFileSync(files.caFile, Buffer.concat([readFileSync(ca.caFile), readFileSync(other.caFile)]));
+  const certificates = openCertificates(files, "host", createRealEnv({ logger: silentLogger }));
+  const before = certificates.current;
+  copyFileSync(other.caFile, files.caFile);
+  await certificates.look();
+  assert.equal(certificates.current, before, "the process keeps the CA of its own certificate");
+  copyFileSync(ca.caFile, files.caFile);
+  chmodSync(files.keyFile, 0o644);
+  await certificates.look();
+  assert.ok(certificates.refusal !== undefined && hasRemovedCa(certificates.current, before));
 });
 
 /** Logs of opening these files as a host that peers reach as `name`. */
@@ -230,7 +245,7 @@ test("a host is identified by its extended key usage, and other callers by an or
     });
     return caller === undefined ? undefined : `${caller.role}${caller.isHost ? " host" : ""}`;
   };
-  assert.equal(roleOf("drumline-read", both), "admin host");
+  assert.equal(roleOf("drumline-read", both), "read");
   assert.equal(roleOf(), "data");
   assert.equal(roleOf("sales"), "data");
   assert.equal(roleOf("drumline-read"), "read");
@@ -238,6 +253,63 @@ test("a host is identified by its extended key usage, and other callers by an or
   assert.equal(roleOf("drumline-admin", []), "admin");
   assert.equal(roleOf("drumline-root"), undefined);
   assert.equal(roleOf(["drumline-read", "drumline-admin"]), undefined);
+});
+
+test("a role below admin wins over the key usages of a host, even if it is misspelled", () => {
+  const callerOf = (units: string) => {
+    const files = ca.issue("both", { subject: `${units}/CN=both` });
+    const caller = callerForCertificate(new X509Certificate(readFileSync(files.certFile)).toLegacyObject());
+    if (caller?.isHost !== true) refused(files, /names a caller's role \(OU=drumline-/i);
+    return caller?.isHost === true ? "host" : caller?.role;
+  };
+  for (const role of ["read", "data", "operate", "web"]) assert.equal(callerOf(`/OU=it/OU=drumline-${role}`), role);
+  for (const unit of ["drumline-raed", "drumline-readonly", "drumline-READ", "drumline-admin/OU=drumline-read"]) {
+    assert.equal(callerOf(`/OU=${unit}`), undefined, unit);
+  }
+  for (const unit of ["drumline-admin", "drumline-hosts", "drumline-dev", "read"]) {
+    assert.equal(callerOf(`/OU=${unit}`), "host", unit);
+  }
+});
+
+test("of a refused token file, only the old tokens that it still contains stay valid, with no higher role", async () => {
+  const path = ca.path("narrowed.tokens");
+  const [ann = "", bob = "", eve = ""] = ["a", "b", "e"].map((letter) => letter.repeat(32));
+  const original = `operate ann ${ann}\ndata bob "${bob}"\n`;
+  const write = (text: string, mode = 0o600): void => {
+    rmSync(path, { force: true, recursive: true });
+    writeFileSync(path, text);
+    chmodSync(path, mode);
+  };
+  const replaceByDirectory = (): void => {
+    rmSync(path);
+    mkdirSync(path);
+  };
+  write(original);
+  const tokens = openTokenFile(path, createRealEnv({ logger: silentLogger }));
+  const roles = (): string => [ann, bob, eve].map((one) => callerForToken(one, tokens.current)?.role ?? "-").join(" ");
+  let announced = "";
+  const unfollow = tokens.follow(() => {
+    announced = roles();
+  });
+  const edits: readonly (readonly [() => void, string])[] = [
+    [() => write(original, 0o644), "operate data -"],
+    [() => write(`operate ann ${ann}\nadmin eve ${eve}\n`, 0o644), "operate - -"],
+    [() => write(`opreate ann ${ann}\n#data bob ${bob}\n`), "operate - -"],
+    [() => write(`admin ann ${ann} # was ${bob}\n`), "operate - -"],
+    [() => write(`raed ann ${ann}\nbob ${bob}\n`), "read data -"],
+    [() => write(`web ann ${ann}\n`, 0o644), "- - -"],
+    // Nobody can read a directory as a file, not even root.
+    [replaceByDirectory, "- - -"],
+  ];
+  for (const [edit, expected] of edits) {
+    edit();
+    await tokens.look();
+    assert.deepEqual([roles(), announced, tokens.refusal === undefined], [expected, expected, false]);
+    write(original);
+    await tokens.look();
+    assert.equal(roles(), "operate data -", "the original file is valid again");
+  }
+  unfollow();
 });
 
 test("tokens: only in a private file, never in an error; a removed one becomes invalid", async () => {

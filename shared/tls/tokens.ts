@@ -5,12 +5,15 @@
  *   # role  name  token
  *   read  grafana  0b71c1…
  *
- * Invariant: only hashes of tokens are kept, and errors and logs never contain a token.
+ * Invariants:
+ * - Only hashes of tokens are kept, and errors and logs never contain a token.
+ * - A file that is refused grants nothing new, but what it revokes is revoked.
  */
 import { createHash } from "node:crypto";
 import { OpError } from "../errors.js";
 import { decodeTextFile } from "../input/input-text.js";
-import { CALLER_ROLES, type CallerIdentity, isCallerRole } from "./identity.js";
+import { closestSpelling } from "../input/nearest.js";
+import { CALLER_ROLES, type CallerIdentity, isCallerRole, roleIncludes } from "./identity.js";
 import { type FileWatchEnv, throwInvalidConfigFile, type WatchedFileContents, WatchedFiles } from "./watched-files.js";
 
 /** Minimum length of a token, because shorter tokens could be guessed. */
@@ -41,7 +44,7 @@ export function openTokenFile(tokenFile: string, env: FileWatchEnv): WatchedToke
     }
     return tableOf(tokenFile, decodeTextFile(file.bytes, `tokenFile ${tokenFile}`));
   };
-  return new WatchedFiles({ kind: "tokens", paths: { tokenFile }, env, make, deleted: "absent" });
+  return new WatchedFiles({ kind: "tokens", paths: { tokenFile }, env, make, narrow, deleted: "absent" });
 }
 
 /**
@@ -66,11 +69,45 @@ function tableOf(path: string, text: string): CallersByTokenHash {
     if (token.length < TOKEN_CHARS_MIN) {
       refuse(`a token of ${token.length} characters`, `at least ${TOKEN_CHARS_MIN}, such as \`openssl rand -hex 32\``);
     }
-    // Quotes around a token in the file are rarely meant as part of it, so accept the token with or without them.
-    const plain = /^(["']).+\1$/.test(token) ? token.slice(1, -1) : token;
-    for (const accepted of [token, plain]) table.set(hashOf(accepted), { name, role, isHost: false });
+    for (const hash of hashesOf(token)) table.set(hash, { name, role, isHost: false });
   }
   return table;
+}
+
+/**
+ * Returns the tokens that stay valid when the file is refused: those that it still contains outside of comments. A
+ * token whose line now names another role, even a misspelled one, keeps only what both roles allow.
+ */
+function narrow(valid: CallersByTokenHash, contents: WatchedFileContents<"tokenFile"> | undefined): CallersByTokenHash {
+  const kept = new Map<string, CallerIdentity>();
+  for (const line of textOf(contents?.tokenFile?.bytes).split("\n")) {
+    const words = line
+      .replace(/(^|\s)#.*/s, "")
+      .trim()
+      .split(/\s+/);
+    const named = closestSpelling(words[0] ?? "", CALLER_ROLES) ?? "";
+    for (const hash of words.flatMap(hashesOf)) {
+      const caller = valid.get(hash);
+      if (caller === undefined) continue;
+      if (!isCallerRole(named) || roleIncludes(named, caller.role)) kept.set(hash, caller);
+      else if (roleIncludes(caller.role, named)) kept.set(hash, { ...caller, role: named });
+    }
+  }
+  return kept;
+}
+
+/** Returns the text of a refused file, or "" if it has none that can be read. */
+function textOf(bytes: Uint8Array | undefined): string {
+  try {
+    return bytes === undefined ? "" : decodeTextFile(bytes, "tokenFile");
+  } catch {
+    return "";
+  }
+}
+
+/** Quotes around a token in the file are rarely meant as part of it, so the token counts with and without them. */
+function hashesOf(token: string): string[] {
+  return (/^(["']).+\1$/.test(token) ? [token, token.slice(1, -1)] : [token]).map(hashOf);
 }
 
 function hashOf(token: string): string {

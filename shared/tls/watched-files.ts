@@ -2,7 +2,8 @@
  * A value that is derived from files, which may change while the process runs. While the value has followers (see
  * `follow`), the files are read every ten seconds, and new contents replace the value.
  *
- * Invalid contents leave the value unchanged, because a renewal may have written only some of the files so far.
+ * Invalid contents leave the value unchanged, because a renewal may have written only some of the files so far. They may
+ * still take something away from it (see `narrow`).
  * Rejected files are validated again at every poll, even if their contents are the same. They may have been rejected
  * because of their permissions or the clock, and those can change while the contents do not.
  */
@@ -11,13 +12,20 @@ import { readFileSync, statSync } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
 import type { Env, TimerHandle } from "../env/env.js";
 import { createOncePerMinuteLogLimiter } from "../env/log-rate-limiter.js";
-import { errorText, OpError } from "../errors.js";
+import { errorText, OpError, systemErrorCode } from "../errors.js";
 import { isError } from "../kinds.js";
 
 const POLL_MS = 10_000;
 
+const BUSY_CODES = ["EMFILE", "ENFILE", "ENOMEM"];
+
+const AFTER_REFUSAL = {
+  certificates: "the previous certificates stay in force",
+  tokens: "the previous tokens stay in force only if the file still has them",
+};
+
 const METRIC = "drumline_access_files_refused";
-const HELP = "1 while changed certificate or token files are unusable, so their previous contents remain in use";
+const HELP = "1 while changed certificate or token files are unusable, so their new contents are not in use";
 
 /** The part of an Env that is needed to watch certificate and token files. */
 export type FileWatchEnv = Pick<Env, "now" | "timers" | "logger" | "wallClockMs"> & Partial<Pick<Env, "metrics">>;
@@ -48,6 +56,11 @@ export interface WatchOptions<Name extends string, T> {
    * - "absent": `make` creates a new value, and gets undefined as that file's contents.
    */
   readonly deleted: "refused" | "absent";
+  /**
+   * Returns what remains of the current value when the files are rejected. `contents` is undefined if they cannot be
+   * read. Must not throw.
+   */
+  readonly narrow: (current: T, contents: WatchedFileContents<Name> | undefined) => T;
   /** Called each time before the files are read. */
   readonly onPoll?: (current: T) => void;
 }
@@ -58,8 +71,8 @@ export class WatchedFiles<Name extends string, T> {
   readonly #names: readonly Name[];
   readonly #followers = new Set<(current: T) => void>();
   readonly #mayLog: (kind: string) => boolean;
-  /** The contents from which the current value was created. */
-  #contents: WatchedFileContents<Name>;
+  /** The contents from which the current value was created. Undefined if the value was narrowed since. */
+  #contents: WatchedFileContents<Name> | undefined;
   #current: T;
   #refusal: string | undefined;
   #timer: TimerHandle | undefined;
@@ -104,10 +117,13 @@ export class WatchedFiles<Name extends string, T> {
     const { paths, env, make, onPoll, deleted } = this.#options;
     onPoll?.(this.#current);
     const files = Object.values(paths).filter((path) => path !== undefined);
+    let read: WatchedFileContents<Name> | undefined;
     try {
       const again = async (name: Name) => [name, await readAgain(paths[name], deleted)] as const;
       const contents = Object.fromEntries(await Promise.all(this.#names.map(again))) as WatchedFileContents<Name>;
-      const isUnchanged = this.#names.every((name) => isSame(contents[name], this.#contents[name]));
+      read = contents;
+      const before = this.#contents;
+      const isUnchanged = before !== undefined && this.#names.every((name) => isSame(contents[name], before[name]));
       if (!isUnchanged) this.#current = make(contents);
       this.#contents = contents;
       this.#setRefusal(undefined);
@@ -116,17 +132,30 @@ export class WatchedFiles<Name extends string, T> {
       const text = errorText(error);
       this.#setRefusal(text);
       if (this.#mayLog(text)) {
-        env.logger.warn({ files, error: text }, "files changed and cannot be used; keeping their previous contents");
+        env.logger.warn(
+          { files, error: text },
+          `files changed and cannot be used; ${AFTER_REFUSAL[this.#options.kind]}`,
+        );
       }
+      // A lack of resources says nothing about the files.
+      if (!BUSY_CODES.includes(systemErrorCode(error) ?? "")) this.#narrow(read);
       return;
     }
     env.logger.info({ files }, "files changed and are in use");
     for (const follower of this.#followers) follower(this.#current);
   }
 
+  #narrow(contents: WatchedFileContents<Name> | undefined): void {
+    const narrowed = this.#options.narrow(this.#current, contents);
+    if (narrowed === this.#current) return;
+    this.#current = narrowed;
+    this.#contents = undefined;
+    for (const follower of this.#followers) follower(this.#current);
+  }
+
   #setRefusal(why: string | undefined): void {
     const { kind, env } = this.#options;
-    this.#refusal = why && `the previous ${kind} stay in force, because their change was refused: ${why}`;
+    this.#refusal = why && `${AFTER_REFUSAL[kind]}, because their change was refused: ${why}`;
     env.metrics?.gauge(METRIC, HELP, { files: kind }).set(why === undefined ? 0 : 1);
   }
 }

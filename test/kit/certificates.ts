@@ -3,7 +3,7 @@
  * certificates in the repository would expire. The commands are those of deploy/certificates.sh.
  */
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { CertificateFiles } from "../../shared/tls/index.js";
@@ -90,6 +90,7 @@ export class TestCa {
 
 function makeKey(path: string): void {
   openssl("ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", path);
+  chmodSync(path, 0o600);
 }
 
 function openssl(...args: readonly string[]): void {
