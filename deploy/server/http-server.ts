@@ -2,11 +2,15 @@
  * HTTP server of a master or NodeHost process: /livez, /readyz, /metrics, and for masters the dashboard. It uses plain
  * HTTP, so it must not return any secrets.
  */
-import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
+import { createServer, type IncomingMessage, type RequestListener, type ServerResponse } from "node:http";
+import type { AddressInfo } from "node:net";
 import type { DashboardResponse } from "../../master/dashboard/index.js";
 import { checkAddress } from "../../nodehost/index.js";
+import { isLoopbackIp } from "../../shared/access/exposure.js";
 import { bindHttpServer, type HttpServer, isAllowedHostName } from "../../shared/access/http.js";
+import type { Logger } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
+import { formatHostPort } from "../../shared/input/host-port.js";
 import type { ProcessMetrics } from "./process-metrics.js";
 
 const PROMETHEUS_TEXT = "text/plain; version=0.0.4; charset=utf-8";
@@ -24,6 +28,13 @@ export interface HttpServerOptions {
   readonly pages?: DashboardRequestHandler;
   /** Names or `host:port` under which browsers may request pages, in addition to the host in `address`. */
   readonly names?: readonly string[];
+  /**
+   * If true, the pages are served only on loopback, because they show without a login what needs the role `read`. The
+   * server then listens on 127.0.0.1 too. Probes and metrics are served on all its addresses.
+   */
+  readonly arePagesLocal?: boolean;
+  /** Is told if the pages cannot be served on loopback. */
+  readonly logger?: Pick<Logger, "warn">;
 }
 
 /** Handles a request for a path that the HTTP server does not serve itself. */
@@ -38,17 +49,13 @@ export interface HttpProcessLifecycle {
 }
 
 /** The options of `startProcessHttp`. */
-export interface ProcessHttpOptions {
+export interface ProcessHttpOptions extends Omit<HttpServerOptions, "address" | "notReady"> {
   /** If the address is undefined, no HTTP server is started. */
   readonly address: string | undefined;
-  readonly registry: Pick<ProcessMetrics, "scrape">;
   /** Returns further reasons why the process is not ready, or "" if there are none. */
   readonly notReady?: () => string;
   /** The reason why the process is still starting; empty if there is no particular one. */
   readonly whyStarting?: () => string;
-  readonly onScrape: () => unknown;
-  readonly pages?: DashboardRequestHandler;
-  readonly names?: readonly string[];
 }
 
 /**
@@ -56,7 +63,7 @@ export interface ProcessHttpOptions {
  * or "" if there is no server.
  */
 export async function startProcessHttp(lifecycle: HttpProcessLifecycle, options: ProcessHttpOptions): Promise<string> {
-  const { address, registry, onScrape, names = [] } = options;
+  const { address } = options;
   if (address === undefined) return "";
   const notReady = (): string =>
     lifecycle.ready
@@ -64,8 +71,7 @@ export async function startProcessHttp(lifecycle: HttpProcessLifecycle, options:
       : lifecycle.signal.aborted
         ? "stopping"
         : options.whyStarting?.() || "starting";
-  const pages = options.pages === undefined ? {} : { pages: options.pages };
-  const server = await startHttpServer({ address, registry, onScrape, notReady, names, ...pages });
+  const server = await startHttpServer({ ...options, address, notReady });
   lifecycle.defer(() => server.close());
   return server.address;
 }
@@ -73,10 +79,19 @@ export async function startProcessHttp(lifecycle: HttpProcessLifecycle, options:
 /** Rejects with DL_ERR_ADDRESS_IN_USE or DL_ERR_INVALID_ADDRESS. */
 export async function startHttpServer(options: HttpServerOptions): Promise<HttpServer> {
   checkAddress("httpAddress", options.address);
-  const server = createServer((request, response) => {
+  const listener: RequestListener = (request, response) => {
     answer(options, request, response).catch((error: unknown) => send(response, 500, errorText(error)));
+  };
+  const server = createServer(listener);
+  const bound = await bindHttpServer(server, options.address);
+  const { address: ip, port } = server.address() as AddressInfo;
+  if (options.arePagesLocal !== true || ["127.0.0.1", "0.0.0.0", "::"].includes(ip)) return bound;
+  const localAddress = formatHostPort("127.0.0.1", port);
+  // A master must run even if another process has this port on loopback.
+  const local = await bindHttpServer(createServer(listener), localAddress).catch((error: unknown) => {
+    options.logger?.warn({ error: errorText(error) }, `the dashboard cannot listen on ${localAddress}`);
   });
-  return await bindHttpServer(server, options.address);
+  return { address: bound.address, close: async () => void (await Promise.all([bound.close(), local?.close()])) };
 }
 
 async function answer(options: HttpServerOptions, request: IncomingMessage, response: ServerResponse): Promise<void> {
@@ -96,6 +111,10 @@ async function answer(options: HttpServerOptions, request: IncomingMessage, resp
       return send(response, 200, await options.registry.scrape(), PROMETHEUS_TEXT);
     }
     default: {
+      if (options.arePagesLocal === true && !isLoopbackIp(request.socket.localAddress ?? "")) {
+        const remedy = "reach 127.0.0.1 through a tunnel, or publish the dashboard with the setting httpAddress";
+        return send(response, 403, `with certificates, the dashboard answers only on loopback: ${remedy}`);
+      }
       const asked = request.headers.host ?? "";
       if (options.pages !== undefined && !isAllowedHostName(asked, [options.address, ...(options.names ?? [])])) {
         const names = "an address, localhost, a name without dots, or one of the settings (host, masters)";

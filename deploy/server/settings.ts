@@ -98,6 +98,11 @@ export function portAddressesOf(
     : { address: formatHostPort(host, port), listen: formatHostPort(listenHost, port) };
 }
 
+/** True if the dashboard of a process with these settings is served only on loopback. */
+export function isDashboardLocal({ tlsCert, httpAddress }: SingleProcessSettings): boolean {
+  return tlsCert !== undefined && httpAddress === undefined;
+}
+
 /** Certificates and tokens of a master or host. */
 export interface TlsAndTokenOptions {
   readonly mutualTls: MutualTls;

@@ -30,7 +30,7 @@ export interface StartedSingleProcessComponents {
  * it uses the metrics that this server exposes.
  */
 export async function startSingleProcessHttp(
-  port: PortAddresses,
+  port: PortAddresses & { readonly isDashboardLocal: boolean },
   plain: Env,
   started: StartedSingleProcessComponents,
 ): Promise<[HttpServer, Env]> {
@@ -40,6 +40,8 @@ export async function startSingleProcessHttp(
   const server = await startHttpServer({
     address: port.listen,
     names: [port.address],
+    arePagesLocal: port.isDashboardLocal,
+    logger: env.logger,
     registry,
     notReady: () => started.notReady(),
     onScrape: () => {

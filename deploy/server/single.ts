@@ -47,6 +47,7 @@ import { MAIN_KEYSPACE_AND_APP, PLACEHOLDER_RAFT_ADDRESS } from "./names.js";
 import { createNoNetworkTransportFactory } from "./no-network.js";
 import { createInProcessHostConnection } from "./own-host.js";
 import {
+  isDashboardLocal,
   portAddressesOf,
   SINGLE_PROCESS_PORT_OFFSETS,
   type SingleProcessSettings,
@@ -254,7 +255,11 @@ async function openHttp({ settings, env, cleanup, started }: Context): Promise<{
   const port = portAddressesOf(settings, "http");
   if (port === undefined) return { http: undefined, env };
   const { startSingleProcessHttp } = await import("./single-http.js");
-  const [server, measured] = await startSingleProcessHttp(port, env, started);
+  const [server, measured] = await startSingleProcessHttp(
+    { ...port, isDashboardLocal: isDashboardLocal(settings) },
+    env,
+    started,
+  );
   cleanup.add("HTTP port", server.close);
   return { http: withPortOf(port.address, server.address), env: measured };
 }

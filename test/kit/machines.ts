@@ -114,7 +114,7 @@ export class Machines {
 
   /** Founds a deployment on the first three machines, and waits until any one of them may be lost. */
   async found(shards = 4): Promise<void> {
-    const certificates = this.tls === undefined ? "" : " --tls-dir certs";
+    const certificates = this.tls === undefined ? " --insecure" : " --tls-dir certs";
     await this.a.succeeds(`cluster found --data ./data --masters ${this.masters}${certificates}`);
     this.shareSettings();
     this.a.serve(`--shards ${shards}`);

@@ -25,13 +25,14 @@ import { readIdentity } from "../../../nodehost/index.js";
 import { Access } from "../../../shared/access/index.js";
 import type { BusStatus } from "../../../shared/bus/port.js";
 import { advertisedAddressesOf, listenAddressesOf, type MasterConfig } from "../../../shared/config/index.js";
+import type { Env } from "../../../shared/env/env.js";
 import { sleep } from "../../../shared/env/real-env.js";
 import { OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
 import { withPortOf, withPortOffset } from "../../../shared/input/host-port.js";
-import { startProcessHttp } from "../../server/http-server.js";
+import { type ProcessHttpOptions, startProcessHttp } from "../../server/http-server.js";
 import { type MetricsScrapeState, updateMasterMetrics } from "../../server/master-metrics.js";
-import { type TlsAndTokenOptions, tlsAndTokenOptionsOf } from "../../server/settings.js";
+import { isDashboardLocal, type TlsAndTokenOptions, tlsAndTokenOptionsOf } from "../../server/settings.js";
 import type { Output } from "../common/output.js";
 import { type Flags, loadSettings } from "../common/settings.js";
 import { programVersion } from "../common/version.js";
@@ -141,12 +142,7 @@ export async function openMaster(context: OpenMasterOptions): Promise<Master> {
     notReady: () => whyNotReceiving(bus.status()) || (late.readiness?.why ?? ""),
     whyStarting: () => joining?.whyStarting() ?? "",
     onScrape: () => late.master !== undefined && updateMasterMetrics(late.master, env.metrics, scrapes),
-    names: [raftAddress, ...members.map((member) => member.raftAddress)],
-    pages: createDashboardHandler({
-      env,
-      ask: async (question) => await late.api?.look(question),
-      masters: () => masterPages(late.master?.members() ?? members, raftAddress, http),
-    }),
+    ...dashboardOf(context, env, late, () => http),
   });
   if ((await readIdentity(createRealFiles(), data)) === undefined) await known([]);
   const master = await Master.open({
@@ -196,6 +192,24 @@ export async function openMaster(context: OpenMasterOptions): Promise<Master> {
   const httpAddress = addresses.httpAddress === undefined ? "" : withPortOf(addresses.httpAddress, http);
   tellReady(output, master, { raftAddress, apiAddress, httpAddress });
   return master;
+}
+
+/** Returns the options with which the HTTP server shows the dashboard. `httpAddress` returns the bound address. */
+function dashboardOf(
+  { values, members, raftAddress }: OpenMasterOptions,
+  env: Env,
+  late: { readonly master?: Master; readonly api?: AdminService },
+  httpAddress: () => string,
+): Pick<ProcessHttpOptions, "names" | "pages" | "arePagesLocal" | "logger"> {
+  const arePagesLocal = isDashboardLocal(values);
+  const pages = createDashboardHandler({
+    env,
+    ask: async (question) => await late.api?.look(question),
+    // A browser cannot switch to another master's dashboard if that one answers only on its own machine.
+    masters: () => (arePagesLocal ? [] : masterPages(late.master?.members() ?? members, raftAddress, httpAddress())),
+  });
+  const names = [raftAddress, ...members.map((member) => member.raftAddress)];
+  return { names, pages, arePagesLocal, logger: env.logger };
 }
 
 /** Returns why the master cannot receive messages from NATS, or "" if it can. */

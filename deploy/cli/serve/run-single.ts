@@ -4,12 +4,18 @@
  */
 import { isObjectApp } from "../../../nodehost/objects.js";
 import type { LoadedConfig } from "../../../shared/config/index.js";
+import { withPortOf } from "../../../shared/input/host-port.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
 import type { ChangeLogSizeSetting } from "../../server/change-log.js";
 import { readServeFile } from "../../server/directory.js";
 import { formatMainAppArgument, MAIN_KEYSPACE_AND_APP } from "../../server/names.js";
 import { ProcessMetrics } from "../../server/process-metrics.js";
-import { SINGLE_PROCESS_DEFAULTS, SINGLE_PROCESS_SETTING_KEYS, tlsAndTokenOptionsOf } from "../../server/settings.js";
+import {
+  isDashboardLocal,
+  SINGLE_PROCESS_DEFAULTS,
+  SINGLE_PROCESS_SETTING_KEYS,
+  tlsAndTokenOptionsOf,
+} from "../../server/settings.js";
 import { type SingleProcessDeployment, startSingleProcess } from "../../server/single.js";
 import { quoteForShell } from "../common/escape.js";
 import type { Output } from "../common/output.js";
@@ -130,6 +136,7 @@ function tell(
   else output.line(`A shard:   npx drumline shard create --app kv --voters 1 ${master}`);
   const scheme = tlsAndTokenOptionsOf(config.values) === undefined ? "http" : "https";
   if (objects !== undefined) output.line(`Over HTTP: ${scheme}://${objects}/${MAIN_KEYSPACE_AND_APP}/TYPE/KEY/METHOD`);
-  output.line(`Dashboard: http://${http}/`);
+  const dashboard = isDashboardLocal(config.values) ? withPortOf("127.0.0.1:0", http ?? "") : http;
+  output.line(`Dashboard: http://${dashboard}/`);
   output.line(`Commands:  npx drumline status ${master}`);
 }

@@ -40,6 +40,26 @@ test("machines that map their own name to 127.0.1.1 form a deployment, and NATS 
   }),
 );
 
+test("with certificates, other machines reach probes and metrics, but only a published dashboard", MACHINE_TEST, (t) =>
+  withMachines(t, { tls: true }, async (world) => {
+    const { a, b, c } = world;
+    const statusesOf = (origin: string): Promise<number[]> =>
+      Promise.all(
+        ["livez", "metrics", "", "api/shards"].map(async (path) => (await fetch(`${origin}/${path}`)).status),
+      );
+    c.wrap("env", `DRUMLINE_HTTP_ADDRESS=${c.address}:7502`);
+    await world.found(1);
+    assert.deepEqual(await statusesOf(`http://${a.address}:7402`), [200, 200, 403, 403]);
+    assert.deepEqual(await statusesOf(`http://${c.address}:7402`), [200, 200, 200, 200]);
+
+    writeFileSync(join(b.dir, "single.yaml"), "tlsDir: certs\n");
+    await b.crash();
+    b.serve("--config single.yaml --data single --listen-host 0.0.0.0");
+    await b.says(/Dashboard: http:\/\/127\.0\.0\.1:7502\//);
+    assert.deepEqual(await statusesOf(`http://${b.address}:7502`), [200, 200, 403, 403]);
+  }),
+);
+
 test(
   "a server whose address or name is not available yet exits with 1, so that it is started again",
   MACHINE_TEST,
@@ -48,6 +68,7 @@ test(
       // Names are looked up in /etc/hosts only.
       writeFileSync(join(a.dir, "nsswitch.conf"), "hosts: files\n");
       a.wrap("sh", "-c", 'mount --bind nsswitch.conf /etc/nsswitch.conf && exec "$@"', "sh");
+      a.wrap("env", "DRUMLINE_INSECURE=true");
       const late = "198.51.100.1";
       const several = "--deployment-id 7 --masters";
       const commands = [

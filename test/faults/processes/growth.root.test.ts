@@ -99,7 +99,7 @@ test("one process grows to three machines through crashes, and then loses the fi
     const { a, b, c, masters, admin, tls } = world;
     const callers = new Callers();
     t.after(() => callers.stop());
-    const alone = `serve ./app.mjs --data ./data --host ${a.address} --shards ${SHARDS}`;
+    const alone = `serve ./app.mjs --data ./data --host ${a.address} --shards ${SHARDS} --insecure true`;
     a.open(alone);
     await callers.start(() => connect(`${a.address}:7501`));
     await callers.awaitProgress("in one process");

@@ -45,7 +45,7 @@ function fatal(error: unknown): never {
 
 async function main(settings: HostSettings): Promise<void> {
   const app = kvApp();
-  const host = await NodeHost.open({ ...settings, apps: [app], onFatal: fatal });
+  const host = await NodeHost.open({ ...settings, insecure: true, apps: [app], onFatal: fatal });
   const handle = async (message: ToHost): Promise<void> => {
     if (message.kind === "stop") {
       await host.close();

@@ -18,6 +18,8 @@ export class Machine {
   /** What all commands on this machine have printed. */
   readonly #commands: OpenCommand[] = [];
   readonly #prefix: string[];
+  /** The `drumline` command that later commands run. */
+  program = DRUMLINE;
   #child: ChildProcess | undefined;
 
   constructor(cleanup: Cleanup, net: Namespaces, at: number, root: string) {
@@ -119,7 +121,7 @@ export class Machine {
   }
 
   #argv(words: string): string[] {
-    return [...this.#prefix, process.execPath, DRUMLINE, ...words.split(" ")];
+    return [...this.#prefix, process.execPath, this.program, ...words.split(" ")];
   }
 }
 
