@@ -108,9 +108,9 @@ export interface MasterOptions {
   readonly mutualTls?: MutualTls | undefined;
   /**
    * What to do with a bus message that has no valid signature: "require" drops it, and "accept" delivers it. The option
-   * has an effect only with `mutualTls`. Default "accept".
+   * has an effect only with `mutualTls`. Default "require".
    */
-  readonly controlSignatures?: ControlSignatures;
+  readonly controlSignatures?: ControlSignatures | undefined;
   readonly logger?: Logger;
   /**
    * Called on a fatal error. This includes the case in which this master is permanently unable to take part in shard 0,

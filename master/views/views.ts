@@ -65,7 +65,7 @@ export function buildMasterStatusReply(
   version: string,
   { leading, counts, capacity, why }: StatusContext,
 ) {
-  const { deploymentId, bus, timing, mutualTls, controlSignatures = "accept" } = master.options;
+  const { deploymentId, bus, timing, mutualTls, controlSignatures = "require" } = master.options;
   const { replicaId } = master;
   const { lineage, configChangeIndex } = master.store.info();
   const { leaderId, term } = master.store.leadership();

@@ -44,7 +44,8 @@ export interface ConfigRow {
 
 /** Returns every setting with its value and origin. */
 export function describeConfig(loaded: LoadedConfig<ProcessKind>): ConfigRow[] {
-  const values: Readonly<Record<string, unknown>> = { ...loaded.values };
+  const { tlsCert, controlSignatures = tlsCert === undefined ? "accept" : "require" } = loaded.values;
+  const values: Readonly<Record<string, unknown>> = { ...loaded.values, controlSignatures };
   return settingsOf(loaded.kind).map(({ key }) => {
     const value = values[key];
     return { key, value: value === undefined ? "" : shown(key, value), origin: loaded.origins[key] ?? "default" };

@@ -75,7 +75,7 @@ const common = {
   raftAddress: listenAddress.describe("host:port of the Raft port, instead of host and ports"),
   apiAddress: listenAddress.describe("host:port of the gRPC API, instead of host and ports"),
   httpAddress: listenAddress.describe(
-    "host:port for health checks, metrics and a master's dashboard, instead of host and ports",
+    "host:port for health checks, metrics and a master's dashboard; with certificates, only this publishes the dashboard",
   ),
   listenHost: hostNameSetting
     .optional()
@@ -97,8 +97,8 @@ const common = {
     .default(false)
     .describe("whether ports may listen beyond loopback without certificates; whoever reaches them has full access"),
   controlSignatures: enumSetting("expected accept or require", ["accept", "require"])
-    .default("accept")
-    .describe("`require` rejects NATS control messages that no host or master has signed; `accept` allows them"),
+    .optional()
+    .describe("`require`, the default with certificates, rejects unsigned NATS control messages; `accept` obeys them"),
   tokenFile: file("a file of tokens").describe(
     "file of tokens for calling the gRPC API without a certificate; needs TLS",
   ),

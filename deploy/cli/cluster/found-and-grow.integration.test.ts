@@ -205,8 +205,7 @@ test("a machine finds its master by its name, and the NATS servers beside the ma
   assert.equal(settingsOf({ host: "d", spareMasters: "d:7400" }).master?.raftAddress, "d:7400");
   assert.deepEqual(settingsOf({ nats: "n:4222" }).withNats, []);
   const tls = { tlsCa: "ca", tlsCert: "cert", tlsKey: "key" };
-  assert.deepEqual([settingsOf(tls).host.natsCa, settingsOf(tls).host.controlSignatures], ["ca", "require"]);
-  assert.equal(settingsOf({ ...tls, controlSignatures: "accept" }).host.controlSignatures, "accept");
+  assert.equal(settingsOf(tls).host.natsCa, "ca");
   assert.throws(() => settingsOf({ host: undefined }), /name this machine with --host/);
   assert.throws(() => settingsOf({ deploymentId: undefined }), /cluster found or drumline cluster grow/);
   assert.throws(() => settingsOf({ natsToken: "secret" }), /natsToken is set, but nats is not/);

@@ -59,28 +59,17 @@ export function deriveMachineSettings(config: LoadedConfig<"serve">): MachineSet
   };
 }
 
-/**
- * Returns the settings with which masters and hosts use the NATS servers that `serve` runs itself.
- *
- * With TLS, `controlSignatures` defaults to "require", so the control messages between masters and hosts must be
- * signed. NATS also accepts the certificates of clients, so without signatures a client could send control messages to
- * hosts.
- */
-function ownNats({ values, origins }: LoadedConfig<"serve">, masters: readonly string[]): Partial<ServeConfig> {
+/** Returns the settings with which masters and hosts use the NATS servers that `serve` runs itself. */
+function ownNats({ values }: LoadedConfig<"serve">, masters: readonly string[]): Partial<ServeConfig> {
   const stray = OF_OTHER_NATS.find((key) => values[key] !== undefined && values[key] !== false);
   if (stray !== undefined)
     throw invalidConfig(`${stray} is set, but nats is not: name the servers that it is for, or leave it out`);
   const nats = deriveNatsUrls(masters);
-  const { tlsCa, natsCa, controlSignatures } = values;
+  const { tlsCa, natsCa } = values;
   if (natsCa !== undefined && natsCa !== tlsCa) {
     throw invalidConfig("natsCa is set, but nats is not: the servers that serve runs use tlsCa, tlsCert and tlsKey");
   }
-  if (tlsCa === undefined) return { nats };
-  return {
-    nats,
-    natsCa: tlsCa,
-    controlSignatures: origins["controlSignatures"] === "default" ? "require" : controlSignatures,
-  };
+  return tlsCa === undefined ? { nats } : { nats, natsCa: tlsCa };
 }
 
 /**

@@ -82,7 +82,7 @@ export async function openNodeHost({
   lifecycle.defer(() => bus.close());
   const host = await openHost(values, {
     options: { ...networkOptions(values), dataDir: values.data, apps, env, deploymentId, onFatal: lifecycle.fatal },
-    master: { nats: bus, controlSignatures: values.controlSignatures },
+    master: { nats: bus, ...(values.controlSignatures && { controlSignatures: values.controlSignatures }) },
     calls: {
       onError: combineErrorHandlers(apps),
       showErrors: process.env["NODE_ENV"] === "development",
