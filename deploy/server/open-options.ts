@@ -48,6 +48,15 @@ export interface OpenSettings {
    * `host`. Needs `ports`.
    */
   readonly tlsDir?: string | undefined;
+  /**
+   * Lets the ports listen beyond loopback without `tlsDir`. Whoever reaches them then has full access. Default false.
+   */
+  readonly insecure?: boolean | undefined;
+  /**
+   * `host:port` of health checks, metrics and the dashboard. With `tlsDir`, only this option publishes the dashboard
+   * beyond loopback. Default: `host` and `ports + 2`.
+   */
+  readonly httpAddress?: string | undefined;
   /** File of tokens for callers without a certificate. Needs TLS. */
   readonly tokenFile?: string | undefined;
   /** Absolute path of a directory for scheduled backups. Default: none are made. */
@@ -128,6 +137,8 @@ const SETTINGS: OptionNames<OpenSettings> = {
   dataCheckInterval: true,
   ...{
     tlsDir: true,
+    insecure: true,
+    httpAddress: true,
     tokenFile: true,
     backupDir: true,
     backupSchedule: true,

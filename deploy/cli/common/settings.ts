@@ -25,7 +25,8 @@ export function addSettings(command: Command, kind: ProcessKind): Command {
     // The default appears only in the help text. If the option itself had a default, that value would override the
     // environment variables and the configuration file.
     const shown = defaultText === "" ? help : `${help} (default ${defaultText})`;
-    command.addOption(new Option(`${flag} <value>`, shown));
+    // A setting that is off by default is turned on by its flag alone, as in --insecure.
+    command.addOption(new Option(`${flag} ${defaultText === "false" ? "[value]" : "<value>"}`, shown));
   }
   if (kind !== "master") {
     command.option("--label <key=value>", "add a label to `labels`, or override one (repeatable)", gathered);

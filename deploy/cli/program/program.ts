@@ -221,6 +221,7 @@ function addRunVerbs(program: Command, run: CliActionWrapper, addSettings: Setti
     .description("run an embedded message broker, for development only")
     .option("--host <host>", "address to bind", "127.0.0.1")
     .option("--port <port>", "port to listen on; 0 = any free port", "4222")
+    .option("--insecure [value]", "allow a host beyond loopback, although the broker has no certificates")
     .action((flags: BrokerFlags) =>
       run(async ({ output }) => {
         const { runBroker } = await import("../process/run-broker.js");
