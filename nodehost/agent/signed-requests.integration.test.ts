@@ -51,9 +51,9 @@ async function shardsAfterRequests(t: TestContext, link: Partial<MasterLink>): P
   return opened.getNodeHostInfo().logInfo.map(({ shardId }) => shardId);
 }
 
-test("a host with `require` refuses a forged request, with `accept` it obeys", async (t) => {
-  assert.deepEqual(await shardsAfterRequests(t, { controlSignatures: "require" }), [2]);
-  assert.deepEqual((await shardsAfterRequests(t, {})).sort(), [1, 2]);
+test("a host with certificates refuses a forged request by default, with `accept` it obeys", async (t) => {
+  assert.deepEqual(await shardsAfterRequests(t, {}), [2]);
+  assert.deepEqual((await shardsAfterRequests(t, { controlSignatures: "accept" })).sort(), [1, 2]);
 });
 
 test("`require` needs certificates", async () => {

@@ -2,9 +2,10 @@
  * Creates a NATS connection from the settings of a CLI command or an embedded host, and checks the files that those
  * settings name.
  */
-import { readFileSync } from "node:fs";
+import { readFileSync, statSync } from "node:fs";
 import { errorText, OpError } from "../errors.js";
 import { decodeTextFile } from "../input/input-text.js";
+import { checkKeyIsPrivate } from "../tls/key-mode.js";
 import { createNatsBus, type NatsBusOptions } from "./nats-bus.js";
 import type { Bus } from "./port.js";
 
@@ -111,5 +112,6 @@ function partOf(key: string, path: string, part: RegExp, expected: string): stri
   }
   const [found] = part.exec(decodeTextFile(bytes, `${key} ${path}`)) ?? [];
   if (found === undefined) throw new OpError("DL_ERR_INVALID_CONFIG", `${key} ${path} does not hold ${expected}`);
+  if (key !== "natsCa") checkKeyIsPrivate(key, path, statSync(path).mode);
   return found;
 }

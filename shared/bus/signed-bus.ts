@@ -5,7 +5,7 @@
  * - "accept": a message without a valid signature is delivered with `unverified`. An invalid signature is treated like
  *   a missing one. Refusing a message with an invalid signature would gain nothing, because a forger can simply omit
  *   the signature.
- * - "require": a message without a valid signature is dropped, and a request fails if its answer has no valid
+ * - "require", the default: a message without a valid signature is dropped, and a request fails if its answer has no valid
  *   signature.
  *
  * Replay protection needs no clock. Each message has a number that increases for as long as the sending process runs,
@@ -57,8 +57,7 @@ const MESSAGE = 1;
 const ANSWER = 2;
 const NONE = new Uint8Array(0);
 const UNSIGNED = "no signature";
-const REMEDY =
-  "give its sender a host's certificate (tlsCert, tlsKey, tlsCa) and version 0.2, or set controlSignatures to accept";
+const REMEDY = "give its sender a host's certificate (tlsCert, tlsKey, tlsCa), or set controlSignatures to accept";
 /**
  * Each subscription remembers the last message number of at most this many senders. Each incarnation of a process
  * counts as a sender.
@@ -76,7 +75,7 @@ export function withMessageSigning(
     readonly signatures: ControlSignatures | undefined;
   },
 ): Bus {
-  const { mutualTls, signatures = "accept" } = options;
+  const { mutualTls, signatures = "require" } = options;
   return mutualTls === undefined ? bus : new SignedBus(bus, { ...options, mutualTls, signatures });
 }
 

@@ -99,7 +99,11 @@ export const LAYERS: readonly Layer[] = [
   },
   { folder: "shared/broker/", may: [...PURE, ...PORTS, "shared/env/real-env.ts"], packages: NODE },
   { folder: "shared/files/", may: [...PURE, ...PORTS], packages: NODE },
-  { folder: "shared/bus/", may: [...PURE, ...PORTS, "shared/env/real-env.ts"], packages: [...NODE, "nats"] },
+  {
+    folder: "shared/bus/",
+    may: [...PURE, ...PORTS, "shared/env/real-env.ts", "shared/tls/key-mode.ts"],
+    packages: [...NODE, "nats"],
+  },
   {
     folder: "shared/bus/signed-bus.ts",
     may: [

@@ -1,7 +1,7 @@
 /** Tests the files and addresses in the settings of a process. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -31,7 +31,7 @@ const NONE = {
 
 function file(name: string, lines: readonly string[], end = "\n"): string {
   const path = join(directory, name);
-  writeFileSync(path, lines.map((line) => line + end).join(""));
+  writeFileSync(path, lines.map((line) => line + end).join(""), { mode: 0o600 });
   return path;
 }
 
@@ -100,6 +100,9 @@ test("invalid credential files for NATS are refused at the start, and never quot
   refuses({ natsCa: file("ca", ["hunter2"]) }, /natsCa .*ca does not hold PEM certificates/);
   refuses({ natsCreds: file("bad", ["hunter2"]) }, /natsCreds .*bad does not hold what `nsc generate creds` writes/);
   refuses({ natsNkey: file("bad", ["hunter2"]) }, /natsNkey .*bad does not hold a line with a seed/);
+  const open = file("open", CREDS);
+  chmodSync(open, 0o644);
+  for (const key of ["natsCreds", "natsNkey"]) refuses({ [key]: open }, /open has mode 644/);
 });
 
 test("TLS towards NATS: with a CA, from the first byte, or both", () => {
