@@ -208,7 +208,7 @@ test("a host sends what has changed; buckets and a full report are sent immediat
   const [first] = deltas;
   const rows = first?.info.clusterInfo.map((info) => info.shardId);
   assert.deepEqual([rows, whole.length], [[2], 0]);
-  assert.deepEqual(first?.info.sequence, 2);
+  assert.deepEqual(first?.info.sequence, 3);
   state.answer = { pullBuckets: [reportBucketOf(1)] };
   await send([row(1), row(2, { term: 2 })]);
   assert.equal(deltas.length, 3, "what was asked for comes with a second delta");

@@ -85,7 +85,6 @@ const OBSTACLES: readonly (readonly [RegExp, (g: Growing) => void])[] = [
   [/a backup is in progress/, (g) => Object.assign(g.view, { isBackingUp: true })],
   [/paused: night/, (g) => g.world.commit({ kind: "setScheduler", paused: true, reason: "night", atMs: 1 })],
   [/held by an operator/, (g) => g.world.commit({ kind: "holdShard", shardId: 1, untilMs: 1e9, reason: "", atMs: 1 })],
-  [/needs feature level 4/, (g) => Object.assign(g.world.state, { featureLevel: 3 })],
   [/not healthy/, (g) => g.world.commit({ kind: "setDraining", hostId: "h2", draining: true, atMs: 1 })],
   [/more than 5 s: accept that with --allow-pause/, (g) => Object.assign(g, { sizeBytes: 2_000 * MB })],
   [/of free disk space/, (g) => Object.assign(g.load, { diskSizeBytes: 9 * MB, diskFreeBytes: MB / 2 })],

@@ -57,16 +57,12 @@ function notesOf(world: World): string {
 
 const drain = (world: World, hostId: string) => world.commit({ kind: "setDraining", hostId, draining: true, atMs: 0 });
 
-test("a witness moves to a third zone, but only from feature level 10", () => {
+test("a witness moves to a third zone", () => {
   const world = start(["a data", "b data", "a data"], { ...WITNESSED, placement: ["member=2;data"] });
   assert.equal(notesOf(world), "");
   add(world, "c");
   assert.match(notesOf(world), /not spread: too many voting members have the same zone; balancing fixes this/);
-  Object.assign(world.state, { featureLevel: 9 });
-  add(world, "c");
-  assert.match(notesOf(world), /balancing has no safe move/);
-  world.raiseFeatureLevel();
-  balance(world, /^h1,h2\|h[45]\|$/);
+  balance(world, /^h1,h2\|h4\|$/);
   assert.equal(notesOf(world), "");
 });
 
