@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { readFile, writeFile } from "node:fs/promises";
+import { readFile } from "node:fs/promises";
 import * as path from "node:path";
 import { test } from "node:test";
 import { createRealEnv } from "../../shared/env/real-env.js";
@@ -37,13 +37,11 @@ test("only one process can lock a directory, and the error names that process (P
   await (await lockDirectory(dir)).release();
 });
 
-test("the locking process is also named if version 0.1 wrote the file", async () => {
+test("the locking process is named", async () => {
   const dir = await tempDir();
   const lock = await lockDirectory(dir);
   const locked = (by: string): RegExp => new RegExp(`is used by ${by}$`);
   await assert.rejects(lockDirectory(dir), locked(`process ${process.pid} since 20\\d\\d-[-:.\\dT]+Z`));
-  await writeFile(path.join(dir, "LOCK"), "process 7 since 2025-01-01T00:00:00.000Z\n");
-  await assert.rejects(lockDirectory(dir), locked("process 7 since 2025-01-01T00:00:00.000Z"));
   await lock.release();
 });
 

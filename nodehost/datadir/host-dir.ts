@@ -52,7 +52,7 @@ export interface StoredLevels {
 
 /**
  * The content of host.json. Version 2 adds the feature levels. That version is written only when there are levels to
- * store, because releases before 0.3 refuse it.
+ * store.
  */
 interface IdentityFile extends Partial<StoredLevels> {
   readonly version: 1 | 2;
@@ -112,13 +112,9 @@ async function writeHolder(fd: number): Promise<void> {
   }
 }
 
-/**
- * Describes the lock holder as "process … since …". The lock file normally contains only a process id. If the holder
- * runs Drumline 0.1, the file contains the whole description, which is returned as it is.
- */
+/** Describes the lock holder as "process … since …". The lock file contains its process id. */
 async function holderOf(fd: number): Promise<string> {
   const text = (await promisify(readFile)(fd, "utf8")).trim();
-  if (!/^\d+$/.test(text)) return text;
   return `process ${text} since ${(await promisify(fstat)(fd)).mtime.toISOString()}`;
 }
 
@@ -193,7 +189,7 @@ export async function openIdentityAndFeatureLevels(
   return { identity: { hostId, deploymentId, dataSetId, incarnation }, levels: { featureLevel, levelInForce } };
 }
 
-/** Stores the feature levels. Releases before 0.3 cannot open the directory afterwards. */
+/** Stores the feature levels. A release that does not support them cannot open the directory afterwards. */
 export async function storeFeatureLevels(files: Files, dataDir: string, levels: StoredLevels): Promise<void> {
   await writeIdentity(files, dataDir, { ...(await existingIdentity(files, dataDir)), version: 2, ...levels });
 }

@@ -40,8 +40,7 @@ import type { RegistryFeed } from "../api/registry-feed.js";
 /** Metadata key of forwarded calls. */
 export const FORWARDED_METADATA_KEY = "drumline-forwarded";
 /**
- * Metadata key that marks a forwarded call as carrying the name and role of its caller. Hosts before 0.4 send neither
- * the name nor the role.
+ * Metadata key that marks a forwarded call as carrying the name and role of its caller. Hosts of 0.10 read it.
  */
 export const CARRIES_CALLER_METADATA_KEY = "drumline-for-caller";
 

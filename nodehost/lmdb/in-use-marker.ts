@@ -3,8 +3,7 @@
  * length in bytes tells whether damaged pages may have caused the crash:
  *
  * - Length 0: damaged pages may have caused the crash, so the next start checks the LMDB before opening it.
- * - Length 1: the next start opens the LMDB immediately, and checks it in the background. Versions before 0.7 ignore
- *   the length, and always check first.
+ * - Length 1: the next start opens the LMDB immediately, and checks it in the background.
  *
  * Invariant: if damage crashes one start, the next start finds that damage. To ensure this, the length is 0 in two
  * periods:

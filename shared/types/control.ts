@@ -49,11 +49,11 @@ export interface ClusterInfo {
    * host does not measure them.
    */
   readonly load?: ShardLoad | undefined;
-  /** Set while a running replica is damaged, or does not keep up with its shard. Hosts before 0.4 do not report it. */
+  /** Set while a running replica is damaged, or does not keep up with its shard. */
   readonly trouble?: ApplyTrouble | undefined;
-  /** The shard's phase in a split. Set for every running replica of an object shard, except by hosts before 0.4. */
+  /** The shard's phase in a split. Set for every running replica of an object shard. */
   readonly split?: SplitReport | undefined;
-  /** Set while the replica refuses writes for lack of disk or memory. Hosts before 0.7 do not report it. */
+  /** Set while the replica refuses writes for lack of disk or memory. */
   readonly refusal?: WriteRefusal | undefined;
   /**
    * Set after a crash, until the replica's data on disk has been checked. Until then, the replica leads only if no
@@ -157,11 +157,10 @@ export interface ShardLoad {
    * unknown.
    */
   readonly sizeBytes: number;
-  /** Estimated heap use of one replica. Absent if it uses none, and before version 0.5. */
+  /** Estimated heap use of one replica. Absent if it uses none. */
   readonly heapBytes?: number;
   /**
-   * Number of objects, rows and tasks. Only object shards report `items`, `workBytes` and `copiedBytes`, from version
-   * 0.5 on.
+   * Number of objects, rows and tasks. Only object shards report `items`, `workBytes` and `copiedBytes`.
    */
   readonly items?: number;
   /** Estimated heap use of tasks, messages and stored answers, whether the objects are kept in memory or on disk. */
@@ -169,8 +168,7 @@ export interface ShardLoad {
   /** The part of `workBytes` that a split copies to both new shards. */
   readonly copiedBytes?: number;
   /**
-   * Size of the log entries that a new replica needs after the snapshot. Absent if that is 128 KiB or less, and for
-   * hosts before version 0.9.
+   * Size of the log entries that a new replica needs after the snapshot. Absent if that is 128 KiB or less.
    */
   readonly logBytes?: number;
 }
@@ -198,7 +196,7 @@ export interface MemberProgress {
   /**
    * How long the member has been missing committed entries. A short lag is normal, so reports to masters include this
    * field only if the lag is unusually long. The exception is a new member that had no log entries when its lag began:
-   * any lag of such a member is reported. Hosts before 0.7 do not report it.
+   * any lag of such a member is reported.
    */
   readonly behindMs?: number;
 }
@@ -238,7 +236,7 @@ export interface PeerContact {
 export interface SilentPeer {
   readonly target: Target;
   readonly silentMs: number;
-  /** True if the reporting host also has no connection to the silent host. Hosts before 0.7 do not report it. */
+  /** True if the reporting host also has no connection to the silent host. */
   readonly unreachable?: boolean;
 }
 
@@ -306,9 +304,9 @@ export interface NodeHostInfo {
   /** Time since the start of the host; 0 or undefined if unknown. */
   readonly uptimeMs?: number | undefined;
   readonly load: HostLoad;
-  /** The keyspaces that have a replica on the host. Absent if there are none, or if the host runs version 0.2. */
+  /** The keyspaces that have a replica on the host. Absent if there are none. */
   readonly keyspaces?: readonly KeyspaceReport[];
-  /** When the host's certificate expires. Absent if it has no certificate, and before version 0.4. */
+  /** When the host's certificate expires. Absent if it has no certificate. */
   readonly certificate?: CertificateExpiry;
   /**
    * Warnings about rejected changes of certificate or token files, and about ports that are open without certificates.
@@ -366,13 +364,12 @@ export interface HostLoad {
   /** Percentage of one core. */
   readonly cpuPercent: number;
   /**
-   * Total usable size of the file system, whether free or used by any program. 0 if unknown; version 0.1 does not
-   * report it.
+   * Total usable size of the file system, whether free or used by any program. 0 if unknown.
    */
   readonly diskSizeBytes: number;
   /**
    * Free space on the data directory's disk. Set only if the log is on another disk. In that case, the `disk…` fields
-   * describe the log's disk. Reported from version 0.6 on.
+   * describe the log's disk.
    */
   readonly dataFreeBytes?: number;
   /** Size of the data directory's disk. Set together with `dataFreeBytes`. */
@@ -387,16 +384,15 @@ export interface HostLoad {
   readonly writeMicros?: number;
   /**
    * The heap in use after the last full garbage collection, plus an estimate of how much the shards have grown since.
-   * Absent before version 0.4.
    */
   readonly heapLiveBytes?: number;
-  /** The heap limit. Absent before version 0.4. */
+  /** The heap limit. */
   readonly heapLimitBytes?: number;
-  /** Estimated heap use of the shards. Absent before version 0.5. */
+  /** Estimated heap use of the shards. */
   readonly heapDataBytes?: number;
   /** True if the heap is full, so that the host's in-memory shards accept only deletions. */
   readonly heapFull?: boolean;
-  /** Present while the host gets more calls than it can serve. Hosts before version 0.8 never report it. */
+  /** Present while the host gets more calls than it can serve. */
   readonly overload?: HostOverload;
 }
 
@@ -604,7 +600,7 @@ export interface ReportReply {
    * setting applies.
    */
   readonly snapshotBytesPerSecond?: number;
-  /** The deployment's current feature level; 0 or absent from masters before 0.3. */
+  /** The deployment's current feature level. */
   readonly featureLevel?: number;
 }
 
@@ -691,7 +687,7 @@ export interface RegistryShard {
   readonly slots?: ShardSlots;
   /**
    * Set instead of `slots` if the keyspace was restored from a backup, and has not been promoted to an ordinary
-   * keyspace. Only clients that name that keyspace may use it. Clients of version 0.2 do not see this field.
+   * keyspace. Only clients that name that keyspace may use it.
    */
   readonly copySlots?: ShardSlots;
   /**

@@ -127,7 +127,7 @@ export interface KeyspaceSummary {
   readonly name: string;
   /** The number of shards in the keyspace. */
   readonly shards: number;
-  /** The number of shards that these statistics cover. Hosts of version 0.2 report no statistics. */
+  /** The number of shards that these statistics cover. */
   readonly shardsReported: number;
   readonly objects: number;
   /** Alarms and messages whose last run has thrown. */

@@ -116,8 +116,7 @@ function start(path: string, { tls, logger }: NatsServerOptions, listener: Child
     const [, level = "FTL", text = line] = /^\[\d+\] \[(\w+)\] (.*)$/s.exec(line) ?? [];
     if (text === "Server is ready") listener.ready(undefined);
     if (level === "FTL") listener.failed(new OpError("DL_ERR_INVALID_CONFIG", `${PROGRAM}: ${text}`));
-    // Hosts of Drumline 0.8 and older probe the server and hang up before they connect. The server logs that as a
-    // failed handshake, which is harmless.
+    // A probe of the port hangs up before the handshake. The server logs that as a failure, which is harmless.
     const isNoise = level === "INF" || /TLS handshake error: (EOF|.*reset by peer)/.test(text);
     logger[isNoise ? "debug" : "warn"]({ text }, PROGRAM);
   });

@@ -128,7 +128,7 @@ function noteList(title, notes, names) {
   return h("section", { class: "notes" }, h("h2", {}, title), h("ul", {}, lines));
 }
 
-/** The lines about backups and certificates that need attention, or the others. Masters of 0.3 send none. */
+/** The lines about backups and certificates that need attention, or the others. */
 function protection({ backup, certificates, names }, needsAttention) {
   const shown = Object.entries({ Backups: backup, Certificates: certificates }).filter(
     ([, summary]) => summary?.needsAttention === needsAttention,

@@ -285,7 +285,7 @@ export interface CertificateStatus {
   /** The CA that expires first, among the CAs that have signed these certificates. */
   readonly ca: CertificateEnd;
   /**
-   * The masters and hosts that have not reported their certificate, because they are silent or older than version 0.4.
+   * The masters and hosts that have not reported their certificate, because they are silent.
    */
   readonly unknown: readonly string[];
 }
@@ -343,18 +343,17 @@ export interface DetailedStatus extends MastersStatus {
   readonly spares: readonly { readonly raftAddress: string; readonly state: string }[];
   /** Describes what the replacement of a master is waiting for, for example when a spare master takes over. */
   readonly replacement: string;
-  /** The status of the backups. Masters before version 0.4 do not report it. */
+  /** The status of the backups. */
   readonly backup?: BackupStatus | undefined;
   /**
    * Messages about refused changes to certificate or token files, and about ports that are open without certificates.
    */
   readonly accessNotes?: readonly string[];
-  /** When the certificates expire. Absent if the deployment uses none, or if the master is older than version 0.4. */
+  /** When the certificates expire. Absent if the deployment uses none. */
   readonly certificates?: CertificateStatus | undefined;
   /**
    * Statistics about the objects of each keyspace. The statistics cover only the `shardsReported` shards that have
-   * reported, which may be fewer than `shards`. For example, hosts of version 0.2 report no such figures, and the
-   * overdue report of a silent host is not counted.
+   * reported, which may be fewer than `shards`. For example, the overdue report of a silent host is not counted.
    */
   readonly keyspaces: readonly {
     readonly name: string;
