@@ -8,7 +8,12 @@ import { type ClusterRun, type ClusterSpec, shrinkCluster } from "./cluster-shri
 import { drawLog } from "./log-diagram.js";
 
 export interface ClusterSimulator {
-  readonly name: "hosts" | "objects" | "system" | `system-${"splits" | "lasting" | "moves" | "load"}` | "balance";
+  readonly name:
+    | "hosts"
+    | "objects"
+    | "system"
+    | `system-${"splits" | "lasting" | "moves" | "load" | "ordinary" | "overload"}`
+    | "balance";
   readonly about: string;
   readonly faults: readonly string[];
   /** Length of a run with faults. */

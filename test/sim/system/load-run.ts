@@ -37,6 +37,8 @@ import { type Charge, costlyKv, defineJournal, tagOf } from "./load-apps.js";
 import { drawOptions, type SystemOptions } from "./options.js";
 import { SystemRun } from "./seeded-run.js";
 
+const FINAL_READ_MS = 600_000;
+
 /** `command` and `query` call objects. The others call a custom state machine; `session` proposes within a session. */
 export type CallKind = "command" | "query" | "propose" | "session" | "read";
 
@@ -207,10 +209,12 @@ export class LoadRun extends SystemRun {
     await this.settle();
     await this.#waitUntilHealthy();
     const readFinal = async (key: string): Promise<void> => {
-      this.#finalContent.set(key, await this.#read(key, "", { timeoutMs: 60_000 }));
+      // The hosts may still be applying a backlog of minutes.
+      this.#finalContent.set(key, await this.#read(key, "", { timeoutMs: FINAL_READ_MS }));
     };
     await this.system.world.until(
       Promise.all([...new Set(this.#history.operations.map(({ key }) => key))].map(readFinal)),
+      FINAL_READ_MS,
     );
     for (const problem of this.#history.problems(this.#finalContent)) this.fail(`C1: ${problem}`);
     const { problem } = this.result();
