@@ -3,7 +3,10 @@
  * anything is opened.
  */
 import assert from "node:assert/strict";
-import { existsSync, writeFileSync } from "node:fs";
+import { once } from "node:events";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { createSecureServer } from "node:http2";
+import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { after, type TestContext, test } from "node:test";
 import { connect } from "node:tls";
@@ -164,4 +167,24 @@ test("invalid files are refused before anything is created", async () => {
   );
   await refuses({ mutualTls: { ...mutualTls, certFile: "nowhere.crt" } }, /certFile nowhere.crt cannot be read/);
   await refuses({ tokenFile }, /mutualTls is undefined, expected certificates beside tokenFile/);
+});
+
+test("a client sends nothing to a server whose certificate has the role of a caller", async (t) => {
+  const { certFile, keyFile } = ca.issue("reader", { subject: "/OU=drumline-read/CN=reader" });
+  let requests = 0;
+  const server = createSecureServer({ cert: readFileSync(certFile), key: readFileSync(keyFile) }, (_, response) => {
+    requests++;
+    response.end();
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const client = new HostClient(`127.0.0.1:${(server.address() as AddressInfo).port}`, {
+    tls: { caFile },
+    token: TOKEN,
+  });
+  t.after(() => {
+    client.close();
+    server.close();
+  });
+  await assert.rejects(client.info(), /a caller's, not a host's/);
+  assert.equal(requests, 0);
 });

@@ -7,7 +7,7 @@ import { type ClientEnv, createPureJsEnv, REAL_CLIENT_ENV } from "../env/plain-e
 import { OpError } from "../errors.js";
 import { isUnixSocketAddress, parseHostPort } from "../input/host-port.js";
 import type { OptionNames } from "../input/option-names.js";
-import { type Certificates, type ClientCertificateFiles, openCertificates } from "../tls/index.js";
+import { type Certificates, type ClientCertificateFiles, limitingUnitOf, openCertificates } from "../tls/index.js";
 import { GrpcCertificates } from "./grpc-certificates.js";
 import { OptionCheck } from "./option-check.js";
 import type { ApiNetwork, CallsDuplex } from "./port.js";
@@ -116,7 +116,11 @@ export class Access {
     const provider = new GrpcCertificates(certificates);
     const identity = certificates.current.pem.cert === undefined ? null : provider;
     const secure = experimental.createCertificateProviderChannelCredentials(provider, identity, {
-      checkServerIdentity: (_name, shown) => (this.#checkHostName ? checkServerIdentity(host, shown) : undefined),
+      checkServerIdentity: (_name, shown) => {
+        if (limitingUnitOf(shown) !== undefined)
+          return new Error("the server's certificate is a caller's, not a host's");
+        return this.#checkHostName ? checkServerIdentity(host, shown) : undefined;
+      },
     });
     const options = isIP(host) === 0 ? {} : { "grpc.ssl_target_name_override": NO_NAME };
     const isByCertificate = identity !== null && this.#token === undefined;
