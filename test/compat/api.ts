@@ -1,8 +1,7 @@
 /**
  * Compares two reports of `deploy/build/gen-api.mjs --whole`: would a program written for the old interface compile and run
  * with the new one? Types that programs pass in may accept more values than before; types that programs receive may
- * have more members, kinds and codes. Everything else is a difference. With `protectMocks`, new members must also be
- * optional, because mocks and wrappers construct the types that other programs only receive.
+ * have more members, kinds and codes. Everything else is a difference.
  */
 import ts from "typescript";
 
@@ -14,11 +13,6 @@ interface Api {
   readonly entries: ReadonlyMap<string, ReadonlySet<string>>;
   /** Types by name; the static side of a class is `static Name`. */
   readonly types: ReadonlyMap<string, ts.TypeNode>;
-}
-
-export interface CompareOptions {
-  /** Reports every new required member, except those of classes and constants, which only the package constructs. */
-  readonly protectMocks?: boolean;
 }
 
 interface Signature {
@@ -78,22 +72,20 @@ export function parseApi(report: string): Api {
 }
 
 /** Returns what an old program would lose, one line each: `ReplicaConfig.electionTicks is removed`. */
-export function compareApis(old: Api, now: Api, options: CompareOptions = {}): string[] {
-  return new Comparison(old, now, options).run();
+export function compareApis(old: Api, now: Api): string[] {
+  return new Comparison(old, now).run();
 }
 
 class Comparison {
   readonly #old: Api;
   readonly #now: Api;
-  readonly #protectMocks: boolean;
   /** Named types already compared, once per direction. */
   readonly #done = new Set<string>();
   readonly #found = new Set<string>();
   /** New required members that programs would have to add, by the named type that contains them. */
   readonly #demanded: [type: string, line: string][] = [];
 
-  constructor(old: Api, now: Api, { protectMocks = false }: CompareOptions) {
-    this.#protectMocks = protectMocks;
+  constructor(old: Api, now: Api) {
     this.#old = old;
     this.#now = now;
   }
@@ -238,16 +230,8 @@ class Comparison {
     }
     for (const [name, { optional }] of to) {
       if (optional || from.has(name)) continue;
-      const line = `${at.where}.${name} is required`;
-      if (this.#protectMocks && !this.#isClassOrConstant(old, at.type)) this.#found.add(line);
-      else if (at.way === "given") this.#demanded.push([at.type, line]);
+      if (at.way === "given") this.#demanded.push([at.type, `${at.where}.${name} is required`]);
     }
-  }
-
-  /** False for a type that is nested in the declaration of `name`, such as the result of a method. */
-  #isClassOrConstant(type: ts.TypeNode, name: string): boolean {
-    const { types } = this.#old;
-    return types.get(name) === type && (name.startsWith("static ") || types.has(`static ${name}`));
   }
 
   #members(old: Member, now: Member, at: Place): void {

@@ -94,7 +94,7 @@ export function defineBank(objects: Objects) {
   return { Box: defineBox(objects), Till, Wallet };
 }
 
-/** An object that uses everything which needs feature level 3. Releases without effects cannot load it. */
+/** An object that uses everything which needs feature level 3. */
 export function defineClerk({ defineObject }: Objects) {
   return defineObject("clerk", {
     initial: () => ({ seen: [] as string[] }),
@@ -117,8 +117,7 @@ export function writeBankModule(directory: string, objectsUrl: string): string {
     `import * as objects from ${JSON.stringify(objectsUrl)};`,
     `import { defineBank, defineClerk } from ${JSON.stringify(import.meta.url)};`,
     "export const { Box, Till, Wallet } = defineBank(objects);",
-    // Collections came with the same release as effects.
-    'export const Clerk = "collection" in objects ? defineClerk(objects) : undefined;',
+    "export const Clerk = defineClerk(objects);",
   ];
   const path = join(directory, `${BANK}.mjs`);
   mkdirSync(directory, { recursive: true });

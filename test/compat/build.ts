@@ -3,7 +3,6 @@
  * package.
  */
 import { execFile } from "node:child_process";
-import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
@@ -18,11 +17,6 @@ export type Client = typeof import("../../shared/client/index.js");
 /** URL of an export of the package in `home`, such as `drumline/client`. Throws if it has no such export. */
 export function exportUrl(home: string, name: string): string {
   return pathToFileURL(createRequire(join(home, "package.json")).resolve(name)).href;
-}
-
-/** False for releases before 0.2. */
-export function hasObjects(home: string): boolean {
-  return "./objects" in JSON.parse(readFileSync(join(home, "package.json"), "utf8")).exports;
 }
 
 export class Build {

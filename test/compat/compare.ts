@@ -1,5 +1,5 @@
 /** Compares two records of record.mjs. Anything removed, narrowed or changed is a difference; additions are not. */
-import { type CompareOptions, compareApis, parseApi } from "./api.js";
+import { compareApis, parseApi } from "./api.js";
 
 /** Names with their properties, in the format of record.mjs. */
 type Table = Readonly<Record<string, string>>;
@@ -24,7 +24,7 @@ const TABLES = {
 } as const;
 
 /** Returns one line for everything that a program or a user would lose. */
-export function compareSurfaces(old: Surface, now: Surface, options?: CompareOptions): string[] {
+export function compareSurfaces(old: Surface, now: Surface): string[] {
   const found = Object.entries(TABLES).flatMap(([part, fits]) => {
     const [from, to]: Table[] = [old[part as keyof typeof TABLES], now[part as keyof typeof TABLES]];
     return Object.entries(from ?? {}).flatMap(([name, form]) => {
@@ -33,7 +33,7 @@ export function compareSurfaces(old: Surface, now: Surface, options?: CompareOpt
       return fits(form, other) ? [] : [`${name} is ${JSON.stringify(other)}, was ${JSON.stringify(form)}`];
     });
   });
-  const apis = compareApis(parseApi(old.api.join("\n")), parseApi(now.api.join("\n")), options);
+  const apis = compareApis(parseApi(old.api.join("\n")), parseApi(now.api.join("\n")));
   return [...found, ...newDemands(old.commands, now.commands), ...apis];
 }
 

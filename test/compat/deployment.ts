@@ -27,9 +27,7 @@ const STOP_LIMIT_MS = 60_000;
 
 export const MASTERS = ["m1", "m2", "m3"] as const;
 export const HOSTS = ["h1", "h2", "h3"] as const;
-/** Further hosts, which run only with `withSpares`. */
-export const SPARES = ["h4", "h5"] as const;
-export type Name = (typeof MASTERS | typeof HOSTS | typeof SPARES)[number];
+export type Name = (typeof MASTERS | typeof HOSTS)[number];
 
 export function isHost(name: Name): boolean {
   return name.startsWith("h");
@@ -44,7 +42,6 @@ export interface HostSetup {
   /** Paths of further modules, which a host reads at each start. */
   readonly modules?: readonly string[];
   readonly nodeFlags?: readonly string[];
-  readonly withSpares?: boolean;
 }
 
 export class MixedDeployment {
@@ -74,7 +71,7 @@ export class MixedDeployment {
     limit: Deadline,
     setup: HostSetup = {},
   ): Promise<MixedDeployment> {
-    const names = [...MASTERS, ...HOSTS, ...(setup.withSpares === true ? SPARES : [])];
+    const names = [...MASTERS, ...HOSTS];
     const bases = await freePortTriples(names.length);
     const ports = new Map(names.map((name, i) => [name, bases[i] ?? 0]));
     const started: { deployment?: MixedDeployment } = {};
@@ -182,10 +179,16 @@ export class MixedDeployment {
   }
 
   /** Starts this build on the directory of the process; resolves when its log contains the text. */
-  async awaitRefusal(name: Name, program: string, text: string): Promise<void> {
+  async awaitRefusal(name: Name, program: string, text: RegExp): Promise<void> {
     await this.#stop(name);
-    const { logPath } = this.#startProcess(name, program);
-    await this.#limit.until(`${name} says ${text}`, () => readFileSync(logPath, "utf8").includes(text), POLL);
+    this.#startProcess(name, program);
+    await this.awaitLog([name], text);
+  }
+
+  /** Resolves when one of these processes has logged the text since its last start. */
+  async awaitLog(names: readonly Name[], text: RegExp): Promise<void> {
+    const says = (name: Name) => text.test(readFileSync(this.#running.get(name)?.logPath ?? "", "utf8"));
+    await this.#limit.until(`${names.join(" or ")} says ${text}`, () => names.some(says), POLL);
   }
 
   /** Waits until every master reaches the others and knows a leader, all hosts are up, and all shards are healthy. */

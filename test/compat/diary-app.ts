@@ -23,11 +23,6 @@ interface State {
   events: string[];
 }
 
-/** False for releases before 0.4. */
-export function canRunDiary(objects: Objects): boolean {
-  return "GiveUp" in objects;
-}
-
 export function defineDiary({ defineObject, collection, GiveUp }: Objects, version: DiaryVersion, line: Line) {
   const own = (amount: number, from: number): number => (from < version ? amount * 100 : amount);
   const migrateRow = (row: Expense, from: number): Expense => ({ ...row, amount: own(row.amount, from) });

@@ -17,11 +17,6 @@ export interface Line {
 /** `plain` succeeds also while the line is down. */
 export type Manner = "plain" | "failing" | "hanging";
 
-/** False for releases before 0.3. */
-export function canRunOffice(objects: Objects): boolean {
-  return "collection" in objects;
-}
-
 function defineRegistry({ defineObject }: Objects) {
   return defineObject("registry", {
     initial: () => ({ isClosed: false, stamps: 0, effectIds: new Set<string>() }),

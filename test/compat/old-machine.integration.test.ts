@@ -1,8 +1,13 @@
-/** The object state machines of recent releases and of this build apply the same entries, with any cache size. */
+/**
+ * The object state machines of the releases and of this build apply the same entries alike, with any cache size. The
+ * previous release runs beside this build, and `<release>/machine.json.gz` has the answers of each release from 0.3 on.
+ */
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
+import { gunzipSync } from "node:zlib";
 import { ObjectMachine } from "../../nodehost/objects/state/machine.js";
 import { SnapshotFrameParser } from "../../nodehost/objects/state/snapshot.js";
 import { TableCache } from "../../nodehost/objects/table/slot-cache.js";
@@ -10,23 +15,27 @@ import { findAcrossShards } from "../../shared/objects/find.js";
 import { all, boxOf, DataModel, type Subject } from "../kit/data-model.js";
 import { ObjectShards, snapshotOf } from "../kit/object-shards.js";
 import { seedsOf } from "../kit/volume.js";
-import { oldBuild, PEERS } from "./old-build.js";
+import { oldBuild, PREVIOUS_LEVEL } from "./old-build.js";
+import { recordingFolder, releasesWith } from "./pack.js";
 
-/** The machines of older releases need `giveWay`. */
-const OLD_OPTIONS: object = { giveWay: async (): Promise<void> => {} };
-/** The newest release of each feature level from 5 on. */
-const COMPARED = PEERS.filter(
-  ({ featureLevel }, at) => featureLevel >= 5 && featureLevel !== PEERS[at + 1]?.featureLevel,
+const RECORDING = "machine.json.gz";
+
+/** Entries at the release's highest feature level, with what its machine answered. Bytes are in Base64. */
+interface RecordedRound {
+  readonly entries: readonly { index: number; cmd: string; value: number; data: string }[];
+  readonly hash: string;
+  /** Every fourth round has one. */
+  readonly snapshot?: string;
+}
+
+const CURRENT_MACHINES = [0, 4_000].map(
+  (bytes) => () => new ObjectMachine(2, new Map(), { cache: new TableCache(bytes) }),
 );
 
-async function loadMachines(release: string): Promise<(() => ObjectMachine)[]> {
-  const file = join((await oldBuild(release)).home, "dist/nodehost/objects/state/machine.js");
+async function loadMachines(): Promise<(() => ObjectMachine)[]> {
+  const file = join((await oldBuild()).home, "dist/nodehost/objects/state/machine.js");
   const { ObjectMachine: OldMachine }: { ObjectMachine: typeof ObjectMachine } = await import(pathToFileURL(file).href);
-  return [
-    () => new OldMachine(2, new Map(), OLD_OPTIONS),
-    () => new ObjectMachine(2, new Map(), { cache: new TableCache(0) }),
-    () => new ObjectMachine(2, new Map(), { cache: new TableCache(4_000) }),
-  ];
+  return [() => new OldMachine(2, new Map()), ...CURRENT_MACHINES];
 }
 
 async function* streamOf(chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Array> {
@@ -48,13 +57,36 @@ function framesOf(chunks: readonly Uint8Array[]): unknown {
   return { head: all.toString("hex", 0, 4 + all.readUInt32LE(0)), objects: objects.sort(), others };
 }
 
-const CASES = COMPARED.flatMap((peer) => [...seedsOf(3, 40)].map((seed) => ({ ...peer, seed })));
+for (const release of releasesWith(RECORDING)) {
+  test(`${release}: its entries give its results, hashes and frames, also after each of its snapshots`, async () => {
+    const text = gunzipSync(readFileSync(join(recordingFolder(release), RECORDING))).toString();
+    const { rounds }: { rounds: readonly RecordedRound[] } = JSON.parse(text);
+    const machines = CURRENT_MACHINES.map((make) => make());
+    for (const { entries, hash, snapshot } of rounds) {
+      const chunks = snapshot === undefined ? undefined : [Buffer.from(snapshot, "base64")];
+      for (const machine of machines) {
+        for (const { index, cmd, value, data } of entries) {
+          const [result] = machine.update([{ index, cmd: Buffer.from(cmd, "base64") }]);
+          assert.deepEqual([result?.value, Buffer.from(result?.data ?? []).toString("base64")], [value, data]);
+        }
+        assert.equal(await machine.getHash(), hash);
+        if (chunks !== undefined) assert.deepEqual(framesOf(await snapshotOf(machine)), framesOf(chunks));
+      }
+      if (chunks === undefined) continue;
+      for (const restored of CURRENT_MACHINES.map((make) => make())) {
+        await restored.recoverFromSnapshot(streamOf(chunks), new AbortController().signal);
+        assert.equal(await restored.getHash(), hash);
+        machines.push(restored);
+      }
+    }
+  });
+}
 
-for (const { release, featureLevel, seed } of CASES) {
-  test(`${release} and this build give the same results, hashes and frames, and restore each other's snapshots: seed ${seed}`, async (t) => {
+for (const seed of seedsOf(3, 40)) {
+  test(`the previous release and this build give the same results, hashes and frames, and restore each other's snapshots: seed ${seed}`, async (t) => {
     const shards = new ObjectShards([boxOf(1)]);
-    shards.level = featureLevel;
-    const machines = await loadMachines(release);
+    shards.level = PREVIOUS_LEVEL;
+    const machines = await loadMachines();
     const leader = shards.machine();
     let followers = machines.map((make) => make());
     const update = leader.update.bind(leader);

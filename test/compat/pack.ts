@@ -1,11 +1,20 @@
 /** Reads and writes the archives of a recording: one `<directory>.tar.gz` per directory, in test/compat/<release>. */
 import { execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
-import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { gunzipSync, gzipSync } from "node:zlib";
 import { ROOT } from "../repo/scan.js";
-import { PEERS } from "./old-build.js";
 import type { Recording } from "./recording.js";
 
 const DESCRIPTION = "recording.json.gz";
@@ -16,23 +25,50 @@ export function recordingFolder(release: string): string {
   return join(ROOT, "test", "compat", release);
 }
 
-/** Names of all recorded releases. */
-export function releases(): string[] {
-  const folder = join(ROOT, "test", "compat");
-  return readdirSync(folder).filter((name) => existsSync(join(folder, name, "package.tgz")));
+/** The commits of all releases, oldest first: 0.1, 0.2 and so on. */
+const RELEASES = [
+  ...["7bd38e7", "d0943532", "ef507d80", "fceb3eff", "5b8cd093"],
+  ...["75b19900", "5fc49092", "74d273cd", "99555bc6", "2698ab05"],
+] as const;
+
+/** The releases whose folder has this file or folder, oldest first. */
+export function releasesWith(part: string): string[] {
+  const found = RELEASES.filter((release) => existsSync(join(recordingFolder(release), part)));
+  if (found.length === 0) throw new Error(`no release has recorded ${part}`);
+  return found;
 }
 
-/** Names of the releases that have recorded data. A release that adds no stored form has none. */
+/** The releases that have recorded a whole deployment. */
 export function recordings(): string[] {
-  return releases().filter((release) => existsSync(join(recordingFolder(release), DESCRIPTION)));
+  return releasesWith(DESCRIPTION);
 }
 
-/** The last release that has recorded data. The gate opens only this recording, and the full run all. */
-export function newestRecording(): string {
-  const recorded = recordings();
-  const newest = PEERS.findLast(({ release }) => recorded.includes(release));
-  if (newest === undefined) throw new Error("no release of the upgrade window has a recording");
-  return newest.release;
+/** The gate opens only this deployment, of 0.5: it has every kind of data, and is below the lowest feature level of peers. */
+export const GATE_RECORDING = "5b8cd093";
+
+/**
+ * Writes `<release>/<part>/<name>.tar.gz` for each name, from a directory that `record` fills. Fails if the folder
+ * exists, because a recording is never replaced.
+ */
+export async function recordPart<Name extends string>(
+  { release, part, names }: { readonly release: string; readonly part: string; readonly names: readonly Name[] },
+  record: (directory: string, name: Name) => Promise<void>,
+): Promise<void> {
+  const top = mkdtempSync(join(tmpdir(), "drumline-record-"));
+  process.once("exit", () => rmSync(top, { recursive: true, force: true }));
+  for (const name of names) {
+    mkdirSync(join(top, name));
+    await record(join(top, name), name);
+  }
+  const folder = join(recordingFolder(release), part);
+  mkdirSync(folder);
+  blankReserves(top);
+  for (const name of names) packDirectory(top, { name, folder });
+}
+
+/** Unpacks the content of `<release>/<part>/<name>.tar.gz` into the directory `to`. */
+export function unpackPart(release: string, path: `${string}/${string}`, to: string): void {
+  execFileSync("tar", ["-xzf", join(recordingFolder(release), `${path}${ENDING}`), "-C", to, "--strip-components=1"]);
 }
 
 export function packDirectory(top: string, { name, folder }: { readonly name: string; readonly folder: string }): void {
@@ -43,9 +79,9 @@ export function packDirectory(top: string, { name, folder }: { readonly name: st
 
 /** The file `reserve` of a data directory only holds space. Its random bytes would make each archive 4 MB larger. */
 export function blankReserves(top: string): void {
-  for (const name of readdirSync(top)) {
-    const path = join(top, name, "reserve");
-    if (existsSync(path)) writeFileSync(path, Buffer.alloc(statSync(path).size));
+  for (const name of readdirSync(top, { recursive: true, encoding: "utf8" })) {
+    const path = join(top, name);
+    if (name.endsWith("/reserve")) writeFileSync(path, Buffer.alloc(statSync(path).size));
   }
 }
 

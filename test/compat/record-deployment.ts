@@ -18,10 +18,10 @@ import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 import type { HostClient } from "../../shared/client/index.js";
 import { eventually } from "../kit/wait.js";
 import { type Objects, writeBankModule } from "./bank-app.js";
-import { Build, exportUrl, hasObjects } from "./build.js";
-import { canRunDiary, writeDiaryModule } from "./diary-app.js";
+import { Build, exportUrl } from "./build.js";
+import { writeDiaryModule } from "./diary-app.js";
 import { app as notesApp } from "./notes-app.js";
-import { canRunOffice, writeOfficeModule } from "./office-app.js";
+import { writeOfficeModule } from "./office-app.js";
 import { blankReserves, digestsOf, packDirectory, recordingFolder, writeRecording } from "./pack.js";
 import { apiOf, HOSTS, MASTERS, NATS, OBJECTS_PORT, PORT, RESTORED, raftOf, takePlaces } from "./places.js";
 import { DiaryRecorder } from "./record-diary.js";
@@ -60,45 +60,36 @@ async function main([home = "", release = ""]: readonly string[]): Promise<void>
     await startMasters(build);
     const deploymentId = (await build.command<{ deploymentId: number }>("status")).deploymentId;
     await startByHand(build, { top, deploymentId });
-    const objectsUrl = hasObjects(home) ? exportUrl(home, "drumline/objects") : undefined;
-    const objects: Objects | undefined = objectsUrl === undefined ? undefined : await import(objectsUrl);
-    const hasOffice = objects !== undefined && canRunOffice(objects);
-    const hasDiary = objects !== undefined && canRunDiary(objects);
-    const writers = [
-      writeBankModule,
-      ...(hasOffice ? [writeOfficeModule] : []),
-      ...(hasDiary ? [writeDiaryModule] : []),
-    ];
-    const modules = objectsUrl === undefined ? [] : writers.map((writeModule) => writeModule(top, objectsUrl));
+    const objectsUrl = exportUrl(home, "drumline/objects");
+    const objects: Objects = await import(objectsUrl);
+    const modules = [writeBankModule, writeOfficeModule, writeDiaryModule].map((write) => write(top, objectsUrl));
     await startHosts(build, modules);
     const clients = HOSTS.map((machine) => new build.client.HostClient(apiOf(machine)));
     const made = { build, top, clients };
     const shards = await createShards(build);
-    const diary = hasDiary ? new DiaryRecorder({ ...made, objects }) : undefined;
-    if (diary !== undefined && objectsUrl !== undefined) {
-      await diary.begin();
-      await build.stopAll("host");
-      writeDiaryModule(top, objectsUrl, 2);
-      await startHosts(build, modules);
-      await allHealthy(build);
-      await diary.grow();
-    }
+    const diary = new DiaryRecorder({ ...made, objects });
+    await diary.begin();
+    await build.stopAll("host");
+    writeDiaryModule(top, objectsUrl, 2);
+    await startHosts(build, modules);
+    await allHealthy(build);
+    await diary.grow();
     const { written, proposals } = await write(clients, shards);
-    const recorder = objects && (await ObjectsRecorder.create({ ...made, objects }));
-    const office = hasOffice ? new OfficeRecorder({ ...made, objects }) : undefined;
-    await office?.begin();
+    const recorder = await ObjectsRecorder.create({ ...made, objects });
+    const office = new OfficeRecorder({ ...made, objects });
+    await office.begin();
     await changeMembers(build);
     await runAdminCommands(build);
     await build.command("scheduler", "pause", "--reason", "recorded");
-    const offices = await office?.finish();
-    const diaries = await diary?.finish();
+    const offices = await office.finish();
+    const diaries = await diary.finish();
     // Late, because the answers that it leaves expire after five minutes.
-    await recorder?.write();
+    await recorder.write();
     const exports = await exportAll(made, deploymentId);
     const hosts = await readHostReports(made, written);
     const masters = await build.answers();
     await build.stopAll("master");
-    const recordedObjects = await recorder?.finish();
+    const recordedObjects = await recorder.finish();
     for (const client of clients) client.close();
     await build.stopAll();
     const restored = await restoreMaster(made, exports[0]?.directory ?? "");
@@ -191,7 +182,7 @@ async function startHosts(build: Build, modules: readonly string[]): Promise<voi
   say("hosts");
   const flags = (i: number): string[] => ["--label", `zone=${"abc"[i]}`, "--label", `machine=m${i + 1}`];
   const forObjects = modules.flatMap((path) => ["--app-module", path]);
-  if (modules.length > 0) forObjects.push("--objects-port", `${OBJECTS_PORT}`);
+  forObjects.push("--objects-port", `${OBJECTS_PORT}`);
   await Promise.all(
     HOSTS.map((machine, i) => {
       const name = `host-${i + 1}`;

@@ -1,7 +1,7 @@
 /**
  * Records everything that a checkout offers to programs and users: exports, gRPC calls, commands, settings, error
  * codes, metrics. The record of a released commit is test/compat/<commit>/surface.json; surface.integration.test.ts compares the
- * product with all of them.
+ * product with that of the previous release.
  *
  *   node test/compat/record.mjs <checkout> <file>  writes the record of a built checkout: once per release
  *   node test/compat/record.mjs <checkout>         prints it

@@ -12,7 +12,7 @@ import { eventually, HANG_MS } from "../kit/wait.js";
 import { ROOT } from "../repo/scan.js";
 import { Build } from "./build.js";
 import { DIARY, type Diary, type DiaryVersion } from "./diary-app.js";
-import { newestRecording, readRecording, recordings } from "./pack.js";
+import { GATE_RECORDING, readRecording, recordings } from "./pack.js";
 import { apiOf, HOSTS, MASTERS, NEEDS_PLACES } from "./places.js";
 import { dayOf, diariesOf } from "./record-diary.js";
 import type { RecordedDiary } from "./recording.js";
@@ -69,7 +69,7 @@ async function checkWorkEnds(drumline: ObjectClient, { effectIds, replaced }: Re
   assert.deepEqual(await drumline.object<Diary>(DIARY, replaced.key).events(), []);
 }
 
-for (const release of volume([newestRecording()], recordings())) {
+for (const release of volume([GATE_RECORDING], recordings())) {
   const { diaries } = readRecording(release);
   if (diaries === undefined) continue;
 

@@ -1,7 +1,7 @@
 /** The current build continues the change logs, cursors, revisions and archives that a release wrote. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Readable } from "node:stream";
 import { type TestContext, test } from "node:test";
@@ -14,11 +14,10 @@ import { HANG_MS } from "../kit/wait.js";
 import { ROOT } from "../repo/scan.js";
 import { defineCart, type FeedAnswers, FeedCommands, feedFolder, STORAGES } from "./feed-recording.js";
 import { formsBelow } from "./forms.js";
-import { releases } from "./pack.js";
+import { releasesWith } from "./pack.js";
 
 const Cart = defineCart(objects);
-const RECORDED = releases().filter((release) => existsSync(feedFolder(release)));
-assert.ok(RECORDED.length > 0);
+const RECORDED = releasesWith("feed");
 
 const byKey = (records: readonly objects.ObjectRecord[]) => records.toSorted((a, b) => a.key.localeCompare(b.key));
 

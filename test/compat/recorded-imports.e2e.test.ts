@@ -1,7 +1,7 @@
 /** The current build finishes an import that a release began, and the work that its corrections kept. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { existsSync, readFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { open } from "../../deploy/server/index.js";
@@ -21,10 +21,9 @@ import {
   RING_INPUT,
   RING_KEYS,
 } from "./import-recording.js";
-import { releases } from "./pack.js";
+import { releasesWith } from "./pack.js";
 
-const RECORDED = releases().filter((release) => existsSync(importsFolder(release)));
-assert.ok(RECORDED.length > 0);
+const RECORDED = releasesWith("imports");
 
 async function unpackImports(release: string, storage: string): Promise<string> {
   const top = await tempDir();

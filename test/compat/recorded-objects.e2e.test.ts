@@ -24,8 +24,8 @@ import { eventually, HANG_MS } from "../kit/wait.js";
 import { ROOT } from "../repo/scan.js";
 import { type Bank, everyValue, FUNDS } from "./bank-app.js";
 import { Build } from "./build.js";
-import { oldBuild, PEERS } from "./old-build.js";
-import { newestRecording, readRecording, recordings } from "./pack.js";
+import { oldBuild } from "./old-build.js";
+import { GATE_RECORDING, readRecording, recordings } from "./pack.js";
 import { apiOf, HOSTS, MASTERS, NEEDS_PLACES, raftOf } from "./places.js";
 import type { RecordedObjects, RecordedPayment } from "./recording.js";
 import { asExportedBy, DIRECTORIES, importAll, open, type Reopened } from "./reopened.js";
@@ -95,7 +95,7 @@ async function start(reopened: Reopened, top: string, keyspace: string) {
   return { hosts, drumline: await reopened.keep(connect(HOSTS.map(apiOf), { keyspace, ...LONG_TIMEOUT })) };
 }
 
-for (const release of volume([newestRecording()], recordings())) {
+for (const release of volume([GATE_RECORDING], recordings())) {
   const recorded = readRecording(release).objects;
   if (recorded === undefined) continue;
   const { keyspace, shardIds, payer, waiting, failing } = recorded;
@@ -148,12 +148,13 @@ for (const release of volume([newestRecording()], recordings())) {
     assert.deepEqual(await exportOf(later, release), expected);
 
     await reopened.close();
-    const { NodeHost: OldHost } = await (await oldBuild(release)).library();
+    const { NodeHost: OldHost } = await (await oldBuild()).library();
     const opening = OldHost.open({ raftAddress: raftOf(HOSTS[0] ?? ""), dataDir: join(top, "host-1") });
-    const closing = opening.then((host) => host.close());
-    // Rollback becomes impossible only if the level has risen.
-    if (PEERS.some((peer) => peer.release === release && peer.featureLevel === FEATURE_LEVEL_MAX)) await closing;
-    else await assert.rejects(closing, { code: "DL_ERR_VERSION" });
+    // The level has risen, so the previous release must not open the directory.
+    await assert.rejects(
+      opening.then((host) => host.close()),
+      { code: "DL_ERR_VERSION" },
+    );
   });
 
   test(`${release}: the object shards of the backup continue on another host`, NEEDS_PLACES, async (t) => {

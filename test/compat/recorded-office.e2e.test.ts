@@ -13,7 +13,7 @@ import { eventually, HANG_MS } from "../kit/wait.js";
 import { ROOT } from "../repo/scan.js";
 import { Build } from "./build.js";
 import { OFFICE, type Office } from "./office-app.js";
-import { newestRecording, readRecording, recordings } from "./pack.js";
+import { GATE_RECORDING, readRecording, recordings } from "./pack.js";
 import { apiOf, HOSTS, MASTERS, NEEDS_PLACES } from "./places.js";
 import type { RecordedOffice, RecordedOffices } from "./recording.js";
 import { asExportedBy, DIRECTORIES, open } from "./reopened.js";
@@ -66,7 +66,7 @@ async function checkWorkEnds(drumline: ObjectClient, { desks }: RecordedOffices)
   assert.deepEqual(highest, { key: "imported-1", value: 102 });
 }
 
-for (const release of volume([newestRecording()], recordings())) {
+for (const release of volume([GATE_RECORDING], recordings())) {
   const { offices } = readRecording(release);
   if (offices === undefined) continue;
 

@@ -36,7 +36,7 @@ import { Build } from "./build.js";
 import { DIARY } from "./diary-app.js";
 import { blocksOf } from "./forms.js";
 import { OFFICE } from "./office-app.js";
-import { newestRecording, readRecording, recordings, unpack } from "./pack.js";
+import { GATE_RECORDING, readRecording, recordings, unpack } from "./pack.js";
 import { HOSTS, MASTERS, NEEDS_PLACES, RESTORED } from "./places.js";
 import type { RecordedAnswers, RecordedHost, RecordedShard, Recording } from "./recording.js";
 import { DIRECTORIES, importAll, open } from "./reopened.js";
@@ -142,7 +142,7 @@ async function checkAnswers(top: string, masters: readonly Master[], recorded: R
   assert.deepEqual(lasting({ ...answers, events }), lasting(recorded));
 }
 
-for (const release of volume([newestRecording()], recordings())) {
+for (const release of volume([GATE_RECORDING], recordings())) {
   test(`${release}: the deployment opens completely, and continues`, NEEDS_PLACES, async (t) => {
     const { recording, top, reopened } = await open(t, release, DIRECTORIES);
     const opened = recording.hosts.map(async (recorded) => {
@@ -201,7 +201,7 @@ function stateBytes(view: MasterStateView): Uint8Array {
   return Buffer.concat([...encodeMasterSnapshot(view)]);
 }
 
-for (const release of volume([newestRecording()], recordings())) {
+for (const release of volume([GATE_RECORDING], recordings())) {
   test(`${release}: exports and the backup are imported with all their data`, NEEDS_PLACES, async (t) => {
     const { recording, top, reopened } = await open(t, release, ["backup", "exports"]);
     const ofShards = recording.exports.filter(({ shardId }) => shardId !== 0);

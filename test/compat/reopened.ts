@@ -12,7 +12,7 @@ import { type App, exportedIds, importSnapshot, NodeHost } from "../../nodehost/
 import * as objects from "../../nodehost/objects.js";
 import { SimBroker } from "../../nodehost/testkit/bus/sim-broker.js";
 import type { Bus } from "../../shared/bus/index.js";
-import { HostClient } from "../../shared/client/index.js";
+import { HostClient, MasterClient } from "../../shared/client/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { createSteadyEnv, steadyNow } from "../kit/steady.js";
 import { tempDir } from "../kit/temp.js";
@@ -42,6 +42,7 @@ export class Reopened {
   readonly #close: (() => Promise<unknown>)[] = [];
   #clockOffsetMs = 0;
   #buses = 0;
+  #control: MasterClient | undefined;
 
   /** With objects the wall clock continues at the end of the recording, because their answers and alarms have times. */
   constructor({
@@ -137,7 +138,14 @@ export class Reopened {
     return client;
   }
 
+  get control(): MasterClient {
+    this.#control ??= new MasterClient(MASTERS.map(apiOf));
+    return this.#control;
+  }
+
   async close(): Promise<void> {
+    this.#control?.close();
+    this.#control = undefined;
     await Promise.all(this.#close.splice(0).map((step) => step()));
   }
 }

@@ -9,7 +9,7 @@ import { test } from "node:test";
 import { tempDir } from "../kit/temp.js";
 import { volume } from "../kit/volume.js";
 import { formsBelow } from "./forms.js";
-import { newestRecording, readRecording, recordings, unpack } from "./pack.js";
+import { GATE_RECORDING, readRecording, recordings, unpack } from "./pack.js";
 
 const OF_01 = {
   backup: [
@@ -125,9 +125,10 @@ const FORMS: Readonly<Record<string, Readonly<Record<string, readonly string[]>>
   ef507d80: OF_03,
   fceb3eff: OF_04,
   "5b8cd093": OF_05,
+  "2698ab05": OF_05,
 };
 
-for (const release of volume([newestRecording()], recordings())) {
+for (const release of volume([GATE_RECORDING], recordings())) {
   test(`${release}: the recording has every stored form`, async () => {
     const top = await tempDir();
     unpack(release, top);

@@ -1,151 +1,59 @@
 /**
- * Servers from before the upgrade window meet the current build. They are refused with instructions for upgrading, and
- * are not harmed: their deployment keeps working, a rollback stays possible, and an upgrade with all processes stopped
- * succeeds.
+ * Servers that are older than the previous release meet the current build. They are refused with instructions for
+ * upgrading, and are not harmed: their deployment keeps working, a rollback stays possible, and an upgrade with all
+ * processes stopped succeeds.
  */
 import assert from "node:assert/strict";
-import { join } from "node:path";
-import { type TestContext, test } from "node:test";
-import { freePortTriples } from "../../deploy/cli/local/ports.js";
-import * as admin from "../../master/api/index.js";
-import { deriveDetectorTiming } from "../../master/detect/index.js";
-import * as masters from "../../master/loop/index.js";
-import { KvClient, kvApp } from "../../nodehost/apps/index.js";
-import * as library from "../../nodehost/index.js";
-import { SimBroker } from "../../nodehost/testkit/bus/sim-broker.js";
-import { MasterClient, ShardClient } from "../../shared/client/index.js";
-import { silentLogger } from "../../shared/env/env.js";
-import { encodeShardOperationCall } from "../../shared/objects/operations.js";
-import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
-import { createSteadyEnv } from "../kit/steady.js";
-import { tempDir } from "../kit/temp.js";
-import { eventually, HANG_MS } from "../kit/wait.js";
-import { oldBuild, PEERS } from "./old-build.js";
-import { releases } from "./pack.js";
+import { test } from "node:test";
+import { ShardClient } from "../../shared/client/index.js";
+import { FEATURE_LEVEL_MAX, PEER_FEATURE_LEVEL_MIN } from "../../shared/types/features.js";
+import { limitOf, MAIN } from "../kit/end-to-end.js";
+import { HOSTS, MASTERS, MixedDeployment } from "./deployment.js";
+import { outdatedBuild } from "./old-build.js";
+import { Writers } from "./writers.js";
 
-const TIMING = deriveDetectorTiming(4_000);
-const SETTINGS = { electionTicks: 10, heartbeatTicks: 1, snapshotEntries: 100, compactionOverhead: 10 };
-const LONG_TIMEOUT = { timeoutMs: HANG_MS };
-const WAYS_OUT = /upgrade one release at a time, or stop all processes and start them with 0\.\d+/;
-const MACHINES = [0, 1, 2];
-const TODAY = { library, masters, admin };
+const WAYS_FORWARD =
+  /runs version 0\.9\.0, .*upgrade all processes to 0\.10 first, or stop all processes and start them/;
+const INSTALL = /install version 0\.10 or later/;
 
-/** Three machines in this process, each with a master and a host of one build. */
-class Machines {
-  /** The warnings of each process since its start, by the name of its directory. */
-  readonly warnings = new Map<string, string>();
-  readonly faults: unknown[] = [];
-  readonly hosts: library.NodeHost[] = [];
-  readonly #broker = new SimBroker({ env: createSteadyEnv() });
-  readonly #opened: { close(): unknown }[][] = MACHINES.map(() => []);
-  #dir = "";
-  #ports: number[] = [];
-  #starts = 0;
+test("servers of 0.9 are refused with instructions for upgrading, and their directories stay usable", async (t) => {
+  const [limit, { main: old }, writers] = [limitOf(t), await outdatedBuild(), new Writers()];
+  const deployment = await MixedDeployment.start(t, old, limit);
+  const { control } = deployment;
+  const awaitLevel = (level: number) =>
+    limit.until(`level ${level}`, async () => (await control.status()).featureLevel === level);
+  await awaitLevel(9);
+  const shardId = await limit.until("a shard", () => control.createShard({ key: "only", app: "kv" }));
+  await deployment.awaitShards();
+  const client = new ShardClient(async () => deployment.hostAddresses);
+  t.after(() => writers.stop().finally(() => client.close()));
+  await writers.start(client, shardId);
 
-  static async open(t: TestContext): Promise<Machines> {
-    const machines = new Machines();
-    // Hooks run in order, and a host whose directory is removed ends with an error.
-    t.after(() => machines.stopAll());
-    machines.#dir = await tempDir();
-    machines.#ports = await freePortTriples(2 * MACHINES.length);
-    return machines;
+  for (const [name, ...others] of [HOSTS, MASTERS]) {
+    writers.phase = `${name} too early`;
+    await deployment.awaitRefusal(name, MAIN, WAYS_FORWARD);
+    await deployment.awaitLog(others, WAYS_FORWARD);
+    await writers.awaitAnswers(limit);
+    await deployment.replace(name, old);
+    await writers.awaitAnswers(limit);
   }
+  assert.equal((await control.status()).featureLevel, 9);
 
-  get masterAddresses(): string[] {
-    return MACHINES.map((number) => this.#addresses(number).apiAddress);
-  }
+  writers.phase = "h3 left behind";
+  const upgraded = [...MASTERS, "h1", "h2"] as const;
+  await Promise.all(upgraded.map((name) => deployment.kill(name)));
+  await Promise.all(upgraded.map((name) => deployment.crash(name, MAIN)));
+  await awaitLevel(PEER_FEATURE_LEVEL_MIN);
+  await limit.until("status names the way forward", async () => INSTALL.test(await deployment.run(MAIN, "status")));
+  await deployment.awaitLog(["h3"], INSTALL);
+  await writers.awaitAnswers(limit);
+  await deployment.crash("h3", old);
+  assert.equal(deployment.storedLevel("h3"), 9);
 
-  async start(number: number, build: typeof TODAY): Promise<void> {
-    await this.#stop(number);
-    const opened = this.#opened[number] ?? assert.fail();
-    const members = MACHINES.map((i) => ({ replicaId: i + 1, ...this.#addresses(i) }));
-    const { raftAddress, apiAddress: address } = this.#addresses(number);
-    const { env, bus, ...ofMaster } = this.#process(`master-${number}`, opened);
-    const master = await build.masters.Master.open({ ...ofMaster, env, bus, raftAddress, members, timing: TIMING });
-    opened.push(master);
-    opened.push(await build.admin.startAdminService({ env, master, address, version: "", settings: SETTINGS }));
-
-    const { bus: nats, ...ofHost } = this.#process(`host-${number}`, opened);
-    const link = { nats, reportIntervalMs: TIMING.reportIntervalMs, peerSilenceMs: TIMING.peerEvidenceMs };
-    const place = { ...this.#addresses(MACHINES.length + number), labels: { machine: `m${number}` } };
-    const host = await build.library.NodeHost.open({ ...ofHost, ...place, apps: [kvApp()], master: link });
-    this.hosts[number] = host;
-    opened.push(host);
-  }
-
-  async stopAll(): Promise<void> {
-    await Promise.all(MACHINES.map((number) => this.#stop(number)));
-  }
-
-  async #stop(number: number): Promise<void> {
-    for (const one of this.#opened[number]?.splice(0).reverse() ?? []) await one.close();
-  }
-
-  #addresses(index: number) {
-    const port = this.#ports[index] ?? 0;
-    return { raftAddress: `127.0.0.1:${port}`, apiAddress: `127.0.0.1:${port + 1}` };
-  }
-
-  #process(name: string, opened: { close(): unknown }[]) {
-    this.warnings.set(name, "");
-    const warn = (fields: object): void => {
-      this.warnings.set(name, `${this.warnings.get(name)}${JSON.stringify(fields)}\n`);
-    };
-    const logger = { ...silentLogger, warn, child: () => logger };
-    const bus = this.#broker.createBus(`process-${++this.#starts}`);
-    opened.push(bus);
-    const onFatal = (error: unknown): void => void this.faults.push(error);
-    const env = { ...createSteadyEnv(), logger };
-    return { env, bus, onFatal, deploymentId: 7, rttMs: 20, dataDir: join(this.#dir, name) };
-  }
-}
-
-for (const release of releases().filter((one) => !PEERS.some((peer) => peer.release === one))) {
-  test(`servers of ${release} are refused with instructions for upgrading, and are not harmed`, async (t) => {
-    const build = await oldBuild(release);
-    const old = { library: await build.library(), masters: await build.masters(), admin: await build.admin() };
-    const machines = await Machines.open(t);
-    for (const number of MACHINES) await machines.start(number, old);
-    const control = new MasterClient(machines.masterAddresses);
-    t.after(() => control.close());
-    await eventually("a shard", () => control.createShard({ key: "only", app: "kv" }));
-    const addresses = machines.hosts.map(({ apiAddress }) => apiAddress);
-    const shards = new (await build.client()).ShardClient(async () => addresses);
-    t.after(() => shards.close());
-    const kv = new KvClient(shards, 1);
-    const written: string[] = [];
-    /** Resolves when these hosts have applied a new write. */
-    const write = async (key: string, numbers: readonly number[]): Promise<void> => {
-      await eventually(`${key} is written`, () => kv.put(key, key).then(() => true));
-      written.push(key);
-      const applied = (number: number): number => machines.hosts[number]?.getShardInfo(1).applied ?? 0;
-      const index = await eventually("the replicas run", () => Math.max(...numbers.map(applied)));
-      await eventually(`the hosts have ${key}`, () => numbers.every((number) => applied(number) >= index));
-    };
-    await write("before", MACHINES);
-
-    const newClient = new ShardClient(async () => addresses);
-    t.after(() => newClient.close());
-    const refusal = { code: "DL_ERR_VERSION", outcome: "rejected", message: WAYS_OUT };
-    await assert.rejects(newClient.callObject(encodeShardOperationCall(1, "status", undefined), LONG_TIMEOUT), refusal);
-
-    await machines.start(2, TODAY);
-    const isTold = (name: string): boolean => WAYS_OUT.test(machines.warnings.get(name) ?? "");
-    await eventually("both sides say why", () =>
-      ["host", "master"].every((kind) => isTold(`${kind}-2`) && (isTold(`${kind}-0`) || isTold(`${kind}-1`))),
-    );
-    const applied = machines.hosts[0]?.getShardInfo(1).applied ?? 0;
-    await write("beside the new machine", [0, 1]);
-    assert.ok((machines.hosts[2]?.getShardInfo(1).applied ?? 0) <= applied, "the new host gets no entry");
-
-    await machines.start(2, old);
-    await write("after going back", MACHINES);
-
-    await machines.stopAll();
-    for (const number of MACHINES) await machines.start(number, TODAY);
-    await eventually("the level rises", async () => (await control.status()).featureLevel === FEATURE_LEVEL_MAX);
-    await write("after the upgrade", MACHINES);
-    for (const key of written) assert.equal(Buffer.from((await kv.get(key, LONG_TIMEOUT)) ?? []).toString(), key);
-    assert.deepEqual(machines.faults, []);
-  });
-}
+  writers.phase = "all upgraded";
+  await deployment.restart("h3", MAIN);
+  await awaitLevel(FEATURE_LEVEL_MAX);
+  await deployment.kill("h1");
+  await writers.awaitAnswers(limit);
+  await writers.stopAndCheck(client);
+});

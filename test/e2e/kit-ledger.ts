@@ -26,11 +26,28 @@ export function byRegion(keys: readonly string[]): { key: string; value: number 
     .sort((a, b) => a.value - b.value);
 }
 
+interface AcceptedOrder {
+  readonly key: string;
+  readonly euros: number;
+}
+
+/** The orders of an earlier run, by name, and the requests that the provider got in it. */
+interface EarlierOrders {
+  readonly accepted: readonly (readonly [string, AcceptedOrder])[];
+  readonly charges: readonly Charge[];
+}
+
 export class Orders {
   /** Every request that the provider has got, also those that it has refused. */
-  readonly charges: Charge[] = [];
-  readonly #accepted = new Map<string, { readonly key: string; readonly euros: number }>();
-  #count = 0;
+  readonly charges: Charge[];
+  readonly #accepted: Map<string, AcceptedOrder>;
+  #count: number;
+
+  constructor({ accepted, charges }: EarlierOrders = { accepted: [], charges: [] }) {
+    this.charges = [...charges];
+    this.#accepted = new Map(accepted);
+    this.#count = accepted.length;
+  }
 
   get size(): number {
     return this.#accepted.size;

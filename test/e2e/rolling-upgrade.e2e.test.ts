@@ -1,19 +1,17 @@
 /**
- * A rolling upgrade from each release of the window, in the documented order and under load: every host, then every
- * master, one at a time and each on its own directory. Before the last master is upgraded, one host and one master
- * return to the old build. Clients and commands of both builds must work with processes of both, and in the end those of
- * every release with the new processes.
+ * A rolling upgrade from the previous release, in the documented order and under load: every host, then every master,
+ * one at a time and each on its own directory. A paused scheduler holds the feature level, so that processes can return
+ * to the old build after all have been upgraded. Clients and commands of both builds must work with processes of both.
  */
 import assert from "node:assert/strict";
-import { type TestContext, test } from "node:test";
+import { test } from "node:test";
 import { HostInfoFetcher, waitAndCompareReplicaHashes } from "../../deploy/cli/demo/demo-verify.js";
 import { encodeKvCommand, encodeKvText, KvStatus } from "../../nodehost/apps/index.js";
 import { VERSION } from "../../nodehost/index.js";
 import { HostClient, ShardClient, ShardRegistry } from "../../shared/client/index.js";
 import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
-import { HOSTS, isHost, MixedDeployment, type Name } from "../compat/deployment.js";
-import { oldBuild, PEERS } from "../compat/old-build.js";
-import { releases } from "../compat/pack.js";
+import { HOSTS, isHost, MASTERS, MixedDeployment, type Name } from "../compat/deployment.js";
+import { oldBuild, PREVIOUS_LEVEL, PREVIOUS_VERSION } from "../compat/old-build.js";
 import { Writers } from "../compat/writers.js";
 import { awaitFullReplication, limitOf, MAIN } from "../kit/end-to-end.js";
 import { volume } from "../kit/volume.js";
@@ -24,14 +22,9 @@ interface Host {
   readonly version: string;
 }
 
-for (const peer of volume(PEERS.slice(-1), [...PEERS])) {
-  test(`hosts and masters of ${peer.release} are upgraded one by one, and back, while clients write`, (t) =>
-    upgrade(t, peer));
-}
-
-async function upgrade(t: TestContext, from: (typeof PEERS)[number]): Promise<void> {
+test("hosts and masters are upgraded one by one, and back, while clients write", async (t) => {
   const limit = limitOf(t);
-  const old = await oldBuild(from.release);
+  const old = await oldBuild();
   const deployment = await MixedDeployment.start(t, old.main, limit);
   const today = MAIN;
   const { hostAddresses } = deployment;
@@ -44,7 +37,7 @@ async function upgrade(t: TestContext, from: (typeof PEERS)[number]): Promise<vo
 
   const writers = new Writers();
   const clients: ShardClient[] = [];
-  for (const library of [{ ShardClient, ShardRegistry }, await (await oldBuild()).client()]) {
+  for (const library of [{ ShardClient, ShardRegistry }, await old.client()]) {
     const registry = await library.ShardRegistry.open(hostAddresses);
     const client = new library.ShardClient(registry);
     t.after(() => client.close());
@@ -84,28 +77,27 @@ async function upgrade(t: TestContext, from: (typeof PEERS)[number]): Promise<vo
     await writers.awaitAnswers(limit);
     t.diagnostic(`${writers.phase} in ${Math.round(performance.now() - startMs)} ms`);
   };
+  await deployment.run(old.main, "scheduler pause --reason upgrade");
   for (const name of ["h1", "h2"] as const) await replace(name, today);
   const { hosts }: { hosts: Host[] } = JSON.parse(await deployment.run(today, "host list --json"));
   const versions = new Map(hosts.map(({ apiAddress, version }) => [apiAddress, version]));
   const builds = hostAddresses.map((address) => versions.get(address));
-  assert.deepEqual(builds, [VERSION, VERSION, from.version], "host list tells which hosts are done");
-  for (const name of ["h3", "m1", "m2"] as const) await replace(name, today);
-  for (const name of ["h1", "m1"] as const) await replace(name, old.main);
-  for (const name of ["h1", "m1"] as const) await replace(name, today);
+  assert.deepEqual(builds, [VERSION, VERSION, PREVIOUS_VERSION], "host list tells which hosts are done");
+  for (const name of ["h3", ...MASTERS] as const) await replace(name, today);
+  const returning = volume<readonly Name[]>(["m1", "h1"], [...MASTERS, ...HOSTS]);
+  for (const name of returning) await replace(name, old.main);
+  for (const name of returning.toReversed()) await replace(name, today);
   const level = async (): Promise<number> => JSON.parse(await deployment.run(today, "status --json")).featureLevel;
-  assert.equal(await level(), from.featureLevel, "a master of the old build is left");
-  // `useHosts` needs leaders that stay, and the masters balance them soon after the last restart of a host. The hold
-  // begins one step early, because it does not stop a transfer that is already requested.
+  assert.equal(await level(), PREVIOUS_LEVEL, "the scheduler is paused");
+  // `useHosts` needs leaders that stay, and the masters would balance them.
   for (const shardId of shardIds) await deployment.run(today, `shard hold ${shardId} --for 1h --reason test`);
-  await replace("m3", today);
+  await deployment.run(today, "scheduler resume");
   await limit.until("the feature level rises", async () => (await level()) === FEATURE_LEVEL_MAX);
+  await writers.awaitAnswers(limit);
 
   await writers.stop();
-  for (const release of releases()) {
-    const { main, client } = await oldBuild(release);
-    await useCommand(deployment, main, "kv");
-    await useHosts((await client()).HostClient, hostAddresses, shardIds);
-  }
+  await useCommand(deployment, old.main, "kv");
+  await useHosts((await old.client()).HostClient, hostAddresses, shardIds);
   await writers.stopAndCheck(...clients);
   const problems: string[] = [];
   const problem = (text: string): void => void problems.push(text);
@@ -120,10 +112,8 @@ async function upgrade(t: TestContext, from: (typeof PEERS)[number]): Promise<vo
   assert.ok(equal, problems.join("; "));
   const unknown = writers.history.filter(({ output }) => output === undefined).length;
   t.diagnostic(`${writers.history.length} operations, ${unknown} unknown`);
-  // Rollback becomes impossible only if the level has risen.
-  if (from.featureLevel < FEATURE_LEVEL_MAX) await deployment.awaitRefusal("m1", old.main, "DL_ERR_VERSION");
-  else await deployment.replace("m1", old.main);
-}
+  await deployment.awaitRefusal("m1", old.main, /DL_ERR_VERSION/);
+});
 
 /** Runs the everyday commands of a build: creates a shard, writes to it and reads. Resolves to the shard's id. */
 async function useCommand(deployment: MixedDeployment, program: string, app: string): Promise<number> {

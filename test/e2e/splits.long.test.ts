@@ -1,5 +1,5 @@
 /**
- * A bank goes from 1 shard in one process to 12 on four hosts, while clients of this version and of 0.3 call, watch and
+ * A bank goes from 1 shard in one process to 12 on four hosts, while clients of this version and of 0.10 call, watch and
  * follow it. A host and the leading master are killed during splits. The clients have long timeouts, so no call may
  * fail.
  */
@@ -24,7 +24,7 @@ import type { Account } from "./kit-split-app.js";
 
 const MAIN = fileURLToPath(new URL("../../deploy/cli/main.js", import.meta.url));
 const KEYS = Array.from({ length: 36 }, (_, i) => `account ${i}`).sort();
-/** Each has its own accounts. Every second one is of version 0.3. */
+/** Each has its own accounts. Every second one is of the previous release. */
 const TELLERS = 4;
 const TELLER_PAUSE_MS = 120;
 const POLL_MS = 50;
@@ -207,13 +207,8 @@ class Bank {
   }
 
   async #list(): Promise<void> {
-    const [present, old] = this.#clients;
     while (this.#isOpen) {
-      assert.deepEqual((await all(present.keys("account"))).sort(), KEYS);
-      const listed = await all(old.keys("account")).catch((error: unknown) => {
-        assert.equal(Object(error).code, "DL_ERR_INVALID_OPERATION", String(error));
-      });
-      if (listed !== undefined) assert.deepEqual(listed.sort(), KEYS);
+      for (const client of this.#clients) assert.deepEqual((await all(client.keys("account"))).sort(), KEYS);
       await pause(4 * TELLER_PAUSE_MS);
     }
   }
@@ -229,8 +224,7 @@ async function listAcross(present: ObjectClient, old: ObjectClient, split: () =>
   const beginAll = (client: ObjectClient) => Promise.all([begin(client.keys("account")), begin(client.export())]);
   const [ours, theirs] = [await beginAll(present), await beginAll(old)];
   await split();
-  for (const end of ours) assert.deepEqual(await end(), KEYS);
-  for (const end of theirs) await assert.rejects(end(), { code: "DL_ERR_INVALID_OPERATION", message: /was split/ });
+  for (const end of [...ours, ...theirs]) assert.deepEqual(await end(), KEYS);
 }
 
 async function killDuringSplits(machines: Machines): Promise<void> {
@@ -264,10 +258,7 @@ async function story(t: TestContext, machines: Machines): Promise<void> {
     return client;
   };
   await machines.startAlone();
-  const [present, old] = [
-    await connected(connect),
-    await connected((await (await oldBuild("ef507d80")).objects()).connect),
-  ];
+  const [present, old] = [await connected(connect), await connected((await (await oldBuild()).objects()).connect)];
   const bank = new Bank(present, old);
   await bank.openAccounts();
   const readers = KEYS.slice(0, 8).map((key, at) => {

@@ -1,11 +1,10 @@
 /**
- * A rolling upgrade of objects from each release of the upgrade window. Clients of every release with objects and of
- * the current build pay from wallets to tills all the time, so that every payment is a command and a message between
- * shards. Those from 0.3 on also use rows, timers, effects and replies on disk. The feature level must wait for the
- * last process, which here is a host.
+ * A rolling upgrade of objects from the previous release. Clients of both builds pay from wallets to tills all the time,
+ * so that every payment is a command and a message between shards. They also use rows, timers, effects and replies on
+ * disk. The feature level must wait for the last process, which here is a host.
  */
 import assert from "node:assert/strict";
-import { type TestContext, test } from "node:test";
+import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import type { Deadline } from "../../deploy/cli/local/deadline.js";
 import * as objectsOfToday from "../../nodehost/objects.js";
@@ -13,9 +12,8 @@ import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import { BANK, type Bank, everyValue, FUNDS } from "../compat/bank-app.js";
 import { MixedDeployment, type Name } from "../compat/deployment.js";
 import { DeskWorker } from "../compat/desk-worker.js";
-import { canRunOffice, OFFICE } from "../compat/office-app.js";
-import { oldBuild, PEERS } from "../compat/old-build.js";
-import { releases } from "../compat/pack.js";
+import { OFFICE } from "../compat/office-app.js";
+import { oldBuild, PREVIOUS_LEVEL } from "../compat/old-build.js";
 import { limitOf, MAIN } from "../kit/end-to-end.js";
 
 /** Pause between two payments of a payer, because starting processes needs the processors. */
@@ -80,29 +78,19 @@ async function shareValues(clients: readonly objectsOfToday.ObjectClient[], key:
   }
 }
 
-for (const peer of PEERS) {
-  test(`objects of ${peer.release} are upgraded one process at a time, and back, while clients pay`, (t) =>
-    upgrade(t, peer));
-}
-
-async function upgrade(t: TestContext, from: (typeof PEERS)[number]): Promise<void> {
-  const raisesLevel = from.featureLevel < FEATURE_LEVEL_MAX;
+test("objects are upgraded one process at a time, and back, while clients pay", async (t) => {
   const limit = limitOf(t);
-  const old = await oldBuild(from.release);
+  const old = await oldBuild();
   const deployment = await MixedDeployment.start(t, old.main, limit, { withBank: true, withOffice: true });
   const json = async (program: string, words: string) => JSON.parse(await deployment.run(program, `${words} --json`));
   await limit.until("a keyspace", () => json(old.main, `keyspace create main --app ${BANK} --shards 4`));
   await json(old.main, `keyspace create ${OFFICE} --app ${OFFICE} --shards 2 --storage disk`);
   const clients: objectsOfToday.ObjectClient[] = [];
   const workers: DeskWorker[] = [];
-  const withObjects = releases().filter((release) => release !== "7bd38e7");
-  const released = await Promise.all(withObjects.map(async (release) => (await oldBuild(release)).objects()));
-  for (const objects of [...released, objectsOfToday]) {
-    const { connect } = objects;
+  for (const { connect } of [await old.objects(), objectsOfToday]) {
     const client = await connect(deployment.hostAddresses, LONG_TIMEOUT);
     t.after(() => client.close());
     clients.push(client);
-    if (!canRunOffice(objects)) continue;
     const office = await connect(deployment.hostAddresses, { ...LONG_TIMEOUT, keyspace: OFFICE });
     t.after(() => office.close());
     workers.push(new DeskWorker(office, `desk-${workers.length}`, limit));
@@ -123,18 +111,17 @@ async function upgrade(t: TestContext, from: (typeof PEERS)[number]): Promise<vo
   await shareValues(clients, "mixed");
   await replace("h1", MAIN);
   const { featureLevel, featureLevelNotes } = await json(MAIN, "status");
-  assert.equal(before, from.featureLevel);
+  assert.equal(before, PREVIOUS_LEVEL);
   assert.equal(featureLevel, before, "a host of the release is left");
   assert.deepEqual(
     featureLevelNotes.map((note: string) => note.split(": ")[0]),
-    raisesLevel ? [deployment.raftAddress("h3")] : [],
+    [deployment.raftAddress("h3")],
   );
   await replace("h3", MAIN);
   await limit.until("the level rises", async () => (await json(old.main, "status")).featureLevel === FEATURE_LEVEL_MAX);
   await limit.until("the hosts have stored it", () => deployment.storedLevel("h1") === FEATURE_LEVEL_MAX);
   await shareValues(clients, "after");
-  if (raisesLevel) await deployment.awaitRefusal("h1", old.main, "DL_ERR_VERSION");
-  else await replace("h1", old.main);
+  await deployment.awaitRefusal("h1", old.main, /DL_ERR_VERSION/);
   for (const payer of payers) await payer.awaitPayments(limit);
 
   for (const payer of payers) await payer.stop();
@@ -152,4 +139,4 @@ async function upgrade(t: TestContext, from: (typeof PEERS)[number]): Promise<vo
   );
   assert.equal(ofRelease, ofToday);
   t.diagnostic(`${payers.reduce((all, payer) => all + payer.payments, 0)} payments`);
-}
+});

@@ -1,11 +1,11 @@
-/** Patching an encoded state gives the bytes that each release gets by decoding, changing and encoding it. */
+/** Patching an encoded state gives the bytes that this release and the previous one get by decoding, changing and encoding it. */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import * as valueModule from "../../../shared/objects/value.js";
 import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
-import { oldBuild, PEERS } from "../../../test/compat/old-build.js";
+import { oldBuild } from "../../../test/compat/old-build.js";
 import { Command } from "../../../test/kit/drafts/program.js";
 import { fc } from "../../../test/kit/fast-check.js";
 import { FIRST_SEED, volume } from "../../../test/kit/volume.js";
@@ -18,15 +18,13 @@ const { Draft } = draftModule;
 const { copyValue, isPlain, ValueReader, ValueWriter } = valueModule;
 const CURRENT = { ...draftModule, ...valueModule };
 
-async function codecOf(release: string): Promise<typeof CURRENT> {
-  const { home } = await oldBuild(release);
+async function previousCodec(): Promise<typeof CURRENT> {
+  const { home } = await oldBuild();
   const load = (path: string) => import(pathToFileURL(join(home, "dist", path)).href);
-  const old = { ...(await load("nodehost/objects/state/draft.js")), ...(await load("shared/objects/value.js")) };
-  // Releases up to 0.8 export the exact encoding as `EXACT`.
-  return { EXACT_ENCODING: old.EXACT, ...old };
+  return { ...(await load("nodehost/objects/state/draft.js")), ...(await load("shared/objects/value.js")) };
 }
 
-const codecs = [CURRENT, ...(await Promise.all(PEERS.map(({ release }) => codecOf(release))))];
+const codecs = [CURRENT, await previousCodec()];
 
 function changesOf(
   state: valueModule.PlainObjectOrArray,
@@ -53,7 +51,7 @@ function compare(
   return true;
 }
 
-test("random changes give identical bytes on both paths, with the encoder of each release", () => {
+test("random changes give identical bytes on both paths, with the encoders of both releases", () => {
   const runs = volume(3_000, 100_000);
   let patched = 0;
   for (let seed = FIRST_SEED; seed < FIRST_SEED + runs; seed++) {

@@ -4,7 +4,6 @@ import { copyFileSync, writeFileSync } from "node:fs";
 import { type TestContext, test } from "node:test";
 import { open } from "../../../deploy/server/index.js";
 import * as today from "../../../nodehost/objects.js";
-import { oldBuild } from "../../../test/compat/old-build.js";
 import { TestCa } from "../../../test/kit/certificates.js";
 import { pageOf, RawPage, userOf, webServer } from "../../../test/kit/pages.js";
 import { tempDir } from "../../../test/kit/temp.js";
@@ -154,17 +153,6 @@ test("exists knows of stored objects only, and is authorized like keys", async (
   }
   await assert.rejects(drumline.exists(Closed, "a"), { code: "DL_ERR_NOT_AUTHORIZED", message: /refuses keys of ""/ });
   await assert.rejects(drumline.exists("kart", "a"), /there is no object "kart"/);
-});
-
-test("hosts of version 0.4 answer exists, and are too old for its caller", async (t) => {
-  const old = await oldBuild("fceb3eff");
-  const objects = [defineCart(await old.objects())];
-  const hosts = await (await old.server()).open({ objects, data: await tempDir(), shards: 1, timeoutMs: HANG_MS });
-  t.after(() => hosts.close());
-  const drumline = await today.connect(hosts.addresses.api, { timeoutMs: HANG_MS });
-  t.after(() => drumline.close());
-  assert.equal(await drumline.exists(Cart, "ann"), false);
-  await assert.rejects(drumline.exists(Cart, "ann", { caller: "ann" }), { code: "DL_ERR_VERSION" });
 });
 
 test("a browser client that never confirms its answers is rejected, and other users are not", async (t) => {

@@ -6,7 +6,6 @@ import assert from "node:assert/strict";
 import { after, type TestContext, test } from "node:test";
 import { open } from "../../../deploy/server/index.js";
 import * as today from "../../../nodehost/objects.js";
-import { oldBuild } from "../../../test/compat/old-build.js";
 import { collect, pageOf, userOf, webServer } from "../../../test/kit/pages.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
@@ -216,20 +215,4 @@ test("only reads for browser clients may ask who is authorized, and for a bounde
   const call = encodeShardOperationCall(shardId, "follow", request(both));
   await assert.rejects(shards.callObject(call, { timeoutMs: HANG_MS }), /only a web server/);
   await assert.rejects(createServerRouteForUser("owner", shards, HANG_MS).call(call), /only a web server/);
-});
-
-test("a web server of version 0.3 gets no shared stream, so its browser clients get only their own rows", async (t) => {
-  const old = await (await (await oldBuild("ef507d80")).objects()).connect(drumline.addresses.api, {
-    timeoutMs: HANG_MS,
-  });
-  t.after(() => old.close());
-  const { owner, follow, log } = await roomOf(t, "old", ["ann", "bob"], { server: old });
-  const ann = follow("ann");
-  await reach("welcome", [ann]);
-  const bob = follow("bob");
-  await reach("welcome", [bob]);
-  await owner.kick(["bob"], "secret");
-  await reach("secret", [ann]);
-  assert.deepEqual([await endOf(bob), textsOf(bob)], [REFUSED, ["welcome"]]);
-  assert.match(log.join(), /only on a web server of version 0\.4/);
 });

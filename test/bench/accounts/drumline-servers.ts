@@ -1,5 +1,4 @@
 /** A deployment as the command starts it with default settings: a broker, a master and three hosts. */
-import { existsSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { createRequire } from "node:module";
 import { join } from "node:path";
@@ -50,9 +49,8 @@ export function drumline(name: string, home: string, shards?: number | "auto"): 
 
 /** The command would give its servers these variables. Here it cannot, because each has an IPC channel to this process. */
 export function serverVariablesOf(home: string): Record<string, string> {
-  // Releases up to 0.8 have no folder `launcher`.
-  const file = ["launcher", ""].map((folder) => join(home, "deploy", folder, "young-generation.cjs")).find(existsSync);
-  return (file !== undefined ? createRequire(file)(file).serverVariables() : undefined) ?? {};
+  const file = join(home, "deploy", "launcher", "young-generation.cjs");
+  return createRequire(file)(file).serverVariables() ?? {};
 }
 
 /**

@@ -1,6 +1,6 @@
 /**
- * What the programs of releases share. A program prints one line for each thing that it tries, and run-program.ts
- * compares the lines between builds. So a line must not contain times, ids, ports or the wording of a message.
+ * What the programs share. A program prints one line for each thing that it tries, and programs.long.test.ts compares
+ * the lines between builds. So a line must not contain times, ids, ports or the wording of a message.
  */
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -16,7 +16,7 @@ const DRUMLINE = join(HOME, "deploy", "drumline.cjs");
 /** A time limit that a busy machine does not reach. */
 export const PATIENT = { timeoutMs: 240_000 };
 
-export const bytes = (value) => new TextEncoder().encode(value);
+const bytes = (value) => new TextEncoder().encode(value);
 export const text = (value) => new TextDecoder().decode(value);
 
 function print(what, value) {
@@ -39,18 +39,6 @@ export async function fails(what, action) {
     return;
   }
   throw new Error(`${what} did not fail`);
-}
-
-/** Repeats a call while it is refused for a temporary reason, such as an election. */
-export async function patiently(call) {
-  for (;;) {
-    try {
-      return await call();
-    } catch (error) {
-      if (error.retryable !== true || error.outcome !== "rejected") throw error;
-      await pause(50);
-    }
-  }
 }
 
 /** Resolves to the first result that is neither an error nor falsy. */
@@ -85,12 +73,6 @@ export function journal(updateMs = 0) {
   };
 }
 
-/** Starts a shard whose only member is this host. */
-export async function startAlone(host, shardId, factory = () => journal()) {
-  await host.startReplica(new Map([[1, host.raftAddress]]), false, factory, { shardId, replicaId: 1 });
-  await host.waitReady(shardId, PATIENT);
-}
-
 /** Runs `drumline <words>`; resolves to its exit code and output. */
 export function command(words) {
   return new Promise((resolve) => {
@@ -98,12 +80,6 @@ export function command(words) {
       resolve({ code: error?.code ?? 0, stdout });
     });
   });
-}
-
-/** Prints the exit code of `drumline <words>`, and what `pick` takes from its last line of JSON. */
-export async function exits(words, pick) {
-  const { code, stdout } = await command(pick === undefined ? words : `${words} --json`);
-  print(words, pick === undefined || code !== 0 ? code : [code, pick(JSON.parse(stdout.trim().split("\n").at(-1)))]);
 }
 
 /** Starts a process that ends with this one; resolves to its first line, with `stop` for its exit code. */
@@ -120,21 +96,4 @@ export async function start(words) {
     return { ...JSON.parse(line), stop };
   }
   throw new Error(`${words} ended with ${await ended}`);
-}
-
-/** Starts a broker, a master and a host, on the ports that the program was given. `stop` prints their exit codes. */
-export async function deploy(hostFlags = "") {
-  const [masterPort, hostPort] = process.argv.slice(2);
-  const broker = await start("broker --port 0");
-  await command(`init --masters ${masterPort} --nats ${broker.url} --down-after 10s`);
-  const [master, host] = await Promise.all([
-    start(`master --data master --ports ${masterPort}`),
-    start(`nodehost --data host --ports ${hostPort}${hostFlags}`),
-  ]);
-  await until(async () => {
-    const { mode, hosts } = JSON.parse((await command("status --json")).stdout);
-    return mode === "running" && hosts.up === 1;
-  });
-  const stop = () => works("stopped", async () => [await host.stop(), await master.stop(), await broker.stop()]);
-  return { master, host, stop };
 }
