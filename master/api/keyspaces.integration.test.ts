@@ -1,8 +1,10 @@
 /** Tests keyspaces through the client of the masters, with real masters and hosts. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { defineObject, objectApp } from "../../nodehost/objects.js";
 import { MasterClient, ShardRegistry } from "../../shared/client/index.js";
 import { KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";
+import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { codeIs, Deployment } from "../../test/kit/deployment.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 
@@ -60,4 +62,20 @@ test("a keyspace gets its shards, clients learn its slots from any host, and it 
   assert.equal(await masters.deleteKeyspace("accounts", { deleteShards: true, ...TIMEOUT }), true);
   assert.deepEqual(await masters.keyspaces(TIMEOUT), []);
   assert.equal((await masters.shard(first, TIMEOUT)).state, "tombstoned");
+});
+
+test("shards whose objects cannot be checked against their new slots form no keyspace", async (t) => {
+  const app = objectApp("counters", [defineObject("counter", { initial: () => ({ n: 0 }), commands: {} })]);
+  const deployment = await Deployment.open(t, 1, () => app);
+  const shards = { app: app.name, voters: 1 };
+  const { shardIds } = await eventually("two shards", () =>
+    deployment.call(MASTER_SERVICE.createShard, { ...shards, count: 2, key: "k" }),
+  );
+  await deployment.allHealthy();
+  const leaderId = await deployment.leaderId();
+  await deployment.hosts.get(0)?.close();
+  await assert.rejects(
+    deployment.callAt(leaderId, MASTER_SERVICE.createKeyspace, { ...shards, name: "main", shardIds }),
+    codeIs("DL_ERR_SHARD_NOT_READY", /cannot check that the objects of shard \d+ lie in its range/),
+  );
 });

@@ -106,7 +106,7 @@ export async function createKeyspace(
       `${pluralize(shardIds.length, "shard")} of app ${spec.app}, ${slots}; the first on ${hostIds.join(", ")}`,
     );
   }
-  if (!known) plan.push(...(await checkExistingRanges(context, request.shardIds)));
+  if (!known) await checkExistingRanges(context, request.shardIds);
   if (isAuto && !appHoldsObjects(view.db, spec.app))
     plan.push(`warning: ${describeUselessAuto(spec.app)}: the keyspace keeps its number of shards`);
   else if (!known && isAuto) plan.push("the masters split its shards when they grow, and when there are more hosts");
@@ -390,36 +390,37 @@ function growthShown(view: PlanView, record: KeyspaceRecord) {
  * outside its shard's range could never be called again.
  *
  * A shard does not know which range it has served so far, so this function hashes a sample of the shard's keys. Rejects
- * with DL_ERR_INVALID_ARGUMENT if a shard does not fit. Resolves to a warning for each shard that cannot be queried.
+ * with DL_ERR_INVALID_ARGUMENT if a shard does not fit, and with DL_ERR_SHARD_NOT_READY if one cannot be queried.
  */
 async function checkExistingRanges(
   { master, view: { db } }: AdminContext,
   shardIds: readonly ShardId[],
-): Promise<string[]> {
+): Promise<void> {
   // Skip the check if a single shard gets all hash slots. Also skip it if these shards belonged to a deleted keyspace
   // and shard 0 remembers their slot ranges. In that case shard 0 checks the ranges itself.
-  if (shardIds.length < 2 || shardIds.some((shardId) => db.formerSlots.has(shardId))) return [];
-  const check = async (shardId: ShardId, at: number): Promise<string[]> => {
+  if (shardIds.length < 2 || shardIds.some((shardId) => db.formerSlots.has(shardId))) return;
+  const check = async (shardId: ShardId, at: number): Promise<void> => {
     const shard = db.shards.get(shardId);
-    if (shard === undefined || shard.tombstone || !appHoldsObjects(db, shard.spec.app)) return [];
+    if (shard === undefined || shard.tombstone || !appHoldsObjects(db, shard.spec.app)) return;
     let keys: readonly string[];
     try {
       keys = await master.backups.someKeys(shardId);
     } catch (error) {
       if (hasErrorReason(error, "wasSplit")) throw invalidArgument(`shard ${shardId} was split, and has no objects`);
-      if (isOpError(error) && error.code === "DL_ERR_INVALID_OPERATION") return [];
-      return [`warning: it is not checked that the objects of shard ${shardId} lie in its range: ${errorText(error)}`];
+      if (isOpError(error) && error.code === "DL_ERR_INVALID_OPERATION") return;
+      const what = `cannot check that the objects of shard ${shardId} lie in its range (${errorText(error)})`;
+      throw new OpError("DL_ERR_SHARD_NOT_READY", `${what}: try again when the shard has a leader`);
     }
     const [first, end] = [
       firstSlotOfNthEqualRange(at, shardIds.length),
       firstSlotOfNthEqualRange(at + 1, shardIds.length),
     ];
     const stray = keys.find((key) => hashKeyToSlot(key) < first || hashKeyToSlot(key) >= end);
-    if (stray === undefined) return [];
+    if (stray === undefined) return;
     const what = `shard ${shardId} would get slots ${first} to ${end - 1}, but has an object in slot ${hashKeyToSlot(stray)}`;
     const advice =
       "if their keyspace was split, restore it from a backup with restore --keyspace <name> --as <new name>";
     throw invalidArgument(`${what}: name all shards in the order of their slots; ${advice}`);
   };
-  return (await Promise.all(shardIds.map(check))).flat();
+  await Promise.all(shardIds.map(check));
 }
