@@ -43,11 +43,6 @@ export async function prepareSocketDirectory(data: string): Promise<UnixSocketAd
   return { master, host, remove: () => removeRun(run) };
 }
 
-/** True if a deployment of one process runs on `data`, or was killed there. */
-export function hasMasterSocket(data: string): boolean {
-  return existsSync(join(data, RUN, MASTER));
-}
-
 /**
  * Returns the admin API address of the process that runs on the directory `data`. Throws DL_ERR_UNREACHABLE if there is
  * no such process.

@@ -16,6 +16,7 @@ test("a setting that would not do what its author wants is refused", () => {
     ["backupSchedule: 0 3 * * *", /backupSchedule is .* line 1\), but without backupDir no backup is made/],
     ["backupKeep: 3", /without backupDir/],
     ["balanceWindowLength: 2h", /without balanceWindow/],
+    ["spareMasters: d:7400", /without masters/],
     ["data: $HOME/shop", /data is "\$HOME\/shop" .* \$HOME is not replaced/],
     ["data: ~ann/shop", /~ann is not replaced/],
     ["walDir: '%TEMP%/wal'", /%TEMP% is not replaced/],

@@ -10,6 +10,7 @@ import { findUnexpandedPath, findUnexpandedText } from "./unexpanded.js";
 const NEEDS: Readonly<Record<string, readonly [string, string]>> = {
   backupSchedule: ["backupDir", "no backup is made"],
   backupKeep: ["backupDir", "no backup is made"],
+  spareMasters: ["masters", "this process joins no other masters"],
   balanceWindowLength: ["balanceWindow", "the masters balance at all times"],
 };
 

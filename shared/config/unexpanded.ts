@@ -28,19 +28,26 @@ export function findUnexpandedText(text: string, isFromEnvironment = false): str
  * directory would find no data.
  */
 export function findUnexpandedPath(path: string, isFromEnvironment = false): string | undefined {
-  const [home] = HOME.exec(path) ?? [];
-  const mistake =
-    home === undefined
-      ? findUnexpandedText(isAbsolute(path) ? missingPartOf(path) : path, isFromEnvironment)
-      : `${home} is not replaced here: give the whole path`;
+  const mistake = findInPath(isAbsolute(path) ? missingPartOf(path) : path, isFromEnvironment);
   return mistake === undefined || holdsData(path) ? undefined : mistake;
+}
+
+/** Like `findUnexpandedPath`, but accepts any new directory below an existing one, such as that of a further host. */
+export function findUnexpandedNewPath(path: string): string | undefined {
+  return findInPath(missingPartOf(path), false);
+}
+
+function findInPath(path: string, isFromEnvironment: boolean): string | undefined {
+  const [home] = HOME.exec(path) ?? [];
+  if (home !== undefined) return `${home} is not replaced here: give the whole path`;
+  return findUnexpandedText(path, isFromEnvironment);
 }
 
 /** Leaves out the directories that exist, because a project may well lie in `/home/ann/a$b`. */
 function missingPartOf(path: string): string {
   let existing = path;
   while (!existsSync(existing) && existing !== dirname(existing)) existing = dirname(existing);
-  return path.slice(existing.length);
+  return existing === "." ? path : path.slice(existing.length);
 }
 
 function holdsData(path: string): boolean {

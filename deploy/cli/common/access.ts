@@ -6,6 +6,7 @@
  */
 import { Access, type ClientAccess } from "../../../shared/access/index.js";
 import { findTlsFiles, type TlsFiles } from "../../../shared/config/tls-directory.js";
+import { invalidConfig } from "../../../shared/input/arguments.js";
 import { readConfigFileEntries } from "./config-file.js";
 
 /** Loads the credentials of a command. Throws DL_ERR_INVALID_CONFIG if a file cannot be used. */
@@ -32,7 +33,7 @@ export function readCredentialSettings(configPath: string | undefined, warn?: (t
     warn?.(`tlsCheckNames is ${JSON.stringify(checksNames)}, expected true or false: names are checked`);
   }
   if (caFile === undefined && (certFile ?? keyFile) !== undefined) {
-    warn?.("tlsCert and tlsKey have no effect without tlsCa: the connection is not encrypted");
+    throw invalidConfig("tlsCert and tlsKey need tlsCa, or the connection would not be encrypted: set all three");
   }
   const own = { ...(certFile === undefined ? {} : { certFile }), ...(keyFile === undefined ? {} : { keyFile }) };
   const tls = caFile === undefined ? undefined : { caFile, ...own, checkHostName };

@@ -26,8 +26,10 @@ test("a file yields its settings; a missing file and invalid YAML are named", (t
   assert.deepEqual(resolveMasterApiAddresses("c:1, d:2", good, ignore), ["c:1", "d:2"]);
   for (const text of ["", "# nothing\n", "null\n"]) assert.equal(readConfigFileEntries(write("x.yaml", text)).size, 0);
   const warnings: string[] = [];
-  readCredentialSettings(write("half.yaml", "tlsCert: c.pem\ntlsCheckNames: flase\n"), (text) => warnings.push(text));
-  assert.match(warnings.join("\n"), /^tlsCheckNames is "flase".*\n.*no effect without tlsCa/);
+  readCredentialSettings(write("typo.yaml", "tlsCheckNames: flase\n"), (text) => warnings.push(text));
+  assert.match(warnings.join(), /^tlsCheckNames is "flase"/);
+  const half = write("half.yaml", "tlsCert: c.pem\n");
+  assert.throws(() => readCredentialSettings(half), { code: "DL_ERR_INVALID_CONFIG", message: /need tlsCa/ });
   const missing = join(folder, "missing.yaml");
   assert.throws(() => readConfigFileEntries(missing), { code: "DL_ERR_INVALID_CONFIG", message: /missing\.yaml/ });
   const broken = write("broken.yaml", "masters: [7400\n");
@@ -89,7 +91,13 @@ test("the command line reads the masters as the processes do, and refuses invali
   assert.deepEqual(asked("\uFEFFmasters: [ 'db1:7400 ', db2:7400, 7410 ]\r\n"), three);
   assert.deepEqual(asked(Buffer.from("\uFEFFmasters: db1:7400,db2:7400,7410\n", "utf16le")), three);
   assert.deepEqual(asked("masters: db1:7400\rdata: x\r"), ["db1:7401"], "line ends of an old Mac");
-  for (const text of ["masters: nowhere\n", "masters: []\n", "Masters: [a:1]\n", "masters: [a:99999]\n"]) {
+  for (const text of [
+    "masters: nowhere\n",
+    "masters: []\n",
+    "Masters: [a:1]\n",
+    "master: a:1\n",
+    "masters: [a:99999]\n",
+  ]) {
     assert.throws(() => asked(text), { code: "DL_ERR_INVALID_CONFIG", message: /masters/ });
   }
   const latin1 = Buffer.from("data: /var/lib/Z\u00fcrich\n", "latin1");
@@ -97,6 +105,9 @@ test("the command line reads the masters as the processes do, and refuses invali
   const notes: string[] = [];
   assert.deepEqual(asked("data: x\n", notes), ["127.0.0.1:7401"]);
   assert.match(notes.join(), /no masters in the configuration file: asking 127\.0\.0\.1:7401/);
+  writeFileSync(join(folder, "serve.json"), '{"mode":"single"}');
+  const stopped = { code: "DL_ERR_UNREACHABLE", message: /no deployment of one process runs/ };
+  assert.throws(() => asked(`data: ${folder}\n`), stopped, "the default address may be another deployment's");
 });
 
 test("--label and --app-module extend the lists of the file; --labels and --apps replace them", (t) => {

@@ -10,7 +10,7 @@ import { join } from "node:path";
 import type { ConfigFileEntry } from "../../../shared/config/file.js";
 import { OpError } from "../../../shared/errors.js";
 import { isApiAddress, parseMasterList, splitCommaList, withPortOffset } from "../../../shared/input/host-port.js";
-import { hasMasterSocket, resolveMasterSocketAddress } from "../../server/sockets.js";
+import { resolveMasterSocketAddress } from "../../server/sockets.js";
 import { readConfigFileEntries } from "./config-file.js";
 
 const DEFAULT_MASTER = "127.0.0.1:7401";
@@ -18,9 +18,9 @@ const DEFAULT_MASTER = "127.0.0.1:7401";
 /**
  * Returns the addresses of the masters' admin APIs, in the order in which to try them. `flag` is the value of --master.
  *
- * Falls back to the default address if neither `flag` nor the setting `masters` is given, and the data directory
- * contains no master socket. The master at the default address may belong to another deployment on this machine. So if
- * there is a configuration file with other settings, the fallback also calls `note` with a warning.
+ * Falls back to the default address if neither `flag` nor the setting `masters` is given, and the setting `data`
+ * names no directory of `serve` or `open`. The master at the default address may belong to another deployment on this
+ * machine. So if there is a configuration file with other settings, the fallback also calls `note` with a warning.
  */
 export function resolveMasterApiAddresses(
   flag: string | undefined,
@@ -31,8 +31,8 @@ export function resolveMasterApiAddresses(
   const entries = readConfigFileEntries(configPath);
   const listed = listedMasters(entries)?.map((address) => withPortOffset(address, 1));
   const data = process.env["DRUMLINE_DATA"] ?? entries.get("data")?.value;
-  if (listed === undefined && typeof data === "string" && hasMasterSocket(data))
-    return [resolveMasterSocketAddress(data)];
+  if (listed === undefined && typeof data === "string" && existsSync(join(data, "serve.json")))
+    return mastersOfDirectory(data, configPath);
   if (listed === undefined && entries.size > 0) note(`no masters in the configuration file: asking ${DEFAULT_MASTER}`);
   return listed ?? [DEFAULT_MASTER];
 }
@@ -89,7 +89,7 @@ export function readMasterRaftAddresses(configPath: string | undefined): readonl
  * Reads and validates only the setting `masters`. The other settings are validated by the master and host processes.
  */
 function listedMasters(entries: ReadonlyMap<string, ConfigFileEntry>): readonly string[] | undefined {
-  const misspelled = [...entries.keys()].find((key) => key !== "masters" && key.toLowerCase() === "masters");
+  const misspelled = [...entries.keys()].find((key) => key !== "masters" && /^masters?$/i.test(key));
   if (misspelled !== undefined) {
     throw new OpError("DL_ERR_INVALID_CONFIG", `${misspelled} is not a setting, did you mean masters?`);
   }
