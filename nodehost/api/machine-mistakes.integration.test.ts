@@ -111,6 +111,8 @@ test("a machine that does not fit its kind is refused or warned about", async (t
     code: "DL_ERR_APP_INVALID",
     message: /kind "onDisk" needs open, sync, prepareSnapshot; its methods are those of kind "memory"/,
   });
+  const cannotRestart = { code: "DL_ERR_APP_INVALID", message: /needs recoverFromSnapshot/ };
+  await assert.rejects(start(appOf("memory", { recoverFromSnapshot: undefined })), cannotRestart);
   for (let replicas = 0; replicas < 2; replicas++) await start(appOf("onDisk", { sync: undefined }));
   await start({ ...appOf("concurrent", {}), kind: "memory" } as App);
   for (const kind of KINDS) await start(appOf(kind, {}));

@@ -35,12 +35,15 @@ test("a valid module's app creates machines, with its own `this` and arguments",
   assert.equal(typeof (await appFromModule({ app: concurrent }, "c.js").create(1, 1, AT)).lookup, "function");
 });
 
-test("a misspelt callback causes a warning", (t) => {
+test("a misspelled callback is refused, and an unknown one causes a warning", (t) => {
   const { mock } = t.mock.method(process, "emitWarning", () => {});
-  const app = { name: "x", kind: "memory", create: machine, whileLeading() {}, onHostStart() {}, online: true };
-  appFromModule({ app }, "x.js");
+  const app = { name: "x", kind: "memory", create: machine, onHostStart() {}, online: true };
+  for (const name of ["whileLeading", "whileleader", "onStart", "onHostStrat"]) {
+    assert.throws(() => appFromModule({ app: { ...app, [name]() {} } }, "x.js"), invalid(/never called .* rename it/));
+  }
+  appFromModule({ app: { ...app, onChange() {} } }, "x.js");
   assert.equal(mock.callCount(), 1);
-  assert.match(String(mock.calls[0]?.arguments[0]), /x\.js: app\.whileLeading is never called .* whileLeader/);
+  assert.match(String(mock.calls[0]?.arguments[0]), /x\.js: app\.onChange is never called .* whileLeader/);
 });
 
 test("an invalid module is refused with the missing or wrong part", () => {

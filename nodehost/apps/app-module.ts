@@ -3,10 +3,14 @@
  * first shard of the app is created.
  */
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
+import { closestSpelling } from "../../shared/input/nearest.js";
 import { type App, missingStateMachineMethods } from "../rsm/index.js";
 
 const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 const CALLBACKS = ["whileLeader", "onHostStart"];
+/** Matches names such as `whileLeading`, `onLeader` and `onStart`, which can only be meant as one of the callbacks. */
+const MEANT_AS_CALLBACK = /^(whileLead|on(Lead|HostStart|Start))/i;
+
 /**
  * Returns the app that the module exports as `app`. For an invalid app, throws DL_ERR_APP_INVALID with a message that
  * names what is missing. The state machines of the returned app are checked when they are created.
@@ -31,13 +35,17 @@ export function appFromModule(namespace: unknown, file: string): App {
 }
 
 /**
- * Returns the app's optional callbacks, bound to the app. Warns about a property that looks like a misspelled callback.
+ * Returns the app's optional callbacks, bound to the app. Refuses a misspelled callback. Any other name of that form only
+ * causes a warning, because the app may use it itself.
  */
 function callbacksOf(app: App, file: string): object {
   for (const name of Object.keys(app)) {
-    if (!/^(on|while)[A-Z]/.test(name) || CALLBACKS.includes(name)) continue;
-    const text = `${file}: app.${name} is never called by the host, which knows ${CALLBACKS.join(" and ")}`;
-    process.emitWarning(text, "DrumlineWarning");
+    if (CALLBACKS.includes(name) || typeof fieldOf(app, name) !== "function") continue;
+    const text = `app.${name} is never called by the host, which knows ${CALLBACKS.join(" and ")}`;
+    if (MEANT_AS_CALLBACK.test(name) || closestSpelling(name, CALLBACKS) !== undefined) {
+      throw invalidApp(file, `${text}: rename it`);
+    }
+    if (/^(on|while)[A-Z]/.test(name)) process.emitWarning(`${file}: ${text}`, "DrumlineWarning");
   }
   const callbacks = CALLBACKS.flatMap((name) => {
     const callback = fieldOf(app, name);

@@ -21,8 +21,9 @@ export function missingStateMachineMethods(kind: StateMachineWithKind["kind"], m
 
 /**
  * Checks that a state machine has the methods of its kind. Throws DL_ERR_APP_INVALID if the state machine cannot even
- * start. Any other mismatch only returns a warning: the state machine runs until the missing method is needed, and some
- * programs never need that method.
+ * start, or if it saves snapshots that it cannot load: the log would be compacted, and no replica could restart. Any other
+ * mismatch only returns a warning: the state machine runs until the missing method is needed, and some programs never
+ * need that method.
  */
 export function checkStateMachineMethods({ kind, machine }: StateMachineWithKind): string | undefined {
   const missing = missingStateMachineMethods(kind, machine).filter(
@@ -32,7 +33,8 @@ export function checkStateMachineMethods({ kind, machine }: StateMachineWithKind
   const hint = fitting === undefined || fitting === kind ? "" : `; its methods are those of kind "${fitting}"`;
   if (missing.length === 0) return hint === "" ? undefined : `a state machine is started as kind "${kind}"${hint}`;
   const problem = `a state machine of kind "${kind}" needs ${missing.join(", ")}${hint}`;
-  if (missing.includes("open") || missing.length === METHODS[kind].length)
+  const cannotRestart = missing.includes("recoverFromSnapshot") && !missing.includes("saveSnapshot");
+  if (cannotRestart || missing.includes("open") || missing.length === METHODS[kind].length)
     throw new OpError("DL_ERR_APP_INVALID", problem);
   return problem;
 }
