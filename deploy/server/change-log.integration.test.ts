@@ -38,7 +38,7 @@ const shelves = (count: number, rows: number) => Array.from({ length: count }, (
 
 test("a bound is a boolean, or a size within the limits", () => {
   assert.deepEqual([true, false, 1024, "1GiB", "1.5 mb"].map(parseChangeLogSize), [true, 0, 1024, 2 ** 30, 1.5e6]);
-  for (const wrong of [0, 1023, 2 ** 30 + 1, "64", "7d", "", null, -2048, [2048]])
+  for (const wrong of [0, 1023, 2 ** 30 + 1, "64", "64Mb", "7d", "", null, -2048, [2048]])
     assert.equal(parseChangeLogSize(wrong), undefined);
   assert.deepEqual([undefined, true, "on", "off", "2KiB"].map(parseChangeLogFlag), [undefined, true, true, 0, 2048]);
   assert.throws(() => parseChangeLogFlag("objects.ts"), { code: "DL_ERR_INVALID_ARGUMENT" });

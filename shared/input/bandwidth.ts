@@ -1,4 +1,5 @@
 /** Parses a snapshot bandwidth limit that an operator has entered. */
+import { parseByteSize } from "./byte-size.js";
 
 /**
  * The lowest snapshot bandwidth that may be set, in bytes per second. All snapshot streams of a host share the
@@ -14,8 +15,6 @@ export const BANDWIDTH_FORMAT_HINT = "bytes per second from 1MB to 1000GB, such 
  * of range. "Mb" is invalid, because it may mean bits.
  */
 export function parseBandwidth(text: string): number | undefined {
-  const [, digits, prefix = "", binary] = /^(\d+(?:\.\d+)?) ?(?:(?:([kKMG])(i)?)?B(?:\/s)?)?$/.exec(text.trim()) ?? [];
-  const power = ["", "K", "M", "G"].indexOf(prefix.toUpperCase());
-  const bytes = Math.round(Number(digits) * (binary === undefined ? 1_000 : 1_024) ** power);
+  const bytes = parseByteSize(text.replace(/B\/s\s*$/, "B")) ?? 0;
   return bytes >= BANDWIDTH_MIN_BYTES_PER_SECOND && bytes <= BANDWIDTH_MAX_BYTES_PER_SECOND ? bytes : undefined;
 }
