@@ -43,7 +43,7 @@ function findInPath(path: string, isFromEnvironment: boolean): string | undefine
   return findUnexpandedText(path, isFromEnvironment);
 }
 
-/** Leaves out the directories that exist, because a project may well lie in `/home/ann/a$b`. */
+/** Leaves out the directories that exist, because a project may well lie in `/srv/a$b`. */
 function missingPartOf(path: string): string {
   let existing = path;
   while (!existsSync(existing) && existing !== dirname(existing)) existing = dirname(existing);
