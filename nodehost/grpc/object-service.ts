@@ -27,7 +27,7 @@ import type { OutgoingAnswer, OutgoingForwardRequest } from "../../shared/wire/i
 import type { HostCalls, HostObjectRuntime } from "../api/host-calls.js";
 import type { RegistryFeed } from "../api/registry-feed.js";
 import { BlockAnswers, type ReceivedCallBlock } from "./block-answers.js";
-import { CARRIES_CALLER_METADATA_KEY, type CallForwarder, FORWARDED_METADATA_KEY } from "./call-forwarder.js";
+import type { CallForwarder } from "./call-forwarder.js";
 
 type Sent<T> = { readonly [K in keyof T]?: T[K] | null };
 type IdOnWire = Sent<{ client: string; number: number; latestMs: number; confirmed: number; alias: string }>;
@@ -174,14 +174,6 @@ export class ObjectService {
   }
 
   watch(shardId: number, query: Uint8Array, options: ObjectWatchOptions, metadata: Metadata) {
-    // Refuse a watch that a host before 0.4 has forwarded. Such a host does not say on whose behalf it forwards. Its
-    // forwarded query arrives with a host's certificate, and so could name any caller.
-    if (metadata.get(FORWARDED_METADATA_KEY).length > 0 && metadata.get(CARRIES_CALLER_METADATA_KEY).length === 0) {
-      throw new OpError(
-        "DL_ERR_SHARD_NOT_READY",
-        `a host before 0.4 cannot forward a watch: ask a host with a replica of shard ${shardId}`,
-      );
-    }
     const named = decodeWatchQuery(query);
     if (stripOnBehalfTypePrefix(named.type) !== undefined) {
       const admitted = asUserCall(named, metadata);

@@ -96,7 +96,6 @@ test("a shard agrees with the model through releases and rollbacks, and so does 
   for (const seed of seedsOf(2, 100)) {
     const model = new DataModel(seed);
     const releases = [model.release];
-    // It begins at feature level 3.
     const shards = new ObjectShards([Box]);
     const subject: Subject = {
       call: (key, name, ...args) => shards.call(key, name, args),
@@ -110,7 +109,6 @@ test("a shard agrees with the model through releases and rollbacks, and so does 
         await model.runPrograms(subject, 1, false);
         await model.checkFind(subject);
       }
-      shards.level = 4;
       await shards.world.when("the release is done", () => hasReleased([shards.machine()], model));
       releases.push(model.deploy(model.drawRelease(releases)));
       shards.definitions = [boxOf(model.release)];

@@ -1,6 +1,5 @@
 /** Connects the object runtime to a NodeHost, and implements the host's `ObjectCalls`. */
 
-import { rmSync } from "node:fs";
 import { url as inspectorUrl } from "node:inspector";
 import { join } from "node:path";
 import type { Env, MetricFamily, Timers } from "../../shared/env/env.js";
@@ -40,7 +39,7 @@ import { CrashMarker } from "./run/crash-marker.js";
 import { EffectScopes } from "./run/effect-scopes.js";
 import { FIXED_SHARD_MEMORY_BUDGETS, HeapBudgets } from "./run/heap-budgets.js";
 import { InterruptedAttempts } from "./run/interrupted-attempts.js";
-import type { ObjectPeers, ReplicaPort } from "./run/replica-port.js";
+import { assertProposable, type ObjectPeers, type ReplicaPort } from "./run/replica-port.js";
 import { WITHDRAW_VERSIONS_MAX_MS } from "./run/runner-election.js";
 import { Watchdog } from "./run/watchdog.js";
 import { BaseObjectMachine } from "./state/machine.js";
@@ -87,8 +86,6 @@ export function hostEnvOrDefault({ options: { env, logger } }: ObjectHost): Env 
 }
 
 function openNote(dataDir: string, { random }: Env): CrashMarker {
-  // Remove a leftover file, in which version 0.2 listed the methods that had hung.
-  rmSync(join(dataDir, "hung-commands"), { force: true });
   return new CrashMarker(join(dataDir, "running-task"), random.int(2 ** 32));
 }
 
@@ -350,8 +347,10 @@ class HostObjects implements ObjectCalls {
       lineage: () => host.getShardInfo(shardId, { skipStateHash: true }).lineage,
       keyspace: () => host.registry?.keyspaceOf(shardId),
       capacity: host.capacity.of(shardId),
-      propose: (entry, timeoutMs, settled, onlyDeletes = false) =>
-        host.propose(session, entry, { timeoutMs, isRemote, onlyDeletes }).onSettled(settled),
+      propose: (entry, timeoutMs, settled, onlyDeletes = false) => {
+        assertProposable(machine, entry);
+        host.propose(session, entry, { timeoutMs, isRemote, onlyDeletes }).onSettled(settled);
+      },
       // If this snapshot request fails, it is repeated at the next start of the replica.
       compact: () => void host.requestSnapshot(shardId, { compactionOverhead: 0 }),
       slices: host.slicer.calls,

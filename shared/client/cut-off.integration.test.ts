@@ -132,7 +132,6 @@ describe("a client that is cut off", { concurrency: true }, () => {
     const unlisted = world.hosts.host(0).apiAddress;
     await assert.rejects(eve.callObject(ME, LONG_TIMEOUT, unlisted), { code: "DL_ERR_SHARD_NOT_FOUND" });
 
-    // A host of version 0.3 forwards with this mark alone.
     const marked = new Metadata();
     marked.set(FORWARDED_METADATA_KEY, "a host");
     const hostAt = (to: string): HostClient => {
@@ -142,7 +141,6 @@ describe("a client that is cut off", { concurrency: true }, () => {
         new HostClient(to, access, new HostCallSender(new MonitoredHostConnection(to, access), marked)),
       );
     };
-    await assert.rejects(watched(hostAt(address), { ...ME, caller: "ann" }), /ask a host with a replica/);
     await assert.rejects(answerOf(hostAt(world.outsider.apiAddress), ME), /cannot be forwarded again/);
   });
 

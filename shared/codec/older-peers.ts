@@ -1,36 +1,18 @@
 /**
- * Defines the phrases in error messages that other versions of Drumline parse. This file is also the only code that
- * parses Drumline's own messages.
+ * Defines the phrases of error messages that are parsed. Command answers, task errors, replica faults and the masters'
+ * operations are stored or reported only as text. This file is the only code that parses Drumline's own messages.
  *
- * Clients before 0.4 do not know the field `OpError.reason`. If two errors have the same code, these clients tell them
- * apart by their text, so hosts keep writing these phrases. Command answers, task errors, replica faults and the
- * masters' operations are stored or reported only as text, so they are parsed here.
- *
- * Invariant: neither a phrase in this file nor its position in a message ever changes.
- * test/compat/error-phrases.long.test.ts tests them against the released builds. Other code reads `OpError.reason`, and
- * all other messages may be reworded.
+ * Invariant: neither a phrase in this file nor its position in a message ever changes, because stored data has them.
+ * Other code reads `OpError.reason`, and all other messages may be reworded.
  */
 import type { ErrorFields } from "../errors.js";
 import { hex32 } from "./mix.js";
 
 /**
- * The phrases that never change, because other versions parse them. Each phrase begins the detail of an error, unless
- * its comment says otherwise. A parameter `method` has the form "type.name".
+ * Each phrase begins the detail of an error, unless its comment says otherwise. A parameter
+ * `method` has the form "type.name".
  */
 export const STABLE_ERROR_PHRASES = {
-  unknownType: (type: string) => `there is no object "${type}"`,
-  unknownMember: (type: string, kind: "command or query" | "query" | "collection" | "index", name: string) =>
-    `"${type}" has no ${kind} "${name}"`,
-  /** This phrase comes at the end of the error's detail. */
-  unknownEverywhere: "; no other host has it",
-  deploying: "a rolling deployment is in progress",
-  isCommand: (method: string) => `${method} is a command`,
-  unknownOperation: 'the type of the object is ""',
-  /** `record` names an imported record: its object type, optionally followed by a space and its key in JSON. */
-  unknownRecordType: (record: string) => `${record}: expected type `,
-  /** This phrase comes at the end of the error's detail. */
-  late: (ms: number) => `: ${ms} ms late`,
-  tooFar: (seconds: number) => `the latest time of the call is ${seconds} s away, at most`,
   argumentCount: (method: string, count: number) => `${method} has ${count} arguments, expected`,
   argument: (method: string, position: number) => `${method}, argument ${position}`,
   /**
@@ -101,12 +83,4 @@ export function isFencedFault(fault: string): boolean {
  */
 export function wasStoppedWithCodeHash(error: string, code: number): boolean {
   return error.endsWith(STABLE_ERROR_PHRASES.stoppedWith(code));
-}
-
-/**
- * True for a `Refusal` from version 0.2 of this package, when that version is loaded in the same process. That version
- * sets no marker symbol, and a bundler may have renamed the class, so only the message identifies it.
- */
-export function isUnmarkedRefusal({ message }: Error, code: string): boolean {
-  return message === `refused: ${code}`;
 }

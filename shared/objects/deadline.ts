@@ -1,8 +1,3 @@
-/**
- * The errors for a call whose deadline (`latestMs`) has passed on its shard, or is too far in the future. The errors
- * tell the client the shard's time.
- */
-import { STABLE_ERROR_PHRASES } from "../codec/older-peers.js";
 import { type ErrorFields, isOpError, OpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
 import type { CallId } from "./port.js";
@@ -13,14 +8,14 @@ function fieldsOf(latestMs: number, now: number): ErrorFields {
 
 /** Creates the error for a call whose deadline has passed. `what` names the call, and `now` is the shard's time. */
 export function deadlinePassedError(what: string, { number, latestMs }: CallId, now: number): OpError {
-  const detail = `${what}, call ${number}${STABLE_ERROR_PHRASES.late(now - latestMs)}`;
+  const detail = `${what}, call ${number}: ${now - latestMs} ms late`;
   return new OpError("DL_ERR_CALL_EXPIRED", detail, { fields: fieldsOf(latestMs, now) });
 }
 
 /** Throws if the call's deadline is so far in the future that the shard would have to store its answer for too long. */
 export function checkDeadlineNotTooFar({ latestMs }: CallId, now: number): void {
   if (latestMs - now <= 2 * LIMITS.objectCallLatestMs) return;
-  const detail = `${STABLE_ERROR_PHRASES.tooFar(Math.round((latestMs - now) / 1000))} 300 s`;
+  const detail = `the latest time of the call is ${Math.round((latestMs - now) / 1000)} s away, at most 300 s`;
   throw new OpError("DL_ERR_INVALID_ARGUMENT", detail, { fields: fieldsOf(latestMs, now) });
 }
 

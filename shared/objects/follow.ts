@@ -95,18 +95,10 @@ export interface FollowPageRequest extends FollowedCollection {
   /**
    * The users for whom a web server requests this page. `authorize` is called for these users instead of for the
    * caller. It is skipped for users whose stamp is still current. The request fails only if none of the users is
-   * allowed. Hosts before version 0.4 ignore the field.
+   * allowed.
    */
   readonly readers?: UsersByLastAuthorizedState;
-  /**
-   * Set by a web server that watches the end of a collection, to declare that it supports `readers`: once it has seen a
-   * `stamp`, it sends `readers` in its page requests. A stamp identifies the object state on which `authorize` ran (see
-   * `CollectionTail`).
-   *
-   * If `authorize` reads the object's state, the users who share a stream must be authorized again when that state
-   * changes, which requires `readers`. So the host then refuses a web server's watch that lacks this field. Web servers
-   * before version 0.4 do not send `readers`.
-   */
+  /** Hosts of 0.10 refuse a web server's watch without this flag, if `authorize` reads the object's state. */
   readonly namesReaders?: true;
 }
 
@@ -115,7 +107,7 @@ export interface FollowedPage extends CollectionTail {
   /** The users in the request's `readers` whom `authorize` has refused, and who must not get this page. */
   readonly refused?: readonly string[];
   readonly rows: readonly (readonly [key: number, value: Uint8Array])[];
-  /** The page has all rows after the key `after`, up to the key `upTo`. Hosts before 0.4 leave `after` out. */
+  /** The page has all rows after the key `after`, up to the key `upTo`. */
   readonly after?: number;
   readonly upTo: number;
 }

@@ -1,4 +1,4 @@
-/** The data that clients and shards exchange during an import, from feature level 8 on (docs/internals/imports.md). */
+/** The data that clients and shards exchange during an import (docs/internals/imports.md). */
 
 /** The result of importing one record. These numbers are persisted, so they must not change. */
 export const ImportRecordResult = {
@@ -11,15 +11,12 @@ export const ImportRecordResult = {
   DroppedWork: 2,
 } as const;
 
-/**
- * The result of importing a page: one `ImportRecordResult` per record if the page had an `ImportPageOptions`, and
- * otherwise the number of objects that were written.
- */
-export type ImportPageResult = Uint8Array | number;
+/** The result of importing a page: one `ImportRecordResult` per record. */
+export type ImportPageResult = Uint8Array;
 
 /**
- * Options for an import page. If a page has these options, the shard may suspend the timers of the imported objects. So
- * a client that sends them must later resume the suspended objects with the operation `releaseObjects`.
+ * Options for an import page. The shard may suspend the timers of the imported objects, so the client must later resume
+ * the suspended objects with the operation `releaseObjects`.
  */
 export interface ImportPageOptions {
   /**

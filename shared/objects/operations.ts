@@ -138,10 +138,7 @@ export interface EncodedCollection {
    * `parts` is the number of parts in which they were sent.
    */
   readonly staged?: { readonly id: string; readonly parts: number };
-  /**
-   * In an import: accept the collection even if the definition no longer declares it. Hosts before 0.4 refuse such a
-   * collection.
-   */
+  /** In an import: accept the collection even if the definition no longer declares it. */
   readonly isRetired?: true;
 }
 
@@ -172,7 +169,7 @@ export type EncodedRecord = Omit<
   readonly state: Uint8Array;
   /**
    * In an import: a second encoding of the state, which preserves objects without a prototype and holes in arrays. It
-   * is set only if the state has any of these. Hosts of version 0.2 ignore it.
+   * is set only if the state has any of these.
    */
   readonly exact?: Uint8Array;
 };
@@ -190,18 +187,14 @@ export function maxEncodedRowsAndTimersBytes({ collections = [], timers = [] }: 
 export interface ExportPageRequest {
   readonly type: string;
   readonly after: string | undefined;
-  /** True if the client can read collections, objects without a prototype, and holes in arrays. Version 0.2 cannot. */
-  readonly exact?: boolean;
-  /**
-   * True if the client can read the versions and seeds of timers and alarms, and the versions of rows. Clients before
-   * version 0.4 cannot.
-   */
-  readonly withStamps?: boolean;
-  /** Asks for the `revision` of each object. Shards below feature level 7 ignore this field. */
+  /** Without `exact` and `withStamps`, hosts of 0.10 omit parts of a record, such as the versions of its timers. */
+  readonly exact?: true;
+  readonly withStamps?: true;
+  /** Asks for the `revision` of each object. */
   readonly withRevisions?: boolean;
   /**
    * `records` and `bytes` limit the size of the answer. They override the defaults in `EXPORT_PAGE_LIMITS`, and may be
-   * up to `EXPORT_PAGE_SCALE_MAX` times as large. Hosts before version 0.5 ignore them.
+   * up to `EXPORT_PAGE_SCALE_MAX` times as large.
    */
   readonly records?: number;
   readonly bytes?: number;
@@ -316,7 +309,7 @@ export interface ObjectShardStatus {
    * none.
    */
   readonly effects?: number;
-  /** Number of objects that await the reply to an `ask`. Absent if there are none, and below feature level 8. */
+  /** Number of objects that await the reply to an `ask`. Absent if there are none. */
   readonly awaitingReplies?: number;
   /**
    * Number of objects whose imported timers, alarm and expiry are suspended until their import has finished. Absent if
@@ -354,9 +347,7 @@ export interface ObjectShardStatus {
    * number of such effects, and those that it has forgotten are not counted. Absent if there are none.
    */
   readonly givenUpCount?: number;
-  /**
-   * The first 100 groups of blocked messages that the answering replica knows of. Hosts of version 0.2 omit this field.
-   */
+  /** The first 100 groups of blocked messages that the answering replica knows of. */
   readonly delays?: readonly Delay[];
   /**
    * How far the shard's clock is ahead of the hosts' clocks, in milliseconds. Present only if the difference exceeds 10
@@ -384,8 +375,8 @@ export interface FailureDetails {
 }
 
 /**
- * A failed call or task. The fields of `FailureDetails` are missing if the call or task ran on a host of version 0.2,
- * or has crashed its host.
+ * A failed call or task. The fields of `FailureDetails` are missing if the task has crashed its host, or if
+ * version 0.2 has stored the failure.
  */
 export interface ObjectFailure extends Partial<FailureDetails> {
   readonly kind: "call" | "message" | "alarm" | "timer" | "effect";
@@ -436,10 +427,7 @@ export type EncodedFailure = Omit<ObjectFailure, "args" | "caller"> & {
 export interface FailingTasksPage {
   readonly count: number;
   readonly failing: readonly EncodedFailure[];
-  /**
-   * Effects that have failed permanently without a `failed` handler. They are separate from `failing`, because clients
-   * before version 0.4 would show them as stopped.
-   */
+  /** Effects that have failed permanently without a `failed` handler. */
   readonly givenUp?: readonly EncodedFailure[];
   readonly givenUpCount?: number;
 }
@@ -625,15 +613,12 @@ export interface BackpressureTarget {
   readonly stops: number;
 }
 
-/**
- * A page of an import. A record with `ifRevision` (a conditional write) is sent alone, in a page of its own. The count
- * of written objects for that page then shows whether the record was written.
- */
+/** A page of an import. A record with `ifRevision` (a conditional write) is sent alone, in a page of its own. */
 export interface ImportPage {
   readonly records: readonly EncodedRecord[];
   readonly replace: boolean;
-  /** Options of the import, for example which objects have their timers suspended. Requires feature level 8. */
-  readonly mode?: ImportPageOptions | undefined;
+  /** Options of the import, for example which objects have their timers suspended. */
+  readonly mode: ImportPageOptions;
 }
 
 /** The description of one shard operation, which clients, the gRPC service and hosts share. */
@@ -643,11 +628,6 @@ export interface ShardOperationSpec<Argument = unknown, Result = unknown> {
    * the object's `authorize` checks, or that reveals nothing.
    */
   readonly role: "data" | "operate" | "admin";
-  /**
-   * The feature level that the operation requires. The shard is raised to this level first. If the deployment has not
-   * reached this level, the call fails with DL_ERR_VERSION.
-   */
-  readonly level?: 3 | 4 | 7 | 8;
   /**
    * Set if a web server may send the operation on behalf of a user. Set it only for an operation that the object's
    * `authorize` checks.
@@ -707,7 +687,7 @@ export const SHARD_OPERATIONS = {
   }),
   /**
    * Checks on behalf of a user whether an object exists. Although `role` is "admin", a web server that calls for a user
-   * needs only the role `web`, because of `isOpenToBrowsers`. Hosts before version 0.5 lack the operation.
+   * needs only the role `web`, because of `isOpenToBrowsers`.
    */
   exists: operation<ObjectName, boolean>({ role: "admin", isOpenToBrowsers: true, parse: fields(objectNameOf) }),
   /** Runs a call that an effect makes to an object, and returns the object's answer. */
@@ -718,8 +698,7 @@ export const SHARD_OPERATIONS = {
   }),
   /**
    * Makes the runner handle an expired object before other tasks, and resolves when that is done. Another replica sends
-   * this operation when its calls wait for an object that has expired but is not removed yet. Hosts before 0.4 lack
-   * this operation.
+   * this operation when its calls wait for an object that has expired but is not removed yet.
    */
   expire: operation<ObjectName, undefined>({ role: "admin", parse: fields(objectNameOf) }),
   /** Delivers messages from another shard. The argument is an encoded log entry that contains them. */
@@ -729,7 +708,7 @@ export const SHARD_OPERATIONS = {
    * from which this shard was split, directly or through several splits. A claim records that a host is running the
    * attempt. The argument is an encoded log entry that contains the claims and results.
    */
-  attempts: operation<Uint8Array, ForwardedEffectAttemptsResult>({ role: "admin", level: 4, parse: parseDelivery }),
+  attempts: operation<Uint8Array, ForwardedEffectAttemptsResult>({ role: "admin", parse: parseDelivery }),
 
   status: operation<undefined, ObjectShardStatus>({ role: "operate", parse: () => undefined }),
   /**
@@ -738,26 +717,20 @@ export const SHARD_OPERATIONS = {
   keys: operation<KeyPage, readonly string[]>({ role: "admin", parse: fields(keyPageOf) }),
   /**
    * Lists the objects that refuse calls because they were written by a newer version than any replica runs. Each call
-   * examines one page of the operation `keys`, and returns the keys of such objects. Hosts before version 0.5 lack this
-   * operation.
+   * examines one page of the operation `keys`, and returns the keys of such objects.
    */
   refused: operation<KeyPage, { readonly page: readonly string[]; readonly next: string | undefined }>({
     role: "admin",
     parse: fields(keyPageOf),
   }),
-  /**
-   * Returns one object with its pending tasks. Effects that have failed permanently without a `failed` handler are
-   * included only if `withGivenUp` is true, because clients before version 0.4 would pass them on with undecoded
-   * arguments.
-   */
-  inspect: operation<ObjectName & { readonly withGivenUp?: boolean }, EncodedInspection>({
+  /** Returns one object with its pending tasks. Without `withGivenUp`, hosts of 0.10 omit the given-up effects. */
+  inspect: operation<ObjectName & { readonly withGivenUp?: true }, EncodedInspection>({
     role: "admin",
-    parse: fields((given) => ({ ...objectNameOf(given), withGivenUp: given["withGivenUp"] === true })),
+    parse: fields(objectNameOf),
   }),
   failing: operation<TaskSelection, FailingTasksPage>({ role: "admin", parse: fields((given) => given) }),
   amend: operation<RetryDropOrRemoveRequest, RetryDropOrRemoveResult>({
     role: "admin",
-    level: 3,
     parse: fields(repairOf),
   }),
 
@@ -765,19 +738,9 @@ export const SHARD_OPERATIONS = {
   export: operation<ExportPageRequest, readonly EncodedRecord[]>({
     role: "admin",
     parse: fields(
-      ({
-        type,
-        after,
-        exact,
-        withStamps,
-        withRevisions,
-        records = EXPORT_PAGE_LIMITS.records,
-        bytes = EXPORT_PAGE_LIMITS.bytes,
-      }) => ({
+      ({ type, after, withRevisions, records = EXPORT_PAGE_LIMITS.records, bytes = EXPORT_PAGE_LIMITS.bytes }) => ({
         type: nameOf(type),
         after: text(after),
-        exact: exact === true,
-        withStamps: withStamps === true,
         withRevisions: withRevisions === true,
         records: checkWholeNumber(records, "the records of a page", EXPORT_PAGE_SCALE_MAX * EXPORT_PAGE_LIMITS.records),
         bytes: checkWholeNumber(bytes, "the bytes of a page", EXPORT_PAGE_SCALE_MAX * EXPORT_PAGE_LIMITS.bytes),
@@ -806,19 +769,17 @@ export const SHARD_OPERATIONS = {
     parse: fields((given) => ({
       ...objectNameOf(given),
       after: text(given["after"]),
-      withStamps: given["withStamps"] === true,
     })),
   }),
-  import: operation<ImportPage, ImportPageResult>({ role: "admin", parse: fields(importPageOf) }),
-  /**
-   * Returns the shard's state at the start of an import, or undefined below feature level 8. Hosts before version 0.8
-   * lack this operation, and also `noteImport`, `heldObjects` and `releaseObjects`.
-   */
-  importState: operation<ImportId, ShardStateAtImportStart | undefined>({ role: "admin", parse: fields(importIdOf) }),
+  import: operation<ImportPage, ImportPageResult>({
+    role: "admin",
+    parse: fields((given) => ({ ...importPageOf(given), mode: importModeOf(given["mode"]) })),
+  }),
+  /** Returns the shard's state at the start of an import. */
+  importState: operation<ImportId, ShardStateAtImportStart>({ role: "admin", parse: fields(importIdOf) }),
   /** Records the progress of an import. An empty `progress` deletes the record. */
   noteImport: operation<ImportId & Pick<ShardStateAtImportStart, "progress">, undefined>({
     role: "admin",
-    level: 8,
     parse: fields((given) => ({ ...importIdOf(given), progress: progressOf(given["progress"]) })),
   }),
   /** Lists the objects whose timers, alarm and expiry an import has suspended. An empty page ends the list. */
@@ -832,37 +793,24 @@ export const SHARD_OPERATIONS = {
    */
   releaseObjects: operation<{ readonly objects: readonly ObjectName[] }, readonly ObjectName[]>({
     role: "admin",
-    level: 8,
     parse: fields(({ objects }) => ({ objects: pageOf(objects).map((one) => objectNameOf(Object(one))) })),
   }),
+  /** Validates a page as `import` does, but writes no object. Clients of 0.10 need the result true. */
+  checkImport: operation<Omit<ImportPage, "mode">, true>({ role: "admin", parse: fields(importPageOf) }),
   /**
-   * Validates a page as `import` does, but writes no object. Hosts before version 0.4 lack this operation.
-   *
-   * The result tells the client whether the host supports `ifRevision`, which hosts before version 0.7 would ignore: if
-   * a record has that field, a host that supports it answers true.
-   */
-  checkImport: operation<ImportPage, true | undefined>({ role: "admin", parse: fields(importPageOf) }),
-  /**
-   * Returns the collection sizes of the given objects, which shows what an import would replace. Hosts before version
-   * 0.4 lack this operation.
+   * Returns the collection sizes, effects and awaited replies of the given objects, which shows what an import would
+   * replace. Hosts of 0.10 count effects and replies only with the two flags.
    */
   sizes: operation<
-    { readonly objects: readonly ObjectName[]; readonly withEffects?: boolean; readonly withReplies?: boolean },
+    { readonly objects: readonly ObjectName[]; readonly withEffects?: true; readonly withReplies?: true },
     readonly CollectionRowCounts[]
   >({
     role: "admin",
-    parse: fields(({ objects, withEffects, withReplies }) => ({
-      objects: pageOf(objects).map((one) => objectNameOf(Object(one))),
-      withEffects: withEffects === true,
-      withReplies: withReplies === true,
-    })),
+    parse: fields(({ objects }) => ({ objects: pageOf(objects).map((one) => objectNameOf(Object(one))) })),
   }),
   /**
    * Stores one part of a collection's rows in advance, before the import writes their object. `part` counts from 0.
-   *
-   * If `rowVersion` is given, the host checks that rows may have this version. A client uses this to test whether the
-   * host supports row versions: it sends `rowVersion` without rows, and expects the result true. Hosts before version
-   * 0.4 ignore both `rowVersion` and the versions of rows.
+   * If `rowVersion` is given, the host checks that rows may have this version. Clients of 0.10 need the result true.
    */
   stage: operation<
     Omit<FollowedCollection, "key"> &
@@ -872,10 +820,9 @@ export const SHARD_OPERATIONS = {
         readonly rows: readonly EncodedRow[];
         readonly rowVersion?: unknown;
       },
-    true | undefined
+    true
   >({
     role: "admin",
-    level: 3,
     parse: fields(({ type, collection, id, part = 0, rows, isRetired, rowVersion }) => ({
       rowVersion,
       type: nameOf(type),
@@ -903,7 +850,6 @@ export const SHARD_OPERATIONS = {
     undefined
   >({
     role: "admin",
-    level: 3,
     parse: fields(({ type, key, timers, missingPages }) => ({
       missingPages: missingPages === undefined ? undefined : checkWholeNumber(missingPages, "missingPages"),
       type: nameOf(type),
@@ -914,8 +860,7 @@ export const SHARD_OPERATIONS = {
 
   /**
    * Sets the size limit of the change log, and resolves to that limit. 0 turns the log off. `true` keeps the current
-   * limit, or turns the log on with the default limit if it is off. Hosts before version 0.7 lack both this operation
-   * and the operation `changes`.
+   * limit, or turns the log on with the default limit if it is off.
    */
   changeLog: operation<number | true, number>({ role: "admin", parse: parseBound }),
   /**
@@ -939,11 +884,11 @@ export const SHARD_OPERATIONS = {
    * `hold` ends any other active hold, and the `release` of that earlier hold then resolves to false. This operation is
    * unrelated to an operator's `shard hold`.
    */
-  hold: operation<Hold, undefined>({ role: "admin", level: 3, checksApp: true, parse: fields(holdOf) }),
+  hold: operation<Hold, undefined>({ role: "admin", checksApp: true, parse: fields(holdOf) }),
   /** Ends a `hold`. Resolves to true if the hold was in force without interruption until now. */
-  release: operation<Pick<Hold, "id"> & Partial<Hold>, boolean>({ role: "admin", level: 3, parse: fields(holdOf) }),
+  release: operation<Pick<Hold, "id"> & Partial<Hold>, boolean>({ role: "admin", parse: fields(holdOf) }),
   /** Ends the pause of a restored keyspace. */
-  resume: operation<undefined, undefined>({ role: "admin", level: 3, checksApp: true, parse: () => undefined }),
+  resume: operation<undefined, undefined>({ role: "admin", checksApp: true, parse: () => undefined }),
 
   /**
    * `freeze`, `thaw` and `retire` are the three steps of a split (split.ts). `freeze` makes all calls of the shard's
@@ -952,7 +897,6 @@ export const SHARD_OPERATIONS = {
    */
   freeze: operation<SplitStepRequest, SplitFreezeResult>({
     role: "admin",
-    level: 4,
     checksApp: true,
     parse: fields(parseSplitStepRequest),
   }),
@@ -960,12 +904,12 @@ export const SHARD_OPERATIONS = {
    * Lets a frozen shard serve calls. The shard is either a new shard of a split, or the original shard of an aborted
    * split. If a `freeze` for the same split arrives after the `thaw`, the `freeze` does nothing.
    */
-  thaw: operation<SplitStepRequest, undefined>({ role: "admin", level: 4, parse: fields(parseSplitStepRequest) }),
+  thaw: operation<SplitStepRequest, undefined>({ role: "admin", parse: fields(parseSplitStepRequest) }),
   /**
    * Deletes the objects of a shard that `freeze` has sealed (made unchangeable) for a split. The shard then forwards
    * their calls to the new shards.
    */
-  retire: operation<SplitRetireRequest, undefined>({ role: "admin", level: 4, parse: fields(parseSplitRetireRequest) }),
+  retire: operation<SplitRetireRequest, undefined>({ role: "admin", parse: fields(parseSplitRetireRequest) }),
 } as const;
 
 /** The name of an operation on a whole shard of objects, such as "export". */
@@ -1058,12 +1002,13 @@ function pageOf<Item>(given: unknown): readonly Item[] {
   return records;
 }
 
-function importPageOf({ records, replace, mode }: PlainObject): ImportPage {
-  return {
-    records: pageOf(records),
-    replace: replace === true,
-    mode: isPlain(mode) ? { holdsAll: mode["holdsAll"] === true, keepWork: mode["keepWork"] === true } : undefined,
-  };
+function importPageOf({ records, replace }: PlainObject): Omit<ImportPage, "mode"> {
+  return { records: pageOf(records), replace: replace === true };
+}
+
+function importModeOf(mode: unknown): ImportPageOptions {
+  if (isPlain(mode)) return { holdsAll: mode["holdsAll"] === true, keepWork: mode["keepWork"] === true };
+  throw invalidArgument("a page of an import has no mode: upgrade the client");
 }
 
 function importIdOf({ key, checksum }: PlainObject): ImportId {

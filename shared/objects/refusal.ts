@@ -1,8 +1,3 @@
-/**
- * `Refusal`, the error with which an application rejects a call. Browser clients load this file too, so it imports
- * nothing from Node.
- */
-import { isUnmarkedRefusal } from "../codec/older-peers.js";
 import { isError } from "../kinds.js";
 
 const CODE_CHARS_MAX = 200;
@@ -72,8 +67,7 @@ Object.defineProperty(Refusal, Symbol.hasInstance, {
  */
 export function isRefusal(error: unknown, code?: string): error is Refusal {
   if (!isError(error) || !("code" in error && "data" in error) || !isCode(error.code)) return false;
-  const isMarked = REFUSAL in error || isUnmarkedRefusal(error, error.code);
-  return isMarked && (code === undefined || error.code === code);
+  return REFUSAL in error && (code === undefined || error.code === code);
 }
 
 /**

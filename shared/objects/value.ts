@@ -17,12 +17,8 @@
  *   hole        no content; occurs only as an element of an array
  *   date        its milliseconds since 1970, as an integer with its own tag
  *
- * Version 0.2 cannot read dictionaries and holes, so they are written only with the option `exact`. Otherwise a
- * dictionary is written as an object, and a hole as undefined.
- *
- * Version 0.3 cannot read dates. Dates have no fallback encoding, so that a reader that does not support them gets an
- * error and never a wrong value. Dates must not be written to the log of a shard below feature level 4, and are refused
- * there.
+ * Dictionaries and holes are written only with the option `exact`. Otherwise a dictionary is written as an object, and
+ * a hole as undefined.
  */
 import { isAscii } from "node:buffer";
 import { MalformedError } from "../codec/bytes.js";
@@ -30,10 +26,8 @@ import type { OpError } from "../errors.js";
 import { invalidArgument } from "../input/arguments.js";
 import { isBytes } from "../kinds.js";
 import { EMPTY_LIST } from "../lazy-list.js";
-import { FEATURE_LEVEL_MAX, featureLevelNeededMessage, shardSupports } from "../types/features.js";
 import {
   epochMsOfDate,
-  findDates,
   findEncodingLoss,
   formatPropertyPath,
   hasNullPrototype,
@@ -99,10 +93,7 @@ const ALLOWED =
 
 /** How a value is written. */
 export interface ValueEncoding {
-  /**
-   * If true, objects without a prototype (dictionaries) and holes in arrays are preserved. Only version 0.3 and later
-   * can decode the result.
-   */
+  /** If true, objects without a prototype (dictionaries) and holes in arrays are preserved. */
   readonly exact: boolean;
   /**
    * Decides what happens if the encoding would lose a part of a value, such as a getter. If true, the value is
@@ -117,21 +108,10 @@ export interface ValueEncoding {
   readonly draft: { contentOf(value: object): object } | undefined;
 }
 
-/** The encoding for arguments, answers and messages, which may be sent to any version of Drumline. */
+/** The encoding for arguments, answers and messages. */
 export const PORTABLE_ENCODING: ValueEncoding = { exact: false, strict: false, draft: undefined };
-/**
- * The encoding for stored states. It suits a stored state at any feature level, because such a state contains only
- * values that its shard's level allows.
- */
+/** The encoding for stored states. */
 export const EXACT_ENCODING: ValueEncoding = { exact: true, strict: false, draft: undefined };
-
-/**
- * True if a shard at this feature level preserves two things in its stored states: objects without a prototype, and
- * holes in arrays.
- */
-export function supportsExactValues(level: number): boolean {
-  return shardSupports(level, "exactValues");
-}
 
 /**
  * Encodes a state, an argument or an answer in the binary format of objects. `what` names the value in error messages.
@@ -141,17 +121,9 @@ export function encodeValue(value: unknown, what: string): Uint8Array {
   return encodeWith(value, what, PORTABLE_ENCODING);
 }
 
-/**
- * Like `encodeValue`, with a given encoding. Parts that a shard at the feature level `level` cannot store are refused;
- * see `ValueWriter.begin`.
- */
-export function encodeWith(
-  value: unknown,
-  what: string,
-  encoding: ValueEncoding,
-  level = FEATURE_LEVEL_MAX,
-): Uint8Array {
-  return new ValueWriter(VALUE_BYTES_MAX, SMALL_BYTES).begin(what, encoding, level).value(value).finish();
+/** Like `encodeValue`, with a given encoding. */
+export function encodeWith(value: unknown, what: string, encoding: ValueEncoding): Uint8Array {
+  return new ValueWriter(VALUE_BYTES_MAX, SMALL_BYTES).begin(what, encoding).value(value).finish();
 }
 
 /**
@@ -167,24 +139,6 @@ export function isSurelyPortableEncoding(exact: Uint8Array): boolean {
 /** A quick check without decoding. False means that the encoded value certainly contains no Date. */
 export function mayHoldDate(bytes: Uint8Array): boolean {
   return bytes.includes(ValueTag.Date);
-}
-
-/** True if the encoded value holds a Date. False for bytes that are not a valid value. */
-export function holdsDate(bytes: Uint8Array): boolean {
-  try {
-    return mayHoldDate(bytes) && findDates(decodeValue(bytes)).length > 0;
-  } catch (error) {
-    if (error instanceof MalformedError) return false;
-    throw error;
-  }
-}
-
-/**
- * Throws DL_ERR_INVALID_ARGUMENT if a shard at this feature level cannot store the encoded value. The error gives the
- * path of the part that cannot be stored.
- */
-export function checkStorableAtLevel(bytes: Uint8Array, what: string, level: number): void {
-  if (!shardSupports(level, "dates") && holdsDate(bytes)) encodeWith(decodeValue(bytes), what, EXACT_ENCODING, level);
 }
 
 /**
@@ -238,7 +192,6 @@ export class ValueWriter {
   #depth = 0;
   #what = "";
   #encoding = PORTABLE_ENCODING;
-  #level = FEATURE_LEVEL_MAX;
   readonly #bytesMax: number;
   /** The keys that lead from the outermost value to the value being written. */
   readonly #path: unknown[] = new Array(2);
@@ -251,12 +204,8 @@ export class ValueWriter {
     this.#bytesMax = bytesMax;
   }
 
-  /**
-   * Starts a new value. `what` names the value in error messages. For a value that goes into a Raft log, `level` must
-   * be the shard's feature level, so that parts which the shard cannot store are refused.
-   */
-  begin(what: string, encoding = PORTABLE_ENCODING, level = FEATURE_LEVEL_MAX): this {
-    this.#level = level;
+  /** Starts a new value. `what` names the value in error messages. */
+  begin(what: string, encoding = PORTABLE_ENCODING): this {
     this.#what = what;
     this.#encoding = encoding;
     this.#length = 0;
@@ -485,8 +434,6 @@ export class ValueWriter {
 
   #date(timeMs: number): void {
     if (Number.isNaN(timeMs)) throw this.#refusal("is an invalid Date: use a valid one, or null");
-    if (!shardSupports(this.#level, "dates"))
-      throw this.#refusal(featureLevelNeededMessage("is a Date, which", "dates"));
     this.u8(ValueTag.Date).#number(timeMs);
   }
 

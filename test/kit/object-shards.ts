@@ -3,12 +3,13 @@
  * within their budgets. A key that begins with a digit belongs to that shard, every other key to shard 1.
  */
 
+import assert from "node:assert/strict";
 import type { CallOptions } from "../../nodehost/api/call-options.js";
 import { ObjectReplica } from "../../nodehost/objects/object-replica.js";
 import { AppInvoker } from "../../nodehost/objects/run/app-invoker.js";
 import type { CrashMarker } from "../../nodehost/objects/run/crash-marker.js";
 import { FIXED_SHARD_MEMORY_BUDGETS, type HeapBudgets } from "../../nodehost/objects/run/heap-budgets.js";
-import type { ReplicaPort } from "../../nodehost/objects/run/replica-port.js";
+import { assertProposable, type ReplicaPort } from "../../nodehost/objects/run/replica-port.js";
 import { type BaseObjectMachine, ObjectMachine } from "../../nodehost/objects/state/machine.js";
 import { pause, silentLogger } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
@@ -19,7 +20,9 @@ import type { ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
 import { decodeValue, encodeValue } from "../../shared/objects/value.js";
 import type { StepScheduler } from "../../shared/scheduling/sliced.js";
 import { IS_DELETE_ONLY_COMMAND } from "../../shared/types/capacity.js";
+import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import { WATCH_ANSWER_UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
+import { oldLogsOf } from "./old-logs.js";
 import { VirtualWorld } from "./virtual-world.js";
 
 export const EPOCH_MS = Date.UTC(2030, 0, 1);
@@ -44,9 +47,8 @@ export class ObjectShards {
   readonly away = new Set<number>();
   /** Sizes of the deliveries between shards. */
   readonly deliveries: number[] = [];
-  /** The feature level that the hosts support. */
-  level = 3;
-  levelOf = (_shardId: number): number => this.level;
+  /** The feature level that the hosts support, at least 10. */
+  level = FEATURE_LEVEL_MAX;
   /** Routes calls and messages. Raise `mapVersion` when it begins to answer differently. */
   shardOf = (key: string): number => Number(key[0]) || 1;
   mapVersion: number | undefined;
@@ -130,6 +132,21 @@ export class ObjectShards {
     return decodeValue(value) as ShardOperationSignatures[Name][1];
   }
 
+  /** Starts new shards from a recording of old-logs.ts. They keep their old feature level until the time advances. */
+  async replay(name: string): Promise<Uint8Array[][]> {
+    const logs: Uint8Array[][] = [];
+    for (const [at, { entries, hash }] of oldLogsOf(name).entries()) {
+      const [machine, log] = [this.#newMachine(), entries.map((hex) => Buffer.from(hex, "hex"))];
+      machine.update(log.map((cmd, position) => ({ index: position + 1, cmd })));
+      assert.equal(await machine.getHash(), hash, `the state after the log "${name}"`);
+      this.#start(at + 1, machine);
+      // The recorded calls came from the same client.
+      this.#number += log.length;
+      logs.push(log);
+    }
+    return logs;
+  }
+
   snapshot(shardId = 1): Promise<Uint8Array[]> {
     return snapshotOf(this.machine(shardId));
   }
@@ -190,7 +207,7 @@ export class ObjectShards {
         ...(this.mapVersion !== undefined && { mapVersion: () => this.mapVersion ?? 0 }),
       },
       time: () => this.now,
-      level: () => this.levelOf(shardId),
+      level: () => this.level,
       keepLevel() {},
       knowsTime: () => true,
       checkReadable() {},
@@ -209,7 +226,8 @@ export class ObjectShards {
         refuse: () => this.logRefusal ?? new OpError("DL_ERR_DISK_FULL"),
       },
       readPoint: async () => {},
-      propose: (cmd, _, settled, onlyDeletes = false) =>
+      propose: (cmd, _, settled, onlyDeletes = false) => {
+        assertProposable(machine, cmd);
         this.env.timers.after(this.commitMs, () => {
           if (this.#shards.get(shardId)?.machine !== machine) return;
           if (this.isDiskFull && !onlyDeletes && !machine[IS_DELETE_ONLY_COMMAND](cmd))
@@ -217,7 +235,8 @@ export class ObjectShards {
           const index = machine.index + 1;
           const [result] = machine.update([{ index, cmd }]);
           if (result !== undefined) settled({ code: "completed", index, result });
-        }),
+        });
+      },
       watch: (query) => this.#watch(() => query(machine), machine),
     };
   }

@@ -1,5 +1,5 @@
 /**
- * `ObjectShards` at feature level 4 whose shard 1 has all slots and can be split, step by step. The key "elsewhere"
+ * `ObjectShards` whose shard 1 has all slots and can be split, step by step. The key "elsewhere"
  * always belongs to shard 99.
  */
 import { deriveChildSnapshot } from "../../nodehost/objects/admin/split.js";
@@ -28,7 +28,6 @@ export class SplitShards extends ObjectShards {
 
   constructor(definitions: readonly ObjectDefinition[]) {
     super(definitions);
-    this.level = 4;
     this.mapVersion = 0;
     this.shardOf = (key) => {
       if (key === ELSEWHERE.key) return ELSEWHERE.shardId;

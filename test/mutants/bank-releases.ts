@@ -54,9 +54,9 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "import-drops-effects",
-    file: "nodehost/objects/admin/import.ts",
-    find: '!shardSupports(replica.machine.level, "replacedEffects")',
-    replace: "replica.machine.level > 0",
+    file: "nodehost/objects/state/apply-import.ts",
+    find: "givenUp.add(effect, failure);",
+    replace: "if (effect.id < 0) givenUp.add(effect, failure);",
     invariant: "a payment has no `done`, and is not listed",
     faults: "import",
   },

@@ -40,12 +40,4 @@ export const RIGHTS: readonly Mutant[] = [
     invariant: "a removed member gets the rows of a shared stream",
     ...WITH_PAGES,
   },
-  {
-    id: "old-web-server-shares-stream",
-    file: "nodehost/objects/calls/follow-reads.ts",
-    find: "this.#request.namesReaders !== true",
-    replace: "false",
-    invariant: "a web server of version 0.3 sends the rows of one member to a removed one",
-    ...WITH_PAGES,
-  },
 ];

@@ -19,7 +19,6 @@ import {
   type PlainObject,
   type PlainObjectOrArray,
 } from "../../../shared/objects/value.js";
-import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import { indexValueOf, initialOrMigratedStateOf } from "../run/app-invoker.js";
 import { indexDeclarationOf } from "../run/declarations.js";
 import { drumlineErrorMessageOf, thrownTextAndStack } from "../run/failures.js";
@@ -102,7 +101,7 @@ export class DataChecker {
   indexes(type: string, { indexes }: IndexSet): void {
     const definition = this.#definitions.get(type);
     if (definition === undefined) return;
-    const declared = indexDeclarationOf(definition, FEATURE_LEVEL_MAX);
+    const declared = indexDeclarationOf(definition);
     const isKept = (index: StoredIndex): boolean => isSameIndex(declared, declared.names.indexOf(index.name), index);
     this.keptIndexes.set(
       type,
@@ -133,11 +132,7 @@ export class DataChecker {
     if (stored.version === definition.version || definition.migrate === undefined) return stored.state;
     this.migrated.objects += 1;
     return this.#migrate(place, stored.state, [stored.version, definition.version], (old, from, to) => {
-      const state = initialOrMigratedStateOf(
-        { ...stored, state: old, version: from },
-        { ...definition, version: to },
-        FEATURE_LEVEL_MAX,
-      );
+      const state = initialOrMigratedStateOf({ ...stored, state: old, version: from }, { ...definition, version: to });
       const error = stateTooLargeReason(stored.type, encodeWith(state, "state", EXACT_ENCODING).length);
       if (error !== undefined) throw new Mistake(error);
       return state;

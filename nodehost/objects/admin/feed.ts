@@ -11,11 +11,10 @@ import {
 } from "../../../shared/objects/feed-backlog.js";
 import type { EncodedChange } from "../../../shared/objects/operations.js";
 import type { ObjectWatchOptions } from "../../../shared/objects/port.js";
-import { featureLevelNeededMessage, shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { AppInvoker } from "../run/app-invoker.js";
 import { canRunInShardState, checkCanStillRunInShardState } from "../run/gate.js";
-import { commitEntry, ensureFeatureLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { encodeChangeLogSizeEntry } from "../state/change-log.js";
 import type { BaseObjectMachine } from "../state/machine.js";
 import { FEED_PAGE_LIMITS, FeedPageBuilder } from "./feed-page-builder.js";
@@ -47,10 +46,6 @@ export async function setChangeLogSize(
   const present = replica.machine.changeLog?.bytesMax ?? 0;
   const bytesMax = wanted === true ? present || LIMITS.changeLogBytes : wanted;
   if (bytesMax === present) return present;
-  if (!shardSupports(Math.max(replica.level(), replica.machine.level), "changeLog")) {
-    throw new OpError("DL_ERR_VERSION", featureLevelNeededMessage("the change log", "changeLog"));
-  }
-  await ensureFeatureLevel(replica, options);
   await commitEntry(
     replica,
     encodeChangeLogSizeEntry(bytesMax, shardTime(replica), application.random.uuid()),

@@ -3,7 +3,6 @@ import { test } from "node:test";
 import { NEVER_SPLIT_SUCCESSOR_FINDER } from "../../../shared/client/objects/successors.js";
 import type { ImportCounts, ImportOptions } from "../../../shared/client/objects/transfer.js";
 import { pause } from "../../../shared/env/env.js";
-import { invalidArgumentWithReason } from "../../../shared/errors.js";
 import type { ObjectRecord } from "../../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import { all } from "../../../test/kit/data-model.js";
@@ -24,7 +23,6 @@ const RING = overdueRing(KEYS);
 const KILLED = { code: "DL_ERR_CLOSED" };
 
 class Bank extends ObjectShards {
-  override level = 8;
   readonly warnings: string[] = [];
   /** Stands between the importer and the shards. */
   intercept = (_call: ObjectCall, send: () => Promise<ObjectAnswer>): Promise<ObjectAnswer> => send();
@@ -216,20 +214,5 @@ test("a timer that runs during a correction pays once", async () => {
       await bank.import(records, { keepWork });
       assert.deepEqual(await bank.settled(["2a"]), [10], `after ${delayMs} ms`);
     }
-  }
-});
-
-test("below feature level 8 an import works with a warning, and keepWork is refused before any write", async () => {
-  for (const isOldHost of [false, true]) {
-    const bank = Object.assign(new Bank(), { level: 7 });
-    bank.intercept = ({ name }, send) =>
-      isOldHost && name === "importState"
-        ? Promise.reject(invalidArgumentWithReason("unknownOperation", name))
-        : send();
-    assert.deepEqual(await bank.import([purse("1a", { timers: [payment(0, "2a")] })]), { imported: 1, skipped: 0 });
-    assert.match(bank.warnings.join(), /Holding them back needs feature level 8/);
-    assert.deepEqual(await bank.settled(["2a"]), [10]);
-    const records = (await bank.export()).map(corrected).values();
-    await assert.rejects(bank.import(records, { keepWork: true }), /needs feature level 8.*nothing was imported/);
   }
 });

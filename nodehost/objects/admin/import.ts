@@ -3,8 +3,7 @@
  * that the import has suspended.
  */
 
-import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
-import { invalidArgumentWithReason, OpError } from "../../../shared/errors.js";
+import { OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { checkWholeNumber } from "../../../shared/objects/collection.js";
@@ -24,27 +23,22 @@ import {
   type ShardOperationSignatures,
 } from "../../../shared/objects/operations.js";
 import { describeWithoutContent } from "../../../shared/objects/order.js";
-import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
+import type { ObjectCall } from "../../../shared/objects/port.js";
 import { hasIfRevision } from "../../../shared/objects/revision.js";
 import {
   checkStateRoot,
   decodeValue,
   EXACT_ENCODING,
-  encodeValue,
   encodeWith,
   isPlain,
   type PlainObject,
-  PORTABLE_ENCODING,
-  supportsExactValues,
 } from "../../../shared/objects/value.js";
-import { featureLevelNeededMessage, REQUIRED_FEATURE_LEVELS, shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
-import type { Result } from "../../rsm/state-machine.js";
-import { type AppInvoker, failedAnswer, indexesTooNewReason, initialOrMigratedStateOf } from "../run/app-invoker.js";
+import { type AppInvoker, EMPTY_ANSWER, failedAnswer, initialOrMigratedStateOf } from "../run/app-invoker.js";
 import { checkAlarmTime } from "../run/context.js";
 import { indexDeclarationOf } from "../run/declarations.js";
 import { checkCanStillRunInShardState } from "../run/gate.js";
-import { commitEntry, ensureFeatureLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import {
   countTimers,
   encodeImportEntry,
@@ -53,15 +47,13 @@ import {
   type ImportRule,
 } from "../state/apply-import.js";
 import { type CollectionAndIndexChanges, encodeSweepRowsEntry, INDEX_FAILURE_MARKER } from "../state/data-changes.js";
-import { encodeReplaceObjectsEntry, type GiveUpCause } from "../state/given-up-effects.js";
 import type { BaseObjectMachine } from "../state/machine.js";
-import { AnswerKind, encodeOutcomesEntry, type Outcome, StateChangeKind } from "../state/outcome.js";
+import { encodeOutcomesEntry, type Outcome, StateChangeKind } from "../state/outcome.js";
 import { answerBindingOf, checkCallId, storedAnswerOrError } from "../state/stored-answers.js";
 import { encodedContentOf, StoredObject } from "../state/stored-object.js";
 import { TaskKind } from "../state/task.js";
-import { objectIdOf } from "../state/task-store.js";
 import { exportedRevisionOf } from "./revision.js";
-import { parseImportedCollections } from "./row-transfer.js";
+import { importedDefinitionOf, parseImportedCollections } from "./row-transfer.js";
 import { parseImportedAlarmProvenance, parseImportedTimers } from "./timer-transfer.js";
 
 /**
@@ -83,13 +75,8 @@ interface Request {
   readonly options: CallOptions;
 }
 
-/** Resolves to what an import must know about the shard at its start; undefined if the feature level is too low. */
-export async function readImportState(
-  id: ImportId,
-  { replica, machine, options }: Request,
-): Promise<ShardStateAtImportStart | undefined> {
-  if (!shardSupports(Math.max(machine.level, replica.level()), "importRules")) return undefined;
-  await ensureFeatureLevel(replica, options);
+/** Resolves to what an import must know about the shard at its start. */
+export function readImportState(id: ImportId, { machine }: Request): ShardStateAtImportStart {
   const { imports } = machine.data;
   return {
     isEmpty: machine.counts().size === 0,
@@ -126,44 +113,31 @@ export async function releaseImportedTimers(
   return objects.filter((object) => machine.data.imports.held(object) !== undefined);
 }
 
-/**
- * Validates a page as `importRecords` does, without writing it. Resolves to true if the page has a record with
- * `ifRevision`.
- */
-export async function checkImportRecords(page: ImportPage, request: Request): Promise<true | undefined> {
-  await demandLevelFor(page, request);
-  for (const record of page.records) outcomeOf(request, record, page.replace);
-  return page.records.some(hasIfRevision) || undefined;
+/** Validates a page as `importRecords` does, without writing it. */
+export function checkImportRecords(page: Omit<ImportPage, "mode">, request: Request): true {
+  outcomesOf(page, request);
+  return true;
 }
 
-async function demandLevelFor({ records, mode }: ImportPage, { replica, options }: Request): Promise<void> {
-  if (mode !== undefined) await ensureFeatureLevel(replica, options, REQUIRED_FEATURE_LEVELS.commandsOf08);
-  const hasParts = (record: unknown): boolean => isPlain(record) && ("collections" in record || "timers" in record);
-  // Raise the shard's feature level first. A new shard may not have raised it yet, and would then store a dictionary
-  // (an object without a prototype) as a plain object.
-  if (shardSupports(replica.level(), "exactValues") || records.some(hasParts))
-    await ensureFeatureLevel(replica, options);
-  if (records.some(hasIfRevision)) {
-    if (!shardSupports(replica.machine.level, "ifRevision"))
-      throw new OpError("DL_ERR_VERSION", featureLevelNeededMessage("ifRevision", "ifRevision"));
-    if (records.length > 1) throw invalidArgument("a record with ifRevision must be the only one of its page");
-  }
+function outcomesOf({ records, replace }: Omit<ImportPage, "mode">, request: Request): Outcome[] {
+  if (records.length > 1 && records.some(hasIfRevision))
+    throw invalidArgument("a record with ifRevision must be the only one of its page");
+  return records.map((record) => outcomeOf(request, record, replace));
 }
 
 /** Validates one page of imported records, and writes them to the shard as objects. */
 export async function importRecords(page: ImportPage, request: Request): Promise<ImportPageResult> {
   const { replica, machine, options } = request;
-  const { records, replace, mode } = page;
-  await demandLevelFor(page, request);
+  const { records, mode } = page;
   // Do not await between the next two lines. Both read the stored objects (an outcome records its object's revision),
   // and each rule must describe the same state of the object as its outcome.
-  const outcomes = records.map((record) => outcomeOf(request, record, replace));
-  const rules = mode && outcomes.map((outcome, at) => ruleOf(replica, outcome, records[at], mode));
+  const outcomes = outcomesOf(page, request);
+  const rules = outcomes.map((outcome, at) => ruleOf(replica, outcome, records[at], mode));
   const result = await importPage(outcomes, rules, request, records.some(hasIfRevision));
   // Discard the rows that were uploaded ahead ("staged") for objects that the import has skipped.
   const left = stagedOf(outcomes).flatMap(({ id }) => (machine.data.staged(id) === undefined ? [] : id));
   if (left.length > 0) await commitEntry(replica, encodeSweepRowsEntry(left), options.timeoutMs);
-  return result instanceof Uint8Array ? result : Number(result);
+  return result;
 }
 
 function ruleOf(
@@ -185,92 +159,55 @@ function ruleOf(
 }
 
 /**
- * Commits one page, and resolves to an `ImportPageResult`. If the call has an id, the log entry also stores the call's
- * answer, so that a retry gets that answer and overwrites nothing. A retry may also arrive before the first attempt is
- * applied. That is harmless, because each outcome is applied only if its object still has the expected revision.
+ * Commits one page. If the call has an id, the log entry also stores the call's answer, so that a retry gets that
+ * answer and overwrites nothing. A retry may also arrive before the first attempt is applied. That is harmless, because
+ * each outcome is applied only if its object still has the expected revision.
  */
 async function importPage(
   outcomes: readonly Outcome[],
-  rules: readonly ImportRule[] | undefined,
+  rules: readonly ImportRule[],
   request: Request,
   hasCondition: boolean,
-): Promise<unknown> {
+): Promise<ImportPageResult> {
   const { replica, machine, call } = request;
   const { id } = call;
-  if (id === undefined || outcomes.length > EXPORT_PAGE_LIMITS.records) {
-    if (rules !== undefined) return await commitWithRules(encodeOutcomesEntry(0, outcomes), rules, request);
-    return outcomes.length - (await commitImport(encodeOutcomesEntry(0, outcomes), request)).value;
-  }
+  if (id === undefined || outcomes.length > EXPORT_PAGE_LIMITS.records)
+    return await commitWithRules(encodeOutcomesEntry(0, outcomes), rules, request);
   const now = shardTime(replica);
   checkCallId(id);
   checkDeadlineNotTooFar(id, now);
   const binding = answerBindingOf(call, id, now);
-  const stored = (): ObjectAnswer | undefined => {
+  const stored = (): ImportPageResult | undefined => {
     const result = storedAnswerOrError(machine.answers, { id, binding }, "import", now);
     if (result instanceof OpError) throw result;
-    return result;
+    return result && (decodeValue(result.value) as ImportPageResult);
   };
   const known = stored();
-  if (known !== undefined) return decodeValue(known.value);
+  if (known !== undefined) return known;
   if (stagedOf(outcomes).some((staged) => machine.data.staged(staged.id)?.parts !== staged.parts)) {
     throw new OpError("DL_ERR_INVALID_OPERATION", "the import has paused for so long that its rows were discarded");
   }
-  const fitting = outcomes.filter(({ type, key, revision }) => (machine.find(type, key)?.revision ?? 0) === revision);
-  const value = encodeValue(new Set(fitting.map(objectIdOf)).size, "import");
-  const answer = { kind: AnswerKind.Returned, code: "", value };
-  const calls = [{ id, answer, binding: shardSupports(machine.level, "boundAnswers") ? binding : undefined }];
+  const fits = ({ type, key, revision }: Outcome): boolean => (machine.find(type, key)?.revision ?? 0) === revision;
+  if (hasCondition && !outcomes.some(fits)) return Uint8Array.of(ImportRecordResult.Skipped);
+  // The state machine fills in the answer's value, because only it knows the results (`applyImport`).
+  const calls = [{ id, answer: EMPTY_ANSWER, binding }];
   const nothing = { tasks: [], sent: [], alarmMs: undefined, stateChange: StateChangeKind.None, size: 0, bytes: [] };
   const marker: Outcome = { type: "", key: "", revision: 0, version: 0, calls, ...nothing };
   const timeMs = replica.knowsTime() ? now : 0;
-  if (rules !== undefined) {
-    if (hasCondition && fitting.length === 0) return Uint8Array.of(ImportRecordResult.Skipped);
-    const results = await commitWithRules(encodeOutcomesEntry(timeMs, [...outcomes, marker]), rules, request);
-    // If another attempt of this call was applied first, return that attempt's stored results instead of this attempt's
-    // results.
-    const first = stored();
-    return first === undefined ? results : decodeValue(first.value);
-  }
-  if (hasCondition) {
-    if (fitting.length === 0) return 0;
-    // Put the answer into the object's own outcome, so that both are applied or rejected together. The separate
-    // `marker` outcome, which carries only the answer, would not do. If a command changed the object first, the
-    // object's outcome would be rejected but `marker` applied, and a retry would wrongly be told that the record was
-    // written.
-    const result = await commitImport(
-      encodeOutcomesEntry(
-        timeMs,
-        fitting.map((outcome) => ({ ...outcome, calls })),
-      ),
-      request,
-    );
-    return result.value === 0 || stored() !== undefined ? 1 : 0;
-  }
-  const { data = [] } = await commitImport(encodeOutcomesEntry(timeMs, [...outcomes, marker]), request);
-  const refused = [...data].filter((position) => position < outcomes.length).length;
-  const first = refused < data.length ? stored() : undefined;
-  return first === undefined ? outcomes.length - refused : decodeValue(first.value);
-}
-
-function commitImport(outcomes: Uint8Array, request: Request): Promise<Result> {
-  const { replica, options } = request;
-  if (!shardSupports(replica.machine.level, "replacedEffects"))
-    return commitEntry(replica, outcomes, options.timeoutMs);
-  return commitEntry(replica, encodeReplaceObjectsEntry(failureOfReplaced(request), outcomes), options.timeoutMs);
+  const results = await commitWithRules(encodeOutcomesEntry(timeMs, [...outcomes, marker]), rules, request);
+  // If another attempt of this call was applied first, return that attempt's stored results instead.
+  return stored() ?? results;
 }
 
 async function commitWithRules(
   outcomes: Uint8Array,
   rules: readonly ImportRule[],
-  request: Request,
-): Promise<Uint8Array> {
-  const entry = encodeImportEntry(failureOfReplaced(request), rules, outcomes);
-  return (await commitEntry(request.replica, entry, request.options.timeoutMs)).data ?? new Uint8Array(0);
-}
-
-function failureOfReplaced({ replica, application }: Request): GiveUpCause {
+  { replica, application, options }: Request,
+): Promise<ImportPageResult> {
   const timeMs = replica.knowsTime() ? shardTime(replica) : replica.machine.answers.timeMs;
   const error = application.failures.textOfTask(failedAnswer("an import has replaced its object"), timeMs);
-  return { timeMs, reason: "replaced", error };
+  const entry = encodeImportEntry({ timeMs, reason: "replaced", error }, rules, outcomes);
+  return (await commitEntry(replica, entry, options.timeoutMs)).data ?? new Uint8Array(0);
 }
 
 function stagedOf(outcomes: readonly Outcome[]): { readonly id: string; readonly parts: number }[] {
@@ -300,19 +237,15 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
   const { type, key, state, wakeAt, ...rest } = isPlain(record) ? record : {};
   checkObjectKey(key);
   const name = typeof type === "string" ? type : describeWithoutContent(type);
-  const definition = machine.definitions.get(name);
   const what = `${name} ${JSON.stringify(key)}`;
-  if (definition === undefined) {
-    const known = [...machine.definitions.keys()].join(" or ");
-    throw invalidArgumentWithReason("unknownRecordType", STABLE_ERROR_PHRASES.unknownRecordType(what) + known);
-  }
+  const definition = importedDefinitionOf(machine, name, what);
   const { version = definition.version } = rest;
   if (typeof version !== "number" || !Number.isInteger(version) || version < 1 || version > definition.version) {
     throw invalidArgument(
       `${what} has version ${describeWithoutContent(version)}, expected 1 to ${definition.version}, which the hosts have`,
     );
   }
-  const { content, bytes } = importedStateOf(rest["exact"] ?? state, what, machine.level);
+  const { content, bytes } = importedStateOf(rest["exact"] ?? state, what);
   if (bytes.length > LIMITS.objectStateBytesMax) {
     throw new OpError(
       "DL_ERR_PAYLOAD_TOO_BIG",
@@ -323,7 +256,7 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
   const whole = { stateChange: StateChangeKind.Whole, size: bytes.length, bytes: [bytes] };
   const alarmMs = checkAlarmTime(wakeAt, definition);
   const stored = new StoredObject({ type: definition.name, key, revision, version, size: 0 }, content);
-  const imported = { definition, level: machine.level, version };
+  const imported = { definition, version };
   const taskChanges = rest["timers"] === undefined ? undefined : parseImportedTimers(imported, rest["timers"]);
   const data = dataOf(parts, definition, stored, rest);
   return {
@@ -346,16 +279,13 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
 function importedStateOf(
   given: unknown,
   what: string,
-  level: number,
 ): { readonly content: StoredObject["content"]; readonly bytes: Uint8Array } {
-  // A shard at a lower feature level cannot store every valid state, and only encoding checks that.
-  if (given instanceof Uint8Array && shardSupports(level, "dates")) {
+  if (given instanceof Uint8Array) {
     const content = encodedContentOf(given);
     if (content !== undefined) return { content, bytes: given };
   }
   const content = checkStateRoot(given instanceof Uint8Array && decodeValue(given), `the state of ${what}`);
-  const encoding = supportsExactValues(level) ? EXACT_ENCODING : PORTABLE_ENCODING;
-  return { content, bytes: encodeWith(content, `${what}: state`, encoding, level) };
+  return { content, bytes: encodeWith(content, `${what}: state`, EXACT_ENCODING) };
 }
 
 /**
@@ -372,19 +302,16 @@ function dataOf(
   stored: StoredObject,
   record: PlainObject,
 ): CollectionAndIndexChanges | undefined {
-  if (!shardSupports(machine.level, "collections")) return undefined;
   const { type, key } = stored;
-  const refusal = indexesTooNewReason(machine, definition);
-  if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
-  const collections = parseImportedCollections(definition, machine.level, record["collections"]);
+  const collections = parseImportedCollections(definition, record["collections"]);
   const hasIndexes = definition.indexes !== undefined || machine.data.indexesOf(type).length > 0;
   if (!hasIndexes && collections.length === 0 && machine.find(type, key)?.refs === undefined) return undefined;
   if (!hasIndexes) return { isReset: true, collections, indexed: undefined };
-  const declaration = indexDeclarationOf(definition, machine.level);
-  const state = () => initialOrMigratedStateOf(stored, definition, machine.level);
+  const declaration = indexDeclarationOf(definition);
+  const state = () => initialOrMigratedStateOf(stored, definition);
   const values = application.indexValues(definition, { key, state, reports: true }, declaration.names);
   const reason = values.find((value) => value.startsWith(INDEX_FAILURE_MARKER))?.slice(INDEX_FAILURE_MARKER.length);
-  if (reason !== undefined && (record["version"] === undefined || !shardSupports(machine.level, "indexVersions"))) {
+  if (reason !== undefined && record["version"] === undefined) {
     throw invalidArgument(`${type} ${JSON.stringify(key)} cannot be indexed: ${reason}`);
   }
   return { isReset: true, collections, indexed: { ...declaration, values } };
@@ -399,13 +326,9 @@ export async function importTimerPage(
   request: Request,
 ): Promise<undefined> {
   const { replica, machine, options } = request;
-  const definition = machine.definitions.get(type);
-  if (definition === undefined) {
-    const known = [...machine.definitions.keys()].join(" or ");
-    throw invalidArgumentWithReason("unknownRecordType", STABLE_ERROR_PHRASES.unknownRecordType(type) + known);
-  }
+  const definition = importedDefinitionOf(machine, type);
   const { version } = (typeof key === "string" && machine.find(definition.name, key)) || definition;
-  const taskChanges = parseImportedTimers({ definition, level: machine.level, version }, timers);
+  const taskChanges = parseImportedTimers({ definition, version }, timers);
   if (typeof key !== "string") return;
   const nothing = { version: 0, calls: [], tasks: [], sent: [], alarmMs: undefined, size: 0, bytes: [] };
   for (let tries = 0; tries < TRIES_MAX; tries++) {

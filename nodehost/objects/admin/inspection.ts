@@ -34,7 +34,7 @@ const TASKS_MAX = 100;
 /** Returns an object's stored state, without migrating it, and its pending tasks. */
 export function inspectStoredObject(
   shard: Shard,
-  { type, key, withGivenUp }: ShardOperationSignatures["inspect"][0],
+  { type, key }: ShardOperationSignatures["inspect"][0],
 ): EncodedInspection {
   const { machine, shardId } = shard;
   const stored = machine.find(type, key);
@@ -67,7 +67,7 @@ export function inspectStoredObject(
     waiting: pageOf(waiting).map(({ name, args }) => ({ name, args })),
     failingCount: failing.length,
     failing: pageOf(failing).map((task) => failureOf(shard, task)),
-    ...(withGivenUp === true && givenUpPage(shard, { type, key })),
+    ...givenUpPage(shard, { type, key }),
   };
 }
 

@@ -49,10 +49,8 @@ function orderOf(version: number) {
   });
 }
 
-function shardsAt(level: number, version = 1): ObjectShards {
-  const shards = new ObjectShards([orderOf(version), Till]);
-  shards.level = level;
-  return shards;
+function shardsOf(version = 1): ObjectShards {
+  return new ObjectShards([orderOf(version), Till]);
 }
 
 async function rehearse(
@@ -92,7 +90,9 @@ async function withWork(shards: ObjectShards): Promise<Uint8Array[]> {
 
 for (const level of [3, FEATURE_LEVEL_MAX]) {
   test(`level ${level}: the same module passes; names that are gone and schemas that refuse old work are named`, async () => {
-    const chunks = await withWork(shardsAt(level));
+    const shards = shardsOf();
+    if (level === 3) await shards.replay("orders with work, level 3");
+    const chunks = await (level === 3 ? shards.snapshot() : withWork(shards));
     const progress: number[] = [];
     const pieces = chunks.flatMap((chunk) => [...chunk].map((byte) => Uint8Array.of(byte)));
     const same = await rehearse(pieces, [orderOf(1), Till], { onProgress: ({ objects }) => progress.push(objects) });
@@ -129,7 +129,7 @@ for (const level of [3, FEATURE_LEVEL_MAX]) {
 }
 
 test("old code is told which objects and which work a newer version has stored", async () => {
-  const report = await rehearse(await withWork(shardsAt(FEATURE_LEVEL_MAX, 2)), [orderOf(1), Till]);
+  const report = await rehearse(await withWork(shardsOf(2)), [orderOf(1), Till]);
   assert.deepEqual(summary(report), [
     "failure 1 alarm order. newer",
     "failure 1 effect order.charge newer",
@@ -143,7 +143,7 @@ test("old code is told which objects and which work a newer version has stored",
 });
 
 test("migrations and each index run on everything, with the versions that wrote it, in as many passes as needed", async () => {
-  const shards = shardsAt(FEATURE_LEVEL_MAX);
+  const shards = shardsOf();
   for (let i = 0; i < 10; i++) {
     await shards.call(`o${i}`, "book", [i]);
     await shards.call(`o${i}`, "line", [i]);
@@ -209,7 +209,7 @@ test("mistakes that no host would notice are warnings, and their remedies end th
     const { name, ...old } = orderOf(version);
     return Reflect.apply(defineObject, undefined, [name, { ...old, indexes: indexOf(1), ...parts }]);
   };
-  const shards = shardsAt(FEATURE_LEVEL_MAX);
+  const shards = shardsOf();
   for (const version of [1, 2]) {
     shards.definitions = [moduleOf(version)];
     await shards.restart();
@@ -239,7 +239,7 @@ test("mistakes that no host would notice are warnings, and their remedies end th
 });
 
 test("the rows and timers of a removed object do not count while they wait to be freed", async () => {
-  const shards = shardsAt(FEATURE_LEVEL_MAX);
+  const shards = shardsOf();
   for (let i = 0; i < 40; i++) {
     await shards.call("a", "line", [i]);
     await shards.call("a", "later", [`timer ${i}`, i]);
@@ -252,7 +252,7 @@ test("the rows and timers of a removed object do not count while they wait to be
 });
 
 test("a migration that never returns is named, and ends the rehearsal", async () => {
-  const shards = shardsAt(FEATURE_LEVEL_MAX);
+  const shards = shardsOf();
   await shards.call("endless", "book", [1]);
   const migrate = (): never => {
     for (;;);

@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { exportShard, importRecords, withRevisionsInExports } from "../../../shared/client/objects/transfer.js";
-import type { CallShardOperation, ObjectRecord } from "../../../shared/objects/operations.js";
+import { exportShard, withRevisionsInExports } from "../../../shared/client/objects/transfer.js";
+import { ImportRecordResult } from "../../../shared/objects/imports.js";
+import type { ObjectRecord } from "../../../shared/objects/operations.js";
 import { all } from "../../../test/kit/data-model.js";
+import { mode } from "../../../test/kit/import-target.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { collection, defineObject, encodeValue } from "../../objects.js";
 import { TestObjects } from "../../testkit/test-objects.js";
@@ -86,37 +88,20 @@ test("a correction that would delete rows gets the warning of replace", async ()
 
 test("a page that is sent again says what became of its object, even if a command overtook it", async () => {
   for (const isOvertaken of [false, true]) {
-    const shards = Object.assign(new ObjectShards([Account]), { level: 7 });
+    const shards = new ObjectShards([Account]);
     await shards.call("a", "add", [1]);
     const [{ revision = "" } = {}] = await all(
       exportShard(withRevisionsInExports(shards.operate.bind(shards)), 1, undefined),
     );
     const records = [{ type: "account", key: "a", state: encodeValue({ n: 100 }, "state"), ifRevision: revision }];
     const id = { client: "importer", number: 1, confirmed: 0, latestMs: shards.now + 60_000 };
-    const send = () => shards.ask(1, "import", { records, replace: false }, { id });
+    const send = () => shards.ask(1, "import", { records, replace: false, mode }, { id });
     shards.commitMs = 100;
     const command = isOvertaken && shards.send("a", "add", [1]);
     await shards.world.until(new Promise<void>((resolve) => shards.env.timers.after(50, resolve)));
-    const counts = [...(await shards.world.until(Promise.all([send(), send()]))), await shards.world.until(send())];
+    const pages = [...(await shards.world.until(Promise.all([send(), send()]))), await shards.world.until(send())];
     await command;
+    const counts = pages.map(([result]) => Number(result === ImportRecordResult.Written));
     assert.deepEqual([counts, await shards.call("a", "add", [0])], isOvertaken ? [[0, 0, 0], 2] : [[1, 1, 1], 100]);
-  }
-});
-
-test("below their level revisions are refused, even if the host ignores them", async () => {
-  const shards = Object.assign(new ObjectShards([Account]), { level: 5 });
-  await shards.call("a", "add", [1]);
-  const present: CallShardOperation = shards.operate.bind(shards);
-  const old: CallShardOperation = async (shardId, name, argument) =>
-    name === "checkImport" ? (undefined as never) : await present(shardId, name, argument);
-  const record = { type: "account", key: "a", version: 1, state: { n: 1 } };
-  await assert.rejects(all(exportShard(withRevisionsInExports(present), 1, undefined)), { code: "DL_ERR_VERSION" });
-  for (const operate of [present, old]) {
-    const records = [record, { ...record, key: "b", ifRevision: "1-00000000" }].values();
-    const target = { operate, shardOf: async () => 1, write: () => assert.fail("written") };
-    await assert.rejects(
-      importRecords(records, target, { replace: true }),
-      /record 2: ifRevision needs feature level 7/,
-    );
   }
 });

@@ -2,7 +2,6 @@
 import { crc32 } from "node:zlib";
 import { formatRevision } from "../../../shared/objects/revision.js";
 import { EXACT_ENCODING, encodeWith } from "../../../shared/objects/value.js";
-import { shardSupports } from "../../../shared/types/features.js";
 import { countTimers } from "../state/apply-import.js";
 import type { BaseObjectMachine } from "../state/machine.js";
 import type { StoredObject } from "../state/stored-object.js";
@@ -24,7 +23,7 @@ export function exportedRevisionOf(
   const collections = stored.refs?.collections.map(({ name, size, last }) => [name, size, last]);
   const page = readTimerPage(machine, stored, {});
   const timers: (string | number)[] = page.timers.map(({ name }) => name);
-  if (page.hasMore && shardSupports(machine.level, "importRules")) timers.push(countTimers(machine, stored));
+  if (page.hasMore) timers.push(countTimers(machine, stored));
   const hasAlarm = machine.tasks.alarmOf(stored.type, stored.key) !== undefined;
   const parts = JSON.stringify([lineage, stored.version, collections ?? [], timers, hasAlarm]);
   return formatRevision(stored.revision, crc32(parts, crc32(state)));

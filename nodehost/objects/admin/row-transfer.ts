@@ -4,7 +4,6 @@
  * created, so nobody sees half of a collection.
  */
 
-import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
 import { invalidArgumentWithReason, OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -19,14 +18,12 @@ import {
   type ShardOperationSignatures,
 } from "../../../shared/objects/operations.js";
 import { decodeRowKey, describeWithoutContent, encodeRowKey, successorKey } from "../../../shared/objects/order.js";
-import { checkStorableAtLevel, decodeValue, isPlain, type PlainObject } from "../../../shared/objects/value.js";
-import { featureLevelNeededMessage, shardSupports } from "../../../shared/types/features.js";
+import { decodeValue, isPlain, type PlainObject } from "../../../shared/objects/value.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { type CollectionChange, encodeStageRowsEntry, type RowChange } from "../state/data-changes.js";
 import type { BaseObjectMachine } from "../state/machine.js";
 import {
   bytesOfRow,
-  type CollectionMetadata,
   collectionMetadataOf,
   fallbackTypeVersionOf,
   latin1Of,
@@ -40,18 +37,13 @@ import {
  * Returns an object's collections for an export. The collections that together fit into one page include their rows.
  * The other collections are marked `isLarge`.
  */
-export function readCollectionsForExport(
-  machine: BaseObjectMachine,
-  stored: StoredObject,
-  withVersions: boolean,
-): EncodedCollection[] {
-  const version = withVersions ? stored.version : undefined;
+export function readCollectionsForExport(machine: BaseObjectMachine, stored: StoredObject): EncodedCollection[] {
   let bytes = 0;
   return (stored.refs?.collections ?? []).map(({ name, id, size, last }) => {
     const rows =
       size > EXPORT_PAGE_LIMITS.rows || bytes >= EXPORT_PAGE_LIMITS.bytes
         ? []
-        : pageOfRows(machine, stored, { name, id }, { from: "", version });
+        : pageOfRows(machine, stored, id, { from: "", version: stored.version });
     bytes += rows.reduce((sum, row) => sum + maxEncodedRowBytes(row), 0);
     return rows.length === size && bytes < EXPORT_PAGE_LIMITS.bytes
       ? { name, last, rows }
@@ -72,33 +64,23 @@ export function readRowPageForExport(
   const stored = machine.find(type, key);
   const head = collectionMetadataOf(stored, collection);
   const from = after === undefined ? "" : successorKey(encodeRowKey(after, "after"));
-  return stored === undefined || head === undefined ? [] : pageOfRows(machine, stored, head, { from, version });
+  return stored === undefined || head === undefined ? [] : pageOfRows(machine, stored, head.id, { from, version });
 }
 
-/**
- * Returns a page of rows. A row includes its own type version only if that differs from the argument `version`.
- *
- * A client older than Drumline 0.4 passes no `version`, and would lose the versions of all rows. Without its version, a
- * row could not be migrated later. So such a client's request fails if `migrate` must still convert a row.
- */
+/** Returns a page of a collection. A row includes its own type version only if that differs from `version`. */
 function pageOfRows(
-  { data, definitions }: BaseObjectMachine,
+  { data }: BaseObjectMachine,
   stored: StoredObject,
-  { name, id }: Pick<CollectionMetadata, "name" | "id">,
+  id: number,
   { from, version }: { readonly from: string; readonly version: number | undefined },
 ): EncodedRow[] {
-  const migrates = definitions.get(stored.type)?.collections?.[name]?.migrate !== undefined;
   const rows: EncodedRow[] = [];
   let bytes = 0;
   for (const key of data.rowKeys(id, { from }, EXPORT_PAGE_LIMITS.rows)) {
     const text = data.row(id, key) ?? "";
     const own = versionOfRow(text, fallbackTypeVersionOf(stored));
-    if (version === undefined && migrates && own !== stored.version) {
-      const what = `${stored.type}.${name} has rows that migrate must convert`;
-      throw new OpError("DL_ERR_INVALID_OPERATION", `${what}: export it with Drumline 0.4 or later`);
-    }
     const bare = [decodeRowKey(key), bytesOfRow(valueOfRow(text))] as const;
-    const row: EncodedRow = own === (version ?? own) ? bare : [...bare, own];
+    const row: EncodedRow = own === version ? bare : [...bare, own];
     rows.push(row);
     bytes += maxEncodedRowBytes(row);
     if (bytes >= EXPORT_PAGE_LIMITS.bytes) break;
@@ -114,35 +96,32 @@ export async function stageImportedRows(
   replica: ReplicaPort,
   fields: PlainObject,
   timeoutMs: number | undefined,
-): Promise<true | undefined> {
-  const { definitions } = replica.machine;
-  const type = String(fields["type"]);
-  const definition = definitions.get(type);
-  if (definition === undefined) {
-    throw invalidArgumentWithReason(
-      "unknownRecordType",
-      STABLE_ERROR_PHRASES.unknownRecordType(type) + [...definitions.keys()].join(" or "),
-    );
-  }
+): Promise<true> {
+  const definition = importedDefinitionOf(replica.machine, String(fields["type"]));
   const name = checkedName(definition, fields["collection"], fields["isRetired"]);
-  const { level } = replica.machine;
-  const rows = changesOf(definition, fields["rows"], name, level);
-  if (fields["rowVersion"] !== undefined) checkedVersion(definition, fields["rowVersion"], name, level);
-  if (rows.length === 0) return fields["rowVersion"] === undefined ? undefined : true;
+  const rows = changesOf(definition, fields["rows"], name);
+  if (fields["rowVersion"] !== undefined) checkedVersion(definition, fields["rowVersion"], name);
+  if (rows.length === 0) return true;
   const [id, part] = [String(fields["id"]), checkWholeNumber(fields["part"], "part")];
   // There is no need to wait until the host has synchronized its clock with the masters. This timestamp tells the
   // cleanup of abandoned rows how old they are, and the cleanup reads the same clock.
   const timeMs = shardTime(replica);
   await commitEntry(replica, encodeStageRowsEntry({ timeMs, id, part, rows }), timeoutMs);
-  return undefined;
+  return true;
+}
+
+/** Returns the definition of an imported record's type. `what` names the record in the error. */
+export function importedDefinitionOf({ definitions }: BaseObjectMachine, type: string, what = type): ObjectDefinition {
+  const definition = definitions.get(type);
+  if (definition !== undefined) return definition;
+  throw invalidArgumentWithReason(
+    "unknownRecordType",
+    `${what}: expected type ${[...definitions.keys()].join(" or ")}`,
+  );
 }
 
 /** Validates the collections of an imported record, and converts them to changes that replace the stored rows. */
-export function parseImportedCollections(
-  definition: ObjectDefinition,
-  level: number,
-  collections: unknown = [],
-): CollectionChange[] {
+export function parseImportedCollections(definition: ObjectDefinition, collections: unknown = []): CollectionChange[] {
   if (!Array.isArray(collections)) throw invalidArgument(`the collections of ${definition.name} must be an array`);
   return collections.map((collection) => {
     const { name: given, last, rows, staged, isRetired } = isPlain(collection) ? collection : {};
@@ -154,7 +133,7 @@ export function parseImportedCollections(
       staged: isPlain(staged)
         ? { id: stagedId(staged["id"]), parts: checkWholeNumber(staged["parts"], "parts") }
         : undefined,
-      rows: changesOf(definition, rows, name, level),
+      rows: changesOf(definition, rows, name),
     };
   });
 }
@@ -176,26 +155,21 @@ function checkedName({ name: type, collections = {} }: ObjectDefinition, name: u
   throw invalidArgument(`${type} has no collection ${JSON.stringify(name)}, expected ${names}`);
 }
 
-function checkedVersion({ version: highest }: ObjectDefinition, version: unknown, name: string, level: number): number {
-  if (!shardSupports(level, "rowVersions")) {
-    throw new OpError("DL_ERR_VERSION", featureLevelNeededMessage(`a row of ${name} with a version`, "rowVersions"));
-  }
+function checkedVersion({ version: highest }: ObjectDefinition, version: unknown, name: string): number {
   if (typeof version === "number" && Number.isInteger(version) && version >= 1 && version <= highest) return version;
   throw invalidArgument(
     `a row of ${name} has version ${describeWithoutContent(version)}, expected 1 to ${highest}, which the hosts have`,
   );
 }
 
-function changesOf(definition: ObjectDefinition, rows: unknown, name: string, level: number): RowChange[] {
+function changesOf(definition: ObjectDefinition, rows: unknown, name: string): RowChange[] {
   if (!Array.isArray(rows)) throw invalidArgument(`the rows of ${name} must be an array`);
   return rows.map((row) => {
     const [key, value, version] = Array.isArray(row) ? row : [];
     if (!(value instanceof Uint8Array) || decodeValue(value) === undefined)
       throw invalidArgument(`a row of ${name} has no value`);
-    checkStorableAtLevel(value, `a row of ${name}`, level);
     const text = latin1Of(value);
-    const stored =
-      version === undefined ? text : withRowVersion(text, checkedVersion(definition, version, name, level));
+    const stored = version === undefined ? text : withRowVersion(text, checkedVersion(definition, version, name));
     if (value.length <= LIMITS.objectRowBytesMax) return [encodeRowKey(key, `a key of ${name}`), stored];
     const what = `a row of ${name} has ${value.length} bytes, at most ${LIMITS.objectRowBytesMax}`;
     throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", what);

@@ -4,7 +4,6 @@ import { test } from "node:test";
 import { collection } from "../../../shared/objects/collection.js";
 import { defineObject } from "../../../shared/objects/define.js";
 import { EXPORT_PAGE_LIMITS } from "../../../shared/objects/operations.js";
-import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 
 const ROW_BYTES = EXPORT_PAGE_LIMITS.bytes / 8;
@@ -17,7 +16,6 @@ const Album = defineObject("album", {
 
 test("a page of an export counts the rows that it reads and leaves out", async (t) => {
   const shards = new ObjectShards([Album]);
-  shards.level = FEATURE_LEVEL_MAX;
   const keys = ["a", "b", "c", "d", "e"];
   for (const key of keys) for (let n = 0; n < 9; n++) await shards.call(key, "add");
   const read = t.mock.method(shards.machine().data, "row");

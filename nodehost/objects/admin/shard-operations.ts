@@ -1,13 +1,7 @@
-/**
- * The handlers of the operations on a whole object shard, such as an export. `SHARD_OPERATIONS`
- * (shared/objects/operations.ts) has, for each operation, the role that the caller needs, the required feature level
- * and the parser of its argument. Every replica serves these operations.
- */
-
-import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
-import { invalidArgumentWithReason, OpError } from "../../../shared/errors.js";
+import { invalidArgumentWithReason } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import {
+  type CollectionRowCounts,
   type Delay,
   EFFECT_COUNT_KEY,
   type EncodedRecord,
@@ -24,13 +18,12 @@ import {
 } from "../../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import { EXACT_ENCODING, encodeValue, encodeWith } from "../../../shared/objects/value.js";
-import { shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { AppInvoker } from "../run/app-invoker.js";
 import { withoutIndexVersions } from "../run/declarations.js";
 import { parseStoredTaskError } from "../run/failures.js";
 import { type ActivityKind, canRunInShardState, checkCanStillRunInShardState } from "../run/gate.js";
-import { commitEntry, ensureFeatureLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { countAwaitedReplies } from "../state/apply-import.js";
 import { encodeBackupHoldEntry } from "../state/entry.js";
 import { type BackupHold, BackupHoldState } from "../state/holds.js";
@@ -103,10 +96,7 @@ interface Request extends ShardOperationDeps {
 type Run<Argument, Result> = (argument: Argument, request: Request) => Result | Promise<Result>;
 
 type Action<Argument, Result> =
-  /**
-   * Runs once two conditions hold: the replica has applied everything that was committed before the call, and the shard
-   * has the operation's feature level.
-   */
+  /** Runs once the replica has applied everything that was committed before the call. */
   | { readonly run: Run<Argument, Result> }
   /** Runs immediately, and builds the whole answer. */
   | { readonly answer: Run<Argument, ObjectAnswer> }
@@ -182,8 +172,8 @@ const HANDLERS: {
   },
   timers: {
     work: "objectOperation",
-    run: ({ type, key, after, withStamps }, { machine }) =>
-      readTimerPage(machine, machine.find(type, key), { after, withStamps }),
+    run: ({ type, key, after }, { machine }) =>
+      readTimerPage(machine, machine.find(type, key), { after, withStamps: true }),
   },
   import: { work: "shardOperation", run: importRecords },
   checkImport: { work: "shardOperation", run: checkImportRecords },
@@ -196,13 +186,14 @@ const HANDLERS: {
   releaseObjects: { work: "shardOperation", run: releaseImportedTimers },
   sizes: {
     work: "shardOperation",
-    run: ({ objects, withEffects, withReplies }, { machine }) =>
-      objects.map((object) => {
-        const sizes = [...collectionSizesOf(machine.find(object.type, object.key))];
-        if (withEffects === true) sizes.push([EFFECT_COUNT_KEY, machine.effectsOf(object).length]);
-        if (withReplies === true) sizes.push([REPLY_COUNT_KEY, countAwaitedReplies(machine, object)]);
-        return sizes;
-      }),
+    run: ({ objects }, { machine }) =>
+      objects.map(
+        (object): CollectionRowCounts => [
+          ...collectionSizesOf(machine.find(object.type, object.key)),
+          [EFFECT_COUNT_KEY, machine.effectsOf(object).length],
+          [REPLY_COUNT_KEY, countAwaitedReplies(machine, object)],
+        ],
+      ),
   },
   stage: {
     work: "shardOperation",
@@ -266,7 +257,7 @@ export async function runShardOperation(
   if (spec === undefined || handler === undefined || "onHost" in handler) {
     throw invalidArgumentWithReason(
       "unknownOperation",
-      `${STABLE_ERROR_PHRASES.unknownOperation}, expected the name given to defineObject`,
+      'the type of the object is "", expected the name given to defineObject',
     );
   }
   const { replica } = deps;
@@ -276,7 +267,6 @@ export async function runShardOperation(
   await replica.readPoint(options);
   if (handler.isBackground) await replica.nextStep?.();
   replica.checkReadable();
-  if (spec.level !== undefined) await ensureFeatureLevel(replica, options, spec.level);
   checkCanStillRunInShardState(handler.work, replica.machine);
   return answerOf(await handler.run(argument, request), request);
 }
@@ -393,10 +383,8 @@ const EXPORT_PAGE_MS = 500;
  * two pages.
  */
 async function pageOf(page: ExportPageRequest, { machine, replica }: Request): Promise<EncodedRecord[]> {
-  const { type, after, exact, withStamps = false } = page;
-  const hasRevisions =
-    page.withRevisions === true && shardSupports(Math.max(machine.level, replica.level()), "ifRevision");
-  const lineage = hasRevisions ? replica.lineage() : undefined;
+  const { type, after } = page;
+  const lineage = page.withRevisions === true ? replica.lineage() : undefined;
   const records: EncodedRecord[] = [];
   let bytes = 0;
   const keys = machine.keys(type, after, page.records ?? EXPORT_PAGE_LIMITS.records);
@@ -416,16 +404,11 @@ async function pageOf(page: ExportPageRequest, { machine, replica }: Request): P
     const stored = machine.find(type, key);
     if (stored === undefined) continue;
     const alarm = machine.tasks.alarmOf(type, key);
-    const state =
-      exact === true ? encodeWith(stored.state, "state", EXACT_ENCODING) : encodeValue(stored.state, "state");
-    const collections = readCollectionsForExport(machine, stored, withStamps);
-    const { timers, hasMore } = readTimerPage(machine, stored, { withStamps });
-    if (collections.length + timers.length > 0 && exact !== true) {
-      const what = collections.length > 0 ? "collections" : "timers";
-      throw new OpError("DL_ERR_INVALID_OPERATION", `${type} has ${what}: export it with version 0.3 or later`);
-    }
+    const state = encodeWith(stored.state, "state", EXACT_ENCODING);
+    const collections = readCollectionsForExport(machine, stored);
+    const { timers, hasMore } = readTimerPage(machine, stored, { withStamps: true });
     const more = {
-      ...toExportedAlarmFields(alarm && exportedDueTimeOf(alarm), withStamps ? alarm?.provenance : undefined),
+      ...toExportedAlarmFields(alarm && exportedDueTimeOf(alarm), alarm?.provenance),
       ...(collections.length > 0 && { collections }),
     };
     const record = {

@@ -1,4 +1,5 @@
 /** Tests the state that the children of a split inherit, and the making of their snapshots. */
+
 import assert from "node:assert/strict";
 import { statSync } from "node:fs";
 import { join } from "node:path";
@@ -9,7 +10,9 @@ import { isOpError } from "../../../shared/errors.js";
 import { decodeIndexValue, encodeSortableNumber, readSortableNumber } from "../../../shared/objects/order.js";
 import { SPLIT_COST_FACTORS_METHOD } from "../../../shared/objects/port.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import { ESTIMATE_STATE_BYTES } from "../../../shared/types/storage.js";
+import { mode } from "../../../test/kit/import-target.js";
 import { childOf, SplitShards, streamOf } from "../../../test/kit/split-shards.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { collection, defineObject, encodeValue, type ObjectDefinition } from "../../objects.js";
@@ -137,12 +140,10 @@ test("revisions, incarnations, task ids and time continue from those of the pare
 
 for (const [level, copies] of [
   [4, 2],
-  [5, 1],
+  [FEATURE_LEVEL_MAX, 1],
 ] as const) {
   test(`a shard that is sealed at level ${level} gives the answer of an idempotency key to ${copies} of its children`, async () => {
     const shards = new SplitShards([boxOf(1)]);
-    shards.level = level;
-    await shards.call("first", "ring", ["once"]);
     const latestMs = shards.now + 300_000;
     const ring = (key: string, client: string, number: number) =>
       shards.call(key, "ring", ["once"], { id: { client, number, latestMs, confirmed: 0 } });
@@ -152,11 +153,11 @@ for (const [level, copies] of [
         await ring(key, "a client whose clock is ahead", at + 1);
       }
     };
-    await ringAll();
+    if (level === 4) await shards.replay("sealed boxes, level 4");
+    else await shards.call("first", "ring", ["once"]).then(ringAll);
+    const load = shards.machine()[SPLIT_COST_FACTORS_METHOD]();
     const split = await shards.seal(1);
-    const parent = shards.machine();
-    const load = parent[SPLIT_COST_FACTORS_METHOD]();
-    parent.update([{ index: parent.index + 1, cmd: encodeFeatureLevelEntry(5) }]);
+    await shards.world.when("the level has risen", () => shards.machine().level === FEATURE_LEVEL_MAX);
     await shards.restart();
     await shards.createChildren(split);
     shards.publish(split);
@@ -205,7 +206,7 @@ test("an index fill in progress continues in both children, and each counts what
     const records = keys
       .slice(from, from + 250)
       .map((key) => ({ type: "box", key, state: encodeValue({ name: isBad(key) ? "bad" : key }, "state") }));
-    await shards.operate(1, "import", { records, replace: false });
+    await shards.operate(1, "import", { records, replace: false, mode });
   }
   shards.definitions = [boxOf(1)];
   await shards.restart();
@@ -232,7 +233,7 @@ test("staged rows reach their object in one child, and the other one discards th
   await shards.split(1);
   const collections = [{ name: "lines", last: 1, rows: [], staged: { id: "s", parts: 1 } }];
   const records = [{ type: "box", key: "a", state: encodeValue({ name: "a" }, "state"), collections }];
-  await shards.operate(shards.shardOf("a"), "import", { records, replace: false });
+  await shards.operate(shards.shardOf("a"), "import", { records, replace: false, mode });
   await shards.world.run(3 * HOUR_MS);
   for (const shardId of CHILDREN)
     assert.equal(shards.machine(shardId).data.rowCounts().rows, Number(shardId === shards.shardOf("a")));
@@ -269,7 +270,7 @@ test("a large parent is worked through in slices, between which other work runs"
   const shards = new SplitShards([boxOf(1)]);
   const state = encodeValue({ name: "", text: "x".repeat(10_000) }, "state");
   const records = Array.from({ length: 80 }, (_, at) => ({ type: "box", key: `k${at}`, state }));
-  await shards.operate(1, "import", { records, replace: false });
+  await shards.operate(1, "import", { records, replace: false, mode });
   await shards.seal(1);
   let turns = 0;
   const child = await childOf([Buffer.concat(await shards.snapshot())], {
@@ -352,7 +353,7 @@ test("a retired parent gives the space of its file back while it runs, but not w
   const shards = new SplitShards([boxOf(1)]);
   const state = encodeValue({ name: "", text: "x".repeat(500_000) }, "state");
   for (const key of "abcd")
-    await shards.operate(1, "import", { records: [{ type: "box", key, state }], replace: false });
+    await shards.operate(1, "import", { records: [{ type: "box", key, state }], replace: false, mode });
   const { children } = await shards.seal(1);
   for (const isRead of [false, true]) {
     const options = { directory: await tempDir(), cache: new TableCache(20_000) };

@@ -1,9 +1,11 @@
 /** What an operator can do about objects whose code is broken or gone. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { defineObject } from "../../../shared/objects/define.js";
 import type { RetryDropOrRemoveRequest } from "../../../shared/objects/operations.js";
 import { encodeValue } from "../../../shared/objects/value.js";
+import { mode } from "../../../test/kit/import-target.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 
 function open() {
@@ -96,7 +98,7 @@ test("objects of a type that the module has lost are listed and removed, with th
   const state = encodeValue({ done: [] }, "state");
   for (let page = 0; page < 6; page++) {
     const records = Array.from({ length: 200 }, (_, i) => ({ type: "job", key: `o${page}.${i}`, state }));
-    await shards.operate(1, "import", { records, replace: false });
+    await shards.operate(1, "import", { records, replace: false, mode });
   }
   await shards.call("a", "post", [2]);
   shards.definitions = [];
@@ -107,11 +109,4 @@ test("objects of a type that the module has lost are listed and removed, with th
   assert.deepEqual(await repairTasks({ action: "remove", type: "job" }, true), [0, 1200]);
   assert.deepEqual(await repairTasks({ action: "remove", type: "job" }), [0, 1200]);
   assert.equal(shards.machine().counts().size, 0);
-});
-
-test("nothing that version 0.2 would skip is proposed below feature level 3", async () => {
-  const { shards, repairTasks } = open();
-  shards.level = 2;
-  await assert.rejects(repairTasks({ action: "retry" }), { code: "DL_ERR_VERSION" });
-  await assert.rejects(shards.operate(1, "hold", { id: "a", forMs: 1 }), { code: "DL_ERR_VERSION" });
 });

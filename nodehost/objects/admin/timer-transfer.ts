@@ -14,8 +14,7 @@ import {
   maxEncodedTimerBytes,
   type TimerPage,
 } from "../../../shared/objects/operations.js";
-import { checkStorableAtLevel, isPlain, type PlainObject } from "../../../shared/objects/value.js";
-import { shardSupports } from "../../../shared/types/features.js";
+import { isPlain, type PlainObject } from "../../../shared/objects/value.js";
 import { checkTimerName, checkTimestamp } from "../run/context.js";
 import { parseStoredTaskError } from "../run/failures.js";
 import type { BaseObjectMachine } from "../state/machine.js";
@@ -45,8 +44,7 @@ export function exportedDueTimeOf(task: Task): number {
 
 /**
  * Encodes a timer. Pass `owner`, the timer's object, to include the timer's provenance: the version of its object's
- * type, and the seed for ids. Omit `owner` for clients of Drumline 0.3. They would write the provenance fields into
- * export files, and then refuse to read those files.
+ * type, and the seed for ids.
  */
 export function toEncodedTimer({ label, dueMs, name, args, provenance }: Timer, owner?: StoredObject): EncodedTimer {
   const timer = { name: label, time: dueMs, command: name, args };
@@ -70,7 +68,8 @@ interface TimerRange {
   /** The name of the last timer of the previous page. */
   readonly after?: string | undefined;
   readonly limit?: number;
-  readonly withStamps?: boolean | undefined;
+  /** Includes each timer's provenance, as an export needs it. */
+  readonly withStamps?: boolean;
 }
 
 /** Returns a page of an object's timers in name order, including those that are due or have failed. */
@@ -101,10 +100,9 @@ export function readTimerPage(
   return { timers, hasMore: timers.length < all.length };
 }
 
-/** The shard and the object that an import writes. */
+/** The object that an import writes. */
 interface Imported {
   readonly definition: ObjectDefinition;
-  readonly level: number;
   /** The version of the object's record. It also applies to each timer or alarm that has no version of its own. */
   readonly version: number;
 }
@@ -116,7 +114,7 @@ export function parseImportedAlarmProvenance(
   object: Imported,
   { wakeVersion, wakeSeed }: PlainObject,
   timeMs: number,
-): TaskProvenance | undefined {
+): TaskProvenance {
   const given = { version: wakeVersion, seed: wakeSeed };
   return importedProvenance(
     object,
@@ -126,19 +124,14 @@ export function parseImportedAlarmProvenance(
   );
 }
 
-function importedProvenance(
-  object: Imported,
-  given: PlainObject,
-  oldSeed: string,
-  what: string,
-): TaskProvenance | undefined {
+function importedProvenance(object: Imported, given: PlainObject, oldSeed: string, what: string): TaskProvenance {
   const { version = object.version, seed = oldSeed } = checkTimerVersionAndSeed(given["version"], given["seed"], what);
-  return shardSupports(object.level, "provenance") ? { version, seed } : undefined;
+  return { version, seed };
 }
 
 /** Validates the timers of an imported record, and converts them to task changes. Throws DL_ERR_INVALID_ARGUMENT. */
 export function parseImportedTimers(object: Imported, given: unknown): TaskChange[] {
-  const { definition, level } = object;
+  const { definition } = object;
   const { name: type, commands } = definition;
   if (!Array.isArray(given)) throw invalidArgument(`the timers of ${type} must be an array`);
   return given.map((timer) => {
@@ -155,7 +148,7 @@ export function parseImportedTimers(object: Imported, given: unknown): TaskChang
     );
     // Accept an unknown command if a newer version stored the timer, as in the export of a keyspace that was rolled
     // back.
-    const isNewer = (provenance?.version ?? 0) > definition.version;
+    const isNewer = provenance.version > definition.version;
     if (typeof command !== "string" || command === ALARM_TASK_NAME || !(isNewer || Object.hasOwn(commands, command))) {
       const names = Object.keys(commands).join(", ");
       throw invalidArgument(`a timer of ${type} has the command ${JSON.stringify(command)}, expected one of ${names}`);
@@ -163,7 +156,6 @@ export function parseImportedTimers(object: Imported, given: unknown): TaskChang
     if (!(args instanceof Uint8Array) || args.length > LIMITS.objectCallBytesMax) {
       throw invalidArgument(`the arguments of a timer of ${type} must have at most ${LIMITS.objectCallBytesMax} bytes`);
     }
-    checkStorableAtLevel(args, `the arguments of a timer of ${type}`, level);
     return { kind: TaskKind.Timer, label, dueMs, name: command, args, provenance };
   });
 }

@@ -1,6 +1,5 @@
 /** Checks a call before it runs: finds its method, checks its limits, and asks `authorize` (authorizer.ts). */
 
-import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
 import { OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -68,7 +67,7 @@ export class CallAdmission {
     }
     const method = this.#application.methods(definition).named.get(name);
     if (method === undefined || method.kind === "alarm") {
-      const what = STABLE_ERROR_PHRASES.unknownMember(type, "command or query", name);
+      const what = `"${type}" has no command or query "${name}"`;
       throw new UnknownMethod(`${what}, expected one of ${publicMethodNames(definition).join(", ")}`, type, name);
     }
     if (method.isInternal && !isInside) {
@@ -91,9 +90,7 @@ export class CallAdmission {
   /** Throws unless the caller may learn the keys of a type. */
   admitListing(type: string, caller: string | undefined): void {
     const definition = this.definition(type);
-    const initial = lazyAuthorizeContext(() =>
-      initialOrMigratedStateOf(undefined, definition, this.#replica.machine.level),
-    );
+    const initial = lazyAuthorizeContext(() => initialOrMigratedStateOf(undefined, definition));
     this.#rights.demand(definition, { caller, key: "", name: "keys" }, initial);
   }
 
@@ -105,7 +102,7 @@ export class CallAdmission {
   ): void {
     const definition = this.definition(type);
     checkObjectNotTooNew("query", stored, definition);
-    const state = lazyAuthorizeContext(() => initialOrMigratedStateOf(stored, definition, this.#replica.machine.level));
+    const state = lazyAuthorizeContext(() => initialOrMigratedStateOf(stored, definition));
     this.#rights.demand(definition, { caller, key, name: "exists" }, state);
   }
 
@@ -128,7 +125,7 @@ export class CallAdmission {
 
   unknownType(type: string, name: string | undefined): UnknownMethod {
     const known = [...this.#replica.machine.definitions.keys()].join(" or ");
-    return new UnknownMethod(`${STABLE_ERROR_PHRASES.unknownType(type)}, expected ${known}`, type, name);
+    return new UnknownMethod(`there is no object "${type}", expected ${known}`, type, name);
   }
 
   /**
@@ -147,7 +144,7 @@ export class CallAdmission {
     // Skip the check if the command has a stored answer, or if a newer version wrote the object. In those cases the
     // executor settles the call without calling `authorize`.
     if (this.#wasAnswered(call) || objectTooNewReason("command", stored, method.definition) !== undefined) return;
-    this.demand(call, method, () => initialOrMigratedStateOf(stored, method.definition, machine.level));
+    this.demand(call, method, () => initialOrMigratedStateOf(stored, method.definition));
   }
 
   /** Throws unless `authorize` allows the call on this state. */

@@ -3,7 +3,6 @@
  * for `find`, and a page of a collection's rows for `follow`.
  */
 
-import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
 import { errorDetailOf, invalidArgumentWithReason, isOpError, OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { FOLLOW_LAST_ROWS_MAX } from "../../../shared/objects/cursor.js";
@@ -20,7 +19,6 @@ import { decodeIndexValue, decodeRowKey, encodeRowKey, successorKey } from "../.
 import type { ObjectAnswer } from "../../../shared/objects/port.js";
 import { decodeValue } from "../../../shared/objects/value.js";
 import { takeFirstKeys } from "../../../shared/sorted-keys.js";
-import { shardSupports } from "../../../shared/types/features.js";
 import type { AppInvoker } from "../run/app-invoker.js";
 import { isIndexDefinedByAnyReplica } from "../run/declarations.js";
 import { checkObjectNotTooNew } from "../run/gate.js";
@@ -62,7 +60,7 @@ export function unknownDefinitionMemberError(
 ): OpError {
   const names = Object.keys(known);
   const choice = names.length === 0 ? "" : `, expected one of ${names.join(", ")}`;
-  return invalidArgumentWithReason("unknownEverywhere", STABLE_ERROR_PHRASES.unknownMember(type, kind, name) + choice);
+  return invalidArgumentWithReason("unknownEverywhere", `"${type}" has no ${kind} "${name}"${choice}`);
 }
 
 /**
@@ -248,22 +246,16 @@ function filledIndex(machine: BaseObjectMachine, definition: ObjectDefinition, n
   const stored = machine.data.indexesOf(type).find((index) => index.name === name);
   // Ignore a stored index that no replica's code defines in this version. That happens right after a restart with
   // different code, until the runner has dropped the index's old values.
-  const isStale =
-    stored !== undefined &&
-    shardSupports(machine.level, "indexVersions") &&
-    !isIndexDefinedByAnyReplica(machine, type, stored);
+  const isStale = stored !== undefined && !isIndexDefinedByAnyReplica(machine, type, stored);
   const index = isStale ? undefined : stored;
   if (index === undefined && !Object.hasOwn(indexes, name))
     throw unknownDefinitionMemberError(type, "index", name, indexes);
   const count = machine.counts().get(type) ?? 0;
   if (count === 0) return undefined;
   if (index?.isReady === true) return index;
-  const waits = !shardSupports(machine.level, "indexes")
-    ? "all hosts and masters have version 0.3"
-    : "all hosts have the code with this index";
   const progress =
     index === undefined
-      ? `it is filled when ${waits}`
+      ? "it is filled when all hosts have the code with this index"
       : `a shard has filled it for ${Math.min(index.filled, count)} of its ${count} objects`;
   throw new OpError("DL_ERR_INDEX_NOT_READY", `${type}.${name}: ${progress}`);
 }

@@ -64,10 +64,6 @@ export class FollowReads {
 
   tail(machine: BaseObjectMachine): CollectionTail {
     const tag = this.#authorize(machine);
-    if (tag !== undefined && this.#request.namesReaders !== true) {
-      const what = `${this.#definition.name}.authorize uses the state, so pages can share a stream of its rows`;
-      throw invalidArgument(`${what} only on a web server of version 0.4 or later: upgrade drumline there`);
-    }
     return { ...collectionTailOf(machine, this.#request), ...(tag !== undefined && { stamp: tag }) };
   }
 
@@ -109,7 +105,7 @@ export class FollowReads {
     const { type, key }: FollowedCollection = this.#request;
     const stored = machine.find(type, key);
     checkObjectNotTooNew("follow", stored, definition);
-    const context = lazyAuthorizeContext(() => initialOrMigratedStateOf(stored, definition, machine.level));
+    const context = lazyAuthorizeContext(() => initialOrMigratedStateOf(stored, definition));
     return { tag: this.#rights.tagOf(definition, stored), context };
   }
 }

@@ -6,7 +6,6 @@
  * if the gate (run/gate.ts) allows it at that moment.
  */
 
-import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
 import { invalidArgumentWithReason, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { FindRequest } from "../../../shared/objects/find.js";
@@ -135,8 +134,7 @@ export class ObjectReads {
     if (call.origin !== undefined && call.origin.incarnation !== stored?.refs?.incarnation)
       throw objectRemovedError(call);
     let made: PlainObjectOrArray | undefined;
-    const state = (): PlainObjectOrArray =>
-      (made ??= initialOrMigratedStateOf(stored, method.definition, machine.level));
+    const state = (): PlainObjectOrArray => (made ??= initialOrMigratedStateOf(stored, method.definition));
     const subject = {
       machine,
       now: shardTime(this.#replica),
@@ -271,10 +269,7 @@ export class ObjectReads {
       const admitted = this.#deps.admission.admit(call);
       const { kind, what } = admitted.method;
       if (kind !== "query")
-        throw invalidArgumentWithReason(
-          "isCommand",
-          `${STABLE_ERROR_PHRASES.isCommand(what)}, expected a query to watch`,
-        );
+        throw invalidArgumentWithReason("isCommand", `${what} is a command, expected a query to watch`);
       return admitted;
     });
     return this.#watch(call, options, () => this.#query("watch", query()));

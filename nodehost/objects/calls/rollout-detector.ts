@@ -7,7 +7,6 @@
  * each app.
  */
 
-import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
 import type { Env } from "../../../shared/env/env.js";
 import { errorDetailOf, invalidArgumentWithReason, OpError } from "../../../shared/errors.js";
 
@@ -84,11 +83,8 @@ export class RolloutDetector {
     const [address] = [...survey.names].find(([, names]) => unknown.isAmong(names)) ?? [];
     if (survey.names.size === 0) return unknown;
     if (address === undefined)
-      return invalidArgumentWithReason(
-        "unknownEverywhere",
-        errorDetailOf(unknown) + STABLE_ERROR_PHRASES.unknownEverywhere,
-      );
-    const detail = `${STABLE_ERROR_PHRASES.deploying}: ${address} has ${unknown.what}, and this host does not`;
+      return invalidArgumentWithReason("unknownEverywhere", `${errorDetailOf(unknown)}; no other host has it`);
+    const detail = `a rolling deployment is in progress: ${address} has ${unknown.what}, and this host does not`;
     return new OpError("DL_ERR_SHARD_NOT_READY", detail, { fields: { reason: "deploying" } });
   }
 

@@ -1,9 +1,11 @@
 /** The steps of a split, and what becomes of calls, messages and effects while it runs and afterwards. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hasErrorReason } from "../../../shared/errors.js";
 import { encodeShardOperationCall } from "../../../shared/objects/operations.js";
 import { type ObjectCall, stripOnBehalfTypePrefix } from "../../../shared/objects/port.js";
+import { mode } from "../../../test/kit/import-target.js";
 import { ELSEWHERE, SplitShards } from "../../../test/kit/split-shards.js";
 import { defineObject, encodeValue, objectApp } from "../../objects.js";
 import { checkStateMachine } from "../../testing.js";
@@ -80,11 +82,8 @@ test("steps may be repeated and arrive late, and only a sealed shard is retired"
   await assert.rejects(freeze(3), INVALID);
 });
 
-test("neither a paused copy nor a shard below feature level 4 is frozen", async () => {
+test("a paused copy is not frozen", async () => {
   const { shards } = lists();
-  shards.level = 3;
-  await assert.rejects(shards.operate(1, "freeze", { splitId: 1 }), { code: "DL_ERR_VERSION" });
-  shards.level = 4;
   const machine = shards.machine();
   const apply = (cmd: Uint8Array) => machine.update([{ index: machine.index + 1, cmd }]);
   for (const cmd of [encodeFeatureLevelEntry(4), encodeIncomingMessagesEntry(0, [{ ...messageOf("x"), number: 1 }])])
@@ -129,7 +128,7 @@ test("a call that is repeated at any ancestor runs once, and listings of an ance
     () => shards.operate(1, "find", { type: "list", index: "any", limit: 1, query: undefined }),
     () => shards.operate(1, "failing", {}),
     () => shards.operate(1, "status", undefined),
-    () => shards.operate(1, "import", { records: [], replace: false }),
+    () => shards.operate(1, "import", { records: [], replace: false, mode }),
     () => shards.operate(1, "deliver", encodeRewindReceivedNumberEntry(9, 1, 0)),
   ];
   for (const listing of listings) await assert.rejects(listing, wasSplit);

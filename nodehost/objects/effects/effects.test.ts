@@ -203,10 +203,7 @@ test("a wrong start changes nothing, and says why", async () => {
     typed.call("a", "go", ["5"]),
     /start of job\.work, argument 1: expected number, received string/,
   );
-  const old = new ObjectShards([jobOf(run)]);
-  old.level = 2;
-  await assert.rejects(old.call("a", "go"), /start needs feature level 3/);
-  assert.deepEqual([shards.machine().counts().size, old.machine().counts().size, runs.length], [0, 0, 0]);
+  assert.deepEqual([shards.machine().counts().size, runs.length], [0, 0]);
 });
 
 test("an object with 100,000 hanging effects takes its share of the slots and memory, and no more", async () => {

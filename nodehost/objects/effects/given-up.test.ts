@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { LIMITS } from "../../../shared/limits.js";
 import { defineObject, Refusal } from "../../../shared/objects/define.js";
 import { GiveUp } from "../../../shared/objects/retry.js";
-import { decodeValue, encodeValue, ValueReader } from "../../../shared/objects/value.js";
+import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
 import { fc } from "../../../test/kit/fast-check.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { tempDir } from "../../../test/kit/temp.js";
@@ -15,7 +15,6 @@ import { DiskObjectMachine } from "../state/disk-machine.js";
 import { encodeFeatureLevelEntry } from "../state/entry.js";
 import { encodeForgetGivenUpEffectsEntry, GivenUpEffects } from "../state/given-up-effects.js";
 import { ObjectMachine } from "../state/machine.js";
-import { readSnapshotHead } from "../state/snapshot.js";
 import { TaskKind } from "../state/task.js";
 import { encodeEffectAttemptsEntry } from "../state/task-changes.js";
 import { TableCache } from "../table/slot-cache.js";
@@ -48,9 +47,8 @@ const Job = defineObject("job", {
   },
 });
 
-async function shardsWith(level: number, ...starts: [key: string, name: string, end: string][]) {
+async function shardsWith(...starts: [key: string, name: string, end: string][]) {
   const shards = new ObjectShards([Job]);
-  shards.level = level;
   for (const [key, ...args] of starts) await shards.call(key, "go", args);
   await shards.world.run(5_000);
   return shards;
@@ -80,8 +78,8 @@ test("each kind of permanent failure is listed for a week, unless `failed` handl
   assert.equal(listed().length, 1);
 });
 
-test("it outlasts a restart with its arguments and causes, apart from the tasks that released clients show", async () => {
-  const shards = await shardsWith(4, ["a", "work", "attempts"]);
+test("it outlasts a restart with its arguments and causes, apart from the failing tasks", async () => {
+  const shards = await shardsWith(["a", "work", "attempts"]);
   const hash = await shards.machine().getHash();
   await shards.restart();
   assert.equal(await shards.machine().getHash(), hash);
@@ -89,8 +87,7 @@ test("it outlasts a restart with its arguments and causes, apart from the tasks 
   assert.deepEqual([count, failing, effect?.args && decodeValue(effect.args)], [0, [], ["attempts"]]);
   assert.match(effect?.text ?? "", /^Error: x+…; caused by root \(code EROOT\)$/);
   const object = { type: "job", key: "a" };
-  assert.deepEqual((await shards.operate(1, "inspect", { ...object, withGivenUp: true })).givenUp, [effect]);
-  assert.equal((await shards.operate(1, "inspect", object)).givenUp, undefined);
+  assert.deepEqual((await shards.operate(1, "inspect", object)).givenUp, [effect]);
   const status = await shards.operate(1, "status", undefined);
   assert.deepEqual([status.failingCount, status.effects, status.givenUpCount], [0, undefined, 1]);
   assert.deepEqual(shards.replica().figures()?.givenUp, [{ type: "job", method: "work.run" }]);
@@ -103,7 +100,7 @@ test("it outlasts a restart with its arguments and causes, apart from the tasks 
 
 test("an operator clears the list without dropping effects that are still retried, and the other way round", async () => {
   const refused = ["a", "b", "c"].map((key): [string, string, string] => [key, "endless", "refused"]);
-  const shards = await shardsWith(4, ...refused, ["a", "endless", "attempts"]);
+  const shards = await shardsWith(...refused, ["a", "endless", "attempts"]);
   const amend = async (action: "retry" | "drop" | "dropGivenUp" | "remove", key?: string, dryRun = false) =>
     (await shards.operate(1, "amend", { action, type: "job", key, dryRun })).tasks;
   assert.deepEqual([await amend("dropGivenUp", undefined, true), await amend("dropGivenUp", "a")], [3, 1]);
@@ -111,16 +108,6 @@ test("an operator clears the list without dropping effects that are still retrie
   assert.deepEqual(await keysOf(shards), ["c", "b"]);
   await amend("remove", "b");
   assert.deepEqual(await keysOf(shards), ["c"]);
-});
-
-test("below feature level 4 the log and the snapshot hold nothing of it", async () => {
-  const shards = await shardsWith(3, ["a", "work", "refused"]);
-  const [chunk = new Uint8Array()] = await shards.snapshot();
-  assert.deepEqual(
-    [readSnapshotHead(new ValueReader(chunk.subarray(4))).givenUp.length, await keysOf(shards)],
-    [0, undefined],
-  );
-  assert.equal(shards.application().failures.recent([1])[0]?.givenUp, "refused");
 });
 
 test("a flood of one effect stays within both limits, and pushes out no other", () => {
@@ -143,7 +130,7 @@ test("a flood of one effect stays within both limits, and pushes out no other", 
 });
 
 test("on disk the list is the same after each start, and a repeated report is listed once", async (t) => {
-  const shards = await shardsWith(4, ...["a", "b", "c"].map((key): [string, string, string] => [key, "work", "hangs"]));
+  const shards = await shardsWith(...["a", "b", "c"].map((key): [string, string, string] => [key, "work", "hangs"]));
   const options = { cache: new TableCache(1e6), directory: await tempDir() };
   const { signal } = new AbortController();
   const reopen = async (old?: DiskObjectMachine): Promise<DiskObjectMachine> => {

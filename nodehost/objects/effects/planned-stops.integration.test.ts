@@ -107,7 +107,6 @@ test("the attempt of a replica that is removed from its shard is requeued by the
 test("an attempt that is claimed and has not begun is requeued, even the only one; a snapshot keeps that", async () => {
   const jobs = HeldJobs.define({ attempts: 1 });
   const shards = new ObjectShards([jobs.definition]);
-  shards.level = 4;
   await shards.call("a", "go");
   await shards.world.run(0.5);
   assert.equal(jobs.runs.length, 0);
@@ -117,12 +116,4 @@ test("an attempt that is claimed and has not begun is requeued, even the only on
   await shards.restart();
   await shards.world.run(100);
   assert.deepEqual([jobs.runs.map(({ attempt }) => attempt), await shards.call("a", "log")], [[2], []]);
-});
-
-test("below feature level 4 a stop is reported as a failure, which version 0.3 reads", async () => {
-  const shards = new ObjectShards([HeldJobs.define({}).definition]);
-  await shards.call("a", "go");
-  await shards.world.run(100);
-  await shards.world.until(shards.replica().requeueEffects(1_000) ?? assert.fail("no attempt runs"));
-  assert.match((await shards.operate(1, "status", undefined)).failing[0]?.error ?? "", /was stopped during/);
 });

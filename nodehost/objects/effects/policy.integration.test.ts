@@ -192,7 +192,6 @@ test("cancel ends a pause, makes no object, leaves the expiry alone, and yields 
   assert.deepEqual([await job.log(), objects.keys(Job), objects.failing], [["x unknown canceled"], ["a"], []]);
   await objects.advance(10);
   assert.deepEqual(objects.keys(Job), []);
-  await assert.rejects(new ObjectShards([Job]).call("a", "do", ["cancel"]), /cancel needs feature level 4/);
 });
 
 test("cancel aborts an attempt on a former leader, whose late result counts for nothing", async () => {

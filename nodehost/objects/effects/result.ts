@@ -34,11 +34,11 @@ const STREAM_METHODS = ["pipe", "getReader", "getWriter", "toReadableStream"];
 const CREDENTIAL = /api_?key|token|secret|password|credentials|^_?auth$/i;
 
 /**
- * Encodes an effect's result. `what` names the effect, and `level` is the shard's feature level. Throws an error with
- * the path of any part that cannot be stored.
+ * Encodes an effect's result. `what` names the effect. Throws an error with the path of any part that cannot be
+ * stored.
  */
-export function encodeEffectResult(value: unknown, what: string, level: number): Uint8Array {
-  return encodeData(value, `the result of ${what}`, LIMITS.objectResultBytesMax, level);
+export function encodeEffectResult(value: unknown, what: string): Uint8Array {
+  return encodeData(value, `the result of ${what}`, LIMITS.objectResultBytesMax);
 }
 
 /**
@@ -48,11 +48,11 @@ export function encodeEffectResult(value: unknown, what: string, level: number):
  * A refusal must not be retried. So if its data cannot be stored, it still counts as a refusal, and the data is
  * replaced by `{ notStored: reason }`.
  */
-export function answerOfThrownRefusal(error: unknown, level: number): Answer | undefined {
+export function answerOfThrownRefusal(error: unknown): Answer | undefined {
   const refusal = extractRefusalCodeAndData(error);
   if (refusal === undefined) return undefined;
   const { code } = refusal;
-  const encode = (data: unknown) => encodeData(data, `the data of refusal ${code}`, LIMITS.objectCallBytesMax, level);
+  const encode = (data: unknown) => encodeData(data, `the data of refusal ${code}`, LIMITS.objectCallBytesMax);
   try {
     return { kind: AnswerKind.Refused, code, value: encode(refusal.data) };
   } catch (cause) {
@@ -64,12 +64,12 @@ export function answerOfThrownRefusal(error: unknown, level: number): Answer | u
   }
 }
 
-function encodeData(value: unknown, what: string, bytesMax: number, level: number): Uint8Array {
+function encodeData(value: unknown, what: string, bytesMax: number): Uint8Array {
   const writer = new ValueWriter(2 * bytesMax);
   try {
-    writer.begin(what, PORTABLE_ENCODING, level).value(value);
+    writer.begin(what, PORTABLE_ENCODING).value(value);
   } catch {
-    writer.begin(what, PORTABLE_ENCODING, level).value(new DataCopier(what, bytesMax).copy(value, false));
+    writer.begin(what, PORTABLE_ENCODING).value(new DataCopier(what, bytesMax).copy(value, false));
   }
   return takeBytesWithinLimit(bytesMax, writer);
 }

@@ -21,7 +21,6 @@ import type { EffectDefinition } from "../../../shared/objects/definition.js";
 import type { CallScheduler } from "../../../shared/scheduling/call-scheduler.js";
 import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import { truncateText } from "../../../shared/text/thrown.js";
-import { shardSupports } from "../../../shared/types/features.js";
 import { failedAnswer } from "../run/app-invoker.js";
 import { BackgroundJob } from "../run/background-job.js";
 import type { CrashGuard } from "../run/crash-guard.js";
@@ -285,7 +284,7 @@ export class EffectRunner {
       const mayRepeat = requeuedBy !== undefined || (hasReturned && this.#effectOf(task)?.attempts !== 1);
       return mayRepeat ? [[shardId, requeuedBy ?? machine.replicaId, id, attempt, task.label]] : [];
     });
-    if (shardSupports(machine.level, "requeues")) this.#host.options.unsent?.add(items);
+    this.#host.options.unsent?.add(items);
   }
 
   /**
@@ -305,8 +304,7 @@ export class EffectRunner {
       const batch = { replicaId: machine.replicaId, claims: [], reports };
       if (this.#isForwarding) {
         if (!(await sendAttemptsToChildShards(this.#replica, batch)).isApplied) throw shardFrozenError();
-      } else if (reports.length > 0 && shardSupports(machine.level, "requeues"))
-        await commitEntry(this.#replica, encodeEffectAttemptsEntry(batch));
+      } else if (reports.length > 0) await commitEntry(this.#replica, encodeEffectAttemptsEntry(batch));
       unsent.forget(items);
     }
     this.#hasSentEarlier = true;
@@ -338,7 +336,7 @@ export class EffectRunner {
     const beats = !isRunner && startMs >= this.#renewedMs + BEAT_MS;
     const claimed = beats ? [...this.#holding] : this.#unclaimed.filter((attempt) => this.#holding.has(attempt));
     const reports = this.#nextReports();
-    const stall = shardSupports(machine.level, "stallReports") ? this.stalls.unannounced : undefined;
+    const stall = this.stalls.unannounced;
     if (claimed.length + reports.length === 0 && stall === undefined)
       return this.#holding.size > 0 ? Math.min(sleepMs ?? BEAT_MS, BEAT_MS) : sleepMs;
     const claims = claimed.map(claimOf);
@@ -356,7 +354,7 @@ export class EffectRunner {
 
   #begin(attempt: RunningAttempt): void {
     if (!this.#holding.has(attempt)) return;
-    if (this.#host.isFinishing && shardSupports(this.#replica.machine.level, "requeues")) this.#stop(attempt);
+    if (this.#host.isFinishing) this.#stop(attempt);
     else attempt.begin();
   }
 
@@ -474,13 +472,9 @@ export class EffectRunner {
 
   /** Ends an attempt to run an effect on this replica, because the host or the replica is being stopped on purpose. */
   #stop(attempt: RunningAttempt): void {
-    const { replicaId: runner, level } = this.#replica.machine;
+    const { replicaId: runner } = this.#replica.machine;
     const hasBegun = attempt.state === "running";
-    // If the shard's feature level lacks "requeues", `#stopped` reports a failure instead of a requeue. That is unsafe
-    // for an attempt that has not begun: its claim may not be in the log, so another replica may have claimed the same
-    // attempt number, and the report would fail that replica's attempt.
-    if (hasBegun || shardSupports(level, "requeues"))
-      this.#stopped(attempt.task, { attempt: attempt.number, runner, hasBegun });
+    this.#stopped(attempt.task, { attempt: attempt.number, runner, hasBegun });
     if (!hasBegun) this.#drop(attempt, STOPS);
     else {
       this.#release(attempt);
@@ -494,8 +488,7 @@ export class EffectRunner {
    */
   #stopped(task: EffectTask, { attempt, runner, hasBegun }: StoppedAttempt): void {
     const isOnly = hasBegun && this.#effectOf(task)?.attempts === 1;
-    if (!isOnly && shardSupports(this.#replica.machine.level, "requeues"))
-      this.#reports.push({ id: task.id, attempt, requeuedBy: runner });
+    if (!isOnly) this.#reports.push({ id: task.id, attempt, requeuedBy: runner });
     else
       this.#failed(
         task,
@@ -673,7 +666,7 @@ export class EffectRunner {
     const isWanted = this.#effectOf(task)?.[hasReturned ? "done" : "failed"] !== undefined;
     const { failures } = this.#deps.application;
     const failed = { task, attempt, answer };
-    const givenUp = hasReturned || isWanted ? undefined : giveUpEffect(this.#replica, failures, failed, completion);
+    const givenUp = hasReturned || isWanted ? undefined : giveUpEffect(this.#replica, failures, answer, completion);
     this.#reports.push({ id: task.id, attempt, completion: isWanted ? completion : undefined, givenUp, hasReturned });
     // Pass the attempt to the application's `onError` if its outcome is unknown, or if it ended with a refusal and the
     // effect has no `failed` handler. A refusal that `failed` handles is an answer, not an error.

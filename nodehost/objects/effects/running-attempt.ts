@@ -13,7 +13,6 @@ import { createObjectHandle } from "../../../shared/objects/handle.js";
 import { isGiveUp, isRetryAfter } from "../../../shared/objects/retry.js";
 import { EFFECT_TRACER } from "../../../shared/objects/tracing.js";
 import { decodeValue } from "../../../shared/objects/value.js";
-import { shardSupports } from "../../../shared/types/features.js";
 import { type AppInvoker, EMPTY_ANSWER, failedAnswer } from "../run/app-invoker.js";
 import type { EffectAttemptScope } from "../run/effect-scopes.js";
 import type { FailureRecorder } from "../run/failures.js";
@@ -44,7 +43,7 @@ export interface EffectAttemptDeps {
   readonly application: AppInvoker;
   readonly inside: Pick<EffectCalls, "call" | "optionsOf">;
   readonly timers: Pick<Timers, "after">;
-  readonly machine: Pick<BaseObjectMachine, "level" | "find" | "definitions">;
+  readonly machine: Pick<BaseObjectMachine, "find" | "definitions">;
   now(): number;
   keyspace?(): string | undefined;
   mark(task: EffectTask): void;
@@ -222,7 +221,7 @@ export class RunningAttempt implements EffectAttemptScope {
       const answer = {
         kind: AnswerKind.Returned,
         code: "",
-        value: encodeEffectResult(value, this.what, this.#deps.machine.level),
+        value: encodeEffectResult(value, this.what),
       };
       this.#end(answer, answer);
     } catch (error) {
@@ -259,10 +258,8 @@ export class RunningAttempt implements EffectAttemptScope {
       if (isRefusal(error) && this.#foreign?.has(error.code) === true) {
         return failedAnswer(`${this.what} did not catch the refusal "${error.code}" of an object that it called`);
       }
-      const { application, machine } = this.#deps;
-      return (
-        answerOfThrownRefusal(error, machine.level) ?? application.failed(error, this.what, this.key, { logs: false })
-      );
+      const { application } = this.#deps;
+      return answerOfThrownRefusal(error) ?? application.failed(error, this.what, this.key, { logs: false });
     } catch {
       return failedAnswer(`${this.what} has thrown a value that cannot be read`);
     }
@@ -295,21 +292,15 @@ export function reportFailedAttempt(
 /**
  * Gives up an effect that has failed permanently and has no `failed` handler. Returns the failure, which the caller
  * writes to the shard's log in its report of the attempt.
- *
- * Below feature level 4, the log cannot hold that failure. This function then records the effect on this host instead,
- * and returns undefined.
  */
 export function giveUpEffect(
   replica: ReplicaPort,
   failures: FailureRecorder,
-  { task, attempt, answer }: FailedAttempt,
+  answer: Answer,
   { kind, code }: EffectOrAskResult,
-): GiveUpCause | undefined {
+): GiveUpCause {
   const timeMs = shardTime(replica);
   const isRefused = kind === EffectOrAskResultKind.Refused;
   const error = failures.textOfTask(isRefused ? { ...answer, code: `refused: ${code}` } : answer, timeMs);
-  const failure = { timeMs, reason: isRefused ? "refused" : code, error };
-  if (shardSupports(replica.machine.level, "givenUpEffects")) return failure;
-  failures.rememberGivenUp(replica.shardId, { ...task, attempts: attempt, ...failure });
-  return undefined;
+  return { timeMs, reason: isRefused ? "refused" : code, error };
 }

@@ -149,7 +149,10 @@ test("objects behind certificates and tokens", async (t) => {
 });
 
 async function findAndFollow(t: TestContext, { call, send, ca, hosts }: Opened): Promise<void> {
-  await eventually("the shards are at level 3", async () => (await call("/main/room/a/say", '["one"]')) === "200 1");
+  await eventually(
+    "the shards have raised their level",
+    async () => (await call("/main/room/a/say", '["one"]')) === "200 1",
+  );
   await eventually("both are", async () => (await call("/main/room/d/say", '["one"]')) === "200 1");
   const follow = async (headers = {}, search = "") => {
     const response = await send(`/main/room/a/lines/follow${search}`, undefined, {
@@ -262,7 +265,7 @@ async function sendAndClose({ call, ca, servers }: Opened): Promise<void> {
 }
 
 async function keys({ call, hosts }: Opened): Promise<void> {
-  await eventually("the shards are at level 3", () =>
+  await eventually("the shards have raised their level", () =>
     hosts.every((host) => [1, 2].every((shardId) => Object(host.machineOf(shardId)).level !== 2)),
   );
   const add = (key: string | string[], body: string) =>

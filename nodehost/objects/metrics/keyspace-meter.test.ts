@@ -64,15 +64,9 @@ test("runs count by outcome, and failing messages until they are gone, also afte
   assert.deepEqual(meter.reports()[0]?.failing, []);
 });
 
-test("below feature level 3 a task stores no details, and its host remembers them", async () => {
-  const shards = new ObjectShards([Job]);
-  shards.level = 2;
-  await shards.call("a", "tell", ["b", "fail", "x"]);
-  await shards.world.run(500);
-  const [task] = shards.machine().tasks.all.values();
-  assert.equal(task?.failures, 1);
-  assert.doesNotMatch(task.error, /\0/);
-  for (const error of ["a\0", "a\0{}", "a\0[1]", "a\0[1,"]) assert.deepEqual(parseStoredTaskError(error), { error });
+test("a stored error without valid details is read as it is", () => {
+  for (const error of ["a", "a\0", "a\0{}", "a\0[1]", "a\0[1,"])
+    assert.deepEqual(parseStoredTaskError(error), { error });
 });
 
 test("a message that cannot be delivered is overdue, and fills a budget, until its shard is back", async () => {

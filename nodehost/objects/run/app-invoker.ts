@@ -16,22 +16,13 @@ import { copyStateAsStored, isRefusal, type ObjectDefinition, type Refusal } fro
 import type { FollowedCollection } from "../../../shared/objects/follow.js";
 import { encodeIndexValue } from "../../../shared/objects/order.js";
 import { detectThenableAndIgnoreRejection, WrongArguments } from "../../../shared/objects/schemas.js";
-import {
-  copyValue,
-  EXACT_ENCODING,
-  encodeWith,
-  type PlainObjectOrArray,
-  supportsExactValues,
-  ValueWriter,
-} from "../../../shared/objects/value.js";
+import { copyValue, type PlainObjectOrArray, ValueWriter } from "../../../shared/objects/value.js";
 import { formatPropertyPath } from "../../../shared/objects/value-kinds.js";
 import { SlowCallLogger } from "../../../shared/scheduling/slow-calls.js";
 import { errorLogFields } from "../../../shared/text/thrown.js";
-import { FEATURE_LEVEL_MAX, featureLevelNeededMessage, shardSupports } from "../../../shared/types/features.js";
 import { INDEX_FAILURE_MARKER, type IndexDeclaration, type ObjectIndexValues } from "../state/data-changes.js";
 import { applyChanges, Draft } from "../state/draft.js";
 import { Mistake } from "../state/draft-node.js";
-import type { BaseObjectMachine } from "../state/machine.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
 import type { StoredObject } from "../state/stored-object.js";
 import { openCollectionsForRun } from "./collections.js";
@@ -42,7 +33,6 @@ import {
   encodeFinalStateChanges,
   type MethodRun,
   takeBytesWithinLimit,
-  warnOfUnversionedTasks,
 } from "./context.js";
 import { indexDeclarationOf } from "./declarations.js";
 import { EffectLimiter, type EffectLimiterOptions } from "./effect-host.js";
@@ -62,7 +52,7 @@ import {
   type MethodTrigger,
   methodsOf,
 } from "./method.js";
-import { checkRowMigrationSupported, migrateAndEncodeRow, type RowToMigrate } from "./row-migration.js";
+import { migrateAndEncodeRow, type RowToMigrate } from "./row-migration.js";
 import type { RowsDraft } from "./rows-draft.js";
 import { CollectionWarnings, MethodWarnings } from "./warnings.js";
 import type { Watchdog } from "./watchdog.js";
@@ -127,10 +117,7 @@ export class AppInvoker {
   /** The run count of each query; -1 once the query was found to change the state. */
   readonly #queryRuns = new Map<Method, number>();
   readonly #methods = new Map<ObjectDefinition, Methods>();
-  readonly #declarations = new Map<
-    ObjectDefinition,
-    { readonly level: number; readonly declaration: IndexDeclaration }
-  >();
+  readonly #declarations = new Map<ObjectDefinition, IndexDeclaration>();
 
   constructor(env: Pick<Env, "random" | "logger">, options: ApplicationOptions) {
     this.#env = env;
@@ -192,9 +179,6 @@ export class AppInvoker {
     const { key } = invocation;
     const { what, kind } = method;
     const { indexes, collections } = method.definition;
-    // A query's answer is not stored, so it may use the newest formats, whatever the shard's feature level. This
-    // matters for a new shard, which answers queries before it has raised its feature level.
-    const level = kind === "query" ? FEATURE_LEVEL_MAX : subject.machine.level;
     const result = unchangedRunResult(EMPTY_ANSWER);
     let running: MethodRun | undefined;
     const inherited = inheritedKeys();
@@ -224,7 +208,7 @@ export class AppInvoker {
         rows === undefined ? NO_COLLECTIONS : collectionsIn(running, rows, this.#rowWarnings),
       );
       const value = requireSync(Reflect.apply(method.run, undefined, [context, ...given]), what);
-      const writer = this.#writer.begin(method.ofAnswer, { exact: false, strict: false, draft }, level);
+      const writer = this.#writer.begin(method.ofAnswer, { exact: false, strict: false, draft });
       const bytesMax = kind === "query" ? LIMITS.objectQueryBytesMax : LIMITS.objectCallBytesMax;
       result.answer = {
         kind: AnswerKind.Returned,
@@ -238,13 +222,9 @@ export class AppInvoker {
       if (kind === "query") this.#checkQuery(method, draft);
       else result.changes = encodeFinalStateChanges(context.state, running, this.#writer);
       result.rowBytes = rows?.bytes ?? 0;
-      if (rows !== undefined && !shardSupports(level, "rowVersions") && mustStoreState(result)) {
-        checkRowMigrationSupported(rows.stored, method.definition);
-      }
-      if (!shardSupports(level, "provenance") && mustStoreState(result)) warnOfUnversionedTasks(running);
-      if (indexes !== undefined && shardSupports(subject.machine.level, "indexes") && mustStoreState(result)) {
+      if (indexes !== undefined && mustStoreState(result)) {
         const next = result.changes === undefined ? state : applyChanges(state, result.changes);
-        result.indexed = this.#indexedOf(method.definition, next, level);
+        result.indexed = this.#indexedOf(method.definition, next);
       }
       return result;
     } catch (error) {
@@ -252,7 +232,7 @@ export class AppInvoker {
       if (running !== undefined) running.hasEnded = true;
       restorePrototype(inherited);
       return unchangedRunResult(
-        this.failed(error, what, key, { logs: invocation.kind !== undefined || this.#logsCalls, level }),
+        this.failed(error, what, key, { logs: invocation.kind !== undefined || this.#logsCalls }),
       );
     } finally {
       this.#options.watchdog?.end();
@@ -312,13 +292,13 @@ export class AppInvoker {
     }
   }
 
-  #indexedOf(definition: ObjectDefinition, state: PlainObjectOrArray, level: number): ObjectIndexValues {
+  #indexedOf(definition: ObjectDefinition, state: PlainObjectOrArray): ObjectIndexValues {
     let known = this.#declarations.get(definition);
-    if (known?.level !== level) {
-      known = { level, declaration: indexDeclarationOf(definition, level) };
+    if (known === undefined) {
+      known = indexDeclarationOf(definition);
       this.#declarations.set(definition, known);
     }
-    const { version, names, versions } = known.declaration;
+    const { version, names, versions } = known;
     return { version, names, versions, values: names.map((name) => indexValueOf(definition, name, state)) };
   }
 
@@ -338,11 +318,11 @@ export class AppInvoker {
   }
 
   /** Converts a value that the application has thrown into an answer. An exception is logged unless `logs` is false. */
-  failed(error: unknown, what: string, key: string, { logs = true, level = FEATURE_LEVEL_MAX } = {}): Answer {
+  failed(error: unknown, what: string, key: string, { logs = true } = {}): Answer {
     try {
       return {
         error,
-        ...(isRefusal(error) ? this.#refused(error, what, key, level) : this.#threw(error, what, key, logs)),
+        ...(isRefusal(error) ? this.#refused(error, what, key) : this.#threw(error, what, key, logs)),
       };
     } catch {
       // Inspecting the thrown value has itself thrown, from a getter or a proxy.
@@ -383,12 +363,12 @@ export class AppInvoker {
     };
   }
 
-  #refused(refusal: Refusal, what: string, key: string, level: number): Answer {
+  #refused(refusal: Refusal, what: string, key: string): Answer {
     try {
-      const value = encodeCallValue(refusal.data, `the data of refusal ${refusal.code}`, level, this.#writer);
+      const value = encodeCallValue(refusal.data, `the data of refusal ${refusal.code}`, this.#writer);
       return { kind: AnswerKind.Refused, code: refusal.code, value };
     } catch (cause) {
-      return isRefusal(cause) ? this.#refused(cause, what, key, level) : this.failed(cause, what, key);
+      return isRefusal(cause) ? this.#refused(cause, what, key) : this.failed(cause, what, key);
     }
   }
 
@@ -448,14 +428,12 @@ export function indexValueOf(definition: ObjectDefinition, name: string, state: 
 }
 
 function collectionsIn(running: MethodRun, rows: RowsDraft, warnings: CollectionWarnings): object {
-  const { method, subject, draft, result } = running;
+  const { method, draft, result } = running;
   const check = (what: string, writes: boolean): void => {
     if (running.hasEnded) throw new Mistake(`${method.what} has ended, so it cannot use ${what}`);
     if (!writes) return;
     if (method.kind === "query") throw new Mistake(`${method.what} calls ${what}, but a query cannot change rows`);
     if (result.removed) throw new Mistake(`${method.what} calls ${what} after remove(): call remove() last`);
-    if (!shardSupports(subject.machine.level, "collections"))
-      throw new Mistake(featureLevelNeededMessage(what, "collections"));
   };
   return openCollectionsForRun(method.definition, {
     method,
@@ -463,7 +441,6 @@ function collectionsIn(running: MethodRun, rows: RowsDraft, warnings: Collection
     rows,
     draft,
     check,
-    level: subject.machine.level,
   });
 }
 
@@ -480,7 +457,7 @@ function inheritedKeys(): readonly string[] {
  *
  * Pollution can happen when a method uses a caller's string as a property key. The key can reach the prototype through
  * an object in a Map, or through `constructor`. Even an object that the application created without a prototype is at
- * risk, because version 0.2 stored such objects with a prototype.
+ * risk, because in states that version 0.2 has stored, every object has a prototype.
  */
 function restorePrototype(before: readonly string[]): string | undefined {
   let added: string | undefined;
@@ -498,52 +475,23 @@ function requireSync(value: unknown, what: string): unknown {
 }
 
 /**
- * Returns an error message if the shard's indexes were built by a newer version of the type than this host has. This
- * can happen only below feature level 4.
- */
-export function indexesTooNewReason(
-  { data }: BaseObjectMachine,
-  { name, version }: ObjectDefinition,
-): string | undefined {
-  const needed = data.indexes.get(name)?.version ?? 0;
-  if (needed <= version) return undefined;
-  const ways = `deploy version ${needed} again, release this code as version ${needed + 1}, or`;
-  const level = featureLevelNeededMessage("going back", "indexVersions");
-  return `version ${needed} made the indexes of ${name}, and this host has version ${version}: ${ways} upgrade Drumline (${level})`;
-}
-
-/**
- * Returns an error message if a shard at this feature level cannot store the state. `initialOrMigratedStateOf` does not
- * check that, because a query or an index may use an initial or migrated state that is never stored.
- */
-export function explainUnstorableState(level: number, state: PlainObjectOrArray, type: string): string | undefined {
-  try {
-    if (!shardSupports(level, "dates")) encodeWith(state, `${type}: state`, EXACT_ENCODING, level);
-    return undefined;
-  } catch (error) {
-    return drumlineErrorMessageOf(error);
-  }
-}
-
-/**
  * Returns an object's state for the definition's version: the initial state if the object does not exist, or the
  * migrated state if another version wrote it.
  */
 export function initialOrMigratedStateOf(
   stored: StoredObject | undefined,
   definition: ObjectDefinition,
-  level: number,
 ): PlainObjectOrArray {
   const { name, version, initial, migrate } = definition;
-  const exact = supportsExactValues(level);
   // `strict` rejects a state with parts that encoding would lose, such as a getter. It is off for the initial state,
   // because `defineObject` has already warned about such parts.
-  if (stored === undefined) return copyStateAsStored(initial(), `${name}: the initial state`, { exact, strict: false });
+  if (stored === undefined)
+    return copyStateAsStored(initial(), `${name}: the initial state`, { exact: true, strict: false });
   if (stored.version === version || migrate === undefined) return stored.state;
   const copy = copyValue(stored.state);
   const migrated = requireSync(
     Reflect.apply(migrate, undefined, [copy, stored.version, { key: stored.key }]),
     `${name}.migrate`,
   );
-  return copyStateAsStored(migrated, `${name}: the migrated state`, { exact, strict: true });
+  return copyStateAsStored(migrated, `${name}: the migrated state`, { exact: true, strict: true });
 }

@@ -1,9 +1,11 @@
 /** Collections and `follow`: wrong use, limits, removal in slices, export and import, and feature levels. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type ImportTarget, importRecords } from "../../../shared/client/objects/transfer.js";
-import type { CallShardOperation, ObjectRecord } from "../../../shared/objects/operations.js";
+import type { ObjectRecord } from "../../../shared/objects/operations.js";
 import { all } from "../../../test/kit/data-model.js";
+import { importTargetOf } from "../../../test/kit/import-target.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { type Collection, collection, defineObject, encodeValue } from "../../objects.js";
 import { TestObjects } from "../../testkit/test-objects.js";
@@ -158,21 +160,8 @@ test("a removed object's rows are invisible immediately, and are freed in slices
   assert.equal(shards.machine().data.rowCounts().rows, 1);
 });
 
-test("below feature level 3 rows cannot be written, and the snapshot keeps its first version", async () => {
-  const shards = new ObjectShards([Room]);
-  shards.level = 2;
-  await assert.rejects(shards.call("a", "say", ["early"]), failed(/needs feature level 3/));
-  assert.deepEqual(await shards.call("a", "sizes"), [0, 0]);
-  assert.equal((await shards.snapshot())[0]?.[4], 1);
-  shards.level = 3;
-  assert.equal(await shards.call("a", "say", ["now"]), 1);
-  await assert.rejects(shards.operate(1, "export", { type: "room", after: undefined }), /export it with version 0.3/);
-});
-
 function targetOf(shards: ObjectShards): ImportTarget {
-  const operate: CallShardOperation = (shardId, name, argument) => shards.operate(shardId, name, argument);
-  const write: ImportTarget["write"] = (shardId, records) => operate(shardId, "import", { records, replace: false });
-  return { shardOf: async () => 1, write, operate };
+  return importTargetOf(shards.operate.bind(shards));
 }
 
 test("a large collection is exported in parts, and appears whole with its object or not at all", async () => {

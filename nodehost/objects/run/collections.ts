@@ -38,8 +38,6 @@ export interface CollectionRunContext {
   readonly warnings: CollectionWarnings;
   readonly rows: RowsDraft;
   readonly draft: ValueEncoding["draft"];
-  /** The feature level of the shard. */
-  readonly level: number;
   /**
    * Throws if the run has ended, or if `writes` is true and the run may not write. `what` names the method of the
    * collection.
@@ -165,9 +163,9 @@ export function outcomeTooLargeMessage(what: string): string {
   return `${what} writes more than ${LIMITS.objectOutcomeBytesMax} bytes: write the rest in a later command`;
 }
 
-function encodeRow(value: unknown, what: string, { draft, level }: CollectionRunContext): string {
+function encodeRow(value: unknown, what: string, { draft }: CollectionRunContext): string {
   if (value === undefined) throw new Mistake(`${what} is undefined: store null, or delete the row`);
-  const writer = new ValueWriter(8 * LIMITS.objectRowBytesMax).begin(what, { exact: true, strict: true, draft }, level);
+  const writer = new ValueWriter(8 * LIMITS.objectRowBytesMax).begin(what, { exact: true, strict: true, draft });
   const bytes = writer.value(value).finish();
   if (bytes.length <= LIMITS.objectRowBytesMax) return latin1Of(bytes);
   throw new Mistake(`${what} has ${bytes.length} bytes, at most ${LIMITS.objectRowBytesMax}`);

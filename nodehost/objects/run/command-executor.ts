@@ -10,7 +10,6 @@
  * postponed the expiry.
  */
 
-import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
 import { type ErrorCode, invalidArgumentWithReason, isOpError, OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
@@ -24,7 +23,6 @@ import { LoadShedder } from "../../../shared/scheduling/load-shedder.js";
 import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import { isSlowCall, SLOW_CALL_RUN_TIME_MS } from "../../../shared/scheduling/slow-calls.js";
 import type { AcceptedWriteKinds } from "../../../shared/types/capacity.js";
-import { shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { RequestResult } from "../../engine/index.js";
 import type { ObjectName } from "../state/expiry.js";
@@ -45,7 +43,7 @@ import {
 import type { StoredObject } from "../state/stored-object.js";
 import { type Envelope, TaskKind, taskDisplayName } from "../state/task.js";
 import { objectIdOf, type Task, taskSizeBytes } from "../state/task-store.js";
-import { type AppInvoker, indexesTooNewReason } from "./app-invoker.js";
+import type { AppInvoker } from "./app-invoker.js";
 import { type BackpressureCheck, MessageSenderKind } from "./backpressure.js";
 import {
   type ActivityKind,
@@ -256,7 +254,7 @@ export class CommandExecutor {
     if (id === undefined)
       throw invalidArgumentWithReason(
         "isCommand",
-        `${STABLE_ERROR_PHRASES.isCommand(method.what)}: over HTTP use POST, and over gRPC give it a call id`,
+        `${method.what} is a command: over HTTP use POST, and over gRPC give it a call id`,
       );
     checkCallId(id);
     checkDeadlineNotTooFar(id, arrival.timeMs);
@@ -589,9 +587,7 @@ export class CommandExecutor {
       if (method?.kind !== "command") return invalidArgument(`${command.method.what} is no longer a command`);
       command.method = method;
     }
-    const refusal =
-      objectTooNewReason("command", stored, command.method.definition) ??
-      indexesTooNewReason(machine, command.method.definition);
+    const refusal = objectTooNewReason("command", stored, command.method.definition);
     return refusal === undefined ? this.#shortage(command, now) : new OpError("DL_ERR_INVALID_OPERATION", refusal);
   }
 
@@ -616,9 +612,8 @@ export class CommandExecutor {
     // If the host accepts no writes, refuse the command without running it. Otherwise each of its retries would run in
     // vain, and take CPU time from the snapshot that has to free space in the log.
     if (this.#accepts === "nothing") return capacity.refuse();
-    const { answers, level } = machine;
-    const bound = shardSupports(level, "boundAnswers") ? binding : undefined;
-    const shortage = answers.shortage(call, id, bound, budgets.bytesMax("answers"));
+    const { answers } = machine;
+    const shortage = answers.shortage(call, id, binding, budgets.bytesMax("answers"));
     if (shortage === undefined) return undefined;
     // Propose an empty entry to advance the shard's time. Stored answers expire only through an entry, and if all
     // commands are refused, the next entry may not come for a long time.
@@ -641,7 +636,7 @@ export class CommandExecutor {
     const answer = batch.keep(result);
     // Do not store this answer, so that the caller can correct the arguments and retry with the same idempotency key.
     if (answer.kind === AnswerKind.WrongArguments && binding.isKeyed) return answer;
-    batch.addCall({ id, answer, binding: shardSupports(batch.machine.level, "boundAnswers") ? binding : undefined });
+    batch.addCall({ id, answer, binding });
     return answer;
   }
 
@@ -726,14 +721,8 @@ export class CommandExecutor {
   }
 
   #report(work: Command | Task, answer: Answer): void {
-    const { shardId, machine } = this.#replica;
-    const isRemembered =
-      "call" in work
-        ? answer.kind === AnswerKind.Failed
-        : isFailedAnswer(answer) && !shardSupports(machine.level, "failureDetails");
-    if (isRemembered) {
-      this.#application.failures.remember(shardId, "call" in work ? work.call : work, answer, shardTime(this.#replica));
-    }
+    if ("call" in work && answer.kind === AnswerKind.Failed)
+      this.#application.failures.remember(this.#replica.shardId, work.call, answer, shardTime(this.#replica));
     // If an ask (a message that expects a reply) is refused, the refusal goes to its sender and is not logged here.
     if ("call" in work || (work.kind === TaskKind.Ask && !isFailedAnswer(answer))) return;
     if (isFailedAnswer(answer)) this.#application.failures.trackTask(work, answer);

@@ -15,8 +15,7 @@ import {
 } from "../../../shared/objects/define.js";
 import { describeWithoutContent } from "../../../shared/objects/order.js";
 import { checkArguments } from "../../../shared/objects/schemas.js";
-import { PORTABLE_ENCODING, ValueWriter } from "../../../shared/objects/value.js";
-import { featureLevelNeededMessage, shardSupports } from "../../../shared/types/features.js";
+import { ValueWriter } from "../../../shared/objects/value.js";
 import type { Draft } from "../state/draft.js";
 import { Mistake } from "../state/draft-node.js";
 import type { TaskProvenance } from "../state/provenance.js";
@@ -114,30 +113,13 @@ function idsOf(running: MethodRun): TaskIds {
  * The seed depends on `name`, which says how the task is created. For example, a timer passes "schedule" and its label.
  * Without `name`, the task gets no seed.
  */
-function provenanceOf(running: MethodRun, type: string, ...name: readonly string[]): TaskProvenance | undefined {
-  const { level, definitions } = running.subject.machine;
-  if (!shardSupports(level, "provenance")) return undefined;
+function provenanceOf(running: MethodRun, type: string, ...name: readonly string[]): TaskProvenance {
+  const { definitions } = running.subject.machine;
   return { version: definitions.get(type)?.version ?? 0, seed: name.length === 0 ? "" : idsOf(running).next(...name) };
 }
 
-/**
- * Warns if this command raises the version of an object that may have pending tasks. Below feature level 4, a task
- * stores no version, and is assumed to have its object's version. So the pending tasks would be mistaken for tasks of
- * the new version.
- */
-export function warnOfUnversionedTasks({
-  method: { type, definition },
-  subject: { stored },
-  warnings,
-}: MethodRun): void {
-  if (!stored?.refs?.incarnation || stored.version === definition.version) return;
-  const problem = `objects of ${type} get version ${definition.version} before feature level 4`;
-  const effect = `so timers, effects and replies that version ${stored.version} has stored get from = ${definition.version}`;
-  warnings.once(type, "from", `${problem}, ${effect}: finish the upgrade of Drumline before you raise a version`);
-}
-
-function changesOf({ method, subject, draft }: MethodRun, writer: ValueWriter): Uint8Array | undefined {
-  return draft.changes(writer, method.ofState, subject.machine.level);
+function changesOf({ method, draft }: MethodRun, writer: ValueWriter): Uint8Array | undefined {
+  return draft.changes(writer, method.ofState);
 }
 
 /**
@@ -248,7 +230,7 @@ function start(running: MethodRun, given: unknown, args: readonly unknown[]): vo
   const provenance = provenanceOf(running, type);
   const schemas = effects[effect]?.args;
   const checked = schemas === undefined ? args : checkArguments(args, schemas, `start of ${type}.${effect}`);
-  const bytes = encodeCallValue(checked, `the arguments of effect ${type}.${effect}`, subject.machine.level);
+  const bytes = encodeCallValue(checked, `the arguments of effect ${type}.${effect}`);
   const [{ key }, name] = [invocation, `${effect}.run`];
   const task = {
     kind: TaskKind.Effect,
@@ -271,11 +253,9 @@ function start(running: MethodRun, given: unknown, args: readonly unknown[]): vo
 
 function cancelOf(running: MethodRun): (effect: unknown) => void {
   return (effect) => {
-    const { method, subject, draft } = running;
+    const { method, draft } = running;
     draft.checkOpen();
     const name = `${ownEffect(method.definition, effect, "cancel")}.run`;
-    if (!shardSupports(subject.machine.level, "cancelEffects"))
-      throw new Mistake(featureLevelNeededMessage("cancel", "cancelEffects"));
     addTaskChange(running, { kind: TaskKind.Effect, label: "", name, args: NOTHING }, null);
   };
 }
@@ -302,7 +282,7 @@ function schedule(running: MethodRun, [timer, timeMs, command, ...args]: readonl
   const dueMs = checkTimestamp(timeMs, "schedule");
   const name = commandOf(definition, command, "schedule");
   checkSchemas(definition, name, args, "schedule of");
-  const bytes = encodeCallValue(args, `the arguments of ${definition.name}.${name}`, running.subject.machine.level);
+  const bytes = encodeCallValue(args, `the arguments of ${definition.name}.${name}`);
   warnOfDelay(running, "schedule", dueMs);
   const provenance = provenanceOf(running, definition.name, "schedule", label);
   addTaskChange(running, { kind: TaskKind.Timer, label, name, args: bytes, provenance }, dueMs);
@@ -323,10 +303,9 @@ function expireAt(running: MethodRun, timeMs: unknown): void {
   );
 }
 
-/** Cancels a timer or the expiry. Does nothing below feature level 3, where there are no timers. */
+/** Cancels a timer or the expiry. */
 function cancel(running: MethodRun, what: string, label: string): void {
   running.draft.checkOpen();
-  if (!shardSupports(running.subject.machine.level, "timersAndEffects")) return;
   addTaskChange(running, { kind: TaskKind.Timer, label, name: what, args: NOTHING }, null);
 }
 
@@ -372,12 +351,10 @@ function charge({ method, result }: MethodRun, bytes: number): void {
  * Throws unless the object can later receive a timer, a reply or an effect's result. `what` names the context function
  * that would cause one, such as `schedule`, `ask` or `start`.
  */
-function checkAwaits({ method, subject, draft, result }: MethodRun, what: string): void {
+function checkAwaits({ method, draft, result }: MethodRun, what: string): void {
   draft.checkOpen();
   if (result.removed)
     throw new Mistake(`${method.what} calls ${what} after remove(), but nothing reaches a removed object`);
-  if (shardSupports(subject.machine.level, "timersAndEffects")) return;
-  throw new Mistake(featureLevelNeededMessage(what, "timersAndEffects"));
 }
 
 /** Validates and returns the name of a timer. Throws DL_ERR_INVALID_ARGUMENT. */
@@ -403,7 +380,7 @@ function messageOf(running: MethodRun, what: string, [target, key, command, ...a
   checkObjectKey(key);
   const name = commandOf(target, command, what);
   checkSchemas(target, name, args, what === "ask" ? "ask of" : "send to");
-  const bytes = encodeCallValue(args, `the arguments of ${type}.${name}`, subject.machine.level);
+  const bytes = encodeCallValue(args, `the arguments of ${type}.${name}`);
   return {
     kind: TaskKind.Message,
     type,
@@ -425,16 +402,9 @@ function checkSchemas(target: ObjectDefinition, name: string, args: readonly unk
   if (schemas !== undefined) checkArguments(args, schemas, `${what} ${target.name}.${name}`);
 }
 
-/**
- * Encodes a value for a message or an answer. Throws if it is too large, or needs a higher feature level than `level`.
- */
-export function encodeCallValue(
-  value: unknown,
-  what: string,
-  level: number,
-  writer = new ValueWriter(ENCODER_BYTES_MAX),
-): Uint8Array {
-  return takeBytesWithinLimit(LIMITS.objectCallBytesMax, writer.begin(what, PORTABLE_ENCODING, level).value(value));
+/** Encodes a value for a message or an answer. Throws if it is too large. */
+export function encodeCallValue(value: unknown, what: string, writer = new ValueWriter(ENCODER_BYTES_MAX)): Uint8Array {
+  return takeBytesWithinLimit(LIMITS.objectCallBytesMax, writer.begin(what).value(value));
 }
 
 /** Takes the writer's bytes, or throws if there are more than `bytesMax`. */

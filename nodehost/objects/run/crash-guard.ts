@@ -12,7 +12,6 @@
 import { crc32 } from "node:zlib";
 import { STABLE_ERROR_PHRASES, wasStoppedWithCodeHash } from "../../../shared/codec/older-peers.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
-import { shardSupports } from "../../../shared/types/features.js";
 import { encodeTaskCrashEntry, encodeTaskRepairEntry } from "../state/entry.js";
 import { isTaskStoppedAfterCrash, qualifiedMethodName, STOPPED_TASK_DUE_MS, type Task } from "../state/task-store.js";
 import { BackgroundJob } from "./background-job.js";
@@ -30,7 +29,6 @@ import { commitEntry, INTERNAL_REQUEST_OPTIONS, type ReplicaPort, shardTime } fr
  */
 const STOPPED_OF_OBJECT = 2;
 const STOPPED_OF_METHOD = 5;
-const LEVEL_POLL_MS = 1_000;
 
 /** Stops the tasks of a shard that crash their host, so that they do not crash one host after another. */
 export class CrashGuard {
@@ -58,7 +56,7 @@ export class CrashGuard {
 
   /** True while a crash still has to be reported in the log. Meanwhile no task may run on this replica. */
   get isReporting(): boolean {
-    return this.#unreported !== undefined && shardSupports(this.#replica.machine.level, "crashReports");
+    return this.#unreported !== undefined;
   }
 
   /** Forgets the cached code checksums. Must be called after the object definitions were replaced. */
@@ -83,11 +81,6 @@ export class CrashGuard {
 
   /** Says why the task must not run; undefined if it may. */
   blockReason(task: Task): string | undefined {
-    // `#unreported` is a crash that this host has found in its own marker file, and has not reported in the log. Below
-    // feature level 3 a crash cannot be reported there, so each host relies on its marker file.
-    const found = this.#unreported;
-    if (found?.taskId === task.id && found.hasHung && found.code === this.#codeOf(task.type))
-      return stopReason(task, found);
     const { stopped } = this.#replica.machine.tasks;
     if (stopped.size === 0) return undefined;
     const alike = [...stopped].filter(
@@ -108,7 +101,7 @@ export class CrashGuard {
     this.#marker?.end(this.#replica.shardId);
   }
 
-  async #report(): Promise<number | undefined> {
+  async #report(): Promise<undefined> {
     const marker = this.#unreported;
     if (marker === undefined) return undefined;
     const { machine, env, shardId } = this.#replica;
@@ -116,7 +109,6 @@ export class CrashGuard {
     this.#replica.checkReadable();
     const task = machine.tasks.all.get(marker.taskId);
     if (task !== undefined) {
-      if (!shardSupports(machine.level, "crashReports")) return LEVEL_POLL_MS;
       if (!marker.hasHung) await commitEntry(this.#replica, encodeTaskCrashEntry(task.id, marker.processId));
       if (marker.hasHung || (machine.tasks.suspects.get(task.id) ?? marker.processId) !== marker.processId) {
         const error = stopReason(task, marker);

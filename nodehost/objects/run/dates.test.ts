@@ -1,10 +1,8 @@
-/** `Date` as a value of objects, and the feature level that it needs. test/kit/drafts compares drafts with plain values. */
+/** `Date` as a value of objects. test/kit/drafts compares drafts with plain values. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
 import { MalformedError } from "../../../shared/codec/bytes.js";
-import type { EncodedRecord } from "../../../shared/objects/operations.js";
-import { holdsDate } from "../../../shared/objects/value.js";
 import { Calendar, TIMES } from "../../../test/kit/calendar.js";
 import { all } from "../../../test/kit/data-model.js";
 import { fc } from "../../../test/kit/fast-check.js";
@@ -21,7 +19,6 @@ import {
 import { TestObjects } from "../../testkit/test-objects.js";
 
 const AT = new Date("2030-01-31T12:00:00.123Z");
-const NEEDS_LEVEL = /is a Date, which needs feature level 4: install version 0\.4/;
 
 test("a Date comes back from states, rows, answers, refusals, messages, timers, effects and watches", async () => {
   const objects = new TestObjects([Calendar]);
@@ -151,10 +148,10 @@ test("the Dates of states, rows and timers survive an export as JSON, and a snap
   await copy.advance(1_000);
   assert.deepEqual(await all(copy.find(Calendar, "due")), [{ key: "a", value: 3e14 }]);
 
-  const shards = Object.assign(new ObjectShards([Calendar]), { level: 4 });
+  const shards = new ObjectShards([Calendar]);
   await shards.call("a", "set", [AT]);
   await shards.restart();
-  assert.deepEqual([await shards.call("a", "due"), shards.machine().level], [AT, 4]);
+  assert.deepEqual(await shards.call("a", "due"), AT);
 });
 
 test("JSON takes a time with a zone, and none that it would have to guess or alter", () => {
@@ -209,64 +206,9 @@ test("damaged bytes and texts give a valid Date or an error", () => {
     },
   );
   fc.assert(texts, { seed: 1, numRuns: 2_000 });
-  assert.deepEqual(
-    [AT, [new Map([[1, AT]])], tag, Uint8Array.of(tag)].map((one) => holdsDate(encodeValue(one, ""))),
-    [true, true, false, false],
-  );
 });
 
-test("below feature level 4 no command, effect or import brings a Date into the log", async (t) => {
-  const shards = new ObjectShards([Calendar]);
-  const update = t.mock.method(shards.machine(), "update");
-  const calls = {
-    set: [AT],
-    log: [AT],
-    echo: [AT],
-    refuse: [AT],
-    later: [AT],
-    work: [AT],
-    name: ["x", AT],
-    tell: ["b", AT],
-    askEcho: ["b", AT],
-  };
-  for (const [name, args] of Object.entries(calls))
-    await assert.rejects(shards.call("a", name, args), { code: "DL_ERR_COMMAND_FAILED", message: NEEDS_LEVEL }, name);
-  assert.equal(await shards.call("a", "isAfter", [AT]), false);
-  for (const timeMs of [AT.getTime(), -1]) {
-    await shards.call("a", "work", [timeMs]);
-    await shards.world.run(1_000);
-  }
-  const [result, refusal] = (await shards.call("a", "seen")) as unknown[][];
-  assert.match(
-    String(result),
-    /^unknown,result,the result of calendar\.work\.run: the value at \.at is a Date, which needs/,
-  );
-  assert.match(JSON.stringify(refusal), /^\["rejected","closed",\{"notStored":".*\.until is a Date, which needs/);
-
-  const dated = encodeValue([AT], "");
-  const record = { type: "calendar", key: "i", state: encodeValue({ due: null }, "") };
-  const timers = [{ name: "t", time: 1, command: "set", args: dated }];
-  const rows = [[1, dated]] as const;
-  const records: EncodedRecord[] = [
-    { ...record, state: encodeValue({ due: AT }, "") },
-    { ...record, timers },
-    { ...record, collections: [{ name: "days", last: 1, rows }] },
-  ];
-  for (const one of records)
-    await assert.rejects(shards.operate(1, "import", { records: [one], replace: true }), NEEDS_LEVEL);
-  const staged = { type: "calendar", collection: "days", id: "s", part: 0, rows };
-  await assert.rejects(shards.operate(1, "stage", staged), NEEDS_LEVEL);
-  await assert.rejects(shards.operate(1, "setTimers", { type: "calendar", key: "a", timers }), NEEDS_LEVEL);
-  const log = Buffer.concat(update.mock.calls.flatMap(({ arguments: [entries] }) => entries.map(({ cmd }) => cmd)));
-  assert.ok(log.includes("calendar") && !log.includes(Buffer.from(encodeValue(AT, ""))));
-
-  shards.level = 4;
-  await shards.operate(1, "import", { records, replace: true });
-  await shards.call("a", "set", [AT]);
-  assert.deepEqual(await shards.call("a", "due"), AT);
-});
-
-test("an initial or migrated state with a Date is read at any level, and stored from level 4", async () => {
+test("an initial or migrated state with a Date is read and stored", async () => {
   const parts = {
     commands: { count: ({ state }: { state: { n: number } }) => ++state.n },
     queries: { all: ({ state }: { state: object }) => state },
@@ -278,25 +220,6 @@ test("an initial or migrated state with a Date is read at any level, and stored 
   await shards.restart();
   for (const key of ["old", "new"]) {
     assert.deepEqual(await shards.call(key, "all"), initial());
-    await assert.rejects(shards.call(key, "count"), /t: state\.at is a Date, which needs feature level 4/);
-  }
-  shards.level = 4;
-  for (const key of ["old", "new"]) assert.equal(await shards.call(key, "count"), 1);
-});
-
-test("a message or reply with a Date waits until its target has level 4", async () => {
-  for (const isReply of [false, true]) {
-    const shards = new ObjectShards([Calendar]);
-    shards.away.add(2);
-    await (isReply ? shards.call("1a", "askEpoch", ["2b"]) : shards.call("1a", "echo", [1]));
-    shards.levelOf = (shardId) => (shardId === 2 ? 4 : 3);
-    if (!isReply) await shards.call("2b", "tell", ["1a", AT]);
-    shards.away.clear();
-    await shards.world.run(10_000);
-    const { delays = [] } = await shards.operate(2, "status", undefined);
-    assert.match(delays[0]?.reason ?? "", /shard 1 is below feature level 4: .* version 0\.4/);
-    shards.levelOf = () => 4;
-    await shards.world.run(10_000);
-    assert.deepEqual(await shards.call("1a", isReply ? "seen" : "due"), isReply ? [{ value: new Date(0) }] : AT);
+    assert.equal(await shards.call(key, "count"), 1);
   }
 });

@@ -5,7 +5,6 @@
 import { crc32 } from "node:zlib";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { unwrapIndexDefinition } from "../../../shared/objects/index-definition.js";
-import { shardSupports } from "../../../shared/types/features.js";
 import type { IndexDeclaration } from "../state/data-changes.js";
 import type { TypeVersions } from "../state/entry.js";
 import type { StoredIndex } from "../state/index-sets.js";
@@ -14,13 +13,11 @@ import type { BaseObjectMachine } from "../state/machine.js";
 /** Separates a type name from an index name. No type name contains this character. */
 const SEPARATOR = "/";
 
-/**
- * Returns the names and versions of a definition's indexes. Below feature level 4, explicit index versions are ignored.
- */
-export function indexDeclarationOf({ version, indexes = {} }: ObjectDefinition, level: number): IndexDeclaration {
+/** Returns the names and versions of a definition's indexes. */
+export function indexDeclarationOf({ version, indexes = {} }: ObjectDefinition): IndexDeclaration {
   const sorted = Object.entries(indexes).sort(([a], [b]) => (a < b ? -1 : 1));
   const versions = sorted.map(([, index]) => unwrapIndexDefinition(index).version);
-  const hasOwn = shardSupports(level, "indexVersions") && versions.some((own) => own > 0);
+  const hasOwn = versions.some((own) => own > 0);
   return { version, names: sorted.map(([name]) => name), versions: hasOwn ? versions : undefined };
 }
 

@@ -6,7 +6,7 @@ import { IS_DELETE_ONLY_COMMAND } from "../../../shared/types/capacity.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { collection, defineObject } from "../../objects.js";
 import { encodeStageRowsEntry, encodeSweepRowsEntry } from "../state/data-changes.js";
-import { EntryKind, FEATURE_LEVEL_4, readEntryKind } from "../state/entry.js";
+import { EntryKind, readEntryKind } from "../state/entry.js";
 import { encodeForgetGivenUpEffectsEntry } from "../state/given-up-effects.js";
 import { encodeOutcomesEntry, StateChangeKind } from "../state/outcome.js";
 import { encodeEffectAttemptsEntry } from "../state/task-changes.js";
@@ -95,7 +95,6 @@ test("an alarm that adds waits for free space, and holds up no expiry", async ()
 
 test("an object that is called after its time expires ahead of other timers", async (t) => {
   const shards = new ObjectShards([Log]);
-  shards.level = FEATURE_LEVEL_4;
   for (const key of ["b", "c", "d"]) await shards.call(key, "remind", [1_000]);
   await shards.call("a", "add", [50]);
   await shards.call("a", "expire");

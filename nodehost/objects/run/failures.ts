@@ -5,9 +5,7 @@
  * outlive the host that ran the task. Failed calls change no state, so each host remembers its latest failed calls in
  * memory.
  *
- * Invariant: details leave a host only through operations that need the role `admin`. Details are stored in the shard's
- * state only from feature level 3 on, because a host of version 0.2 shows a task's whole error text to the role
- * `operate`.
+ * Invariant: details leave a host only through operations that need the role `admin`.
  */
 
 import type { ErrorHandler, ErrorSource } from "../../../shared/env/error-tracker.js";
@@ -22,7 +20,7 @@ import { describeThrown, stackOf, truncateText } from "../../../shared/text/thro
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { GivenUpEffect } from "../state/given-up-effects.js";
 import type { Answer } from "../state/outcome.js";
-import { ALARM_TASK_NAME, TaskKind, taskDisplayName } from "../state/task.js";
+import { taskDisplayName } from "../state/task.js";
 import type { Task } from "../state/task-store.js";
 
 /**
@@ -53,11 +51,6 @@ export interface FailedMethodRef extends Message {
 export class FailureRecorder {
   readonly #hostId: string;
   readonly #recent: EncodedFailure[] = [];
-  /**
-   * The effects that have failed permanently and have no `failed` handler, in shards below feature level 4. The host
-   * remembers them here, because such shards cannot list them in their state.
-   */
-  readonly #givenUp: EncodedFailure[] = [];
   readonly #onError: ErrorHandler | undefined;
 
   /** `onError` must not throw. */
@@ -86,32 +79,22 @@ export class FailureRecorder {
     return `${code}${SEPARATOR}${JSON.stringify(details)}`;
   }
 
-  /** Keeps a failed run in this host's list of recent failures. The error of a call is also passed to `onError`. */
+  /** Keeps a failed call or effect among this host's recent failures. A call's error is also passed to `onError`. */
   remember(shardId: ShardId, run: FailedMethodRef, answer: Answer, timeMs: number): void {
     const { code, thrown } = answer;
     const { type, key, name, caller } = run;
     // A copy, because the arguments may be a view of a large network buffer.
     const args = run.args.length <= CALL_ARGUMENTS_BYTES ? new Uint8Array(run.args) : undefined;
-    const ofTask = "kind" in run && run.kind === TaskKind.Effect ? "effect" : "message";
-    const kind = "dueMs" in run ? (name === ALARM_TASK_NAME ? "alarm" : ofTask) : "call";
+    const kind = "dueMs" in run ? "effect" : "call";
     const details = { timeMs, hostId: this.#hostId, text: thrown?.text ?? "", stack: thrown?.stack ?? "" };
-    this.#recent.push({ kind, shardId, type, key, name: taskDisplayName(name), args, caller, error: code, ...details });
+    this.#recent.push({ kind, shardId, type, key, name, args, caller, error: code, ...details });
     if (this.#recent.length > FAILED_CALLS_PER_HOST_MAX) this.#recent.shift();
     if (kind === "call") this.track(answer, { kind, type, key, name });
   }
 
-  rememberGivenUp(shardId: ShardId, effect: Omit<GivenUpEffect, "number">): void {
-    const args = effect.args.length <= CALL_ARGUMENTS_BYTES ? effect.args : undefined;
-    this.#givenUp.push({ ...failureOfGivenUpEffect(shardId, effect), args });
-    if (this.#givenUp.length > FAILED_CALLS_PER_HOST_MAX) this.#givenUp.shift();
-  }
-
-  /**
-   * The remembered failures of these shards. The list includes failed effects, but clients before version 0.4 ignore
-   * those entries.
-   */
+  /** The remembered failures of these shards. */
   recent(shardIds: readonly unknown[]): readonly EncodedFailure[] {
-    return [...this.#recent, ...this.#givenUp].filter(({ shardId }) => shardIds.includes(shardId));
+    return this.#recent.filter(({ shardId }) => shardIds.includes(shardId));
   }
 }
 

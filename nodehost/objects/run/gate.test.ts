@@ -2,6 +2,7 @@
  * Tries each kind of work against each obstacle, on a real replica. What must happen is read from the table in
  * docs/internals/objects.md, and not from the gate, so a cell changes only if both say so.
  */
+
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
@@ -11,6 +12,7 @@ import { defineObject, type ObjectDefinition } from "../../../shared/objects/def
 import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
+import { mode } from "../../../test/kit/import-target.js";
 import { SplitShards } from "../../../test/kit/split-shards.js";
 import { encodeIncomingMessagesEntry } from "../state/entry.js";
 import { createPlainMessage } from "../state/task.js";
@@ -120,7 +122,7 @@ const PROBES: Partial<Record<ActivityKind, Probe>> = {
   shardOperation: {
     call: ({ shards }) => {
       const records = [{ ...ITEM, version: 1, state: encodeValue({ marks: [] }, "state") }];
-      return shards.ask(1, "import", { records, replace: true });
+      return shards.ask(1, "import", { records, replace: true, mode });
     },
   },
   status: { call: ({ shards }) => shards.ask(1, "status", undefined) },

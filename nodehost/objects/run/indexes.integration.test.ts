@@ -1,9 +1,11 @@
 /** Indexes and `find`: wrong use, `authorize`, filling, and versions. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createFindPageReaders } from "../../../shared/client/objects/data-calls.js";
 import { findAcrossShards } from "../../../shared/objects/find.js";
 import { all } from "../../../test/kit/data-model.js";
+import { mode } from "../../../test/kit/import-target.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { decodeValue, defineObject, encodeValue, Refusal } from "../../objects.js";
 import { checkStateMachine } from "../../testing.js";
@@ -12,11 +14,12 @@ import { TestObjects } from "../../testkit/test-objects.js";
 import { objectApp } from "../app.js";
 import {
   type CollectionAndIndexChanges,
-  encodeLegacyIndexBuildEntry,
   encodeStageRowsEntry,
   encodeSweepRowsEntry,
+  type LegacyIndexBuildPage,
+  writeStringList,
 } from "../state/data-changes.js";
-import { encodeFeatureLevelEntry } from "../state/entry.js";
+import { beginEntry, EntryKind, encodeFeatureLevelEntry } from "../state/entry.js";
 import { ObjectMachine } from "../state/machine.js";
 import { encodeOutcomesEntry, StateChangeKind } from "../state/outcome.js";
 
@@ -62,7 +65,7 @@ function find(shards: ObjectShards, options: unknown = {}, shardIds = [1]): Prom
 
 function filled(shards: ObjectShards, version: number): Promise<void> {
   return shards.world.when("the index is filled", () => {
-    const state = shards.machine().data.indexes.get("order");
+    const [state] = shards.machine().data.indexesOf("order");
     return state?.version === version && state.next === undefined && !shards.machine().data.hasGarbage;
   });
 }
@@ -72,7 +75,7 @@ async function importMany(shards: ObjectShards, count: number): Promise<void> {
     const records = Array.from({ length: 250 }, (_, i) => {
       return { type: "order", key: `k${from + i}`, state: encodeValue({ n: 100 + from + i }, "state") };
     });
-    await shards.operate(1, "import", { records, replace: false });
+    await shards.operate(1, "import", { records, replace: false, mode });
   }
 }
 
@@ -121,19 +124,12 @@ test("find checks its options and authorize, and fails only for hits that it rea
 
 test("a new index is filled in the background while objects change, and continues after a restart", async () => {
   const shards = new ObjectShards([defineObject("order", methods)]);
-  shards.level = 2;
   await importMany(shards, 5_000);
   await shards.call("bad", "put", [13]);
   shards.definitions = [defineObject("order", { ...methods, version: 2, indexes: { n: luckyValue } })];
   await shards.restart();
   await shards.call("k7", "put", [7]);
-  await assert.rejects(find(shards), {
-    code: "DL_ERR_INDEX_NOT_READY",
-    message: /all hosts and masters have version 0.3/,
-  });
-  assert.equal((await shards.snapshot())[0]?.[4], 1, "version 0.2 can read the snapshot");
-  shards.level = 3;
-  await shards.world.when("the fill has begun", () => (shards.machine().data.indexes.get("order")?.filled ?? 0) > 0);
+  await shards.world.when("the fill has begun", () => (shards.machine().data.indexesOf("order")[0]?.filled ?? 0) > 0);
   await assert.rejects(find(shards), /filled it for \d+ of its 5001 objects/);
   await shards.restart();
   await Promise.all(["k0", "k999", "a", "z"].map((key, at) => shards.call(key, "put", [at])));
@@ -148,7 +144,7 @@ test("a new index is filled in the background while objects change, and continue
   assert.match(`${status?.failed} ${status?.error}`, /^1 "bad": .*unlucky/);
 });
 
-test("a changed index replaces the old entries, older code is refused, and a removed index leaves nothing", async () => {
+test("a changed index replaces the old entries, and a removed index leaves nothing", async () => {
   const shards = new ObjectShards([Order]);
   await importMany(shards, 3_000);
   shards.definitions = [defineObject("order", { ...methods, version: 2, indexes: { n: ({ n }) => -n } })];
@@ -156,12 +152,6 @@ test("a changed index replaces the old entries, older code is refused, and a rem
   await filled(shards, 2);
   assert.deepEqual(await find(shards, { limit: 1 }), [{ key: "k2999", value: -3099 }]);
   assert.equal(shards.machine().data.rowCounts().entries, 3_000);
-  shards.definitions = [Order];
-  await shards.restart();
-  await assert.rejects(
-    shards.call("k1", "put", [1]),
-    /version 2 made the indexes of order, and this host has version 1/,
-  );
   shards.definitions = [defineObject("order", { ...methods, version: 3 })];
   await shards.restart();
   await shards.world.when("the entries are gone", () => shards.machine().data.rowCounts().entries === 0);
@@ -192,6 +182,22 @@ function outcome(
   return encodeOutcomesEntry(1, [
     { type: "t", key, revision, version, calls: [], tasks: [], sent: [], data: changes, ...effect },
   ]);
+}
+
+function encodeLegacyIndexBuildEntry({
+  type,
+  version,
+  names,
+  id,
+  from,
+  next,
+  objects,
+}: LegacyIndexBuildPage): Uint8Array {
+  const w = writeStringList(beginEntry(EntryKind.Fill).text(type).varint(version), names);
+  w.varint(id).text(from).text(next).varint(objects.length);
+  for (const { key, revision, error, values } of objects)
+    writeStringList(w.text(key).varint(revision).text(error), values);
+  return w.finish();
 }
 
 const DECLARED = { type: "t", version: 2, names: ["i"] };

@@ -55,7 +55,7 @@ export type MethodTrigger =
 
 /** The object on which a method runs, and its shard. */
 export interface MethodTarget {
-  readonly machine: Pick<BaseObjectMachine, "definitions" | "level">;
+  readonly machine: Pick<BaseObjectMachine, "definitions">;
   readonly now: number;
   /**
    * The object as it is stored. Consecutive commands on one object can share one outcome, and `stored` is the object
@@ -141,8 +141,8 @@ export function publicMethodNames({ commands, queries, internal = [] }: ObjectDe
 }
 
 /**
- * Returns `context.from` for a task: the type version under which the task was stored. Below feature level 4 tasks
- * store no version, so the version of the task's object is used instead.
+ * Returns `context.from` for a task: the type version under which the task was stored. A task that was stored
+ * below feature level 4 may have no version, so the version of the task's object is used instead.
  */
 export function storedVersionOfTask({ provenance }: Task, stored: StoredObject | undefined, current: number): number {
   return (provenance ?? stored)?.version || current;

@@ -1,17 +1,18 @@
 /** Work that one version has stored meets the code of another: `from`, and waiting after a rollback. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type ImportTarget, importRecords } from "../../../shared/client/objects/transfer.js";
+import { importRecords } from "../../../shared/client/objects/transfer.js";
 import { pause } from "../../../shared/env/env.js";
 import { defineObject } from "../../../shared/objects/define.js";
-import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
+import { importTargetOf } from "../../../test/kit/import-target.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 
 const Other = defineObject("till", { initial: () => ({}), commands: { note(_, _what: string) {} } });
 const KINDS = ["alarm", "ask", "done", "message", "reply", "run", "timer"];
 
 /** `ran` gets what has run: its kind, `from`, and the version of the code. */
-function tills(level = 4) {
+function tills() {
   const ran: string[] = [];
   const provider = { isUp: false };
   const versionOf = (version: number) =>
@@ -47,7 +48,6 @@ function tills(level = 4) {
       },
     });
   const shards = new ObjectShards([versionOf(1)]);
-  shards.level = level;
   return {
     shards,
     async deploy(version: number, shardIds = [1, 2]) {
@@ -82,11 +82,9 @@ test("all work knows the version that stored it, also after its object was migra
 });
 
 test("work of 0.3 counts as the version that its object had at the upgrade", async () => {
-  const { shards, deploy, begin, take } = tills(3);
-  await deploy(2);
-  await shards.call("2b", "touch");
-  await begin();
-  shards.level = 4;
+  const { shards, deploy, take } = tills();
+  shards.away.add(2);
+  await shards.replay("tills with work, level 3");
   await deploy(3);
   await shards.call("a", "touch");
   await deploy(4);
@@ -95,16 +93,6 @@ test("work of 0.3 counts as the version that its object had at the upgrade", asy
     (await take()).sort(),
     KINDS.map((kind) => `${kind} 2 4`),
   );
-});
-
-test("a version that rises before feature level 4 warns that waiting work loses its own", async (t) => {
-  const emitWarning = t.mock.method(process, "emitWarning", () => {});
-  const { shards, deploy, begin } = tills(3);
-  await begin();
-  await deploy(2);
-  for (let i = 0; i < 2; i++) await shards.call("a", "touch");
-  const warnings = emitWarning.mock.calls.map((call) => String(call.arguments[0]));
-  assert.equal(warnings.filter((text) => /get version 2 before feature level 4/.test(text)).length, 1);
 });
 
 test("after a rollback, newer work is listed, is not tried again, and runs when its version is back", async () => {
@@ -168,17 +156,6 @@ test("old work waits for the version that has changed its object", async () => {
   assert.deepEqual(await take(500), ["old 1 2"]);
 });
 
-test("a message with provenance waits until the shard of its target may store it", async () => {
-  const { shards, take } = tills();
-  let level = 3;
-  shards.levelOf = (shardId) => (shardId === 1 ? 4 : level);
-  await shards.call("a", "tell", ["2b", "new"]);
-  assert.deepEqual(await take(), []);
-  assert.equal(shards.machine(2).level, 3);
-  level = 4;
-  assert.deepEqual(await take(), ["new 1 1"]);
-});
-
 /** A plan ends after 10 s, unless its work renews it. The effect's provider is down until the first restart. */
 function plans() {
   let isUp = false;
@@ -207,7 +184,6 @@ function plans() {
       },
     });
   const shards: ObjectShards = new ObjectShards([versionOf(1)]);
-  shards.level = FEATURE_LEVEL_MAX;
   const deploy = async (version: number, forMs = 0): Promise<void> => {
     isUp = forMs > 0;
     shards.definitions = [versionOf(version)];
@@ -254,11 +230,7 @@ test("an import that replaces objects warns of their effects and waiting results
   const records = ["effect", "result"].map((key) => ({ type: "plan", key, state: { marks: [] } }));
   const warnings: string[] = [];
   const run = async (replace: boolean, dryRun: boolean) => {
-    const target: ImportTarget = {
-      shardOf: async () => 1,
-      operate: (...given) => shards.operate(...given),
-      write: (shardId, page) => shards.operate(shardId, "import", { records: page, replace }),
-    };
+    const target = importTargetOf(shards.operate.bind(shards), replace);
     await importRecords(records, target, { replace, dryRun, onWarning: (text) => warnings.push(text) });
     await deploy(1);
     const { givenUp = [] } = await shards.operate(1, "status", undefined);
@@ -269,7 +241,17 @@ test("an import that replaces objects warns of their effects and waiting results
   assert.deepEqual(await run(true, false), ["effect charge.run replaced", "result charge.done replaced"]);
 });
 
-test("the call of an effect names its version from level 5 on, and older code refuses it for now", async () => {
+test("an import in a log of level 5 gives up the effects of the object that it replaces", async () => {
+  const { shards } = plans();
+  await shards.replay("replaced plan, level 5");
+  const { givenUp = [] } = await shards.operate(1, "status", undefined);
+  assert.deepEqual(
+    givenUp.map(({ key, givenUp: reason }) => `${key} ${reason}`),
+    ["a replaced"],
+  );
+});
+
+test("the call of an effect names its version, and older code refuses it for now", async () => {
   const seen: string[] = [];
   const versionOf = (version: number) =>
     defineObject("till", {
@@ -288,18 +270,15 @@ test("the call of an effect names its version from level 5 on, and older code re
         },
       },
     });
-  for (const level of [4, 5]) {
-    const shards = new ObjectShards([versionOf(1)]);
-    shards.level = level;
-    shards.machine(1);
-    shards.definitions = [versionOf(2)];
-    for (const [from, to] of [
-      ["1", "2"],
-      ["2", "1"],
-    ] as const) {
-      await shards.call(from, "pay", [to]);
-      await shards.world.run(1_000);
-    }
+  const shards = new ObjectShards([versionOf(1)]);
+  shards.machine(1);
+  shards.definitions = [versionOf(2)];
+  for (const [from, to] of [
+    ["1", "2"],
+    ["2", "1"],
+  ] as const) {
+    await shards.call(from, "pay", [to]);
+    await shards.world.run(1_000);
   }
-  assert.deepEqual(seen, ["2 in 2", "1 in 1", "1 in 2", "DL_ERR_SHARD_NOT_READY"]);
+  assert.deepEqual(seen, ["1 in 2", "DL_ERR_SHARD_NOT_READY"]);
 });

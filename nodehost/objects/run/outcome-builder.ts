@@ -6,7 +6,6 @@ import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { EXACT_ENCODING, encodeWith, type PlainObjectOrArray } from "../../../shared/objects/value.js";
-import { shardSupports } from "../../../shared/types/features.js";
 import type { CollectionAndIndexChanges, ObjectIndexValues } from "../state/data-changes.js";
 import { applyChanges } from "../state/draft.js";
 import { dueExpiryOf } from "../state/expiry.js";
@@ -37,9 +36,7 @@ import {
 import {
   type AppInvoker,
   EMPTY_ANSWER,
-  explainUnstorableState,
   failedAnswer,
-  indexesTooNewReason,
   initialOrMigratedStateOf,
   mustStoreState,
   unchangedRunResult,
@@ -163,11 +160,9 @@ export class OutcomeBuilder implements MethodTarget {
 
   state(definition: ObjectDefinition): PlainObjectOrArray {
     if (!this.#hasState) {
-      const { level } = this.machine;
       this.#state = initialOrMigratedStateOf(
         this.#stateChange === StateChangeKind.Removed ? undefined : this.stored,
         definition,
-        level,
       );
       this.#hasState = true;
       this.#version = definition.version;
@@ -204,9 +199,6 @@ export class OutcomeBuilder implements MethodTarget {
       this.#wasRemoved = true;
       this.#rows = undefined;
       this.#taskChanges = undefined;
-      // An expiry runs no application code, so it has set no version. An outcome with an older version than the type's
-      // indexes would be rejected, and an expiry must always apply. So use the version that has built the indexes.
-      this.#version ||= this.machine.data.indexes.get(this.#type)?.version ?? 0;
     } else {
       const tooLarge = mustStoreState(result) ? this.#change(result) : undefined;
       if (tooLarge !== undefined) return tooLarge;
@@ -280,8 +272,6 @@ export class OutcomeBuilder implements MethodTarget {
     // `size` is an upper bound that only grows, so measure the real size when it exceeds the limit.
     if (isNew || size > LIMITS.objectStateBytesMax) {
       const next = changes === undefined ? this.#state : applyChanges(this.#state, changes);
-      const reason = explainUnstorableState(this.machine.level, next, this.#type);
-      if (reason !== undefined) return failedAnswer(reason);
       size = encodeWith(next, "state", EXACT_ENCODING).length;
     }
     const tooLarge = stateTooLargeReason(this.#type, size);
@@ -358,12 +348,11 @@ export function runTask(
     return untilSpace;
   const answer = batch.keep(result);
   const { id, key, failures } = task;
-  const { machine, now } = batch;
+  const { now } = batch;
   if (isFailedAnswer(answer)) {
-    const waits = newer !== undefined && shardSupports(machine.level, "provenance");
-    const retryMs = waits ? AWAITS_TYPE_VERSION_DUE_MS : now + taskRetryDelayMs(key, failures, application.random);
-    const keepsDetails = shardSupports(machine.level, "failureDetails");
-    batch.addTask({ id, retryMs, error: keepsDetails ? application.failures.textOfTask(answer, now) : answer.code });
+    const retryMs =
+      newer === undefined ? now + taskRetryDelayMs(key, failures, application.random) : AWAITS_TYPE_VERSION_DUE_MS;
+    batch.addTask({ id, retryMs, error: application.failures.textOfTask(answer, now) });
   } else batch.addTask({ id, retryMs: 0, error: "" });
   return answer;
 }
@@ -381,7 +370,7 @@ function runMethod(task: Task, batch: OutcomeBuilder, { application, crashGuard 
         : failedAnswer(`the module has no ${qualifiedMethodName(task)}`),
     );
   }
-  const reason = crashGuard.blockReason(task) ?? indexesTooNewReason(batch.machine, method.definition);
+  const reason = crashGuard.blockReason(task);
   if (reason !== undefined) return unchangedRunResult(failedAnswer(reason));
   crashGuard.begin(task);
   return application.run(method, task, batch);

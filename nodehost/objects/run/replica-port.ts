@@ -3,20 +3,22 @@
  * provides them without a NodeHost.
  */
 
+import { assert } from "../../../shared/assert.js";
 import type { Env } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { OUTCOMES_PER_ENTRY_MAX } from "../../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall, ObjectWatchOptions } from "../../../shared/objects/port.js";
+import { ValueReader } from "../../../shared/objects/value.js";
 import type { CallScheduler } from "../../../shared/scheduling/call-scheduler.js";
 import type { JobDeadline } from "../../../shared/scheduling/shard-queue.js";
 import { inFlightLimitError, type ShardWriteAdmission, SMALL_WRITE_BYTES_MAX } from "../../../shared/types/capacity.js";
-import { FEATURE_LEVEL_MAX, versionOfLevel } from "../../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX, REQUIRED_FEATURE_LEVELS } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { WatchedValue } from "../../../shared/types/watched-value.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { RequestResult } from "../../engine/index.js";
 import type { Result } from "../../rsm/state-machine.js";
-import { encodeFeatureLevelEntry, FEATURE_LEVEL_3 } from "../state/entry.js";
+import { EntryKind, encodeFeatureLevelEntry, readEntryKind } from "../state/entry.js";
 import type { BaseObjectMachine } from "../state/machine.js";
 import { REFUSED_BY_FROZEN_SHARD_RESULT } from "../state/split.js";
 import type { ShardMemoryBudgets } from "./heap-budgets.js";
@@ -61,7 +63,7 @@ export interface ReplicaPort {
   readonly budgets: ShardMemoryBudgets;
   /** Whole milliseconds since 1970. */
   time(): number;
-  /** The feature level that all replicas of the shard are known to support. */
+  /** The feature level that all replicas of the shard are known to support. It is at least 10. */
   level(): number;
   /**
    * Tells the host that the shard has reached a feature level, so that no older version of Drumline opens the data
@@ -152,38 +154,47 @@ export function appliedResultOrError({ result, error }: RequestResult): Result |
 }
 
 /**
- * Proposes an entry, and resolves when it is applied. Rejects a large entry, such as a page of an import, if it does
- * not fit into the budget of in-flight writes.
+ * Proposes an entry, and resolves when it is applied. It first raises the shard's feature level as far as this host
+ * may. Rejects a large entry, such as a page of an import, if it does not fit into the budget of in-flight writes.
  */
 export async function commitEntry(
   replica: ReplicaPort,
   entry: Uint8Array,
   timeoutMs = INTERNAL_REQUEST_OPTIONS.timeoutMs,
 ): Promise<Result> {
+  if (canRaiseFeatureLevel(replica)) await raiseFeatureLevel(replica, timeoutMs);
   if (entry.length > SMALL_WRITE_BYTES_MAX && !replica.capacity.hasRoom(entry.length)) throw inFlightLimitError();
+  return await proposeAndWait(replica, entry, timeoutMs);
+}
+
+async function proposeAndWait(replica: ReplicaPort, entry: Uint8Array, timeoutMs: number): Promise<Result> {
   const result = appliedResultOrError(await new Promise((resolve) => replica.propose(entry, timeoutMs, resolve)));
   if (result instanceof OpError) throw result;
   return result;
 }
 
-/** The highest feature level to which this host may raise the shard. */
-export function reachableFeatureLevel(replica: ReplicaPort): number {
-  return Math.min(replica.level(), FEATURE_LEVEL_MAX);
+export function canRaiseFeatureLevel(replica: ReplicaPort): boolean {
+  const { level } = replica.machine;
+  return level < FEATURE_LEVEL_MAX && level < replica.level();
+}
+
+/** Raises the shard's feature level as far as this host may. */
+export async function raiseFeatureLevel(
+  replica: ReplicaPort,
+  timeoutMs = INTERNAL_REQUEST_OPTIONS.timeoutMs,
+): Promise<void> {
+  await proposeAndWait(replica, encodeFeatureLevelEntry(Math.min(replica.level(), FEATURE_LEVEL_MAX)), timeoutMs);
+  // If the replica was restarted meanwhile, another state machine has applied the entry, and this one keeps its level.
+  replica.checkReadable();
 }
 
 /**
- * Raises the shard's feature level as far as this host may. Throws DL_ERR_VERSION if the reachable level is below
- * `level`.
+ * Asserts that a shard below feature level 10 gets no proposal except the raise. New shards and old data start below
+ * that level, where the state machine would skip most entries of this version as malformed.
  */
-export async function ensureFeatureLevel(
-  replica: ReplicaPort,
-  { timeoutMs }: CallOptions = {},
-  level = FEATURE_LEVEL_3,
-): Promise<void> {
-  if (replica.machine.level >= Math.max(level, reachableFeatureLevel(replica))) return;
-  if (replica.level() < level) {
-    const what = `shard ${replica.shardId} is below feature level ${level}`;
-    throw new OpError("DL_ERR_VERSION", `${what}: all hosts and masters need version ${versionOfLevel(level)}`);
-  }
-  await commitEntry(replica, encodeFeatureLevelEntry(reachableFeatureLevel(replica)), timeoutMs);
+export function assertProposable({ level }: BaseObjectMachine, entry: Uint8Array): void {
+  assert(
+    level >= REQUIRED_FEATURE_LEVELS.commandsOf10 || readEntryKind(new ValueReader(entry)) === EntryKind.Level,
+    "an object shard gets a proposal before its feature level was raised",
+  );
 }

@@ -1,7 +1,7 @@
 /** Rows and states that an older version wrote meet new code: in commands, `follow`, exports, imports and backups. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { exportShard, importRecords } from "../../../shared/client/objects/transfer.js";
+import { exportShard } from "../../../shared/client/objects/transfer.js";
 import type { CallShardOperation } from "../../../shared/objects/operations.js";
 import { all } from "../../../test/kit/data-model.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
@@ -52,8 +52,7 @@ function operateOf(shards: ObjectShards): CallShardOperation {
 /** Rows of the versions 2 to 4. The first is from before the upgrade, when its object had version 2. */
 async function grown(times = 1): Promise<ObjectShards> {
   const shards = new ObjectShards([userOf(2)]);
-  await shards.call("ann", "buy", ["a".repeat(times > 1 ? 100 : 1), times]);
-  shards.level = 4;
+  await shards.replay(`tickets ${times}, level 3`);
   for (const version of [3, 4]) {
     await release(shards, version);
     assert.equal(await shards.call("ann", "buy", [`v${version}`]), `v${version}`, "a command's own row is new");
@@ -103,12 +102,10 @@ for (const times of [1, 4_000]) {
       await copy.import(records);
       assert.deepEqual(await copy.object(userOf(4), "ann").all(), await shards.call("ann", "all"));
     }
-    const page = { type: "user", key: "ann", collection: "tickets", after: undefined };
-    await assert.rejects(shards.operate(1, "rows", page), /export it with Drumline 0.4 or later/);
   });
 }
 
-test("an import checks the versions of rows, and a shard that would lose them refuses it", async () => {
+test("an import checks the versions of rows", async () => {
   const recordWith = (version: unknown) =>
     ({
       type: "user",
@@ -121,30 +118,10 @@ test("an import checks the versions of rows, and a shard that would lose them re
   await assert.rejects(objects.import([recordWith("1")]), /the version of row 1 of tickets of user "ann" is a string/);
   await objects.import([recordWith(null)]);
   assert.equal(await objects.object(userOf(2), "ann").first(), 1);
-  const operate = operateOf(new ObjectShards([userOf(2)]));
-  const ignoring: CallShardOperation = async (shardId, name, argument) =>
-    name === "stage" ? (undefined as never) : await operate(shardId, name, argument);
-  for (const one of [operate, ignoring]) {
-    const target = { shardOf: async () => 1, write: () => assert.fail(), operate: one };
-    await assert.rejects(importRecords([recordWith(1)], target, {}), /with a version needs feature level 4/);
-  }
-});
-
-test("at level 3 a command must not pass off old rows as converted", async () => {
-  const shards = new ObjectShards([userOf(1)]);
-  await shards.call("ann", "buy", ["a"]);
-  await release(shards, 2);
-  await shards.call("bo", "buy", ["b"]);
-  await assert.rejects(shards.call("ann", "touch"), /migrate of user.tickets needs feature level 4/);
-  assert.deepEqual(await shards.call("ann", "all"), ["a from 1 at 1"]);
-  shards.level = 4;
-  await shards.call("ann", "touch");
-  assert.deepEqual([await shards.call("ann", "all"), await shards.call("bo", "all")], [["a from 1 at 1"], ["b"]]);
 });
 
 test("a page of follow ends when migrate has used its time, and the next page continues there", async (t) => {
   const shards = new ObjectShards([userOf(1)]);
-  shards.level = 4;
   await shards.call("ann", "buy", ["seat", 5]);
   let spentMs = 0;
   t.mock.method(shards.env, "now", () => shards.world.nowMs + spentMs);

@@ -6,9 +6,7 @@ import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import type { RowKey } from "../../../shared/objects/order.js";
 import { detectThenableAndIgnoreRejection } from "../../../shared/objects/schemas.js";
 import { ValueWriter } from "../../../shared/objects/value.js";
-import { featureLevelNeededMessage } from "../../../shared/types/features.js";
 import { Mistake } from "../state/draft-node.js";
-import type { StoredObject } from "../state/stored-object.js";
 
 /** A decoded row, and the version that wrote it. */
 export interface RowToMigrate {
@@ -44,16 +42,4 @@ export function migrateAndEncodeRow(
     throw new Mistake(`migrate returned a promise for ${row}, but must be synchronous`);
   const encoding = { exact: true, strict: true, draft: undefined };
   return new ValueWriter(8 * LIMITS.objectRowBytesMax).begin(`the migrated ${row}`, encoding).value(migrated).finish();
-}
-
-/**
- * Throws if a command would raise the version of an object that has rows to migrate. Below feature level 4, a row
- * stores no version and is assumed to have its object's version. Raising the object's version would make the old rows
- * look as if they had been converted.
- */
-export function checkRowMigrationSupported(stored: StoredObject | undefined, definition: ObjectDefinition): void {
-  if (stored === undefined || stored.version === definition.version) return;
-  const head = stored.refs?.collections.find(({ name, size }) => size > 0 && hasCollectionMigration(definition, name));
-  if (head !== undefined)
-    throw new Mistake(featureLevelNeededMessage(`migrate of ${definition.name}.${head.name}`, "rowVersions"));
 }

@@ -18,11 +18,17 @@ import { pause } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
-import { encodeFeatureLevelEntry, encodeVersionAnnouncementEntry, type TypeVersions } from "../state/entry.js";
+import { encodeVersionAnnouncementEntry, type TypeVersions } from "../state/entry.js";
 import { isInheritedReplicaId } from "../state/split.js";
 import { BackgroundJob } from "./background-job.js";
 import { typeAndIndexVersionsOf } from "./declarations.js";
-import { commitEntry, INTERNAL_REQUEST_OPTIONS, type ReplicaPort, reachableFeatureLevel } from "./replica-port.js";
+import {
+  canRaiseFeatureLevel,
+  commitEntry,
+  INTERNAL_REQUEST_OPTIONS,
+  type ReplicaPort,
+  raiseFeatureLevel,
+} from "./replica-port.js";
 
 const ROUND_MS = 1_000;
 /**
@@ -127,7 +133,7 @@ export class RunnerElection {
     // Do not run commands with an unverified clock: if it is ahead, it advances the shard's time permanently.
     if (!this.#replica.knowsTime())
       throw new OpError("DL_ERR_SHARD_NOT_READY", "this host waits for the time from the masters or from most voters");
-    return term === this.#caughtUpTerm && !this.#canRaise();
+    return term === this.#caughtUpTerm && !canRaiseFeatureLevel(this.#replica);
   }
 
   get isRunner(): boolean {
@@ -146,18 +152,8 @@ export class RunnerElection {
   async catchUp(options: CallOptions): Promise<void> {
     const term = this.#replica.leader()?.term ?? -1;
     await this.#replica.readPoint(options);
-    if (this.#canRaise())
-      await commitEntry(
-        this.#replica,
-        encodeFeatureLevelEntry(reachableFeatureLevel(this.#replica)),
-        options.timeoutMs,
-      );
+    if (canRaiseFeatureLevel(this.#replica)) await raiseFeatureLevel(this.#replica, options.timeoutMs);
     this.#caughtUpTerm = Math.max(this.#caughtUpTerm, term);
-  }
-
-  #canRaise(): boolean {
-    const { level } = this.#replica.machine;
-    return level < FEATURE_LEVEL_MAX && level < this.#replica.level();
   }
 
   /**
@@ -202,7 +198,8 @@ export class RunnerElection {
     const { machine, env } = this.#replica;
     const leader = this.#replica.leader();
     if (leader === undefined) return undefined;
-    if (leader.term !== this.#caughtUpTerm || this.#canRaise()) await this.catchUp(INTERNAL_REQUEST_OPTIONS);
+    if (leader.term !== this.#caughtUpTerm || canRaiseFeatureLevel(this.#replica))
+      await this.catchUp(INTERNAL_REQUEST_OPTIONS);
     this.wakeJobs();
     if (!isEqual(machine.announced.get(machine.replicaId)?.versions ?? new Map(), this.#own)) await this.#announce();
     const isWaiting = leader.leaderId === machine.replicaId && this.#awaited().length > 0;

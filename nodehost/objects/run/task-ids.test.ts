@@ -1,9 +1,11 @@
 /** Work that runs again after a restore or an import starts effects with the same ids. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { exportShard, importRecords } from "../../../shared/client/objects/transfer.js";
 import { defineObject } from "../../../shared/objects/define.js";
 import type { CallShardOperation, ObjectRecord } from "../../../shared/objects/operations.js";
+import { importTargetOf } from "../../../test/kit/import-target.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { readSnapshotInventory, readSnapshotObjects } from "../admin/backup.js";
 import { TaskKind } from "../state/task.js";
@@ -12,7 +14,7 @@ import { TaskIds } from "./task-ids.js";
 const UUID = /^[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$/;
 
 /** `seen` gets what the provider sees. Each way of `begin` leads to charges by other kinds of work. */
-function plans(level = 4) {
+function plans() {
   const seen: string[] = [];
   const Plan = defineObject("plan", {
     initial: () => ({ rounds: 0 }),
@@ -51,7 +53,6 @@ function plans(level = 4) {
     },
   });
   const shards = new ObjectShards([Plan]);
-  shards.level = level;
   const take = async (): Promise<string[]> => {
     await shards.world.run(3_000);
     return seen.splice(0).sort();
@@ -70,20 +71,18 @@ async function exported(shards: ObjectShards): Promise<ObjectRecord[]> {
 }
 
 async function imported(shards: ObjectShards, records: readonly ObjectRecord[]): Promise<void> {
-  const operate = shards.operate.bind(shards) as CallShardOperation;
-  const write = (shardId: number, page: never) => operate(shardId, "import", { records: page, replace: true });
-  await importRecords(records, { operate, shardOf: async () => 1, write: write as never }, { replace: true });
+  await importRecords(records, importTargetOf(shards.operate.bind(shards), true), { replace: true });
 }
 
 for (const [way, count] of Object.entries(WAYS)) {
-  for (const level of [4, 3]) {
-    const stored = level === 4 ? way : `${way}, stored before the upgrade`;
+  for (const isOld of [false, true]) {
+    const stored = isOld ? `${way}, stored at feature level 3` : way;
     test(`${stored}: a restore and an import repeat the ids, and no two effects share one`, async () => {
-      const { shards, take } = plans(level);
-      for (const key of ["a", "b"]) await shards.call(key, "begin", [way]);
+      const { shards, take } = plans();
+      if (isOld) await shards.replay(`plans ${way}, level 3`);
+      else for (const key of ["a", "b"]) await shards.call(key, "begin", [way]);
       const snapshots = [await shards.snapshot(1), await shards.snapshot(2)] as const;
       const records = await exported(shards);
-      shards.level = 4;
       const first = await take();
       assert.equal(new Set(first).size, 2 * count);
       for (const id of first) assert.match(id, UUID);
@@ -118,12 +117,6 @@ test("the same timer, set again by a call for the same time, pays under another 
   assert.equal(new Set([...first, ...(await take()), ...(await take())]).size, 2);
 });
 
-test("below feature level 4 ids are random, because alarms with one time could not be told apart", async () => {
-  const { shards, take } = plans(3);
-  await shards.call("a", "begin", ["alarm"]);
-  assert.equal(new Set(await take()).size, 3);
-});
-
 test("the id of an effect is the same in every release", () => {
   const message = { type: "plan", key: "ann", name: "bill", args: new Uint8Array(0) };
   const progress = { id: 7, dueMs: 0, failures: 0, error: "" };
@@ -134,14 +127,6 @@ test("the id of an effect is the same in every release", () => {
     [ids.next("start", "charge"), ids.next("start", "charge")],
     ["478f88b0-98f7-40ed-9ddd-2e8a1f6a6442", "9ba35aae-b052-4909-b048-a21d758cc363"],
   );
-});
-
-test("a client of 0.3 gets no fields that its import would refuse", async () => {
-  const { shards } = plans();
-  for (const way of ["bill", "alarm"]) await shards.call("a", "begin", [way]);
-  const [record] = await shards.operate(1, "export", { type: "plan", after: undefined, exact: true });
-  assert.deepEqual(Object.keys(record ?? {}), ["type", "key", "version", "state", "wakeAt", "timers"]);
-  assert.deepEqual(Object.keys(record?.timers?.[0] ?? {}), ["name", "time", "command", "args"]);
 });
 
 test("an import refuses a version or seed that no export has written", async () => {

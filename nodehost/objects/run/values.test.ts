@@ -1,4 +1,5 @@
 /** Values that a state cannot hold as they are, and values of other realms and other copies of the package. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { format, inspect } from "node:util";
@@ -10,6 +11,7 @@ import { isOpError, OpError } from "../../../shared/errors.js";
 import { type CommandContext, defineObject, isRefusal, Refusal } from "../../../shared/objects/define.js";
 import { valueToJson } from "../../../shared/objects/json.js";
 import { copyValue, decodeValue, encodeValue } from "../../../shared/objects/value.js";
+import { importTargetOf } from "../../../test/kit/import-target.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { TestObjects } from "../../testkit/test-objects.js";
@@ -191,10 +193,7 @@ test("refusals and errors of another copy of the package count, and errors that 
   class Locked extends copy.Refusal {
     override message = "it is locked";
   }
-  const of02 = runInNewContext(
-    'Object.assign(new Error("refused: no"), { name: "Refusal", code: "no", data: { n: 1 } })',
-  );
-  for (const refusal of [new copy.Refusal("no", { n: 1 }), new Locked("no", { n: 1 }), of02]) {
+  for (const refusal of [new copy.Refusal("no", { n: 1 }), new Locked("no", { n: 1 })]) {
     assert.ok(refusal instanceof Refusal);
     const refuse = (): never => {
       throw refusal;
@@ -223,32 +222,19 @@ const Words = defineObject("words", {
 });
 const PORTABLE = { counts: {}, sparse: [undefined, 1] };
 
-test("dictionaries and holes stay from feature level 3 on, and answers hold neither", async () => {
-  for (const level of [2, 3]) {
-    const shards = new ObjectShards([Words]);
-    shards.level = level;
-    assert.deepEqual(await shards.call("a", "put", [1]), PORTABLE);
-    await shards.restart();
-    assert.deepEqual(await shards.call("a", "kinds"), [level === 2, level === 2]);
-    assert.deepEqual(await shards.call("new", "kinds"), [level === 2, false]);
-  }
+test("dictionaries and holes stay in the state, and answers hold neither", async () => {
+  const shards = new ObjectShards([Words]);
+  assert.deepEqual(await shards.call("a", "put", [1]), PORTABLE);
+  await shards.restart();
+  for (const key of ["a", "new"]) assert.deepEqual(await shards.call(key, "kinds"), [false, false]);
 });
 
-test("export and import keep dictionaries and holes, and version 0.2 gets neither", async () => {
+test("export and import keep dictionaries and holes", async () => {
   const state = Words.initial();
   state.sparse[1] = 1;
-  for (const level of [2, 3]) {
-    const shards = new ObjectShards([Words]);
-    shards.level = level;
-    const operate: CallShardOperation = (shardId, name, argument) => shards.operate(shardId, name, argument);
-    const write: Parameters<typeof importRecords>[1]["write"] = (shardId, records) => {
-      assert.deepEqual(decodeValue(records[0]?.state ?? assert.fail()), PORTABLE, "what an old host reads");
-      return operate(shardId, "import", { records, replace: true });
-    };
-    await importRecords([{ type: "words", key: "a", state }], { shardOf: async () => 1, write, operate });
-    const { value } = await exportShard(operate, 1, "words").next();
-    assert.deepEqual(value, { type: "words", key: "a", version: 1, state: level === 3 ? state : PORTABLE });
-    const [old] = await operate(1, "export", { type: "words", after: undefined });
-    assert.deepEqual(decodeValue(old?.state ?? assert.fail()), PORTABLE, "what an old client reads");
-  }
+  const shards = new ObjectShards([Words]);
+  const operate: CallShardOperation = shards.operate.bind(shards);
+  await importRecords([{ type: "words", key: "a", state }], importTargetOf(operate));
+  const { value } = await exportShard(operate, 1, "words").next();
+  assert.deepEqual(value, { type: "words", key: "a", version: 1, state });
 });

@@ -1,4 +1,5 @@
 /** The rules of replicas for effects, and timers and effects as operators see and move them. */
+
 import assert from "node:assert/strict";
 import { Readable } from "node:stream";
 import { test } from "node:test";
@@ -8,6 +9,7 @@ import { defineObject } from "../../../shared/objects/define.js";
 import type { CallShardOperation, ObjectRecord } from "../../../shared/objects/operations.js";
 import { encodeValue } from "../../../shared/objects/value.js";
 import { all } from "../../../test/kit/data-model.js";
+import { importTargetOf } from "../../../test/kit/import-target.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { checkStateMachine } from "../../testing.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
@@ -183,12 +185,7 @@ test("exports of a shard and of its backup have all timers, which run after an i
 
   const target = new ObjectShards([Box]);
   const operate: CallShardOperation = (...given) => target.operate(...given);
-  const load = (records: ObjectRecord[]) =>
-    importRecords(records, {
-      operate,
-      shardOf: async () => 1,
-      write: (_, page) => operate(1, "import", { records: page, replace: false }),
-    });
+  const load = (records: ObjectRecord[]) => importRecords(records, importTargetOf(operate));
   await target.call("a", "many", [0, 1]);
   assert.deepEqual(
     [await load(exported.filter(({ key }) => key === "a")), target.machine().data.timers.count],

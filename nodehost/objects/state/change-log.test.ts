@@ -5,24 +5,21 @@ import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { Shelf } from "../../../test/kit/shelves.js";
 import { MemoryRowTable } from "../table/memory-row-table.js";
 import { CHANGE_LOG_PREFIX, ChangeLog, encodeChangeLogSizeEntry, writeChangeLogHead } from "./change-log.js";
+import { encodeFeatureLevelEntry } from "./entry.js";
+import { ObjectMachine } from "./machine.js";
 import { ROW_CODEC, StoredObject } from "./stored-object.js";
 
 const hexOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
 
-test("below its feature level the log is refused, and its entry changes nothing", async () => {
-  const shards = new ObjectShards([Shelf]);
-  shards.level = 5;
-  await assert.rejects(shards.operate(1, "changeLog", true), { code: "DL_ERR_VERSION", message: /version 0\.7/ });
-  assert.equal(await shards.operate(1, "changeLog", 0), 0);
-  await shards.call("a", "step", [0]);
-  const machine = shards.machine();
+test("below its feature level, the entry that turns the log on changes nothing", () => {
+  const machine = new ObjectMachine(1, new Map());
+  machine.update([{ index: 1, cmd: encodeFeatureLevelEntry(5) }]);
   machine.update([{ index: machine.index + 1, cmd: encodeChangeLogSizeEntry(1024, 0, "") }]);
   assert.equal(machine.changeLog, undefined);
 });
 
 test("a snapshot holds the log, and a full disk lets it be turned off, which frees its segments", async () => {
   const shards = new ObjectShards([Shelf]);
-  shards.level = 7;
   const segments = () => shards.machine().data.tables.rows.counts().get(CHANGE_LOG_PREFIX) ?? 0;
   const items = ({ changeLog: log } = shards.machine()) => [...(log?.itemsFrom(log.start) ?? [])];
   await shards.operate(1, "changeLog", 1024);

@@ -201,23 +201,6 @@ export function readStringList(r: ValueReader): string[] {
   return r.items(() => r.text());
 }
 
-/** Builds the `fill` entry for one page of an index build at feature level 3. */
-export function encodeLegacyIndexBuildEntry({
-  type,
-  version,
-  names,
-  id,
-  from,
-  next,
-  objects,
-}: LegacyIndexBuildPage): Uint8Array {
-  const w = writeStringList(beginEntry(EntryKind.Fill).text(type).varint(version), names);
-  w.varint(id).text(from).text(next).varint(objects.length);
-  for (const { key, revision, error, values } of objects)
-    writeStringList(w.text(key).varint(revision).text(error), values);
-  return w.finish();
-}
-
 export function readLegacyIndexBuildPage(r: ValueReader): LegacyIndexBuildPage {
   const head = { type: r.text(), version: r.varint(), names: readStringList(r), id: r.varint(), from: r.text() };
   const object = (): IndexBuildObject => ({

@@ -58,16 +58,15 @@ async function opened(t: TestContext, directory: string): Promise<DiskObjectMach
 async function logOf(t: TestContext, commands: number) {
   const shards = new ObjectShards([Note]);
   shards.away.add(2);
-  shards.level = 2;
+  const [old = []] = await shards.replay("notes, level 2");
   const update = t.mock.method(shards.machine(), "update");
-  for (let n = 0; n < commands; n++) {
-    if (n === 8) shards.level = 3;
+  for (let n = 8; n < commands; n++) {
     if (n % 40 === 39) shards.aheadMs += 60_000;
     const id = { client: `client ${n % 13}`, number: n + 1, latestMs: shards.now + 40_000, confirmed: n >> 1 };
-    const [name, ...args] = n % 7 === 6 ? ["erase"] : ["write", `text ${n}`, n < 8 ? 0 : n % 25];
+    const [name, ...args] = n % 7 === 6 ? ["erase"] : ["write", `text ${n}`, n % 25];
     await shards.call(`k${n % 20}`, String(name), args, { id });
   }
-  return update.mock.calls.flatMap((call) => call.arguments[0]);
+  return [...old.map((cmd, at) => ({ index: at + 1, cmd })), ...update.mock.calls.flatMap((call) => call.arguments[0])];
 }
 
 /** Everything that a machine holds, in a form that does not depend on its storage. */

@@ -32,13 +32,11 @@ import {
   mayHoldDate,
   type PlainObject,
   type PlainObjectOrArray,
-  supportsExactValues,
   ValueReader,
   ValueWriter,
 } from "../../../shared/objects/value.js";
 import { epochMsOfDate, findDates } from "../../../shared/objects/value-kinds.js";
 import { DraftNode, type DraftNodeOwner, Mistake, shallowCopy } from "./draft-node.js";
-import { INITIAL_FEATURE_LEVEL } from "./entry.js";
 
 /** The operation codes in the encoded changes of a state. The top of this file describes them. */
 export const Op = { End: 0, Set: 1, Delete: 2, Into: 3, Add: 4, Order: 5 } as const;
@@ -105,12 +103,9 @@ export class Draft implements DraftNodeOwner {
     this.#isRemoved = true;
   }
 
-  /**
-   * Encodes the changes so far, or returns undefined if there are none. `what` names the state in error messages, and
-   * `level` is the shard's feature level.
-   */
-  changes(writer: ValueWriter, what = "state", level = INITIAL_FEATURE_LEVEL): Uint8Array | undefined {
-    writer.begin(what, { exact: supportsExactValues(level), strict: true, draft: this }, level);
+  /** Encodes the changes so far, or returns undefined if there are none. `what` names the state in error messages. */
+  changes(writer: ValueWriter, what = "state"): Uint8Array | undefined {
+    writer.begin(what, { exact: true, strict: true, draft: this });
     return this.#write(writer, this.#root) ? writer.take() : undefined;
   }
 

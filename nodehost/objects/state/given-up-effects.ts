@@ -160,11 +160,3 @@ export function encodeForgetGivenUpEffectsEntry(effects: readonly GivenUpEffect[
   for (const { id } of effects) w.varint(id);
   return w.finish();
 }
-
-/**
- * Builds the log entry for an import's outcomes. If an outcome replaces an existing object, that object's effects are
- * given up with `failure`: they never run again.
- */
-export function encodeReplaceObjectsEntry(failure: GiveUpCause, outcomes: Uint8Array): Uint8Array {
-  return writeGiveUpCause(beginEntry(EntryKind.Replace), failure).blob(outcomes).finish();
-}

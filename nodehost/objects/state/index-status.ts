@@ -3,7 +3,7 @@ import type { IndexStatus } from "../../../shared/objects/operations.js";
 import type { BaseObjectMachine } from "./machine.js";
 
 export function indexStatusOf({ data }: BaseObjectMachine): IndexStatus[] {
-  const together = [...data.indexes].map(([type, { version, names, next, filled, failed, error }]) => {
+  const together = [...data.legacyIndexes.all].map(([type, { version, names, next, filled, failed, error }]) => {
     return { type, version, names, isReady: next === undefined, filled, failed, error };
   });
   const apart = [...data.indexSets.all].map(([type, { version, indexes }]) => {

@@ -7,7 +7,7 @@
  *   rows     collection id, row key → value, perhaps with its version (stored-object.ts)
  *   entries  index id, one character for the position of the index, indexed value, object key → nothing. At feature
  *            level 3, all indexes of a type share one id
- *   indexes  type → LegacyIndexState, at feature level 3. From level 4 on, see index-sets.ts
+ *   indexes: legacy-indexes.ts, at feature level 3. From level 4 on, see index-sets.ts
  *   staged   id → StagedImportRows: rows that an import has sent ahead of their object
  *   garbage  the common start of keys that wait to be removed, such as a collection id → the prefix of those keys
  *   timers, due, held: timer-rows.ts
@@ -21,9 +21,6 @@
  *   incarnation. So no reader finds the rows that wait to be removed: their keys begin with an id that is out of use.
  * - While a type has indexes, every object that changes gets its index entries in the same step. The other objects get
  *   their index entries from the index build (the "fill").
- * - At level 3, if an outcome names indexes that differ from the stored ones, the build of all indexes of its type
- *   restarts. If an outcome's version is older than the version of the indexes, the outcome does not fit, and is not
- *   applied.
  */
 import {
   advanceAppendCounter,
@@ -45,13 +42,13 @@ import {
   type CollectionAndIndexChanges,
   type CollectionChange,
   INDEX_FAILURE_MARKER,
-  type IndexDeclaration,
   type LegacyIndexBuildPage,
   type RowChange,
   type StagedRowsPart,
 } from "./data-changes.js";
 import { ImportRows } from "./import-rows.js";
-import { IndexSets, indexKeyPrefix, type StoredIndex } from "./index-sets.js";
+import { IndexSets, type IndexSetsDeps, type StoredIndex } from "./index-sets.js";
+import { LegacyIndexes } from "./legacy-indexes.js";
 import {
   bytesOfRow,
   type CollectionMetadata,
@@ -99,22 +96,6 @@ export function createMemoryTables(cache: TableCache): MemoryTables {
   return { objects: new MemoryObjectTable(createObjectCodec(), cache), rows: new MemoryRowTable(ROW_CODEC) };
 }
 
-/** The indexes of one type at feature level 3. */
-export interface LegacyIndexState extends IndexDeclaration {
-  readonly id: number;
-  /** The object key at which the index build continues; undefined once the build is done. */
-  readonly next: string | undefined;
-  /** The number of objects that the index build has processed. */
-  readonly filled: number;
-  /**
-   * The number of objects that the build has left out, for example because an index function or `migrate` threw or an
-   * index value was invalid.
-   */
-  readonly failed: number;
-  /** The error of the first object that the index build has left out. */
-  readonly error: string;
-}
-
 /** Identifies and counts the rows that are stored under one collection id. */
 type Rows = Pick<CollectionMetadata, "id" | "size" | "last">;
 
@@ -152,12 +133,11 @@ export class ShardData {
   readonly timers: TimerRows;
   readonly imports: ImportRows;
   readonly indexSets: IndexSets;
+  readonly legacyIndexes: LegacyIndexes;
   readonly versionCounts: VersionCounts;
   readonly #objects: Table<StoredObject>;
   readonly #rows: Table<string>;
   readonly #listener: ShardDataListener;
-  /** The decoded rows under the prefix `indexes`, by object type. */
-  readonly #indexes = new Map<string, LegacyIndexState>();
   /**
    * True once the shard has reached feature level 4. From that level on, the shard tracks the versions of objects and
    * rows.
@@ -173,33 +153,20 @@ export class ShardData {
     this.imports = new ImportRows(tables.rows);
     this.#listener = listener;
     this.versionCounts = new VersionCounts(tables.objects, tables.rows);
-    this.indexSets = new IndexSets({
+    const owner: IndexSetsDeps = {
       ...tables,
       newId: () => this.#newId(),
       discard: (start) => this.#addGarbage("entries", start),
       setEntries: (stored, entries) => this.#setEntries(stored, entries),
       onMaintenanceDue: () => listener.onMaintenanceDue(),
-    });
-    for (const type of this.#rows.keys("indexes", {}, Number.POSITIVE_INFINITY)) {
-      const state = this.#read<LegacyIndexState>("indexes", type);
-      if (state !== undefined) this.#indexes.set(type, state);
-    }
-  }
-
-  /** The indexes in the format of feature level 3, by type. Empty from level 4 on, where `indexSets` replaces them. */
-  get indexes(): ReadonlyMap<string, LegacyIndexState> {
-    return this.#indexes;
+    };
+    this.indexSets = new IndexSets(owner);
+    this.legacyIndexes = new LegacyIndexes(owner, (type, version) => listener.onDeclared(type, version));
   }
 
   /** Returns the indexes of a type in the same form at every feature level. */
   indexesOf(type: string): readonly StoredIndex[] {
-    const state = this.#indexes.get(type);
-    if (state === undefined) return this.indexSets.all.get(type)?.indexes ?? [];
-    const { id, version, next, filled, failed } = state;
-    const progress = { next, isReady: next === undefined, filled, failed };
-    return state.names.map((name, at) => {
-      return { name, version, isPlain: true, start: indexKeyPrefix(id, at), checksum: 0, ...progress };
-    });
+    return this.legacyIndexes.of(type) ?? this.indexSets.all.get(type)?.indexes ?? [];
   }
 
   /**
@@ -209,11 +176,7 @@ export class ShardData {
    */
   keepVersions(written: ReadonlyMap<string, number>): void {
     this.#keepsVersions = true;
-    for (const [type, { version }] of [...this.#indexes].sort(([a], [b]) => (a < b ? -1 : 1))) {
-      this.indexSets.adopt(type, { version, indexes: this.indexesOf(type) });
-      this.#indexes.delete(type);
-      this.#rows.delete("indexes", type);
-    }
+    this.legacyIndexes.moveTo(this.indexSets);
     for (const type of this.#objects.counts().keys()) {
       if ((written.get(type) ?? 0) > 1) this.versionCounts.beginRecount(type);
     }
@@ -267,8 +230,9 @@ export class ShardData {
    *   as many parts as the outcome expects.
    */
   fits(type: string, version: number, data: CollectionAndIndexChanges | undefined): boolean {
-    if (data === undefined && this.#indexes.size === 0) return true;
-    if ((data?.indexed?.version ?? version) < (this.#indexes.get(type)?.version ?? 0)) return false;
+    const legacy = this.legacyIndexes.all;
+    if (data === undefined && legacy.size === 0) return true;
+    if ((data?.indexed?.version ?? version) < (legacy.get(type)?.version ?? 0)) return false;
     return (data?.collections ?? []).every(({ staged }) => !staged || this.staged(staged.id)?.parts === staged.parts);
   }
 
@@ -283,16 +247,15 @@ export class ShardData {
     needsIncarnation = false,
   ): void {
     const { type, key, version, revision } = after;
-    const isIndexed = this.#keepsVersions ? this.indexSets.all.has(type) : this.#indexes.has(type);
+    const indexes = this.#keepsVersions ? this.indexSets : this.legacyIndexes;
     if (this.#keepsVersions && version !== before?.version)
       this.versionCounts.move(after, before?.version ?? 0, version);
-    if (data === undefined && before?.refs === undefined && !needsIncarnation && !isIndexed) {
+    if (data === undefined && before?.refs === undefined && !needsIncarnation && !indexes.all.has(type)) {
       this.#objects.set(type, key, after);
       return;
     }
     const { values = [] } = data?.indexed ?? {};
-    if (this.#keepsVersions) this.indexSets.declare(type, data?.indexed ?? { version, names: [] });
-    else this.#declare(type, data?.indexed ?? { version, names: [] });
+    indexes.declare(type, data?.indexed ?? { version, names: [] });
     let heads = before?.refs?.collections ?? [];
     let incarnation = before?.refs?.incarnation ?? 0;
     if (data?.isReset === true) {
@@ -314,8 +277,7 @@ export class ShardData {
         this.#changed(old, base === version ? change : withProvenance(change, version), revision),
       ];
     }
-    const old = before?.refs?.entries ?? [];
-    const entries = this.#keepsVersions ? this.indexSets.index(after, old, values) : this.#index(after, old, values);
+    const entries = indexes.index(after, before?.refs?.entries ?? [], values);
     const refs = refsOf(heads, entries, incarnation, base === version ? 0 : base);
     this.#objects.set(type, key, new StoredObject(after, after.content, refs));
   }
@@ -326,30 +288,14 @@ export class ShardData {
     if (this.#keepsVersions) {
       this.indexSets.remove(stored);
       this.versionCounts.move(stored, stored.version, 0);
-    } else this.#index(stored, stored.refs?.entries ?? [], []);
+    } else this.legacyIndexes.index(stored, stored.refs?.entries ?? [], []);
     this.#end(stored.refs?.incarnation ?? 0);
     this.imports.deleteHeld(stored);
     this.#objects.delete(stored.type, stored.key);
   }
 
-  /**
-   * Applies one page of an index build, at feature level 3 only. If an object has changed since the page was read, the
-   * object is skipped, because that change has already indexed it.
-   */
-  fill({ type, id, from, next, objects, ...declaration }: LegacyIndexBuildPage): void {
-    if (this.#keepsVersions) return;
-    if (id === 0) this.#declare(type, declaration);
-    const state = this.#indexes.get(type);
-    if (state?.id !== id || state.next !== from) return;
-    let { failed, error } = state;
-    for (const object of objects) {
-      const stored = this.#objects.get(type, object.key);
-      if (stored?.revision !== object.revision) continue;
-      if (object.error !== "") failed += 1;
-      if (object.error !== "" && error === "") error = `${JSON.stringify(object.key)}: ${object.error}`;
-      this.#setEntries(stored, this.#index(stored, stored.refs?.entries ?? [], object.values));
-    }
-    this.#setIndexes(type, { ...state, next: next || undefined, filled: state.filled + objects.length, failed, error });
+  fill(page: LegacyIndexBuildPage): void {
+    if (!this.#keepsVersions) this.legacyIndexes.fill(page);
   }
 
   /**
@@ -444,36 +390,6 @@ export class ShardData {
     return keys.length;
   }
 
-  /** Updates an object's index entries at feature level 3, and returns the new entries that replace `old`. */
-  #index({ type, key }: StoredObject, old: readonly string[], values: readonly string[]): readonly string[] {
-    const state = this.#indexes.get(type);
-    const entries = values.flatMap((value, at) => (value === "" || !state ? [] : indexKeyPrefix(state.id, at) + value));
-    for (const entry of old) if (!entries.includes(entry)) this.#rows.delete("entries", entry + key);
-    for (const entry of entries) if (!old.includes(entry)) this.#rows.set("entries", entry + key, "");
-    return entries;
-  }
-
-  #declare(type: string, declaration: IndexDeclaration): void {
-    const old = this.#indexes.get(type);
-    if (!supersedesIndexes(declaration, old)) return;
-    const { version, names } = declaration;
-    if (old !== undefined) this.#addGarbage("entries", encodeSortableNumber(old.id));
-    if (names.length === 0) {
-      this.#indexes.delete(type);
-      this.#rows.delete("indexes", type);
-      return;
-    }
-    const next = this.#objects.keys(type, {}, 1).length === 0 ? undefined : "";
-    this.#setIndexes(type, { id: this.#newId(), version, names, next, filled: 0, failed: 0, error: "" });
-    this.#listener.onDeclared(type, version);
-    this.#listener.onMaintenanceDue();
-  }
-
-  #setIndexes(type: string, state: LegacyIndexState): void {
-    this.#indexes.set(type, state);
-    this.#write("indexes", type, state);
-  }
-
   #newId(): number {
     const id = (this.#read<number>("counters", "ids") ?? 0) + 1;
     this.#write("counters", "ids", id);
@@ -492,13 +408,6 @@ export class ShardData {
   #write(prefix: string, key: string, value: unknown): void {
     this.#rows.set(prefix, key, latin1Of(encodeValue(value, prefix)));
   }
-}
-
-/** True if a shard whose stored indexes are `old` must switch to the given declaration. */
-export function supersedesIndexes({ version, names }: IndexDeclaration, old: IndexDeclaration | undefined): boolean {
-  if (old === undefined) return names.length > 0;
-  if (version !== old.version) return version > old.version;
-  return names.length !== old.names.length || names.some((name, at) => name !== old.names[at]);
 }
 
 function withProvenance(change: CollectionChange, version: number): CollectionChange {

@@ -1,11 +1,14 @@
 /** Stored answers: whom they belong to, and who is refused when there are too many. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { crc32 } from "node:zlib";
 import { LIMITS } from "../../../shared/limits.js";
 import { defineObject } from "../../../shared/objects/define.js";
+import { ImportRecordResult } from "../../../shared/objects/imports.js";
 import { encodeValue } from "../../../shared/objects/value.js";
 import { fc } from "../../../test/kit/fast-check.js";
+import { mode } from "../../../test/kit/import-target.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { callFingerprintOf } from "./stored-answers.js";
 
@@ -61,14 +64,13 @@ test("an id stands for one call, unless its arguments were refused", async () =>
 
 test("a call that is repeated after the feature level has risen gets its first answer", async () => {
   const { shards, keyed, deposit } = open();
-  shards.level = 2;
-  assert.equal(await deposit("a", 5, keyed("k", "alice")), "a has 5");
-  assert.equal((await shards.snapshot())[0]?.[4], 1, "version 0.2 can read the snapshot");
-  shards.level = 3;
+  const fields = keyed("k", "alice");
+  await shards.replay("deposit, level 2");
+  assert.equal((await shards.snapshot())[0]?.[4], 1, "the snapshot has the format of its level");
   await shards.world.run(1_500);
-  assert.equal(shards.machine().level, 3, "the level rises without a call");
+  assert.equal(shards.machine().level, shards.level, "the level rises without a call");
   await shards.restart();
-  assert.equal(await deposit("a", 5, keyed("k", "alice")), "a has 5");
+  assert.equal(await deposit("a", 5, fields), "a has 5");
 });
 
 test("idempotency keys of one object block neither repeats nor other objects, and their space is reclaimed", async () => {
@@ -102,9 +104,9 @@ test("a client that confirms nothing stops no other client", async () => {
 test("a page of an import that is repeated overwrites no newer command", async () => {
   const { shards, keyed, deposit } = open();
   const records = [{ type: "account", key: "a", state: encodeValue({ balance: 7 }, "state") }];
-  const fields = keyed("import");
-  const page = () => shards.operate(1, "import", { records, replace: true }, fields);
-  assert.deepEqual([await page(), await deposit("a", 1), await page()], [1, "a has 8", 1]);
+  const [fields, written] = [keyed("import"), Uint8Array.of(ImportRecordResult.Written)];
+  const page = () => shards.operate(1, "import", { records, replace: true, mode }, fields);
+  assert.deepEqual([await page(), await deposit("a", 1), await page()], [written, "a has 8", written]);
   assert.equal(await deposit("a", 0), "a has 8");
 });
 

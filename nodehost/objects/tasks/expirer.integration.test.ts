@@ -10,7 +10,7 @@ import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import type { CallBatch } from "../../../shared/objects/port.js";
 import { encodeValue } from "../../../shared/objects/value.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
-import { longTest, volume } from "../../../test/kit/volume.js";
+import { longTest } from "../../../test/kit/volume.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { TestObjects } from "../../testkit/test-objects.js";
 import { encodeFireNamedTimersEntry } from "../state/expiry.js";
@@ -96,7 +96,6 @@ function shardsOf(run?: (context: EffectContext, what: string) => unknown, optio
   const sleep = (ms: number) => new Promise<void>((resolve) => void timers.after(ms, resolve));
   const shards = new ObjectShards([trialOf(log, run ?? (() => sleep(1_000)), options)]);
   const { timers } = shards.env;
-  shards.level = 4;
   const down = async (ms = DAY): Promise<void> => {
     await shards.world.run(1_000);
     const snapshot = await shards.snapshot();
@@ -112,47 +111,40 @@ function shardsOf(run?: (context: EffectContext, what: string) => unknown, optio
   return { shards, log, sleep, down, exists, timerCount, backlog };
 }
 
-for (const level of volume([4], [3, 4])) {
-  test(`at level ${level}, an overdue expiry waits for the effects of earlier timers and of the alarm`, async () => {
-    const { shards, log, down } = shardsOf();
-    shards.level = level;
-    await shards.call("maker", "many", ["k", 600, "mail"]);
-    await shards.call("a", "begin");
-    await shards.call("a", "wake");
-    await shards.call("a", "timer", [3 * HOUR, "mail"]);
-    await down();
-    await shards.world.run(10_000);
-    assert.equal(new Set(log).size, 601);
-    assert.deepEqual([log.length, log.includes("a: alarm done")], [601, true]);
-    assert.deepEqual([shards.machine().counts().size, shards.machine().tasks.all.size], [0, 0]);
-    assert.equal(shards.machine().level, level);
-  });
+test("an overdue expiry waits for the effects of earlier timers and of the alarm", async () => {
+  const { shards, log, down } = shardsOf();
+  await shards.call("maker", "many", ["k", 600, "mail"]);
+  await shards.call("a", "begin");
+  await shards.call("a", "wake");
+  await shards.call("a", "timer", [3 * HOUR, "mail"]);
+  await down();
+  await shards.world.run(10_000);
+  assert.equal(new Set(log).size, 601);
+  assert.deepEqual([log.length, log.includes("a: alarm done")], [601, true]);
+  assert.deepEqual([shards.machine().counts().size, shards.machine().tasks.all.size], [0, 0]);
+});
 
-  test(`at level ${level}, an overdue timer sets the next one, which runs if its time is before the expiry`, async () => {
-    const { shards, log, down, exists } = shardsOf();
-    shards.level = level;
-    const { now } = shards;
-    await shards.call("a", "begin", ["series", [1.2, 1.5, 2.5, 2.6].map((hours) => now + hours * HOUR)]);
-    await shards.call("loop", "begin", ["series", [1.2, 1.2, 1.2].map((hours) => now + hours * HOUR)]);
-    await down();
-    await shards.world.run(5_000);
-    assert.deepEqual(log.sort(), ["a: 1 done", "a: 2 done", "a: 3 done", "loop: 1 done", "loop: 2 done"]);
-    assert.deepEqual([exists("a"), exists("loop")], [false, false]);
-  });
+test("an overdue timer sets the next one, which runs if its time is before the expiry", async () => {
+  const { shards, log, down, exists } = shardsOf();
+  const { now } = shards;
+  await shards.call("a", "begin", ["series", [1.2, 1.5, 2.5, 2.6].map((hours) => now + hours * HOUR)]);
+  await shards.call("loop", "begin", ["series", [1.2, 1.2, 1.2].map((hours) => now + hours * HOUR)]);
+  await down();
+  await shards.world.run(5_000);
+  assert.deepEqual(log.sort(), ["a: 1 done", "a: 2 done", "a: 3 done", "loop: 1 done", "loop: 2 done"]);
+  assert.deepEqual([exists("a"), exists("loop")], [false, false]);
+});
 
-  test(`at level ${level}, no call finds an object whose expiry waits in a backlog`, async () => {
-    const { shards, down, timerCount, backlog } = shardsOf();
-    shards.level = level;
-    await backlog();
-    for (const key of ["a", "b", "c"]) await shards.call(key, "begin");
-    await down();
-    assert.equal(await shards.call("a", "touch"), "");
-    // Only level 4 lets the object go first.
-    assert.equal(timerCount() > BACKLOG / 3, level === 4, `${timerCount()} timers are left`);
-    await down(0);
-    assert.equal(await shards.call("b", "user"), "");
-  });
-}
+test("no call finds an object whose expiry waits in a backlog", async () => {
+  const { shards, down, timerCount, backlog } = shardsOf();
+  await backlog();
+  for (const key of ["a", "b", "c"]) await shards.call(key, "begin");
+  await down();
+  assert.equal(await shards.call("a", "touch"), "");
+  assert.ok(timerCount() > BACKLOG / 3, `${timerCount()} timers are left`);
+  await down(0);
+  assert.equal(await shards.call("b", "user"), "");
+});
 
 test("an expiry waits for the effect of a timer that was overdue just before it, but not when all is on time", async () => {
   const { shards, log, down, exists } = shardsOf();
@@ -351,23 +343,20 @@ test("in TestObjects a watch shows nothing of an imported object that has expire
   await watch.return();
 });
 
-test("the entry that fires named timers needs level 4, spares those that are not due, and may be damaged", async () => {
-  for (const level of [3, 4]) {
-    const { shards } = shardsOf();
-    shards.level = level;
-    await shards.call("a", "begin", ["tick"]);
-    const machine = shards.machine();
-    const incarnation = machine.find("trial", "a")?.refs?.incarnation ?? 0;
-    const names = ["timer", "", "timer", "none"].map((label) => ({ incarnation, label }));
-    const cmd = encodeFireNamedTimersEntry(shards.now + HOUR, names);
-    const random = seededRandom(level);
-    machine.update([{ index: machine.index + 1, cmd }]);
-    assert.deepEqual([machine.tasks.timers, machine.data.timers.count], level === 4 ? [1, 1] : [0, 2]);
-    for (let i = 0; i < 2_000; i++) {
-      const damaged = cmd.slice(0, 3 + random.int(cmd.length - 2));
-      damaged[2 + random.int(damaged.length - 2)] = random.int(256);
-      machine.update([{ index: machine.index + 1, cmd: damaged }]);
-    }
-    assert.equal(machine.tasks.timers + machine.data.timers.count, 2);
+test("the entry that fires named timers spares those that are not due, and may be damaged", async () => {
+  const { shards } = shardsOf();
+  await shards.call("a", "begin", ["tick"]);
+  const machine = shards.machine();
+  const incarnation = machine.find("trial", "a")?.refs?.incarnation ?? 0;
+  const names = ["timer", "", "timer", "none"].map((label) => ({ incarnation, label }));
+  const cmd = encodeFireNamedTimersEntry(shards.now + HOUR, names);
+  const random = seededRandom(4);
+  machine.update([{ index: machine.index + 1, cmd }]);
+  assert.deepEqual([machine.tasks.timers, machine.data.timers.count], [1, 1]);
+  for (let i = 0; i < 2_000; i++) {
+    const damaged = cmd.slice(0, 3 + random.int(cmd.length - 2));
+    damaged[2 + random.int(damaged.length - 2)] = random.int(256);
+    machine.update([{ index: machine.index + 1, cmd: damaged }]);
   }
+  assert.equal(machine.tasks.timers + machine.data.timers.count, 2);
 });

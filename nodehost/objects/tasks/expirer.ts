@@ -3,7 +3,6 @@
  * them in this order:
  *
  * 1. The expiry and the object's earlier timers are turned into tasks ("fired"), ahead of the shard's other due timers.
- *    Below feature level 4 this step is skipped, and they wait their turn among those other timers.
  * 2. These timers and the alarm run. The effects that they start get higher task ids than the expiry's task. So if
  *    another replica becomes the runner, it can recognize these effects by their ids.
  * 3. The expiry waits for these effects (overdue-effects.ts), and then runs.
@@ -24,7 +23,6 @@
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { EffectCallOrigin } from "../../../shared/objects/message.js";
-import { shardSupports } from "../../../shared/types/features.js";
 import type { EffectLimiter } from "../run/effect-host.js";
 import { activityOfTask, isAwaitedVersionAvailable, objectTooNewReason } from "../run/gate.js";
 import { commitEntry, type ReplicaPort } from "../run/replica-port.js";
@@ -303,10 +301,9 @@ export class ObjectExpirer {
     if (isHeld()) return void this.#polled.set(object, isHeld);
     if (expiry.incarnation !== object.incarnation) this.#effects.forget(object.incarnation);
     object.incarnation = expiry.incarnation;
-    const canFire = shardSupports(machine.level, "fireNamed");
-    if (canFire && this.#findUnfired(object, expiry, step)) return NO_TASKS;
+    if (this.#findUnfired(object, expiry, step)) return NO_TASKS;
     // All of the object's timers up to this time have been turned into tasks.
-    const firedMs = canFire && !object.isLarge ? expiry.dueMs : Math.min(expiry.dueMs, step.timerMs);
+    const firedMs = object.isLarge ? Math.min(expiry.dueMs, step.timerMs) : expiry.dueMs;
     const resumed = (task: Task): Task => (isAwaitedVersionAvailable(machine, task) ? { ...task, dueMs: 0 } : task);
     const owned = machine.tasks.ownedBy(expiry.incarnation).map(resumed);
     const timers = owned.filter(({ kind, dueMs }) => kind === TaskKind.Timer && dueMs < expiry.dueMs);
@@ -317,12 +314,8 @@ export class ObjectExpirer {
     const last = owned.find(({ kind }) => kind === TaskKind.Expiry);
     if (last !== undefined && firedMs === expiry.dueMs)
       return this.#finish(object, { expiry, last, owned, results }, step);
-    // The expiry cannot run yet. There are two cases:
-    // - It has become a task (`last`). Poll until the timers before it have become tasks too.
-    // - It has not fired yet. The scheduler hands it to `park` once it fires, so polling is normally not needed. But if
-    //   calls wait for the object, poll the shard's feature level: from level 4 on, the expiry can be fired early.
+    // The expiry cannot run yet. Poll until the timers before it have become tasks too.
     if (last !== undefined) this.#polled.set(object, ({ timerMs }) => timerMs < expiry.dueMs);
-    else if (this.#called.has(object)) this.#polled.set(object, () => !shardSupports(machine.level, "fireNamed"));
     return results.length > 0 ? results : undefined;
   }
 

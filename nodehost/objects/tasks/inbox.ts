@@ -7,26 +7,22 @@
 import { OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import type { BackpressureTarget, DeliveryReceipt } from "../../../shared/objects/operations.js";
-import { holdsDate, ValueReader } from "../../../shared/objects/value.js";
-import { shardSupports } from "../../../shared/types/features.js";
+import { ValueReader } from "../../../shared/objects/value.js";
 import { type BackpressuredTasks, MessageSenderKind, pickOverloadedTargets } from "../run/backpressure.js";
 import { canRunInShardState, frozenOrRetiredShardError } from "../run/gate.js";
 import { heapLimitErrorSuffixOf } from "../run/heap-budgets.js";
-import { commitEntry, ensureFeatureLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { EntryKind, encodeBackupHoldEntry, FEATURE_LEVEL_4, readEntryKind } from "../state/entry.js";
+import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { EntryKind, encodeBackupHoldEntry, readEntryKind } from "../state/entry.js";
 import { activeBackupHold, BackupHoldState } from "../state/holds.js";
 import { REFUSED_BY_BACKUP_HOLD_RESULT } from "../state/machine.js";
-import { readSentEnvelope, readSentPlainMessage } from "../state/outbox.js";
 import { acceptsMessagesFrom } from "../state/split.js";
-import { TaskKind } from "../state/task.js";
 import { isMessageAskOrReply } from "../state/task-store.js";
 
 /** How long the list of overloaded ("closed") objects is cached, because computing it reads all tasks. */
 const CLOSED_CACHE_MS = 500;
 /**
  * The shard refuses all deliveries once its backlog exceeds `BACKLOG_FACTOR` times the budget for failed messages. This
- * is a backstop. Senders normally stop when they learn that an object accepts no more messages, but they learn it late,
- * and senders on Drumline 0.2 never do.
+ * is a backstop. Senders normally stop when they learn that an object accepts no more messages, but they learn it late.
  *
  * The backlog consists of the messages that have failed, and the messages that wait for one of three reasons: their
  * object has no capacity to send, their object has expired, or the host is full.
@@ -55,12 +51,8 @@ export class Inbox {
     const { machine } = this.#replica;
     const r = new ValueReader(entry);
     const kind = readEntryKind(r);
-    // The sending shard may have raised its feature level before this shard has, so raise it here too.
-    if (kind === EntryKind.Envelopes) await ensureFeatureLevel(this.#replica);
-    else if (kind !== EntryKind.Messages && kind !== EntryKind.Rewind)
+    if (kind !== EntryKind.Envelopes && kind !== EntryKind.Messages && kind !== EntryKind.Rewind)
       throw invalidArgument(`a delivery must hold messages, but is an entry of kind ${kind}`);
-    if (!shardSupports(machine.level, "provenance") && needsLevel4(entry))
-      await ensureFeatureLevel(this.#replica, {}, FEATURE_LEVEL_4);
     const from = r.varint();
     // This check only avoids proposing an entry that would be refused. The state machine makes the real decision, and
     // `commitEntry` throws if it refuses.
@@ -68,8 +60,7 @@ export class Inbox {
       throw frozenOrRetiredShardError(this.#replica);
     if (kind === EntryKind.Rewind) await commitEntry(this.#replica, entry);
     else if (r.varint() > 0) await this.#store(entry);
-    const last = shardSupports(machine.level, "holds") ? (machine.received.get(from) ?? 0) : 0;
-    return { closed: this.closed(), last };
+    return { closed: this.closed(), last: machine.received.get(from) ?? 0 };
   }
 
   /** The closed objects: those that accept no more messages, because they have too many waiting or failed messages. */
@@ -130,18 +121,4 @@ export class Inbox {
       throw new OpError("DL_ERR_SYSTEM_BUSY", `a backup holds shard ${shardId}`);
     }
   }
-}
-
-function needsLevel4(entry: Uint8Array): boolean {
-  const r = new ValueReader(entry);
-  const kind = readEntryKind(r);
-  if (kind === EntryKind.Rewind) return false;
-  r.varint();
-  const messages = r.items(kind === EntryKind.Messages ? readSentPlainMessage : readSentEnvelope);
-  return messages.some(
-    (one) =>
-      one.provenance !== undefined ||
-      holdsDate(one.args) ||
-      (one.kind === TaskKind.Reply && holdsDate(one.completion.value)),
-  );
 }

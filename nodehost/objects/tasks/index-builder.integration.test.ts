@@ -1,9 +1,11 @@
 /** Indexes through releases and rollbacks: what is filled again, what is left out, and what `find` sees meanwhile. */
+
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { OpError } from "../../../shared/errors.js";
 import { type FindRequest, findAcrossShards, type RetrySchedule } from "../../../shared/objects/find.js";
 import { all } from "../../../test/kit/data-model.js";
+import { mode } from "../../../test/kit/import-target.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { defineObject, encodeValue, type ObjectDefinition, objectApp } from "../../objects.js";
 import { checkStateMachine } from "../../testing.js";
@@ -35,14 +37,13 @@ const name = (state: State) => state.name;
 const lower = (state: State) => state.name.toLowerCase();
 const team = (state: State) => [state.team as string, state.name];
 
-async function shardsWith(definition: ObjectDefinition, count: number, level = 4): Promise<ObjectShards> {
+async function shardsWith(definition: ObjectDefinition, count: number): Promise<ObjectShards> {
   const shards = new ObjectShards([definition]);
-  shards.level = level;
   for (let from = 0; from < count; from += 250) {
     const records = Array.from({ length: Math.min(250, count - from) }, (_, i) => {
       return { type: "user", key: `k${from + i}`, state: encodeValue({ name: "Ann" }, "state") };
     });
-    await shards.operate(1, "import", { records, replace: false });
+    await shards.operate(1, "import", { records, replace: false, mode });
   }
   await shards.world.run(100);
   return shards;
@@ -115,16 +116,14 @@ test("a plain index is filled with each version, and find waits for it instead o
   assert.equal(shards.machine().data.rowCounts().entries, 1_500);
 });
 
-for (const level of [3, 4]) {
-  test(`a fill leaves a failing object out of that index alone (level ${level})`, async () => {
-    const shards = await shardsWith(userOf(1, { name }), 3, level);
-    await release(shards, userOf(2, { name, team }));
-    assert.deepEqual([await count(shards, "name"), await count(shards, "team")], [3, 0]);
-    const [{ failed, error } = assert.fail()] = indexStatusOf(shards.machine());
-    assert.match(`${failed} ${error}`, /^3 "k0": .*index user.team is undefined/);
-    await assert.rejects(shards.call("k0", "put", [{ name: "Bo" }]), /index user.team is undefined/);
-  });
-}
+test("a fill leaves a failing object out of that index alone", async () => {
+  const shards = await shardsWith(userOf(1, { name }), 3);
+  await release(shards, userOf(2, { name, team }));
+  assert.deepEqual([await count(shards, "name"), await count(shards, "team")], [3, 0]);
+  const [{ failed, error } = assert.fail()] = indexStatusOf(shards.machine());
+  assert.match(`${failed} ${error}`, /^3 "k0": .*index user.team is undefined/);
+  await assert.rejects(shards.call("k0", "put", [{ name: "Bo" }]), /index user.team is undefined/);
+});
 
 test("the count of left-out objects falls with a command, a removal and corrected code, and their export imports", async () => {
   const shards = await shardsWith(userOf(1, {}), 600);
@@ -136,7 +135,7 @@ test("the count of left-out objects falls with a command, a removal and correcte
   assert.deepEqual([failed(), await count(shards, "team")], [598, 1]);
   const records = (await shards.operate(1, "export", { type: "user", after: undefined, exact: true })).slice(0, 3);
   const copies = records.map((record) => ({ ...record, key: `copy ${record.key}` }));
-  assert.equal(await shards.operate(1, "import", { records: copies, replace: false }), 3);
+  assert.deepEqual(await shards.operate(1, "import", { records: copies, replace: false, mode }), new Uint8Array(3));
   assert.deepEqual([failed(), await count(shards, "team")], [600, 2]);
   assert.equal(
     await release(shards, userOf(1, { team: { version: 1, value: team } })),
@@ -169,12 +168,9 @@ test("the old build serves all objects that the new one has not changed, and the
 });
 
 test("a shard of level 3 keeps its indexes at the upgrade, counts its objects, and can then go back", async () => {
-  const shards = await shardsWith(userOf(2, { name }), 1_200, 3);
-  await release(shards, userOf(1, { name }));
-  await assert.rejects(shards.call("new", "put", [{ name: "Bo" }]), /version 2 made the indexes .* feature level 4/);
-  await release(shards, userOf(2, { name }));
+  const shards = new ObjectShards([userOf(2, { name })]);
+  await shards.replay("indexed users, level 3");
   const [{ start } = assert.fail()] = shards.machine().data.indexesOf("user");
-  shards.level = 4;
   await shards.world.when("the recount has begun", () => shards.machine().data.versionCounts.above("user", 1) > 0);
   assert.deepEqual(shards.machine().data.versionCounts.uncounted, ["user"]);
   await Promise.all(["a", "z"].map((key) => shards.call(key, "put", [{ name: "Bo" }])));
@@ -185,14 +181,24 @@ test("a shard of level 3 keeps its indexes at the upgrade, counts its objects, a
 });
 
 test("objects that a fill of level 3 has left out are found again after the upgrade, while the index answers", async () => {
-  const shards = await shardsWith(userOf(1, {}), 3, 3);
-  await release(shards, userOf(2, { team }));
-  await shards.call("k0", "put", [{ team: "a" }]);
-  shards.level = 4;
-  await shards.world.when("the level rises", () => shards.machine().level === 4);
+  const shards = new ObjectShards([userOf(2, { team })]);
+  await shards.replay("left-out users, level 3");
+  assert.equal(indexStatusOf(shards.machine())[0]?.failed, 3);
+  await shards.world.when("the level rises", () => shards.machine().level === shards.level);
   assert.equal(await count(shards, "team"), 1);
   await shards.world.run(2_000);
   assert.equal(indexStatusOf(shards.machine())[0]?.failed, 2);
+});
+
+test("a fill that began at level 3 continues after the upgrade", async () => {
+  const shards = new ObjectShards([userOf(2, { name })]);
+  await shards.replay("half-indexed users, level 3");
+  const [{ start, isReady } = assert.fail()] = shards.machine().data.indexesOf("user");
+  await shards.world.run(2_000);
+  assert.deepEqual(
+    [isReady, await count(shards, "name"), shards.machine().data.indexesOf("user")[0]?.start],
+    [false, 1_200, start],
+  );
 });
 
 test("a function whose text changes without its version warns once", async (t) => {

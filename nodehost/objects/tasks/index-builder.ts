@@ -7,7 +7,6 @@
  */
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { successorKey } from "../../../shared/objects/order.js";
-import { shardSupports } from "../../../shared/types/features.js";
 import { type AppInvoker, initialOrMigratedStateOf } from "../run/app-invoker.js";
 import { indexDeclarationOf, indexSourceChecksumsOf } from "../run/declarations.js";
 import { objectTooNewReason } from "../run/gate.js";
@@ -15,12 +14,10 @@ import type { ReplicaPort } from "../run/replica-port.js";
 import {
   encodeIndexBuildEntry,
   encodeIndexDeclareEntry,
-  encodeLegacyIndexBuildEntry,
   INDEX_FAILURE_MARKER,
   type IndexBuildPage,
 } from "../state/data-changes.js";
 import { type IndexSet, isSameIndex, matchesIndexDeclaration, type StoredIndex } from "../state/index-sets.js";
-import { supersedesIndexes } from "../state/shard-data.js";
 
 /** A page of an index build ends when it reaches any of these limits. */
 const PAGE = { objects: 512, chars: 64 * 1024, ms: 5 };
@@ -57,10 +54,10 @@ export class IndexBuilder {
 
   /**
    * Returns the next step, or undefined if nothing is left to do. With `isFull` (a full disk), it builds no index
-   * values, and returns only index declarations. Declarations exist as separate steps only from feature level 4 on.
+   * values, and returns only index declarations.
    */
   next(isFull: boolean): IndexBuildStep | undefined {
-    const { definitions, level } = this.#replica.machine;
+    const { definitions } = this.#replica.machine;
     const first = (step: (definition: ObjectDefinition) => IndexBuildStep | undefined): IndexBuildStep | undefined => {
       for (const definition of definitions.values()) {
         const found = step(definition);
@@ -68,7 +65,6 @@ export class IndexBuilder {
       }
       return undefined;
     };
-    if (!shardSupports(level, "indexVersions")) return isFull ? undefined : first((one) => this.#fillAll(one));
     const declaration = first((one) => this.#declare(one));
     if (declaration !== undefined || isFull) return declaration;
     return first((one) => this.#fill(one)) ?? first((one) => this.#retry(one));
@@ -76,7 +72,7 @@ export class IndexBuilder {
 
   #declare(definition: ObjectDefinition): IndexBuildStep | undefined {
     const { name: type, version } = definition;
-    const declaration = indexDeclarationOf(definition, this.#replica.machine.level);
+    const declaration = indexDeclarationOf(definition);
     const checksums = indexSourceChecksumsOf(definition, declaration);
     const set = this.#setOf(definition);
     const { indexes = [] } = set ?? {};
@@ -122,36 +118,6 @@ export class IndexBuilder {
   }
 
   /**
-   * Returns the next step for a shard at feature level 3. At that level, all indexes of a type are declared and built
-   * together. Returns undefined if this code is outdated, which means that a newer version has written an object of the
-   * type or declared the type's indexes.
-   */
-  #fillAll(definition: ObjectDefinition): IndexBuildStep | undefined {
-    const { data, written, level } = this.#replica.machine;
-    const { name: type, version } = definition;
-    if (version < (written.get(type) ?? 0)) return undefined;
-    const declared = { type, ...indexDeclarationOf(definition, level) };
-    const state = data.indexes.get(type);
-    if (supersedesIndexes(declared, state))
-      return { entry: encodeLegacyIndexBuildEntry({ ...declared, id: 0, from: "", next: "", objects: [] }) };
-    if (state?.next === undefined || state.version !== version) return undefined;
-    const keys = data.tables.objects.keys(type, { from: state.next }, PAGE.objects);
-    const page = this.#page(definition, keys, data.indexesOf(type), true);
-    const objects = page.objects.map(({ key, revision, values }) => {
-      const error = values.find((value) => value.startsWith(INDEX_FAILURE_MARKER))?.slice(1) ?? "";
-      return {
-        key,
-        revision,
-        error,
-        values: values.map((value) => (value.startsWith(INDEX_FAILURE_MARKER) ? "" : value)),
-      };
-    });
-    return {
-      entry: encodeLegacyIndexBuildEntry({ ...declared, id: state.id, from: state.next, next: page.next, objects }),
-    };
-  }
-
-  /**
    * Computes the index values for one page of objects. `next` is the first key of the next page, or "" if there is
    * none.
    */
@@ -168,7 +134,7 @@ export class IndexBuilder {
     let chars = 0;
     for (const key of keys) {
       const stored = machine.find(definition.name, key);
-      const state = () => initialOrMigratedStateOf(stored, definition, machine.level);
+      const state = () => initialOrMigratedStateOf(stored, definition);
       const values =
         objectTooNewReason("upkeep", stored, definition) === undefined
           ? this.#application.indexValues(definition, { key, state, reports }, names)

@@ -1,15 +1,3 @@
-/**
- * The background maintenance of a shard's data, on the runner. It does the following:
- * - It declares the indexes that the runner's code defines, and builds them.
- * - It counts the objects from before feature level 4, by version.
- * - It removes unreferenced rows.
- *
- * One small entry is in flight at a time, so calls are not starved.
- *
- * If the replicas have different versions of the code, the runner has the oldest version (runner-election.ts). So an
- * index is declared only when the code of all replicas defines it.
- */
-import { shardSupports } from "../../../shared/types/features.js";
 import type { AppInvoker } from "../run/app-invoker.js";
 import { BackgroundJob } from "../run/background-job.js";
 import { canRunInShardState, conditionBlocks } from "../run/gate.js";
@@ -51,11 +39,7 @@ export class MaintenanceJob {
   async #step(): Promise<number | undefined> {
     await this.#replica.nextStep?.();
     const { machine } = this.#replica;
-    if (
-      !shardSupports(machine.level, "indexes") ||
-      !this.#election.isRunner ||
-      !canRunInShardState("upkeep", machine)
-    ) {
+    if (!this.#election.isRunner || !canRunInShardState("upkeep", machine)) {
       this.#filler.reset();
       return undefined;
     }

@@ -158,10 +158,6 @@ test("a wrong timer or reply changes nothing, and says why", async () => {
   await assert.rejects(shards.call("a", "misfit", ["note"]), /args\.note of "box" can never accept/);
   assert.equal(shards.machine().counts().size, 0);
   await shards.call("a", "any", [longest, 8.64e15, "nothing"]);
-  const old = new ObjectShards([Box]);
-  old.level = 2;
-  await assert.rejects(old.call("a", "set", ["t", 1]), /schedule needs feature level 3/);
-  await assert.rejects(old.call("a", "query", ["b", "x"]), /ask needs feature level 3/);
 });
 
 test("a reply comes once from another shard: a value, a refusal, or an operator's drop", async () => {

@@ -7,8 +7,8 @@
  * that all of them are written. A repeated import that finds this note writes nothing, because writing again would
  * bring back objects and timers that have ended since the first run.
  */
-import { hasErrorReason, OpError } from "../../errors.js";
-import type { ImportId, ShardStateAtImportStart } from "../../objects/imports.js";
+import { OpError } from "../../errors.js";
+import type { ImportId } from "../../objects/imports.js";
 import type { CallShardOperation } from "../../objects/operations.js";
 import type { ShardId } from "../../types/ids.js";
 import { askEachShard, readShardPages, type SplitSuccessorFinder } from "./successors.js";
@@ -40,8 +40,6 @@ export class ImportHold {
   readonly #shardId: ShardId;
   readonly #id: ImportId;
   #progress = "";
-  /** True if the deployment can suspend the timers of imported objects, which needs feature level 8. */
-  isSupported = false;
   holdsAll = false;
 
   constructor(keyspace: ImportKeyspaceAccess, operate: CallShardOperation, shardId: ShardId, id: ImportId) {
@@ -60,13 +58,10 @@ export class ImportHold {
    * Prepares the import. Call it before the first page is sent.
    *
    * It reads the progress note that an interrupted run of this import may have left in the shard, and decides whether
-   * to suspend the timers of all objects (`holdsAll`). In a pass that only checks the records, `writes` is false, and
-   * this method only sets `isSupported`.
+   * to suspend the timers of all objects (`holdsAll`).
    */
-  async begin(writes: boolean): Promise<void> {
-    const state = await this.#readState();
-    this.isSupported = state !== undefined;
-    if (state === undefined || !writes) return;
+  async begin(): Promise<void> {
+    const state = await this.#operate(this.#shardId, "importState", this.#id);
     const isEmpty = state.isEmpty && (await this.#isKeyspaceEmpty());
     this.#progress = state.progress;
     this.holdsAll = isEmpty || state.progress !== "" || state.heldObjects > 0;
@@ -110,15 +105,6 @@ export class ImportHold {
     }
     await this.#note("");
     return others;
-  }
-
-  async #readState(): Promise<ShardStateAtImportStart | undefined> {
-    try {
-      return await this.#operate(this.#shardId, "importState", this.#id);
-    } catch (error) {
-      if (hasErrorReason(error, "unknownOperation")) return undefined;
-      throw error;
-    }
   }
 
   async #isKeyspaceEmpty(): Promise<boolean> {

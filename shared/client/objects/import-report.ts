@@ -2,7 +2,6 @@
 import { type ImportPageResult, ImportRecordResult } from "../../objects/imports.js";
 import type { EncodedRecord } from "../../objects/operations.js";
 import { hasIfRevision } from "../../objects/revision.js";
-import { featureLevelNeededMessage } from "../../types/features.js";
 import type { ObjectName } from "./import-hold.js";
 import { formatObjectName } from "./record-kinds.js";
 
@@ -22,11 +21,6 @@ export class ImportReport {
   #skipped = 0;
   /** The names of the first `NAMES_MAX` skipped objects. It stays empty if `onSkipped` is set. */
   readonly #names: string[] = [];
-  /**
-   * The number of skipped objects whose names are unknown. Below feature level 8, a shard that writes part of a page
-   * reports only how many objects it wrote.
-   */
-  #unnamed = 0;
 
   constructor(onSkipped: ((object: ObjectName) => void) | undefined) {
     this.#onSkipped = onSkipped;
@@ -34,14 +28,10 @@ export class ImportReport {
 
   /** Records the result of one page, and returns how many of the page's objects were written. */
   addPage(records: readonly EncodedRecord[], result: ImportPageResult): number {
-    const written = countWrittenObjects(result);
+    const written = result.filter((own) => own !== ImportRecordResult.Skipped).length;
     this.imported += written;
-    if (typeof result === "number" && written > 0) {
-      this.#unnamed += records.length - written;
-      return written;
-    }
     for (const [at, record] of records.entries()) {
-      const own = typeof result === "number" ? ImportRecordResult.Skipped : result[at];
+      const own = result[at];
       if (own === ImportRecordResult.Skipped) this.addSkipped(record);
       else if (own === ImportRecordResult.DroppedWork) this.droppedWork.push({ type: record.type, key: record.key });
     }
@@ -59,12 +49,5 @@ export class ImportReport {
     const more = this.#skipped > NAMES_MAX ? ", and more: the option onSkipped gets all names" : "";
     if (this.#skipped > 0)
       yield `the import skipped ${this.#skipped} existing objects: ${this.#names.join(", ")}${more}`;
-    if (this.#unnamed > 0)
-      yield featureLevelNeededMessage(`naming ${this.#unnamed} of the skipped objects`, "importRules");
   }
-}
-
-/** Returns how many objects of one imported page the shard has written. */
-export function countWrittenObjects(result: ImportPageResult): number {
-  return typeof result === "number" ? result : result.filter((one) => one !== ImportRecordResult.Skipped).length;
 }

@@ -17,7 +17,6 @@ import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import { decodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import { errorWithOutcome } from "../../wire/grpc-status.js";
-import { countWrittenObjects } from "./import-report.js";
 import type { SplitSuccessorFinder } from "./successors.js";
 
 /** Finds the shards of one keyspace: the shard that has a key, and the children of a shard that was split. */
@@ -50,15 +49,11 @@ export async function writeImportPage(
     await shards.successors(shardId, error);
     isUnsure = isOpError(error) && error.outcome === "unknown";
   }
-  let written = 0;
   const results = new Uint8Array(page.records.length);
   for (const [child, records] of await byShard(shards, page.records)) {
     try {
       const part = await writeImportPage(shards, send, child, { ...page, records });
-      written += countWrittenObjects(part);
-      if (typeof part !== "number") {
-        for (const [at, record] of records.entries()) results[page.records.indexOf(record)] = part[at] ?? 0;
-      }
+      for (const [at, record] of records.entries()) results[page.records.indexOf(record)] = part[at] ?? 0;
       isUnsure = true;
     } catch (error) {
       if (!isOpError(error)) throw error;
@@ -69,7 +64,7 @@ export async function writeImportPage(
       throw isUnsure ? errorWithOutcome(error, "unknown") : error;
     }
   }
-  return page.mode === undefined ? written : results;
+  return results;
 }
 
 async function storedAnswer(

@@ -5,7 +5,6 @@ import { test } from "node:test";
 import { oneByOne } from "../../../test/kit/fake-objects.js";
 import { Hosts } from "../../../test/kit/hosts.js";
 import { HANG_MS } from "../../../test/kit/wait.js";
-import { STABLE_ERROR_PHRASES } from "../../codec/older-peers.js";
 import { OpError } from "../../errors.js";
 import { encodeShardOperationCall } from "../../objects/operations.js";
 import type { ObjectCall } from "../../objects/port.js";
@@ -22,7 +21,7 @@ test("an error report has what each host can tell, whether it is healthy, broken
   const hosts = await Hosts.open(t, 2, { apiAddress: "127.0.0.1:0" });
   const task = { kind: "message", shardId: 1, ...TASK };
   const working: Answering = ({ name, shardId }) => {
-    if (name === "failedCalls") return [{ ...task, hostId: "h", text: "TypeError: x" }];
+    if (name === "failedCalls") return [{ ...task, kind: "call", hostId: "h", text: "TypeError: x" }];
     if (shardId === 2) throw new OpError("DL_ERR_INVALID_OPERATION", "broken");
     return { count: 1, failing: [task] };
   };
@@ -44,12 +43,12 @@ test("an error report has what each host can tell, whether it is healthy, broken
       (await shards.callObject(encodeShardOperationCall(shardId, name, argument), { timeoutMs: HANG_MS })).value,
     ) as never;
   const mixed = await collectFailureReport(links, operate, [1, 2], {});
-  assert.deepEqual([mixed.failing.map(({ text }) => text), mixed.calls], [["TypeError: x"], []]);
+  assert.deepEqual([mixed.failing, mixed.calls.map(({ text }) => text)], [[task], ["TypeError: x"]]);
   assert.match(mixed.unanswered.join("\n"), /^shard 2: .*broken\nhost .*no list[^\n]*$/);
 
   // Whichever attempt the time limit ends, the caller is not told about leaders.
   answers[0] = () => {
-    throw new OpError("DL_ERR_SHARD_NOT_READY", STABLE_ERROR_PHRASES.deploying, { fields: { reason: "deploying" } });
+    throw new OpError("DL_ERR_SHARD_NOT_READY", "a rolling deployment", { fields: { reason: "deploying" } });
   };
   answers[1] = () => {
     throw new OpError("DL_ERR_NOT_LEADER");

@@ -74,27 +74,14 @@ export async function collectFailureReport(
     .filter((failure) => isSelected(failure, selection));
   const answered = valuesOf(pages).flat();
   const failing = answered.flatMap((page) => page.failing);
-  // Below feature level 3 the shard stores no details of a task's failure, but the host that ran the task may remember
-  // them (`recent`).
-  const completed = failing.map((task) => {
-    const isSame = ({ kind, key, error }: EncodedFailure): boolean =>
-      kind === task.kind && key === task.key && error === task.error;
-    return task.hostId === undefined ? { ...recent.findLast(isSame), ...task } : task;
-  });
-  // An effect is "given up" if it fails permanently and has no `failed` handler. Below feature level 4 the shard does
-  // not record such effects, so take them from `recent`: only the host that gave up on an effect remembers it.
-  const remembered = recent.filter(({ givenUp }) => givenUp !== undefined);
-  const givenUp = [...answered.flatMap((page) => page.givenUp ?? []), ...remembered];
-  const givenUpCount = answered.reduce((sum, page) => sum + (page.givenUpCount ?? 0), remembered.length);
+  const givenUp = answered.flatMap((page) => page.givenUp ?? []);
+  const givenUpCount = answered.reduce((sum, page) => sum + (page.givenUpCount ?? 0), 0);
   const byTime = (a: ObjectFailure, b: ObjectFailure): number => (a.timeMs ?? 0) - (b.timeMs ?? 0);
   return {
-    failing: completed.map(decoded).sort(byTime),
+    failing: failing.map(decoded).sort(byTime),
     failingCount: answered.reduce((sum, { count }) => sum + count, 0),
     ...(givenUpCount > 0 && { givenUp: givenUp.map(decoded).sort(byTime), givenUpCount }),
-    calls: recent
-      .filter((failure) => failure.kind === "call" || (failure.kind === "effect" && !("givenUp" in failure)))
-      .map(decoded)
-      .sort(byTime),
+    calls: recent.map(decoded).sort(byTime),
     unanswered: [
       ...reasonsOf(pages, (at) => `shard ${shardIds[at]}`),
       ...reasonsOf(lists, (at) => `host ${addresses[at]}`),

@@ -1,6 +1,8 @@
 /** Transfers with several pages in flight, on a link in virtual time. */
+
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
+import { importTargetOf } from "../../../test/kit/import-target.js";
 import { OpError } from "../../errors.js";
 import {
   type CallShardOperation,
@@ -127,13 +129,17 @@ async function exportOver({ carry }: ReturnType<typeof lineOf>, objects = OBJECT
   assert.equal(count, 4 * objects);
 }
 
+/** Shards that have objects, accept every check, and have suspended nothing. */
+const ACCEPTING = importTargetOf((async (_, name) =>
+  name === "heldObjects" ? [] : { isEmpty: false, progress: "" }) as CallShardOperation);
+
 /** Imports these objects into twelve shards. */
 async function importOver({ carry }: ReturnType<typeof lineOf>): Promise<void> {
   const records = Array.from({ length: OBJECTS }, (_, at) => ({ type: "note", key: `${at}`, state: stateAt(at) }));
   const counts = await importRecords(records.values(), {
+    ...ACCEPTING,
     shardOf: async (key) => Number(key) % 12,
-    write: (_, page) => carry(bytesIn(page) / EXPORT_PAGE_LIMITS.bytes).then(() => page.length),
-    operate: (async () => undefined) as CallShardOperation,
+    write: (_, page) => carry(bytesIn(page) / EXPORT_PAGE_LIMITS.bytes).then(() => new Uint8Array(page.length)),
   });
   assert.deepEqual(counts, { imported: OBJECTS, skipped: 0 });
 }
@@ -160,18 +166,18 @@ test("at 3 Mbit/s, an export reads shards whose objects are larger than a page o
 
 test("after a page of an import has failed, no further one is sent, and the error counts those in flight", async () => {
   const events: string[] = [];
-  const write = async (shardId: number, page: readonly EncodedRecord[]): Promise<number> => {
+  const write = async (shardId: number, page: readonly EncodedRecord[]): Promise<Uint8Array> => {
     events.push(`${shardId} begins`);
     // The page that was sent first ends last.
     for (let turn = shardId; turn < 4; turn++) await new Promise(setImmediate);
-    if (shardId === 2) return page.length;
+    if (shardId === 2) return new Uint8Array(page.length);
     throw new OpError("DL_ERR_TIMEOUT", "no answer", { outcome: "unknown" });
   };
   const records = Array.from({ length: 3_000 }, (_, at) => ({ type: "note", key: `${at}`, state: {} }));
   const target = {
+    ...ACCEPTING,
     shardOf: async (key: string) => 1 + (Number(key) % 3),
     write,
-    operate: (async () => {}) as CallShardOperation,
   };
   await assert.rejects(
     importRecords(records.values(), target),
@@ -183,17 +189,19 @@ test("after a page of an import has failed, no further one is sent, and the erro
 test("an import sends no page while it looks for the record that a shard has refused", async () => {
   const wrong = new OpError("DL_ERR_INVALID_ARGUMENT", "an index function threw");
   const written: number[] = [];
-  const write = async (shardId: number, page: readonly EncodedRecord[]): Promise<number> => {
+  const write = async (shardId: number, page: readonly EncodedRecord[]): Promise<Uint8Array> => {
     if (shardId === 1) throw wrong;
     written.push(shardId);
-    return page.length;
+    return new Uint8Array(page.length);
   };
-  const operate = async (_: number, __: string, { records }: ImportPage): Promise<void> => {
+  const operate = async (_: number, __: string, { records }: Partial<ImportPage>) => {
     await new Promise(setImmediate);
-    if (records[0]?.key === "200") throw wrong;
+    if (records?.[0]?.key === "200") throw wrong;
+    return { isEmpty: false, progress: "" };
   };
   const records = Array.from({ length: 2_000 }, (_, at) => ({ type: "note", key: `${at}`, state: {} }));
   const target = {
+    ...ACCEPTING,
     shardOf: async (key: string) => (Number(key) < 255 ? 1 : 2),
     write,
     operate: operate as CallShardOperation,

@@ -19,7 +19,6 @@ import {
 } from "../../objects/operations.js";
 import { encodeRowKey, type RowKey } from "../../objects/order.js";
 import { decodeValue, EXACT_ENCODING, encodeWith, isPlain } from "../../objects/value.js";
-import { featureLevelNeededMessage } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
 import { checksumOf, DuplicateDetector } from "./duplicate-detector.js";
 import { InFlightPageWindow, RowPagePrefetcher } from "./page-window.js";
@@ -309,12 +308,7 @@ export class RowCollector {
     const kind = `${shardId} ${rowVersion} ${type}`;
     if (this.#versions.has(kind)) return;
     const nothing = { id: "", part: 0, rows: [], isRetired: true as const };
-    if ((await this.#operate(shardId, "stage", { type, collection, rowVersion, ...nothing })) !== true) {
-      throw new OpError(
-        "DL_ERR_VERSION",
-        featureLevelNeededMessage(`a row of ${collection} with a version`, "rowVersions"),
-      );
-    }
+    await this.#operate(shardId, "stage", { type, collection, rowVersion, ...nothing });
     this.#versions.add(kind);
   }
 

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { all } from "../../../test/kit/data-model.js";
+import { mode } from "../../../test/kit/import-target.js";
 import { generator } from "../../../test/kit/linearizability/generate.js";
 import { HANG_MS } from "../../../test/kit/wait.js";
 import { hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../codec/slots.js";
@@ -175,17 +176,18 @@ test("a page of an import is written and counted once, even if its answer is los
       if (stored === undefined) written.push(...keys.map((key) => (own.includes(key) ? key : "in the wrong shard")));
       answers.set(shardId, keys);
       maySplit(shardId);
-      if (keyspace.ranges.has(shardId)) return { value: encodeValue(keys.length, "count"), index: 0 };
+      if (keyspace.ranges.has(shardId)) return { value: encodeValue(new Uint8Array(keys.length), "results"), index: 0 };
       swallowed += 1;
       throw splitError("unknown");
     };
     await keyspace.shards();
     const shardOf = async (key: string) => keyspace.map.known(hashKeyToSlot(key)) ?? 0;
-    const count = await writeImportPage({ successors: keyspace.successors, shardOf }, send, 1, {
+    const results = await writeImportPage({ successors: keyspace.successors, shardOf }, send, 1, {
       records,
       replace: true,
+      mode,
     });
-    assert.deepEqual([count, written.sort()], [40, KEYS.slice(0, 40)], `seed ${seed}`);
+    assert.deepEqual([results, written.sort()], [new Uint8Array(40), KEYS.slice(0, 40)], `seed ${seed}`);
   }
   assert.ok(swallowed > SEEDS);
 });

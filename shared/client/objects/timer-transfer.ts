@@ -17,7 +17,7 @@ import {
   type TimerPage,
 } from "../../objects/operations.js";
 import { describeWithoutContent } from "../../objects/order.js";
-import { decodeValue, encodeValue, holdsDate } from "../../objects/value.js";
+import { decodeValue, encodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import { checksumOf } from "./duplicate-detector.js";
 import { formatObjectName, isNonNullish, orphanedRecordsError, rowOrTimerCountMismatchError } from "./record-kinds.js";
@@ -106,7 +106,7 @@ export class ImportTimerCollector {
         throw invalidArgument(`timer "${timer.name}" of ${what} occurs twice`);
       // Have the shard check one timer of each kind now, so that an unacceptable timer is found before its object is
       // written.
-      const kind = `${shardId} ${record.type} ${holdsDate(timer.args)} ${timer.version} ${timer.command}`;
+      const kind = `${shardId} ${record.type} ${timer.version} ${timer.command}`;
       const check = { type: record.type, timers: [timer] };
       if (!this.#accepted.has(kind)) await this.#operate(shardId, "setTimers", check);
       this.#accepted.add(kind);

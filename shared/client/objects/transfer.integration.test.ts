@@ -1,4 +1,5 @@
 /** What an import refuses, what it warns of, and what it costs. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { readSnapshotInventory, readSnapshotObjectsWithSpool } from "../../../nodehost/objects/admin/backup.js";
@@ -6,6 +7,7 @@ import { RowSpool } from "../../../nodehost/objects/admin/row-spool.js";
 import { collection, defineObject, type ObjectDefinition } from "../../../nodehost/objects.js";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { all } from "../../../test/kit/data-model.js";
+import { importTargetOf } from "../../../test/kit/import-target.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { isOpError } from "../../errors.js";
 import type { CallShardOperation, ObjectRecord } from "../../objects/operations.js";
@@ -46,9 +48,7 @@ function open(definition: ObjectDefinition = Room) {
     return result;
   };
   const load = (records: Iterable<unknown>, options: ImportOptions = { replace: true }) => {
-    const write = (shardId: number, page: never) =>
-      operate(shardId, "import", { records: page, replace: options.replace === true });
-    const target = { shardOf: async () => 1, write: write as never, operate, time: Date.now };
+    const target = { ...importTargetOf(operate, options.replace === true), time: Date.now };
     return importRecords(records as ObjectRecord[], target, {
       onWarning: (text) => warnings.push(text),
       onSkipped() {},
@@ -128,7 +128,6 @@ test("contradicting rows are refused, and repeated ones are not", async () => {
   await assert.rejects(load([x, room("a"), room("a")]), /record 3: room "a" occurs twice/);
   assert.deepEqual(await dump(), []);
   await load([x, x, rowsOf("a", ["1", "y"]), room("a"), rowsOf("a", ["1", "y"], [1, "x"]), room("a")]);
-  assert.match(warnings.pop() ?? "", /^naming 1 of the skipped objects needs feature level 8/);
   assert.deepEqual([(await dump())[0]?.collections?.["messages"]?.rows?.length, warnings], [2, []]);
   await load([room("b"), room("b", { state: { title: "other" } })]);
   assert.match(warnings.join(), /^record 2: room "b" occurs twice with different content/);
@@ -146,7 +145,7 @@ test("null is a missing field, an ignored field warns once, and the number of wa
   ]);
   const [{ collections, timers } = {}] = await dump();
   assert.deepEqual(collections, { messages: { last: 1, rows: [{ key: 1, value: null }] } });
-  assert.deepEqual([timers, warnings], [[{ ...timer, args: [], version: 1 }], []]);
+  assert.deepEqual([timers, warnings], [[{ ...timer, args: [], version: 1, seed: `${timer.time} t` }], []]);
   const noisy = { ...rowsOf("b", [1, 1]), version: 1, wakeAt: 5, timers: [timer] };
   await load([noisy, noisy, room("b", { wakeat: 1 })]);
   assert.deepEqual(

@@ -25,7 +25,6 @@ import {
   encodeWith,
   isSurelyPortableEncoding,
 } from "../../objects/value.js";
-import { featureLevelNeededMessage } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
 import { errorWithOutcome } from "../../wire/grpc-status.js";
 import { checksumOf, DuplicateDetector } from "./duplicate-detector.js";
@@ -67,7 +66,7 @@ export interface ImportOptions {
   readonly replace?: boolean;
   /**
    * If true, a record with `ifRevision` updates its object, and the object keeps its unfinished effects and the replies
-   * that it awaits. Needs feature level 8. Default false: these effects and replies are dropped.
+   * that it awaits. Default false: these effects and replies are dropped.
    */
   readonly keepWork?: boolean;
   /** Makes all checks and writes nothing, so `imported` and `skipped` are 0 in the result. Default false. */
@@ -100,7 +99,7 @@ export interface ImportCounts {
   readonly conflicts?: readonly { readonly type: string; readonly key: string }[];
   /**
    * The replaced objects that have lost work: unfinished effects, or replies for which they were waiting. Absent if
-   * there are none, and always absent below feature level 8.
+   * there are none.
    */
   readonly droppedWork?: readonly { readonly type: string; readonly key: string }[];
 }
@@ -138,12 +137,8 @@ export async function* exportShards(
 
 /** Wraps `operate` so that each exported record has its object's `revision`, for a later import with `ifRevision`. */
 export function withRevisionsInExports(operate: CallShardOperation): CallShardOperation {
-  return async (shardId, name, argument) => {
-    if (name !== "export") return await operate(shardId, name, argument);
-    const page = await operate(shardId, "export", { ...Object(argument), withRevisions: true });
-    if (page.every(({ revision }) => revision !== undefined)) return page as never;
-    throw new OpError("DL_ERR_VERSION", featureLevelNeededMessage("an export with revisions", "ifRevision"));
-  };
+  return (shardId, name, argument) =>
+    operate(shardId, name, name === "export" ? { ...Object(argument), withRevisions: true } : argument);
 }
 
 /**
@@ -181,7 +176,7 @@ function recordReader(operate: CallShardOperation, window: InFlightPageWindow) {
       records: Math.floor(pages * EXPORT_PAGE_LIMITS.records),
       bytes: Math.floor(weight * EXPORT_PAGE_LIMITS.bytes),
     };
-    const page = { type, after, exact: true, withStamps: true, ...limits };
+    const page = { type, after, exact: true, withStamps: true, ...limits } as const;
     const answer = byBytes.carry(weight, operate(shardId, "export", page), weightOf);
     return window.carry(pages, answer, pagesIn);
   };
@@ -198,7 +193,7 @@ export function exportShard(
 type WritePage = (
   shardId: ShardId,
   page: readonly EncodedRecord[],
-  mode?: ImportPageOptions,
+  mode: ImportPageOptions,
 ) => Promise<ImportPageResult>;
 
 /** One object that has passed the checks of its record. */
@@ -255,11 +250,8 @@ export interface ImportTarget {
   readonly operate: CallShardOperation;
   /** Like `operate`, but asks no other replica if a host is too old for the operation. Default: `operate`. */
   readonly operateOnce?: CallShardOperation;
-  /**
-   * Access to all shards, for suspending the timers of imported objects (import-hold.ts). If this field is omitted, the
-   * import works as it does below feature level 8, but gives no warning about the feature level.
-   */
-  readonly keyspace?: ImportKeyspaceAccess;
+  /** Access to all shards, for suspending the timers of imported objects (import-hold.ts). */
+  readonly keyspace: ImportKeyspaceAccess;
   /** The time of the hosts, for the warning about objects that have expired. */
   readonly time?: () => number;
 }
@@ -308,7 +300,7 @@ class Pass {
   #untold = 0;
   #total = 0;
   readonly #report: ImportReport;
-  /** Suspends imported timers until the import ends (import-hold.ts). Undefined until the first object is read. */
+  /** Suspends imported timers until the import ends (import-hold.ts). Set by a writing pass, at its first object. */
   #hold: ImportHold | undefined;
   /** The sum of the checksums of all objects so far. */
   #checksum = 0;
@@ -378,34 +370,23 @@ class Pass {
     };
   }
 
-  /**
-   * Sets up the suspension of imported timers (import-hold.ts) at the first object. It also warns or throws if this
-   * object needs something that the deployment's feature level does not support.
-   */
+  /** Sets up the suspension of imported timers (import-hold.ts) at the first object, and notes what to release. */
   async #prepareHold({ shardId, record, place }: Entry): Promise<void> {
     const { keyspace, operate, writes, keepWork, replace } = this.#parts;
-    if (keyspace === undefined) return;
     const isCorrection = hasIfRevision(record);
-    const hasTimers = !isCorrection && (record.wakeAt ?? record.timers) !== undefined;
-    // Check for support again at the first object with timers. A deployment that has just been created may have raised
-    // its feature level since the first object.
-    const begins = this.#hold === undefined || (!this.#hold.isSupported && hasTimers && !this.#hasTimers);
-    this.#hold ??= new ImportHold(keyspace, operate, shardId, { key: record.key, checksum: this.#checksum });
-    if (begins) await this.#hold.begin(writes);
-    this.#hasTimers ||= hasTimers;
+    if (writes && this.#hold === undefined) {
+      this.#hold = new ImportHold(keyspace, operate, shardId, { key: record.key, checksum: this.#checksum });
+      await this.#hold.begin();
+    }
+    this.#hasTimers ||= !isCorrection && (record.wakeAt ?? record.timers) !== undefined;
     if (isCorrection) this.#corrected.add(formatObjectName(record), [0, 0]);
     else this.#shardIds.add(shardId);
     if (keepWork && replace && !isCorrection)
       this.#warn(place, "only a record with ifRevision keeps its unfinished work");
-    if (this.#hold.isSupported) return;
-    const needsLevel = (what: string): string => featureLevelNeededMessage(what, "importRules");
-    if (keepWork) throw new OpError("DL_ERR_VERSION", needsLevel("keeping unfinished work"));
-    if (hasTimers) this.#warn(place, needsLevel("timers may run before all objects are in place. Holding them back"));
-    if (isCorrection) this.#warn(place, needsLevel("awaited replies are dropped. Keeping or naming them"));
   }
 
   async #release(): Promise<void> {
-    if (!this.#parts.writes || this.#hold?.isSupported !== true) return;
+    if (this.#hold === undefined) return;
     const isOwn = (object: ObjectName): boolean =>
       this.#objects.has(formatObjectName(object)) && !this.#corrected.has(formatObjectName(object));
     const wasWritten = this.#hold.isWritten;
@@ -517,10 +498,7 @@ class Pass {
   async #askShard(shardId: ShardId, records: readonly EncodedRecord[]): Promise<void> {
     const { operate, operateOnce = operate } = this.#parts;
     try {
-      const knowsRevisions = await operateOnce(shardId, "checkImport", { records, replace: false });
-      if (knowsRevisions !== true && records.some(hasIfRevision)) {
-        throw new OpError("DL_ERR_VERSION", featureLevelNeededMessage("ifRevision", "ifRevision"));
-      }
+      await operateOnce(shardId, "checkImport", { records, replace: false });
     } catch (error) {
       // Whatever the outcome of the call, it has written nothing.
       throw isOpError(error) ? errorWithOutcome(error, "rejected") : error;
@@ -531,11 +509,7 @@ class Pass {
    * Adds an object to its shard's next page. A page is sent before it would exceed the size limit, so only a page with
    * a single large object can exceed that limit.
    *
-   * A shard may report only how many objects of a page it wrote. So an object is sent in a page of its own if the
-   * import must know whether that particular object was written:
-   * - An object with `ifRevision` is reported as a conflict if it was skipped.
-   * - For an object with more timers than fit into its record, the result decides whether the remaining timers are
-   *   sent.
+   * An object is sent alone if it has `ifRevision`, or more timers than fit into its record.
    */
   async #add(entry: Entry): Promise<void> {
     const { shardId, bytes } = entry;
@@ -604,8 +578,8 @@ class Pass {
       //
       // Do so even for a skipped object: an interrupted run of the import may have written the object with suspended
       // timers, but without some of these pages. The shard knows which pages are missing. This applies only if the
-      // record has no `ifRevision`, and the shard reports a result for each record, not just a count.
-      const isHeld = typeof result !== "number" && !hasIfRevision(record);
+      // record has no `ifRevision`.
+      const isHeld = !hasIfRevision(record);
       for (const [page, timers] of written > 0 || isHeld ? later.entries() : []) {
         const missingPages = isHeld ? later.length - page - 1 : undefined;
         await this.#parts
@@ -637,9 +611,11 @@ class Pass {
   async #write({ shardId, place }: Entry, entries: readonly Entry[]): Promise<ImportPageResult> {
     const records = entries.map(({ record }) => record);
     const { writes, write, keepWork } = this.#parts;
-    const mode = this.#hold?.isSupported === true ? { holdsAll: this.#hold.holdsAll, keepWork } : undefined;
+    const mode = { holdsAll: this.#hold?.holdsAll === true, keepWork };
     try {
-      const written = writes ? write(shardId, records, mode) : this.#askShard(shardId, records).then(() => 0);
+      const written = writes
+        ? write(shardId, records, mode)
+        : this.#askShard(shardId, records).then(() => new Uint8Array(0));
       return await this.#window.carry(pagesOf(entries), written);
     } catch (error) {
       this.#hasFailed = true;
@@ -661,7 +637,7 @@ class Pass {
   }
 
   #withCount(error: unknown): unknown {
-    const mayHold = this.#parts.writes && this.#hasTimers && this.#sent > 0 && this.#hold?.isSupported === true;
+    const mayHold = this.#parts.writes && this.#hasTimers && this.#sent > 0;
     if (!isOpError(error)) {
       if (mayHold) this.#parts.onResultWarning(HELD_BACK);
       return error;

@@ -8,7 +8,7 @@
  * - A request's field `confirmed` lets the hosts drop the stored answers of all calls up to that id. So `confirmed` is
  *   always below the id of every call that may be sent again.
  */
-import { type ErrorCode, errorDetailOf, OpError } from "../../errors.js";
+import { type ErrorCode, OpError } from "../../errors.js";
 import { OverloadPeriod } from "../../overload-period.js";
 import { OVERLOAD_THRESHOLDS } from "../../overload-thresholds.js";
 import { CallBacklog } from "./call-backlog.js";
@@ -21,7 +21,7 @@ import {
   LATE_ATTEMPT_GRACE_MS,
   type ObjectMethodInvocation,
 } from "./protocol.js";
-import { errorFromFailureReply, oversizedRequestError, unsupportedDateError } from "./replies.js";
+import { errorFromFailureReply, oversizedRequestError } from "./replies.js";
 import { encodeBrowserValue } from "./values.js";
 
 /**
@@ -160,11 +160,6 @@ export class BrowserCallQueue {
         ...invocation,
         ...timing,
       } satisfies CallRequest);
-      const dateError = unsupportedDateError(invocation.args, welcome);
-      if (dateError !== undefined) {
-        fail(call, dateError.code, errorDetailOf(dateError));
-        continue;
-      }
       const sizeError = oversizedRequestError(bytes, welcome);
       if (sizeError === undefined) {
         this.#passes = extraRateLimitCost(invocation.args.length) || this.#passes - 1;

@@ -200,8 +200,7 @@ export class GatewayLink {
 
   /**
    * Checks the connection after the network may have changed: pings the server, or reconnects if there is no
-   * connection. A server of version 0.3 cannot be pinged, so its connection is replaced unless a message happens to
-   * arrive.
+   * connection.
    */
   readonly #probe = (event?: { readonly type: string }): void => {
     if (event?.type !== "online" && (globalThis as Browser).document?.hidden) return;
@@ -216,7 +215,7 @@ export class GatewayLink {
   };
 
   #ping(): void {
-    if (!this.welcome?.takesPings) return;
+    if (this.welcome === undefined) return;
     this.#allowance?.spend(0);
     this.acknowledge({ kind: "ping" });
   }

@@ -90,19 +90,9 @@ export interface WelcomeMessage {
   readonly messageBytes: number;
   readonly messagesPerSecond: number;
   readonly openCalls: number;
-  /**
-   * Set if the server supports the options `last` and `untilRemoved` of `follow`. Servers before 0.4 would ignore them.
-   */
+  /** Browser clients of 0.10 need these flags to use the options of `follow`, Dates in arguments, and `ping`. */
   readonly hasFollowOptions?: true;
-  /**
-   * Set if arguments may contain a Date. A server of version 0.3 lacks this field, and would close the connection if it
-   * got a Date in arguments.
-   */
   readonly takesDates?: true;
-  /**
-   * Set if the server accepts `ping`. A server of version 0.3 lacks this field, and would close the connection if it
-   * got a `ping`.
-   */
   readonly takesPings?: true;
 }
 
@@ -120,7 +110,7 @@ export interface Answer {
 /**
  * A reply to `follow`. It has all rows after the reader's position, up to the key `upTo`. `value` is the encoded list
  * of these rows, and each row is a pair [key, encoded value]. `born` identifies the collection (see `FollowPosition`).
- * From version 0.5 on, a server answers each `follow` that it accepts, even if the list is empty.
+ * A server answers each `follow` that it accepts, even if the list is empty.
  */
 export interface FollowRowsReply {
   readonly kind: "rows";

@@ -2,7 +2,7 @@
 import { isErrorCode, OpError, type Outcome } from "../../errors.js";
 import { Refusal } from "../../objects/refusal.js";
 import type { Answer, FailureReply, WelcomeMessage } from "./protocol.js";
-import { containsDate, decodeBrowserValue } from "./values.js";
+import { decodeBrowserValue } from "./values.js";
 
 /** Returns what the method returned, or throws its `Refusal`. */
 export function decodeAnswerOrThrow({ value, refusal }: Answer): unknown {
@@ -25,13 +25,4 @@ export function oversizedRequestError(
 ): OpError | undefined {
   if (welcome === undefined || length <= welcome.messageBytes) return undefined;
   return new OpError("DL_ERR_PAYLOAD_TOO_BIG", `the request has ${length} bytes, at most ${welcome.messageBytes}`);
-}
-
-/**
- * Returns an error if the arguments contain a Date and the server is too old to read Dates. Such a server would close
- * the connection if it received the request.
- */
-export function unsupportedDateError(args: Uint8Array, welcome: WelcomeMessage | undefined): OpError | undefined {
-  if (welcome?.takesDates === true || !containsDate(args)) return undefined;
-  return new OpError("DL_ERR_INVALID_ARGUMENT", "a Date in arguments needs version 0.4 on the web server");
 }

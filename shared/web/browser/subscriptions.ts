@@ -8,7 +8,7 @@
  * Flow control: a browser cannot stop reading from a WebSocket. So the client reports what the application's loop has
  * consumed, and the server limits what it sends accordingly.
  */
-import { OpError } from "../../errors.js";
+import type { OpError } from "../../errors.js";
 import { type FollowPosition, formatFollowCursor, rowWithCursor } from "../../objects/cursor.js";
 import type { ObjectWatch } from "../../objects/definition.js";
 import { type GatewayLink, jittered } from "./gateway-link.js";
@@ -20,9 +20,8 @@ import {
   type FollowRowsReply,
   SUBSCRIPTION_ACK_BYTES_MIN,
   type WatchRequest,
-  type WelcomeMessage,
 } from "./protocol.js";
-import { decodeAnswerOrThrow, errorFromFailureReply, oversizedRequestError, unsupportedDateError } from "./replies.js";
+import { decodeAnswerOrThrow, errorFromFailureReply, oversizedRequestError } from "./replies.js";
 import { decodeBrowserValue, decodeBrowserValueZeroCopy, encodeBrowserValue } from "./values.js";
 
 const RETRY_MS = 1_000;
@@ -133,12 +132,7 @@ export class BrowserSubscriptions {
       this.#toOpen.delete(subscription);
       const id = this.#nextId();
       const bytes = encodeBrowserValue({ ...subscription.wanted, id });
-      const { welcome } = this.#link;
-      const error =
-        oversizedRequestError(bytes, welcome) ??
-        ("args" in subscription.wanted
-          ? unsupportedDateError(subscription.wanted.args, welcome)
-          : optionErrorOf(subscription.wanted, welcome));
+      const error = oversizedRequestError(bytes, this.#link.welcome);
       if (error === undefined) {
         this.#byId.set(id, Object.assign(subscription, { id, taken: 0 }));
         return bytes;
@@ -222,12 +216,6 @@ export class BrowserSubscriptions {
     this.#toStop.push(id);
     this.#link.flush();
   }
-}
-
-/** Returns an error if a `follow` has options that the server is too old to know, and would ignore. */
-function optionErrorOf(wanted: Wanted, welcome: WelcomeMessage | undefined): OpError | undefined {
-  if (welcome?.hasFollowOptions || !("last" in wanted || "untilRemoved" in wanted)) return undefined;
-  return new OpError("DL_ERR_VERSION", "last and untilRemoved of follow need a web server with Drumline 0.4");
 }
 
 /**

@@ -42,13 +42,6 @@ export function decodeBrowserValueZeroCopy(bytes: Uint8Array): unknown {
   return new Reader(bytes, true).value();
 }
 
-/** True if the encoded value contains a Date at any depth. */
-export function containsDate(bytes: Uint8Array): boolean {
-  const reader = new Reader(bytes, true);
-  reader.value();
-  return reader.hasReadDate;
-}
-
 class Writer {
   bytes = new Uint8Array(256);
   length = 0;
@@ -166,7 +159,6 @@ class Writer {
 }
 
 class Reader {
-  hasReadDate = false;
   readonly #bytes: Uint8Array;
   readonly #makesViews: boolean;
   #at = 0;
@@ -190,7 +182,7 @@ class Reader {
       return this.#makesViews ? this.#take(this.#varint()) : new Uint8Array(this.#take(this.#varint()));
     if (tag === TAG.BIGINT) return BigInt(`0x${this.#text()}`);
     if (tag === TAG.NEGATIVE_BIGINT) return -BigInt(`0x${this.#text()}`);
-    if (tag === TAG.DATE) return this.#date();
+    if (tag === TAG.DATE) return new Date(this.value() as number);
     if (tag === TAG.ARRAY) return this.#array();
     if (tag === TAG.SET) return new Set(this.#array());
     if (tag === TAG.MAP) return new Map(Array.from({ length: this.#varint() }, () => [this.value(), this.value()]));
@@ -203,11 +195,6 @@ class Reader {
       record[key] = this.value();
     }
     return record;
-  }
-
-  #date(): Date {
-    this.hasReadDate = true;
-    return new Date(this.value() as number);
   }
 
   #array(): unknown[] {

@@ -1,18 +1,13 @@
 /**
  * Runs one random program on a replicated object and on a plain value. After each command the two states are equal, or
- * the command has failed, has named a place, and had a reason. Commands go through `CommandBatch`, log entries and
- * snapshots, alone and in batches. Every fourth program runs at feature level 2, and every eighth at level 3, where
- * no Date may be stored.
+ * the command has failed, has named a place, and had a reason. Commands go through `OutcomeBuilder`, log entries and
+ * snapshots, alone and in batches.
  */
+
 import assert from "node:assert/strict";
 import { AppInvoker } from "../../../nodehost/objects/run/app-invoker.js";
 import { OutcomeBuilder } from "../../../nodehost/objects/run/outcome-builder.js";
-import {
-  encodeFeatureLevelEntry,
-  FEATURE_LEVEL_3,
-  FEATURE_LEVEL_4,
-  INITIAL_FEATURE_LEVEL,
-} from "../../../nodehost/objects/state/entry.js";
+import { encodeFeatureLevelEntry } from "../../../nodehost/objects/state/entry.js";
 import { ObjectMachine } from "../../../nodehost/objects/state/machine.js";
 import { AnswerKind, encodeOutcomesEntry } from "../../../nodehost/objects/state/outcome.js";
 import { readObject, writeObject } from "../../../nodehost/objects/state/stored-object.js";
@@ -20,28 +15,14 @@ import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { silentLogger } from "../../../shared/env/env.js";
 import { type CommandContext, defineObject, type ObjectDefinition } from "../../../shared/objects/define.js";
 import { encodeValue, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
-import { DATE, describe, differenceOf, isSame, stored, UNSTORABLE } from "./model.js";
+import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
+import { describe, differenceOf, isSame, stored, UNSTORABLE } from "./model.js";
 import { Command } from "./program.js";
 
 const COMMANDS_MAX = 5;
 const OBJECT = { type: "t", key: "k" };
 const CALL = { key: OBJECT.key, args: encodeValue([], "arguments") };
 const PLACE = /state\b.*[.[]|state (would|is|has|refers)|context\.state|after remove\(\)/;
-
-const PRESENT = {
-  Application: AppInvoker,
-  defineObject,
-  encodeEntry: encodeOutcomesEntry,
-  encodeValue,
-  ObjectMachine,
-  CommandBatch: OutcomeBuilder,
-  readObject,
-  ValueReader,
-  ValueWriter,
-  writeObject,
-};
-/** The code that is tested. */
-export type Subject = typeof PRESENT;
 
 /** What a command must do, by its run on the plain value. */
 interface Expected {
@@ -58,20 +39,12 @@ export class Differential {
   readonly counts = { stored: 0, failed: 0 };
   #initial: object = {};
   #command = new Command(0);
-  readonly #subject: Subject;
-  readonly #onHuge: (() => void) | undefined;
   readonly #application: AppInvoker;
   readonly #definition: ObjectDefinition;
 
-  /** `onHuge` is called before a command that exhausts the heap unless the subject refuses it. */
-  constructor(subject: Subject = PRESENT, onHuge?: () => void) {
-    this.#subject = subject;
-    this.#onHuge = onHuge;
-    this.#application = new subject.Application(
-      { random: seededRandom(0), logger: silentLogger },
-      { showErrors: true },
-    );
-    this.#definition = subject.defineObject(OBJECT.type, {
+  constructor() {
+    this.#application = new AppInvoker({ random: seededRandom(0), logger: silentLogger }, { showErrors: true });
+    this.#definition = defineObject(OBJECT.type, {
       // One constant for all runs, which no command may change.
       initial: () => this.#initial,
       commands: { run: (context: CommandContext<object>) => this.#command.run(context, false) },
@@ -89,40 +62,32 @@ export class Differential {
   }
 
   #check(seed: number): void {
-    const { ObjectMachine, CommandBatch } = this.#subject;
     const random = seededRandom(seed);
-    const level = seed % 4 === 0 ? INITIAL_FEATURE_LEVEL : seed % 8 === 1 ? FEATURE_LEVEL_3 : FEATURE_LEVEL_4;
-    const exact = level >= FEATURE_LEVEL_3;
-    // Release 0.2 has no Dates.
-    const makesDates = this.#subject === PRESENT && level >= FEATURE_LEVEL_3;
+    const makesDates = seed % 4 !== 0;
     const machine = new ObjectMachine(1, new Map([[OBJECT.type, this.#definition]]));
-    if (exact) machine.update([{ index: 1, cmd: encodeFeatureLevelEntry(level) }]);
-    this.#initial = new Command(random.int(2 ** 32), makesDates && level === FEATURE_LEVEL_4).initial();
-    const first = stored(this.#initial, exact);
+    machine.update([{ index: 1, cmd: encodeFeatureLevelEntry(FEATURE_LEVEL_MAX) }]);
+    this.#initial = new Command(random.int(2 ** 32), makesDates).initial();
+    const first = stored(this.#initial);
     let plain = first;
-    let run = new CommandBatch(machine, OBJECT, 1);
+    let run = new OutcomeBuilder(machine, OBJECT, 1);
     for (let left = 1 + random.int(COMMANDS_MAX); left > 0; left--) {
       const commandSeed = random.int(2 ** 32);
-      const expected = onPlain(new Command(commandSeed, makesDates), stored(plain, exact) as object, level);
-      if (this.#onDraft(new Command(commandSeed, makesDates), run, expected))
-        plain = stored(expected.state, exact) ?? first;
+      const expected = onPlain(new Command(commandSeed, makesDates), stored(plain) as object);
+      if (this.#onDraft(new Command(commandSeed, makesDates), run, expected)) plain = stored(expected.state) ?? first;
       if (left > 1 && random.int(2) === 0) {
         checkSame(run.state(this.#definition), plain, "the state within a batch");
         continue;
       }
-      checkSame(commit(this.#subject, machine, run) ?? first, plain, "the stored state");
-      run = new CommandBatch(machine, OBJECT, 1);
+      checkSame(commit(machine, run) ?? first, plain, "the stored state");
+      run = new OutcomeBuilder(machine, OBJECT, 1);
     }
-    checkSame(stored(this.#initial, exact), first, "the constant of the initial state");
+    checkSame(stored(this.#initial), first, "the constant of the initial state");
   }
 
   /** Returns false if the command has failed. */
   #onDraft(twin: Command, run: OutcomeBuilder, { command, mustFail, mayFail }: Expected): boolean {
-    const methods = this.#application.methods(this.#definition);
-    // Release 0.2 returns the map itself.
-    const method = (methods instanceof Map ? methods : methods.named).get("run") ?? assert.fail();
+    const method = this.#application.methods(this.#definition).named.get("run") ?? assert.fail();
     this.#command = twin;
-    if (command.isHuge) this.#onHuge?.();
     const { kind, code } = run.keep(this.#application.run(method, CALL, run));
     if (kind === AnswerKind.Returned) {
       if (mustFail !== undefined) assert.fail(`a command was accepted although ${mustFail}`);
@@ -141,16 +106,13 @@ function checkSame(found: unknown, expected: unknown, what: string, root?: strin
   if (!isSame(found, expected)) assert.fail(`${what} differs: ${differenceOf(found, expected, root)}`);
 }
 
-function onPlain(command: Command, state: object, level: number): Expected {
-  const exact = level >= FEATURE_LEVEL_3;
-  // Below level 3 a hole that is filled with undefined is no change.
-  const asStored = (text: string): string => (exact || UNSTORABLE.test(text) ? text : describe(stored(state, false)));
+function onPlain(command: Command, state: object): Expected {
   let atRemoval: string | undefined;
   let losesAlarm = false;
   const context = {
     state,
     remove(): void {
-      atRemoval ??= asStored(describe(state));
+      atRemoval ??= describe(state);
     },
     wakeAt(): void {
       losesAlarm ||= atRemoval !== undefined;
@@ -163,18 +125,16 @@ function onPlain(command: Command, state: object, level: number): Expected {
     [command.isHuge, "it makes a huge array"],
     [context.state !== state, "it replaces context.state"],
     [losesAlarm, "it sets the alarm after remove()"],
-    [isRemoved && asStored(text) !== atRemoval, "it changes the state after remove()"],
+    [isRemoved && text !== atRemoval, "it changes the state after remove()"],
     [UNSTORABLE.test(text), `it leaves ${text}`],
-    [level < FEATURE_LEVEL_4 && DATE.test(text), "it leaves a Date below feature level 4"],
   ] as const;
   const mustFail = reasons.find(([applies]) => applies)?.[1];
   return { command, mustFail, mayFail: command.isDoubtful || isRemoved, state: isRemoved ? undefined : state };
 }
 
 /** Applies the outcome, and returns the state as a snapshot holds it. */
-function commit(subject: Subject, machine: ObjectMachine, run: OutcomeBuilder): unknown {
-  const { encodeEntry, encodeValue, readObject, writeObject, ValueReader, ValueWriter } = subject;
-  const [result] = machine.update([{ index: machine.index + 1, cmd: encodeEntry(1, [run.outcome()]) }]);
+function commit(machine: ObjectMachine, run: OutcomeBuilder): unknown {
+  const [result] = machine.update([{ index: machine.index + 1, cmd: encodeOutcomesEntry(1, [run.outcome()]) }]);
   assert.equal(result?.value, 0, "the outcome is applied");
   const object = machine.find(OBJECT.type, OBJECT.key);
   if (object === undefined) return undefined;

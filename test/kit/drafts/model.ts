@@ -4,9 +4,6 @@ export type Loose = Record<string | symbol, unknown>;
 
 const STORABLE = ["Object", "Dictionary", "Array", "Map", "Set", "Uint8Array", "Date"];
 
-/** Finds in a description what only a shard at feature level 4 can hold. */
-export const DATE = /\bDate\(/;
-
 /** Marks in a description what no state can hold. */
 export const UNSTORABLE = /<\w+>/;
 
@@ -67,19 +64,17 @@ function describeProperty(owner: object, kind: string, key: string | symbol, own
 
 /**
  * A storable value as the next command finds it, by the manual: a part that is in it twice becomes two, and a Buffer a
- * Uint8Array. Unless `exact` is set, a dictionary becomes an object and a hole undefined.
+ * Uint8Array.
  */
-export function stored(value: unknown, exact: boolean): unknown {
+export function stored(value: unknown): unknown {
   if (typeof value !== "object" || value === null) return value;
-  const inner = (part: unknown): unknown => stored(part, exact);
   if (ArrayBuffer.isView(value)) return new Uint8Array(value as Uint8Array);
   if (isDate(value)) return new Date(value.getTime());
-  if (isMap(value)) return new Map([...value].map(([key, part]) => [inner(key), inner(part)]));
-  if (isSet(value)) return new Set([...value].map(inner));
-  if (Array.isArray(value) && !exact) return Array.from(value, inner);
-  const isDictionary = exact && kindOf(value) === "Dictionary";
+  if (isMap(value)) return new Map([...value].map(([key, part]) => [stored(key), stored(part)]));
+  if (isSet(value)) return new Set([...value].map(stored));
+  const isDictionary = kindOf(value) === "Dictionary";
   const copy: Loose = Array.isArray(value) ? new Array(value.length) : isDictionary ? Object.create(null) : {};
-  for (const key of Object.keys(value)) copy[key] = inner((value as Loose)[key]);
+  for (const key of Object.keys(value)) copy[key] = stored((value as Loose)[key]);
   return copy;
 }
 

@@ -11,6 +11,7 @@
  * - A cursor expires if its changes were trimmed, and only if it is further behind than the bound of the log.
  * - No log is much larger than that bound.
  */
+
 import assert from "node:assert/strict";
 import { FEED_PAGE_LIMITS } from "../../../nodehost/objects/admin/feed-page-builder.js";
 import { decodeFeedPosition } from "../../../nodehost/objects/admin/feed-position.js";
@@ -20,7 +21,9 @@ import { isShardSplitError } from "../../../shared/client/objects/successors.js"
 import { exportShards } from "../../../shared/client/objects/transfer.js";
 import { pause } from "../../../shared/env/env.js";
 import { isOpError } from "../../../shared/errors.js";
+import { ImportRecordResult } from "../../../shared/objects/imports.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
+import { mode } from "../../kit/import-target.js";
 import { Mirror } from "../../kit/mirror.js";
 import type { SimObjects } from "./sim-objects.js";
 import { type SimRegistry, shardIn } from "./sim-registry.js";
@@ -131,7 +134,7 @@ export class FeedReaders {
     for (const id of this.#objects.machines([shardId])[0]?.data.stagedIds(this.#imports) ?? []) {
       const collections = [{ name: "left", last: 0, rows: [], staged: { id, parts: 1 } }];
       const records = [{ type: "shelf", key: id, state: encodeValue({}, "state"), collections }];
-      await this.#objects.operate(shardId, "import", { records, replace: true });
+      await this.#objects.operate(shardId, "import", { records, replace: true, mode });
     }
   }
 
@@ -153,7 +156,10 @@ export class FeedReaders {
       state: encodeValue({ sum: rows.length, note: 0 }, "state"),
       collections: [left],
     };
-    if ((await operate(shardId, "import", { records: [record], replace: true })) === 0) return;
+    if (
+      (await operate(shardId, "import", { records: [record], replace: true, mode }))[0] === ImportRecordResult.Skipped
+    )
+      return;
     if (replaced === undefined) this.#lasting.push(`shelf ${key}`);
     if (isStaged) this.#count("staged import");
   }

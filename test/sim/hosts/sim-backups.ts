@@ -9,7 +9,6 @@ import type { BaseObjectMachine } from "../../../nodehost/objects/state/machine.
 import type { ObjectDefinition } from "../../../nodehost/objects.js";
 import type { Env } from "../../../shared/env/env.js";
 import { createShardOperationCaller } from "../../../shared/objects/operations.js";
-import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import { ObjectShards, snapshotOf } from "../../kit/object-shards.js";
 import type { SimObjects } from "./sim-objects.js";
 import { type Range, type SimRegistry, shardIn } from "./sim-registry.js";
@@ -59,7 +58,6 @@ export async function restore({ ranges, pins }: Backup, moduleOf: (env: Env) => 
   const copy = new ObjectShards([]);
   const shardIds = new Map(ranges.map(({ shardId }) => [shardId, shardId + COPY_OFFSET]));
   copy.definitions = moduleOf(copy.env);
-  copy.level = FEATURE_LEVEL_MAX;
   copy.shardOf = (key) => shardIn(ranges, key) + COPY_OFFSET;
   for (const [shardId, { chunks }] of pins) {
     const snapshot = await Readable.from(rewriteSnapshotForRestore(Readable.from(chunks), shardIds)).toArray();

@@ -9,6 +9,7 @@
  * - Each `done` has exactly one payment at a provider that deduplicates by id, even after a restore. A payment without a
  *   `done` is of an object that an import has replaced, and is listed as given up.
  */
+
 import assert from "node:assert/strict";
 import { isOpError } from "../../../nodehost/index.js";
 import type { BaseObjectMachine } from "../../../nodehost/objects/state/machine.js";
@@ -17,6 +18,7 @@ import { isAwaitingTypeVersion } from "../../../nodehost/objects/state/task-stor
 import { hasErrorReason } from "../../../shared/errors.js";
 import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import { encodeValue } from "../../../shared/objects/value.js";
+import { mode } from "../../kit/import-target.js";
 import type { Situation } from "./errand-history.js";
 import type { SimObjects } from "./sim-objects.js";
 import { type SimRegistry, shardIn } from "./sim-registry.js";
@@ -70,7 +72,7 @@ export class TillClients {
     await this.#objects.pause(this.#objects.cluster.world.random.int(1_000));
     const records = [{ type: "till", key, version: 1, state: encodeValue({ total: 0 }, "state") }];
     await this.#objects
-      .operate(shardIn(this.#registry.ranges, key), "import", { records, replace: true })
+      .operate(shardIn(this.#registry.ranges, key), "import", { records, replace: true, mode })
       .catch((error: unknown) => assert.ok(hasErrorReason(error, "wasSplit"), String(error)));
   }
 

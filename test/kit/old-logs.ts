@@ -1,0 +1,21 @@
+/**
+ * Logs of object shards below feature level 10, which no current code can write. old-logs.json has them as release 0.10
+ * wrote them in `ObjectShards`, with the object types of the tests that replay them. A recording never changes.
+ */
+import { readFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { dirname, join } from "node:path";
+import { brotliDecompressSync } from "node:zlib";
+
+/** The entries of one shard in hexadecimal, and the hash of the state that they gave in 0.10. */
+interface OldLog {
+  readonly entries: readonly string[];
+  readonly hash: string;
+}
+
+/** Returns the logs of the shards 1, 2 and so on. */
+export function oldLogsOf(name: string): readonly OldLog[] {
+  const root = dirname(createRequire(import.meta.url).resolve("drumline/package.json"));
+  const recordings = JSON.parse(readFileSync(join(root, "test/kit/old-logs.json"), "utf8"));
+  return JSON.parse(brotliDecompressSync(Buffer.from(recordings[name], "base64")).toString());
+}
