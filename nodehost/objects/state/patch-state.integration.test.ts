@@ -4,7 +4,6 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import * as valueModule from "../../../shared/objects/value.js";
-import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import { oldBuild } from "../../../test/compat/old-build.js";
 import { Command } from "../../../test/kit/drafts/program.js";
 import { fc } from "../../../test/kit/fast-check.js";
@@ -32,7 +31,7 @@ function changesOf(
 ): Uint8Array {
   const draft = new Draft(state, true);
   command(Object(draft.state));
-  return draft.changes(new ValueWriter(), "state", FEATURE_LEVEL_MAX) ?? Uint8Array.of(0);
+  return draft.changes(new ValueWriter()) ?? Uint8Array.of(0);
 }
 
 /** Returns true if the changes could be patched. */
