@@ -3,6 +3,7 @@
 import { resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { findTlsFiles } from "../../shared/config/tls-directory.js";
+import { findUnexpandedPath } from "../../shared/config/unexpanded.js";
 import type { Logger } from "../../shared/env/env.js";
 import type { ErrorHandler } from "../../shared/env/error-tracker.js";
 import { OpError } from "../../shared/errors.js";
@@ -184,6 +185,10 @@ export async function parseOpenDeploymentOptions(options: OpenDeploymentOptions)
     else problems.push(`${key} is ${shown(value)}, ${error.issues[0]?.message}`);
   }
   problems.push(...mismatchesOf(new Set(given)));
+  for (const key of ["data", "backupDir"] as const) {
+    const mistake = typeof options[key] === "string" ? findUnexpandedPath(options[key]) : undefined;
+    if (mistake !== undefined) problems.push(`${key} is ${shown(options[key])}, ${mistake}`);
+  }
   if (problems.length > 0) throw new OpError("DL_ERR_INVALID_CONFIG", problems.join("; "));
   const { tlsDir, host = SINGLE_PROCESS_DEFAULTS.host } = options;
   // Absolute paths, because the application may change its working directory.

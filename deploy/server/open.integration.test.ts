@@ -206,6 +206,7 @@ test("wrong options are all named, before anything is created", async () => {
   await refused({ ...good, objects: [Counter, undefined] }, /objects is \[counter, undefined\]/);
   await refused({ ...good, data: " " }, /data is " "/);
   await refused({ ...good, shards: 1_025, commandLimitMs: -1 }, /shards is 1025.*commandLimitMs is -1/);
+  await refused({ ...good, data: join(data, "$USER") }, /\$USER is not replaced/);
   await refused({ ...good, ports: "x" }, /ports is "x"/);
   await refused({ ...good, ports: 65_533 }, /at most 65532/);
   await refused({ ...good, tlsDir: "certs", backupKeep: 3 }, /tlsDir needs ports; backupKeep needs backupDir/);

@@ -3,6 +3,7 @@
  * values. An unknown field only causes a warning, because callers may pass an object that holds more than the options.
  */
 
+import { findUnexpandedNewPath } from "../../shared/config/unexpanded.js";
 import { describeMismatch, invalidConfig } from "../../shared/input/arguments.js";
 import { isUnixSocketAddress } from "../../shared/input/host-port.js";
 import {
@@ -107,6 +108,10 @@ export function checkNodeHostOptions(options: NodeHostOptions): void {
   }
   if (!isName(options.dataDir)) bad("dataDir", options.dataDir, "a directory");
   if (options.walDir !== undefined && !isName(options.walDir)) bad("walDir", options.walDir, "a directory");
+  for (const name of ["dataDir", "walDir"] as const) {
+    const mistake = findUnexpandedNewPath(options[name] ?? "");
+    if (mistake !== undefined) throw invalidConfig(`${name} is ${JSON.stringify(options[name])}, ${mistake}`);
+  }
   if (options.hostId !== undefined && !(isName(options.hostId) && isHostId(options.hostId))) {
     bad("hostId", options.hostId, "a UUID in lower case");
   }

@@ -17,6 +17,7 @@ test("a setting that would not do what its author wants is refused", () => {
     ["backupKeep: 3", /without backupDir/],
     ["balanceWindowLength: 2h", /without balanceWindow/],
     ["spareMasters: d:7400", /without masters/],
+    ["masters:", /masters in d.yaml, line 1 has no value/],
     ["data: $HOME/shop", /data is "\$HOME\/shop" .* \$HOME is not replaced/],
     ["data: ~ann/shop", /~ann is not replaced/],
     ["walDir: '%TEMP%/wal'", /%TEMP% is not replaced/],

@@ -246,6 +246,7 @@ export interface ConfigByProcessKind {
  * from an unset variable in a template, and must not silently turn the protection off.
  */
 export const NON_EMPTY_SETTINGS: ReadonlySet<string> = new Set([
+  "masters",
   "tlsDir",
   "tlsCert",
   "tlsKey",
