@@ -1,7 +1,7 @@
 FROM node:24-slim AS build
 WORKDIR /src
 COPY . .
-RUN npm run build && npm prune --omit=dev --ignore-scripts && rm -rf dist/test \
+RUN node deploy/container/remove-private.mjs deploy && npm run build && npm prune --omit=dev --ignore-scripts && rm -rf dist/test \
   && find dist deploy \( -name '*.test.*' -o -name '*.tsbuildinfo' \) -delete
 
 FROM node:24-slim AS runtime
@@ -27,9 +27,10 @@ ENTRYPOINT ["sh", "-c", "ulimit -c 0 && exec node /opt/drumline/deploy/drumline.
 FROM node:24-slim AS app-build
 WORKDIR /app
 COPY --from=project . .
+COPY deploy/container/remove-private.mjs /tmp/
 # Data, keys and passwords that lie in a project must not get into the image.
 RUN rm -rf data .data certs drumline.yaml .env .env.* .git \
-  && npm ci && npm run build --if-present && npm prune --omit=dev && rm -f .npmrc
+  && node /tmp/remove-private.mjs . && npm ci && npm run build --if-present && npm prune --omit=dev && rm -f .npmrc
 
 FROM runtime AS app
 ARG MODULE

@@ -75,6 +75,7 @@ async function writeProject(): Promise<string> {
   writeFileSync(join(project, "package.json"), JSON.stringify({ name: "shop", type: "module" }));
   writeFileSync(join(project, "src", "shop.js"), SHOP);
   for (const secret of [".env", "drumline.yaml", "certs/tls.key"]) writeFileSync(join(project, secret), "secret");
+  writeFileSync(join(project, "people"), `admin ann ${"a".repeat(32)}\n`);
   const { code, stderr } = await npm(["install", "--package-lock-only", await pack(project)], project);
   assert.equal(code, 0, stderr);
   return project;
