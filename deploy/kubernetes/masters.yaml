@@ -22,7 +22,7 @@ spec:
   selector:
     matchLabels: { app.kubernetes.io/name: drumline-master }
 ---
-# Health, metrics and dashboard have no login: only Prometheus and the node of a pod reach them.
+# Health and metrics have no login: only Prometheus and the node of a pod reach them.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -98,7 +98,6 @@ spec:
             # All addresses of the pod, whether it has IPv4, IPv6 or both.
             - { name: DRUMLINE_LISTEN_HOST, value: "::" }
             - { name: DRUMLINE_PORTS, value: "7400" }
-            - { name: DRUMLINE_HTTP_ADDRESS, value: "[::]:7402" }
           ports:
             - { name: raft, containerPort: 7400 }
             - { name: api, containerPort: 7401 }

@@ -32,7 +32,7 @@ spec:
   selector:
     matchLabels: { app.kubernetes.io/name: drumline-nodehost }
 ---
-# Health, metrics and dashboard have no login: only Prometheus and the node of a pod reach them.
+# Health and metrics have no login: only Prometheus and the node of a pod reach them.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -103,7 +103,10 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - name: NODE_NAME
               valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
-            - { name: DRUMLINE_LABELS, value: machine=$(NODE_NAME) }
+            # Kubernetes 1.35 and later copy this label from the node to the pod. An empty zone counts as none.
+            - name: ZONE
+              valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
+            - { name: DRUMLINE_LABELS, value: "machine=$(NODE_NAME),zone=$(ZONE)" }
             - { name: DRUMLINE_CONFIG, value: /etc/drumline/drumline.yaml }
             - { name: DRUMLINE_TLS_CA, value: /etc/drumline-tls/ca.crt }
             - { name: DRUMLINE_TLS_CERT, value: /etc/drumline-tls/tls.crt }
@@ -116,7 +119,6 @@ spec:
             - { name: DRUMLINE_LISTEN_HOST, value: "::" }
             - { name: DRUMLINE_PORTS, value: "7500" }
             - { name: DRUMLINE_OBJECTS_PORT, value: "8080" }
-            - { name: DRUMLINE_HTTP_ADDRESS, value: "[::]:7502" }
             # A host uses one core. To run more hosts, set DRUMLINE_INSTANCES to a number, and multiply the resources below
             # by it. Avoid "auto" without a CPU limit, because it then counts the cores of the whole node.
           ports:

@@ -264,8 +264,9 @@ function checkProcess(path: string, container: Container): void {
   });
   assert.ok(!filled.some(([, value]) => value.includes("missing")), path);
   valid(kind, path, Object.fromEntries(filled));
-  const bound = `${named.get("DRUMLINE_LISTEN_HOST")} ${named.get("DRUMLINE_HTTP_ADDRESS")}`;
-  assert.match(bound, /^:: \[::\]:\d+$/, `${path}: a pod may have only an IPv6 address`);
+  assert.equal(named.get("DRUMLINE_LISTEN_HOST"), "::", `${path}: a pod may have only an IPv6 address`);
+  assert.ok(!named.has("DRUMLINE_HTTP_ADDRESS"), `${path}: that would publish the dashboard`);
+  if (kind === "nodehost") assert.match(named.get("DRUMLINE_LABELS") ?? "", /\bzone=\$\(/, path);
 }
 
 test("the health check of a container uses /readyz of its process", async (t) => {

@@ -220,7 +220,12 @@ export class Pods {
     for (const [key, value] of envFrom.flatMap(({ secretRef }) => [...this.#read(`secret/${secretRef.name}`)])) {
       found.set(key, value);
     }
-    const fields: Record<string, string> = { "metadata.name": pod.name, "spec.nodeName": `node-${pod.name.at(-1)}` };
+    const fields: Record<string, string> = {
+      "metadata.name": pod.name,
+      "spec.nodeName": `node-${pod.name.at(-1)}`,
+      // As in a cluster that does not copy the label of the node.
+      "metadata.labels['topology.kubernetes.io/zone']": "",
+    };
     for (const { name, value, valueFrom: { fieldRef, secretKeyRef } = {} } of env) {
       const filled = value?.replace(/\$\((\w+)\)/g, (all, other: string) => found.get(other) ?? all);
       const secret = secretKeyRef && this.#read(`secret/${secretKeyRef.name}`).get(secretKeyRef.key);
