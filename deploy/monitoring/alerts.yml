@@ -237,7 +237,7 @@ groups:
         for: 2m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} has refused a change of its {{ $labels.files }}, and the previous ones stay in force"
+          summary: "{{ $labels.instance }} has refused a change of its {{ $labels.files }}, so new ones are not in use"
           runbook: "RUNBOOK.md#a-certificate-or-token-file-is-rejected"
       - alert: DrumlineDamageFound
         expr: max_over_time(drumline_replicas_damaged[1h]) > 0 or increase(drumline_snapshots_damaged_total[1h]) > 0
