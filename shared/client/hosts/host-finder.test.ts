@@ -122,3 +122,34 @@ test("after a restore the client moves with a warning, forgets the old shards, a
   assert.match(String(warnings.mock.calls.at(-1)?.arguments[0]), /moves to another deployment/);
   await eventually("the new deployment answers", () => shards.host(apiAddress).info(LONG_TIMEOUT));
 });
+
+test("after a move, neither a shard id nor a session of the old deployment reaches the shard that has the id now", async (t) => {
+  t.mock.method(process, "emitWarning", () => {});
+  const world = await CutHosts.open(t);
+  const registry = await world.registry();
+  const shards = new ShardClient(registry);
+  t.after(() => shards.close());
+  await world.hosts.startKv(3);
+  const session = await shards.withSession(SHARD, LONG_TIMEOUT);
+  const unread = shards.watch(SHARD, "x");
+  const { apiAddress } = world.outsider;
+  await Promise.all([world.outsider.close(), world.hosts.close()]);
+  const stranger = await Hosts.open(t, 1, { apiAddress, deploymentId: 9 });
+  await stranger.startKv(1);
+  await stranger.put(0, "a", "own");
+  await eventually("the client has moved", () => registry.highestFormerShardId > 0);
+  t.mock.method(registry, "addressesOf", () => [apiAddress]);
+  const later = new ShardClient(registry);
+  t.after(() => later.close());
+  const write = kvPut("a", "foreign");
+  const calls = [shards, later].flatMap((client) => [
+    () => client.propose(SHARD, write),
+    () => client.commit(SHARD, write),
+    () => client.read(SHARD, "x"),
+    () => client.watch(SHARD, "x").next(),
+    () => client.withSession(SHARD),
+  ]);
+  for (const call of [...calls, () => session.propose(write), () => unread.next()])
+    await assert.rejects(call, { code: "DL_ERR_DEPLOYMENT_MISMATCH" });
+  assert.equal(await stranger.get(0, "a"), "own");
+});

@@ -7,6 +7,9 @@
  * `keyspace`) writes are retried after unknown outcomes, too, because the shard recognizes a retry by its series id
  * (its number in the session), and applies it only once. Reads are retried after every failure, unless another host
  * would fail in the same way.
+ *
+ * Invariant: after the registry has moved to another deployment, a shard id that the application may have from the
+ * former deployment reaches no shard. Keyspaces and objects follow their names, so they get their ids from the new one.
  */
 
 import { Metadata } from "@grpc/grpc-js";
@@ -40,7 +43,7 @@ import {
   deploymentChangedError,
   RetryingCall,
 } from "./retrying-call.js";
-import { OpenedKeyspaces, type ShardKeyspace } from "./shard-keyspace.js";
+import { OpenedKeyspaces, type OpenedKeyspacesOptions, type ShardKeyspace } from "./shard-keyspace.js";
 import type { ShardRegistry } from "./shard-registry.js";
 import { mayRetryInSession, type SessionCalls, ShardSession } from "./shard-session.js";
 import { type EstablishedWatch, watchShard } from "./shard-watch.js";
@@ -86,6 +89,8 @@ export class ShardClient {
   readonly #unfollow: (() => void) | undefined;
   #ranking: HostRanking;
   #epoch = 0;
+  /** The application may have the shard ids up to this one from a former deployment. */
+  #highestFormerShardId: ShardId = 0;
   readonly #check = new OptionCheck("ShardClient");
   readonly #hosts: ClientViewOfHosts;
   readonly #objectShards: ObjectShardLocator = {
@@ -116,9 +121,8 @@ export class ShardClient {
     this.#access = Access.of(known);
     this.#hosts = this.#createHosts(clientEnvOf(this.#access));
     this.#ranking = new HostRanking(this.#hosts.env);
-    // A registry from an older version of this package has no `followDeployment`.
     this.#unfollow = isRegistry(route)
-      ? route.followDeployment?.((id, isMove) => this.#onDeployment(id, isMove))
+      ? route.followDeployment((id, isMove) => this.#onDeployment(id, isMove))
       : undefined;
   }
 
@@ -144,6 +148,10 @@ export class ShardClient {
    * to undefined if the app's `lookup` returned nothing.
    */
   read(shardId: ShardId, given: BytesInput, options?: ShardReadOptions): Promise<Uint8Array | undefined> {
+    return this.#refusalOf(shardId) ?? this.#read(shardId, given, options);
+  }
+
+  #read(shardId: ShardId, given: BytesInput, options?: ShardReadOptions): Promise<Uint8Array | undefined> {
     try {
       const query = copyInputBytes(given, "query");
       const { stale = false, maxAgeMs = 0, signal } = options ?? {};
@@ -201,9 +209,19 @@ export class ShardClient {
     given: BytesInput,
     options?: ClientCallOptions & { readonly from?: ReadFrom },
   ): AsyncGenerator<WatchedValue<Uint8Array | undefined>> {
+    return this.#watch(shardId, given, options, this.locate !== undefined);
+  }
+
+  /** `isByName` is true if a keyspace has just looked up the shard id, so that it belongs to the current deployment. */
+  #watch(
+    shardId: ShardId,
+    given: BytesInput,
+    options: (ClientCallOptions & { readonly from?: ReadFrom }) | undefined,
+    isByName: boolean,
+  ): AsyncGenerator<WatchedValue<Uint8Array | undefined>> {
     const query = copyInputBytes(given, "query");
     let watched = shardId;
-    let epoch: number | undefined;
+    const epoch = this.#epoch;
     const locate = (after: Index): ShardId => {
       // After its first value a watch must not move to another shard, which could have an older state. A split is the
       // exception, because a child shard continues its parent's history.
@@ -212,8 +230,9 @@ export class ShardClient {
       return watched;
     };
     const open = (after: Index): Promise<EstablishedWatch> => {
-      epoch ??= this.#epoch;
       if (epoch !== this.#epoch) return Promise.reject(deploymentChangedError());
+      const refusal = isByName ? undefined : this.#refusalOf(shardId);
+      if (refusal !== undefined) return refusal;
       return this.#try(this.isRetired?.(watched) === true ? locate(after) : watched, options, {
         names: WATCH_OPTIONS,
         method: this.locate === undefined ? this.#lookupOf(shardId) : decodeWatchQuery(query),
@@ -233,7 +252,7 @@ export class ShardClient {
 
   /** Opens a session, whose proposals are retried safely until they are answered. Close it after use. */
   withSession(shardId: ShardId, options?: ClientCallOptions): Promise<ShardSession> {
-    return ShardSession.open(this.#sessionCalls(shardId), options);
+    return this.#refusalOf(shardId) ?? ShardSession.open(this.#sessionCalls(shardId), options);
   }
 
   /**
@@ -248,7 +267,11 @@ export class ShardClient {
       throw new OpError("DL_ERR_INVALID_OPERATION", "only a ShardClient on a ShardRegistry can find a keyspace");
     }
     const sessionCalls = (shardId: ShardId): SessionCalls => this.#sessionCalls(shardId);
-    this.#keyspaces ??= new OpenedKeyspaces({ client: this, registry, env: this.#hosts.env, sessionCalls });
+    const client: OpenedKeyspacesOptions["client"] = {
+      read: (shardId, query, limit) => this.#read(shardId, query, limit),
+      watch: (shardId, query, limit) => this.#watch(shardId, query, limit, true),
+    };
+    this.#keyspaces ??= new OpenedKeyspaces({ client, registry, env: this.#hosts.env, sessionCalls });
     return await this.#keyspaces.open(name, options);
   }
 
@@ -304,15 +327,27 @@ export class ShardClient {
     this.#metadata.set(DEPLOYMENT_METADATA_KEY, String(deploymentId));
   }
 
+  /** Returns a promise that rejects if the shard id may be from a former deployment, and otherwise undefined. */
+  #refusalOf(shardId: ShardId): Promise<never> | undefined {
+    if (shardId > this.#highestFormerShardId || this.#highestFormerShardId === 0) return undefined;
+    const what = `the client has moved to another deployment, where the id ${shardId} may belong to another shard`;
+    const advice = "look the shard up by its name again, with a new ShardRegistry";
+    return Promise.reject(new OpError("DL_ERR_DEPLOYMENT_MISMATCH", `${what}: ${advice}`, { outcome: "rejected" }));
+  }
+
+  /** A session belongs to the deployment in which it was opened. */
   #sessionCalls(shardId: ShardId): SessionCalls {
+    const epoch = this.#epoch;
+    const send = <T>(limit: ClientCallOptions | undefined, attempt: AttemptPolicy<T>): Promise<T> =>
+      epoch === this.#epoch ? this.#try(shardId, limit, attempt) : Promise.reject(deploymentChangedError());
     return {
       open: (limit, again) =>
-        this.#try(shardId, limit, {
+        send(limit, {
           call: (host, ms, { parent }) => host.openSession(shardId, attemptOptions(ms, limit, parent)),
           again,
         }),
       propose: ({ session, command }, limit, again) =>
-        this.#try(shardId, limit, {
+        send(limit, {
           call: (host, ms, { parent }) =>
             host.sendProposal(shardId, command, { session, ...attemptOptions(ms, limit, parent) }),
           onAnswer: ({ leader }) => this.#learnLeader(shardId, leader),
@@ -320,7 +355,7 @@ export class ShardClient {
           again,
         }),
       close: (session, limit, again) =>
-        this.#try(shardId, limit, {
+        send(limit, {
           call: (host, ms, { parent }) => host.closeSession(session, attemptOptions(ms, limit, parent)),
           again,
         }),
@@ -374,6 +409,7 @@ export class ShardClient {
 
   #onDeployment(deploymentId: number, isMove: boolean): void {
     this.expectDeployment(deploymentId);
+    if (isRegistry(this.#route)) this.#highestFormerShardId = this.#route.highestFormerShardId;
     if (!isMove) {
       // The deployment id is known now, so open the call streams. A stream sends the id only once, when it opens, so a
       // stream that was opened earlier would lack the id.
@@ -418,7 +454,7 @@ export class ShardClient {
   ): Promise<Answer> {
     try {
       const bytes = inputToBytes(given, "command");
-      const rejection = this.#rejectionOf(shardId, options);
+      const rejection = this.#refusalOf(shardId) ?? this.#rejectionOf(shardId, options);
       if (rejection !== undefined) return rejection;
       // The command is sent later, and the caller may reuse its buffer meanwhile.
       const command = bytes === given ? Buffer.from(bytes) : bytes;
@@ -500,9 +536,7 @@ export class ShardClient {
   }
 
   #registered(registry: ShardRegistry, shardId: ShardId): readonly HostClient[] {
-    // A registry from an older version of this package has no `changes` counter. The default NaN never equals
-    // `#knownAt`, so with such a registry the cache is cleared on every call.
-    const { changes = Number.NaN } = registry;
+    const { changes } = registry;
     if (changes !== this.#knownAt) this.#known.clear();
     this.#knownAt = changes;
     let hosts = this.#known.get(shardId);

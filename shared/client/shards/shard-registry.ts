@@ -63,6 +63,8 @@ export class ShardRegistry {
    */
   #timeOffsetMs: number;
   #lastError: OpError;
+  #highestShardId: ShardId = 0;
+  #highestFormerShardId: ShardId = 0;
   readonly #check = new OptionCheck("ShardRegistry");
 
   private constructor(addresses: readonly string[], access: ClientAccess | Access) {
@@ -77,7 +79,10 @@ export class ShardRegistry {
         this.#lastError = error;
       },
       onDeployment: (deploymentId, isMove) => {
-        if (isMove) this.#table.clear();
+        if (isMove) {
+          this.#highestFormerShardId = this.#highestShardId;
+          this.#table.clear();
+        }
         for (const listener of this.#listeners) listener(deploymentId, isMove);
       },
       warn: (text) => process.emitWarning(text, "DrumlineWarning"),
@@ -196,6 +201,14 @@ export class ShardRegistry {
   /** The time of the hosts in milliseconds since 1970, whatever the clock of this machine shows. @internal */
   time(): number {
     return Math.round(this.#env.now() + this.#timeOffsetMs);
+  }
+
+  /**
+   * The highest shard id that this registry has listed before it moved to the current deployment, or 0 if it has not
+   * moved. @internal
+   */
+  get highestFormerShardId(): ShardId {
+    return this.#highestFormerShardId;
   }
 
   /** A counter that increases with each change of a host or shard. @internal */
@@ -321,6 +334,7 @@ export class ShardRegistry {
         hasAnswered = true;
         connection.liveness.onHeard();
         this.#table.apply(change);
+        for (const { shardId } of change.shards) this.#highestShardId = Math.max(this.#highestShardId, shardId);
         if (change.timeMs) {
           // The longer a message is delayed, the smaller the offset that it yields. In a frozen process, the delay can
           // be hours. So keep the largest offset, which gives the best estimate of the hosts' time.
