@@ -58,11 +58,11 @@ function replyOf({ id, directory, progress, outcome }: BackupRun) {
 }
 
 /** Handles the admin call that makes a backup and streams it to the caller, without storing it on the master. */
-export async function* downloadBackup(context: AdminContext, mastersOnly: boolean, signal: AbortSignal) {
+export async function* downloadBackup(context: AdminContext, mastersOnly: boolean, signal: AbortSignal, stale = false) {
   const { env, master } = context;
   let operation: BackupRun | undefined;
   const parts = producerToIterable<BackupDownloadPart>((send) => {
-    operation = master.backups.begin(mastersOnly, () => createDownloadTarget(env, send, signal));
+    operation = master.backups.begin(mastersOnly, () => createDownloadTarget(env, send, signal), stale);
     return operation.ended;
   });
   for await (const part of parts) yield { ...part, id: operation?.id ?? "", ...operation?.progress };

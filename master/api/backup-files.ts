@@ -8,12 +8,19 @@
  */
 import * as path from "node:path";
 import { EXPORT_DESCRIPTION_FILE, EXPORT_SNAPSHOT_FILE } from "../../nodehost/backups.js";
+import { createRealEnv } from "../../shared/env/real-env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { LIMITS } from "../../shared/limits.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
-import { BACKUP_STARTED_FILE_NAME, isBackupName, listStoredBackups, MANIFEST_FILE_NAME } from "../backup/index.js";
+import {
+  BACKUP_STARTED_FILE_NAME,
+  isBackupName,
+  isIrreplaceableBackup,
+  listStoredBackups,
+  MANIFEST_FILE_NAME,
+} from "../backup/index.js";
 import type { Master } from "../loop/index.js";
 import type { PeerAnswer } from "../members/index.js";
 
@@ -96,6 +103,9 @@ export async function removeOwnBackup(master: Master, backupDir: string | undefi
   if (backupDir === undefined) throw invalidArgument(`master ${master.replicaId} has no backupDir`);
   if (!isBackupName(id)) throw invalidArgument(`id is ${JSON.stringify(id.slice(0, 50))}, expected the id of a backup`);
   const directory = path.join(baseOf(master, backupDir), id);
+  if (await isIrreplaceableBackup(createRealEnv(), directory, master.store.view())) {
+    throw new OpError("DL_ERR_REJECTED", `${directory} is of another deployment or of an earlier keyspace, and stays`);
+  }
   await createRealFiles()
     .remove(directory)
     .catch((error: unknown) => {

@@ -57,16 +57,7 @@ test("objects are saved at one moment; a broken hold fails the backup, which rem
   assert.match(events.find(({ kind }) => kind === "backup.failed")?.text ?? "", /not at the same time/);
 });
 
-async function useLevel2(t: TestContext, d: Deployment): Promise<void> {
-  const { loop } = d.masters.get(await d.leaderId())?.master ?? assert.fail();
-  const view = loop.view.bind(loop);
-  t.mock.method(loop, "view", () => {
-    const real = view();
-    return real && { ...real, db: Object.create(real.db, { featureLevel: { value: 2 } }) };
-  });
-}
-
-test("hosts need no access to the directory at any feature level, and failed backups do not pile up", async (t) => {
+test("hosts need no access to the directory, and failed backups do not pile up", async (t) => {
   const b = await BackedUp.open(t, { hosts: 2, shards: 2 });
   // Both hosts run on one machine, which has a disk of its own.
   const theirDisk = b.d.pathOf("their disk");
@@ -86,27 +77,15 @@ test("hosts need no access to the directory at any feature level, and failed bac
   assert.deepEqual(await readdir(whole.directory), ["backup.json", "shard-0", "shard-1", "shard-2"]);
   await b.ok("backup", "verify", whole.directory);
 
-  await useLevel2(t, b.d);
-  assert.deepEqual([(await backUp()).failed, existsSync(theirDisk)], [0, false]);
   for (const host of b.hosts) {
-    t.mock.method(host, "streamExport", () => {
+    const stream = (): never => {
       throw new OpError("DL_ERR_STORAGE_FAILED");
-    });
+    };
+    t.mock.method(host, "pinState", async () => ({ index: 1, stream, close: async () => {} }));
   }
   const first = await backUp();
   assert.equal(first.failed, 2);
   assert.deepEqual((await backUp()).pruned, [first.id], "failed backups do not pile up");
-});
-
-test("below feature level 3 a backup succeeds, and warns of the messages", async (t) => {
-  const { d, host, backUp } = await open(t);
-  await useLevel2(t, d);
-  const calls = t.mock.method(host.objects ?? assert.fail(), "call", () =>
-    Promise.reject(new OpError("DL_ERR_INTERNAL")),
-  );
-  const backup = await backUp();
-  assert.deepEqual([backup.failed, calls.mock.callCount(), await consistentIn(backup)], [0, 0, []]);
-  assert.match(backup.warnings.join(), /keyspace main .* version 0\.3 .* may lose messages/);
 });
 
 test("a keyspace of an app without objects needs no hold, also on a host that serves no objects", async (t) => {

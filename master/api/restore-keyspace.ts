@@ -14,7 +14,6 @@ import type { ReplicaSettings } from "../../shared/types/control.js";
 import {
   areValidRangeStarts,
   buildRestoreMarkerKey,
-  checkCommandFeatureLevel,
   describeDefaultKeyspaceOnCreate,
   isShardOfUnfinishedRestore,
   KEYSPACE_SHARDS_MAX,
@@ -50,6 +49,8 @@ interface CopyRequest extends AuditFields, ShardDefaults {
   /** The first hash slot of each shard. Given instead of `shards` if the slot ranges have unequal sizes. */
   readonly firstSlots: readonly number[];
   readonly isKeyspace: boolean;
+  /** The new shards get ids above this one. */
+  readonly aboveShardId?: number;
   readonly finish: boolean;
   readonly dryRun: boolean;
 }
@@ -57,8 +58,7 @@ interface CopyRequest extends AuditFields, ShardDefaults {
 /**
  * Starts, continues or finishes a restore into a new keyspace or shard, and returns its progress. The name must be free
  * or belong to the same unfinished restore. Otherwise the call rejects with DL_ERR_KEYSPACE_EXISTS or
- * DL_ERR_SHARD_EXISTS. It can also reject with DL_ERR_INVALID_ARGUMENT, DL_ERR_APP_UNKNOWN, DL_ERR_NOT_PLACEABLE or
- * DL_ERR_VERSION.
+ * DL_ERR_SHARD_EXISTS. It can also reject with DL_ERR_INVALID_ARGUMENT, DL_ERR_APP_UNKNOWN or DL_ERR_NOT_PLACEABLE.
  */
 export async function restoreAsNewKeyspaceOrShard(
   context: AdminContext,
@@ -67,12 +67,11 @@ export async function restoreAsNewKeyspaceOrShard(
   r: CopyRequest,
 ) {
   const { env, master, view } = context;
-  const { name, source, isKeyspace, app, voters, nonVotings, witnesses, placement, region } = r;
+  const { name, source, isKeyspace, app, voters, nonVotings, witnesses, placement, region, aboveShardId = 0 } = r;
   const spec = { name, app, voters, nonVotings, witnesses, placement, settings, region };
-  checkCommandFeatureLevel(view.db, "createCopy");
   checkName(name);
   checkShardSpec(spec);
-  const { count, bounds } = rangesOf(view.db, r);
+  const { count, bounds } = rangesOf(r);
   if (source === "" || source.length > SOURCE_MAX) throw invalidArgument(`source needs 1 to ${SOURCE_MAX} characters`);
   const reason = formatAuditReason(r);
   const atMs = env.wallClockMs();
@@ -85,6 +84,8 @@ export async function restoreAsNewKeyspaceOrShard(
     : [];
   if (r.dryRun) return { shards: [], finished: false };
   if (isLost) await master.store.commit(discardOf(known, r, atMs));
+  if (isNew && aboveShardId >= view.db.nextShardId)
+    await master.store.commit({ kind: "adoptShards", entries: [], highestShardId: aboveShardId, atMs });
   if (isNew) await master.store.commit({ kind: "createCopy", spec, places, isKeyspace, source, ...bounds, atMs });
   const db = master.store.view();
   const shards = shardsNamed(db, r).map((shard) => shown(db, leading, shard));
@@ -97,14 +98,13 @@ export async function restoreAsNewKeyspaceOrShard(
   return { shards, finished };
 }
 
-function rangesOf(db: MasterStateView, { shards, firstSlots, isKeyspace }: CopyRequest) {
+function rangesOf({ shards, firstSlots, isKeyspace }: CopyRequest) {
   const count = firstSlots.length || shards;
   if (count < 1 || count > KEYSPACE_SHARDS_MAX)
     throw invalidArgument(`shards is ${count}, expected 1 to ${KEYSPACE_SHARDS_MAX}`);
   if (firstSlots.length === 0) return { count, bounds: {} };
   if (shards !== 0 || !isKeyspace || !areValidRangeStarts(firstSlots))
     throw invalidArgument("a keyspace's first slots must ascend from 0, and cannot be combined with a shard count");
-  checkCommandFeatureLevel(db, "beginSplit");
   return { count, bounds: { firstSlots } };
 }
 

@@ -12,7 +12,7 @@ import { invalidArgument } from "../../shared/input/arguments.js";
 import { REPEATED_EFFECT_IDS_WARNING } from "../../shared/objects/message.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { checkNotSplitSinceBackup, readManifest } from "../backup/index.js";
-import { checkCommandFeatureLevel, findSplitThatRetiredShard, type MasterStateView } from "../db/index.js";
+import { findSplitThatRetiredShard, type MasterStateView } from "../db/index.js";
 import { EXPORT_DIRECTORY_PATTERN, type Plan, planRestore, type RestorePlan } from "../plan/index.js";
 import { appHoldsObjects } from "../views/object-apps.js";
 import { probeSilentMemberHosts } from "./ask-silent.js";
@@ -53,8 +53,7 @@ export async function restoreShards(context: AdminContext, plan: Plan, request: 
   const { env, master } = context;
   const { directory, shardIds, dryRun } = request;
   const isUploaded = directory === "";
-  if (isUploaded) checkCommandFeatureLevel(context.view.db, "createCopy");
-  else if (!EXPORT_DIRECTORY_PATTERN.test(path.join(directory, "shard-1"))) {
+  if (!isUploaded && !EXPORT_DIRECTORY_PATTERN.test(path.join(directory, "shard-1"))) {
     throw invalidArgument(
       `directory is ${JSON.stringify(directory.slice(0, 300))}, expected an absolute path without spaces`,
     );

@@ -2,11 +2,12 @@
 
 import { decodeValue, type ObjectCall } from "../../nodehost/objects.js";
 import { ExportClient } from "../../shared/client/hosts/export-client.js";
+import { EXPORT_READ_MS } from "../../shared/client/hosts/unconfirmed-export.js";
 import { type ClientAccess, HostClient } from "../../shared/client/index.js";
 import type { Timers } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { createShardOperationCaller, encodeShardOperationCall } from "../../shared/objects/operations.js";
-import type { HostId, Index, ShardId } from "../../shared/types/ids.js";
+import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
 import type { ConsistentCutCalls, PinnedShardState } from "./keyspace-cut.js";
@@ -50,11 +51,25 @@ export class BackupHosts {
 
   /**
    * Returns a source that exports the shard's current state, as of the moment when the export starts. It uses no host
-   * in `avoided`. Throws if no replica runs.
+   * in `avoided`. Throws if no replica runs. The export fails unless it has all acknowledged writes.
    */
   present(shardId: ShardId, avoided: readonly HostId[]): ExportSource {
-    const { hostId, exports } = this.#choose(shardId, 0, avoided);
-    return { hostId, stream: () => this.#stream(exports, shardId, 0) };
+    const { hostId, client, exports } = this.#choose(shardId, 0, avoided);
+    const limit = { timeoutMs: EXPORT_READ_MS, signal: this.#signal };
+    const stream = () => this.#stream(exports, { shardId });
+    return {
+      hostId,
+      async *stream() {
+        await client.catchUpForExport(shardId, limit);
+        yield* stream();
+      },
+    };
+  }
+
+  /** Returns a source that exports whatever the most advanced running replica has, even without a quorum. */
+  stale(shardId: ShardId): ExportSource {
+    const { hostId, exports } = this.#choose(shardId, 0);
+    return { hostId, stream: () => this.#stream(exports, { shardId, stale: true }) };
   }
 
   /**
@@ -73,7 +88,7 @@ export class BackupHosts {
    * Streams an export from a host. Aborts if the backup is aborted, or if the host sends nothing for `EXPORT_MS`,
    * because a stalled export would block all other backups.
    */
-  async *#stream(exports: ExportClient, shardId: ShardId, pinnedIndex: Index) {
+  async *#stream(exports: ExportClient, request: Parameters<ExportClient["stream"]>[0]) {
     this.#signal.throwIfAborted();
     const silent = new AbortController();
     const watch = () => this.#timers.after(EXPORT_MS, () => silent.abort());
@@ -81,7 +96,7 @@ export class BackupHosts {
     this.#signal.addEventListener("abort", leave);
     let timer = watch();
     try {
-      for await (const part of exports.stream(shardId, pinnedIndex, silent.signal)) {
+      for await (const part of exports.stream(request, silent.signal)) {
         timer.cancel();
         yield part;
         timer = watch();
@@ -127,7 +142,7 @@ export class BackupHosts {
       pin: async (shardId, attempt) => {
         const { hostId, client, exports } = this.#choose(shardId, attempt);
         const { index, close } = await client.pinState(shardId, limit);
-        return { hostId, stream: () => this.#stream(exports, shardId, index), close };
+        return { hostId, stream: () => this.#stream(exports, { shardId, pinnedIndex: index }), close };
       },
     };
   }

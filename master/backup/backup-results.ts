@@ -1,12 +1,12 @@
 /**
  * Records in shard 0 the results of full backups, which cover all shards (master/db/state/backups.ts).
  *
- * Shard 0 may be unable to accept a result, because the feature level is below 4 or there is no quorum. Invariant: in
+ * Shard 0 may be unable to accept a result, because there is no quorum. Invariant: in
  * that case, this master still includes the result in its own history, and proposes the result again.
  */
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
-import { applyBackupCommand, type BackupHistory, type BackupRecord, isFeatureEnabled } from "../db/index.js";
+import { applyBackupCommand, type BackupHistory, type BackupRecord } from "../db/index.js";
 import type { MasterStore } from "../members/index.js";
 
 /** Records the results of full backups in shard 0, and keeps those that shard 0 has not accepted yet. */
@@ -28,9 +28,8 @@ export class BackupResults {
     return this.#pending.reduce(apply, this.#store.view().backups);
   }
 
-  /** True if there are pending results, and the feature level allows shard 0 to store them. */
   get hasPending(): boolean {
-    return this.#pending.length > 0 && isFeatureEnabled(this.#store, "recordBackup");
+    return this.#pending.length > 0;
   }
 
   /** Resolves when shard 0 has stored the record, or when this attempt to store the record has failed. */
@@ -45,7 +44,7 @@ export class BackupResults {
   propose(): Promise<void> {
     this.#proposing = this.#proposing.then(async () => {
       try {
-        for (const backup of this.hasPending ? this.#pending : []) {
+        for (const backup of this.#pending) {
           await this.#store.commit({ kind: "recordBackup", backup });
           this.#pending = this.#pending.filter((one) => one !== backup);
         }

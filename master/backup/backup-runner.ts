@@ -15,6 +15,7 @@ import type { MasterMemberStatus, MasterPeers } from "../members/index.js";
 import type { PlanView } from "../plan/index.js";
 import { type BackupContext, type BackupOptions, type BackupResult, runBackup } from "./backup.js";
 import { BackupHosts } from "./backup-hosts.js";
+import { isIrreplaceableBackup } from "./backup-origin.js";
 import { BackupResults } from "./backup-results.js";
 import { backupNameAt, isBackupName, type PrunableBackup } from "./backup-runs.js";
 import { type BackupTarget, createDirectoryTarget } from "./backup-targets.js";
@@ -98,14 +99,15 @@ export class BackupRunner {
     const { env, store, peers } = this.#parts;
     const base = path.join(directory, String(store.host.identity.deploymentId));
     const elsewhere = isBackupDir === true && !mastersOnly ? () => runsElsewhere(peers, env.logger) : undefined;
-    return this.begin(mastersOnly, (id) => createDirectoryTarget(env, base, { id, keep, elsewhere }));
+    const isExempt = (stored: string): Promise<boolean> => isIrreplaceableBackup(env, stored, store.view());
+    return this.begin(mastersOnly, (id) => createDirectoryTarget(env, base, { id, keep, elsewhere, isExempt }));
   }
 
   /**
    * Starts a backup. `targetOf` creates the backup's destination from the backup's id. Throws DL_ERR_NOT_LEADER or
    * DL_ERR_SYSTEM_BUSY.
    */
-  begin(mastersOnly: boolean, targetOf: (id: string) => BackupTarget): BackupRun {
+  begin(mastersOnly: boolean, targetOf: (id: string) => BackupTarget, stale = false): BackupRun {
     const context = this.#context();
     const { running } = this;
     if (running !== undefined)
@@ -131,7 +133,7 @@ export class BackupRunner {
       if ("error" in outcome) throw outcome.error;
       return outcome.result;
     };
-    const ended = runBackup(context, { id, mastersOnly, target, progress, onMastersSaved }).then(
+    const ended = runBackup(context, { id, mastersOnly, stale, target, progress, onMastersSaved }).then(
       (result) => end({ result }),
       (error: unknown) => end({ error }),
     );

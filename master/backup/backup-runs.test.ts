@@ -4,6 +4,7 @@ import { mkdir, mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { createRealEnv } from "../../shared/env/real-env.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { fc } from "../../test/kit/fast-check.js";
 import {
@@ -14,6 +15,7 @@ import {
   pruneOldBackups,
   writeBackupStartedFile,
 } from "./backup-runs.js";
+import { createDirectoryTarget } from "./backup-targets.js";
 
 const manifest = (shardIds: number[], more: object): string =>
   JSON.stringify({ version: 1, failed: 0, entries: shardIds.map((shardId) => ({ shardId })), ...more });
@@ -86,6 +88,30 @@ test("a failed backup removes incomplete ones beyond the number to keep, but no 
   for (const worse of ["without1", "inconsistent"] as const) {
     assert.deepEqual(await left(t, ["failed", "failed", worse, worse], 1), ["1 failed", `3 ${worse}`]);
   }
+});
+
+test("a failed backup beyond the number to keep retains only its exports of shards that were deleted since", async (t) => {
+  const base = await mkdtemp(join(tmpdir(), "drumline-runs-"));
+  t.after(() => rm(base, { recursive: true }));
+  const runs = [
+    [0, 1, 2],
+    [0, 1],
+  ];
+  for (const [i, shardIds] of runs.entries()) {
+    for (const shardId of shardIds) await mkdir(join(base, backupNameAt(i), `shard-${shardId}`), { recursive: true });
+    await writeFile(join(base, backupNameAt(i), "backup.json"), manifest([...shardIds, 9], { failed: 1 }));
+  }
+  await pruneIncompleteBackups(createRealFiles(), base, { name: backupNameAt(1), mastersOnly: false, keep: 1 });
+  assert.deepEqual(await readdir(join(base, backupNameAt(0))), ["backup.json", "shard-0", "shard-2"]);
+});
+
+test("a new backup removes surplus interrupted ones before it exports anything", async (t) => {
+  const base = await mkdtemp(join(tmpdir(), "drumline-runs-"));
+  t.after(() => rm(base, { recursive: true }));
+  for (const i of [0, 1, 2]) await mkdir(join(base, backupNameAt(i), "shard-1"), { recursive: true });
+  const target = createDirectoryTarget(createRealEnv(), base, { id: backupNameAt(3), keep: 1 });
+  await target.begin({ shards: 2, mastersOnly: false });
+  assert.deepEqual(await readdir(base), [backupNameAt(2), backupNameAt(3)]);
 });
 
 test("an interrupted backup says how many shards it should have, if it knows", async (t) => {

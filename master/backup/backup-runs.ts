@@ -6,6 +6,7 @@
  * - A backup that contains only shard 0 never takes the place of a backup that has other shards.
  * - An incomplete backup never takes the place of a complete backup.
  * - Incomplete backups take the place of an older incomplete backup only if newer backups contain all of its shards.
+ * - No backup takes the place of a backup of another deployment, or of an earlier keyspace (backup-origin.ts).
  */
 import * as path from "node:path";
 import { type Files, readWholeFile } from "../../shared/files/port.js";
@@ -42,6 +43,8 @@ export interface BackupManifest {
    * none.
    */
   readonly retired?: readonly ShardId[];
+  /** What tells this deployment and its keyspaces from others (backup-origin.ts), for scripts that prune copies. */
+  readonly origin?: readonly string[];
 }
 
 /** The contents of a backup's manifest, normalized across all versions of the manifest format. */
@@ -89,6 +92,21 @@ export function writeManifest(files: Files, directory: string, manifest: BackupM
 export async function writeManifestText(files: Files, directory: string, text: string): Promise<void> {
   await writeText(files, directory, MANIFEST_FILE_NAME, text);
   await files.remove(path.join(directory, BACKUP_STARTED_FILE_NAME));
+}
+
+/**
+ * Removes the exports for which no entry is `checked`. Such an export belongs to a deleted shard, or is left from an
+ * earlier attempt to export its keyspace, and may be inconsistent with the exports of the other shards.
+ */
+export async function removeUncheckedExports(
+  files: Files,
+  directory: string,
+  entries: readonly BackupEntry[],
+): Promise<void> {
+  const kept = new Set(entries.flatMap(({ shardId, checked }) => (checked ? shardExportDirectoryName(shardId) : [])));
+  for (const name of await files.list(directory)) {
+    if (/^shard-\d+$/.test(name) && !kept.has(name)) await files.remove(path.join(directory, name));
+  }
 }
 
 /** What a backup is about to save. The count of `shards` includes shard 0. */
@@ -225,6 +243,8 @@ export interface BackupPruneOptions {
   readonly mastersOnly: boolean;
   /** Number of backups of the same kind (full, or masters only) to keep, including this backup. */
   readonly keep: number;
+  /** True for the directory of a backup that is neither counted nor removed. */
+  readonly isExempt?: ((directory: string) => Promise<boolean>) | undefined;
 }
 
 /**
@@ -261,7 +281,7 @@ export async function pruneOldBackups(
   made: BackupPruneOptions,
   elsewhere: readonly PrunableBackup[] = [],
 ): Promise<string[]> {
-  const all = [...(await runsIn(files, base)), ...elsewhere];
+  const all = [...(await runsIn(files, base, made)), ...elsewhere];
   const names = [...new Set(all.map(({ name }) => name))].filter((name) => name !== made.name);
   const pruned: string[] = [];
   let kept = 1;
@@ -279,10 +299,13 @@ export async function pruneOldBackups(
 /**
  * Applies retention after a failed backup. Removes the incomplete backups beyond the number to keep, so that a lasting
  * failure does not fill the disk. As an exception, a backup stays if it has the newest export of some shard, or the
- * newest error-free export of some shard.
+ * newest error-free export of some shard. If all those shards have been deleted since, only their exports stay, with
+ * shard 0. Otherwise each deletion of a shard could retain a whole backup.
  */
 export async function pruneIncompleteBackups(files: Files, base: string, made: BackupPruneOptions): Promise<string[]> {
-  const runs = (await runsIn(files, base)).reverse();
+  const runs = (await runsIn(files, base, made)).reverse();
+  const current = made.mastersOnly ? undefined : await readManifest(files, path.join(base, made.name));
+  const existing = current && new Set(current.shardIds.map(shardExportDirectoryName));
   const newestFirst = [
     ...runs.filter(({ name }) => name === made.name),
     ...runs.filter(({ name }) => name !== made.name),
@@ -292,11 +315,17 @@ export async function pruneIncompleteBackups(files: Files, base: string, made: B
   let kept = 0;
   for (const run of newestFirst) {
     const isCounted = !run.complete && run.mastersOnly === made.mastersOnly;
-    const isReplaced = run.present.every((name) => present.has(name)) && run.intact.every((name) => intact.has(name));
-    if (isCounted && isReplaced && kept >= made.keep) {
+    const saved = new Set(run.intact);
+    const last = run.present.filter((name) => !present.has(name) || (saved.has(name) && !intact.has(name)));
+    const isSurplus = isCounted && kept >= made.keep;
+    if (isSurplus && last.length === 0) {
       await run.remove();
       pruned.push(run.name);
       continue;
+    }
+    if (isSurplus && last.every((name) => existing?.has(name) === false)) {
+      const replaced = run.present.filter((name) => name !== "shard-0" && !last.includes(name));
+      for (const name of replaced) await files.remove(path.join(base, run.name, name));
     }
     if (isCounted) kept += 1;
     for (const name of run.present) present.add(name);
@@ -310,10 +339,11 @@ export async function pruneIncompleteBackups(files: Files, base: string, made: B
  * - `present`: the exports that exist in the backup's directory.
  * - `intact`: the exports that exist, and that the manifest lists without an error.
  */
-async function runsIn(files: Files, base: string) {
+async function runsIn(files: Files, base: string, made: BackupPruneOptions) {
   const runs: (PrunableBackup & { readonly present: readonly string[]; readonly intact: readonly string[] })[] = [];
   for (const name of (await files.list(base)).filter(isBackupName)) {
     const directory = path.join(base, name);
+    if (name !== made.name && (await made.isExempt?.(directory)) === true) continue;
     const manifest = await readManifest(files, directory);
     const names = new Set(await files.list(directory).catch(() => []));
     const present = [...names].filter((one) => /^shard-\d+$/.test(one));

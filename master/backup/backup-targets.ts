@@ -10,11 +10,13 @@ import { type Index, MASTER_SHARD_ID, type ShardId } from "../../shared/types/id
 import type { ExportSource } from "./backup-hosts.js";
 import {
   type BackupManifest,
+  type BackupPruneOptions,
   type BackupStartInfo,
   formatManifest,
   type PrunableBackup,
   pruneIncompleteBackups,
   pruneOldBackups,
+  removeUncheckedExports,
   shardExportDirectoryName,
   writeBackupStartedFile,
   writeManifest,
@@ -42,6 +44,7 @@ export interface DirectoryTargetOptions {
   readonly keep: number;
   /** Lists the backups on other masters that count towards `keep`. */
   readonly elsewhere?: (() => Promise<readonly PrunableBackup[]>) | undefined;
+  readonly isExempt?: BackupPruneOptions["isExempt"];
 }
 
 /**
@@ -51,14 +54,22 @@ export interface DirectoryTargetOptions {
 export function createDirectoryTarget(
   env: Env,
   base: string,
-  { id, keep, elsewhere }: DirectoryTargetOptions,
+  { id, keep, elsewhere, isExempt }: DirectoryTargetOptions,
 ): BackupTarget {
   const files = createRealFiles();
   const directory = path.join(base, id);
+  const prunes = Number.isFinite(keep);
   return {
     directory,
     atOnce: 4,
     async begin(plan) {
+      // Prune before the first export too, because backups that are interrupted never reach `finish`.
+      if (prunes && (await files.exists(base))) {
+        const made = { name: id, mastersOnly: plan.mastersOnly, keep, isExempt };
+        await pruneIncompleteBackups(files, base, made).catch((error: unknown) => {
+          env.logger.warn({ directory: base, error: errorText(error) }, "cannot remove old incomplete backups");
+        });
+      }
       try {
         await files.makeDirectory(directory);
         await writeBackupStartedFile(files, directory, plan);
@@ -81,15 +92,17 @@ export function createDirectoryTarget(
       }
     },
     async finish(manifest) {
-      const made = { name: id, mastersOnly: manifest.mastersOnly, keep };
+      const made = { name: id, mastersOnly: manifest.mastersOnly, keep, isExempt };
+      await removeUncheckedExports(files, directory, manifest.entries);
       await writeManifest(files, directory, manifest).catch(async (error: unknown) => {
         // The disk may be full of earlier failed backups. Remove those, so that the next backup has space, and then
         // report the error.
         await pruneIncompleteBackups(files, base, made);
         throw error;
       });
+      if (!prunes) return [];
       if (manifest.failed > 0) return await pruneIncompleteBackups(files, base, made);
-      return await pruneOldBackups(files, base, made, Number.isFinite(keep) ? await elsewhere?.() : []);
+      return await pruneOldBackups(files, base, made, await elsewhere?.());
     },
     checkWanted() {},
   };

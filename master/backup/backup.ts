@@ -8,24 +8,28 @@
  *                                     /started.json          the expected number of shards; kept until the backup ends
  *                                     /backup.json           written last: contents and failures
  *
- * Invariants: the exports of a keyspace that counts as consistent all come from one cut. A backup that overlaps a split
- * counts as failed (backup-splits.ts).
+ * Invariants:
+ * - An export without an error has every write that was acknowledged before the backup began.
+ * - The exports of a keyspace that counts as consistent all come from one cut.
+ * - A backup that overlaps a split counts as failed (backup-splits.ts).
+ * - The manifest decides which shards belong to the backup. The export of shard 0 may also list shards that were deleted
+ *   during the backup.
  */
 import type { ClientAccess } from "../../shared/client/index.js";
 import { type Env, pause } from "../../shared/env/env.js";
 import { errorText, isOpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { pluralize } from "../../shared/text/count.js";
-import { REQUIRED_FEATURE_LEVELS, shardSupports, versionOfLevel } from "../../shared/types/features.js";
 import { type HostId, type Index, MASTER_SHARD_ID, type ShardId } from "../../shared/types/ids.js";
 import { findSplitThatRetiredShard, isShardOfUnfinishedRestore, type MasterStateView } from "../db/index.js";
 import type { MasterStore } from "../members/index.js";
 import type { PlanView } from "../plan/index.js";
-import { BackupHosts, type ExportSource, type PinnedExportSource } from "./backup-hosts.js";
+import { BackupHosts, type ExportSource } from "./backup-hosts.js";
+import { originOf } from "./backup-origin.js";
 import type { BackupEntry } from "./backup-runs.js";
 import { markFailedIfSplitOverlapped, splitsInProgressBetween, waitForOpenSplits } from "./backup-splits.js";
 import type { BackupTarget } from "./backup-targets.js";
-import { type ConsistentCutResult, pinConsistentCut } from "./keyspace-cut.js";
+import { pinConsistentCut } from "./keyspace-cut.js";
 import { keyspacesWithCrossShardMessages, type MessagingKeyspace } from "./linked-keyspaces.js";
 
 export interface BackupOptions {
@@ -67,6 +71,8 @@ export interface BackupContext {
 export interface BackupJob {
   readonly id: string;
   readonly mastersOnly: boolean;
+  /** If a shard has no quorum, saves what one of its replicas has. The shard still counts as failed. */
+  readonly stale: boolean;
   readonly target: BackupTarget;
   /** Counts of shards, which `runBackup` updates as it proceeds. */
   readonly progress: { done: number; total: number };
@@ -79,6 +85,10 @@ interface Run extends BackupContext, BackupJob {
   readonly consistent: string[];
   readonly warnings: string[];
   readonly tried: Set<ShardId>;
+  /** The shards whose last export has failed because they had no quorum, or no running replica. */
+  readonly unavailable: Set<ShardId>;
+  /** True once a shard has stayed unavailable. The backup has failed then, so it waits for no other shard. */
+  hasWaitedInVain: boolean;
 }
 
 /**
@@ -93,6 +103,10 @@ const ATTEMPTS = 3;
 const BUSY_MS = 60_000;
 /** The interval between retries on a replica that is saving another snapshot. */
 const BUSY_POLL_MS = 250;
+/** How long a backup waits for a shard that is being created, or is electing a leader. */
+const UNAVAILABLE_MS = 10_000;
+const UNAVAILABLE: readonly string[] = ["DL_ERR_SHARD_NOT_READY", "DL_ERR_SHARD_NOT_FOUND", "DL_ERR_UNREACHABLE"];
+const STALE = "exported without a quorum, so it may lack acknowledged writes";
 
 /**
  * Makes one backup. The failure of one shard is recorded in its entry. Rejects if the target fails, or the backup is
@@ -101,9 +115,12 @@ const BUSY_POLL_MS = 250;
 export async function runBackup(context: BackupContext, job: BackupJob): Promise<BackupResult> {
   const { id, mastersOnly, target, progress } = job;
   const hosts = new BackupHosts(context.view, context.access, context.signal, context.env.timers);
-  const run: Run = { ...context, ...job, hosts, consistent: [], warnings: [], tried: new Set() };
+  const sets = { tried: new Set<ShardId>(), unavailable: new Set<ShardId>() };
+  const run: Run = { ...context, ...job, ...sets, hosts, consistent: [], warnings: [], hasWaitedInVain: false };
   const { consistent, warnings } = run;
-  const { db, entry } = await exportMasters(run);
+  const { db: before, entry } = await exportMasters(run);
+  // Only this later view is certain to have every shard that the export of shard 0 lists.
+  const db = context.store.view();
   job.onMastersSaved();
   const shards = shardsOf(db, mastersOnly);
   const single = new Set(shards.filter((shard) => !isShardOfUnfinishedRestore(shard)).map(({ shardId }) => shardId));
@@ -126,12 +143,15 @@ export async function runBackup(context: BackupContext, job: BackupJob): Promise
   } finally {
     hosts.close();
   }
-  const splits = splitsInProgressBetween(db, context.store.view());
-  const entries = exported.map((one) => markFailedIfSplitOverlapped(splits, one)).sort((a, b) => a.shardId - b.shardId);
+  const splits = splitsInProgressBetween(before, context.store.view());
+  const entries = withoutDeletedShards(run, db, exported)
+    .map((one) => markFailedIfSplitOverlapped(splits, one))
+    .sort((a, b) => a.shardId - b.shardId);
   const failed = entries.filter(({ error }) => error !== "").length;
   const pruned = await target.finish({
     ...{ id, deploymentId: db.deploymentId, mastersOnly, failed, warnings, entries },
     consistent: consistent.filter((name) => !splits.some(({ keyspace }) => keyspace === name)),
+    origin: originOf(db),
     ...(retired.length > 0 && { retired }),
   });
   return { directory: target.directory, entries, failed, pruned, warnings };
@@ -164,6 +184,24 @@ export async function backUpReplica(
   } finally {
     hosts.close();
   }
+}
+
+function isDeleted({ store }: BackupContext, shardId: ShardId): boolean {
+  return shardId !== MASTER_SHARD_ID && store.view().shards.get(shardId)?.tombstone !== false;
+}
+
+/**
+ * Leaves out the shards that were deleted before they could be exported. The other deleted shards of their keyspaces are
+ * left out too, because a part of a keyspace cannot be restored.
+ */
+function withoutDeletedShards(run: Run, db: MasterStateView, entries: readonly BackupEntry[]): BackupEntry[] {
+  const missed = entries.filter(({ shardId, error }) => error !== "" && isDeleted(run, shardId));
+  const leftOut = new Set(missed.map(({ shardId }) => shardId));
+  for (const { ranges } of db.keyspaces.values()) {
+    if (!ranges.some(({ shardId }) => leftOut.has(shardId))) continue;
+    for (const { shardId } of ranges) if (isDeleted(run, shardId)) leftOut.add(shardId);
+  }
+  return entries.filter(({ shardId }) => !leftOut.has(shardId));
 }
 
 function shardsOf(db: MasterStateView, mastersOnly: boolean) {
@@ -206,15 +244,9 @@ async function exportShards(
   shardIds: readonly ShardId[],
   pins?: ReadonlyMap<ShardId, ExportSource>,
 ): Promise<BackupEntry[]> {
-  const one = async (shardId: ShardId): Promise<BackupEntry> => {
+  const one = (shardId: ShardId): Promise<BackupEntry> => {
     const pin = pins?.get(shardId);
-    if (pin !== undefined) return await exportShard(run, shardId, () => pin);
-    const failedOn: string[] = [];
-    for (;;) {
-      const entry = await exportShard(run, shardId, () => run.hosts.present(shardId, failedOn));
-      failedOn.push(entry.hostId);
-      if (entry.error === "" || failedOn.length === ATTEMPTS || !run.hosts.hasOther(shardId, failedOn)) return entry;
-    }
+    return pin === undefined ? exportCurrentState(run, shardId) : exportShard(run, shardId, () => pin);
   };
   const { atOnce } = run.target;
   const entries: BackupEntry[] = [];
@@ -224,15 +256,43 @@ async function exportShards(
   return entries;
 }
 
+/** Exports the current state of a shard, and waits for a while if the shard is unavailable. */
+async function exportCurrentState(run: Run, shardId: ShardId): Promise<BackupEntry> {
+  const { env, hosts, signal, unavailable } = run;
+  const untilMs = env.now() + UNAVAILABLE_MS;
+  for (;;) {
+    const entry = await exportFromAnyReplica(run, shardId);
+    if (!unavailable.has(shardId) || isDeleted(run, shardId)) return entry;
+    run.hasWaitedInVain ||= env.now() >= untilMs;
+    if (run.hasWaitedInVain) {
+      if (!run.stale) return entry;
+      const rescued = await exportShard(run, shardId, () => hosts.stale(shardId));
+      return { ...rescued, error: rescued.error || STALE };
+    }
+    await pause(env.timers, BUSY_POLL_MS, signal);
+  }
+}
+
+async function exportFromAnyReplica(run: Run, shardId: ShardId): Promise<BackupEntry> {
+  const failedOn: string[] = [];
+  for (;;) {
+    const entry = await exportShard(run, shardId, () => run.hosts.present(shardId, failedOn));
+    failedOn.push(entry.hostId);
+    if (entry.error === "" || failedOn.length === ATTEMPTS || !run.hosts.hasOther(shardId, failedOn)) return entry;
+  }
+}
+
 async function exportShard(run: Run, shardId: ShardId, choose: () => ExportSource): Promise<BackupEntry> {
   let source: ExportSource | undefined;
   try {
+    run.unavailable.delete(shardId);
     source = choose();
     const index = await saveWhenFree(run, shardId, source);
     return { shardId, hostId: source.hostId, index, checked: true, error: "" };
   } catch (error) {
     run.signal.throwIfAborted();
     run.target.checkWanted();
+    if (isOpError(error) && UNAVAILABLE.includes(error.code)) run.unavailable.add(shardId);
     return { shardId, hostId: source?.hostId ?? "", index: 0, checked: false, error: errorText(error) };
   } finally {
     run.progress.done = run.tried.add(shardId).size;
@@ -272,9 +332,7 @@ async function saveWhenFree(
 async function exportKeyspace(run: Run, keyspace: MessagingKeyspace, attempt = 1): Promise<BackupEntry[]> {
   const { name, shardIds } = keyspace;
   const holdMs = LIMITS.backupHoldMs + LIMITS.backupHoldMsPerShard * shardIds.length;
-  const cut: ConsistentCutResult<PinnedExportSource> = shardSupports(run.view().db.featureLevel, "holds")
-    ? await pinConsistentCut(run.env, run.hosts.cutPort(holdMs), shardIds, holdMs)
-    : { kind: "unsupported" };
+  const cut = await pinConsistentCut(run.env, run.hosts.cutPort(holdMs), shardIds, holdMs);
   if (cut.kind === "pinned") {
     const entries = await exportShards(run, shardIds, cut.pins).finally(() => {
       for (const pin of cut.pins.values()) pin.close();
@@ -287,12 +345,8 @@ async function exportKeyspace(run: Run, keyspace: MessagingKeyspace, attempt = 1
     return entries;
   }
   const entries = await exportShards(run, shardIds);
-  if (cut.kind === "unsupported") {
-    const needed = `all masters and hosts run version ${versionOfLevel(REQUIRED_FEATURE_LEVELS.objectsOf03)} or later`;
-    const what = "if it holds objects, a restore may lose messages between them, or repeat some";
-    run.warnings.push(`the shards of keyspace ${name} are not saved at the same time until ${needed}: ${what}`);
-    return entries;
-  }
+  // A shard can be deleted only with or after its keyspace. The remaining shards then form no keyspace anymore.
+  if (shardIds.some((shardId) => isDeleted(run, shardId))) return entries;
   const error = `exported, but not at the same time as the rest of keyspace ${name}; repeat the backup: ${cut.why}`;
   return entries.map((entry) => (entry.error === "" ? { ...entry, error } : entry));
 }

@@ -8,7 +8,6 @@
  * Invariants:
  * - A replica is quarantined (stopped, in order to be replaced) only after its backup is stored and checked.
  * - The backup of a quarantined replica is never deleted automatically, only by an operator.
- * - The host only has to export a snapshot, as for any other backup, so this works with hosts of any version.
  */
 import * as path from "node:path";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";

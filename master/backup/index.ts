@@ -1,5 +1,6 @@
 /** Public interface of master/backup: making, scheduling, listing and checking backups. */
 export type { BackupOptions, BackupResult } from "./backup.js";
+export { isIrreplaceableBackup } from "./backup-origin.js";
 export { type BackupRun, BackupRunner } from "./backup-runner.js";
 export {
   BACKUP_STARTED_FILE_NAME,
@@ -9,6 +10,7 @@ export {
   type ParsedBackupManifest,
   parseManifest,
   readManifest,
+  removeUncheckedExports,
   shardExportDirectoryName,
   writeBackupStartedFile,
   writeManifestText,

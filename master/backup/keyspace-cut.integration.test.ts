@@ -59,7 +59,7 @@ class SimMaster {
   async backUp(holdMs: number): Promise<void> {
     const name = `/backup-${this.#count++}`;
     const cut = await pinConsistentCut(this.#objects.cluster.env, this.#port(), SHARDS, holdMs);
-    if (cut.kind !== "pinned") return void this.failures.push(cut.kind === "failed" ? cut.why : cut.kind);
+    if (cut.kind !== "pinned") return void this.failures.push(cut.why);
     // The shards continue before their pins are written.
     await this.#objects.pause(50);
     const pins = [...cut.pins];

@@ -51,8 +51,6 @@ export type ConsistentCutResult<P> =
    * must close the pins.
    */
   | { readonly kind: "pinned"; readonly pins: ReadonlyMap<ShardId, P> }
-  /** A shard does not use feature level 3 yet. */
-  | { readonly kind: "unsupported" }
   | { readonly kind: "failed"; readonly why: string };
 
 const RETRY_MS = 50;
@@ -105,8 +103,7 @@ export async function pinConsistentCut<P extends PinnedShardState>(
     problem("took messages too early", broken);
   if (why === undefined) return { kind: "pinned", pins: pinned.done };
   for (const pin of pinned.done.values()) pin.close();
-  const isOld = notHeld.length > 0 && notHeld.every(([, error]) => hasCode(error, "DL_ERR_VERSION"));
-  return isOld ? { kind: "unsupported" } : { kind: "failed", why };
+  return { kind: "failed", why };
 }
 
 /**

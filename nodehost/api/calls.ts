@@ -3,6 +3,7 @@
  * before anything is queued.
  */
 
+import { unconfirmedExportError } from "../../shared/client/hosts/unconfirmed-export.js";
 import { Slab } from "../../shared/codec/slab.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, FatalStorageError, isOpError, OpError } from "../../shared/errors.js";
@@ -65,8 +66,15 @@ export interface MembershipChangeArgs {
   readonly replaces?: ReplicaId | undefined;
 }
 
-/** A function that saves a snapshot of a replica and exports it. It resolves to the snapshot's index. */
-export type SnapshotExporter = (replica: Replica, options: SnapshotOptions) => Promise<Index>;
+/**
+ * A function that saves a snapshot of a replica and exports it. It resolves to the snapshot's index. It must await
+ * `catchUp` before it saves the snapshot.
+ */
+export type SnapshotExporter = (
+  replica: Replica,
+  options: SnapshotOptions,
+  catchUp: () => Promise<void>,
+) => Promise<Index>;
 
 type Finder = (shardId: ShardId) => Replica | undefined;
 
@@ -284,10 +292,26 @@ export class Calls {
       this.#refuse(request, replica.whyNotWorking());
       return request;
     }
-    const { exportPath } = snapshot;
-    const saved = exportPath === undefined ? replica.snapshotter.request(snapshot) : this.#exporter(replica, snapshot);
+    const { exportPath, stale } = snapshot;
+    // The read ends before the request does, so that the caller learns why nothing is exported.
+    const limit = { ...options, timeoutMs: Math.ceil(request.timeoutMs * 0.9) };
+    const catchUp = async (): Promise<void> => (stale === true ? undefined : this.catchUpForExport(replica, limit));
+    const saved =
+      exportPath === undefined ? replica.snapshotter.request(snapshot) : this.#exporter(replica, snapshot, catchUp);
     this.#settleWith(request, saved);
     return request;
+  }
+
+  /**
+   * Resolves when the replica has applied every write that was acknowledged before the call. Rejects with
+   * DL_ERR_SHARD_NOT_READY if no quorum confirms that in time.
+   */
+  async catchUpForExport(replica: Replica, options: CallOptions): Promise<void> {
+    try {
+      await awaitRequestCompletion(this.only(replica).read(replica.shardId, options));
+    } catch (error) {
+      throw unconfirmedExportError(replica.shardId, error);
+    }
   }
 
   /** Compacts the log of a running replica, or of a stopped replica that has data on this host. */

@@ -6,7 +6,7 @@ import * as path from "node:path";
 import { OpError } from "../../shared/errors.js";
 import type { Index } from "../../shared/types/ids.js";
 import { writeExport } from "../datadir/exported.js";
-import type { Replica } from "../engine/index.js";
+import type { Replica, SnapshotOptions } from "../engine/index.js";
 import type { SnapshotStream } from "../rsm/types.js";
 import type { SnapshotExporter } from "./calls.js";
 import type { Parts } from "./parts.js";
@@ -41,10 +41,8 @@ interface Opened {
 
 /** Returns a function that exports a snapshot of a running replica to the directory `exportPath`. */
 export function createSnapshotExporter(parts: Parts): SnapshotExporter {
-  return (replica, options) =>
-    exportSnapshot(parts, replica, options.exportPath ?? "", async () => {
-      return { stream: await replica.snapshotter.open(options), atMs: parts.env.wallClockMs() };
-    });
+  return (replica, options, catchUp) =>
+    exportSnapshot(parts, replica, options.exportPath ?? "", () => openCurrent(parts, replica, options, catchUp));
 }
 
 /** Captures the replica's current state for a later export. It writes nothing, so it is fast even for a large state. */
@@ -82,12 +80,26 @@ async function exportSnapshot(
   }
 }
 
-/** Yields the parts of an export of the replica's current state, or of the snapshot that `open` returns. */
-export async function* streamExport(
+/** Yields the parts of an export of the state that the replica has when `catchUp` has resolved. */
+export function streamCurrentExport(
   parts: Parts,
   replica: Replica,
-  open = async (): Promise<Opened> => ({ stream: await replica.snapshotter.open({}), atMs: parts.env.wallClockMs() }),
+  catchUp: () => Promise<void>,
 ): AsyncGenerator<ExportPart> {
+  return streamExport(parts, replica, () => openCurrent(parts, replica, {}, catchUp));
+}
+
+async function openCurrent(
+  parts: Parts,
+  replica: Replica,
+  options: SnapshotOptions,
+  catchUp: () => Promise<void>,
+): Promise<Opened> {
+  await catchUp();
+  return { stream: await replica.snapshotter.open(options), atMs: parts.env.wallClockMs() };
+}
+
+async function* streamExport(parts: Parts, replica: Replica, open: () => Promise<Opened>): AsyncGenerator<ExportPart> {
   const { stream, description } = await openExport(parts, replica, open);
   try {
     yield { description: JSON.stringify(description), data: new Uint8Array(0) };

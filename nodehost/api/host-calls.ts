@@ -4,8 +4,9 @@
  * the host's services, and those services call these methods.
  */
 
+import { EXPORT_READ_MS } from "../../shared/client/hosts/unconfirmed-export.js";
 import type { MetricFamily } from "../../shared/env/env.js";
-import { errorText, OpError } from "../../shared/errors.js";
+import { OpError } from "../../shared/errors.js";
 import type { BytesInput } from "../../shared/input/input-bytes.js";
 import type { CallBatch, ObjectCalls } from "../../shared/objects/port.js";
 import type { JobDeadline, QueryMemoryLimiter } from "../../shared/scheduling/shard-queue.js";
@@ -49,7 +50,7 @@ import {
   type ExportPart,
   type PinnedReplicaState,
   pinReplicaStateForExport,
-  streamExport,
+  streamCurrentExport,
 } from "./exporter.js";
 import type { HostClock } from "./host-clock.js";
 import { executeImportPlan, type ImportedReplica, type ImportReport, planImport } from "./import-replica.js";
@@ -85,13 +86,6 @@ import { StateWatches, type WatchOptions } from "./state-watches.js";
 import { collectShardStats, type ShardStats } from "./stats.js";
 import { waitUntilReplicaReady } from "./wait-ready.js";
 import { awaitWithinTimeout, runCancellable } from "./waiting.js";
-
-/**
- * Timeout of the read index that a replica requests before an export, so that the export has all acknowledged writes.
- * The timeout is longer than an election takes. In a shard without a quorum the request times out, so each such shard
- * delays a backup by this time.
- */
-const EXPORT_READ_MS = 3_000;
 
 /** The interface through which a host drives its replicated objects. @internal */
 export interface HostObjectRuntime extends ObjectCalls {
@@ -687,7 +681,8 @@ export abstract class HostCalls {
   /**
    * Saves a snapshot of the applied state and completes with its index. A replica saves one snapshot at a time.
    * `exportPath` also exports the snapshot to that directory on this host; if the directory exists, the request fails
-   * with DL_ERR_INVALID_ARGUMENT.
+   * with DL_ERR_INVALID_ARGUMENT. An export has every write that was acknowledged before the call. Without a quorum it
+   * fails with DL_ERR_SHARD_NOT_READY, unless `stale` is set.
    */
   requestSnapshot(shardId: ShardId, snapshot: SnapshotOptions = {}, options?: CallOptions): RequestState {
     return this.calls.snapshot(shardId, snapshot, options);
@@ -708,17 +703,16 @@ export abstract class HostCalls {
 
   /**
    * Saves a snapshot with everything acknowledged before the call, and yields the export of that snapshot instead of
-   * writing it to a directory. A replica without a quorum may lack acknowledged writes. Such a replica still exports
-   * its data, because that data may be all that is left of its shard.
+   * writing it to a directory. Rejects with DL_ERR_SHARD_NOT_READY without a quorum. With `stale`, the replica exports
+   * whatever it has, because that data may be all that is left of its shard.
    * @internal
    */
-  async *streamExport(shardId: ShardId): AsyncGenerator<ExportPart> {
+  async *streamExport(shardId: ShardId, stale = false): AsyncGenerator<ExportPart> {
     const replica = this.calls.running(shardId);
     if (!replica.working) throw new OpError("DL_ERR_SHARD_NOT_READY", `the replica of shard ${shardId} does not work`);
-    await awaitRequestCompletion(this.readIndex(shardId, { timeoutMs: EXPORT_READ_MS })).catch((error: unknown) => {
-      this.parts.env.logger.warn({ shardId, error: errorText(error) }, "a backup may lack the latest writes");
+    yield* streamCurrentExport(this.parts, replica, async () => {
+      if (!stale) await this.calls.catchUpForExport(replica, { timeoutMs: EXPORT_READ_MS });
     });
-    yield* streamExport(this.parts, replica);
   }
 
   // Information.

@@ -301,10 +301,10 @@ function dataHandlers(host: HostCalls, calls: RoutedCalls): Pick<Service, DataCa
       return { replicaId, ...host.stateAt(shardId, index), data: data?.kind ?? "", dataProblem: data?.problem ?? "" };
     },
     async requestSnapshot(request, { signal }) {
-      const { shardId, compactionOverhead, timeoutMs, exportPath } = request;
+      const { shardId, compactionOverhead, timeoutMs, exportPath, stale } = request;
       const snapshot = {
         ...(compactionOverhead === 0 ? {} : { compactionOverhead }),
-        ...(exportPath === "" ? {} : { exportPath }),
+        ...(exportPath === "" ? {} : { exportPath, stale }),
       };
       const index = await host.syncRequestSnapshot(shardId, snapshot, toRemoteCallOptions(timeoutMs, { signal }));
       return { index };

@@ -48,8 +48,8 @@ export function createBackupPinHandlers(host: HostCalls): PinHandlers {
       await take(shardId, index).exportTo(exportPath);
       return {};
     },
-    async *streamExport({ shardId, pinnedIndex }) {
-      yield* pinnedIndex === 0 ? host.streamExport(shardId) : take(shardId, pinnedIndex).stream();
+    async *streamExport({ shardId, pinnedIndex, stale }) {
+      yield* pinnedIndex === 0 ? host.streamExport(shardId, stale) : take(shardId, pinnedIndex).stream();
     },
   };
 }

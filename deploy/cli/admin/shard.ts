@@ -165,6 +165,7 @@ export async function showShard(output: Output, admin: MasterClient, word: strin
 export interface ShardExportFlags {
   readonly to: string;
   readonly api?: string;
+  readonly stale?: boolean;
 }
 
 /** Asks one of the shard's hosts to write a snapshot to a directory on that host's machine. */
@@ -181,7 +182,8 @@ export async function exportShard(
   if (api === undefined) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `no host with an API runs shard ${shardId}`);
   const client = new HostClient(api, access);
   try {
-    const index = await client.requestSnapshot(shardId, { exportPath: flags.to }, { timeoutMs });
+    const snapshot = { exportPath: flags.to, stale: flags.stale === true };
+    const index = await client.requestSnapshot(shardId, snapshot, { timeoutMs });
     if (output.json) output.object({ shardId, index, host: api, directory: flags.to });
     else output.line(`shard ${shardId} up to index ${index} is in ${flags.to} on the host at ${api}`);
   } finally {

@@ -4,13 +4,11 @@ import { existsSync } from "node:fs";
 import { type TestContext, test } from "node:test";
 import { ScheduledJobRunner } from "../../../master/loop/index.js";
 import type { DetailedStatus, ListedBackup } from "../../../shared/client/index.js";
-import { MASTER_SERVICE } from "../../../shared/wire/index.js";
 import { BackedUp } from "../../../test/kit/backups.js";
 import { eventually } from "../../../test/kit/wait.js";
 
 async function open(t: TestContext) {
   const b = await BackedUp.open(t, { shards: 1, hasBackupDirs: true });
-  await eventually("feature level 4", async () => (await b.d.call(MASTER_SERVICE.status, {})).featureLevel >= 4);
   const json = async (...args: string[]) => JSON.parse(await b.ok(...args, "--json"));
   const leader = async () => b.d.masters.get(await b.d.leaderId())?.master ?? assert.fail();
   const status = async () => ((await json("status")) as DetailedStatus).backup ?? assert.fail();

@@ -16,6 +16,7 @@ export interface BackupFlags {
   readonly download?: string;
   readonly keep?: string;
   readonly mastersOnly?: boolean;
+  readonly stale?: boolean;
   readonly wait: boolean;
 }
 
@@ -23,10 +24,12 @@ export interface BackupFlags {
 export async function createBackup(call: CliContext, flags: BackupFlags): Promise<number> {
   const { output, admin } = call;
   const mastersOnly = flags.mastersOnly === true;
+  const stale = flags.stale === true;
   if (flags.download !== undefined) {
     const { download } = await import("./download.js");
-    return report(output, await download(call, flags.download, { mastersOnly, onProgress: progressOn(output) }));
+    return report(output, await download(call, flags.download, { mastersOnly, stale }, progressOn(output)));
   }
+  if (stale) throw new OpError("DL_ERR_INVALID_ARGUMENT", "--stale needs --download, which no later backup prunes");
   const begun = await admin.backups.begin({
     to: flags.to ?? "",
     keep: parseCountArgument("keep", flags.keep ?? "0"),

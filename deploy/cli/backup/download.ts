@@ -9,6 +9,7 @@ import * as path from "node:path";
 import {
   BACKUP_STARTED_FILE_NAME,
   parseManifest,
+  removeUncheckedExports,
   shardExportDirectoryName,
   writeBackupStartedFile,
   writeManifestText,
@@ -27,11 +28,12 @@ type OnProgress = (progress: Pick<BackupProgress, "id" | "done" | "total">) => v
 export async function download(
   { admin }: CliContext,
   to: string,
-  { mastersOnly, onProgress }: { readonly mastersOnly: boolean; readonly onProgress: OnProgress },
+  { mastersOnly, stale }: { readonly mastersOnly: boolean; readonly stale: boolean },
+  onProgress: OnProgress,
 ): Promise<BackupProgress> {
   const directory = path.resolve(to);
   await prepare(directory);
-  const parts = admin.backups.download(mastersOnly);
+  const parts = admin.backups.download(mastersOnly, stale);
   const next = async (): Promise<BackupPart> => {
     const { done, value } = await parts.next();
     if (done === true) throw new OpError("DL_ERR_UNREACHABLE", "the master has ended the download early");
@@ -90,13 +92,8 @@ async function complete(directory: string, text: string) {
   if (manifest === undefined) throw new OpError("DL_ERR_MALFORMED", "the master has sent no readable backup.json");
   const { entries, warnings } = manifest;
   const stored = await StoredBackup.local(directory);
-  for (const { shardId, checked } of entries) {
-    // `checked` means that the master has exported the shard and found the export intact. Otherwise remove any export
-    // of the shard: it is left from an earlier attempt to export the keyspace, and may be inconsistent with the exports
-    // of the other shards.
-    if (checked) await stored.verify(shardId);
-    else await files.remove(path.join(directory, shardExportDirectoryName(shardId)));
-  }
+  for (const { shardId, checked } of entries) if (checked) await stored.verify(shardId);
+  await removeUncheckedExports(files, directory, entries);
   await writeManifestText(files, directory, text);
   await files.syncDirectory(path.dirname(directory));
   const failed = entries.filter(({ error }) => error !== "").length;

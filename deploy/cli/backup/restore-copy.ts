@@ -16,7 +16,6 @@ import { firstSlotOfNthEqualRange } from "../../../shared/codec/slots.js";
 import { OpError } from "../../../shared/errors.js";
 import { REPEATED_EFFECT_IDS_WARNING } from "../../../shared/objects/message.js";
 import { pluralize } from "../../../shared/text/count.js";
-import { REQUIRED_FEATURE_LEVELS, versionOfLevel } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { appNameForStorage, storageOfApp } from "../../../shared/types/storage.js";
 import { type AdminRequestFlags, finishIrreversibleCommand, printPlan, reasonOptionOfFlags } from "../admin/changes.js";
@@ -77,7 +76,6 @@ export async function restoreUnderNewName(
   backup.demandComplete(call, flags.force === true);
   const masters = await backup.masters();
   const copy = await prepareRestore(backup, originalOf(backup, masters, flags), name, flags);
-  await checkSlotRangesRestorable(call, copy);
   const plan = [describeRestore(copy), ...cautions(copy, masters)];
   if (flags.dryRun === true) {
     await admin.backups.restoreCopy(copy.request, { dryRun: true, ...reasonOptionOfFlags(flags) });
@@ -171,17 +169,6 @@ export async function prepareRestore(
     isKeyspace: original.isKeyspace || holdsObjects,
   };
   return { backup, original, request, holdsObjects, exportedAtMs };
-}
-
-/**
- * Throws DL_ERR_VERSION if the original keyspace's shards have hash slot ranges of unequal size, and the feature level
- * is too low to restore unequal ranges.
- */
-export async function checkSlotRangesRestorable({ admin }: CliContext, { original }: PreparedRestore): Promise<void> {
-  if (original.firstSlots === undefined || (await admin.status()).featureLevel >= REQUIRED_FEATURE_LEVELS.beginSplit)
-    return;
-  const needed = `all masters and hosts run version ${versionOfLevel(REQUIRED_FEATURE_LEVELS.beginSplit)} or later`;
-  throw new OpError("DL_ERR_VERSION", `${original.what} has unequal ranges, which a copy keeps only if ${needed}`);
 }
 
 /**

@@ -11,7 +11,6 @@ import {
   findSplitThatRetiredShard,
   isShardOfUnfinishedRestore,
   type MasterStateView,
-  slotsByShard,
 } from "../../../master/db/index.js";
 import type { DetailedStatus } from "../../../shared/client/index.js";
 import { isRestoreOperationReason } from "../../../shared/codec/older-peers.js";
@@ -28,7 +27,6 @@ import { withKeyspace } from "../common/objects.js";
 import { WaitReporter } from "../common/wait-reporter.js";
 import { parseMemberFlags } from "../common/words.js";
 import {
-  checkSlotRangesRestorable,
   describeRestore,
   inconsistencyWarnings,
   type PreparedRestore,
@@ -44,8 +42,12 @@ import { backupDamagedError, StoredBackup } from "./stored.js";
 /** The restore of a shard counts as failed after this many requests. */
 const TRIES_MAX = 3;
 const NO_MASTER: readonly string[] = ["DL_ERR_UNREACHABLE", "DL_ERR_NOT_LEADER", "DL_ERR_TIMEOUT", "DL_ERR_WARMING_UP"];
-/** Errors that go away once hosts have started and reported. */
-const NO_HOSTS: readonly string[] = ["DL_ERR_NOT_PLACEABLE", "DL_ERR_VERSION"];
+/**
+ * Clients may still hold shard ids of the backup's deployment, and must not reach another shard with them. So a new
+ * deployment skips all ids that the backup knows, and this many more for the shards that were created after the backup.
+ * The gap is no larger because the masters iterate over all ids.
+ */
+const SKIPPED_IDS = 1_000;
 
 /**
  * Runs `drumline restore --everything`, which restores all keyspaces and shards of a backup. Resolves to the exit code.
@@ -81,11 +83,12 @@ export async function restoreEverything(call: CliContext, flags: RestoreUnderNew
 }
 
 /** True if none of the backup's shards has been deleted since the backup was taken. */
-async function hasAllShards({ call, masters }: Restoring): Promise<boolean> {
+async function hasAllShards({ call, backup, masters }: Restoring): Promise<boolean> {
   const live = (await call.admin.shards()).filter(({ state }) => state !== "tombstoned");
   const shardIds = new Set(live.map(({ shardId }) => shardId));
   return [...masters.shards.values()].every(
-    (one) => one.tombstone || isShardOfUnfinishedRestore(one) || shardIds.has(one.shardId),
+    (one) =>
+      one.tombstone || isShardOfUnfinishedRestore(one) || backup.leavesOut(one.shardId) || shardIds.has(one.shardId),
   );
 }
 
@@ -115,7 +118,7 @@ async function until<T>(
 }
 
 async function inPlace(restoring: Restoring, status: DetailedStatus, isRepeat: boolean): Promise<number> {
-  const { call, backup, flags, waiting } = restoring;
+  const { call, backup, masters, flags, waiting } = restoring;
   const { output, admin } = call;
   if ((flags.app ?? flags.storage) !== undefined || Object.keys(parseMemberFlags(flags)).length > 0) {
     throw new OpError(
@@ -132,6 +135,9 @@ async function inPlace(restoring: Restoring, status: DetailedStatus, isRepeat: b
   const plan = [
     ...(silent.length === 0 ? [] : [`silent hosts count as lost: ${silent.map((h) => h.hostId).join(", ")}`]),
     `shards of which no host has data return to the state of ${escapeControlChars(backup.directory)}; later writes are lost`,
+    ...[...masters.shards.values()]
+      .filter(({ shardId, tombstone }) => !tombstone && backup.leavesOut(shardId))
+      .map(({ shardId }) => `shard ${shardId} is not in the backup: remove it with drumline shard delete ${shardId}`),
     ...((await mayHoldObjects(backup)) ? [REPEATED_EFFECT_IDS_WARNING] : []),
   ];
   await printPlan(output, { dryRun: isUnconfirmedOrDryRun(flags), plan });
@@ -182,7 +188,7 @@ async function settleShards(
   tries: Map<ShardId, number>,
 ): Promise<string | undefined> {
   const unhealthy = await call.admin.shards({ unhealthy: true });
-  const left = unhealthy.filter(({ state }) => state !== "tombstoned");
+  const left = unhealthy.filter(({ shardId, state }) => state !== "tombstoned" && !backup.leavesOut(shardId));
   if (left.length === 0) return undefined;
   const { shards, notNow } = await restoreLostShardsByUpload(call, backup, {
     shardIds: [],
@@ -219,17 +225,14 @@ async function asCopies(restoring: Restoring): Promise<number> {
   const copies = await allCopies(restoring);
   if (copies.length === 0) throw new OpError("DL_ERR_REJECTED", `backup ${restoring.backup.directory} has no shards`);
   const replaced = new Set<PreparedRestore>();
-  const retryOn = isUnconfirmedOrDryRun(flags) ? [] : [...NO_MASTER, ...NO_HOSTS];
+  const retryOn = isUnconfirmedOrDryRun(flags) ? [] : [...NO_MASTER, "DL_ERR_NOT_PLACEABLE"];
   for (const copy of copies) {
     // Check with a dry run that the copy fits on the hosts. If the copy will replace an empty keyspace of the same
     // name, that keyspace is not deleted yet, and the masters would reject the name as taken. So the dry run then uses
     // a random name.
     if (await isEmptyKeyspace(call, copy)) replaced.add(copy);
     const request = replaced.has(copy) ? { ...copy.request, name: `restore-${crypto.randomUUID()}` } : copy.request;
-    const checkFit = () =>
-      checkSlotRangesRestorable(call, copy).then(() =>
-        admin.backups.restoreCopy(request, { dryRun: true, ...reasonOptionOfFlags(flags) }),
-      );
+    const checkFit = () => admin.backups.restoreCopy(request, { dryRun: true, ...reasonOptionOfFlags(flags) });
     await until(waiting, retryOn, `hosts for ${copy.request.name}, or another --voters`, checkFit);
   }
   const plan = copies.flatMap((copy) => [
@@ -270,20 +273,24 @@ async function mayHoldObjects(backup: Restoring["backup"]): Promise<boolean> {
 }
 
 async function allCopies({ backup, masters, flags }: Restoring): Promise<PreparedRestore[]> {
-  const inKeyspaces = slotsByShard(masters.keyspaces);
+  const inKeyspaces = new Set<ShardId>();
   const copies: PreparedRestore[] = [];
   for (const { name, ranges } of masters.keyspaces.values()) {
     if (isShardOfUnfinishedRestore(masters.shards.get(ranges[0]?.shardId ?? 0))) continue;
+    // The keyspace was being created or deleted during the backup. Any shards that the backup has are restored singly.
+    if (ranges.some(({ shardId }) => shardId === 0 || backup.leavesOut(shardId))) continue;
+    for (const { shardId } of ranges) inKeyspaces.add(shardId);
     copies.push(await prepareRestore(backup, restoreSourceOfKeyspace(backup, masters, name), name, flags));
   }
   for (const shard of masters.shards.values()) {
     if (shard.tombstone || isShardOfUnfinishedRestore(shard) || inKeyspaces.has(shard.shardId)) continue;
-    if (findSplitThatRetiredShard(masters, shard.shardId) !== undefined) continue;
+    if (findSplitThatRetiredShard(masters, shard.shardId) !== undefined || backup.leavesOut(shard.shardId)) continue;
     copies.push(
       await prepareRestore(backup, restoreSourceOfShard(shard), shard.spec.name || `shard-${shard.shardId}`, flags),
     );
   }
-  return copies;
+  const aboveShardId = masters.nextShardId - 1 + SKIPPED_IDS;
+  return copies.map((copy) => ({ ...copy, request: { ...copy.request, aboveShardId } }));
 }
 
 /**

@@ -4,7 +4,6 @@
  */
 import { existsSync } from "node:fs";
 import { OpError } from "../../../shared/errors.js";
-import { REQUIRED_FEATURE_LEVELS } from "../../../shared/types/features.js";
 import { finishIrreversibleCommand, isUnconfirmedOrDryRun, printPlan, reasonOptionOfFlags } from "../admin/changes.js";
 import { waitUntilFullyReplicated } from "../admin/recover.js";
 import type { CliContext } from "../common/call.js";
@@ -58,17 +57,14 @@ async function isOnOneMaster({ admin }: CliContext, directory: string): Promise<
 
 /**
  * Requests the restore of lost shards. If the backup is in a shared directory, the hosts read it themselves. Any other
- * backup is uploaded to the hosts, unless the feature level is too low for uploads.
+ * backup is uploaded to the hosts.
  */
 async function requestLostRestore(call: CliContext, words: readonly string[], flags: RestoreFlags) {
   const { admin, output } = call;
   const options = { dryRun: isUnconfirmedOrDryRun(flags), ...reasonOptionOfFlags(flags) };
-  const { featureLevel, deploymentId } = await admin.status();
+  const { deploymentId } = await admin.status();
   const isNamedByPath = flags.from.startsWith("/") && !existsSync(flags.from);
-  if (
-    featureLevel < REQUIRED_FEATURE_LEVELS.createCopy ||
-    (isNamedByPath && !(await isOnOneMaster(call, flags.from)))
-  ) {
+  if (isNamedByPath && !(await isOnOneMaster(call, flags.from))) {
     return await admin.detailed.restoreShards({
       from: flags.from,
       ...(words.length > 0 && { shards: words }),

@@ -55,6 +55,7 @@ export class StoredBackup {
   readonly directory: string;
   /** Undefined if the backup has no readable backup.json. */
   readonly manifest: ParsedBackupManifest | undefined;
+  readonly #listed: ReadonlySet<ShardId> | undefined;
   readonly #read: ReadFile;
   readonly #crc32 = createRealEnv().crc32;
   readonly #verified = new Map<ShardId, VerifiedExport>();
@@ -63,6 +64,7 @@ export class StoredBackup {
     this.directory = directory;
     this.#read = read;
     this.manifest = manifest;
+    this.#listed = manifest && new Set(manifest.shardIds);
   }
 
   /** Opens a backup. `word` is a directory on this machine or on a master, or an id from `backup list`. */
@@ -112,6 +114,14 @@ export class StoredBackup {
     if (!manifest.failed) return undefined;
     const { shardId = "?", error = "" } = manifest.entries.find((entry) => entry.error !== "") ?? {};
     return `backup ${directory} has failed for shard ${shardId}: ${error}`;
+  }
+
+  /**
+   * True if the backup has neither an export nor a failure of this shard. Its export of shard 0 can still list the
+   * shard, if the shard was deleted during the backup.
+   */
+  leavesOut(shardId: ShardId): boolean {
+    return this.#listed?.has(shardId) === false;
   }
 
   /** Throws DL_ERR_BACKUP_DAMAGED if the backup is incomplete. With `force` it only prints a warning. */
@@ -212,6 +222,11 @@ export function requireKeyspaceInBackup(backup: StoredBackup, { keyspaces }: Mas
   const shardIds = record.ranges.map(({ shardId }) => shardId);
   if (shardIds.includes(0))
     throw backupDamagedError(`keyspace ${name} still lacked shards at the time of ${backup.directory}`);
+  if (shardIds.some((shardId) => backup.leavesOut(shardId)))
+    throw new OpError(
+      "DL_ERR_KEYSPACE_NOT_FOUND",
+      `keyspace ${name} was deleted during ${backup.directory}: take an earlier backup`,
+    );
   return { ...record, shardIds };
 }
 

@@ -44,7 +44,7 @@ export async function verifyBackup(call: CliContext, word: string): Promise<void
   const unlisted = live.filter((shardId) => !shardIds.includes(shardId));
   const warnings = [
     ...(manifest?.warnings ?? []),
-    ...unlisted.map((id) => `shard ${id} exists, but is not in the backup`),
+    ...unlisted.map((id) => `shard ${id} was created or deleted during the backup, and is not in it`),
   ];
   const result = { directory, shards: shardIds.length, bytes, keyspaces, warnings, problems: [...problems] };
   if (output.json) output.object(result);

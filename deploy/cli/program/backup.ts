@@ -46,6 +46,7 @@ export function defineBackupCreateCommand(command: Command, run: CliActionWrappe
     .option("--download <dir>", "download the backup into a new directory on this machine")
     .option("--keep <number>", "number of complete backups to keep; older ones are removed")
     .option("--masters-only", "back up only the masters' state (shard 0)")
+    .option("--stale", "with --download: also save shards without a quorum, which may lack acknowledged writes")
     .option("--no-wait", "print the backup's id and exit, while the backup continues")
     .action((flags: BackupFlags) =>
       run(async (call) => (await import("../backup/backup.js")).createBackup(call, flags))(),

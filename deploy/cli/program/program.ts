@@ -330,6 +330,7 @@ function addShardVerbs(program: Command, run: CliActionWrapper): void {
     .description("export a shard's snapshot to a new directory on one of the shard's hosts")
     .requiredOption("--to <dir>", "absolute path of the new directory")
     .option("--api <host:port>", "address of the host to ask, instead of the masters")
+    .option("--stale", "export what the replica has, even without a quorum; acknowledged writes may be missing")
     .action((id: string, flags: ShardExportFlags) => run((call) => exportShard(call, id, flags))());
   addShardChangeCommands(shard, run);
 }

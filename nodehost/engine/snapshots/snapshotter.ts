@@ -22,8 +22,13 @@ import { SnapshotOutbox, type SnapshottingReplica } from "./snapshot-outbox.js";
 export interface SnapshotOptions {
   /** How many of the entries that the snapshot covers stay in the log. Overrides the configured overhead. */
   readonly compactionOverhead?: number;
-  /** Also writes a complete copy into this new directory, for an import elsewhere (see `importSnapshot`). */
+  /**
+   * Also writes a complete copy into this new directory, for an import elsewhere (see `importSnapshot`). The copy has
+   * every write that was acknowledged before the call, so the shard needs a quorum.
+   */
   readonly exportPath?: string;
+  /** With `exportPath`: exports whatever the replica has, even without a quorum. Acknowledged writes may be missing. */
+  readonly stale?: boolean;
   /** Keeps no older snapshot, because the disk is full. @internal */
   readonly dropsOlder?: boolean;
 }

@@ -19,14 +19,13 @@ export class ExportClient {
 
   /**
    * Yields an export of a shard in chunks. It exports the state that `HostClient.pinState` has pinned at `pinnedIndex`,
-   * or the current state if `pinnedIndex` is 0.
+   * or the current state if `pinnedIndex` is 0. With `stale`, the replica needs no quorum.
    */
   stream(
-    shardId: ShardId,
-    pinnedIndex: Index,
+    request: Readonly<{ shardId: ShardId; pinnedIndex?: Index; stale?: boolean }>,
     signal?: AbortSignal,
   ): AsyncIterable<Readonly<{ description: string; data: Uint8Array }>> {
-    return this.#link.follow(NODE_HOST_SERVICE.streamExport, { shardId, pinnedIndex }, signal);
+    return this.#link.follow(NODE_HOST_SERVICE.streamExport, request, signal);
   }
 
   /** Stores a piece of an export on the host. */

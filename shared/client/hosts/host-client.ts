@@ -37,6 +37,7 @@ import {
   type Settler,
 } from "./open-calls.js";
 import { DEFAULT_TIMEOUT_MS } from "./timing.js";
+import { unconfirmedExportError } from "./unconfirmed-export.js";
 
 export type { ClientCallOptions } from "./call-sender.js";
 
@@ -475,24 +476,35 @@ export class HostClient {
   /**
    * Saves a snapshot and resolves to its index. With `exportPath`, the snapshot is also exported. `exportPath` is an
    * absolute path on the host's machine, and the path must not exist. Increase `timeoutMs` for large snapshots.
+   *
+   * An export has every write that was acknowledged before the call. Without a quorum it fails with
+   * DL_ERR_SHARD_NOT_READY. With `stale`, the replica exports whatever it has.
    */
   async requestSnapshot(
     shardId: ShardId,
-    snapshot: { readonly exportPath?: string; readonly compactionOverhead?: number },
+    snapshot: { readonly exportPath?: string; readonly stale?: boolean; readonly compactionOverhead?: number },
     options?: ClientCallOptions,
   ): Promise<number> {
     const timeoutMs = this.#timeoutOf(options);
-    this.#check.names(snapshot, { exportPath: true, compactionOverhead: true });
+    this.#check.names(snapshot, { exportPath: true, stale: true, compactionOverhead: true });
     if (snapshot.exportPath === "") this.#check.ignores("an empty exportPath: nothing is exported");
     if (snapshot.compactionOverhead === 0) this.#check.ignores("compactionOverhead 0: the replica's setting applies");
-    const { exportPath = "", compactionOverhead = 0 } = snapshot;
-    const request = { shardId, exportPath, compactionOverhead, timeoutMs };
+    const { exportPath = "", stale = false, compactionOverhead = 0 } = snapshot;
+    if (exportPath !== "" && !stale) await this.catchUpForExport(shardId, options);
+    const request = { shardId, exportPath, stale, compactionOverhead, timeoutMs };
     const reply = await this.#link.call(
       NODE_HOST_SERVICE.requestSnapshot,
       request,
       createCallTimeLimits(timeoutMs, options?.signal),
     );
     return reply.index ?? 0;
+  }
+
+  /** Resolves when the host's replica has every write that was acknowledged before the call. @internal */
+  async catchUpForExport(shardId: ShardId, options?: ClientCallOptions): Promise<void> {
+    await this.membership(shardId, options).catch((error: unknown) => {
+      throw unconfirmedExportError(shardId, error);
+    });
   }
 
   /**

@@ -11,7 +11,7 @@ import type { Backup, BackupOptions, OrderOptions } from "./master-types.js";
 
 /** A backup that the leading master has begun. While it is running, the fields inherited from `Backup` are empty. */
 export interface BackupProgress extends Backup {
-  /** The start time of the backup, such as 2026-11-28T03-00-00-000Z. Masters before version 0.3 return "". */
+  /** The start time of the backup, such as 2026-11-28T03-00-00-000Z. */
   readonly id: string;
   readonly running: boolean;
   /** The number of shards that are saved or have failed. */
@@ -59,6 +59,8 @@ export interface KeyspaceRestoreRequest {
    */
   readonly firstSlots?: readonly number[];
   readonly isKeyspace: boolean;
+  /** The new shards get ids above this one. */
+  readonly aboveShardId?: ShardId;
 }
 
 /** A shard that is being restored, alone or as part of a keyspace; see CopyShard in proto/backups.proto. @internal */
@@ -173,8 +175,8 @@ export class BackupCalls {
   }
 
   /** Makes a backup, and yields it piece by piece. @internal */
-  download(mastersOnly: boolean): AsyncGenerator<BackupPart> {
-    return this.#link.calls.stream(MASTER_SERVICE.downloadBackup, { mastersOnly }, this.#link.timeoutMs);
+  download(mastersOnly: boolean, stale = false): AsyncGenerator<BackupPart> {
+    return this.#link.calls.stream(MASTER_SERVICE.downloadBackup, { mastersOnly, stale }, this.#link.timeoutMs);
   }
 
   /**
@@ -196,8 +198,7 @@ export class BackupCalls {
     options: OrderOptions & { readonly finish?: boolean },
   ): Promise<{ readonly shards: readonly RestoringShard[]; readonly finished: boolean }> {
     const { firstSlots = [] } = restore;
-    // Masters before 0.4 do not know `firstSlots`, and would divide the slots equally among `shards` shards. So
-    // `firstSlots` is sent with `shards: 0`, which those masters reject.
+    // The masters take either the first slots or a number of shards.
     const ranges = { firstSlots: [...firstSlots], shards: firstSlots.length > 0 ? 0 : restore.shards };
     const request = {
       ...restore,
