@@ -305,7 +305,7 @@ function backupCalls(
     downloadBackup(request, context) {
       const own = leading();
       if (own === undefined) return forwarder.forwardStream(service.downloadBackup, request, context);
-      return downloadBackup(at(own), request.mastersOnly, context.signal);
+      return downloadBackup(at(own), request.mastersOnly, context.signal, request.stale);
     },
     restoreCopy: forwarder.atLeader(service.restoreCopy, leading, (r, own) => {
       checkMasterRecoveryConfirmed(own.view);
