@@ -6,11 +6,23 @@
 import type { HttpServer } from "../shared/access/index.js";
 import type { ConnectOptions, FeedClient } from "../shared/client/objects/index.js";
 import { invalidArgument } from "../shared/input/arguments.js";
+import { BOOLEAN, FUNCTION, NUMBER, OBJECT, OptionTable } from "../shared/input/option-table.js";
 import type { ObjectCalls } from "../shared/objects/port.js";
 import type { NodeHost } from "./host/nodehost.js";
 import type { ObjectCallsOptions } from "./objects/host.js";
 import type { ServeObjectsOptions } from "./objects/http/gateway.js";
 import type { ObjectHost } from "./objects/object-host.js";
+
+const OBJECT_CALLS_OPTIONS = new OptionTable<ObjectCallsOptions>({
+  showErrors: BOOLEAN,
+  onError: FUNCTION,
+  commandLimitMs: NUMBER,
+  showKeys: BOOLEAN,
+  effectsMax: NUMBER,
+  effectsEachMax: NUMBER,
+  effectsFinishMs: NUMBER,
+  peers: OBJECT,
+});
 
 /**
  * Connects to a running deployment, and resolves to a client for its objects. `hosts` are the gRPC addresses
@@ -40,6 +52,7 @@ export async function connect(hosts: string | readonly string[], options: Connec
  * that has a replica on this host. Call it once per host.
  */
 export function objectCalls(host: ObjectHost, options: ObjectCallsOptions = {}): ObjectCalls {
+  OBJECT_CALLS_OPTIONS.check("objectCalls", options);
   return codeOf(host).objectCalls(host, options);
 }
 

@@ -7,8 +7,8 @@ import { findUnexpandedPath } from "../../shared/config/unexpanded.js";
 import type { Logger } from "../../shared/env/env.js";
 import type { ErrorHandler } from "../../shared/env/error-tracker.js";
 import { OpError } from "../../shared/errors.js";
-import type { OptionNames } from "../../shared/input/option-names.js";
-import { findUnknownOptions } from "../../shared/input/option-names.js";
+import { invalidConfig } from "../../shared/input/arguments.js";
+import { ANY, type OptionRules, OptionTable } from "../../shared/input/option-table.js";
 import { isObjectDefinition, type ObjectDefinition } from "../../shared/objects/define.js";
 import type { ObjectStorage } from "../../shared/types/storage.js";
 import { CHANGE_LOG_SIZE_HINT, parseChangeLogSize } from "./change-log.js";
@@ -130,38 +130,45 @@ export interface OpenDeploymentOptions extends OpenSettings {
   readonly onFatal?: ((error: unknown) => void) | undefined;
 }
 
-const SETTINGS: OptionNames<OpenSettings> = {
-  ...{ ports: true, host: true, listenHost: true, objectsPort: true, objectsHosts: true, objectsOrigins: true },
-  objectsShowKeys: true,
-  objectsEffects: true,
-  objectsEffectsEach: true,
-  dataCheckInterval: true,
-  ...{
-    tlsDir: true,
-    insecure: true,
-    httpAddress: true,
-    tokenFile: true,
-    backupDir: true,
-    backupSchedule: true,
-    backupKeep: true,
-  },
+const SETTINGS: OptionRules<OpenSettings> = {
+  ports: ANY,
+  host: ANY,
+  listenHost: ANY,
+  objectsPort: ANY,
+  objectsHosts: ANY,
+  objectsOrigins: ANY,
+  objectsShowKeys: ANY,
+  objectsEffects: ANY,
+  objectsEffectsEach: ANY,
+  dataCheckInterval: ANY,
+  tlsDir: ANY,
+  insecure: ANY,
+  httpAddress: ANY,
+  tokenFile: ANY,
+  backupDir: ANY,
+  backupSchedule: ANY,
+  backupKeep: ANY,
 };
-const OPTIONS: OptionNames<OpenDeploymentOptions> = {
-  ...SETTINGS,
-  ...{
-    objects: true,
-    data: true,
-    reuse: true,
-    shards: true,
-    storage: true,
-    changeLog: true,
-    commandLimitMs: true,
-    effectsFinishMs: true,
-    showErrors: true,
-    timeoutMs: true,
+/** The names of the options. The values are checked together, so that one error lists all their problems. */
+const OPTIONS = new OptionTable<OpenDeploymentOptions>(
+  {
+    ...SETTINGS,
+    objects: ANY,
+    data: ANY,
+    reuse: ANY,
+    shards: ANY,
+    storage: ANY,
+    changeLog: ANY,
+    commandLimitMs: ANY,
+    effectsFinishMs: ANY,
+    showErrors: ANY,
+    timeoutMs: ANY,
+    logger: ANY,
+    onError: ANY,
+    onFatal: ANY,
   },
-  ...{ logger: true, onError: true, onFatal: true },
-};
+  { error: invalidConfig },
+);
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
 /**
@@ -172,6 +179,7 @@ export async function parseOpenDeploymentOptions(options: OpenDeploymentOptions)
   if (typeof options !== "object" || options === null) {
     throw new OpError("DL_ERR_INVALID_CONFIG", 'open needs options: open({ objects: [Account], data: "./data" })');
   }
+  OPTIONS.check("open", options);
   const problems = problemsOf(options);
   const settings: Record<string, unknown> = {};
   const given = Object.keys(SETTINGS).filter((key) => Reflect.get(options, key) !== undefined);
@@ -201,7 +209,7 @@ export async function parseOpenDeploymentOptions(options: OpenDeploymentOptions)
  * Lists the options that differ between the first `open` and a later one, but cannot change while a deployment runs.
  */
 export function changedImmutableOptions(first: OpenDeploymentOptions, later: OpenDeploymentOptions): string[] {
-  return (Object.keys(OPTIONS) as (keyof OpenDeploymentOptions)[]).filter((key) => {
+  return (Object.keys(OPTIONS.rules) as (keyof OpenDeploymentOptions)[]).filter((key) => {
     if (key === "objects" || key === "data" || key === "reuse" || key === "onFatal") return false;
     if (key === "onError") return first.onError === undefined && later.onError !== undefined;
     // Compare only whether there is a logger, because each evaluation of the application's module creates a new logger.
@@ -211,9 +219,7 @@ export function changedImmutableOptions(first: OpenDeploymentOptions, later: Ope
 }
 
 function problemsOf(options: OpenDeploymentOptions): string[] {
-  const problems = findUnknownOptions("", options, OPTIONS).map(({ name, meant }) => {
-    return `${name} is not an option${meant === undefined ? "" : `, did you mean ${meant}?`}`;
-  });
+  const problems: string[] = [];
   const expect = (key: keyof OpenDeploymentOptions, expected: string, fits: (value: unknown) => boolean): void => {
     const value: unknown = options[key];
     if (value === undefined && key !== "objects" && key !== "data") return;

@@ -1,3 +1,6 @@
+/** The options of the calls of a host. */
+import { ANY, BOOLEAN, CALL_RULES, internal, NUMBER, OptionTable } from "../../shared/input/option-table.js";
+
 /** Options of asynchronous calls. */
 export interface CallOptions {
   /** Time limit in milliseconds. Default 10,000. */
@@ -39,3 +42,20 @@ export interface ProposalOptions extends CallOptions {
   /** If set, the command is appended only if the local replica is the leader in this term. @internal */
   readonly leaderTerm?: number;
 }
+
+/** Checks `CallOptions`. The calls of objects pass on their own options, which also have `lookUp`. */
+export const HOST_CALL_OPTIONS = new OptionTable<CallOptions & { lookUp?: unknown }>({
+  ...CALL_RULES,
+  isRemote: internal(BOOLEAN),
+  isPlanned: internal(BOOLEAN),
+  lookUp: internal(ANY),
+});
+/** Checks `ReadOptions`. */
+export const READ_OPTIONS = new OptionTable<ReadOptions>({ ...HOST_CALL_OPTIONS.rules, maxAgeMs: NUMBER });
+/** Checks `ProposalOptions`. */
+export const PROPOSAL_OPTIONS = new OptionTable<ProposalOptions>({
+  ...HOST_CALL_OPTIONS.rules,
+  notifyCommit: BOOLEAN,
+  onlyDeletes: internal(BOOLEAN),
+  leaderTerm: internal(NUMBER),
+});

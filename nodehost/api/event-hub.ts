@@ -7,6 +7,7 @@
  */
 import type { Logger, TimerHandle, Timers } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
+import { FUNCTION, NUMBER, narrowing, OptionTable, SIGNAL, STRINGS } from "../../shared/input/option-table.js";
 import { LIMITS } from "../../shared/limits.js";
 import { PullIterator } from "../../shared/pull-iterator.js";
 import { isSafeUint, type ShardId } from "../../shared/types/ids.js";
@@ -24,6 +25,14 @@ import type {
   SnapshotSendEvent,
 } from "../engine/index.js";
 import { publishDiagnosticsEvent } from "./diagnostics.js";
+
+const OBSERVE_OPTIONS = new OptionTable<ObserveOptions>({
+  types: narrowing(STRINGS),
+  shardId: narrowing(NUMBER),
+  filter: narrowing(FUNCTION),
+  capacity: NUMBER,
+  signal: SIGNAL,
+});
 
 /**
  * Callbacks for the events of a host. They run one at a time, outside of the host's Raft processing, in the order of
@@ -244,6 +253,7 @@ export class EventHub {
 
   /** Throws DL_ERR_INVALID_ARGUMENT if `capacity` is out of range. */
   observe(options: ObserveOptions = {}): EventObserver {
+    OBSERVE_OPTIONS.check("observe", options);
     const { types, shardId, filter, capacity = CAPACITY_DEFAULT, signal } = options;
     if (!isSafeUint(capacity) || capacity < 1 || capacity > CAPACITY_MAX) {
       throw new OpError("DL_ERR_INVALID_ARGUMENT", `capacity is ${String(capacity)}, expected 1 to ${CAPACITY_MAX}`);

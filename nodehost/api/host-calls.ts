@@ -8,12 +8,14 @@ import { EXPORT_READ_MS } from "../../shared/client/hosts/unconfirmed-export.js"
 import type { MetricFamily } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import type { BytesInput } from "../../shared/input/input-bytes.js";
+import { BOOLEAN, internal, NUMBER, nested, OptionTable, STRING } from "../../shared/input/option-table.js";
 import type { CallBatch, ObjectCalls } from "../../shared/objects/port.js";
 import type { JobDeadline, QueryMemoryLimiter } from "../../shared/scheduling/shard-queue.js";
 import type { ClusterInfo } from "../../shared/types/control.js";
 import type { HostId, Index, ReplicaId, ShardId, Target } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import type { KeyspaceReport } from "../../shared/types/object-reports.js";
+import { AUTO_PROMOTE, REPLICA_CONFIG } from "../../shared/types/replica-options.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { HostIdentity } from "../datadir/host-dir.js";
 import {
@@ -42,6 +44,7 @@ import type {
 } from "../rsm/index.js";
 import { copyIfBytes } from "../rsm/index.js";
 import type { CallOptions, ProposalOptions, ReadOptions } from "./call-options.js";
+import { HOST_CALL_OPTIONS, PROPOSAL_OPTIONS, READ_OPTIONS } from "./call-options.js";
 import { awaitRequestCompletion, Calls, type MembershipChangeArgs, queryDeadlineOptions } from "./calls.js";
 import type { DataCheckResult } from "./data-verifier.js";
 import type { EventObserver, EventStats, ObserveOptions } from "./event-hub.js";
@@ -53,7 +56,13 @@ import {
   streamCurrentExport,
 } from "./exporter.js";
 import type { HostClock } from "./host-clock.js";
-import { executeImportPlan, type ImportedReplica, type ImportReport, planImport } from "./import-replica.js";
+import {
+  executeImportPlan,
+  IMPORTED_REPLICA,
+  type ImportedReplica,
+  type ImportReport,
+  planImport,
+} from "./import-replica.js";
 import {
   collectNodeHostState,
   collectReplicaInfo,
@@ -86,6 +95,20 @@ import { StateWatches, type WatchOptions } from "./state-watches.js";
 import { collectShardStats, type ShardStats } from "./stats.js";
 import { waitUntilReplicaReady } from "./wait-ready.js";
 import { awaitWithinTimeout, runCancellable } from "./waiting.js";
+
+const NON_VOTING_OPTIONS = new OptionTable({
+  ...HOST_CALL_OPTIONS.rules,
+  autoPromote: nested<AutoPromote>(AUTO_PROMOTE.rules),
+});
+const SNAPSHOT_OPTIONS = new OptionTable<SnapshotOptions>({
+  compactionOverhead: NUMBER,
+  exportPath: STRING,
+  stale: BOOLEAN,
+  dropsOlder: internal(BOOLEAN),
+});
+const WATCH_OPTIONS = new OptionTable<WatchOptions>({ ...HOST_CALL_OPTIONS.rules, after: NUMBER });
+const SHARD_INFO_OPTIONS = new OptionTable<ShardInfoOptions>({ skipStateHash: BOOLEAN });
+const HOST_INFO_OPTIONS = new OptionTable<HostInfoOptions>({ ...SHARD_INFO_OPTIONS.rules, skipLogInfo: BOOLEAN });
 
 /** The interface through which a host drives its replicated objects. @internal */
 export interface HostObjectRuntime extends ObjectCalls {
@@ -197,7 +220,7 @@ export abstract class HostCalls {
     options?: CallOptions,
   ): Promise<void> {
     const machine = factory === undefined ? WITNESS_STATE_MACHINE_SPEC : toMemoryStateMachineSpec(factory, config);
-    return this.#start({ initialMembers, join, config, ...machine }, options);
+    return this.#startGiven({ initialMembers, join, config, ...machine }, options);
   }
 
   /** Like `startReplica`, for a state machine that saves snapshots while updates continue. */
@@ -208,7 +231,10 @@ export abstract class HostCalls {
     config: ReplicaConfig,
     options?: CallOptions,
   ): Promise<void> {
-    return this.#start({ initialMembers, join, config, ...toConcurrentStateMachineSpec(factory, config) }, options);
+    return this.#startGiven(
+      { initialMembers, join, config, ...toConcurrentStateMachineSpec(factory, config) },
+      options,
+    );
   }
 
   /**
@@ -223,7 +249,7 @@ export abstract class HostCalls {
     config: ReplicaConfig,
     options?: CallOptions,
   ): Promise<void> {
-    return this.#start({ initialMembers, join, config, ...toOnDiskStateMachineSpec(factory, config) }, options);
+    return this.#startGiven({ initialMembers, join, config, ...toOnDiskStateMachineSpec(factory, config) }, options);
   }
 
   /** Like `startReplica`, for the state machine of an app. The name of the app is stored with the replica. */
@@ -235,7 +261,7 @@ export abstract class HostCalls {
     options?: CallOptions,
   ): Promise<void> {
     this.prepareApp(app);
-    return this.#start({ initialMembers, join, config, ...toAppStateMachineSpec(app, config) }, options);
+    return this.#startGiven({ initialMembers, join, config, ...toAppStateMachineSpec(app, config) }, options);
   }
 
   /** Restarts a replica from its data on disk. `apps` must contain its app, unless the replica is a witness. */
@@ -245,6 +271,7 @@ export abstract class HostCalls {
     apps: ReadonlyMap<string, App>,
     options?: CallOptions,
   ): Promise<void> {
+    HOST_CALL_OPTIONS.check("restartReplica", options);
     const recorded = readStoredStartSpec(this.parts.logDb, { shardId, replicaId }, apps);
     this.prepareApp(apps.get(recorded.app));
     await this.#start({ initialMembers: new Map(), join: false, ...recorded }, options);
@@ -296,9 +323,10 @@ export abstract class HostCalls {
    * Rejects with DL_ERR_SHARD_NOT_STOPPED, DL_ERR_SHARD_ALREADY_EXISTS (the shard has data here; see `replace`),
    * DL_ERR_INVALID_ARGUMENT or DL_ERR_HOST_MISMATCH.
    */
-  importReplica(replica: ImportedReplica, options?: CallOptions): Promise<ImportReport> {
+  async importReplica(replica: ImportedReplica, options?: CallOptions): Promise<ImportReport> {
+    IMPORTED_REPLICA.require("importReplica", replica);
     const { env, files, identity } = this.parts;
-    return awaitWithinTimeout(env, options, `import from ${replica.from}`, async () => {
+    return await awaitWithinTimeout(env, options, `import from ${replica.from}`, async () => {
       const plan = await planImport(files, env.crc32, replica);
       return this.#engine().whileStopped(plan.description.shardId, (shard) =>
         executeImportPlan({ ...shard, files, hostId: identity.hostId }, replica, plan),
@@ -338,6 +366,7 @@ export abstract class HostCalls {
    * remove), DL_ERR_SHARD_NOT_FOUND or DL_ERR_SYSTEM_BUSY.
    */
   requestCompaction(shardId: ShardId, replicaId: ReplicaId, options?: CallOptions): RequestState {
+    HOST_CALL_OPTIONS.check("requestCompaction", options);
     return this.calls.compaction(shardId, replicaId, options);
   }
   /** Like `requestCompaction`, but resolves to the index. */
@@ -351,6 +380,7 @@ export abstract class HostCalls {
    * value or setting.
    */
   reloadConfig(shardId: ShardId, changes: ReloadableConfig): void {
+    REPLICA_CONFIG.require("reloadConfig", changes);
     this.#engine().reload(this.calls.running(shardId), changes);
   }
 
@@ -372,6 +402,7 @@ export abstract class HostCalls {
     configChangeIndex: number,
     options?: CallOptions,
   ): RequestState {
+    HOST_CALL_OPTIONS.check("requestAddReplica", options);
     return this.calls.change("addVoter", { shardId, replicaId, target, configChangeIndex }, options);
   }
   /**
@@ -385,6 +416,7 @@ export abstract class HostCalls {
     configChangeIndex: number,
     options?: CallOptions & { readonly autoPromote?: AutoPromote },
   ): RequestState {
+    NON_VOTING_OPTIONS.check("requestAddNonVoting", options);
     const { autoPromote, ...callOptions } = options ?? {};
     if (autoPromote !== undefined) this.calls.checkPromotion(shardId, autoPromote);
     const step = { shardId, replicaId, target, configChangeIndex };
@@ -405,6 +437,7 @@ export abstract class HostCalls {
     configChangeIndex: number,
     options?: CallOptions,
   ): RequestState {
+    HOST_CALL_OPTIONS.check("requestDeleteReplica", options);
     return this.calls.change("remove", { shardId, replicaId, target: "", configChangeIndex }, options);
   }
   /**
@@ -422,6 +455,8 @@ export abstract class HostCalls {
     policy: AutoPromote = {},
     options?: CallOptions,
   ): RequestState {
+    AUTO_PROMOTE.check("requestPromotion", policy);
+    HOST_CALL_OPTIONS.check("requestPromotion", options);
     return this.calls.promote(shardId, replicaId, policy, options);
   }
   /**
@@ -443,6 +478,7 @@ export abstract class HostCalls {
     configChangeIndex: number,
     options?: CallOptions,
   ): RequestState {
+    HOST_CALL_OPTIONS.check("requestAddWitness", options);
     return this.calls.change("addWitness", { shardId, replicaId, target, configChangeIndex }, options);
   }
   /**
@@ -455,6 +491,7 @@ export abstract class HostCalls {
    *   catch up, and `unknown` if the target was already asked to campaign.
    */
   requestLeaderTransfer(shardId: ShardId, targetReplicaId: ReplicaId, options?: CallOptions): RequestState {
+    HOST_CALL_OPTIONS.check("requestLeaderTransfer", options);
     return this.calls.transfer(shardId, targetReplicaId, options);
   }
 
@@ -526,6 +563,7 @@ export abstract class HostCalls {
 
   /** Closes a session. Rejects with DL_ERR_SESSION_NOT_FOUND if it is already closed or evicted. */
   async syncCloseSession(session: Session, options?: CallOptions): Promise<void> {
+    HOST_CALL_OPTIONS.check("syncCloseSession", options);
     if (!session.isClosing) session.prepareForUnregister();
     await awaitRequestCompletion(this.proposeSession(session, options));
   }
@@ -535,6 +573,7 @@ export abstract class HostCalls {
    * Throws DL_ERR_INVALID_SESSION for a session in any other state.
    */
   proposeSession(session: Session, options?: CallOptions): RequestState {
+    HOST_CALL_OPTIONS.check("proposeSession", options);
     return this.calls.proposeSession(session, options);
   }
 
@@ -548,6 +587,7 @@ export abstract class HostCalls {
    * - DL_ERR_SESSION_NOT_FOUND and DL_ERR_SESSION_STALE are not thrown. The returned request is rejected with them.
    */
   propose(session: Session, command: BytesInput, options?: ProposalOptions): RequestState {
+    PROPOSAL_OPTIONS.check("propose", options);
     return this.calls.propose(session, command, options);
   }
 
@@ -556,6 +596,7 @@ export abstract class HostCalls {
    * example from `getNoOPSession`. On outcome `unknown`, any prefix of the commands may be applied.
    */
   proposeBatch(session: Session, commands: readonly BytesInput[], options?: ProposalOptions): RequestState {
+    PROPOSAL_OPTIONS.check("proposeBatch", options);
     return this.calls.proposeBatch(session, commands, options);
   }
 
@@ -573,6 +614,7 @@ export abstract class HostCalls {
    * the call. With `maxAgeMs`, `readLocalNode` may miss the writes of the last `maxAgeMs` milliseconds.
    */
   readIndex(shardId: ShardId, options?: ReadOptions): RequestState {
+    READ_OPTIONS.check("readIndex", options);
     return this.calls.read(shardId, options);
   }
 
@@ -627,6 +669,7 @@ export abstract class HostCalls {
    * watch again, here or on another host, and pass the `index` of your last answer as the option `after`.
    */
   watch(shardId: ShardId, query: unknown, options?: WatchOptions): AsyncIterable<WatchedValue<unknown>> {
+    WATCH_OPTIONS.check("watch", options);
     return this.#watches.open(shardId, copyIfBytes(query), options);
   }
 
@@ -643,6 +686,8 @@ export abstract class HostCalls {
     maxBytes: number,
     options?: CallOptions,
   ): Promise<LogQueryResult> {
+    const error = HOST_CALL_OPTIONS.errorOf("queryRaftLog", options);
+    if (error !== undefined) return Promise.reject(error);
     return this.calls.queryLog(shardId, { firstIndex, lastIndex, maxBytes }, options);
   }
 
@@ -661,6 +706,8 @@ export abstract class HostCalls {
    * DL_ERR_TIMEOUT, outcome `rejected`.
    */
   waitReady(shardId: ShardId, options?: CallOptions): Promise<void> {
+    const error = HOST_CALL_OPTIONS.errorOf("waitReady", options);
+    if (error !== undefined) return Promise.reject(error);
     return waitUntilReplicaReady(
       { calls: this.calls, env: this.parts.env, rttMs: this.options.rttMs },
       shardId,
@@ -685,6 +732,8 @@ export abstract class HostCalls {
    * fails with DL_ERR_SHARD_NOT_READY, unless `stale` is set.
    */
   requestSnapshot(shardId: ShardId, snapshot: SnapshotOptions = {}, options?: CallOptions): RequestState {
+    SNAPSHOT_OPTIONS.check("requestSnapshot", snapshot);
+    HOST_CALL_OPTIONS.check("requestSnapshot", options);
     return this.calls.snapshot(shardId, snapshot, options);
   }
   /**
@@ -734,6 +783,8 @@ export abstract class HostCalls {
    * which it led during the whole call. Rejects with DL_ERR_NOT_LEADER.
    */
   verifyLeader(shardId: ShardId, options?: CallOptions): Promise<number> {
+    const error = HOST_CALL_OPTIONS.errorOf("verifyLeader", options);
+    if (error !== undefined) return Promise.reject(error);
     return this.calls.verifyLeader(shardId, options);
   }
 
@@ -743,6 +794,7 @@ export abstract class HostCalls {
    * guarantees less: it does not wait for proposals that are still open.
    */
   async barrier(shardId: ShardId, options?: CallOptions): Promise<number> {
+    HOST_CALL_OPTIONS.check("barrier", options);
     return (await awaitRequestCompletion(this.calls.barrier(shardId, options))).index;
   }
 
@@ -751,6 +803,7 @@ export abstract class HostCalls {
    * applied here. Each state machine runs `getHash` once for the entry, between two updates.
    */
   async markState(shardId: ShardId, options?: CallOptions): Promise<Index> {
+    HOST_CALL_OPTIONS.check("markState", options);
     return (await awaitRequestCompletion(this.calls.mark(shardId, options))).index;
   }
 
@@ -814,6 +867,7 @@ export abstract class HostCalls {
    * Throws DL_ERR_SHARD_NOT_FOUND.
    */
   getShardInfo(shardId: ShardId, options?: ShardInfoOptions): ClusterInfo {
+    SHARD_INFO_OPTIONS.check("getShardInfo", options);
     return collectReplicaInfo(this.calls.found(shardId), this.parts.env.now(), options);
   }
 
@@ -884,6 +938,7 @@ export abstract class HostCalls {
 
   /** Identity of the host, its running replicas, and every replica that has data here. */
   getNodeHostInfo(options: HostInfoOptions = {}): NodeHostState {
+    HOST_INFO_OPTIONS.check("getNodeHostInfo", options);
     return collectNodeHostState(this.parts, options);
   }
 
@@ -908,6 +963,8 @@ export abstract class HostCalls {
    * not move leaderships back.
    */
   drain(options?: CallOptions): Promise<DrainResult> {
+    const error = HOST_CALL_OPTIONS.errorOf("drain", options);
+    if (error !== undefined) return Promise.reject(error);
     const endMs = this.parts.env.now() + resolveCallTimeoutMs(options);
     return this.#engine().drain.begin(endMs, options?.signal);
   }
@@ -918,6 +975,12 @@ export abstract class HostCalls {
   /** True between `drain` and `undrain`. */
   get drained(): boolean {
     return this.#engine().drain.on;
+  }
+
+  /** Starts a replica with the caller's configuration. A stored one is not checked, because it has internal fields. */
+  #startGiven(start: ReplicaStartArgs, options: CallOptions | undefined): Promise<void> {
+    const error = REPLICA_CONFIG.errorOf("config", start.config);
+    return error === undefined ? this.#start(start, options) : Promise.reject(error);
   }
 
   async #start(start: ReplicaStartArgs, options: CallOptions | undefined): Promise<void> {

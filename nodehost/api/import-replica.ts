@@ -12,6 +12,7 @@ import type { Crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
+import { BOOLEAN, NUMBER, OptionTable, rule, STRING } from "../../shared/input/option-table.js";
 import {
   type HostId,
   type Index,
@@ -26,6 +27,21 @@ import { EXPORT_SNAPSHOT_FILE, type ExportDescription, readExportDescription } f
 import type { StoppedShardStorage } from "../engine/index.js";
 import { readChunks, readSnapshotHeader } from "../rsm/index.js";
 import { checkMembers } from "./options.js";
+
+/** The rule for the members of a shard. */
+export const MEMBERS = rule(
+  "a Map from replica ids to addresses",
+  (members) => typeof Object(members).get === "function",
+);
+/** Checks an `ImportedReplica`. */
+export const IMPORTED_REPLICA = new OptionTable<ImportedReplica>({
+  from: STRING,
+  replicaId: NUMBER,
+  members: MEMBERS,
+  lineage: NUMBER,
+  replace: BOOLEAN,
+  dryRun: BOOLEAN,
+});
 
 /** The options for importing a replica from an exported snapshot. */
 export interface ImportedReplica {

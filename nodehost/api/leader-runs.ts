@@ -14,6 +14,7 @@ import { defined } from "../../shared/assert.js";
 import { backoffMs } from "../../shared/backoff.js";
 import { type Counter, type Env, type Gauge, pause, type TimerHandle } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
+import { CALL_OPTIONS } from "../../shared/input/option-table.js";
 import { errorLogFields } from "../../shared/text/thrown.js";
 import type { Term } from "../../shared/types/ids.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
@@ -169,6 +170,7 @@ class Runner {
     };
     const { watches } = this.#parts;
     async function* watch(query: unknown, options?: LeaderCallOptions): AsyncGenerator<WatchedValue<unknown>> {
+      CALL_OPTIONS.check("watch", options);
       const either = options?.signal === undefined ? signal : AbortSignal.any([signal, options.signal]);
       yield* watches.open(shardId, query, { ...options, signal: either });
       if (signal.aborted) await rejectEnded();
@@ -179,6 +181,7 @@ class Runner {
       signal,
       logger: this.#parts.env.logger.child({ app, shardId, replicaId, term }),
       propose: async (command, options) => {
+        CALL_OPTIONS.check("propose", options);
         if (signal.aborted) await rejectEnded();
         const bound: ProposalOptions = { ...options, leaderTerm: term };
         return await user.syncPropose(undefined, command, bound);

@@ -11,6 +11,7 @@ import { type RequestState, requestErrorOf } from "../engine/index.js";
 import type { Result } from "../rsm/index.js";
 import { copyIfBytes } from "../rsm/index.js";
 import type { CallOptions } from "./call-options.js";
+import { PROPOSAL_OPTIONS, READ_OPTIONS } from "./call-options.js";
 import { awaitRequestCompletion, type Calls, queryDeadlineOptions } from "./calls.js";
 import { noOpSession, type Session } from "./session.js";
 
@@ -35,11 +36,13 @@ export class NodeUser {
    * with DL_ERR_SHARD_NOT_FOUND.
    */
   propose(session: Session | undefined, command: BytesInput, options?: CallOptions): RequestState {
+    PROPOSAL_OPTIONS.check("propose", options);
     return this.#calls.propose(session ?? this.#noSession, command, options);
   }
 
   /** Like `NodeHost.proposeBatch`. */
   proposeBatch(commands: readonly BytesInput[], options?: CallOptions): RequestState {
+    PROPOSAL_OPTIONS.check("proposeBatch", options);
     return this.#calls.proposeBatch(this.#noSession, commands, options);
   }
 
@@ -52,6 +55,7 @@ export class NodeUser {
 
   /** Like `NodeHost.readIndex`. */
   readIndex(options?: CallOptions): RequestState {
+    READ_OPTIONS.check("readIndex", options);
     return this.#calls.read(this.shardId, options);
   }
 

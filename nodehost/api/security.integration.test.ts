@@ -159,7 +159,7 @@ test("invalid files are refused before anything is created", async () => {
     });
     assert.equal(existsSync(dataDir), false);
   };
-  await refuses({ mutualTls: true }, /mutualTls is true, expected an object with caFile, certFile, keyFile/);
+  await refuses({ mutualTls: true }, /mutualTls is true, expected an object/);
   await refuses({ mutualTls: { ...mutualTls, keyFile: 5 } }, /mutualTls.keyFile is 5, expected a PEM file/);
   await refuses(
     { mutualTls: { ...mutualTls, checkHostName: "no" } },

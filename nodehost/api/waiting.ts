@@ -3,6 +3,7 @@ import { type Env, pause, type TimerHandle } from "../../shared/env/env.js";
 import { OpError, type Outcome, toDiskOpError } from "../../shared/errors.js";
 import { MachineFailure } from "../rsm/index.js";
 import type { CallOptions } from "./call-options.js";
+import { HOST_CALL_OPTIONS } from "./call-options.js";
 import { resolveCallTimeoutMs } from "./options.js";
 
 /** How long the caller still waits for canceled work to end. */
@@ -22,6 +23,7 @@ export async function runCancellable<T>(
   what: string,
   work: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
+  HOST_CALL_OPTIONS.check(what, options);
   const controller = new AbortController();
   const { signal } = controller;
   const deadline = watch(env, options, (code) => controller.abort(new OpError(code, what, { outcome: "rejected" })));
@@ -47,6 +49,7 @@ export async function awaitWithinTimeout<T>(
   what: string,
   work: () => Promise<T>,
 ): Promise<T> {
+  HOST_CALL_OPTIONS.check(what, options);
   const run = async (): Promise<T> => {
     try {
       return await work();

@@ -6,7 +6,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { silentLogger } from "../../shared/env/env.js";
 import { APPS, Hosts, KV, kvPut, SHARD } from "../../test/kit/hosts.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { eventually, insist } from "../../test/kit/wait.js";
@@ -154,8 +153,10 @@ function untyped(target: object, method: string, ...args: readonly unknown[]): P
 test("missing, misspelled and confused options are named, also for programs without types", async (t) => {
   const options = { raftAddress: "127.0.0.1:0", dataDir: await tempDir() };
   for (const [given, expected] of [
-    [undefined, /options is undefined, expected an object with raftAddress and dataDir/],
-    [{ raftAddress: "127.0.0.1:0", datadir: "d" }, /datadir is "d", expected dataDir: there is no option datadir/],
+    [undefined, /the options are undefined, expected an object: \{ raftAddress, /],
+    [{ raftAddress: "127.0.0.1:0", datadir: "d" }, /"datadir" is not an option; did you mean dataDir/],
+    [{ ...options, limits: { snapshotSendBytesPerSecnd: 0 } }, /did you mean limits.snapshotSendBytesPerSecond/],
+    [{ ...options, listeners: { leaderUpdate() {} } }, /did you mean leaderUpdated/],
   ] as const) {
     await assert.rejects(untyped(NodeHost, "open", given), code("DL_ERR_INVALID_CONFIG", expected));
   }
@@ -175,28 +176,6 @@ test("missing, misspelled and confused options are named, also for programs with
   await assert.rejects(
     without,
     code("DL_ERR_INVALID_CONFIG", /config is undefined, expected \{ shardId, replicaId \}/),
-  );
-});
-
-test("a host opens with fields that are no options, and warns once of each, without its value", async (t) => {
-  const warnings: string[] = [];
-  const logger = { ...silentLogger, warn: (_fields: object, text: string) => void warnings.push(text) };
-  const options = { raftAddress: "127.0.0.1:0", dataDir: await tempDir(), app: "secret" };
-  const limits = { snapshotSendBytesPerSecnd: 0, snapshotReceiveBytesPerSecond: 0 };
-  const more = { ...options, logger, version: 3, limits, factories: { pool: () => {} } as object };
-  await (await NodeHost.open(more)).close();
-  assert.deepEqual(warnings, [
-    'NodeHost.open ignores "app", which is not an option; did you mean apps?',
-    'NodeHost.open ignores "version", which is not an option',
-    'NodeHost.open ignores "limits.snapshotSendBytesPerSecnd", which is not an option; ' +
-      "did you mean limits.snapshotSendBytesPerSecond?",
-    'NodeHost.open ignores "factories.pool", which is not an option',
-  ]);
-  const emit = t.mock.method(process, "emitWarning", () => {});
-  await (await NodeHost.open(options)).close();
-  assert.deepEqual(
-    emit.mock.calls.map((call) => call.arguments[0]),
-    [warnings[0]],
   );
 });
 

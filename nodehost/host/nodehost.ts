@@ -5,6 +5,7 @@
  * Invariants: if `open` fails, it releases everything that it opened; `close` runs once and answers all open requests.
  */
 import { createRealEnv } from "../../shared/env/real-env.js";
+import { CALL_OPTIONS, NUMBER, OptionTable } from "../../shared/input/option-table.js";
 import type { CallOptions } from "../api/call-options.js";
 import { checkNodeHostOptions } from "../api/check-options.js";
 import { HostCalls } from "../api/host-calls.js";
@@ -19,6 +20,8 @@ import * as machineCode from "../objects/machines.js";
 import type { App } from "../rsm/state-machine.js";
 import { openHostParts } from "./compose.js";
 import { type HostServices, startHostServices } from "./services.js";
+
+const CLOSE_OPTIONS = new OptionTable({ timeoutMs: NUMBER });
 
 /**
  * A Raft node that runs replicas of many shards (Raft groups) in this process. `open` a host, start replicas, propose
@@ -58,6 +61,7 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
    */
   static async open(options: NodeHostOptions, call?: CallOptions): Promise<NodeHost> {
     checkNodeHostOptions(options);
+    CALL_OPTIONS.check("NodeHost.open", call);
     const opening = NodeHost.#open(options);
     try {
       return await awaitWithinTimeout(
@@ -162,6 +166,8 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
    * stays locked until the process ends. If effects of objects are still running, they first get some time to finish.
    */
   close(options?: Pick<CallOptions, "timeoutMs">): Promise<void> {
+    const error = CLOSE_OPTIONS.errorOf("close", options);
+    if (error !== undefined) return Promise.reject(error);
     this.#closing ??= this.#close(resolveCallTimeoutMs(options, DEFAULT_CLOSE_TIMEOUT_MS));
     return this.#closing;
   }

@@ -9,6 +9,7 @@ import {
   instanceDirectory,
   instanceLabels,
 } from "../../shared/instances/index.js";
+import { checkNodeHostOptions } from "../api/check-options.js";
 import { type NodeHostOptions, readIdentity } from "../api/index.js";
 import { NodeHost } from "../host/nodehost.js";
 
@@ -41,6 +42,7 @@ export function createHostInstance(number: number, count: number): Instance {
     number,
     count,
     openHost: async (options) => {
+      checkNodeHostOptions(options);
       await checkNoDataBeyondInstanceCount(options.dataDir, count, hostIdIn);
       return await NodeHost.open(hostOptionsForInstance(options, number));
     },

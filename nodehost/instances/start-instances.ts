@@ -3,7 +3,14 @@ import type { Logger } from "../../shared/env/env.js";
 import { warnIfHeapsExceedMemory } from "../../shared/env/heap.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { OpError } from "../../shared/errors.js";
+import { invalidConfig } from "../../shared/input/arguments.js";
+import { either, NUMBER, OBJECT, OptionTable, oneOf, rule } from "../../shared/input/option-table.js";
 import { InstanceSupervisor, instanceCountForCores, startChild } from "../../shared/instances/index.js";
+
+const OPTIONS = new OptionTable<InstancesOptions>(
+  { module: rule("a URL", (url) => url instanceof URL), count: either(NUMBER, oneOf("auto")), logger: OBJECT },
+  { error: invalidConfig },
+);
 
 /** Name of the function that the application's module exports. */
 export const INSTANCE_START_FUNCTION_NAME = "start";
@@ -59,6 +66,7 @@ export interface Instances {
  * shut down gracefully when this process exits. Throws DL_ERR_INVALID_CONFIG.
  */
 export function startInstances(options: InstancesOptions): Instances {
+  OPTIONS.require("startInstances", options);
   const { module, count: wanted = "auto", logger } = options;
   const count = wanted === "auto" ? instanceCountForCores() : wanted;
   if (!Number.isSafeInteger(count) || count < 1 || count > COUNT_MAX) {

@@ -2,9 +2,8 @@
  * Defines the app that runs on object shards. Clients load this file too, so the state machines are loaded only when a
  * replica starts.
  */
-import { OptionCheck } from "../../shared/access/option-check.js";
 import { errorText, OpError } from "../../shared/errors.js";
-import type { OptionNames } from "../../shared/input/option-names.js";
+import { NUMBER, OptionTable, STRING } from "../../shared/input/option-table.js";
 import { LIMITS } from "../../shared/limits.js";
 import { checkWholeNumber } from "../../shared/objects/collection.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
@@ -24,15 +23,13 @@ export interface ObjectAppOptions {
   readonly storage?: ObjectStorage;
   /** Memory for recently read objects and rows, in bytes. All shards on disk share it. Default 64 MiB. */
   readonly cacheBytes?: number;
-  /** Ignored: this function is never called. The host itself makes objects yield to other work, even in simulations. */
-  readonly giveWay?: () => Promise<void>;
 }
 
-const OPTIONS: OptionNames<ObjectAppOptions> = { storage: true, cacheBytes: true, giveWay: true };
+const OPTIONS = new OptionTable<ObjectAppOptions>({ storage: STRING, cacheBytes: NUMBER });
 
 /** Returns the app of shards that hold objects of these types. Start it on a NodeHost like any other app. */
 export function objectApp(name: string, definitions: readonly ObjectDefinition[], options: ObjectAppOptions = {}): App {
-  new OptionCheck("objectApp").names(options, OPTIONS);
+  OPTIONS.check("objectApp", options);
   return createObjectApp(name, definitionsByName(name, definitions), options);
 }
 

@@ -5,31 +5,33 @@
  */
 import { once } from "node:events";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { CALL_OPTION_NAMES, OptionCheck } from "../../shared/access/option-check.js";
 import type { ClientCallOptions } from "../../shared/client/index.js";
-import { Administration } from "../../shared/client/objects/administration.js";
+import { Administration, IMPORT_OPTIONS } from "../../shared/client/objects/administration.js";
 import {
   createFindPageReaders,
   createFollowTransport,
   type KeyspaceCallRoute,
 } from "../../shared/client/objects/data-calls.js";
-import { objectExistsForUser, readExistsCallerOption } from "../../shared/client/objects/exists.js";
+import { objectExistsForUser } from "../../shared/client/objects/exists.js";
 import { deriveIdempotentClientIds } from "../../shared/client/objects/idempotency-key.js";
 import type { FeedClient } from "../../shared/client/objects/object-client.js";
-import { checkObjectOptions, type ObjectOptions } from "../../shared/client/objects/object-options.js";
+import {
+  CALLER,
+  CLIENT_FOLLOW_OPTIONS,
+  EXISTS_OPTIONS,
+  HANDLE_OPTIONS,
+  KEYS_OPTIONS,
+  type ObjectOptions,
+} from "../../shared/client/objects/object-options.js";
 import { NEVER_SPLIT_SUCCESSOR_FINDER } from "../../shared/client/objects/successors.js";
 import type { ImportCounts, ImportOptions } from "../../shared/client/objects/transfer.js";
 import { KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";
 import { silentLogger, type TimerHandle } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { describeMismatch, invalidArgument } from "../../shared/input/arguments.js";
+import { OptionTable } from "../../shared/input/option-table.js";
 import { LIMITS } from "../../shared/limits.js";
-import {
-  CallWarningDeduplicator,
-  extractCallerOption,
-  type OnWarning,
-  warnOfUnknownOptionsOfKeysMethod,
-} from "../../shared/objects/call-warnings.js";
+import { CallWarningDeduplicator, emitProcessWarning } from "../../shared/objects/call-warnings.js";
 import {
   checkObjectKey,
   type ObjectDefinition,
@@ -37,7 +39,13 @@ import {
   type ObjectWatch,
 } from "../../shared/objects/define.js";
 import type { EffectContext, EffectDefinition } from "../../shared/objects/definition.js";
-import { type FindOptions, findAcrossShards, type Hit, type IndexName } from "../../shared/objects/find.js";
+import {
+  FIND_OPTIONS,
+  type FindOptions,
+  findAcrossShards,
+  type Hit,
+  type IndexName,
+} from "../../shared/objects/find.js";
 import {
   type CollectionName,
   type FollowedRow,
@@ -76,6 +84,7 @@ const LATEST_MS = 60_000;
 /** Alarms and messages count as an endless loop if they write this many log entries without a call from the test. */
 const ENTRIES_MAX = 100_000;
 const NO_TIMER: TimerHandle = { cancel() {} };
+const FIND_AS_OPTIONS = new OptionTable({ ...FIND_OPTIONS.rules, caller: CALLER });
 
 function nameOf(type: ObjectDefinition | string): string {
   return typeof type === "string" ? type : type.name;
@@ -118,7 +127,6 @@ export class TestObjects extends Administration implements FeedClient {
   readonly #timeouts = new Set<{ readonly dueMs: number; readonly call: () => void }>();
   readonly #causes = new ErrorCauses();
   readonly #warnings = new CallWarningDeduplicator();
-  readonly #check = new OptionCheck("TestObjects");
   readonly #attachments = new Set<Attachment>();
   readonly #closing = new AbortController();
   readonly #changes = new EventTarget();
@@ -272,8 +280,9 @@ export class TestObjects extends Administration implements FeedClient {
     key: string,
     options?: string | (ObjectOptions & { readonly caller?: string | undefined }),
   ): ObjectHandle<Definition> {
-    const { caller, ...others } = typeof options === "object" && options !== null ? options : { caller: options };
-    const { idempotencyKey, signal } = checkObjectOptions(others);
+    const given: Exclude<typeof options, string> = typeof options === "string" ? { caller: options } : options;
+    HANDLE_OPTIONS.check("object", given);
+    const { caller, idempotencyKey, signal } = given ?? {};
     return createObjectHandle(nameOf(definition), key, {
       call: async (call) => {
         // These two lines repeat the body of `#ready`. Calling `#ready` would add one more await, and during that await
@@ -344,8 +353,7 @@ export class TestObjects extends Administration implements FeedClient {
    */
   keys(definition: string | ObjectDefinition, options?: ClientCallOptions): AsyncGenerator<string>;
   keys(definition: string | ObjectDefinition, options?: ClientCallOptions): readonly string[] | AsyncGenerator<string> {
-    const onWarning = this.#warnings.at(this.keys);
-    warnOfUnknownOptionsOfKeysMethod(options, Object.keys(CALL_OPTION_NAMES), onWarning);
+    KEYS_OPTIONS.check("keys", options);
     const type = nameOf(definition);
     const hasExpired = this.#replica.reads.leftOut("keys", type);
     const keys = this.#machine.keys(type, undefined, Number.MAX_SAFE_INTEGER).filter((key) => !hasExpired?.(key));
@@ -354,9 +362,8 @@ export class TestObjects extends Administration implements FeedClient {
       try {
         this.#replica.admission.admitListing(type, undefined);
       } catch (error) {
-        onWarning(
-          `TestObjects yields the keys of ${type}, but a client without a name would fail: ${errorText(error)}`,
-        );
+        const text = `TestObjects yields the keys of ${type}, but a client without a name would fail: ${errorText(error)}`;
+        if (this.#warnings.isNew(text)) emitProcessWarning(text);
       }
     });
   }
@@ -371,7 +378,8 @@ export class TestObjects extends Administration implements FeedClient {
     options?: ClientCallOptions & { readonly caller?: string | undefined },
   ): Promise<boolean> {
     checkObjectKey(key);
-    const caller = readExistsCallerOption(options, this.#check);
+    EXISTS_OPTIONS.check("exists", options);
+    const caller = options?.caller;
     await this.#ready(options?.signal);
     const type = nameOf(definition);
     if (caller !== undefined)
@@ -390,19 +398,16 @@ export class TestObjects extends Administration implements FeedClient {
     index: Name,
     options: FindOptions<Query, IndexInput> & { readonly caller?: string | undefined } = {},
   ): AsyncGenerator<Hit<Definition, Name, Query>> {
-    const hits = this.#find({ type: nameOf(definition), index }, options, this.#warnings.at(this.find));
+    const hits = this.#find({ type: nameOf(definition), index }, options);
     return hits as AsyncGenerator<Hit<Definition, Name, Query>>;
   }
 
-  async *#find(
-    target: { type: string; index: string },
-    options: { caller?: string | undefined },
-    onWarning: OnWarning,
-  ) {
-    const { caller, others } = extractCallerOption(options, onWarning);
+  async *#find(target: { type: string; index: string }, options: { caller?: string | undefined }) {
+    FIND_AS_OPTIONS.check("find", options);
+    const { caller, ...others } = options;
     await this.#started;
     try {
-      yield* findAcrossShards(createFindPageReaders(this.#route(caller), [SHARD]), target, others, onWarning);
+      yield* findAcrossShards(createFindPageReaders(this.#route(caller), [SHARD]), target, others);
     } catch (error) {
       throw this.#causes.explain(error);
     }
@@ -415,16 +420,11 @@ export class TestObjects extends Administration implements FeedClient {
     collection: Name,
     options: FollowOptions<number | string> & { readonly caller?: string | undefined } = {},
   ): ObjectWatch<FollowedRow<Definition, Name>> {
-    const { caller, others } = extractCallerOption(options, this.#warnings.at(this.follow));
-    const transport = createFollowTransport(this.#route(caller), async () => SHARD);
-    const rows = followCollection(
-      transport,
-      { type: nameOf(definition), key, collection },
-      parseFollowOptions(others),
-      {
-        hasEnded: () => this.#closing.signal.aborted,
-      },
-    );
+    const position = parseFollowOptions(options, CLIENT_FOLLOW_OPTIONS);
+    const transport = createFollowTransport(this.#route(options.caller), async () => SHARD);
+    const rows = followCollection(transport, { type: nameOf(definition), key, collection }, position, {
+      hasEnded: () => this.#closing.signal.aborted,
+    });
     return rows as ObjectWatch<FollowedRow<Definition, Name>>;
   }
 
@@ -442,6 +442,7 @@ export class TestObjects extends Administration implements FeedClient {
     objects: AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>,
     options?: ImportOptions,
   ): Promise<unknown> {
+    IMPORT_OPTIONS.check("import", options);
     await this.#ready();
     this.#resume();
     return await super.import(objects, { ...options, replace: options?.replace ?? true });

@@ -8,6 +8,15 @@ import { createRealEnv } from "../../shared/env/real-env.js";
 import { OpError, toDiskOpError } from "../../shared/errors.js";
 import type { FileHandle, Files } from "../../shared/files/port.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
+import { FUNCTION, NUMBER, OBJECT, OptionTable, STRING } from "../../shared/input/option-table.js";
+
+const OPTIONS = new OptionTable<CheckDiskOptions>({
+  directory: STRING,
+  forMs: NUMBER,
+  progress: FUNCTION,
+  files: OBJECT,
+  env: OBJECT,
+});
 
 /**
  * The sizes of the test writes. The smaller size matches the log's smallest frame, and the larger size matches a frame
@@ -64,6 +73,7 @@ export interface CheckDiskReport {
  * exist. May also reject with DL_ERR_DISK_FULL or DL_ERR_STORAGE_FAILED.
  */
 export async function checkDisk(options: CheckDiskOptions): Promise<CheckDiskReport> {
+  OPTIONS.require("checkDisk", options);
   const { directory, forMs = 4_000, progress = () => {} } = options;
   if (!(forMs >= 200)) throw new OpError("DL_ERR_INVALID_ARGUMENT", `forMs is ${forMs}, expected at least 200`);
   const files = options.files ?? createRealFiles();

@@ -9,7 +9,9 @@ import type { Env } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import type { Files } from "../../shared/files/port.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
+import { OptionTable } from "../../shared/input/option-table.js";
 import { isUuid, type ReplicaId } from "../../shared/types/ids.js";
+import { IMPORTED_REPLICA } from "../api/import-replica.js";
 import {
   buildPlannedImportReport,
   dataPathsOf,
@@ -26,7 +28,9 @@ import {
 } from "../api/index.js";
 import type { LogUpdate } from "../logdb/port.js";
 import { readSnapshotHeader } from "../rsm/index.js";
-import { type DataOptions, withDiskErrorsAsOpErrors, withOpenDataDirectory } from "./open-data.js";
+import { DATA_OPTIONS, type DataOptions, withDiskErrorsAsOpErrors, withOpenDataDirectory } from "./open-data.js";
+
+const OPTIONS = new OptionTable<ImportOptions>({ ...DATA_OPTIONS.rules, ...IMPORTED_REPLICA.rules });
 
 /** The options of `importSnapshot`: the exported snapshot, the new replica, and the data directory of its host. */
 export interface ImportOptions extends DataOptions, ImportedReplica {}
@@ -36,8 +40,9 @@ export interface ImportOptions extends DataOptions, ImportedReplica {}
  * DL_ERR_DIRECTORY_LOCKED (the host still runs), DL_ERR_INVALID_ARGUMENT (not an export, or invalid ids or members),
  * DL_ERR_SHARD_ALREADY_EXISTS (the shard has data here: use `replace`), DL_ERR_LOGDB_CORRUPT or DL_ERR_DISK_FULL.
  */
-export function importSnapshot(options: ImportOptions): Promise<ImportReport> {
-  return withDiskErrorsAsOpErrors(`import from ${options.from}`, () => importFrom(options));
+export async function importSnapshot(options: ImportOptions): Promise<ImportReport> {
+  OPTIONS.require("importSnapshot", options);
+  return await withDiskErrorsAsOpErrors(`import from ${options.from}`, () => importFrom(options));
 }
 
 async function importFrom(options: ImportOptions): Promise<ImportReport> {

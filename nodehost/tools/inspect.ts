@@ -14,7 +14,7 @@ import { dataPathsOf, lockDirectory, readIdentity } from "../api/index.js";
 import { createLmdbCheckpointFactory, type InspectedLog, inspectWal } from "../logdb/index.js";
 import type { MachineKind, RecoveredReplica } from "../logdb/port.js";
 import { createSnapshotStore, type SnapshotStore } from "../rsm/index.js";
-import { type DataOptions, withDiskErrorsAsOpErrors } from "./open-data.js";
+import { DATA_OPTIONS, type DataOptions, withDiskErrorsAsOpErrors } from "./open-data.js";
 
 /** The stored state of one replica. */
 export interface InspectedReplica {
@@ -59,8 +59,9 @@ export interface Inspection {
  * Reads the data directory of a stopped host without changing it. Rejects with DL_ERR_DIRECTORY_LOCKED while the host
  * runs, and with DL_ERR_INVALID_ARGUMENT if no host has used the directory.
  */
-export function inspectData(options: DataOptions): Promise<Inspection> {
-  return withDiskErrorsAsOpErrors(`inspection of ${options.dataDir}`, () => inspect(options));
+export async function inspectData(options: DataOptions): Promise<Inspection> {
+  DATA_OPTIONS.require("inspectData", options);
+  return await withDiskErrorsAsOpErrors(`inspection of ${options.dataDir}`, () => inspect(options));
 }
 
 async function inspect(options: DataOptions): Promise<Inspection> {

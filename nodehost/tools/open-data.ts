@@ -9,6 +9,7 @@ import { createRealEnv } from "../../shared/env/real-env.js";
 import { OpError, toDiskOpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
+import { FUNCTION, NAME, OBJECT, OptionTable } from "../../shared/input/option-table.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type DataPlace, type DirectoryLock, dataPathsOf, lockDirectory, readIdentity } from "../api/index.js";
 import {
@@ -19,6 +20,16 @@ import {
 } from "../logdb/index.js";
 import type { RecoveredReplica } from "../logdb/port.js";
 import { createSnapshotStore, type SnapshotStore } from "../rsm/index.js";
+
+/** Checks `DataOptions`. */
+export const DATA_OPTIONS = new OptionTable<DataOptions>({
+  dataDir: NAME,
+  walDir: NAME,
+  env: OBJECT,
+  files: OBJECT,
+  lock: FUNCTION,
+  checkpointStore: FUNCTION,
+});
 
 /**
  * The location of a stopped host's data. Callers normally set only the fields of `DataPlace`. The fields below let

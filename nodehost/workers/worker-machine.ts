@@ -4,6 +4,8 @@
  */
 import { availableParallelism } from "node:os";
 import { OpError } from "../../shared/errors.js";
+import { invalidConfig } from "../../shared/input/arguments.js";
+import { NUMBER, OptionTable, oneOf, STRING } from "../../shared/input/option-table.js";
 import type {
   ConcurrentStateMachineFactory,
   OnDiskStateMachineFactory,
@@ -12,6 +14,11 @@ import type {
 } from "../rsm/index.js";
 import { MachineProxy } from "./machine-proxy.js";
 import { StateMachineThreadPool } from "./threads.js";
+
+const OPTIONS = new OptionTable<WorkerMachineOptions>(
+  { kind: oneOf("memory", "concurrent", "onDisk"), exportName: STRING, threads: NUMBER, heapMiB: NUMBER },
+  { error: invalidConfig },
+);
 
 /** How state machines run in worker threads. */
 export interface WorkerMachineOptions<Kind extends StateMachineWithKind["kind"] = StateMachineWithKind["kind"]> {
@@ -52,6 +59,7 @@ export function workerMachine(
   module: URL,
   options: WorkerMachineOptions = {},
 ): StateMachineFactory | ConcurrentStateMachineFactory | OnDiskStateMachineFactory {
+  OPTIONS.check("workerMachine", options);
   const { kind = "memory", exportName = "create", threads = Math.max(availableParallelism() - 1, 1) } = options;
   checkCount("threads", threads);
   if (options.heapMiB !== undefined) checkCount("heapMiB", options.heapMiB);

@@ -5,11 +5,11 @@ import { checkServerIdentity } from "node:tls";
 import { type ChannelCredentials, type ChannelOptions, credentials, experimental, Metadata } from "@grpc/grpc-js";
 import { type ClientEnv, createPureJsEnv, REAL_CLIENT_ENV } from "../env/plain-env.js";
 import { OpError } from "../errors.js";
+import { invalidConfig } from "../input/arguments.js";
 import { isUnixSocketAddress, parseHostPort } from "../input/host-port.js";
-import type { OptionNames } from "../input/option-names.js";
+import { BOOLEAN, nested, OptionTable, STRING } from "../input/option-table.js";
 import { type Certificates, type ClientCertificateFiles, limitingUnitOf, openCertificates } from "../tls/index.js";
 import { GrpcCertificates } from "./grpc-certificates.js";
-import { OptionCheck } from "./option-check.js";
 import type { ApiNetwork, CallsDuplex } from "./port.js";
 
 /** TLS for connections to the servers of a deployment. */
@@ -48,8 +48,14 @@ export interface OwnHost {
  */
 const NO_NAME = "address.invalid";
 
-const ACCESS_OPTIONS: OptionNames<ClientAccess> = { tls: true, token: true };
-const TLS_OPTIONS: OptionNames<ClientTls> = { caFile: true, certFile: true, keyFile: true, checkHostName: true };
+/** The options of a client's credentials. @internal */
+export const ACCESS_OPTIONS = new OptionTable<ClientAccess>(
+  {
+    tls: nested<ClientTls>({ caFile: STRING, certFile: STRING, keyFile: STRING, checkHostName: BOOLEAN }),
+    token: STRING,
+  },
+  { error: invalidConfig },
+);
 
 function isAccess(access: ClientAccess | Access): access is Access {
   return typeof Object(access).channel === "function";
@@ -57,8 +63,7 @@ function isAccess(access: ClientAccess | Access): access is Access {
 
 /**
  * Returns the clock, timers and random source for a client: simulated ones if `access` belongs to a simulation, and
- * real ones otherwise. This function is not a method of Access, because `access` may come from an older copy of this
- * package, which would lack the method.
+ * real ones otherwise.
  */
 export function clientEnvOf(access: Access): ClientEnv {
   return access.network?.env ?? REAL_CLIENT_ENV;
@@ -78,10 +83,8 @@ export class Access {
 
   /** Throws DL_ERR_INVALID_CONFIG if the token or the certificate files cannot be used. */
   constructor(access: ClientAccess, ownHost?: OwnHost, network?: ApiNetwork) {
+    ACCESS_OPTIONS.require("access", access);
     const { tls, token } = access;
-    const check = new OptionCheck("The client");
-    check.names(access, ACCESS_OPTIONS);
-    check.names(tls, TLS_OPTIONS, "tls.");
     if (token !== undefined && tls === undefined) {
       throw new OpError("DL_ERR_INVALID_CONFIG", "a token needs tls: others could read it in transit");
     }

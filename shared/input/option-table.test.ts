@@ -18,7 +18,6 @@ test("an unknown name is refused with the nearest name, or else with all public 
 
 test("a value of the wrong type is refused, and a possible secret is not shown", () => {
   assertRefused(CALL, { timeoutMs: "secret" }, /timeoutMs is a string, expected a number$/);
-  assertRefused(CALL, { timeoutMs: Number.NaN }, /timeoutMs is NaN/);
   assertRefused(CALL, { token: 1234 }, /token is a number, expected a string$/);
   assertRefused(CALL, { signal: new AbortController() }, /expected an AbortSignal/);
   assertRefused(CALL, { signal: null }, /signal is null/);

@@ -79,7 +79,7 @@ export class OptionTable<Options> {
     if (!isRecord(options)) return this.#describeNoObject(options);
     let problem: string | undefined;
     for (const name in options) problem ??= this.#problemOfOne(name, options[name], path);
-    if (Object.getPrototypeOf(options) === Object.prototype) return problem;
+    if (options.constructor === Object) return problem;
     // The loop above misses the getters of a class.
     for (const name in this.rules) if (name in options) problem ??= this.#problemOfOne(name, options[name], path);
     return problem;
@@ -131,19 +131,27 @@ export const ANY = rule("a value", () => true);
 export const BOOLEAN = rule("true or false", (value) => typeof value === "boolean");
 export const STRING = rule("a string", (value) => typeof value === "string");
 export const NAME = rule("a string that is not empty", (value) => typeof value === "string" && value !== "");
-export const NUMBER = rule("a number", (value) => typeof value === "number" && !Number.isNaN(value));
+export const NUMBER = rule("a number", (value) => typeof value === "number");
 export const FUNCTION = rule("a function", (value) => typeof value === "function");
 /** Any object, including an instance of a class. */
 export const OBJECT = rule("an object", (value) => typeof value === "object" && value !== null);
-export const SIGNAL = rule("an AbortSignal", (value) => typeof Object(value).addEventListener === "function");
+export const SIGNAL = rule(
+  "an AbortSignal",
+  (value) => typeof (value as Partial<AbortSignal> | null)?.addEventListener === "function",
+);
 export const STRINGS = listOf(STRING, "an array of strings");
 export const LABELS = rule(
   "an object with string values",
   (value) => isRecord(value) && Object.values(value).every(STRING.accepts),
 );
 
-/** The options that every asynchronous call accepts. */
+/** The rules for the options that every asynchronous call accepts. */
 export const CALL_RULES = { timeoutMs: NUMBER, signal: SIGNAL } as const;
+
+/** The options of a call that has no others. */
+export const CALL_OPTIONS = new OptionTable(CALL_RULES);
+/** The options of a stream that lasts until it is canceled. */
+export const SIGNAL_OPTIONS = new OptionTable({ signal: SIGNAL });
 
 export function integerFrom(least: number): OptionRule {
   return rule(`an integer from ${least}`, (value) => Number.isSafeInteger(value) && Number(value) >= least);
@@ -178,7 +186,7 @@ export function internal(base: OptionRule): OptionRule {
 /** True for an object that can hold options. An array, a Map, a Promise or an AbortSignal cannot. */
 function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
   if (typeof value !== "object" || value === null) return false;
-  if (Object.getPrototypeOf(value) === Object.prototype) return true;
+  if (value.constructor === Object) return true;
   const tag = Object.prototype.toString.call(value);
   return tag === "[object Object]" || tag === "[object Module]";
 }

@@ -9,6 +9,7 @@
  * event.
  */
 import { invalidArgument } from "../input/arguments.js";
+import { BOOLEAN, OptionTable, rule } from "../input/option-table.js";
 
 /** The maximum value of `follow`'s option `last`. The reader begins `last` rows before the end of the collection. */
 export const FOLLOW_LAST_ROWS_MAX = 10_000;
@@ -28,8 +29,36 @@ export interface FollowPosition {
   hasExisted?: boolean | undefined;
 }
 
-/** The names of the options of `follow`. */
-export const FOLLOW_OPTION_NAMES: readonly string[] = ["after", "last", "untilRemoved", "signal"];
+/**
+ * Where `follow` begins, and when it ends. `After` is the type of the option `after`. The `follow` methods use `number
+ * | string`, so that `after` accepts a cursor as well as a row's key.
+ */
+export interface FollowOptions<After = number> {
+  /** The `cursor` or the key of the last row that the reader has received. Default 0, which starts at the first row. */
+  readonly after?: After | undefined;
+  /**
+   * Begins with this many of the last rows, at most 10,000, instead of at `after`. With 0, only new rows are delivered.
+   */
+  readonly last?: number | undefined;
+  /**
+   * If true, the iteration ends when the object is removed or replaced. Default false: after a removal the iteration
+   * keeps waiting, and fails if the object is created again.
+   */
+  readonly untilRemoved?: boolean | undefined;
+  /** Aborting this signal ends the iteration without an error. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** The options of `follow`. */
+export const FOLLOW_OPTIONS = new OptionTable<FollowOptions>(
+  {
+    after: rule("a whole number from 0, or the cursor of a row", (after) => positionOf(after) !== undefined),
+    last: rule(`a whole number from 0 to ${FOLLOW_LAST_ROWS_MAX}`, (n) => isCount(n) && n <= FOLLOW_LAST_ROWS_MAX),
+    untilRemoved: BOOLEAN,
+    signal: rule("an AbortSignal", (signal) => signal instanceof AbortSignal),
+  },
+  { selects: true },
+);
 
 /** Formats the cursor of the row with this key. `born` identifies the collection; see `FollowPosition`. */
 export function formatFollowCursor(born: number, key: number): string {
@@ -55,37 +84,19 @@ export function rowWithCursor(
   return Object.defineProperty(row, "cursor", { enumerable: false });
 }
 
-/** Validates the options of `follow`, and returns the position at which to start. Throws DL_ERR_INVALID_ARGUMENT. */
-export function parseFollowStartPosition({
-  after,
-  last,
-  untilRemoved,
-  signal,
-}: Readonly<Record<string, unknown>>): FollowPosition {
-  const key = after === undefined ? 0 : after;
-  const position = isCount(key)
-    ? { born: 0, after: key }
-    : typeof key === "string"
-      ? parseFollowCursor(key)
-      : undefined;
-  if (position === undefined) throw wrong("after", after, "a whole number from 0, or the cursor of a row");
-  if (last !== undefined && !(isCount(last) && last <= FOLLOW_LAST_ROWS_MAX)) {
-    throw wrong("last", last, `a whole number from 0 to ${FOLLOW_LAST_ROWS_MAX}`);
-  }
+/** Returns the position at which `follow` starts, for options that have passed `FOLLOW_OPTIONS`. */
+export function followStartPosition({ after, last, untilRemoved }: FollowOptions<number | string>): FollowPosition {
   if (last !== undefined && after !== undefined)
     throw invalidArgument("follow has both after and last, expected one of them");
-  if (untilRemoved !== undefined && typeof untilRemoved !== "boolean") {
-    throw wrong("untilRemoved", untilRemoved, "true or false");
-  }
-  if (signal !== undefined && !(signal instanceof AbortSignal)) throw wrong("signal", signal, "an AbortSignal");
+  const position = positionOf(after) ?? { born: 0, after: 0 };
   return { ...position, ...(last !== undefined && { last }), ...(untilRemoved && { untilRemoved }) };
+}
+
+function positionOf(after: unknown): FollowPosition | undefined {
+  if (isCount(after)) return { born: 0, after };
+  return typeof after === "string" ? parseFollowCursor(after) : undefined;
 }
 
 function isCount(value: unknown): value is number {
   return Number.isSafeInteger(value) && Number(value) >= 0;
-}
-
-function wrong(name: string, value: unknown, expected: string): Error {
-  const shown = typeof value === "number" || value === null ? value : `of type ${typeof value}`;
-  return invalidArgument(`${name} of follow is ${shown}, expected ${expected}`);
 }

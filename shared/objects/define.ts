@@ -5,12 +5,14 @@
 
 import { errorDetailOf, errorText, isOpError } from "../errors.js";
 import { invalidArgument } from "../input/arguments.js";
+import { ANY, OptionTable } from "../input/option-table.js";
 import { LIMITS } from "../limits.js";
-import { checkOptionsObject, type Migration } from "./collection.js";
+import type { Migration } from "./collection.js";
 import type {
   AuthorizeContext,
   CollectionDefinitions,
   CommandContext,
+  EffectDefinition,
   Hooks,
   Methods,
   ObjectDefinition,
@@ -61,20 +63,33 @@ const NAMED_PARTS = {
   indexes: { max: LIMITS.objectIndexesMax, example: "{ byName: { version: 1, value: (state) => state.name } }" },
   effects: { max: LIMITS.objectEffectNamesMax, example: "{ charge: { run() {} } }" },
 };
-const EFFECT_PARTS = ["run", "done", "failed", "args", "timeoutMs", "attempts", "retry", "concurrency"];
+/** These tables check only the names. The functions below check the values, which depend on each other. */
+const EFFECT_PARTS = new OptionTable<EffectDefinition>(
+  { run: ANY, done: ANY, failed: ANY, args: ANY, timeoutMs: ANY, attempts: ANY, retry: ANY, concurrency: ANY },
+  { selects: true },
+);
+const RETRY_PARTS = new OptionTable<NonNullable<EffectDefinition["retry"]>>(
+  { minMs: ANY, maxMs: ANY },
+  { selects: true },
+);
 const HOOKS = ["alarm", "migrate", "authorize"] as const;
-const PARTS: readonly string[] = [
-  "initial",
-  "args",
-  "commands",
-  "queries",
-  "collections",
-  "indexes",
-  "effects",
-  "internal",
-  "version",
-  ...HOOKS,
-];
+const PARTS = new OptionTable<Omit<ObjectDefinition, "name">>(
+  {
+    initial: ANY,
+    args: ANY,
+    commands: ANY,
+    queries: ANY,
+    collections: ANY,
+    indexes: ANY,
+    effects: ANY,
+    internal: ANY,
+    version: ANY,
+    alarm: ANY,
+    migrate: ANY,
+    authorize: ANY,
+  },
+  { selects: true },
+);
 
 /**
  * Defines a type of replicated object: a virtual actor with durable state, like a Durable Object or an Orleans grain.
@@ -209,9 +224,7 @@ function checked(name: string, definition: Partial<ObjectDefinition> & Hooks<obj
     const expected = 'a letter and then up to 63 letters, digits, "_", "-" or "."';
     throw invalidArgument(`the name of an object type is ${JSON.stringify(name)}, expected ${expected}`);
   }
-  const unknown = Object.keys(definition).find((part) => !PARTS.includes(part));
-  if (unknown !== undefined)
-    throw invalidArgument(`${name}: "${unknown}" is not a part of a definition, expected ${PARTS.join(", ")}`);
+  PARTS.check(name, definition);
   if (typeof initial !== "function")
     throw invalidArgument(`${name}: "initial" must be a function that returns the first state`);
   checkInitial(initial(), `${name}: the initial state`);
@@ -283,7 +296,8 @@ function checkWork(name: string, parts: { effects?: unknown; internal?: unknown 
 }
 
 function checkEffect(what: string, effect: unknown): void {
-  const parts = checkOptionsObject(effect, what, EFFECT_PARTS);
+  EFFECT_PARTS.require(what, effect);
+  const parts: Readonly<Record<string, unknown>> = { ...Object(effect) };
   if (typeof parts["run"] !== "function") throw invalidArgument(`${what}.run must be a function`);
   const { args = [] } = parts;
   if (!Array.isArray(args) || !args.every(isArgumentSchema)) {
@@ -297,7 +311,8 @@ function checkEffect(what: string, effect: unknown): void {
 }
 
 function checkRetry(what: string, retry: unknown): void {
-  const { minMs, maxMs } = checkOptionsObject(retry, what, ["minMs", "maxMs"]);
+  RETRY_PARTS.require(what, retry);
+  const { minMs, maxMs } = Object(retry);
   checkCount(`${what}.minMs`, minMs, LIMITS.objectEffectPauseMsMax);
   checkCount(`${what}.maxMs`, maxMs, LIMITS.objectEffectPauseMsMax);
   if (Number(minMs) > Number(maxMs))

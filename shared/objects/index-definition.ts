@@ -4,8 +4,10 @@
  * definition can be called.
  */
 import { invalidArgument } from "../input/arguments.js";
-import { checkOptionsObject } from "./collection.js";
+import { ANY, OptionTable } from "../input/option-table.js";
 import { describeWithoutContent, type IndexInput } from "./order.js";
+
+const PARTS = new OptionTable({ version: ANY, value: ANY }, { selects: true });
 
 type IndexFunction<State = never> = (state: State) => IndexInput | undefined;
 
@@ -27,7 +29,8 @@ export function parseIndexDefinition(
     checkFunction(what, given);
     return given as IndexFunction;
   }
-  const { version, value } = checkOptionsObject(given, what, ["version", "value"]);
+  PARTS.require(what, given);
+  const { version, value } = Object(given);
   if (!Number.isSafeInteger(version) || Number(version) < 1) {
     throw invalidArgument(`${what}.version is ${describeWithoutContent(version)}, expected a whole number from 1`);
   }

@@ -1,6 +1,10 @@
 /** `RetryAfter` and `GiveUp`: the errors that an effect throws to delay its next attempt, or to stop retrying. */
+
+import { ANY, OptionTable } from "../input/option-table.js";
 import { isError } from "../kinds.js";
 import { describeWithoutContent } from "./order.js";
+
+const OPTIONS = new OptionTable({ cause: ANY });
 
 /** Registered symbols that mark these errors, so that all copies of this package recognize each other's errors. */
 const RETRY_AFTER = Symbol.for("drumline.retryAfter");
@@ -26,6 +30,7 @@ export class RetryAfter extends Error {
 
   /** Throws a TypeError unless `ms` is a finite number. */
   constructor(ms: number, options?: { readonly cause?: unknown }) {
+    OPTIONS.check("RetryAfter", options);
     if (!Number.isFinite(ms))
       throw new TypeError(
         `the pause of RetryAfter is ${describeWithoutContent(ms)}, expected a number of milliseconds`,
@@ -54,6 +59,7 @@ export class GiveUp extends Error {
 
   /** `reason` becomes the message. */
   constructor(reason: string, options?: { readonly cause?: unknown }) {
+    OPTIONS.check("GiveUp", options);
     super(reason, options);
   }
 }

@@ -28,11 +28,11 @@ function percentile(values: readonly number[], share: number): number {
   return values.toSorted((a, b) => a - b)[Math.floor(share * (values.length - 1))] ?? Number.NaN;
 }
 
-function write(drumline: Required<FeedClient>, n: number): Promise<number> {
+function write(drumline: FeedClient, n: number): Promise<number> {
   return drumline.object(Note, `note ${n % KEYS}`).write(`${performance.now()}`.padEnd(TEXT_CHARS));
 }
 
-async function perSecond(drumline: Required<FeedClient>, logBytes: number, forMs: number): Promise<number> {
+async function perSecond(drumline: FeedClient, logBytes: number, forMs: number): Promise<number> {
   await drumline.setChangeLog(logBytes);
   const startMs = performance.now();
   let count = 0;
@@ -43,7 +43,7 @@ async function perSecond(drumline: Required<FeedClient>, logBytes: number, forMs
   return (1000 * count) / (performance.now() - startMs);
 }
 
-async function compareWrites(drumline: Required<FeedClient>): Promise<string> {
+async function compareWrites(drumline: FeedClient): Promise<string> {
   const [off, on] = [[] as number[], [] as number[]];
   for (const bytes of [LOG_BYTES, 0]) await perSecond(drumline, bytes, WARMUP_MS);
   for (let pair = 0; pair < PAIRS; pair++) {
@@ -57,7 +57,7 @@ async function compareWrites(drumline: Required<FeedClient>): Promise<string> {
 }
 
 /** From the sending of a call to the arrival of its change. Each call has its own object, so none is left out. */
-async function measureDelay(drumline: Required<FeedClient>): Promise<string> {
+async function measureDelay(drumline: FeedClient): Promise<string> {
   const total = DELAY.callsPerSecond * DELAY.seconds;
   const load = async (): Promise<void> => {
     const calls: Promise<number>[] = [];
@@ -94,7 +94,7 @@ try {
     await eventually("the keyspace is accepted", () =>
       cluster.control.createKeyspace(storage, { app, shards: SHARDS }),
     );
-    const drumline = (await connect(addresses, { keyspace: storage, timeoutMs: 120_000 })) as Required<FeedClient>;
+    const drumline = await connect(addresses, { keyspace: storage, timeoutMs: 120_000 });
     try {
       await eventually("the feature level", () => drumline.setChangeLog(true));
       for (const measure of [compareWrites, measureDelay]) console.log(`${storage}: ${await measure(drumline)}`);

@@ -6,6 +6,7 @@ import assert from "node:assert/strict";
 import type { FindOptions, IndexValue, ListOptions, Row, RowKey } from "../../nodehost/objects.js";
 import { type Collection, collection, defineObject, isRefusal, Refusal } from "../../nodehost/objects.js";
 import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
+import { isOpError } from "../../shared/errors.js";
 
 const NAMES = ["log", "map"] as const;
 type Name = (typeof NAMES)[number];
@@ -115,6 +116,10 @@ function compare(a: IndexValue, b: IndexValue): number {
     if (order !== 0) return order;
   }
   return a.length - b.length;
+}
+
+function omitUndefined<T extends object>(options: T): Partial<T> {
+  return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined)) as Partial<T>;
 }
 
 function begins(value: IndexValue, prefix: IndexValue): boolean {
@@ -273,7 +278,7 @@ export class DataModel {
     const index = this.#pick(["rank", ...modelIndexes(this.#release).keys()]);
     const maybe = <T>(value: T): T | undefined => (this.random.int(4) === 0 ? value : undefined);
     const all = this.#find(index, {});
-    const options = {
+    const options = omitUndefined({
       equals: maybe(all.length > 0 ? this.#pick(all).value : 0),
       from: maybe(this.#indexValue()),
       to: maybe(this.#indexValue()),
@@ -282,8 +287,19 @@ export class DataModel {
       limit: maybe(this.random.int(5)),
       after: maybe({ key: this.#pick(KEYS), value: all.length > 0 ? this.#pick(all).value : 0 }),
       query: this.#newer().length === 0 ? maybe("count") : undefined,
-    };
-    assert.deepEqual(await subject.find(index, options), this.#find(index, options), JSON.stringify(options));
+    });
+    const isForeign = (value: unknown): boolean =>
+      Array.isArray(value) || (value !== undefined && all.every((hit) => typeof hit.value !== typeof value));
+    const expected = this.#find(index, options);
+    // A condition may be refused only if it is a list, or if no value of the index has its type.
+    const found = await subject.find(index, options).catch((error: unknown) => {
+      const mayRefuse = [options.equals, options.from, options.to, options.prefix, options.after?.value].some(
+        isForeign,
+      );
+      if (mayRefuse && isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT") return expected;
+      throw error;
+    });
+    assert.deepEqual(found, expected, JSON.stringify(options));
   }
 
   async checkAll(subject: Subject): Promise<void> {
@@ -338,7 +354,11 @@ export class DataModel {
     const name = this.#pick(NAMES);
     const value = this.#pick([null, 0, "", { n: this.random.int(1000) }]);
     const maybe = <T>(one: T): T | undefined => (this.random.int(3) === 0 ? one : undefined);
-    const bounds = { after: maybe(this.#key()), before: maybe(this.#key()), prefix: maybe(maybe(this.#pick(TEXTS))) };
+    const bounds = omitUndefined({
+      after: maybe(this.#key()),
+      before: maybe(this.#key()),
+      prefix: maybe(maybe(this.#pick(TEXTS))),
+    });
     const options = { ...bounds, limit: this.#pick([0, 1, 2, 5, 50]), reverse: this.random.int(2) === 0 };
     if (this.random.int(30) === 0) return { op: "clear", in: name };
     return this.#pick<Step>([

@@ -155,6 +155,7 @@ export const LAYERS: readonly Layer[] = [
     folder: "shared/web/browser/",
     may: [
       "shared/input/arguments.ts",
+      "shared/input/option-table.ts",
       "shared/errors.ts",
       "shared/kinds.ts",
       "shared/backoff.ts",
@@ -170,6 +171,7 @@ export const LAYERS: readonly Layer[] = [
     may: [
       "shared/web/browser/",
       "shared/input/arguments.ts",
+      "shared/input/option-table.ts",
       "shared/backoff.ts",
       "shared/errors.ts",
       ...["refusal", "definition", "follow"].map((name) => `shared/objects/${name}.ts`),

@@ -309,7 +309,7 @@ export async function changeShard(
   if (flags.name !== undefined || flags.revision !== undefined) {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", "--name and --revision apply to a single shard: specify the shard");
   }
-  const changed = await admin.changeShards({ named, app, place }, change);
+  const changed = await admin.changeShards(omitUndefinedProperties({ named, app, place }), change);
   const refused = changed.some(({ plan }) => isRefusedPlan(plan));
   const lines = changed.map(({ shardId, name, plan }) => `shard ${shardId}${name && ` (${name})`}: ${plan.join("; ")}`);
   if (output.json) output.object({ fields, dryRun, ...(dryRun && { refused }), shards: changed });

@@ -1,5 +1,3 @@
-/** Applies the flag `--change-log` when `serve` runs on several machines. */
-import type { FeedClient } from "../../../nodehost/objects.js";
 import { connect } from "../../../nodehost/objects.js";
 import type { ClientAccess } from "../../../shared/access/index.js";
 import { MasterClient } from "../../../shared/client/index.js";
@@ -31,7 +29,7 @@ export async function applyChangeLogSizeFlag(
   for (let said = ""; !signal.aborted; await sleep(RETRY_MS, signal)) {
     try {
       const addresses = (await admin.hosts()).flatMap(({ apiAddress }) => apiAddress || []);
-      const client = (await connect(addresses, { ...access, keyspace: MAIN_KEYSPACE_AND_APP })) as Required<FeedClient>;
+      const client = await connect(addresses, { ...access, keyspace: MAIN_KEYSPACE_AND_APP });
       const bytesMax = await client.setChangeLog(bound).finally(() => client.close());
       logger.info(
         { bytesMax },

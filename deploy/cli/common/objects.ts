@@ -13,7 +13,7 @@ import { escapeControlChars } from "./escape.js";
 export async function withKeyspace<T>(
   call: CliContext,
   keyspace: string,
-  use: (client: Required<FeedClient>) => Promise<T>,
+  use: (client: FeedClient) => Promise<T>,
 ): Promise<T> {
   const { admin, configPath, timeoutMs } = call;
   // Check the name first: the masters reject an unknown keyspace immediately, while `connect` would wait for it.
@@ -21,7 +21,7 @@ export async function withKeyspace<T>(
   const addresses = (await admin.hosts()).flatMap(({ apiAddress }) => apiAddress || []);
   const client = await connect(addresses, { ...readCredentialSettings(configPath), keyspace, timeoutMs });
   try {
-    return await use(client as Required<FeedClient>);
+    return await use(client);
   } finally {
     client.close();
   }

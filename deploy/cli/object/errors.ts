@@ -10,6 +10,7 @@ import { EXIT_CODES } from "../common/failure.js";
 import { fetchHostNameOrShortIdReplacer, type HostIdToNameReplacer } from "../common/host-names.js";
 import { withKeyspace } from "../common/objects.js";
 import { POLL_MS } from "../common/output.js";
+import { omitUndefinedProperties } from "../common/words.js";
 import { checkObjectTypeIsKnown, type ObjectSelector } from "./repair.js";
 
 /** The flags of `drumline object errors`. */
@@ -39,7 +40,8 @@ export function showErrors(
 ): Promise<number> {
   const { output } = call;
   return withKeyspace(call, keyspace, async (client) => {
-    const ask = (): Promise<FailureReport> => client.errors({ type, key, name: flags.command });
+    const ask = (): Promise<FailureReport> =>
+      client.errors(omitUndefinedProperties({ type, key, name: flags.command }));
     const report = await ask();
     const { failing, failingCount, givenUp = [], givenUpCount = 0, calls, unanswered } = report;
     if (type !== undefined && failingCount + givenUpCount + calls.length + unanswered.length === 0)

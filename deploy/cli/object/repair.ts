@@ -11,6 +11,7 @@ import { confirmationExitCode, isUnconfirmedOrDryRun } from "../admin/changes.js
 import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { listObjectTypeNames, withKeyspace } from "../common/objects.js";
+import { omitUndefinedProperties } from "../common/words.js";
 
 /**
  * The arguments of an `object` subcommand. Omitting the type selects all types, and omitting the key selects all keys.
@@ -99,7 +100,7 @@ export async function removeObjects(
 }
 
 function selectionOf({ type, key }: ObjectSelector, name: string | undefined): TaskSelection {
-  return { type, key, name };
+  return omitUndefinedProperties({ type, key, name });
 }
 
 function finish({ output }: CliContext, flags: RetryDropRemoveFlags): number {

@@ -16,6 +16,7 @@ import type { OnDiskStateMachineEnv, PartialBatchUpdater } from "../../rsm/state
 import { decodeKvCommand, decodeKvQuery } from "../kv/kv-codec.js";
 import { answerKvQuery, applyKvCommand, bytesToLatin1 } from "../kv/kv-commands.js";
 import type { KvOptions } from "../kv/kv-machine.js";
+import { KV_OPTIONS } from "../kv/kv-machine.js";
 import { checkKvSnapshot, KvSnapshotDecoder, writeKvSnapshot } from "../kv/kv-snapshot.js";
 import { KV_DISK_KEY_BYTES_MAX } from "./pair-codec.js";
 import { KvDiskTable, KvDiskTableView } from "./pair-table.js";
@@ -30,6 +31,7 @@ const REPLACE_BYTES = 512 * 1024;
 
 /** The app `kv-disk`, which keeps its pairs in LMDB. */
 export function kvDiskApp(options: KvOptions = {}): App {
+  KV_OPTIONS.check("kvDiskApp", options);
   return {
     name: "kv-disk",
     kind: "onDisk",

@@ -2,6 +2,7 @@
 
 import { OpError } from "../../../shared/errors.js";
 import { type BytesInput, inputToBytes } from "../../../shared/input/input-bytes.js";
+import { CALL_OPTIONS, CALL_RULES, NUMBER, narrowing, OptionTable, rule } from "../../../shared/input/option-table.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import {
   decodeKvAnswer,
@@ -58,6 +59,19 @@ export interface KvEntry {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
 }
+
+const BYTES = rule("a string or a Uint8Array", (value) => typeof value === "string" || ArrayBuffer.isView(value));
+const LIST_OPTIONS = new OptionTable<KvListOptions>({
+  ...CALL_RULES,
+  prefix: narrowing(BYTES),
+  first: BYTES,
+  limit: NUMBER,
+});
+/** A condition on a write is refused even if it is undefined, because the write would be unconditional. */
+const WRITE_OPTIONS = new OptionTable<CallOptions>(CALL_RULES, {
+  selects: true,
+  hint: "for a conditional write, use compareAndSet",
+});
 
 const LIMIT = 1_000;
 const text = new TextDecoder("utf-8", { ignoreBOM: true });
@@ -149,6 +163,7 @@ export class KvClient {
   async list(
     options?: KvListOptions,
   ): Promise<{ readonly entries: readonly KvEntry[]; readonly next: Uint8Array | undefined }> {
+    LIST_OPTIONS.check("list", options);
     const { prefix = "", first = "", limit = LIMIT, ...call } = options ?? {};
     if (!Number.isSafeInteger(limit) || limit < 1 || limit > KV_PAGE_KEYS_MAX) {
       const what = `limit is ${limit}, expected a number from 1 to ${KV_PAGE_KEYS_MAX}`;
@@ -175,11 +190,13 @@ export class KvClient {
   }
 
   async #read(query: KvQuery, options: CallOptions | undefined): Promise<Uint8Array> {
+    CALL_OPTIONS.check(query.op, options);
     const answer = await this.#shards.read(this.#shardId, encodeKvQuery(query), options);
     return answer ?? notKv(this.#shardId);
   }
 
   async #write(command: KvCommand, options: CallOptions | undefined): Promise<Answer> {
+    WRITE_OPTIONS.check(command.op, options);
     const answer = await this.#writer.propose(encodeKvCommand(command), options);
     if (answer.value === KvStatus.TooBig) {
       throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", "the key or the value is too big for the app", {

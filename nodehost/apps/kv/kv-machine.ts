@@ -5,6 +5,8 @@
  * Invariants: `update` is deterministic and never throws, whatever the command; the state hash is updated with each
  * command.
  */
+
+import { FUNCTION, OptionTable } from "../../../shared/input/option-table.js";
 import { IS_DELETE_ONLY_COMMAND } from "../../../shared/types/capacity.js";
 import { MEMORY_USE, type MemoryUse } from "../../../shared/types/heap.js";
 import { REPLAY_COST_BYTES } from "../../../shared/types/storage.js";
@@ -13,6 +15,9 @@ import { decodeKvCommand } from "./kv-codec.js";
 import { answerKvQuery, applyKvCommand, bytesToLatin1 } from "./kv-commands.js";
 import { KV_SNAPSHOT_BATCH_BYTES, readKvSnapshot, writeKvSnapshot } from "./kv-snapshot.js";
 import { KvStore, KvStoreView } from "./kv-store.js";
+
+/** The options of the key-value apps. */
+export const KV_OPTIONS = new OptionTable<KvOptions>({ giveWay: FUNCTION });
 
 /** Options of the state machines of `kv` and `kv-disk`. */
 export interface KvOptions {
@@ -25,6 +30,7 @@ export interface KvOptions {
 
 /** The app `kv`, which keeps its pairs in memory. */
 export function kvApp(options: KvOptions = {}): App {
+  KV_OPTIONS.check("kvApp", options);
   return { name: "kv", kind: "concurrent", create: () => new KvMachine(options) };
 }
 

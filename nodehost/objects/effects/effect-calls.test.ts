@@ -132,14 +132,10 @@ test("signal and timeoutMs end the call of an effect", async () => {
   await shards.world.until(object(Chat, "a", { timeoutMs: 30_000 }).add("y"));
 });
 
-test("options that a client refuses are left out with a warning, and the others count", async (t) => {
-  const { Chat, chat, context } = await started();
-  const warn = t.mock.method(process, "emitWarning", () => {});
-  const options = { idempotencyKey: "k", timeout: 5, timeoutMs: -1 };
-  for (const given of [options, options, 7]) await context.object(Chat, "a", given as never).add("x");
-  assert.deepEqual(await chat.words(), ["x", "x"]);
-  const warnings = warn.mock.calls.map(({ arguments: [text] }) => text).join("\n");
-  assert.match(warnings, /^.*"timeout" is not an option.*\n.*timeoutMs is .*-1.*\n.*third argument.*$/);
+test("options that a client refuses are refused in an effect too, and so is a caller", async () => {
+  const { Chat, context } = await started();
+  for (const given of [{ idempotencyKey: 17 }, { timeout: 5 }, { timeoutMs: -1 }, { caller: undefined }, 7])
+    assert.throws(() => context.object(Chat, "a", given as never), { code: "DL_ERR_INVALID_ARGUMENT" });
 });
 
 for (const [end, forMs, afterMs] of [

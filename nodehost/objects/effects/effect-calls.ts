@@ -8,12 +8,15 @@
  * effect. Aborting the effect's attempt cannot ensure the invariant, because the call may already be in flight.
  */
 
-import { OptionCheck } from "../../../shared/access/option-check.js";
 import { CallIds } from "../../../shared/client/objects/call-ids.js";
 import { deriveIdempotentClientIds } from "../../../shared/client/objects/idempotency-key.js";
-import { checkObjectOptions, type ObjectOptions } from "../../../shared/client/objects/object-options.js";
+import {
+  copyHandleOptions,
+  OBJECT_OPTIONS,
+  type ObjectOptions,
+} from "../../../shared/client/objects/object-options.js";
 import { pause } from "../../../shared/env/env.js";
-import { errorDetailOf, isOpError, OpError } from "../../../shared/errors.js";
+import { isOpError, OpError } from "../../../shared/errors.js";
 import type { EffectCallMessage, Message } from "../../../shared/objects/message.js";
 import { encodeShardOperationCall } from "../../../shared/objects/operations.js";
 import type { CallId, ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
@@ -57,7 +60,6 @@ interface Limit {
 export class EffectCalls {
   readonly #replica: ReplicaPort;
   readonly #local: Local;
-  readonly #check = new OptionCheck("object() of an effect");
   #ids: CallIds | undefined;
 
   constructor(replica: ReplicaPort, local: Local) {
@@ -65,27 +67,11 @@ export class EffectCalls {
     this.#local = local;
   }
 
-  /**
-   * Validates the options of an effect's `object()` call. Options that a client would refuse are ignored with a
-   * warning, because effects written for version 0.3 may pass anything.
-   */
+  /** Validates the options of an effect's `object()` call. Throws DL_ERR_INVALID_ARGUMENT. */
   optionsOf(given: unknown): ObjectOptions {
     if (given === undefined) return NO_OPTIONS;
-    if (typeof given !== "object" || given === null) {
-      this.#check.ignores("its third argument, which is not an object with options");
-      return NO_OPTIONS;
-    }
-    const options = {};
-    for (const name in given) {
-      const value: unknown = Reflect.get(given, name);
-      try {
-        if (value !== undefined) Reflect.set(options, name, Reflect.get(checkObjectOptions({ [name]: value }), name));
-      } catch (error) {
-        if (!isOpError(error)) throw error;
-        this.#check.ignores(`an option: ${errorDetailOf(error)}`);
-      }
-    }
-    return options;
+    OBJECT_OPTIONS.check("object", given);
+    return copyHandleOptions(given as ObjectOptions);
   }
 
   /** Calls an object on behalf of `effect`. `signal` is the abort signal of the effect's attempt. */

@@ -10,7 +10,6 @@ import type { SplitSuccessorFinder } from "../../../shared/client/objects/succes
 import { OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
-import type { OnWarning } from "../../../shared/objects/call-warnings.js";
 import { checkWholeNumber } from "../../../shared/objects/collection.js";
 import { formatFollowCursor, parseFollowCursor } from "../../../shared/objects/cursor.js";
 import { findAcrossShards } from "../../../shared/objects/find.js";
@@ -61,19 +60,13 @@ export async function runFindAsJson(
   route: KeyspaceCallRoute,
   { shardIds, successors, timeoutMs }: FoundShards,
   call: ObjectCall,
-  onWarning: OnWarning,
 ): Promise<string> {
   const options = optionsIn(call);
   checkWholeNumber(Object(options).limit, "limit of find", LIMITS.objectListMax);
   const hits: string[] = [];
   let chars = 0;
   const target = { type: call.type, index: call.name, rounds: createIndexRetrySchedule(timeoutMs) };
-  for await (const hit of findAcrossShards(
-    createFindPageReaders(route, shardIds, successors),
-    target,
-    options,
-    onWarning,
-  )) {
+  for await (const hit of findAcrossShards(createFindPageReaders(route, shardIds, successors), target, options)) {
     const json = valueToJson("answer" in hit ? { ...hit, answer: hit.answer ?? null } : hit);
     chars += json.length;
     if (chars > FOUND_CHARS_MAX) {

@@ -11,8 +11,8 @@ import {
   captureCallSite,
   emitProcessWarning,
 } from "../../../shared/objects/call-warnings.js";
+import type { ListOptions } from "../../../shared/objects/collection.js";
 import { encodeRowKey, type RowKey } from "../../../shared/objects/order.js";
-import type { PlainObject } from "../../../shared/objects/value.js";
 import type { Method } from "./method.js";
 import type { RowsDraft } from "./rows-draft.js";
 
@@ -62,12 +62,9 @@ export class CollectionWarnings {
    * Warns about suspicious options of a `list` call. `conditions` are the validated options, and `keys` the encoded
    * keys that they have selected.
    */
-  list(used: CollectionWarningContext, conditions: PlainObject, keys: readonly string[], callee: Callee): void {
-    const { after, before, prefix, reverse } = conditions;
+  list(used: CollectionWarningContext, conditions: ListOptions, keys: readonly string[], callee: Callee): void {
+    const { after, before, reverse } = conditions;
     const warn = (text: string): void => this.#warn(used, `list: ${text}`, callee);
-    if (prefix === undefined && Object.hasOwn(conditions, "prefix")) {
-      warn("prefix is undefined, so it filters nothing: check the value, or leave prefix out");
-    }
     if (reverse === true && after !== undefined && !Object.hasOwn(conditions, "before")) {
       const remedy = "give the last key as before for the next page, or add before: undefined if after is meant";
       warn(`after selects greater keys, even with reverse: ${remedy}`);
@@ -75,7 +72,7 @@ export class CollectionWarnings {
     if (after !== undefined && typeof after === typeof before && (after as RowKey) > (before as RowKey)) {
       warn("after is greater than before, so no row is listed: after is the lower bound, even with reverse");
     }
-    for (const name of ["after", "before", "prefix"]) {
+    for (const name of ["after", "before", "prefix"] as const) {
       const bound = conditions[name];
       if (bound === undefined || fitsKeys(used, bound, keys, name !== "prefix")) continue;
       const others = typeof bound === "string" ? "numbers" : "strings";

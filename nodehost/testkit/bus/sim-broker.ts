@@ -13,7 +13,24 @@ import { subjectMatches } from "../../../shared/bus/subjects.js";
 import type { Env, TimerHandle } from "../../../shared/env/env.js";
 import { silentLogger } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
+import { NUMBER, nested, OBJECT, OptionTable } from "../../../shared/input/option-table.js";
 import { LIMITS } from "../../../shared/limits.js";
+
+const FAULTS = new OptionTable<SimFaults>({
+  lossRate: NUMBER,
+  duplicateRate: NUMBER,
+  reorderRate: NUMBER,
+  minDelayMs: NUMBER,
+  maxDelayMs: NUMBER,
+});
+const OPTIONS = new OptionTable<SimBrokerOptions>({
+  env: OBJECT,
+  faults: nested<SimFaults>(FAULTS.rules),
+  frameBytesMax: NUMBER,
+  reconnectMinMs: NUMBER,
+  reconnectMaxMs: NUMBER,
+});
+const CUT_OPTIONS = new OptionTable({ noticedAfterMs: NUMBER });
 
 /** The faults that a simulated broker injects. Each probability is from 0 to 1 and applies per message. */
 export interface SimFaults {
@@ -86,6 +103,7 @@ export class SimBroker {
   #up = true;
 
   constructor(options: SimBrokerOptions) {
+    OPTIONS.require("SimBroker", options);
     this.#env = options.env;
     this.#faults = { ...NO_FAULTS, ...options.faults };
     this.#frameBytesMax = options.frameBytesMax ?? LIMITS.busPayloadBytesMax;
@@ -100,6 +118,7 @@ export class SimBroker {
 
   /** Changes the given faults for all later messages. */
   setFaults(faults: Partial<SimFaults>): void {
+    FAULTS.require("setFaults", faults);
     this.#faults = { ...this.#faults, ...faults };
   }
 
@@ -142,6 +161,7 @@ export class SimBroker {
    * immediately by default.
    */
   cut(name: string, options: { readonly noticedAfterMs?: number } = {}): void {
+    CUT_OPTIONS.check("cut", options);
     const endpoint = this.#endpoint(name);
     endpoint.cut = true;
     const notice = (): void => this.#disconnect(endpoint, "the broker does not answer");

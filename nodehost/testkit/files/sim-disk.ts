@@ -9,6 +9,7 @@
  */
 import type { Timers } from "../../../shared/env/env.js";
 import type { DiskSpace, FileHandle, Files, OpenOptions } from "../../../shared/files/port.js";
+import { FUNCTION, NUMBER, OBJECT, OptionTable } from "../../../shared/input/option-table.js";
 import { createSystemError, type SimDiskAccess, SimHandle, type SimOperationKind } from "./sim-handle.js";
 import {
   applyDirectoryEntryChange,
@@ -19,6 +20,8 @@ import {
   SimFile,
   type SimLosses,
 } from "./sim-node.js";
+
+const OPTIONS = new OptionTable<SimDiskOptions>({ timers: OBJECT, latencyMs: FUNCTION, capacityBytes: NUMBER });
 
 /** An operation, as passed to `fault` and `latencyMs`. */
 export interface SimOperation {
@@ -65,6 +68,7 @@ export class SimDisk implements Files {
   durableWriteMs: ((bytes: number) => number) | undefined;
 
   constructor(options: SimDiskOptions = {}) {
+    OPTIONS.check("SimDisk", options);
     this.#options = options;
     this.capacityBytes = options.capacityBytes ?? Number.MAX_SAFE_INTEGER;
   }

@@ -8,6 +8,7 @@
 
 import type { Env } from "../../../shared/env/env.js";
 import { FatalStorageError, OpError } from "../../../shared/errors.js";
+import { FUNCTION, OBJECT, OptionTable } from "../../../shared/input/option-table.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { EntryBlock } from "../../../shared/raft/block.js";
 import type { HardState, SnapshotMeta } from "../../../shared/raft/message.js";
@@ -24,6 +25,14 @@ import type {
 } from "../../logdb/port.js";
 import { type LogRange, ReplicaLog } from "../../logdb/replica-log.js";
 import { checkAndProjectLogUpdate, describeReplicaKey, type ProjectedLogState } from "../../logdb/update-check.js";
+
+const OPTIONS = new OptionTable<MemoryLogDbOptions>({
+  store: OBJECT,
+  latencyMs: FUNCTION,
+  env: OBJECT,
+  onFatal: FUNCTION,
+  fault: FUNCTION,
+});
 
 interface MemoryRange extends LogRange {
   readonly block: EntryBlock;
@@ -75,6 +84,7 @@ export interface MemoryLogDbOptions {
 
 /** Creates a log in memory for tests. Its data lasts as long as its `store`. */
 export function createMemoryLogDb(options: MemoryLogDbOptions = {}): LogDb {
+  OPTIONS.check("createMemoryLogDb", options);
   return new MemoryLogDb(options);
 }
 

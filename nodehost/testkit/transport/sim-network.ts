@@ -11,7 +11,7 @@
  */
 import type { Env } from "../../../shared/env/env.js";
 import type { TcpTransportOptions } from "../../transport/tcp-transport.js";
-import { SimTransport } from "./sim-transport.js";
+import { SIM_TRANSPORT_OPTIONS, SimTransport } from "./sim-transport.js";
 import { SimWorld } from "./sim-world.js";
 
 /** The same options as for the TCP transport. `env` may be specific to the host, for example with a skewed clock. */
@@ -21,6 +21,7 @@ export type SimTransportOptions = Omit<TcpTransportOptions, "env"> & { readonly 
 export class SimNetwork extends SimWorld {
   /** Creates the transport of one host. */
   createTransport(options: SimTransportOptions): SimTransport {
+    SIM_TRANSPORT_OPTIONS.require("createTransport", options);
     return new SimTransport(this, { env: this.env, ...options });
   }
 }

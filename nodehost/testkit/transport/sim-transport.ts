@@ -4,6 +4,7 @@
  */
 import { ByteReader, MalformedError } from "../../../shared/codec/bytes.js";
 import { OpError } from "../../../shared/errors.js";
+import { FUNCTION, OBJECT, OptionTable, STRING } from "../../../shared/input/option-table.js";
 import type { WireMessage } from "../../../shared/raft/message.js";
 import type { HostPulse } from "../../../shared/raft/pulse.js";
 import type { HostId, Target } from "../../../shared/types/ids.js";
@@ -21,6 +22,19 @@ import { roundTripHello, simulateHandshake } from "./sim-meet.js";
 import { PipeEnd } from "./sim-pipe.js";
 import type { SimStation, SimWorld } from "./sim-world.js";
 
+/** A transport factory passes on its whole setup, which also has the id of the host. */
+export const SIM_TRANSPORT_OPTIONS = new OptionTable<TcpTransportOptions & { hostId: string }>({
+  hostId: STRING,
+  env: OBJECT,
+  listenAddress: STRING,
+  advertiseAddress: STRING,
+  hello: FUNCTION,
+  addressBook: OBJECT,
+  durableSequence: FUNCTION,
+  limits: OBJECT,
+  tls: OBJECT,
+});
+
 /** A host's transport in a SimNetwork. */
 export class SimTransport implements Transport, SimStation {
   readonly core: TransportCore;
@@ -33,6 +47,7 @@ export class SimTransport implements Transport, SimStation {
   #address = "";
 
   constructor(network: SimWorld, options: TcpTransportOptions) {
+    SIM_TRANSPORT_OPTIONS.require("SimTransport", options);
     const { env, hello, addressBook, durableSequence } = options;
     const limits = { ...DEFAULT_TRANSPORT_LIMITS, ...options.limits };
     this.core = new TransportCore({ env, limits, hello, addressBook, durableSequence });

@@ -1,12 +1,27 @@
 /** State shared by simulated transports: bound addresses, blocked directions, faults and delays. */
 import type { Env } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
+import { FUNCTION, NUMBER, nested, OBJECT, OptionTable } from "../../../shared/input/option-table.js";
 import { formatAddress, parseAddress } from "../../transport/address.js";
 import type { TransportCore } from "../../transport/core.js";
 import type { Lane } from "../../transport/hello.js";
 import type { Hello } from "../../transport/port.js";
 import type { Delays } from "./sim-channel.js";
 import type { PipeEnd } from "./sim-pipe.js";
+
+const KNOBS = new OptionTable<SimKnobs>({
+  dropRate: NUMBER,
+  duplicateRate: NUMBER,
+  reorderRate: NUMBER,
+  splitRate: NUMBER,
+  delayMinMs: NUMBER,
+  delayMaxMs: NUMBER,
+});
+const OPTIONS = new OptionTable<SimNetworkOptions>({
+  env: OBJECT,
+  knobs: nested<SimKnobs>(KNOBS.rules),
+  onDelivery: FUNCTION,
+});
 
 /** Faults between simulated hosts. All rates are probabilities from 0 to 1. */
 export interface SimKnobs {
@@ -65,6 +80,7 @@ export class SimWorld implements Delays {
   #nextPort = FIRST_FREE_PORT;
 
   constructor(options: SimNetworkOptions) {
+    OPTIONS.require("SimNetwork", options);
     this.env = options.env;
     this.onDelivery = options.onDelivery;
     const calm = { dropRate: 0, duplicateRate: 0, reorderRate: 0, splitRate: 0, delayMinMs: 0.2, delayMaxMs: 1 };
@@ -73,6 +89,7 @@ export class SimWorld implements Delays {
 
   /** Changes the given faults from now on. */
   setKnobs(knobs: Partial<SimKnobs>): void {
+    KNOBS.require("setKnobs", knobs);
     Object.assign(this.knobs, knobs);
   }
 

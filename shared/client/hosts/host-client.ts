@@ -4,14 +4,26 @@
  */
 
 import { Access, type ClientAccess } from "../../access/index.js";
-import { CALL_OPTION_NAMES, OptionCheck } from "../../access/option-check.js";
 import { OpError } from "../../errors.js";
+import { invalidArgument } from "../../input/arguments.js";
 import { type BytesInput, copyInputBytes, inputListToBytes, inputToBytes } from "../../input/input-bytes.js";
+import {
+  BOOLEAN,
+  CALL_OPTIONS,
+  CALL_RULES,
+  NAME,
+  NUMBER,
+  narrowing,
+  OBJECT,
+  OptionTable,
+  SIGNAL_OPTIONS,
+} from "../../input/option-table.js";
 import type { ObjectCall, ObjectListing } from "../../objects/port.js";
 import type { NodeHostInfo, RegistryChange } from "../../types/control.js";
 import type { Index, ReplicaId, ShardId, Target, Term } from "../../types/ids.js";
 import type { Membership } from "../../types/membership.js";
 import type { ReplicaConfig } from "../../types/replica-config.js";
+import { REPLICA_CONFIG } from "../../types/replica-options.js";
 import type { SessionState } from "../../types/session.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import {
@@ -96,9 +108,12 @@ interface Change {
   readonly configChangeIndex: Index;
 }
 
-const PROPOSE_OPTIONS = { ...CALL_OPTION_NAMES, session: true } as const;
-const READ_OPTIONS = { ...CALL_OPTION_NAMES, stale: true, maxAgeMs: true } as const;
-const WATCH_OPTIONS = { ...CALL_OPTION_NAMES, after: true } as const;
+const PROPOSE_OPTIONS = new OptionTable<ProposeOptions>({ ...CALL_RULES, session: OBJECT });
+const READ_OPTIONS = new OptionTable({ ...CALL_RULES, stale: BOOLEAN, maxAgeMs: NUMBER });
+const WATCH_OPTIONS = new OptionTable({ ...CALL_RULES, after: NUMBER });
+const WITNESS_OPTIONS = new OptionTable({ ...CALL_RULES, configChangeIndex: narrowing(NUMBER) });
+const SNAPSHOT = new OptionTable({ exportPath: NAME, stale: BOOLEAN, compactionOverhead: NUMBER });
+const LOG_RANGE = new OptionTable({ firstIndex: NUMBER, lastIndex: NUMBER, maxBytes: NUMBER });
 
 type ChangeMethod = typeof NODE_HOST_SERVICE.requestAddReplica;
 
@@ -109,7 +124,6 @@ type ChangeMethod = typeof NODE_HOST_SERVICE.requestAddReplica;
 export class HostClient {
   readonly address: string;
   readonly #link: HostCallSender;
-  readonly #check = new OptionCheck("HostClient");
 
   /** Connects at the first call. Throws DL_ERR_INVALID_CONFIG if the certificate files cannot be used. */
   constructor(address: string, access?: ClientAccess | Access);
@@ -220,7 +234,8 @@ export class HostClient {
       const timeoutMs = this.#timeoutOf(options, READ_OPTIONS);
       const { stale = false, maxAgeMs = 0 } = options ?? {};
       checkUint("maxAgeMs", maxAgeMs);
-      if (stale && maxAgeMs > 0) this.#check.ignores("maxAgeMs beside stale, which allows any age: leave out stale");
+      if (stale && maxAgeMs > 0)
+        throw invalidArgument("read has both stale and maxAgeMs, but stale allows any age: leave out one of them");
       const read = { shardId, query: copyInputBytes(query, "query"), timeoutMs, consistency: stale ? 2 : 1, maxAgeMs };
       return this.#link.askFor(shardId, { read }, createAttemptTimeLimits(timeoutMs, options), readAnswerOf);
     } catch (error) {
@@ -403,14 +418,15 @@ export class HostClient {
   }
 
   /** Same as `requestAddWitness`. */
-  addWitness(
+  async addWitness(
     shardId: ShardId,
     replicaId: ReplicaId,
     target: Target,
     options?: ClientCallOptions & { readonly configChangeIndex?: number },
   ): Promise<number> {
+    WITNESS_OPTIONS.check("addWitness", options);
     const { configChangeIndex, ...rest } = options ?? {};
-    return this.requestAddWitness(shardId, replicaId, target, configChangeIndex ?? 0, rest);
+    return await this.requestAddWitness(shardId, replicaId, target, configChangeIndex ?? 0, rest);
   }
 
   /**
@@ -447,7 +463,8 @@ export class HostClient {
     config: ReplicaConfig,
     options?: ClientCallOptions,
   ): Promise<void> {
-    this.#check.names(options);
+    CALL_OPTIONS.check("startReplica", options);
+    REPLICA_CONFIG.require("startReplica", config);
     const { shardId, replicaId, isWitness = false, ...settings } = config;
     checkUint("shardId", shardId);
     checkUint("replicaId", replicaId);
@@ -468,7 +485,7 @@ export class HostClient {
   async stopReplica(shardId: ShardId, replicaId: ReplicaId, options?: ClientCallOptions): Promise<void> {
     checkUint("shardId", shardId);
     checkUint("replicaId", replicaId);
-    this.#check.names(options);
+    CALL_OPTIONS.check("HostClient", options);
     const request = { shardId, replicaId, timeoutMs: options?.timeoutMs ?? 0 };
     await this.#link.call(NODE_HOST_SERVICE.stopReplica, request, unlimited(options));
   }
@@ -486,9 +503,10 @@ export class HostClient {
     options?: ClientCallOptions,
   ): Promise<number> {
     const timeoutMs = this.#timeoutOf(options);
-    this.#check.names(snapshot, { exportPath: true, stale: true, compactionOverhead: true });
-    if (snapshot.exportPath === "") this.#check.ignores("an empty exportPath: nothing is exported");
-    if (snapshot.compactionOverhead === 0) this.#check.ignores("compactionOverhead 0: the replica's setting applies");
+    SNAPSHOT.require("requestSnapshot", snapshot);
+    // The protocol reads 0 as "not given".
+    if (snapshot.compactionOverhead === 0)
+      throw invalidArgument("compactionOverhead is 0, expected at least 1: leave it out to use the replica's setting");
     const { exportPath = "", stale = false, compactionOverhead = 0 } = snapshot;
     if (exportPath !== "" && !stale) await this.catchUpForExport(shardId, options);
     const request = { shardId, exportPath, stale, compactionOverhead, timeoutMs };
@@ -516,7 +534,7 @@ export class HostClient {
     options?: ClientCallOptions,
   ): Promise<LogAnswer> {
     const timeoutMs = this.#timeoutOf(options);
-    this.#check.names(range, { firstIndex: true, lastIndex: true, maxBytes: true });
+    LOG_RANGE.require("queryRaftLog", range);
     const { firstIndex, lastIndex, maxBytes = 0 } = range;
     const request = { shardId, firstIndex, lastIndex, maxBytes, timeoutMs };
     const reply = await this.#link.call(
@@ -616,9 +634,9 @@ export class HostClient {
   }
 
   /** Measures the round trip time to the host, in milliseconds. */
-  ping(options?: ClientCallOptions): Promise<number> {
-    this.#check.names(options);
-    return this.#link.ping(options);
+  async ping(options?: ClientCallOptions): Promise<number> {
+    CALL_OPTIONS.check("ping", options);
+    return await this.#link.ping(options);
   }
 
   /**
@@ -627,7 +645,7 @@ export class HostClient {
    * switches to another host after a lost connection.
    */
   async *watchRegistry(options?: { readonly signal?: AbortSignal }): AsyncGenerator<RegistryChange> {
-    this.#check.names(options, { signal: true });
+    SIGNAL_OPTIONS.check("HostClient", options);
     const changes = this.#link.follow(NODE_HOST_SERVICE.watchRegistry, {}, options?.signal);
     for await (const change of changes) yield registryChangeFromWire(change);
   }
@@ -643,7 +661,7 @@ export class HostClient {
     readonly leaderId: ReplicaId;
     readonly term: Term;
   }> {
-    this.#check.names(options, { signal: true });
+    SIGNAL_OPTIONS.check("HostClient", options);
     const updates = this.#link.follow(NODE_HOST_SERVICE.leaderUpdates, { shardId: 0 }, options?.signal);
     for await (const { shardId, replicaId, leaderId, term } of updates) yield { shardId, replicaId, leaderId, term };
   }
@@ -653,8 +671,8 @@ export class HostClient {
     this.#link.close();
   }
 
-  #timeoutOf(options: ClientCallOptions | undefined, names?: Readonly<Record<string, true>>): number {
-    this.#check.names(options, names);
+  #timeoutOf(options: ClientCallOptions | undefined, table: Pick<OptionTable<object>, "check"> = CALL_OPTIONS): number {
+    table.check("HostClient", options);
     return options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
   }
 

@@ -6,7 +6,7 @@ import type { ShardId } from "../../types/ids.js";
 import { MASTER_SERVICE } from "../../wire/index.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import { auditAndDryRunFields, type MasterLink } from "./master-link.js";
-import { MASTER_CLIENT_OPTION_NAMES } from "./master-options.js";
+import { MASTER_OPTIONS } from "./master-options.js";
 import type { Backup, BackupOptions, OrderOptions } from "./master-types.js";
 
 /** A backup that the leading master has begun. While it is running, the fields inherited from `Backup` are empty. */
@@ -100,7 +100,7 @@ export class BackupCalls {
 
   /** Begins a backup, which continues without the caller. With `to: ""` it goes to the masters' `backupDir`. */
   async begin(options: BackupOptions): Promise<BackupProgress> {
-    const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.backup);
+    const ask = this.#link.ask(options, MASTER_OPTIONS.backup);
     const request = { directory: options.to, keep: options.keep ?? 0, mastersOnly: options.mastersOnly === true };
     return progressOf(await ask(MASTER_SERVICE.runBackup, { ...request, detach: true }));
   }
@@ -118,7 +118,7 @@ export class BackupCalls {
     id: string,
     options?: ClientCallOptions & { readonly onProgress?: (progress: BackupProgress) => unknown },
   ): Promise<BackupProgress> {
-    this.#link.check.names(options, { ...MASTER_CLIENT_OPTION_NAMES.call, onProgress: true });
+    MASTER_OPTIONS.waitForBackup.check("wait", options);
     const { timeoutMs = Number.POSITIVE_INFINITY, signal, onProgress } = options ?? {};
     const limit = signal && { signal };
     return await this.#link.until<BackupProgress>({ timeoutMs, ...limit, failFast: true }, async () => {
@@ -170,7 +170,7 @@ export class BackupCalls {
   }
 
   async #resume(name: string, promoteAs: string, options: OrderOptions | undefined): Promise<readonly string[]> {
-    const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.admin);
+    const ask = this.#link.ask(options, MASTER_OPTIONS.admin);
     return (await ask(MASTER_SERVICE.resumeCopy, { name, promoteAs, ...auditAndDryRunFields(options) })).plan;
   }
 
@@ -197,6 +197,7 @@ export class BackupCalls {
     restore: KeyspaceRestoreRequest,
     options: OrderOptions & { readonly finish?: boolean },
   ): Promise<{ readonly shards: readonly RestoringShard[]; readonly finished: boolean }> {
+    MASTER_OPTIONS.restoreCopy.require("restoreCopy", options);
     const { firstSlots = [] } = restore;
     // The masters take either the first slots or a number of shards.
     const ranges = { firstSlots: [...firstSlots], shards: firstSlots.length > 0 ? 0 : restore.shards };
@@ -217,6 +218,7 @@ export class BackupCalls {
     uploads: readonly { shardId: ShardId; hostId: string; index: number; exportedAtMs: number; highest: number }[],
     options: OrderOptions & { readonly consistent: readonly string[]; readonly shardIds: readonly ShardId[] },
   ) {
+    MASTER_OPTIONS.restoreUploaded.require("restoreUploaded", options);
     const { consistent, shardIds } = options;
     const lists = { uploads: [...uploads], consistent: [...consistent], shardIds: [...shardIds] };
     const reply = await this.#link.ask(undefined)(MASTER_SERVICE.restoreShards, {

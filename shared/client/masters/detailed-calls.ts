@@ -26,7 +26,7 @@ import {
   resolveShardRef,
   resolveShardRefs,
 } from "./master-link.js";
-import { checkOptionalCount, MASTER_CLIENT_OPTION_NAMES } from "./master-options.js";
+import { MASTER_OPTIONS } from "./master-options.js";
 import type {
   BackupStatus,
   CertificateEnd,
@@ -72,9 +72,7 @@ export class DetailedMasterCalls {
       stalledReplicas: s.stalledReplicas,
       heapNotes: s.heapNotes,
       ...pick(s, "diskNotes", "shardNotes", "shardsRefusingWrites", "shardsNotSpread"),
-      // Masters before version 0.6 do not send `shardsUnknown`, so it is derived from the mode: "following" means that
-      // the answering master does not lead.
-      shardsUnknown: s.shardsUnknown || s.mode === "following",
+      shardsUnknown: s.shardsUnknown,
       networkNotes: s.networkNotes,
       overloadNotes: s.overloadNotes,
       hostNotes: s.hostNotes,
@@ -98,7 +96,7 @@ export class DetailedMasterCalls {
   async shards(
     options?: ClientCallOptions & { readonly unhealthy?: boolean; readonly host?: string },
   ): Promise<Readonly<{ shards: readonly ManagedShard[]; revision: number }>> {
-    const ask = this.#link.ask(options, MASTER_CLIENT_OPTION_NAMES.shards);
+    const ask = this.#link.ask(options, MASTER_OPTIONS.shards);
     const [hostId = ""] = options?.host === undefined ? [] : await lookUpHostIds(ask, [options.host]);
     const shards: ManagedShard[] = [];
     for (let afterShardId = 0; ; ) {
@@ -118,17 +116,17 @@ export class DetailedMasterCalls {
     count: number,
     options: CreateShardOptions & Pick<OrderOptions, "dryRun">,
   ): Promise<Planned<{ shardIds: readonly ShardId[]; created: boolean; key: string }>> {
+    const ask = this.#link.ask(options, MASTER_OPTIONS.planShard);
     const { app, key = crypto.randomUUID(), name = "" } = options;
     if (!Number.isSafeInteger(count) || count < 1)
       throw invalidArgument(`count is ${count}, expected an integer of at least 1`);
-    const ask = this.#link.change(options, { ...MASTER_CLIENT_OPTION_NAMES.createShard, dryRun: true });
     const request = { key, app, name, count, ...membersAndPlacementToWire(options), dryRun: options.dryRun === true };
     return { ...pick(await ask(MASTER_SERVICE.createShard, request), "shardIds", "created", "plan"), key };
   }
 
   /** Deletes a shard. `deleted` is false in a dry run. */
   async deleteShard(shard: ShardRef, options?: OrderOptions): Promise<Planned<{ shardId: ShardId; deleted: boolean }>> {
-    const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.admin);
+    const ask = this.#link.ask(options, MASTER_OPTIONS.admin);
     const shardId = await resolveShardRef(ask, shard);
     const { deleted, plan } = await ask(MASTER_SERVICE.deleteShard, { shardId, ...auditAndDryRunFields(options) });
     return { shardId, deleted, plan };
@@ -139,7 +137,7 @@ export class DetailedMasterCalls {
     shard: ShardRef,
     options: MoveReplicaOptions,
   ): Promise<ReplicaMove & Readonly<{ shardId: ShardId; replicaId: number }>> {
-    const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.moveReplica);
+    const ask = this.#link.ask(options, MASTER_OPTIONS.moveReplica);
     const [fromHostId = "", toHostId = ""] = await lookUpHostIds(ask, [options.from, options.to]);
     const shardId = await resolveShardRef(ask, shard);
     const request = { shardId, fromHostId, toHostId, force: options.force === true, ...auditAndDryRunFields(options) };
@@ -152,7 +150,7 @@ export class DetailedMasterCalls {
     host: string,
     options?: OrderOptions & WaitOptions<Readonly<{ shardId: ShardId; replicaId: number }>>,
   ): Promise<Planned<{ shardId: ShardId; replicaId: number; hostId: string; leads: boolean }>> {
-    this.#link.change(options, { ...MASTER_CLIENT_OPTION_NAMES.admin, ...MASTER_CLIENT_OPTION_NAMES.wait });
+    MASTER_OPTIONS.moveLeader.check("moveLeader", options);
     const ask = this.#link.ask(pollCallOptions(options));
     const [hostId = ""] = await lookUpHostIds(ask, [host]);
     const shardId = await resolveShardRef(ask, shard);
@@ -178,7 +176,7 @@ export class DetailedMasterCalls {
   async restoreShards(
     options: RestoreShardsOptions,
   ): Promise<RescuePlan<Readonly<{ index: number; exportedAtMs: number }>>> {
-    const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.restore);
+    const ask = this.#link.ask(options, MASTER_OPTIONS.restore);
     const shardIds = await resolveShardRefs(ask, options.shards, "restore all that are lost");
     const reply = await ask(MASTER_SERVICE.restoreShards, {
       directory: options.from,
@@ -197,9 +195,8 @@ export class DetailedMasterCalls {
     name: string,
     options: CreateKeyspaceOptions & Pick<OrderOptions, "dryRun">,
   ): Promise<Planned<{ keyspace: ManagedKeyspace; created: boolean }>> {
-    const ask = this.#link.change(options, { ...MASTER_CLIENT_OPTION_NAMES.createKeyspace, dryRun: true });
+    const ask = this.#link.ask(options, MASTER_OPTIONS.planKeyspace);
     const { shards = 0, existingShards = [] } = options;
-    if (shards !== "auto") checkOptionalCount("shards", options.shards, 1);
     const app = appNameForStorage(options.app, options.storage);
     const shardIds = await Promise.all(existingShards.map((shard) => resolveShardRef(ask, shard)));
     const members = membersAndPlacementToWire(options);
@@ -214,7 +211,7 @@ export class DetailedMasterCalls {
     name: string,
     options?: OrderOptions & { readonly deleteShards?: boolean },
   ): Promise<Planned<{ deleted: boolean }>> {
-    const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.deleteKeyspace);
+    const ask = this.#link.ask(options, MASTER_OPTIONS.deleteKeyspace);
     const request = { name, deleteShards: options?.deleteShards === true, ...auditAndDryRunFields(options) };
     return pick(await ask(MASTER_SERVICE.deleteKeyspace, request), "deleted", "plan");
   }

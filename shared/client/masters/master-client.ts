@@ -7,6 +7,7 @@ import { sleep } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
 import { invalidArgument } from "../../input/arguments.js";
 import { isApiAddress, splitCommaList } from "../../input/host-port.js";
+import { CALL_OPTIONS, SIGNAL_OPTIONS } from "../../input/option-table.js";
 import { pick } from "../../pick.js";
 import { pluralize } from "../../text/count.js";
 import type { ShardId } from "../../types/ids.js";
@@ -42,13 +43,7 @@ import {
   resolveShardRef,
   resolveShardRefs,
 } from "./master-link.js";
-import {
-  checkMutatingRequestOptions,
-  checkOptionalCount,
-  checkShardSelection,
-  MASTER_CLIENT_OPTION_NAMES,
-  warnAboutIgnoredOptions,
-} from "./master-options.js";
+import { checkId, MASTER_OPTIONS } from "./master-options.js";
 import type {
   AuditOptions,
   Backup,
@@ -148,7 +143,7 @@ export class MasterClient {
   async plan(
     options?: ClientCallOptions & { readonly shard?: ShardRef; readonly dryRun?: boolean },
   ): Promise<MastersPlan> {
-    const ask = this.#link.ask(options, MASTER_CLIENT_OPTION_NAMES.plan);
+    const ask = this.#link.ask(options, MASTER_OPTIONS.plan);
     const shardId = options?.shard === undefined ? 0 : await resolveShardRef(ask, options.shard);
     const reply = await ask(MASTER_SERVICE.getPlan, { dryRun: options?.dryRun === true, shardId });
     return {
@@ -167,7 +162,7 @@ export class MasterClient {
 
   /** Creates `count` shards with the same options. If there are several, their names end in -1, -2, and so on. */
   async createShards(count: number, options: CreateShardOptions): Promise<readonly ShardId[]> {
-    checkMutatingRequestOptions(this.#link.check, options, MASTER_CLIENT_OPTION_NAMES.createShard);
+    MASTER_OPTIONS.createShard.require("createShards", options);
     return (await this.detailed.createShards(count, options)).shardIds;
   }
 
@@ -176,14 +171,15 @@ export class MasterClient {
     shardId: ShardId,
     options?: OrderOptions & { readonly name?: string },
   ): Promise<{ readonly adopted: boolean; readonly plan: readonly string[] }> {
-    const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.adoptShard);
-    checkOptionalCount("shardId", shardId, 0);
+    const ask = this.#link.ask(options, MASTER_OPTIONS.adoptShard);
+    checkId("shardId", shardId);
     const request = { shardId, name: options?.name ?? "", ...auditAndDryRunFields(options) };
     return pick(await ask(MASTER_SERVICE.adoptShard, request), "adopted", "plan");
   }
 
   /** Returns the default members and placement of new shards. */
   async shardDefaults(options?: ClientCallOptions): Promise<ShardDefaults> {
+    CALL_OPTIONS.check("shardDefaults", options);
     return await this.setShardDefaults({}, options);
   }
 
@@ -192,16 +188,13 @@ export class MasterClient {
    * defaults keep their values.
    */
   async setShardDefaults(defaults: Partial<ShardDefaults>, options?: SettingOptions): Promise<ShardDefaults> {
-    checkMutatingRequestOptions(this.#link.check, defaults, MASTER_CLIENT_OPTION_NAMES.members);
+    MASTER_OPTIONS.members.require("setShardDefaults", defaults);
     const request = {
       ...membersAndPlacementToWire(defaults),
       reset: options?.reset === true,
       ...auditAndDryRunFields(options),
     };
-    const reply = await this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.setting)(
-      MASTER_SERVICE.setShardDefaults,
-      request,
-    );
+    const reply = await this.#link.ask(options, MASTER_OPTIONS.setting)(MASTER_SERVICE.setShardDefaults, request);
     return { voters: reply.voters, nonVoters: reply.nonVotings, witnesses: reply.witnesses, place: reply.placement };
   }
 
@@ -236,6 +229,7 @@ export class MasterClient {
    * leaves the loop. Polls the masters every 500 ms, and waits while none of them answers.
    */
   async *watchShards(options?: { readonly signal?: AbortSignal }): AsyncGenerator<ShardChanges> {
+    SIGNAL_OPTIONS.check("watchShards", options);
     const signal = options?.signal;
     let known: ReadonlyMap<ShardId, string> | undefined;
     while (signal?.aborted !== true) {
@@ -258,6 +252,7 @@ export class MasterClient {
    * 60,000) rejects with DL_ERR_TIMEOUT, which names the first unhealthy shard and the reason.
    */
   async waitForShards(shards: readonly ShardRef[], options?: ClientCallOptions): Promise<readonly ManagedShard[]> {
+    CALL_OPTIONS.check("waitForShards", options);
     return await this.#link.until(options, async () => {
       const found = await Promise.all(shards.map((shard) => this.shard(shard, options)));
       const bad = found.find(({ state }) => state !== "healthy");
@@ -270,7 +265,7 @@ export class MasterClient {
    * then carry out step by step.
    */
   async changeShard(shard: ShardRef, options: ChangeShardOptions): Promise<readonly string[]> {
-    const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.changeShard);
+    const ask = this.#link.ask(options, MASTER_OPTIONS.changeShard);
     const request = {
       ...changeOf(options),
       shardId: await resolveShardRef(ask, shard),
@@ -284,11 +279,9 @@ export class MasterClient {
    * change for any shard, no shard is changed. After an error, repeat the call to change the remaining shards.
    */
   async changeShards(selection: ShardSelection, options: ChangeShardsOptions): Promise<readonly ChangedShard[]> {
-    checkShardSelection(this.#link.check, selection);
-    if ("revision" in options && options.revision !== undefined)
-      throw invalidArgument("revision belongs to a single shard: leave it out, or use changeShard");
+    MASTER_OPTIONS.selection.require("changeShards", selection);
     const changed = await updateSelectedShards(
-      this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.changeShard),
+      this.#link.ask(options, MASTER_OPTIONS.changeShards),
       selection,
       changeOf(options),
     );
@@ -309,13 +302,15 @@ export class MasterClient {
    * `timeoutMs` (default 60,000).
    */
   async moveLeader(shard: ShardRef, host: string, options?: OrderOptions): Promise<void> {
+    MASTER_OPTIONS.admin.check("moveLeader", options);
     await this.detailed.moveLeader(shard, host, options);
   }
 
   /** Stops the masters from starting or continuing operations of a shard, for `forMs` milliseconds. */
   async holdShard(shard: ShardRef, options: AuditOptions & { readonly forMs: number }): Promise<ShardHold> {
+    MASTER_OPTIONS.holdShard.require("holdShard", options);
     if (!(options.forMs > 0)) throw invalidArgument(`forMs is ${options.forMs}, expected a number above 0`);
-    return await this.#hold(this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.holdShard), shard, {
+    return await this.#hold(this.#link.ask(options, MASTER_OPTIONS.holdShard), shard, {
       durationMs: options.forMs,
       ...auditRequestFields(options),
     });
@@ -323,7 +318,7 @@ export class MasterClient {
 
   /** Ends the hold of a shard. */
   async releaseShard(shard: ShardRef, options?: AuditOptions): Promise<ShardHold> {
-    return await this.#hold(this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.audit), shard, {
+    return await this.#hold(this.#link.ask(options, MASTER_OPTIONS.audit), shard, {
       durationMs: 0,
       ...auditRequestFields(options),
     });
@@ -335,7 +330,7 @@ export class MasterClient {
    * seconds without progress. The masters continue the scrub after either timeout.
    */
   async scrub(options?: ScrubOptions): Promise<ScrubResult> {
-    checkMutatingRequestOptions(this.#link.check, options, MASTER_CLIENT_OPTION_NAMES.scrub);
+    MASTER_OPTIONS.scrub.check("scrub", options);
     const ask = this.#link.ask(pollCallOptions(options));
     const shardIds = await resolveShardRefs(ask, options?.shards, "compare all");
     const { startedAtMs } = await ask(MASTER_SERVICE.scrub, { shardIds, ...auditRequestFields(options) });
@@ -361,7 +356,7 @@ export class MasterClient {
    * Releases the replicas that `scrub` has quarantined in a shard, so that they can run again. Resolves to their ids.
    */
   async releaseQuarantine(shard: ShardRef, options?: AuditOptions): Promise<readonly number[]> {
-    const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.audit);
+    const ask = this.#link.ask(options, MASTER_OPTIONS.audit);
     const request = { shardId: await resolveShardRef(ask, shard), ...auditRequestFields(options) };
     return (await ask(MASTER_SERVICE.releaseQuarantine, request)).replicaIds;
   }
@@ -372,14 +367,14 @@ export class MasterClient {
    * shard's recovery, pass that shard's `operationId` from the result to `waitForOperation`.
    */
   async recoverShards(options: RecoverShardsOptions): Promise<RecoveryPlan> {
-    const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.recover);
+    const ask = this.#link.ask(options, MASTER_OPTIONS.recover);
     const ids = await resolveShardRefs(
       ask,
       options.shards?.map(({ shard }) => shard),
       "recover all that have lost their quorum",
     );
     const shards = ids.map((shardId, i) => ({ shardId, replicaId: options.shards?.[i]?.survivor ?? 0 }));
-    for (const { replicaId } of shards) checkOptionalCount("survivor", replicaId, 0);
+    for (const { replicaId } of shards) checkId("survivor", replicaId);
     const reply = await ask(MASTER_SERVICE.recoverShards, {
       shards,
       giveUp: options.giveUp?.length ? await lookUpHostIds(ask, options.giveUp) : [],
@@ -425,7 +420,7 @@ export class MasterClient {
    * nothing. A call with the same name and other options rejects with DL_ERR_KEYSPACE_EXISTS.
    */
   async createKeyspace(name: string, options: CreateKeyspaceOptions): Promise<ManagedKeyspace> {
-    checkMutatingRequestOptions(this.#link.check, options, MASTER_CLIENT_OPTION_NAMES.createKeyspace);
+    MASTER_OPTIONS.createKeyspace.require("createKeyspace", options);
     return (await this.detailed.createKeyspace(name, options)).keyspace;
   }
 
@@ -446,6 +441,7 @@ export class MasterClient {
    * DL_ERR_TIMEOUT, which names the first unhealthy shard and the reason.
    */
   async waitForKeyspace(name: string, options?: ClientCallOptions): Promise<ManagedKeyspace> {
+    CALL_OPTIONS.check("waitForKeyspace", options);
     return await this.#link.until(options, async () => {
       const found = await this.keyspace(name, options);
       const bad = found.shards.find(({ state }) => state !== "healthy");
@@ -461,12 +457,10 @@ export class MasterClient {
    * level 3, or below level 4 if `shards` is given.
    */
   async changeKeyspace(name: string, options: ChangeKeyspaceOptions): Promise<readonly string[]> {
-    const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.changeKeyspace);
-    const { name: _ofShard, ...change }: ChangeShardOptions = options;
+    const ask = this.#link.ask(options, MASTER_OPTIONS.changeKeyspace);
     const { shards, allowPause } = options;
-    if (shards !== "auto") checkOptionalCount("shards", shards, 1);
-    const members = changeOf(change);
-    const fields = shards === undefined || shards === null ? members.fields : [...members.fields, "shards"];
+    const members = changeOf(options);
+    const fields = shards === undefined ? members.fields : [...members.fields, "shards"];
     const growth = { shards: shards === "auto" ? 0 : (shards ?? 0), allowPause: allowPause === true };
     return (await ask(MASTER_SERVICE.changeKeyspace, { ...members, ...growth, fields, name })).plan;
   }
@@ -479,7 +473,7 @@ export class MasterClient {
    * DL_ERR_REJECTED or DL_ERR_OPERATION_OPEN if the shard cannot be split now.
    */
   async splitShard(shard: ShardRef, options?: SplitShardOptions): Promise<ShardSplit> {
-    const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.splitShard);
+    const ask = this.#link.ask(options, MASTER_OPTIONS.splitShard);
     const shardId = await resolveShardRef(ask, shard);
     const request = { shardId, allowPause: options?.allowPause === true, ...auditAndDryRunFields(options) };
     return {
@@ -494,7 +488,7 @@ export class MasterClient {
    * after the timeout.
    */
   async waitForSplits(name: string, options?: WaitOptions<ManagedKeyspace>): Promise<ManagedKeyspace> {
-    warnAboutIgnoredOptions(this.#link.check, options, MASTER_CLIENT_OPTION_NAMES.wait);
+    MASTER_OPTIONS.wait.check("waitForSplits", options);
     return await this.#link.until(options, async () => {
       const found = await this.keyspace(name, pollCallOptions(options));
       await options?.onProgress?.(found);
@@ -533,7 +527,7 @@ export class MasterClient {
 
   /** Resolves when these hosts have no members of any shard. Rejects with DL_ERR_ABORTED if the drain is canceled. */
   async waitForDrain(hosts: readonly string[], options?: WaitOptions<DrainProgress>): Promise<void> {
-    warnAboutIgnoredOptions(this.#link.check, options, MASTER_CLIENT_OPTION_NAMES.wait);
+    MASTER_OPTIONS.wait.check("waitForDrain", options);
     const hostIds = await this.hostIds(hosts, pollCallOptions(options));
     await this.#link.until(options, async () => {
       const ours = (await this.hosts(pollCallOptions(options))).filter(({ hostId }) => hostIds.includes(hostId));
@@ -556,6 +550,7 @@ export class MasterClient {
     hosts: readonly string[],
     options: HostOrderOptions & { readonly forMs: number },
   ): Promise<readonly string[]> {
+    MASTER_OPTIONS.maintenance.require("maintainHosts", options);
     return await this.#setHosts(hosts, { wanted: "maintenance", durationMs: options.forMs }, options);
   }
 
@@ -574,7 +569,7 @@ export class MasterClient {
    * when many machines are silent at once, the masters otherwise stop repairing. `undo` withdraws the declaration.
    */
   async acknowledgeLoss(hosts: readonly string[], options?: AuditOptions & { readonly undo?: boolean }): Promise<void> {
-    const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.acknowledge);
+    const ask = this.#link.ask(options, MASTER_OPTIONS.acknowledge);
     const request = {
       hostIds: await lookUpHostIds(ask, hosts),
       undo: options?.undo === true,
@@ -609,21 +604,19 @@ export class MasterClient {
    * Call it with `dryRun` first, and read the plan.
    */
   async confirmRecovery(options: ConfirmRecoveryOptions): Promise<MastersRecovery> {
+    const ask = this.#link.ask(options, MASTER_OPTIONS.confirm);
     const request = {
       deploymentId: options.deploymentId ?? 0,
       lineage: options.lineage ?? 0,
       ...auditAndDryRunFields(options),
     };
-    const reply = await this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.confirm)(
-      MASTER_SERVICE.confirmRecovery,
-      request,
-    );
+    const reply = await ask(MASTER_SERVICE.confirmRecovery, request);
     return pick(reply, "deploymentId", "lineage", "confirmed", "plan");
   }
 
   /** Stops the masters from starting or continuing operations. They still restart a stopped replica on its own host. */
   async pauseScheduler(options?: AuditOptions): Promise<void> {
-    await this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.audit)(MASTER_SERVICE.setScheduler, {
+    await this.#link.ask(options, MASTER_OPTIONS.audit)(MASTER_SERVICE.setScheduler, {
       paused: true,
       ...auditRequestFields(options),
     });
@@ -631,7 +624,7 @@ export class MasterClient {
 
   /** Ends the pause of the scheduler. */
   async resumeScheduler(options?: AuditOptions): Promise<void> {
-    await this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.audit)(MASTER_SERVICE.setScheduler, {
+    await this.#link.ask(options, MASTER_OPTIONS.audit)(MASTER_SERVICE.setScheduler, {
       paused: false,
       ...auditRequestFields(options),
     });
@@ -639,6 +632,7 @@ export class MasterClient {
 
   /** Returns the limits on how many repairs, moves and requests the masters run concurrently. */
   async limits(options?: ClientCallOptions): Promise<WorkLimits> {
+    CALL_OPTIONS.check("limits", options);
     return await this.setLimits({}, options);
   }
 
@@ -648,8 +642,8 @@ export class MasterClient {
    * limits.
    */
   async setLimits(limits: Partial<WorkLimits>, options?: SettingOptions): Promise<WorkLimits> {
-    const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.setting);
-    checkMutatingRequestOptions(this.#link.check, limits, MASTER_CLIENT_OPTION_NAMES.limits);
+    const ask = this.#link.ask(options, MASTER_OPTIONS.setting);
+    MASTER_OPTIONS.limits.require("setLimits", limits);
     let request = { limits, reset: options?.reset === true, ...auditAndDryRunFields(options) };
     if (limits.snapshotBytesPerSecond === 0 && !request.reset) {
       // The caller's 0 asks to remove the snapshot rate limit, but in the protocol, 0 means "unchanged". The only way
@@ -665,7 +659,7 @@ export class MasterClient {
   async operations(
     options?: ClientCallOptions & { readonly shard?: ShardRef; readonly finished?: boolean },
   ): Promise<readonly MasterOperation[]> {
-    const ask = this.#link.ask(options, MASTER_CLIENT_OPTION_NAMES.operations);
+    const ask = this.#link.ask(options, MASTER_OPTIONS.operations);
     const shardId = options?.shard === undefined ? 0 : await resolveShardRef(ask, options.shard);
     const request = { includeFinished: options?.finished === true, shardId };
     return (await ask(MASTER_SERVICE.listOperations, request)).operations.map(operationFromWire);
@@ -676,7 +670,7 @@ export class MasterClient {
    * if the masters do not list the operation.
    */
   async waitForOperation(operationId: number, options?: WaitOptions<MasterOperation>): Promise<MasterOperation> {
-    warnAboutIgnoredOptions(this.#link.check, options, MASTER_CLIENT_OPTION_NAMES.wait);
+    MASTER_OPTIONS.wait.check("waitForOperation", options);
     return await this.#link.until(options, async () => {
       const all = await this.operations({ ...pollCallOptions(options), finished: true });
       const found = all.find((operation) => operation.operationId === operationId);
@@ -694,8 +688,8 @@ export class MasterClient {
     operationId: number,
     options?: AuditOptions & { readonly holdMs?: number },
   ): Promise<{ readonly canceled: boolean; readonly reason: string }> {
-    const ask = this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.cancel);
-    checkOptionalCount("operationId", operationId, 0);
+    const ask = this.#link.ask(options, MASTER_OPTIONS.cancel);
+    checkId("operationId", operationId);
     const request = { operationId, holdMs: options?.holdMs ?? DEFAULT_HOLD_MS, ...auditRequestFields(options) };
     return pick(await ask(MASTER_SERVICE.cancelOperation, request), "canceled", "reason");
   }
@@ -703,9 +697,9 @@ export class MasterClient {
   /** Returns the events of the masters, oldest first. `after` is the id of the last event that the caller has seen. */
   async events(options?: ClientCallOptions & { readonly after?: number }): Promise<readonly MasterEvent[]> {
     const request = { after: options?.after ?? 0, limit: 0 };
-    return (
-      await this.#link.ask(options, MASTER_CLIENT_OPTION_NAMES.events)(MASTER_SERVICE.listEvents, request)
-    ).events.map(eventFromWire);
+    return (await this.#link.ask(options, MASTER_OPTIONS.events)(MASTER_SERVICE.listEvents, request)).events.map(
+      eventFromWire,
+    );
   }
 
   /** Closes the connections. Open calls end with outcome `unknown`. */
@@ -724,10 +718,7 @@ export class MasterClient {
     options: OrderOptions | undefined,
   ): Promise<MasterChange> {
     const request = { ...change, ...auditAndDryRunFields(options) };
-    const reply = await this.#link.change(options, MASTER_CLIENT_OPTION_NAMES.admin)(
-      MASTER_SERVICE.changeMasters,
-      request,
-    );
+    const reply = await this.#link.ask(options, MASTER_OPTIONS.admin)(MASTER_SERVICE.changeMasters, request);
     return pick(reply, "replicaId", "changed", "plan");
   }
 
@@ -736,9 +727,9 @@ export class MasterClient {
     change: { readonly wanted: string; readonly durationMs?: number },
     options: HostOrderOptions | undefined,
   ): Promise<readonly string[]> {
-    const ask = this.#link.change(
+    const ask = this.#link.ask(
       options,
-      change.durationMs === undefined ? MASTER_CLIENT_OPTION_NAMES.hosts : MASTER_CLIENT_OPTION_NAMES.maintenance,
+      change.durationMs === undefined ? MASTER_OPTIONS.hosts : MASTER_OPTIONS.maintenance,
     );
     const hostIds = await lookUpHostIds(ask, hosts);
     const request = { hostIds, ...change, force: options?.force === true, ...auditAndDryRunFields(options) };

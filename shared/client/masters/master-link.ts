@@ -1,12 +1,12 @@
 /** What all calls of a MasterClient share: the check of their options, their timeouts, and polling. */
-import { OptionCheck } from "../../access/option-check.js";
 import { sleep } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
 import { invalidArgument } from "../../input/arguments.js";
+import { CALL_OPTIONS, type OptionTable } from "../../input/option-table.js";
 import type { ShardId } from "../../types/ids.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import { type CallMastersFunction, localUserAtHostname, lookUpShardId, type MasterCallSender } from "./index.js";
-import { checkMutatingRequestOptions, MASTER_CLIENT_OPTION_NAMES, warnAboutIgnoredOptions } from "./master-options.js";
+import { MASTER_OPTIONS } from "./master-options.js";
 import type { AuditOptions, OrderOptions, ShardRef, WaitOptions } from "./master-types.js";
 
 const DEFAULT_TIMEOUT_MS = 10_000;
@@ -17,29 +17,20 @@ export const MASTER_POLL_MS = 500;
 /** What all calls of a MasterClient share: the connections, the check of options, the default timeout, and polling. */
 export class MasterLink {
   readonly calls: MasterCallSender;
-  readonly check = new OptionCheck("MasterClient");
   readonly timeoutMs: number;
 
   constructor(calls: MasterCallSender, options: { readonly timeoutMs?: number } | undefined) {
-    this.check.names(options, { timeoutMs: true });
+    MASTER_OPTIONS.client.check("MasterClient", options);
     this.calls = calls;
     this.timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
   }
 
-  /**
-   * Like `ask`, but for a request that changes something. Checks the options more strictly, and throws
-   * DL_ERR_INVALID_ARGUMENT if the request cannot honor an option, such as an unsupported `dryRun`.
-   */
-  change(options: ClientCallOptions | undefined, names: Readonly<Record<string, true>>): CallMastersFunction {
-    checkMutatingRequestOptions(this.check, options, names);
-    return this.ask(options, names);
-  }
-
+  /** Checks the options of a call, and returns the function that sends its requests. */
   ask(
     options: ClientCallOptions | undefined,
-    names: Readonly<Record<string, true>> = MASTER_CLIENT_OPTION_NAMES.call,
+    table: Pick<OptionTable<object>, "check"> = CALL_OPTIONS,
   ): CallMastersFunction {
-    warnAboutIgnoredOptions(this.check, options, names);
+    table.check("MasterClient", options);
     const { timeoutMs = this.timeoutMs, signal } = options ?? {};
     return (method, request) => this.calls.call(method, request, { timeoutMs, signal });
   }

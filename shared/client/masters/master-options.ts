@@ -1,143 +1,123 @@
-/**
- * Checks the options of MasterClient calls. A request that changes something is rejected if it cannot honor an option,
- * such as an unsupported `dryRun`. Any other option that has no effect causes a warning.
- */
-import { CALL_OPTION_NAMES, type OptionCheck } from "../../access/option-check.js";
-import { invalidArgument } from "../../input/arguments.js";
-import { findUnknownOptions, type OptionNames } from "../../input/option-names.js";
+/** The options of the calls of a MasterClient. */
+import { describeMismatch, invalidArgument } from "../../input/arguments.js";
+import {
+  BOOLEAN,
+  CALL_RULES,
+  either,
+  FUNCTION,
+  integerFrom,
+  listOf,
+  NAME,
+  NUMBER,
+  narrowing,
+  OptionTable,
+  oneOf,
+  rule,
+  STRING,
+  STRINGS,
+} from "../../input/option-table.js";
 import { isSafeUint } from "../../types/ids.js";
 import type { ShardSelection } from "./index.js";
 import type * as Client from "./master-types.js";
 
-type AnyNames = Readonly<Record<string, true>>;
+const SHARD = rule("a shard's id or name", (shard) => typeof shard === "string" || typeof shard === "number");
+const SHARDS = listOf(SHARD, "an array of ids or names of shards");
+const SHARD_COUNT = either(integerFrom(1), oneOf("auto"));
+const SURVIVOR = new OptionTable({ shard: SHARD, survivor: NUMBER });
+const SURVIVORS = listOf(
+  rule("", (item) => item !== undefined && SURVIVOR.errorOf("", item) === undefined),
+  "an array of { shard, survivor }",
+);
+const MEMBERS = { voters: integerFrom(0), nonVoters: integerFrom(0), witnesses: integerFrom(0), place: STRINGS };
+const AUDIT = { ...CALL_RULES, reason: STRING, by: STRING };
+const ADMIN = { ...AUDIT, dryRun: BOOLEAN };
+const WAIT = { ...CALL_RULES, onProgress: FUNCTION, failFast: BOOLEAN };
+const FORCED = { ...ADMIN, force: BOOLEAN };
+const CREATE_SHARD = { ...CALL_RULES, ...MEMBERS, app: STRING, name: STRING, key: NAME };
+const CREATE_KEYSPACE = {
+  ...CALL_RULES,
+  ...MEMBERS,
+  app: STRING,
+  storage: STRING,
+  shards: SHARD_COUNT,
+  existingShards: SHARDS,
+};
 
-const MEMBERS: OptionNames<Client.ShardDefaults> = { voters: true, nonVoters: true, witnesses: true, place: true };
-const AUDIT: OptionNames<Client.AuditOptions> = { ...CALL_OPTION_NAMES, reason: true, by: true };
-const ADMIN: OptionNames<Client.OrderOptions> = { ...AUDIT, dryRun: true };
-const WAIT: OptionNames<Client.WaitOptions<never>> = { ...CALL_OPTION_NAMES, onProgress: true, failFast: true };
-const FORCED: OptionNames<Client.HostOrderOptions> = { ...ADMIN, force: true };
-const CREATE = { ...CALL_OPTION_NAMES, ...MEMBERS, app: true } as const;
-const SELECTION: OptionNames<ShardSelection> = { named: true, app: true, place: true };
-
-/** The names of the options that each kind of MasterClient call accepts. */
-export const MASTER_CLIENT_OPTION_NAMES = {
-  call: CALL_OPTION_NAMES,
-  wait: WAIT,
-  audit: AUDIT,
-  admin: ADMIN,
-  members: MEMBERS,
-  hosts: FORCED,
-  maintenance: { ...FORCED, forMs: true },
-  setting: { ...ADMIN, reset: true } satisfies OptionNames<Client.SettingOptions>,
-  createShard: { ...CREATE, name: true, key: true } satisfies OptionNames<Client.CreateShardOptions>,
-  createKeyspace: {
-    ...CREATE,
-    storage: true,
-    shards: true,
-    existingShards: true,
-  } satisfies OptionNames<Client.CreateKeyspaceOptions>,
-  changeShard: { ...FORCED, ...MEMBERS, name: true, revision: true } satisfies OptionNames<Client.ChangeShardOptions>,
-  moveReplica: { ...FORCED, from: true, to: true } satisfies OptionNames<Client.MoveReplicaOptions>,
-  restore: { ...ADMIN, from: true, shards: true } satisfies OptionNames<Client.RestoreShardsOptions>,
-  recover: { ...ADMIN, shards: true, giveUp: true, planHash: true } satisfies OptionNames<Client.RecoverShardsOptions>,
-  confirm: { ...ADMIN, deploymentId: true, lineage: true } satisfies OptionNames<Client.ConfirmRecoveryOptions>,
-  backup: { ...CALL_OPTION_NAMES, to: true, keep: true, mastersOnly: true } satisfies OptionNames<Client.BackupOptions>,
-  scrub: { ...AUDIT, ...WAIT, shards: true } satisfies OptionNames<Client.ScrubOptions>,
-  adoptShard: { ...ADMIN, name: true },
-  holdShard: { ...AUDIT, forMs: true },
-  acknowledge: { ...AUDIT, undo: true },
-  cancel: { ...AUDIT, holdMs: true },
-  plan: { ...CALL_OPTION_NAMES, shard: true, dryRun: true },
-  changeKeyspace: {
+/** The options of each kind of call. Some integers begin at 1, because the protocol reads 0 as "not given". */
+export const MASTER_OPTIONS = {
+  client: new OptionTable({ timeoutMs: NUMBER }),
+  wait: new OptionTable<Client.WaitOptions<never>>(WAIT),
+  audit: new OptionTable<Client.AuditOptions>(AUDIT),
+  admin: new OptionTable<Client.OrderOptions>(ADMIN),
+  members: new OptionTable<Client.ShardDefaults>(MEMBERS),
+  hosts: new OptionTable<Client.HostOrderOptions>(FORCED),
+  maintenance: new OptionTable({ ...FORCED, forMs: NUMBER }),
+  setting: new OptionTable<Client.SettingOptions>({ ...ADMIN, reset: BOOLEAN }),
+  selection: new OptionTable<ShardSelection>({
+    named: narrowing(STRING),
+    app: narrowing(STRING),
+    place: narrowing(STRING),
+  }),
+  createShard: new OptionTable<Client.CreateShardOptions>(CREATE_SHARD),
+  planShard: new OptionTable({ ...CREATE_SHARD, dryRun: BOOLEAN }),
+  createKeyspace: new OptionTable<Client.CreateKeyspaceOptions>(CREATE_KEYSPACE),
+  planKeyspace: new OptionTable({ ...CREATE_KEYSPACE, dryRun: BOOLEAN }),
+  changeShard: new OptionTable<Client.ChangeShardOptions>({
     ...FORCED,
     ...MEMBERS,
-    shards: true,
-    allowPause: true,
-  } satisfies OptionNames<Client.ChangeKeyspaceOptions>,
-  splitShard: { ...ADMIN, allowPause: true } satisfies OptionNames<Client.SplitShardOptions>,
-  deleteKeyspace: { ...ADMIN, deleteShards: true },
-  shards: { ...CALL_OPTION_NAMES, unhealthy: true, host: true },
-  operations: { ...CALL_OPTION_NAMES, shard: true, finished: true },
-  events: { ...CALL_OPTION_NAMES, after: true },
-  limits: {
-    copies: true,
-    copiesPerHost: true,
-    restartsPerHost: true,
-    requestsPerHost: true,
-    snapshotBytesPerSecond: true,
-  } satisfies OptionNames<Client.WorkLimits>,
+    name: STRING,
+    revision: narrowing(integerFrom(1)),
+  }),
+  changeShards: new OptionTable<Client.ChangeShardsOptions>(
+    { ...FORCED, ...MEMBERS },
+    { hint: "name and revision belong to changeShard" },
+  ),
+  moveReplica: new OptionTable<Client.MoveReplicaOptions>({ ...FORCED, from: STRING, to: STRING }),
+  moveLeader: new OptionTable({ ...ADMIN, ...WAIT }),
+  restore: new OptionTable<Client.RestoreShardsOptions>({ ...ADMIN, from: STRING, shards: narrowing(SHARDS) }),
+  recover: new OptionTable<Client.RecoverShardsOptions>({
+    ...ADMIN,
+    shards: narrowing(SURVIVORS),
+    giveUp: STRINGS,
+    planHash: STRING,
+  }),
+  confirm: new OptionTable<Client.ConfirmRecoveryOptions>({ ...ADMIN, deploymentId: NUMBER, lineage: NUMBER }),
+  backup: new OptionTable<Client.BackupOptions>({
+    ...CALL_RULES,
+    to: STRING,
+    keep: integerFrom(0),
+    mastersOnly: BOOLEAN,
+  }),
+  waitForBackup: new OptionTable({ ...CALL_RULES, onProgress: FUNCTION }),
+  restoreCopy: new OptionTable({ ...ADMIN, finish: BOOLEAN }),
+  restoreUploaded: new OptionTable({ ...ADMIN, consistent: STRINGS, shardIds: SHARDS }),
+  scrub: new OptionTable<Client.ScrubOptions>({ ...AUDIT, ...WAIT, shards: narrowing(SHARDS) }),
+  adoptShard: new OptionTable({ ...ADMIN, name: STRING }),
+  holdShard: new OptionTable({ ...AUDIT, forMs: NUMBER }),
+  acknowledge: new OptionTable({ ...AUDIT, undo: BOOLEAN }),
+  cancel: new OptionTable({ ...AUDIT, holdMs: integerFrom(0) }),
+  plan: new OptionTable({ ...CALL_RULES, shard: narrowing(SHARD), dryRun: BOOLEAN }),
+  changeKeyspace: new OptionTable<Client.ChangeKeyspaceOptions>({
+    ...FORCED,
+    ...MEMBERS,
+    shards: SHARD_COUNT,
+    allowPause: BOOLEAN,
+  }),
+  splitShard: new OptionTable<Client.SplitShardOptions>({ ...ADMIN, allowPause: BOOLEAN }),
+  deleteKeyspace: new OptionTable({ ...ADMIN, deleteShards: BOOLEAN }),
+  shards: new OptionTable({ ...CALL_RULES, unhealthy: BOOLEAN, host: narrowing(STRING) }),
+  operations: new OptionTable({ ...CALL_RULES, shard: narrowing(SHARD), finished: BOOLEAN }),
+  events: new OptionTable({ ...CALL_RULES, after: NUMBER }),
+  limits: new OptionTable<Client.WorkLimits>({
+    copies: integerFrom(1),
+    copiesPerHost: integerFrom(1),
+    restartsPerHost: integerFrom(1),
+    requestsPerHost: integerFrom(1),
+    snapshotBytesPerSecond: integerFrom(0),
+  }),
 } as const;
 
-const SWITCHES: ReadonlySet<string> = new Set([
-  "force",
-  "allowPause",
-  "reset",
-  "deleteShards",
-  "unhealthy",
-  "finished",
-  "undo",
-  "mastersOnly",
-  "failFast",
-]);
-
-/** The minimum values of these integer options. Some minimums are 1, because the protocol reads 0 as "not given". */
-const COUNTS: ReadonlyMap<string, number> = new Map([
-  ...["nonVoters", "witnesses", "voters", "snapshotBytesPerSecond", "keep", "holdMs"].map((name) => [name, 0] as const),
-  ...["copies", "copiesPerHost", "restartsPerHost", "requestsPerHost", "revision"].map((name) => [name, 1] as const),
-]);
-
-/** Warns about unknown options, and about boolean options that have a truthy value of another type. */
-export function warnAboutIgnoredOptions(check: OptionCheck, options: object | undefined, names: AnyNames): void {
-  check.names(options, names);
-  for (const [name, value] of Object.entries(options ?? {})) {
-    if (names[name] !== true || !SWITCHES.has(name) || !value || value === true) continue;
-    check.ignores(`${name}, which is a ${typeof value}, expected true or false`);
-  }
-}
-
-/** Checks the options of a request that changes something. Throws DL_ERR_INVALID_ARGUMENT. */
-export function checkMutatingRequestOptions(check: OptionCheck, options: object | undefined, names: AnyNames): void {
-  for (const [name, value] of Object.entries(options ?? {})) {
-    const isKnown = names[name] === true;
-    // A caller that asks for a dry run must never get the real change. So reject a `dryRun` that is written as a
-    // variant such as `dry_run`, is not supported, or has a truthy value other than `true`.
-    if (/^dry[-_]?run$/i.test(name) && value && !(isKnown && value === true)) {
-      throw invalidArgument(
-        names["dryRun"] === true
-          ? `${name} is not valid as given, expected dryRun: true`
-          : `${name} is not supported by this call`,
-      );
-    }
-    const least = isKnown ? COUNTS.get(name) : undefined;
-    if (least !== undefined) checkOptionalCount(name, value, least);
-    if (isKnown && name === "key" && value === "")
-      throw invalidArgument("key is empty, expected a string that identifies this call");
-  }
-  warnAboutIgnoredOptions(check, options, names);
-}
-
-/**
- * Throws DL_ERR_INVALID_ARGUMENT if `value` is given and is not an integer of at least `least`. A string of digits is
- * accepted too, because the value may come from an environment variable.
- */
-export function checkOptionalCount(name: string, value: unknown, least: number): void {
-  const number = typeof value === "string" && /^\d+$/.test(value) ? Number(value) : value;
-  if (value === undefined || value === null || (isSafeUint(number) && number >= least)) return;
-  throw invalidArgument(
-    `${name} is ${typeof value === "string" ? JSON.stringify(value) : value}, expected an integer from ${least}`,
-  );
-}
-
-/**
- * Checks a selection of shards, because a misspelled field would select more shards than were meant. Throws
- * DL_ERR_INVALID_ARGUMENT.
- */
-export function checkShardSelection(check: OptionCheck, selection: ShardSelection): void {
-  const given = new Set(Object.entries(selection).flatMap(([name, value]) => (value === undefined ? [] : name)));
-  const selectsAll = Object.keys(SELECTION).every((name) => !given.has(name));
-  for (const { name, meant } of findUnknownOptions("", selection, SELECTION)) {
-    if (!selectsAll && (meant === undefined || given.has(meant))) continue;
-    throw invalidArgument(`the selection has ${JSON.stringify(name)}, expected ${meant ?? "named, app or place"}`);
-  }
-  check.names(selection, SELECTION);
+/** Throws DL_ERR_INVALID_ARGUMENT unless `value` is an integer from 0. */
+export function checkId(name: string, value: unknown): void {
+  if (!isSafeUint(value)) throw invalidArgument(describeMismatch(name, value, "an integer from 0"));
 }

@@ -1,6 +1,6 @@
 /** The methods of an `ObjectClient` that need role admin. They are the same over gRPC and in `TestObjects`. */
-import { OptionCheck } from "../../access/option-check.js";
 import { invalidArgument } from "../../input/arguments.js";
+import { BOOLEAN, FUNCTION, narrowing, OptionTable, STRING } from "../../input/option-table.js";
 import type { ChangeBatch, ChangesOptions, ObjectChange } from "../../objects/changes.js";
 import { checkObjectKey, type ObjectDefinition, type ObjectWatch } from "../../objects/define.js";
 import { toAbortableWatch } from "../../objects/handle.js";
@@ -13,6 +13,7 @@ import {
   type RetryDropOrRemoveRequest,
   type TaskSelection,
 } from "../../objects/operations.js";
+import { describeWithoutContent } from "../../objects/order.js";
 import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import type { ShardId } from "../../types/ids.js";
 import {
@@ -41,6 +42,28 @@ import {
   withRevisionsInExports,
 } from "./transfer.js";
 
+const SELECTION = new OptionTable<TaskSelection>({
+  type: narrowing(STRING),
+  key: narrowing(STRING),
+  name: narrowing(STRING),
+});
+/** `key` and `all` may be undefined, because `remove` requires exactly one of them. */
+const TARGET = new OptionTable(
+  { type: narrowing(STRING), key: STRING, all: BOOLEAN },
+  { hint: "dryRun belongs in the second argument" },
+);
+const AMEND_OPTIONS = new OptionTable({ dryRun: BOOLEAN }, { selects: true });
+const DROP_OPTIONS = new OptionTable({ ...AMEND_OPTIONS.rules, waiting: BOOLEAN, givenUp: BOOLEAN }, { selects: true });
+const EXPORT_OPTIONS = new OptionTable({ revisions: BOOLEAN }, { selects: true });
+export const IMPORT_OPTIONS = new OptionTable<ImportOptions>({
+  replace: BOOLEAN,
+  keepWork: BOOLEAN,
+  dryRun: BOOLEAN,
+  placeOf: FUNCTION,
+  onWarning: FUNCTION,
+  onSkipped: FUNCTION,
+});
+
 /** The functions with which `Administration` finds the shards of one keyspace, and sends admin operations to them. */
 export interface AdministrationParts extends KeyspaceShardLookup {
   links(): ClientConnections;
@@ -63,7 +86,6 @@ export interface AdministrationParts extends KeyspaceShardLookup {
  */
 export class Administration {
   readonly #parts: AdministrationParts;
-  readonly #check = new OptionCheck("ObjectClient");
   readonly #operate: CallShardOperation = createShardOperationCaller((call) => {
     const { shards, timeoutMs } = this.#parts.links();
     return shards.callObject(call, { timeoutMs });
@@ -82,7 +104,7 @@ export class Administration {
 
   /** Resolves to the failing tasks, and the calls that have failed recently. */
   async errors(selection: TaskSelection = {}): Promise<FailureReport> {
-    this.#check.names(selection, { type: true, key: true, name: true });
+    SELECTION.check("errors", selection);
     const { type, key, name } = selection;
     if (key !== undefined) checkObjectKey(key);
     const shardIds = key === undefined ? await this.#parts.shardIds() : [await this.#parts.shardOf(key)];
@@ -92,31 +114,26 @@ export class Administration {
 
   /** Yields all objects, or those of one type. */
   async *export(type?: string, options?: { readonly revisions?: boolean }): AsyncGenerator<ObjectRecord> {
-    this.#check.names(options, { revisions: true });
+    EXPORT_OPTIONS.check("export", options);
+    if (type !== undefined && typeof type !== "string") {
+      throw invalidArgument(`the type of export is ${describeWithoutContent(type)}, expected its name`);
+    }
     const operate = options?.revisions === true ? withRevisionsInExports(this.#operate) : this.#operate;
     yield* exportShards(operate, await this.#parts.shardIds(), type, this.#parts.successors);
   }
 
-  import(
+  async import(
     objects: AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>,
     options?: ImportOptions,
   ): Promise<ImportCounts> {
-    this.#check.names(options, {
-      replace: true,
-      keepWork: true,
-      dryRun: true,
-      placeOf: true,
-      onWarning: true,
-      onSkipped: true,
-    });
+    IMPORT_OPTIONS.check("import", options);
     const replace = options?.replace === true;
-    if (options?.replace && !replace) this.#check.ignores("replace, which is neither true nor false");
     const parts = this.#parts;
     // Each page of records is sent with a call id, so that a retry cannot overwrite what a command has written since
     // the first attempt.
     const write: ImportTarget["write"] = (shardId, records, mode) =>
       parts.withId(shardId, (send) => writeImportPage(parts, send, shardId, { records, replace, mode }));
-    return importRecords(
+    return await importRecords(
       objects,
       {
         shardOf: (key) => this.#parts.shardOf(key),
@@ -163,6 +180,8 @@ export class Administration {
 
   /** Runs failing tasks again now, and resolves to their number. */
   async retry(selection: TaskSelection = {}, options?: { readonly dryRun?: boolean }): Promise<number> {
+    SELECTION.check("retry", selection);
+    AMEND_OPTIONS.check("retry", options);
     return (await this.#amend(selection, "retry", options)).tasks;
   }
 
@@ -171,12 +190,11 @@ export class Administration {
     selection: TaskSelection & { readonly type: string },
     options?: { readonly waiting?: boolean; readonly givenUp?: boolean; readonly dryRun?: boolean },
   ): Promise<number> {
-    const { givenUp, ...others } = options ?? {};
-    if (givenUp === true) {
-      if (others.waiting === true) throw invalidArgument("drop takes either waiting or givenUp");
-      return (await this.#amend(selection, "dropGivenUp", others)).tasks;
-    }
-    return (await this.#amend(selection, others.waiting === true ? "dropAll" : "drop", others)).tasks;
+    SELECTION.require("drop", selection);
+    DROP_OPTIONS.check("drop", options);
+    const { givenUp, waiting } = options ?? {};
+    if (givenUp && waiting) throw invalidArgument("drop takes either waiting or givenUp");
+    return (await this.#amend(selection, givenUp ? "dropGivenUp" : waiting ? "dropAll" : "drop", options)).tasks;
   }
 
   /** Removes one object, or all of a type, without running their code. */
@@ -184,6 +202,8 @@ export class Administration {
     target: { readonly type: string; readonly key: string } | { readonly type: string; readonly all: true },
     options?: { readonly dryRun?: boolean },
   ): Promise<AmendedCounts> {
+    TARGET.require("remove", target);
+    AMEND_OPTIONS.check("remove", options);
     const key = "key" in target ? target.key : undefined;
     if ((key === undefined) !== ("all" in target && target.all === true)) {
       throw invalidArgument("remove needs either a key, or all: true");
@@ -202,15 +222,10 @@ export class Administration {
   }
 
   async #amend(
-    selection: TaskSelection,
+    { type, key, name }: TaskSelection,
     action: RetryDropOrRemoveRequest["action"],
-    options: { readonly dryRun?: boolean; readonly waiting?: boolean } = {},
+    { dryRun = false }: { readonly dryRun?: boolean } = {},
   ): Promise<AmendedCounts> {
-    const { type, key, name, ...otherFields } = selection;
-    const { dryRun = false, waiting: _, ...otherOptions } = options;
-    // Reject unknown fields. If a misspelled filter were ignored, the request would discard more than was meant.
-    const [field] = Object.keys({ ...otherFields, ...otherOptions });
-    if (field !== undefined) throw invalidArgument(`"${field}" is not an option of ${action}`);
     const counts = { tasks: 0, objects: 0 };
     const shardIds = key === undefined ? await this.#parts.shardIds() : [await this.#parts.shardOf(key)];
     const amend = async (shardId: ShardId, from: RetryDropOrRemoveRequest["from"]) => {

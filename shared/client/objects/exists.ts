@@ -3,27 +3,11 @@
  * `exists` needs exactly the same permissions as `keys`. With `caller`, the client sends a dedicated request, and the
  * host calls `authorize` for that user and that single object.
  */
-import { CALL_OPTION_NAMES, type OptionCheck } from "../../access/option-check.js";
-import { isOpError, OpError } from "../../errors.js";
 import { encodeShardOperationCall, type ShardOperationSignatures } from "../../objects/operations.js";
 import type { ObjectListing } from "../../objects/port.js";
 import { decodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import type { KeyspaceCallRoute } from "./data-calls.js";
-import { readCallerOption } from "./object-options.js";
-
-const OPTIONS = { ...CALL_OPTION_NAMES, caller: true } as const;
-
-/**
- * Checks the options of `exists`, and returns `caller`. A `caller` that is not a string gets a warning instead of an
- * error, so that code written for version 0.4, which ignored the option, keeps working.
- */
-export function readExistsCallerOption(options: object | undefined, check: OptionCheck): string | undefined {
-  check.names(options, OPTIONS);
-  if (typeof Object(options).caller === "string") return readCallerOption(options);
-  if ("caller" in Object(options)) check.ignores("a caller of exists that is not a string, and asks in its own name");
-  return undefined;
-}
 
 /** Asks the shard whether the object exists, in the name of the user `route.caller`. */
 export async function objectExistsForUser(
@@ -32,18 +16,8 @@ export async function objectExistsForUser(
   object: ShardOperationSignatures["exists"][0],
   signal: AbortSignal | undefined,
 ): Promise<boolean> {
-  try {
-    const { value } = await route.call(
-      { ...encodeShardOperationCall(shardId, "exists", object), caller: route.caller },
-      signal,
-    );
-    return decodeValue(value) === true;
-  } catch (error) {
-    // A DL_ERR_INVALID_ARGUMENT without a `reason` means that the host lacks the `exists` operation. Other causes are
-    // ruled out: the key and the caller are already checked, and the error for an unknown object type has a `reason`.
-    if (!isOpError(error) || error.code !== "DL_ERR_INVALID_ARGUMENT" || error.reason !== undefined) throw error;
-    throw new OpError("DL_ERR_VERSION", "caller of exists needs hosts of version 0.5 or later", { cause: error });
-  }
+  const call = { ...encodeShardOperationCall(shardId, "exists", object), caller: route.caller };
+  return decodeValue((await route.call(call, signal)).value) === true;
 }
 
 type List = (range: Pick<ObjectListing, "after" | "limit">) => Promise<readonly string[]>;

@@ -3,18 +3,14 @@
  * some hosts, because those hosts know which shards have the objects, and which hosts run the shards.
  */
 
+import { ACCESS_OPTIONS } from "../../access/access.js";
 import { Access, type ClientAccess, clientEnvOf, type OwnHost } from "../../access/index.js";
-import { CALL_OPTION_NAMES, OptionCheck } from "../../access/option-check.js";
 import { hashKeyToSlot } from "../../codec/slots.js";
 import { createPureJsEnv, sleep } from "../../env/plain-env.js";
 import { copyError, isOpError, OpError } from "../../errors.js";
+import { invalidArgument } from "../../input/arguments.js";
 import { isApiAddress, splitCommaList } from "../../input/host-port.js";
-import type { OptionNames } from "../../input/option-names.js";
-import {
-  CallWarningDeduplicator,
-  type OnWarning,
-  warnOfUnknownOptionsOfKeysMethod,
-} from "../../objects/call-warnings.js";
+import { NUMBER, OptionTable, STRING } from "../../input/option-table.js";
 import {
   checkObjectKey,
   isObjectDefinition,
@@ -44,16 +40,20 @@ import { SlotMap } from "../shards/slot-map.js";
 import { Administration } from "./administration.js";
 import { CallIds } from "./call-ids.js";
 import { createFindPageReaders, createFollowTransport, withRowPagePrefetch } from "./data-calls.js";
-import { objectExistsByListingKeys, objectExistsForUser, readExistsCallerOption } from "./exists.js";
+import { objectExistsByListingKeys, objectExistsForUser } from "./exists.js";
 import { createIndexRetrySchedule } from "./find-wait.js";
 import { deriveIdempotentClientIds } from "./idempotency-key.js";
 import type { ClientConnections } from "./inspect.js";
 import type { FeedClient } from "./object-client.js";
 import {
+  CLIENT_FOLLOW_OPTIONS,
   type ClientFollowOptions,
-  checkObjectOptionsWithCaller,
+  copyHandleOptions,
+  EXISTS_OPTIONS,
+  HANDLE_OPTIONS,
   type HandleOptions,
-  readCallerOption,
+  KEYS_OPTIONS,
+  type ObjectOptions,
 } from "./object-options.js";
 import { InFlightPageWindow } from "./page-window.js";
 import { createBrowserUserRoute, createServerRouteForUser, Route } from "./route.js";
@@ -71,7 +71,11 @@ export interface ConnectOptions extends ClientAccess {
   readonly timeoutMs?: number;
 }
 
-const CONNECT_OPTIONS: OptionNames<ConnectOptions> = { keyspace: true, timeoutMs: true, tls: true, token: true };
+const CONNECT_OPTIONS = new OptionTable<ConnectOptions>({
+  ...ACCESS_OPTIONS.rules,
+  keyspace: STRING,
+  timeoutMs: NUMBER,
+});
 
 /**
  * Implements the public `connect`. The public function is documented in nodehost/objects-on-demand.ts, and loads this
@@ -82,8 +86,8 @@ export async function connect(
   options: ConnectOptions = {},
   ownHost?: OwnHost,
 ): Promise<FeedClient> {
+  CONNECT_OPTIONS.check("connect", options);
   const { tls, token } = options;
-  new OptionCheck("connect").names(options, CONNECT_OPTIONS);
   const addresses = typeof hosts === "string" ? splitCommaList(hosts) : hosts;
   const wrong = addresses.find((address) => !isApiAddress(address));
   if (wrong !== undefined) {
@@ -96,8 +100,9 @@ export async function connect(
 export async function connectWithAccess(
   access: Access,
   addresses: readonly string[],
-  { keyspace, timeoutMs = DEFAULT_TIMEOUT_MS, tls }: ConnectOptions,
+  options: ConnectOptions,
 ): Promise<FeedClient> {
+  const { keyspace, timeoutMs = DEFAULT_TIMEOUT_MS, tls } = options;
   const registry = ShardRegistry.create(addresses, access);
   const shards = new ShardClient(registry);
   await shards.connectDuring(registry.start({ timeoutMs }), addresses);
@@ -107,11 +112,21 @@ export async function connectWithAccess(
   const client = new KeyspaceClient(registry, slots, timeoutMs, { isNamed: tls !== undefined, shards });
   try {
     await client.ready();
+    if (keyspace === undefined && "keyspace" in options) checkSingleKeyspace(registry);
     return client;
   } catch (error) {
     client.close();
     throw error;
   }
+}
+
+/**
+ * Throws unless the deployment has only one keyspace. Restored keyspaces count: with an unset variable as `keyspace`, a
+ * program that is meant for a restored keyspace would work on the original.
+ */
+function checkSingleKeyspace({ shards }: ShardRegistry): void {
+  const names = [...new Set([...shards.values()].flatMap(({ slots }) => slots?.keyspace ?? []))].sort();
+  if (names.length > 1) throw invalidArgument(`connect: keyspace is undefined, expected one of ${names.join(", ")}`);
 }
 
 function nameOf(type: string | ObjectDefinition): string {
@@ -147,8 +162,6 @@ export class KeyspaceClient extends Administration implements FeedClient {
     call: this.#call.bind(this),
     watch: this.#watch.bind(this),
   };
-  readonly #check = new OptionCheck("ObjectClient");
-  readonly #warnings = new CallWarningDeduplicator();
   /**
    * The caller name by which the hosts know this client.
    * - With TLS, the field is undefined until `askCaller` has asked a host for the name.
@@ -218,17 +231,15 @@ export class KeyspaceClient extends Administration implements FeedClient {
     key: string,
     options?: HandleOptions,
   ): ObjectHandle<Definition> {
-    if (typeof options !== "object" || options === null) {
-      if (options !== undefined)
-        this.#check.ignores("the third argument of object, which is not an object with options");
-      return createObjectHandle(nameOf(type), key, this.#transport);
-    }
-    const checked = checkObjectOptionsWithCaller(options);
-    const { signal, timeoutMs, caller } = checked;
+    if (options === undefined) return createObjectHandle(nameOf(type), key, this.#transport);
+    HANDLE_OPTIONS.check("object", options);
+    const checked = copyHandleOptions(options);
+    const { signal, timeoutMs } = checked;
+    const { caller } = options;
     const route = caller === undefined ? this.#route : createServerRouteForUser(caller, this.#shards, this.#timeoutMs);
     return createObjectHandle(nameOf(type), key, {
       keyspace: this.#keyspace,
-      call: (message) => this.#callWith(route, message, checked),
+      call: (message) => this.#callWith(route, message, checked, caller),
       watch: (of, query, left) =>
         this.#watch(of, query, signal ? AbortSignal.any([signal, left]) : left, { route, timeoutMs }),
     });
@@ -240,8 +251,8 @@ export class KeyspaceClient extends Administration implements FeedClient {
     options?: ClientCallOptions & { readonly caller?: string | undefined },
   ): Promise<boolean> {
     checkObjectKey(key);
-    const caller = readExistsCallerOption(options, this.#check);
-    const { timeoutMs = this.#timeoutMs, signal } = options ?? {};
+    EXISTS_OPTIONS.check("exists", options);
+    const { timeoutMs = this.#timeoutMs, signal, caller } = options ?? {};
     if (caller !== undefined) {
       const route = createServerRouteForUser(caller, this.#shards, timeoutMs);
       return await objectExistsForUser(route, await this.#shardOf(key), { type: nameOf(type), key }, signal);
@@ -259,13 +270,8 @@ export class KeyspaceClient extends Administration implements FeedClient {
     }
   }
 
-  keys(definition: string | ObjectDefinition, options?: ClientCallOptions): AsyncGenerator<string> {
-    if (options !== undefined)
-      warnOfUnknownOptionsOfKeysMethod(options, Object.keys(CALL_OPTION_NAMES), this.#warnings.at(this.keys));
-    return this.#keys(definition, options);
-  }
-
-  async *#keys(definition: string | ObjectDefinition, options?: ClientCallOptions): AsyncGenerator<string> {
+  async *keys(definition: string | ObjectDefinition, options?: ClientCallOptions): AsyncGenerator<string> {
+    KEYS_OPTIONS.check("keys", options);
     const type = nameOf(definition);
     let hasBegun = false;
     try {
@@ -307,21 +313,14 @@ export class KeyspaceClient extends Administration implements FeedClient {
     index: Name,
     options?: FindOptions<Query, IndexInput>,
   ): AsyncGenerator<Hit<Definition, Name, Query>> {
-    // Capture the caller's source location for warnings now. The generator runs later, when the caller is off the
-    // stack.
-    const hits = this.#find(type, index, options, this.#warnings.at(this.find));
+    const hits = this.#find(type, index, options);
     return hits as AsyncGenerator<Hit<Definition, Name, Query>>;
   }
 
-  async *#find(type: ObjectDefinition | string, index: string, options: unknown, onWarning: OnWarning) {
+  async *#find(type: ObjectDefinition | string, index: string, options: unknown) {
     const shards = createFindPageReaders(this.#route, await this.#shardIds(), this.#successors);
     const rounds = createIndexRetrySchedule(this.#timeoutMs);
-    yield* findAcrossShards(
-      shards,
-      { type: typeof type === "string" ? type : type.name, index, rounds },
-      options,
-      onWarning,
-    );
+    yield* findAcrossShards(shards, { type: typeof type === "string" ? type : type.name, index, rounds }, options);
   }
 
   follow<Definition extends ObjectDefinition, Name extends CollectionName<Definition> = CollectionName<Definition>>(
@@ -331,11 +330,12 @@ export class KeyspaceClient extends Administration implements FeedClient {
     options?: ClientFollowOptions,
   ): ObjectWatch<FollowedRow<Definition, Name>> {
     const followed = { type: typeof type === "string" ? type : type.name, key, collection };
-    const caller = readCallerOption(options);
+    const position = parseFollowOptions(options, CLIENT_FOLLOW_OPTIONS);
+    const caller = options?.caller;
     const shardOf = (of: string) => this.#shardOf(of);
     const route = caller === undefined ? this.#route : createServerRouteForUser(caller, this.#shards, this.#timeoutMs);
     const transport = withRowPagePrefetch(createFollowTransport(route, shardOf));
-    const rows = followCollection(transport, followed, parseFollowOptions(options, ["caller"]), {
+    const rows = followCollection(transport, followed, position, {
       hasEnded: () => this.#isClosed(),
     });
     return rows as ObjectWatch<FollowedRow<Definition, Name>>;
@@ -395,8 +395,8 @@ export class KeyspaceClient extends Administration implements FeedClient {
     return this.#shardOf(message.key).then((shardId) => this.#route.command(this.#ids, shardId, message));
   }
 
-  async #callWith(route: Route, message: Message, options: HandleOptions): Promise<ObjectAnswer> {
-    const { idempotencyKey, signal, timeoutMs = this.#timeoutMs, caller } = options;
+  async #callWith(route: Route, message: Message, options: ObjectOptions, caller?: string): Promise<ObjectAnswer> {
+    const { idempotencyKey, signal, timeoutMs = this.#timeoutMs } = options;
     const shardId = await this.#shardOf(message.key);
     if (idempotencyKey === undefined) return await route.command(this.#ids, shardId, message, options);
     if (caller === undefined) {

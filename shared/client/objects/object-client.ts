@@ -234,7 +234,6 @@ export interface ObjectClient {
 
 /**
  * An `ObjectClient` with the change feed. `connect` and `open` return a `FeedClient`, and `TestObjects` implements it.
- * It is a separate type, so that a mock or wrapper of `ObjectClient` need not have the feed.
  */
 export interface FeedClient extends ObjectClient {
   /**
@@ -265,18 +264,16 @@ export interface FeedClient extends ObjectClient {
     options?: ChangesOptions<Type>,
   ): ObjectWatch<ChangeBatch<ObjectChange<Type>>>;
 
-  // The internal members are optional so that mocks need not have them. Every real client implements them.
-
   /**
    * Like `changes`, but each change has all the fields of an export, and a batch may have a `mark` for point-in-time
    * recovery. @internal
    */
-  recordChanges?(options?: FeedOptions): AsyncGenerator<FullRecordChangeBatch>;
+  recordChanges(options?: FeedOptions): AsyncGenerator<FullRecordChangeBatch>;
 
   /**
    * Sets the size limit of each shard's change log: 0 turns the log off, and `true` turns it on or keeps its current
    * limit. Resolves to the lowest limit among the shards.
    * @internal
    */
-  setChangeLog?(bound: number | true): Promise<number>;
+  setChangeLog(bound: number | true): Promise<number>;
 }

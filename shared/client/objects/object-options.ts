@@ -1,11 +1,11 @@
-/** The options of one handle, and their checks. */
+/** The options of the calls that a client of objects makes in a user's name, or its own. */
 
-import { invalidArgument } from "../../input/arguments.js";
-import { checkOptionsObject } from "../../objects/collection.js";
+import { CALL_RULES, narrowing, OptionTable, rule, SIGNAL } from "../../input/option-table.js";
+import { FOLLOW_OPTIONS } from "../../objects/cursor.js";
 import type { ObjectOptions } from "../../objects/definition.js";
 import type { FollowOptions } from "../../objects/follow.js";
-import { describeWithoutContent } from "../../objects/order.js";
 import { CALLER_CHARS_MAX } from "../../objects/port.js";
+import type { ClientCallOptions } from "../hosts/host-client.js";
 
 export type { ObjectOptions };
 
@@ -25,53 +25,50 @@ export interface ClientFollowOptions extends FollowOptions<number | string> {
   readonly caller?: string;
 }
 
-const NAMES = ["idempotencyKey", "signal", "timeoutMs"];
+/** Options of a client's `exists`. */
+interface ExistsOptions extends ClientCallOptions {
+  /** Asks in the name of this user, as {@link HandleOptions} describes. */
+  readonly caller?: string | undefined;
+}
 
 /** The longest delay that a Node timer supports. A timer with a longer delay fires immediately. */
 const TIMEOUT_MAX_MS = 2 ** 31 - 1;
 
 /**
- * Checks the options of a handle. Throws DL_ERR_INVALID_ARGUMENT, even for an unknown option: with a misspelled
- * `idempotencyKey`, a command could run twice.
+ * The rule for `caller`. If it accepted undefined, `{ caller: user?.name }` would give a visitor without a login the
+ * permissions of the server.
  */
-export function checkObjectOptions(options: ObjectOptions, names = NAMES): ObjectOptions {
-  const { idempotencyKey, signal, timeoutMs } = checkOptionsObject(options, "object", names);
-  if (idempotencyKey !== undefined && (typeof idempotencyKey !== "string" || ["", '""'].includes(idempotencyKey))) {
-    throw invalidArgument(
-      `idempotencyKey is ${describeWithoutContent(idempotencyKey)}, expected a string such as a new UUID for each command`,
-    );
-  }
-  if (signal !== undefined && typeof Object(signal).addEventListener !== "function") {
-    throw invalidArgument(`signal is ${describeWithoutContent(signal)}, expected an AbortSignal`);
-  }
-  if (timeoutMs !== undefined && !(typeof timeoutMs === "number" && timeoutMs > 0 && timeoutMs <= TIMEOUT_MAX_MS)) {
-    throw invalidArgument(
-      `timeoutMs is ${describeWithoutContent(timeoutMs)}, expected milliseconds from 1 to ${TIMEOUT_MAX_MS}`,
-    );
-  }
-  return { ...options, timeoutMs: options.timeoutMs && Math.ceil(options.timeoutMs) };
-}
+export const CALLER = narrowing(
+  rule(
+    `a user's name of 1 to ${CALLER_CHARS_MAX} characters`,
+    (name) => typeof name === "string" && name !== "" && name.length <= CALLER_CHARS_MAX && name.isWellFormed(),
+  ),
+);
 
-/** Checks the options of a client's handle, which also takes `caller`. */
-export function checkObjectOptionsWithCaller(options: HandleOptions): HandleOptions {
-  const checked = checkObjectOptions(options, [...NAMES, "caller"]);
-  readCallerOption(options);
-  return checked;
-}
+/** The options of a handle that has no caller, such as an effect's. */
+export const OBJECT_OPTIONS = new OptionTable<ObjectOptions>(
+  {
+    idempotencyKey: rule(
+      "a string such as a new UUID for each command",
+      (key) => typeof key === "string" && key !== "" && key !== '""',
+    ),
+    signal: SIGNAL,
+    timeoutMs: rule(
+      `milliseconds from 1 to ${TIMEOUT_MAX_MS}`,
+      (ms) => typeof ms === "number" && ms > 0 && ms <= TIMEOUT_MAX_MS,
+    ),
+  },
+  { selects: true },
+);
+export const HANDLE_OPTIONS = new OptionTable<HandleOptions>({ ...OBJECT_OPTIONS.rules, caller: CALLER });
+export const CLIENT_FOLLOW_OPTIONS = new OptionTable<ClientFollowOptions>({ ...FOLLOW_OPTIONS.rules, caller: CALLER });
+export const EXISTS_OPTIONS = new OptionTable<ExistsOptions>({ ...CALL_RULES, caller: CALLER });
+export const KEYS_OPTIONS = new OptionTable<ClientCallOptions>(CALL_RULES, {
+  selects: true,
+  hint: "keys yields all keys of the type; to select objects, use find with an index",
+});
 
-/**
- * Returns the option `caller` of `object` or `follow`. Throws DL_ERR_INVALID_ARGUMENT for an invalid value. An explicit
- * `caller: undefined` is invalid too. If it were accepted, `{ caller: user?.name }` would give a visitor without a
- * login the permissions of the server.
- */
-export function readCallerOption(options: unknown): string | undefined {
-  if (typeof options !== "object" || options === null || !("caller" in options)) return undefined;
-  const { caller } = options;
-  if (typeof caller === "string" && caller !== "" && caller.length <= CALLER_CHARS_MAX && caller.isWellFormed()) {
-    return caller;
-  }
-  const expected = `a user's name of 1 to ${CALLER_CHARS_MAX} characters`;
-  throw invalidArgument(
-    `caller is ${describeWithoutContent(caller)}, expected ${expected}; leave it out to call in the name of this client`,
-  );
+/** Copies the checked options of a handle, which outlives the object that the caller has passed. */
+export function copyHandleOptions({ idempotencyKey, signal, timeoutMs }: ObjectOptions): ObjectOptions {
+  return { idempotencyKey, signal, timeoutMs: timeoutMs && Math.ceil(timeoutMs) };
 }

@@ -1,4 +1,6 @@
 /** The options of reads and watches, which ShardClient and its keyspaces share. */
+
+import { BOOLEAN, CALL_RULES, NUMBER, OptionTable, oneOf } from "../../input/option-table.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import type { ReadFrom } from "../hosts/host-ranking.js";
 
@@ -18,3 +20,12 @@ export interface ShardReadOptions extends ClientCallOptions {
    */
   readonly from?: ReadFrom;
 }
+
+/** The options of a watch. */
+export const SHARD_WATCH_OPTIONS = new OptionTable({ ...CALL_RULES, from: oneOf("leader", "nearest", "random") });
+/** The options of a read. */
+export const SHARD_READ_OPTIONS = new OptionTable<ShardReadOptions>({
+  ...SHARD_WATCH_OPTIONS.rules,
+  stale: BOOLEAN,
+  maxAgeMs: NUMBER,
+});

@@ -14,10 +14,10 @@
 
 import { Metadata } from "@grpc/grpc-js";
 import { Access, type ClientAccess, clientEnvOf } from "../../access/index.js";
-import { CALL_OPTION_NAMES, OptionCheck } from "../../access/option-check.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
 import { type BytesInput, copyInputBytes, inputToBytes } from "../../input/input-bytes.js";
+import { CALL_OPTIONS } from "../../input/option-table.js";
 import type { ObjectAnswer, ObjectCall, ObjectListing } from "../../objects/port.js";
 import { decodeWatchQuery } from "../../objects/watch-codec.js";
 import type { Index, ShardId } from "../../types/ids.js";
@@ -34,7 +34,7 @@ import { DEFAULT_TIMEOUT_MS, HOST_SILENCE_TIMEOUT_MS } from "../hosts/timing.js"
 import { ObjectAttempt, type ObjectShardLocator } from "./object-attempt.js";
 import { OverloadedShards } from "./overloaded-shards.js";
 import { type MethodName, QuickMethods } from "./quick-methods.js";
-import type { ShardReadOptions } from "./read-options.js";
+import { SHARD_READ_OPTIONS, SHARD_WATCH_OPTIONS, type ShardReadOptions } from "./read-options.js";
 import { RetryScheduler } from "./retry-scheduler.js";
 import {
   type AttemptPolicy,
@@ -55,8 +55,6 @@ import { type EstablishedWatch, watchShard } from "./shard-watch.js";
 export type Route = (shardId: ShardId) => Promise<readonly string[]>;
 
 const CLOSE_SESSIONS_MS = 2_000;
-const WATCH_OPTIONS = { ...CALL_OPTION_NAMES, from: true } as const;
-const READ_OPTIONS = { ...WATCH_OPTIONS, stale: true, maxAgeMs: true } as const;
 
 /**
  * A client that proposes commands to Raft shards and reads from them, over gRPC. It finds the leader, and tries one
@@ -91,7 +89,6 @@ export class ShardClient {
   #epoch = 0;
   /** The application may have the shard ids up to this one from a former deployment. */
   #highestFormerShardId: ShardId = 0;
-  readonly #check = new OptionCheck("ShardClient");
   readonly #hosts: ClientViewOfHosts;
   readonly #objectShards: ObjectShardLocator = {
     locate: (shardId, key) => this.locate?.(shardId, key) ?? shardId,
@@ -153,10 +150,10 @@ export class ShardClient {
 
   #read(shardId: ShardId, given: BytesInput, options?: ShardReadOptions): Promise<Uint8Array | undefined> {
     try {
+      SHARD_READ_OPTIONS.check("read", options);
       const query = copyInputBytes(given, "query");
       const { stale = false, maxAgeMs = 0, signal } = options ?? {};
       return this.#try(shardId, options, {
-        names: READ_OPTIONS,
         method: this.#lookupOf(shardId),
         call: (host, timeoutMs, { parent }) => {
           const limit = { timeoutMs, stale, maxAgeMs, [PARENT_CALL_OPTION_KEY]: parent };
@@ -173,6 +170,8 @@ export class ShardClient {
 
   /** Calls an object through the leader's host (object-attempt.ts). @internal */
   callObject(call: ObjectCall, options?: ClientCallOptions): Promise<ObjectAnswer> {
+    const error = CALL_OPTIONS.errorOf("callObject", options);
+    if (error !== undefined) return Promise.reject(error);
     return this.#try(call.shardId, options, new ObjectAttempt(this.#objectShards, call, options?.signal));
   }
 
@@ -189,6 +188,7 @@ export class ShardClient {
 
   /** Returns keys of a shard's objects, from any of its replicas. @internal */
   async listObjects(listing: ObjectListing, options?: ClientCallOptions): Promise<readonly string[]> {
+    CALL_OPTIONS.check("listObjects", options);
     return await this.#try(listing.shardId, options, {
       call: (host, ms, { parent }) => host.listObjects(listing, attemptOptions(ms, options, parent)),
       forward: (host, address, ms, parent) => host.listObjects(listing, attemptOptions(ms, options, parent), address),
@@ -219,6 +219,7 @@ export class ShardClient {
     options: (ClientCallOptions & { readonly from?: ReadFrom }) | undefined,
     isByName: boolean,
   ): AsyncGenerator<WatchedValue<Uint8Array | undefined>> {
+    SHARD_WATCH_OPTIONS.check("watch", options);
     const query = copyInputBytes(given, "query");
     let watched = shardId;
     const epoch = this.#epoch;
@@ -234,7 +235,6 @@ export class ShardClient {
       const refusal = isByName ? undefined : this.#refusalOf(shardId);
       if (refusal !== undefined) return refusal;
       return this.#try(this.isRetired?.(watched) === true ? locate(after) : watched, options, {
-        names: WATCH_OPTIONS,
         method: this.locate === undefined ? this.#lookupOf(shardId) : decodeWatchQuery(query),
         call: async (host, timeoutMs, { parent }) => {
           const values = host.openWatch(watched, query, { ...attemptOptions(timeoutMs, options, parent), after }, true);
@@ -261,6 +261,7 @@ export class ShardClient {
    * then, rejects with DL_ERR_KEYSPACE_NOT_FOUND.
    */
   async keyspace(name: string, options?: ClientCallOptions): Promise<ShardKeyspace> {
+    CALL_OPTIONS.check("keyspace", options);
     const registry = this.#route;
     if (this.#isClosed) throw clientClosedError();
     if (!isRegistry(registry)) {
@@ -389,7 +390,7 @@ export class ShardClient {
       },
       onUnreachable: (address) => {
         this.#ranking.onUnreachable(address);
-        if (isRegistry(this.#route)) this.#route.hurry?.();
+        if (isRegistry(this.#route)) this.#route.hurry();
       },
       onTimeout: (shardId, address) => this.#ranking.onTimeout(address, shardId),
       forget: (shardId) => this.#addresses.delete(shardId),
@@ -429,7 +430,7 @@ export class ShardClient {
    */
   #checkHosts(): void {
     for (const { connection } of this.#clients.values()) void connection.liveness.check();
-    if (isRegistry(this.#route)) this.#route.checkHost?.();
+    if (isRegistry(this.#route)) this.#route.checkHost();
   }
 
   /**
@@ -453,6 +454,7 @@ export class ShardClient {
     write: (host: HostClient, command: Uint8Array, limit: ClientCallOptions) => Promise<Answer>,
   ): Promise<Answer> {
     try {
+      CALL_OPTIONS.check("ShardClient", options);
       const bytes = inputToBytes(given, "command");
       const rejection = this.#refusalOf(shardId) ?? this.#rejectionOf(shardId, options);
       if (rejection !== undefined) return rejection;
@@ -487,7 +489,7 @@ export class ShardClient {
    * quickly. The queries of a state machine are opaque, so all queries of an app count as one method.
    */
   #lookupOf(shardId: ShardId): MethodName {
-    const app = isRegistry(this.#route) ? this.#route.shards?.get(shardId)?.app : undefined;
+    const app = isRegistry(this.#route) ? this.#route.shards.get(shardId)?.app : undefined;
     return { type: "", name: app ?? String(shardId) };
   }
 
@@ -500,16 +502,7 @@ export class ShardClient {
     if (leader !== undefined && isRegistry(this.#route)) this.#route.learnLeader(shardId, leader);
   }
 
-  #try<T>(
-    shardId: ShardId,
-    options: ClientCallOptions | undefined,
-    attempt: AttemptPolicy<T> & { readonly names?: Readonly<Record<string, true>> },
-  ): Promise<T> {
-    const { names, from = "leader" } = attempt;
-    this.#check.names(options, names);
-    if (from !== "leader" && from !== "nearest" && from !== "random") {
-      this.#check.ignores(`from: ${JSON.stringify(from)}, expected leader, nearest or random`);
-    }
+  #try<T>(shardId: ShardId, options: ClientCallOptions | undefined, attempt: AttemptPolicy<T>): Promise<T> {
     return new RetryingCall(this.#hosts, shardId, options?.signal, attempt).run(
       options?.timeoutMs ?? DEFAULT_TIMEOUT_MS,
     );

@@ -6,12 +6,12 @@
  * old ones may still answer.
  */
 
-import { OptionCheck } from "../../access/option-check.js";
 import { hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../codec/slots.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
 import { formatForMessage } from "../../input/arguments.js";
 import { type BytesInput, copyInputBytes } from "../../input/input-bytes.js";
+import { CALL_OPTIONS } from "../../input/option-table.js";
 import type { ShardId } from "../../types/ids.js";
 import type { SessionState } from "../../types/session.js";
 import type { WatchedValue } from "../../types/watched-value.js";
@@ -19,6 +19,7 @@ import type { ClientCallOptions, ProposeAnswer } from "../hosts/host-client.js";
 import type { ReadFrom } from "../hosts/host-ranking.js";
 import { DEFAULT_TIMEOUT_MS } from "../hosts/timing.js";
 import type { ShardReadOptions } from "./read-options.js";
+import { SHARD_READ_OPTIONS, SHARD_WATCH_OPTIONS } from "./read-options.js";
 import { SessionPool } from "./session-pool.js";
 import type { ShardRegistry } from "./shard-registry.js";
 import type { SessionCalls } from "./shard-session.js";
@@ -154,7 +155,6 @@ class RoutedKeyspace implements ShardKeyspace {
   readonly #owner: OpenedKeyspaces;
   readonly #slots: SlotMap;
   readonly #watches = new Set<OpenWatch>();
-  readonly #check = new OptionCheck("ShardKeyspace");
   /** The number of `ready` calls that are waiting or have succeeded. */
   #users = 0;
 
@@ -177,7 +177,6 @@ class RoutedKeyspace implements ShardKeyspace {
 
   /** Resolves when the registry knows all shards. */
   async ready(options: ClientCallOptions | undefined): Promise<void> {
-    this.#check.names(options);
     this.#users += 1;
     try {
       await this.#waitForRegistry(options, (signal) => this.#slots.shards(signal));
@@ -203,7 +202,7 @@ class RoutedKeyspace implements ShardKeyspace {
 
   propose(key: string, given: BytesInput, options?: ClientCallOptions): Promise<ProposeAnswer> {
     try {
-      this.#check.names(options);
+      CALL_OPTIONS.check("propose", options);
       const command = copyInputBytes(given, "command");
       return this.#route(key, options, (shardId, limit) =>
         this.#owner.poolOf(shardId).propose(command, limit?.timeoutMs ?? DEFAULT_TIMEOUT_MS, limit?.signal),
@@ -215,6 +214,7 @@ class RoutedKeyspace implements ShardKeyspace {
 
   read(key: string, given: BytesInput, options?: ShardReadOptions): Promise<Uint8Array | undefined> {
     try {
+      SHARD_READ_OPTIONS.check("read", options);
       const query = copyInputBytes(given, "query");
       return this.#route(key, options, (shardId, limit) => this.#owner.parts.client.read(shardId, query, limit));
     } catch (error) {
@@ -223,6 +223,7 @@ class RoutedKeyspace implements ShardKeyspace {
   }
 
   watch(key: string, query: BytesInput, options?: WatchOptions): Watch {
+    SHARD_WATCH_OPTIONS.check("watch", options);
     return this.#watchSlot(slotOfKey(key), copyInputBytes(query, "query"), options);
   }
 

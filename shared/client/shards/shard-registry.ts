@@ -8,10 +8,10 @@
  */
 
 import { Access, type ClientAccess, clientEnvOf } from "../../access/index.js";
-import { OptionCheck } from "../../access/option-check.js";
 import { pause } from "../../env/env.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { isOpError, OpError } from "../../errors.js";
+import { CALL_OPTIONS, narrowing, OptionTable, STRING } from "../../input/option-table.js";
 import { inEmptyContext } from "../../patches/empty-context.js";
 import { type KnownLeader, RegistryTable } from "../../registry/index.js";
 import type { RegistryChange, RegistryHost, RegistryShard } from "../../types/control.js";
@@ -23,6 +23,8 @@ import type { ClientCallOptions } from "../hosts/host-client.js";
 import { HostFinder } from "../hosts/host-finder.js";
 import { MonitoredHostConnection } from "../hosts/monitored-connection.js";
 import { DEFAULT_TIMEOUT_MS, retryPauseMs, UNREACHABLE_RETRY_MAX_MS } from "../hosts/timing.js";
+
+const FILTER = new OptionTable<ShardFilter>({ name: narrowing(STRING), app: narrowing(STRING) });
 
 /** Selects shards. A shard must match all given fields. */
 export interface ShardFilter {
@@ -65,7 +67,6 @@ export class ShardRegistry {
   #lastError: OpError;
   #highestShardId: ShardId = 0;
   #highestFormerShardId: ShardId = 0;
-  readonly #check = new OptionCheck("ShardRegistry");
 
   private constructor(addresses: readonly string[], access: ClientAccess | Access) {
     this.access = Access.of(access);
@@ -105,6 +106,7 @@ export class ShardRegistry {
     access: ClientAccess | Access = {},
     options?: ClientCallOptions,
   ): Promise<ShardRegistry> {
+    CALL_OPTIONS.check("ShardRegistry.open", options);
     return await ShardRegistry.create(addresses, access).start(options);
   }
 
@@ -117,7 +119,6 @@ export class ShardRegistry {
 
   /** The second half of `open`: connects to a host, and resolves when the registry has that host's data. @internal */
   async start(options?: ClientCallOptions): Promise<ShardRegistry> {
-    this.#check.names(options);
     // The registry outlives the request that opens it, and must not join the trace of that request.
     const isOpen = new Promise<void>((resolve, reject) => void inEmptyContext(() => this.#follow(resolve, reject)));
     try {
@@ -149,7 +150,7 @@ export class ShardRegistry {
 
   /** Returns the matching shards, sorted by id: `shardsOf({ name: "orders" })`. */
   shardsOf(filter: ShardFilter): RegistryShard[] {
-    this.#check.names(filter, { name: true, app: true });
+    FILTER.require("shardsOf", filter);
     const { name, app } = filter;
     const fits = (shard: RegistryShard): boolean =>
       (name === undefined || shard.name === name) && (app === undefined || shard.app === app);
@@ -179,7 +180,8 @@ export class ShardRegistry {
    * created. Rejects with DL_ERR_SHARD_NOT_FOUND after `timeoutMs`.
    */
   async waitFor(filter: ShardFilter, options?: ClientCallOptions): Promise<RegistryShard> {
-    this.#check.names(options);
+    FILTER.require("waitFor", filter);
+    CALL_OPTIONS.check("waitFor", options);
     const changes = this.watch()[Symbol.asyncIterator]();
     const find = async (): Promise<RegistryShard> => {
       for (let next = await changes.next(); next.done !== true; next = await changes.next()) {

@@ -10,6 +10,7 @@
 
 import { isOpError, OpError } from "../../errors.js";
 import { type BytesInput, copyInputBytes } from "../../input/input-bytes.js";
+import { CALL_OPTIONS } from "../../input/option-table.js";
 import type { SessionState } from "../../types/session.js";
 import type { ClientCallOptions, ProposeAnswer } from "../hosts/host-client.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
@@ -56,6 +57,7 @@ export class ShardSession {
   }
 
   static async open(calls: SessionCalls, options: Limit): Promise<ShardSession> {
+    CALL_OPTIONS.check("withSession", options);
     return new ShardSession(calls, await calls.open(options, mayRetryInSession));
   }
 
@@ -66,6 +68,7 @@ export class ShardSession {
    * next proposal.
    */
   async propose(given: BytesInput, options?: ClientCallOptions): Promise<ProposeAnswer> {
+    CALL_OPTIONS.check("propose", options);
     const command = copyInputBytes(given, "command");
     return await this.#enqueue(() => this.#proposeNext(command, options));
   }
@@ -73,8 +76,9 @@ export class ShardSession {
   /**
    * Continues the proposal whose outcome is unknown. Rejects with DL_ERR_INVALID_SESSION if there is no such proposal.
    */
-  retry(options?: ClientCallOptions): Promise<ProposeAnswer> {
-    return this.#enqueue(() => {
+  async retry(options?: ClientCallOptions): Promise<ProposeAnswer> {
+    CALL_OPTIONS.check("retry", options);
+    return await this.#enqueue(() => {
       const pending = this.#pending;
       if (pending === undefined)
         throw new OpError(
@@ -89,8 +93,9 @@ export class ShardSession {
    * Closes the session after all previous proposals. Sessions that are not closed stay in the shard until it evicts
    * them.
    */
-  close(options?: ClientCallOptions): Promise<void> {
-    return this.#enqueue(async () => {
+  async close(options?: ClientCallOptions): Promise<void> {
+    CALL_OPTIONS.check("close", options);
+    return await this.#enqueue(async () => {
       this.#closed = true;
       const session = this.#session ?? this.#pending?.session;
       if (session === undefined) return;

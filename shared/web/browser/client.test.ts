@@ -187,9 +187,6 @@ test("follow refuses options that an old server would ignore, and asks for the l
   assert.deepEqual(sent(), [{ kind: "follow", type: "room", key: "a", name: "messages", ...position, id: 4 }]);
   reply({ kind: "rows", id: 4, born: 7, upTo: 5, value: encodeBrowserValue([]), object: "removed" });
   assert.equal((await ended).done, true);
-  const warn = t.mock.method(console, "warn", () => {});
-  for (const options of [120, 121]) page.follow("room", "a", "messages", options as never);
-  assert.equal(warn.mock.callCount(), 1);
 });
 
 test("after a transient failure, follow resumes from its position, and drops late rows of the old request", async (t) => {

@@ -6,7 +6,8 @@
 
 import { OpError } from "../../errors.js";
 import { invalidArgument } from "../../input/arguments.js";
-import { FOLLOW_OPTION_NAMES, parseFollowStartPosition } from "../../objects/cursor.js";
+import { BOOLEAN, FUNCTION, OptionTable, rule, SIGNAL } from "../../input/option-table.js";
+import { FOLLOW_OPTIONS, followStartPosition } from "../../objects/cursor.js";
 import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../../objects/definition.js";
 import type { CollectionName, FollowedRow, FollowOptions } from "../../objects/follow.js";
 import { BrowserCallQueue } from "./call-queue.js";
@@ -47,6 +48,18 @@ export interface BrowserObjectOptions {
   /** Overrides the `timeoutMs` of `connect`. */
   readonly timeoutMs?: number | undefined;
 }
+
+const TIMEOUT = rule(
+  `1 to ${BROWSER_CALL_TIMEOUT_MAX_MS}`,
+  (ms) => typeof ms === "number" && ms >= 1 && ms <= BROWSER_CALL_TIMEOUT_MAX_MS,
+);
+const CONNECT_OPTIONS = new OptionTable<BrowserOptions>({
+  timeoutMs: TIMEOUT,
+  onState: FUNCTION,
+  keepLoops: BOOLEAN,
+  WebSocket: FUNCTION,
+});
+const HANDLE_OPTIONS = new OptionTable<BrowserObjectOptions>({ signal: SIGNAL, timeoutMs: TIMEOUT }, { selects: true });
 
 const TIMEOUT_MS = 30_000;
 const CLOSED = "the page has closed its connection";
@@ -103,11 +116,10 @@ export class BrowserClient {
   [IS_LOGGED_OUT] = false;
   #isClosed = false;
   #lastId = 0;
-  #hasWarned = false;
 
   /** @internal */
   constructor(address: Address, options: BrowserOptions) {
-    checkOptions(options, ["timeoutMs", "onState", "keepLoops", "WebSocket"]);
+    CONNECT_OPTIONS.require("connect", options);
     const { timeoutMs = TIMEOUT_MS, onState, keepLoops, WebSocket } = options;
     const onChange = (): void => {
       const { state, reason } = this;
@@ -168,7 +180,7 @@ export class BrowserClient {
     key: string,
     options: BrowserObjectOptions = {},
   ): ObjectHandle<Definition> {
-    checkOptions(options, ["signal", "timeoutMs"]);
+    HANDLE_OPTIONS.check("object", options);
     const { signal, timeoutMs = this.#timeoutMs } = options;
     const target = targetOf(type, key);
     const invocationOf = (name: string, args: unknown[]): ObjectMethodInvocation => {
@@ -201,16 +213,10 @@ export class BrowserClient {
     collection: Name,
     options: FollowOptions<number | string> = {},
   ): ObjectWatch<FollowedRow<Definition, Name>> {
-    checkOptions(options, FOLLOW_OPTION_NAMES);
-    if ((typeof options !== "object" || Symbol.iterator in options) && !this.#hasWarned) {
-      this.#hasWarned = true;
-      // biome-ignore lint/suspicious/noConsole: a page has no other log. It shows the stack, and so the call's place.
-      console.warn(new Error("follow ignores options that are not an object such as { after: 120 }"));
-    }
-    const { after, last, untilRemoved, signal } = options;
-    const start = parseFollowStartPosition({ after, last, untilRemoved, signal });
+    FOLLOW_OPTIONS.check("follow", options);
+    const start = followStartPosition(options);
     const wanted = { kind: "follow", ...targetOf(type, key), name: String(collection), ...start } as const;
-    return this.#subscriptions.open(wanted, signal) as ObjectWatch<FollowedRow<Definition, Name>>;
+    return this.#subscriptions.open(wanted, options.signal) as ObjectWatch<FollowedRow<Definition, Name>>;
   }
 
   /** Calls `listener` after each change of `state`, `reason` or `caller`, until you call the returned function. */
@@ -273,12 +279,4 @@ function targetOf(type: string | ObjectDefinition, key: string): { readonly type
   const name = typeof type === "string" ? type : type?.name;
   if (typeof name === "string" && typeof key === "string") return { type: name, key };
   throw invalidArgument(`type and key must be strings, but are ${name} and ${key}`);
-}
-
-function checkOptions(options: object, names: readonly string[]): void {
-  const other = Object.keys(options).find((name) => !names.includes(name));
-  if (other !== undefined) throw invalidArgument(`"${other}" is not an option, expected ${names.join(", ")}`);
-  const { timeoutMs = 1 } = options as BrowserOptions;
-  if (typeof timeoutMs === "number" && timeoutMs >= 1 && timeoutMs <= BROWSER_CALL_TIMEOUT_MAX_MS) return;
-  throw invalidArgument(`timeoutMs is ${timeoutMs}, expected 1 to ${BROWSER_CALL_TIMEOUT_MAX_MS}`);
 }

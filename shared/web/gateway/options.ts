@@ -3,10 +3,9 @@
 import type { IncomingMessage } from "node:http";
 import type { Logger } from "../../env/env.js";
 import { invalidArgument } from "../../input/arguments.js";
+import { ANY, nested, OptionTable, rule, STRINGS } from "../../input/option-table.js";
 import { ORIGIN_FORMAT_HINT, parseOrigin } from "../../input/origins.js";
-import { checkOptionsObject } from "../../objects/collection.js";
 import { isObjectDefinition, type ObjectDefinition } from "../../objects/define.js";
-import { describeWithoutContent } from "../../objects/order.js";
 
 /**
  * The limits of one connection of a browser client, such as an open web page. The client obeys the first three
@@ -86,12 +85,32 @@ const LIMITS: PageLimits = {
   // server. That stays below a host's limit of watches.
   connectionsPerCaller: 100,
 };
-const NAMES = ["path", "types", "authenticate", "origins", "limits", "recheckMs", "heartbeatMs", "logger"];
 /**
  * The upper limit of every numeric option. Timers and the package `ws` take 32-bit numbers. The limit is lower than
  * that, because the browser client sets a timer to 2.5 times the heartbeat interval, which must also fit in 32 bits.
  */
 const NUMBER_MAX = 2 ** 29;
+const COUNT = rule(
+  `a whole number from 1 to ${NUMBER_MAX}`,
+  (n) => Number.isInteger(n) && Number(n) >= 1 && Number(n) <= NUMBER_MAX,
+);
+const OPTIONS = new OptionTable<AttachOptions>({
+  path: ANY,
+  types: ANY,
+  authenticate: ANY,
+  origins: STRINGS,
+  limits: nested<PageLimits>({
+    messageBytes: COUNT,
+    messagesPerSecond: COUNT,
+    openCalls: COUNT,
+    watches: COUNT,
+    unreadBytes: COUNT,
+    connectionsPerCaller: COUNT,
+  }),
+  recheckMs: COUNT,
+  heartbeatMs: COUNT,
+  logger: rule("an object with the method warn", (logger) => typeof Object(logger).warn === "function"),
+});
 
 const processWarnings: Pick<Logger, "warn"> = {
   warn: (fields, message) => process.emitWarning(`${message} ${JSON.stringify(fields)}`, "DrumlineWarning"),
@@ -99,7 +118,7 @@ const processWarnings: Pick<Logger, "warn"> = {
 
 /** Checks the options of `attach`, and fills in the defaults. Throws DL_ERR_INVALID_ARGUMENT. */
 export function settingsOf(options: AttachOptions): GatewaySettings {
-  checkOptionsObject(options, "attach", NAMES);
+  OPTIONS.require("attach", options);
   const { path, authenticate, origins = [], limits = {}, logger = processWarnings } = options;
   const { recheckMs = 60_000, heartbeatMs = 15_000 } = options;
   if (typeof path !== "string" || !/^\/(?!\/)[^?#\\]*$/.test(path)) {
@@ -108,18 +127,7 @@ export function settingsOf(options: AttachOptions): GatewaySettings {
   if (typeof authenticate !== "function") {
     throw invalidArgument("attach needs authenticate, a function that returns the name of the user of a request");
   }
-  if (!Array.isArray(origins))
-    throw invalidArgument(`origins of attach is ${describeWithoutContent(origins)}, expected a list`);
-  if (typeof logger?.warn !== "function") throw invalidArgument("logger of attach has no method warn");
-  const given = Object.entries(checkOptionsObject(limits, "limits", Object.keys(LIMITS))).filter(
-    ([, n]) => n !== undefined,
-  );
-  for (const [name, value] of [...given, ...Object.entries({ recheckMs, heartbeatMs })]) {
-    if (typeof value === "number" && Number.isInteger(value) && value >= 1 && value <= NUMBER_MAX) continue;
-    throw invalidArgument(
-      `${name} of attach is ${describeWithoutContent(value)}, expected a whole number from 1 to ${NUMBER_MAX}`,
-    );
-  }
+  const given = Object.entries(limits).filter(([, n]) => n !== undefined);
   return {
     // Percent-encoded, as a browser sends it.
     path: new URL(path, "http://server").pathname,

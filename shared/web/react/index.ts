@@ -8,6 +8,7 @@
 
 import { useCallback, useMemo, useSyncExternalStore } from "react";
 import { invalidArgument } from "../../input/arguments.js";
+import { either, NUMBER, OptionTable, STRING } from "../../input/option-table.js";
 import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../../objects/definition.js";
 import type { CollectionName, FollowedRow } from "../../objects/follow.js";
 import type { BrowserClient, ConnectionState } from "../browser/index.js";
@@ -21,6 +22,8 @@ import {
   type HookDataSource,
 } from "./sources.js";
 import { getHookStoreSnapshot, loggedInUserOf, subscribeToHookStore } from "./stores.js";
+
+const OPTIONS = new OptionTable<UseFollowOptions>({ after: either(NUMBER, STRING), last: NUMBER }, { selects: true });
 
 /** What `useWatch` returns. */
 export interface WatchResult<Value> {
@@ -140,16 +143,13 @@ export function useFollow<Definition extends ObjectDefinition, Name extends Coll
   collection: Name,
   options: UseFollowOptions = {},
 ): FollowResult<FollowedRow<Definition, Name>> {
+  OPTIONS.check("useFollow", options);
   return useStore(handle === undefined ? undefined : followOf(handle, collection, options), EMPTY_FOLLOW_RESULT);
 }
 
 function followOf(handle: object, collection: string, options: UseFollowOptions): Target {
   const { client, type, key } = originOf(handle, "useFollow");
-  const { after, last, ...others } = options;
-  const [other] = Object.keys(others);
-  if (typeof options !== "object" || other !== undefined) {
-    throw invalidArgument(`useFollow has the option ${other ?? options}, expected { after } or { last }`);
-  }
+  const { after, last } = options;
   const id = JSON.stringify(["follow", type, key, collection, { after, last }]);
   const follow = (start: UseFollowOptions) => client.follow(type, key, String(collection), start);
   return { client, id, sourceOf: () => createFollowSource(follow, { after, last }) };

@@ -1,4 +1,4 @@
-/** Conditions that are probably mistakes keep their meaning, and warn once with the place of the call. */
+/** Conditions that would select the wrong objects or rows are refused. Doubtful ones warn once, with their place. */
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { open } from "../../deploy/server/index.js";
@@ -32,7 +32,7 @@ const Order = defineObject("order", {
   },
 });
 
-const HERE = /\(called at .*call-warnings\.test\.[jt]s:\d+:\d+\)?\)$/;
+const HERE = /\(called at .*conditions\.test\.[jt]s:\d+:\d+\)?\)$/;
 
 function warningsOf(t: TestContext): string[] {
   const warnings: string[] = [];
@@ -52,44 +52,54 @@ function assertWarned(warnings: string[], expected: RegExp | undefined, what: un
   for (const text of given) for (const pattern of [expected ?? HERE, HERE]) assert.match(text, pattern);
 }
 
-test("find warns about conditions that are probably mistakes", async (t) => {
-  const warnings = warningsOf(t);
-  const cases: ["pair" | "at" | "mixed", FindOptions<undefined>, number, RegExp?][] = [
-    ["at", { equals: undefined }, 3, /^find in order.at: equals is undefined, so every object is found/],
-    ["pair", { prefix: undefined }, 3, /prefix is undefined/],
-    ["at", { to: undefined }, 3, /to is undefined/],
-    ["at", { from: 3, to: 1, reverse: true }, 0, /from is greater than to/],
-    ["pair", { equals: "ann" }, 0, /equals is a string, but .* \[string, number\]: .* use prefix/],
-    ["pair", { equals: ["ann"] }, 0, /use prefix/],
-    ["pair", { prefix: "ann" }, 0, /prefix is a string/],
-    ["pair", { prefix: ["ann"], from: 2 }, 1, /from is a number/],
-    ["pair", { from: ["ann", "0"] }, 2, /from is \[string, string\]/],
-    ["at", { to: "2" }, 3, /to is a string, but the index has values such as a number/],
-    ["at", { after: { key: "ann", value: "1" } }, 0, /after.value is a string/],
-    ["at", { from: 2, to: undefined, after: undefined, limit: undefined }, 2],
+const REFUSED = { code: "DL_ERR_INVALID_ARGUMENT" };
+
+test("find refuses conditions that are undefined, or have another type than the index", async () => {
+  const cases: ["pair" | "at" | "mixed", FindOptions<undefined>, number | RegExp][] = [
+    ["at", { equals: undefined }, /equals is undefined/],
+    ["pair", { prefix: undefined }, /prefix is undefined/],
+    ["pair", { equals: "ann" }, /equals is a string, but .* \[string, number\]: .* use prefix/],
+    ["pair", { prefix: "ann" }, /prefix is a string/],
+    ["pair", { prefix: ["ann"], from: 2 }, /from is a number/],
+    ["pair", { from: ["ann", "0"] }, /from is \[string, string\]/],
+    ["at", { to: "2" }, /to is a string, but the index has values such as a number/],
+    ["at", { from: "2030-01-01" }, /from is a string/],
+    ["at", { equals: "2" }, /equals is a string/],
+    ["at", { after: { key: "ann", value: "1" } }, /after.value is a string/],
+    ["at", { after: null as never }, /after of find is null/],
+    ["at", { from: undefined, to: undefined, after: undefined, limit: undefined }, 3],
+    ["at", { from: 3, to: 1 }, 0],
     ["at", { equals: 9 }, 0],
+    ["at", { equals: "none" }, 0],
     ["pair", { prefix: ["nobody"] }, 0],
     ["pair", { from: ["bob"], to: ["cy", 3] }, 2],
-    ["mixed", { equals: "al" }, 0],
+    ["mixed", { equals: "7" }, 0],
     ["mixed", { equals: 7 }, 0],
     ["mixed", { to: "bob" }, 2],
+    ["mixed", { to: "bob", limit: 1 }, 1],
   ];
-  for (const [index, options, count, warning] of cases) {
-    const objects = await filled();
-    for (const _ of [1, 2]) assert.equal((await all(objects.find(Order, index, options))).length, count);
-    assertWarned(warnings, warning, options);
+  const objects = await filled();
+  for (const [index, options, expected] of cases) {
+    const hits = all(objects.find(Order, index, options));
+    if (typeof expected === "number") assert.equal((await hits).length, expected, JSON.stringify(options));
+    else await assert.rejects(hits, { ...REFUSED, message: expected });
   }
-  await assert.rejects(all((await filled()).find(Order, "at", { after: null as never })), /after of find is null/);
+});
+
+test("list refuses an undefined prefix, and a number in a string if all keys are numbers", async () => {
+  const order = (await filled()).object(Order, "ann");
+  await assert.rejects(order.list("names", { prefix: undefined }), /prefix is undefined/);
+  for (const options of [{ before: "2" }, { after: "-1.5" }, { prefix: "1" }])
+    await assert.rejects(order.list("log", options), /is a string, but the keys are numbers/);
+  await order.put("names", 1);
+  assert.equal(await order.list("names", { after: "2" }), 1);
 });
 
 test("list warns about options that are probably mistakes", async (t) => {
   const warnings = warningsOf(t);
   const cases: ["log" | "names", Omit<ListOptions, "limit">, number, RegExp?][] = [
-    ["log", { before: "2" }, 3, /^order.list: log.list: before is a string, but the keys are numbers/],
     ["log", { after: "" }, 0, /after is a string/],
-    ["log", { prefix: "1" }, 0, /prefix is a string/],
     ["names", { before: 5 }, 0, /before is a number, but the keys are strings/],
-    ["names", { prefix: undefined }, 1, /prefix is undefined/],
     ["log", { reverse: true, after: 1 }, 2, /give the last key as before/],
     ["log", { reverse: true, after: 3, before: 1 }, 0, /after is greater than before/],
     ["log", { reverse: true, after: 1, before: undefined }, 2],
@@ -106,7 +116,7 @@ test("list warns about options that are probably mistakes", async (t) => {
   }
 });
 
-test("TestObjects warns of a new row that a running follow would miss, and of options that it ignores", async (t) => {
+test("TestObjects warns of a new row that a running follow would miss", async (t) => {
   const warnings = warningsOf(t);
   const objects = new TestObjects([Order]);
   const order = objects.object(Order, "a");
@@ -115,25 +125,29 @@ test("TestObjects warns of a new row that a running follow would miss, and of op
   assertWarned(warnings, undefined, "rows that follow gets, or never would");
   for (const key of [2, 1]) await order.put("log", key);
   assertWarned(warnings, /^order.put: log.set adds a row below the last key/, "late rows");
-  assert.deepEqual(objects.keys(...([Order, { prefix: "b" }] as unknown as [never])), ["a"]);
-  assertWarned(warnings, /keys ignores "prefix"/, "keys");
-  objects.follow(Order, "a", "log", 5 as never);
-  assertWarned(warnings, /ignores options/, "follow");
 });
 
-test("a client warns once per call site, and a host without a logger emits a process warning", async (t) => {
+test("a client and TestObjects refuse what would widen a call, before it has any effect", async (t) => {
   const drumline = await open({ objects: [Order], data: await tempDir(), shards: 2, timeoutMs: HANG_MS });
   t.after(() => drumline.close());
-  const warnings = warningsOf(t);
-  await drumline.object(Order, "a").place("ann", 1);
-  await all(drumline.find(Order, "pair", { equals: "ann" }));
-  assertWarned(warnings, /equals is a string/, "first place");
-  await all(drumline.find(Order, "pair", { equals: "ann" }));
-  assertWarned(warnings, /equals is a string/, "second place");
-  for (const options of ["b", { prefix: "b" }]) {
-    assert.deepEqual(await all(drumline.keys(Order, options as never)), ["a"]);
-    assertWarned(warnings, /keys ignores/, options);
+  for (const client of [drumline, new TestObjects([Order])]) {
+    await client.object(Order, "a").place("ann", 1);
+    const calls = [
+      () => all(client.find(Order, "at", { to: "2" })),
+      () => all(client.keys(Order, { prefix: undefined } as never)),
+      () => client.exists(Order, "a", { caller: undefined }),
+      () => client.object(Order, "a", { caller: undefined } as never),
+      () => client.remove({ type: "order", all: true, dryRun: true } as never),
+      () => client.remove({ type: undefined, all: true } as never),
+      () => client.drop({ type: "order", key: undefined }),
+      () => client.retry({ name: undefined }),
+      () => client.changes({ types: undefined }),
+    ];
+    for (const call of calls) await assert.rejects(async () => await call(), REFUSED, String(call));
+    assert.equal(await client.exists(Order, "a"), true);
   }
-  await drumline.object(Order, "a").list("log", { before: "2" });
-  assertWarned(warnings, /before is a string/, "list");
+  assert.throws(() => drumline.object(Order, "a", "bob" as never), REFUSED);
+  const warnings = warningsOf(t);
+  await drumline.object(Order, "a").list("log", { after: "" });
+  assertWarned(warnings, /after is a string/, "a host without a logger emits a process warning");
 });

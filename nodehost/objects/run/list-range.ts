@@ -1,0 +1,46 @@
+/** Turns the options of a collection's `list` into a range of encoded keys. */
+import { invalidArgument } from "../../../shared/input/arguments.js";
+import { ANY, BOOLEAN, narrowing, OptionTable, STRING } from "../../../shared/input/option-table.js";
+import type { ListOptions } from "../../../shared/objects/collection.js";
+import { isNumberAsString } from "../../../shared/objects/find-types.js";
+import {
+  decodeRowKey,
+  encodeRowKey,
+  intersectRanges,
+  type KeyRange,
+  rangeWithPrefix,
+  successorKey,
+} from "../../../shared/objects/order.js";
+import type { RowsDraft } from "./rows-draft.js";
+
+const OPTIONS = new OptionTable<ListOptions>({
+  limit: ANY,
+  after: ANY,
+  before: ANY,
+  prefix: narrowing(STRING),
+  reverse: BOOLEAN,
+});
+const BOUNDS = ["after", "before", "prefix"] as const;
+
+/** Returns the keys that `options` select in the collection `name`. Throws DL_ERR_INVALID_ARGUMENT. */
+export function listRangeOf(rows: RowsDraft, name: string, options: ListOptions, what: string): KeyRange {
+  OPTIONS.check(what, options);
+  const { after, before, prefix, reverse = false } = options;
+  const range = {
+    from: after === undefined ? undefined : successorKey(encodeRowKey(after, `after of ${what}`)),
+    to: before === undefined ? undefined : encodeRowKey(before, `before of ${what}`),
+    reverse,
+  };
+  for (const bound of BOUNDS) {
+    if (!isNumberAsString(options[bound]) || !hasOnlyNumberKeys(rows, name)) continue;
+    // Numbers sort before all strings, so such a bound would select every row, or none.
+    throw invalidArgument(`${bound} of ${what} is a string, but the keys are numbers: convert it with Number()`);
+  }
+  if (prefix === undefined) return range;
+  return intersectRanges(range, rangeWithPrefix(encodeRowKey(prefix, `prefix of ${what}`)));
+}
+
+function hasOnlyNumberKeys(rows: RowsDraft, name: string): boolean {
+  const [greatest] = rows.keys(name, { reverse: true }, 1);
+  return greatest !== undefined && typeof decodeRowKey(greatest) === "number";
+}
