@@ -18,6 +18,7 @@ import {
 } from "../../shared/bus/subjects.js";
 import { type Env, pause } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
+import { CALL_OPTIONS } from "../../shared/input/option-table.js";
 import type { HostRequest, NodeHostInfo, RegistryView, ReportReply } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import {
@@ -277,6 +278,7 @@ function guarded(env: Env, handle: (message: BusMessage) => void): (message: Bus
  * share the broker.
  */
 export async function discoverDeployment(bus: Bus, env: Env, options?: CallOptions): Promise<number> {
+  CALL_OPTIONS.check("discoverDeployment", options);
   const replyTo = discoverDeploymentReplySubject(env.random.hex(8));
   const answers = new Set<number>();
   const onAnswer = ({ payload }: BusMessage): void => void answers.add(decodeDiscoverReply(payload).deploymentId);

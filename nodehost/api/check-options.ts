@@ -1,23 +1,18 @@
 /**
  * Validates the options of NodeHost.open before anything is opened. Each error names the field, its value and the valid
- * values. An unknown field only causes a warning, because callers may pass an object that holds more than the options.
+ * values.
  */
 
 import { findUnexpandedNewPath } from "../../shared/config/unexpanded.js";
 import { describeMismatch, invalidConfig } from "../../shared/input/arguments.js";
 import { isUnixSocketAddress } from "../../shared/input/host-port.js";
-import {
-  findUnknownOptions,
-  ignoredOptionWarning,
-  type OptionNames,
-  type UnknownOption,
-} from "../../shared/input/option-names.js";
+import { ANY, FUNCTION, nested, OptionTable } from "../../shared/input/option-table.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import { isSafeUint } from "../../shared/types/ids.js";
 import { isHostId } from "../datadir/host-dir.js";
+import type { HostListeners } from "./event-hub.js";
 import { checkAddress, type HostLimits, type MasterLink, type NodeHostOptions, type PortFactories } from "./options.js";
-import { logOrEmitWarning } from "./warn.js";
 
 /**
  * The lowest snapshot rate limit, in bytes per second. At a lower rate, one chunk takes so long that the receiver
@@ -29,78 +24,83 @@ export const STATE_MACHINE_KINDS: readonly unknown[] = ["memory", "concurrent", 
 const LOGGER = ["debug", "info", "warn", "error", "child"] as const;
 const METRICS = ["counter", "gauge", "histogram"] as const;
 
-const OPTIONS: OptionNames<NodeHostOptions> = {
-  raftAddress: true,
-  listenAddress: true,
-  dataDir: true,
-  walDir: true,
-  hostId: true,
-  deploymentId: true,
-  rttMs: true,
-  labels: true,
-  region: true,
-  apiAddress: true,
-  apiListenAddress: true,
-  mutualTls: true,
-  insecure: true,
-  tokenFile: true,
-  apps: true,
-  master: true,
-  limits: true,
-  notifyCommit: true,
-  sessionTimeoutMs: true,
-  dataCheckIntervalMs: true,
-  metrics: true,
-  shardMetrics: true,
-  listeners: true,
-  logger: true,
-  onFatal: true,
-  env: true,
-  files: true,
-  factories: true,
-};
-const TLS_OPTIONS: OptionNames<MutualTls> = { caFile: true, certFile: true, keyFile: true, checkHostName: true };
-const LIMIT_OPTIONS: OptionNames<HostLimits> = {
-  snapshotSendBytesPerSecond: true,
-  snapshotReceiveBytesPerSecond: true,
-};
-const MASTER_OPTIONS: OptionNames<MasterLink> = {
-  nats: true,
-  client: true,
-  reportIntervalMs: true,
-  peerSilenceMs: true,
-  controlSignatures: true,
-  natsUser: true,
-  natsPassword: true,
-  natsToken: true,
-  natsCreds: true,
-  natsNkey: true,
-  natsCa: true,
-  natsInboxPrefix: true,
-  natsTlsFirst: true,
-};
-const FACTORY_OPTIONS: OptionNames<PortFactories> = {
-  logDb: true,
-  transport: true,
-  registry: true,
-  lock: true,
-  api: true,
-};
+/** The names of the options. `checkNodeHostOptions` checks the values, which have ranges and depend on each other. */
+const OPTIONS = new OptionTable<NodeHostOptions>(
+  {
+    raftAddress: ANY,
+    listenAddress: ANY,
+    dataDir: ANY,
+    walDir: ANY,
+    hostId: ANY,
+    deploymentId: ANY,
+    rttMs: ANY,
+    labels: ANY,
+    region: ANY,
+    apiAddress: ANY,
+    apiListenAddress: ANY,
+    mutualTls: nested<MutualTls>({ caFile: ANY, certFile: ANY, keyFile: ANY, checkHostName: ANY }),
+    insecure: ANY,
+    tokenFile: ANY,
+    apps: ANY,
+    master: nested<MasterLink>({
+      nats: ANY,
+      client: ANY,
+      reportIntervalMs: ANY,
+      peerSilenceMs: ANY,
+      controlSignatures: ANY,
+      natsUser: ANY,
+      natsPassword: ANY,
+      natsToken: ANY,
+      natsCreds: ANY,
+      natsNkey: ANY,
+      natsCa: ANY,
+      natsInboxPrefix: ANY,
+      natsTlsFirst: ANY,
+    }),
+    limits: nested<HostLimits>({ snapshotSendBytesPerSecond: ANY, snapshotReceiveBytesPerSecond: ANY }),
+    notifyCommit: ANY,
+    sessionTimeoutMs: ANY,
+    dataCheckIntervalMs: ANY,
+    metrics: ANY,
+    shardMetrics: ANY,
+    listeners: ANY,
+    logger: ANY,
+    onFatal: ANY,
+    env: ANY,
+    files: ANY,
+    factories: nested<PortFactories>({ logDb: ANY, transport: ANY, registry: ANY, lock: ANY, api: ANY }),
+  },
+  { error: invalidConfig },
+);
+
+const LISTENERS = new OptionTable<HostListeners>(
+  {
+    leaderUpdated: FUNCTION,
+    replicaReady: FUNCTION,
+    replicaUnloaded: FUNCTION,
+    replicaDeleted: FUNCTION,
+    replicaFaulted: FUNCTION,
+    membershipChanged: FUNCTION,
+    snapshotCreated: FUNCTION,
+    snapshotReceived: FUNCTION,
+    snapshotRecovered: FUNCTION,
+    snapshotCompacted: FUNCTION,
+    logCompacted: FUNCTION,
+    logDbCompacted: FUNCTION,
+    snapshotSendStarted: FUNCTION,
+    snapshotSendCompleted: FUNCTION,
+    snapshotSendAborted: FUNCTION,
+    connectionEstablished: FUNCTION,
+    connectionFailed: FUNCTION,
+    directoryRefused: FUNCTION,
+    hostShuttingDown: FUNCTION,
+  },
+  { error: invalidConfig },
+);
 
 /** Validates the options. Throws DL_ERR_INVALID_CONFIG or DL_ERR_INVALID_ADDRESS. */
 export function checkNodeHostOptions(options: NodeHostOptions): void {
-  if (!isObject(options)) bad("options", options, "an object with raftAddress and dataDir");
-  const unknown = [
-    ...findUnknownOptions("", options, OPTIONS),
-    ...findUnknownOptions("mutualTls.", options.mutualTls, TLS_OPTIONS),
-    ...findUnknownOptions("limits.", options.limits, LIMIT_OPTIONS),
-    ...findUnknownOptions("master.", options.master, MASTER_OPTIONS),
-    ...findUnknownOptions("factories.", options.factories, FACTORY_OPTIONS),
-  ];
-  for (const { name, meant } of unknown) {
-    if ((meant !== "raftAddress" && meant !== "dataDir") || options[meant] !== undefined) continue;
-    bad(name, fieldOf(options, name), `${meant}: there is no option ${name}`);
-  }
+  OPTIONS.require("NodeHost.open", options);
   checkAddress("raftAddress", options.raftAddress);
   for (const name of ["listenAddress", "apiAddress", "apiListenAddress"] as const) {
     const address = options[name];
@@ -129,22 +129,13 @@ export function checkNodeHostOptions(options: NodeHostOptions): void {
   checkApps(options.apps);
   checkGiven(options);
   if (options.master !== undefined) checkMaster(options.master, options.mutualTls !== undefined);
-  for (const field of unknown) warnOf(field, options);
-}
-
-function warnOf(field: UnknownOption, { env, logger = env?.logger }: NodeHostOptions): void {
-  logOrEmitWarning(logger, { option: field.name }, ignoredOptionWarning("NodeHost.open", field));
 }
 
 /** Checks the TLS options. For files it checks only the names: their content is checked when they are opened. */
-function checkTls({ mutualTls, tokenFile }: { readonly [K in "mutualTls" | "tokenFile"]?: unknown }): void {
+function checkTls({ mutualTls, tokenFile }: NodeHostOptions): void {
   if (tokenFile !== undefined && !isName(tokenFile)) bad("tokenFile", tokenFile, "a file");
   if (mutualTls === undefined) {
     if (tokenFile !== undefined) bad("mutualTls", mutualTls, "certificates beside tokenFile: tokens need TLS");
-    return;
-  }
-  if (!isObject(mutualTls)) {
-    bad("mutualTls", mutualTls, "an object with caFile, certFile, keyFile");
     return;
   }
   for (const name of ["caFile", "certFile", "keyFile"]) {
@@ -175,7 +166,6 @@ function checkNumbers({ deploymentId, rttMs, limits }: NodeHostOptions): void {
   if (rttMs !== undefined && (!Number.isFinite(rttMs) || rttMs < 1 || rttMs > 60_000)) {
     bad("rttMs", rttMs, "1 to 60000 milliseconds");
   }
-  if (limits !== undefined && !isObject(limits)) bad("limits", limits, "an object");
   for (const name of ["snapshotSendBytesPerSecond", "snapshotReceiveBytesPerSecond"] as const) {
     const rate = limits?.[name] ?? 0;
     if (rate === 0 || (Number.isFinite(rate) && rate >= SNAPSHOT_RATE_MIN)) continue;
@@ -210,10 +200,17 @@ function checkGiven(options: NodeHostOptions): void {
       if (given !== undefined && typeof given !== "function") bad(`${name}.${key}`, given, "a function");
     }
   }
+  checkListenerNames(listeners);
   checkPart("logger", options.logger, LOGGER);
   checkPart("metrics", options.metrics, METRICS);
   checkPart("env", options.env, ["now", "wallClockMs", "crc32"]);
   checkPart("files", options.files, ["open", "list", "rename", "syncDirectory"]);
+}
+
+/** A plain object holds only listeners. An instance of a class may have other members too. */
+function checkListenerNames(listeners: unknown): void {
+  if (isObject(listeners) && Object.getPrototypeOf(listeners) === Object.prototype)
+    LISTENERS.check("listeners", listeners);
 }
 
 function checkPart(name: string, part: unknown, methods: readonly string[]): void {
@@ -223,7 +220,6 @@ function checkPart(name: string, part: unknown, methods: readonly string[]): voi
 }
 
 function checkMaster(master: MasterLink, isSigning: boolean): void {
-  if (!isObject(master)) bad("master", master, "an object with nats or client");
   const given: { [K in keyof MasterLink]: unknown } = master;
   const { nats, client, reportIntervalMs, peerSilenceMs, controlSignatures } = given;
   const isBus = isObject(nats) && hasMethods(nats, ["publish", "subscribe"]);

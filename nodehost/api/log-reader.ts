@@ -11,6 +11,7 @@
 
 import type { Env } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
+import { CALL_OPTIONS, SIGNAL_OPTIONS } from "../../shared/input/option-table.js";
 import type { Entry } from "../../shared/raft/block.js";
 import type { Index, ReplicaId, ShardId, Term } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
@@ -84,8 +85,9 @@ export class LogReader {
   }
 
   /** Like `NodeHost.queryRaftLog`. */
-  entries(firstIndex: Index, lastIndex: Index, maxBytes: number, options?: CallOptions): Promise<LogQueryResult> {
-    return this.#context.calls.queryLog(this.shardId, { firstIndex, lastIndex, maxBytes }, options);
+  async entries(firstIndex: Index, lastIndex: Index, maxBytes: number, options?: CallOptions): Promise<LogQueryResult> {
+    CALL_OPTIONS.check("entries", options);
+    return await this.#context.calls.queryLog(this.shardId, { firstIndex, lastIndex, maxBytes }, options);
   }
 
   /** The newest snapshot of the replica; undefined if it has none. */
@@ -102,6 +104,7 @@ export class LogReader {
    * query the state machine. Throws DL_ERR_SHARD_NOT_FOUND when the replica was stopped.
    */
   async *follow(firstIndex: Index, options: Pick<CallOptions, "signal"> = {}): AsyncGenerator<Entry, void, undefined> {
+    SIGNAL_OPTIONS.check("follow", options);
     const { env, rttMs = DEFAULT_RTT_MS } = this.#context;
     for (let next = firstIndex; ; ) {
       const { firstIndex: first, lastIndex: last } = this.range();

@@ -133,7 +133,10 @@ test("it can be repeated after a power loss at any moment, and after the shard h
   const cluster = await opened(t);
   const { world } = cluster;
   const plan = await disaster(cluster);
-  const contents = async (i: number) => (await world.until(inspectData(placeOf(cluster, i)))).replicas;
+  const contents = async (i: number) => {
+    const { shardId: _, ...place } = placeOf(cluster, i);
+    return (await world.until(inspectData(place))).replicas;
+  };
   for (const i of [0, 1]) {
     const [image, before] = [cluster.machine(i).image(), await contents(i)];
     const planned = await install(cluster, i, { ...plan, dryRun: true });

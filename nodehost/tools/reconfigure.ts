@@ -16,6 +16,7 @@
 import { defined } from "../../shared/assert.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
+import { BOOLEAN, NUMBER, OptionTable, STRINGS } from "../../shared/input/option-table.js";
 import { BlockBuilder, EntryType, sealBlock } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import { isUuid, MASTER_SHARD_ID, type ReplicaId, type ShardId, type Target } from "../../shared/types/ids.js";
@@ -26,11 +27,13 @@ import {
   membersOf,
   roleOf,
 } from "../../shared/types/membership.js";
+import { MEMBERS } from "../api/import-replica.js";
 import { throwIfDirectoryRefused, usedReplicaIds } from "../api/index.js";
 import { readMembershipAtLogEnd } from "../engine/index.js";
 import type { LogUpdate, RecoveredReplica } from "../logdb/port.js";
 import { describeSnapshotIntegrity } from "./inspect.js";
 import {
+  DATA_OPTIONS,
   type DataOptions,
   findStoredReplica,
   type OpenDataDirectory,
@@ -45,6 +48,15 @@ import {
   type SurvivingReplicaLogState,
   type SurvivorTokenScope,
 } from "./survivors.js";
+
+const SURVIVOR_OPTIONS = new OptionTable<SurvivorOptions>({ ...DATA_OPTIONS.rules, shardId: NUMBER });
+const RECONFIGURE_OPTIONS = new OptionTable<ReconfigureOptions>({
+  ...SURVIVOR_OPTIONS.rules,
+  survivors: STRINGS,
+  members: MEMBERS,
+  force: BOOLEAN,
+  dryRun: BOOLEAN,
+});
 
 /** A shard in the data directory of a stopped host. */
 export interface SurvivorOptions extends DataOptions {
@@ -89,8 +101,9 @@ export interface ReconfigureReport {
  * replica's log, and begins with the replica id. Rejects like `shrinkToSurvivors`, and with DL_ERR_INVALID_OPERATION if
  * masters manage the shard.
  */
-export function describeSurvivor(options: SurvivorOptions): Promise<string> {
-  return withReplica(options, async (data, replica, scope) =>
+export async function describeSurvivor(options: SurvivorOptions): Promise<string> {
+  SURVIVOR_OPTIONS.require("describeSurvivor", options);
+  return await withReplica(options, async (data, replica, scope) =>
     encodeSurvivorToken(await survivorOf(data, replica), scope),
   );
 }
@@ -100,8 +113,9 @@ export function describeSurvivor(options: SurvivorOptions): Promise<string> {
  * and with DL_ERR_INVALID_ARGUMENT, DL_ERR_INVALID_TARGET, DL_ERR_HOST_MISMATCH, DL_ERR_UNSAFE (see `force`) or
  * DL_ERR_REJECTED (the replica does not match its token).
  */
-export function reconfigureShard(options: ReconfigureOptions): Promise<ReconfigureReport> {
-  return withReplica(options, async (data, replica, scope) => {
+export async function reconfigureShard(options: ReconfigureOptions): Promise<ReconfigureReport> {
+  RECONFIGURE_OPTIONS.require("reconfigureShard", options);
+  return await withReplica(options, async (data, replica, scope) => {
     const plan = planOf(options, scope);
     const { source, newIds, members, hasQuorum } = plan;
     const ids = [...newIds].find((pair) => pair.includes(replica.replicaId));

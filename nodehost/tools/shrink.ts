@@ -13,11 +13,27 @@
  * Writes are lost if they were acknowledged by a quorum without this survivor. So choose the survivor with the highest
  * (last term, last index), which a dry run shows. Entries that were never acknowledged may take effect.
  */
+
+import { BOOLEAN, NUMBER, OptionTable, STRING } from "../../shared/input/option-table.js";
 import type { HostId, Index, ReplicaId, ShardId, Target, Term } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import { throwIfDirectoryRefused } from "../api/index.js";
 import { buildSoleMemberUpdate } from "../engine/index.js";
-import { type DataOptions, findStoredReplica, withDiskErrorsAsOpErrors, withOpenDataDirectory } from "./open-data.js";
+import {
+  DATA_OPTIONS,
+  type DataOptions,
+  findStoredReplica,
+  withDiskErrorsAsOpErrors,
+  withOpenDataDirectory,
+} from "./open-data.js";
+
+const OPTIONS = new OptionTable<ShrinkOptions>({
+  ...DATA_OPTIONS.rules,
+  shardId: NUMBER,
+  replicaId: NUMBER,
+  target: STRING,
+  dryRun: BOOLEAN,
+});
 
 /** The surviving replica and its data directory. */
 export interface ShrinkOptions extends DataOptions {
@@ -54,8 +70,9 @@ export interface ShrinkReport {
  * use another one, or a backup), DL_ERR_REJECTED (a witness, a removed replica, or nothing to do), DL_ERR_DATA_STALE or
  * DL_ERR_HOST_CLONED (peers refused this directory permanently, so no replica starts there).
  */
-export function shrinkToSurvivors(options: ShrinkOptions): Promise<ShrinkReport> {
-  return withDiskErrorsAsOpErrors(`shrinking shard ${options.shardId}`, () => shrink(options));
+export async function shrinkToSurvivors(options: ShrinkOptions): Promise<ShrinkReport> {
+  OPTIONS.require("shrinkToSurvivors", options);
+  return await withDiskErrorsAsOpErrors(`shrinking shard ${options.shardId}`, () => shrink(options));
 }
 
 function shrink(options: ShrinkOptions): Promise<ShrinkReport> {

@@ -6,8 +6,14 @@
 
 import { OpError } from "../errors.js";
 import type { WatchedValue } from "../types/watched-value.js";
-import { type CollectionDefinition, checkOptionsObject, type Row } from "./collection.js";
-import { FOLLOW_OPTION_NAMES, type FollowPosition, parseFollowStartPosition, rowWithCursor } from "./cursor.js";
+import type { CollectionDefinition, Row } from "./collection.js";
+import {
+  FOLLOW_OPTIONS,
+  type FollowOptions,
+  type FollowPosition,
+  followStartPosition,
+  rowWithCursor,
+} from "./cursor.js";
 import { checkObjectKey, type ObjectDefinition, type ObjectWatch } from "./define.js";
 import { toAbortableWatch, unwrapAnswer } from "./handle.js";
 import type { Message } from "./message.js";
@@ -38,25 +44,7 @@ export type FollowedRow<Definition, Name> = Name extends keyof DefinitionsOf<Def
     : never
   : CursorRow;
 
-/**
- * Where `follow` begins, and when it ends. `After` is the type of the option `after`. The `follow` methods use `number
- * | string`, so that `after` accepts a cursor as well as a row's key.
- */
-export interface FollowOptions<After = number> {
-  /** The `cursor` or the key of the last row that the reader has received. Default 0, which starts at the first row. */
-  readonly after?: After | undefined;
-  /**
-   * Begins with this many of the last rows, at most 10,000, instead of at `after`. With 0, only new rows are delivered.
-   */
-  readonly last?: number | undefined;
-  /**
-   * If true, the iteration ends when the object is removed or replaced. Default false: after a removal the iteration
-   * keeps waiting, and fails if the object is created again.
-   */
-  readonly untilRemoved?: boolean | undefined;
-  /** Aborting this signal ends the iteration without an error. */
-  readonly signal?: AbortSignal | undefined;
-}
+export type { FollowOptions };
 
 /** Identifies the collection that is followed: the object's type and key, and the collection's name. */
 export interface FollowedCollection {
@@ -123,12 +111,13 @@ export interface FollowTransport {
 export type FollowPositionWithSignal = FollowPosition & { readonly signal?: AbortSignal | undefined };
 
 /**
- * Validates the options of `follow`, and returns the start position. `others` lists further options that the caller
- * handles. Throws DL_ERR_INVALID_ARGUMENT.
+ * Validates the options of `follow`, and returns the start position. A caller that handles further options passes its
+ * own `table`. Throws DL_ERR_INVALID_ARGUMENT.
  */
-export function parseFollowOptions(options: unknown = {}, others: readonly string[] = []): FollowPositionWithSignal {
-  const given = checkOptionsObject(options, "follow", [...FOLLOW_OPTION_NAMES, ...others]);
-  return { ...parseFollowStartPosition(given), signal: (given as FollowOptions).signal };
+export function parseFollowOptions(options: unknown = {}, table = FOLLOW_OPTIONS): FollowPositionWithSignal {
+  table.check("follow", options);
+  const given = options as FollowOptions;
+  return { ...followStartPosition(given), signal: given.signal };
 }
 
 /** Optional callbacks of `followCollection`. */

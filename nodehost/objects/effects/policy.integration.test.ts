@@ -119,8 +119,8 @@ test("wrong options of an effect are refused with their name", () => {
   jobOf(never, { retry: { minMs: max, maxMs: max }, concurrency: 1 });
   jobOf(never, { retry: { minMs: undefined }, concurrency: undefined });
   const wrong: [object, RegExp][] = [
-    [{ retry: 5 }, /work\.retry are .*5, expected an object: \{ minMs, maxMs \}/],
-    [{ retry: { min: 5 } }, /"min" is not an option of job: effects\.work\.retry/],
+    [{ retry: 5 }, /work\.retry: the options are 5, expected an object: \{ minMs, maxMs \}/],
+    [{ retry: { min: 5 } }, /job: effects\.work\.retry: "min" is not an option/],
     [{ retry: { minMs: 0 } }, /retry\.minMs is .*0, expected a whole number from 1 to/],
     [{ retry: { maxMs: max + 1 } }, /retry\.maxMs is/],
     [{ retry: { minMs: 6, maxMs: 5 } }, /retry\.minMs is 6, expected at most maxMs, which is 5/],

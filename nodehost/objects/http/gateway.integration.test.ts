@@ -233,7 +233,7 @@ async function followOptions({ call, send }: Opened): Promise<void> {
   }
   assert.equal((await follow({ signal: {} })).resume().statusCode, 400);
   const found = (await send("/main/room/indexes/said/find", '[{"limit":1,"equals":"1"}]')).resume();
-  assert.match(String(found.headers["drumline-warning"]), /^find in room.said: equals is a string, but/);
+  assert.equal(found.statusCode, 400);
 }
 
 async function calls({ call, ca }: Opened): Promise<void> {

@@ -16,6 +16,7 @@ import type { SlotMap } from "../../../shared/client/shards/slot-map.js";
 import { hashKeyToSlot } from "../../../shared/codec/slots.js";
 import type { Env } from "../../../shared/env/env.js";
 import { errorText, isOpError } from "../../../shared/errors.js";
+import { NUMBER, OptionTable, STRING, STRINGS } from "../../../shared/input/option-table.js";
 import { isRefusal } from "../../../shared/objects/define.js";
 import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import { valueToJson } from "../../../shared/objects/json.js";
@@ -33,6 +34,13 @@ import { failureOf, HttpError, type HttpErrorResponse, RETRY_AFTER_SECONDS } fro
 import { answerPreflight, OriginPolicy } from "./origin-policy.js";
 import { type HttpCall, parseRequestTarget, readHttpCall } from "./request.js";
 import { WaitingConnections } from "./waiting-connections.js";
+
+const OPTIONS = new OptionTable<ServeObjectsOptions>({
+  address: STRING,
+  timeoutMs: NUMBER,
+  hosts: STRINGS,
+  origins: STRINGS,
+});
 
 /** Address, timeout and allowed origins of the HTTP server that `serveObjects` starts. */
 export interface ServeObjectsOptions {
@@ -73,6 +81,7 @@ const HEADERS = Object.entries({
 
 /** See `serveObjects` in nodehost/objects-on-demand.ts. */
 export async function serveObjects(host: ObjectHost, options: ServeObjectsOptions): Promise<HttpServer> {
+  OPTIONS.require("serveObjects", options);
   const gateway = new Gateway(host, options);
   try {
     await checkHostMayListen(host.options, [options.address]);
@@ -250,9 +259,7 @@ class Gateway {
     if (watch === undefined) {
       const shardIds = await slots.allWithin(keyspace, this.#timeoutMs);
       const successors = slots.successorsWithin(this.#timeoutMs);
-      const json = await runFindAsJson(route, { shardIds, successors, timeoutMs: this.#timeoutMs }, call, (warning) =>
-        addWarning(response, warning),
-      );
+      const json = await runFindAsJson(route, { shardIds, successors, timeoutMs: this.#timeoutMs }, call);
       this.#send(exchange, { status: 200, json });
       return;
     }

@@ -65,9 +65,9 @@ test("wrong use says what is wrong, and changes neither rows nor the state", asy
     [/row of things.append is undefined/, "append"],
     [/limit of things.list is undefined, expected a whole number from 0 to 10000/, "list"],
     [/limit of things.list is 10001/, "list", { limit: 10_001 }],
-    [/"from" is not an option of things.list/, "list", { limit: 1, from: 1 }],
-    [/prefix of things.list is 1/, "list", { limit: 1, prefix: 1 }],
-    [/reverse of things.list is 1/, "list", { limit: 1, reverse: 1 }],
+    [/things.list: "from" is not an option/, "list", { limit: 1, from: 1 }],
+    [/things.list: prefix is a number/, "list", { limit: 1, prefix: 1 }],
+    [/things.list: reverse is 1/, "list", { limit: 1, reverse: 1 }],
   ] as const) {
     await assert.rejects(room.use(method, ...args), failed(message));
   }
@@ -88,7 +88,7 @@ test("a definition with a wrong collection is refused", () => {
   assert.throws(define({ a: {} }), /collections.a must be made with collection\(\)/);
   assert.throws(define({ say: collection({ follow: true }) }), /say is both a collection to follow and a command/);
   assert.throws(define({ "": collection() }), /the name "" in "collections" must have/);
-  assert.throws(() => collection({ folow: true } as never), /"folow" is not an option of collection/);
+  assert.throws(() => collection({ folow: true } as never), /collection: "folow" is not an option/);
 });
 
 test("a row is a copy, also of a part of the state, and a change of a row wakes watches", async () => {
@@ -142,7 +142,7 @@ test("follow passes authorize, and refuses other collections and wrong options",
   await assert.rejects(objects.follow(Room, "a", "things").next(), /room.things cannot be followed/);
   // @ts-expect-error The name is checked.
   await assert.rejects(objects.follow(Room, "a", "constructor").next(), /no collection "constructor", expected one of/);
-  assert.throws(() => objects.follow(Room, "a", "messages", { after: -1 }), /after of follow is -1/);
+  assert.throws(() => objects.follow(Room, "a", "messages", { after: -1 }), /follow: after is -1/);
   const shards = new ObjectShards([Room]);
   const page = { type: "room", key: "a", collection: "messages", after: 0 };
   await assert.rejects(shards.operate(1, "follow", page, { caller: "eve" }), { code: "DL_ERR_NOT_AUTHORIZED" });

@@ -5,32 +5,17 @@
  * Invariant: a method that throws has changed nothing, so a command may catch the error and continue.
  */
 import { LIMITS } from "../../../shared/limits.js";
-import {
-  type Collection,
-  checkBooleanOption,
-  checkOptionsObject,
-  checkWholeNumber,
-  type Row,
-} from "../../../shared/objects/collection.js";
+import { type Collection, checkWholeNumber, type ListOptions, type Row } from "../../../shared/objects/collection.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
-import {
-  decodeRowKey,
-  describeWithoutContent,
-  encodeRowKey,
-  intersectRanges,
-  type KeyRange,
-  rangeWithPrefix,
-  successorKey,
-} from "../../../shared/objects/order.js";
+import { decodeRowKey, encodeRowKey } from "../../../shared/objects/order.js";
 import { decodeValue, type ValueEncoding, ValueWriter } from "../../../shared/objects/value.js";
 import { Mistake } from "../state/draft-node.js";
 import { bytesOfRow, latin1Of } from "../state/stored-object.js";
+import { listRangeOf } from "./list-range.js";
 import type { Method } from "./method.js";
 import { hasCollectionMigration, migrateAndEncodeRow } from "./row-migration.js";
 import type { RowsDraft } from "./rows-draft.js";
 import type { CollectionWarningContext, CollectionWarnings } from "./warnings.js";
-
-const LIST_OPTIONS = ["limit", "after", "before", "prefix", "reverse"];
 
 /** What a collection needs from the run of the command or query that uses it. */
 export interface CollectionRunContext {
@@ -81,13 +66,13 @@ class OpenCollection implements Collection {
     return row === undefined ? undefined : this.#decoded(encoded, row);
   }
 
-  list(options: unknown = {}): Row[] {
+  list(options = {} as ListOptions): Row[] {
     const what = this.#begin("list", false);
     const { rows } = this.#owner;
-    const { limit, ...conditions } = checkOptionsObject(options, what, LIST_OPTIONS);
-    const count = checkWholeNumber(limit, `limit of ${what}`, LIMITS.objectListRowsMax);
-    const keys = rows.keys(this.#name, rangeOf(conditions, what), count);
-    this.#owner.warnings.list(this.#used(), conditions, keys, this.list);
+    const range = listRangeOf(rows, this.#name, options, what);
+    const count = checkWholeNumber(options.limit, `limit of ${what}`, LIMITS.objectListRowsMax);
+    const keys = rows.keys(this.#name, range, count);
+    this.#owner.warnings.list(this.#used(), options, keys, this.list);
     let bytes = 0;
     return keys.map((key) => {
       const row = rows.get(this.#name, key) ?? "";
@@ -169,16 +154,4 @@ function encodeRow(value: unknown, what: string, { draft }: CollectionRunContext
   const bytes = writer.value(value).finish();
   if (bytes.length <= LIMITS.objectRowBytesMax) return latin1Of(bytes);
   throw new Mistake(`${what} has ${bytes.length} bytes, at most ${LIMITS.objectRowBytesMax}`);
-}
-
-function rangeOf({ after, before, prefix, reverse }: Readonly<Record<string, unknown>>, what: string): KeyRange {
-  const range = {
-    from: after === undefined ? undefined : successorKey(encodeRowKey(after, `after of ${what}`)),
-    to: before === undefined ? undefined : encodeRowKey(before, `before of ${what}`),
-    reverse: checkBooleanOption(reverse, `reverse of ${what}`),
-  };
-  if (prefix === undefined) return range;
-  if (typeof prefix !== "string")
-    throw new Mistake(`prefix of ${what} is ${describeWithoutContent(prefix)}, expected a string`);
-  return intersectRanges(range, rangeWithPrefix(encodeRowKey(prefix, `prefix of ${what}`)));
 }

@@ -13,7 +13,7 @@
 import { once, setMaxListeners } from "node:events";
 import { defined } from "../../assert.js";
 import { type ErrorCode, hasErrorReason, isOpError, OpError } from "../../errors.js";
-import { invalidArgument } from "../../input/arguments.js";
+import { ANY, narrowing, OptionTable, rule, SIGNAL } from "../../input/option-table.js";
 import { isBytes } from "../../kinds.js";
 import type {
   ChangeBatch,
@@ -23,7 +23,6 @@ import type {
   ChangesPage,
   RemovedObject,
 } from "../../objects/changes.js";
-import { checkOptionsObject } from "../../objects/collection.js";
 import { isObjectDefinition } from "../../objects/define.js";
 import {
   type EncodedChange,
@@ -311,21 +310,27 @@ export class FeedReader {
   }
 }
 
+const CHANGES_OPTIONS = new OptionTable<ChangesOptions>({
+  after: ANY,
+  types: narrowing(
+    rule(
+      "an array with at least one definition or name, such as [Order]",
+      (types) =>
+        Array.isArray(types) &&
+        types.length > 0 &&
+        types.every((type) => typeof type === "string" || isObjectDefinition(type)),
+    ),
+  ),
+  signal: SIGNAL,
+});
+
 /**
  * Checks the options of `changes`, and throws DL_ERR_INVALID_ARGUMENT if they are invalid. `after` may be null, because
  * that is how databases return a missing value. Null means that there is no cursor.
  */
 export function checkChangesOptions(options: ChangesOptions): FeedOptions {
-  // Reject unknown options. With a misspelled `after`, the feed would start from the beginning and list only the
-  // objects that exist now. The reader would never learn of the objects that were removed while it was away.
-  checkOptionsObject(options, "changes", ["after", "types", "signal"]);
+  CHANGES_OPTIONS.check("changes", options);
   const { after, types, signal } = options;
-  const isType = (type: unknown): boolean => typeof type === "string" || isObjectDefinition(type);
-  if (types !== undefined && !(Array.isArray(types) && types.length > 0 && types.every(isType))) {
-    throw invalidArgument("types of changes must be an array with at least one definition or name, such as [Order]");
-  }
-  if (signal !== undefined && typeof signal?.addEventListener !== "function")
-    throw invalidArgument("signal of changes must be an AbortSignal");
   return {
     after: after ?? undefined,
     types: types?.map((type) => (typeof type === "string" ? type : type.name)),
