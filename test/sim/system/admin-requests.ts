@@ -9,6 +9,7 @@ import { placeNewShard, prepareReplicaMove, validateLeaderTransfer } from "../..
 import { updateSelectedShards } from "../../../shared/client/masters/index.js";
 import { isOpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";
+import { emptyMembership } from "../../../shared/types/membership.js";
 import { MASTER_SERVICE } from "../../../shared/wire/index.js";
 import { adminOf } from "./admin.js";
 import type { Fault } from "./options.js";
@@ -162,12 +163,26 @@ export class AdminRequests {
     const spec = master.store.view().shards.get(shardId)?.spec;
     if (spec === undefined) return false;
     const voters = spec.voters === 3 && this.#system.options.hosts > 5 ? 5 : 3;
+    const size = this.#sizeWithWitness() ?? { voters, witnesses: this.#system.options.witnesses ?? 0 };
     return this.#commit(master, {
       kind: "updateSpec",
       shardId,
-      spec: { ...spec, voters, nonVotings: 0 },
+      spec: { ...spec, ...size, nonVotings: 0 },
       atMs: this.#nowMs,
     });
+  }
+
+  /**
+   * Draws the size of a shard with a witness, or undefined for a shard without one. The members must fit on the hosts
+   * that stay, also after `changeMany` has asked for three voters and a non-voting member.
+   */
+  #sizeWithWitness(): Pick<ShardSpec, "voters" | "witnesses"> | undefined {
+    const { options, world } = this.#system;
+    const { witnessShare = 0 } = options;
+    if (witnessShare === 0 || world.random.next() >= witnessShare) return undefined;
+    const votersMax = options.hosts - Number(options.goneForever) - Number(this.#hasNonVotings()) - 1;
+    if (votersMax < 3) return undefined;
+    return { voters: Math.min(votersMax, [2, 2, 2, 3, 4][world.random.int(5)] ?? 2), witnesses: 1 };
   }
 
   #changeMany(): boolean {
@@ -177,8 +192,12 @@ export class AdminRequests {
 
   /** A non-voting member stands in when a voter is lost. */
   #nonVotings(): number {
-    const { options, world } = this.#system;
-    return options.hosts > 4 && options.faults.includes("changeMany") ? world.random.int(2) : 0;
+    return this.#hasNonVotings() ? this.#system.world.random.int(2) : 0;
+  }
+
+  #hasNonVotings(): boolean {
+    const { hosts, faults } = this.#system.options;
+    return hosts > 4 && faults.includes("changeMany");
   }
 
   #changeSettings(): boolean {
@@ -193,7 +212,8 @@ export class AdminRequests {
   #move(master: Master, number: number): boolean {
     const view = master.loop.view();
     const shardId = this.#anyShard(master);
-    const members = [...(view?.db.shards.get(shardId)?.confirmed?.voters.values() ?? [])];
+    const { voters, witnesses } = view?.db.shards.get(shardId)?.confirmed ?? emptyMembership();
+    const members = [...voters.values(), ...witnesses.values()];
     const to = this.#system.hostIdOf(number);
     const from = members[this.#system.world.random.int(Math.max(1, members.length))];
     if (view === undefined || from === undefined) return false;
@@ -241,7 +261,10 @@ export class AdminRequests {
     const { snapshotEntries } = this.#system.options;
     const settings = { electionTicks: 6, heartbeatTicks: 2, snapshotEntries, compactionOverhead: 5 };
     const drawn = random.next() < 0.2 ? 1 : 3;
-    const voters = this.#system.options.voters ?? drawn;
+    const { voters, witnesses } = this.#sizeWithWitness() ?? {
+      voters: this.#system.options.voters ?? drawn,
+      witnesses: this.#system.options.witnesses ?? 0,
+    };
     const spread = this.#system.options.zones > 0 && voters === 3 ? ["vary=zone"] : [];
     const isChosen = this.#system.options.faults.includes("planner") && random.next() < 0.5;
     const placement = isChosen ? ["balance=planner"] : spread;
@@ -250,7 +273,7 @@ export class AdminRequests {
       app: "kv",
       voters,
       nonVotings: this.#nonVotings(),
-      witnesses: this.#system.options.witnesses ?? 0,
+      witnesses,
       placement,
       region: "",
       settings,

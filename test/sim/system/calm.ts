@@ -108,7 +108,7 @@ export function canBeRelieved(sight: CalmSight, number: number, gone: number | u
   const { system } = sight;
   const others = system.hostMachines.filter((other) => other.number !== number && other.number !== gone);
   const fits = ({ spec }: ShardRecord): boolean =>
-    !usesPlannerModule(spec) && spec.voters + spec.nonVotings <= Math.min(3, others.length);
+    !usesPlannerModule(spec) && spec.voters + spec.nonVotings + spec.witnesses <= Math.min(3, others.length);
   const hasMate = others.some((other) => system.zoneOf(other.number) === system.zoneOf(number));
   return hasMate && records(sight)?.every(fits) === true;
 }

@@ -10,7 +10,8 @@ async function run({ seed, steps, faults }: ClusterSpec, given: Partial<SystemOp
   const { problem, options, acknowledged, changes, requests, virtualMs } = result;
   const splits = options.keyspace === undefined ? "" : `, ${result.splits} splits, ${result.abortedSplits} aborted`;
   const sizes = options.sizes === undefined ? "" : ", with sizes";
-  const done = `${acknowledged} appends, ${changes} membership changes, ${requests} requests${splits}${sizes}${lastingText(result)}`;
+  const witnesses = options.witnessShare === undefined ? "" : ", with witnesses";
+  const done = `${acknowledged} appends, ${changes} membership changes, ${requests} requests${splits}${sizes}${witnesses}${lastingText(result)}`;
   return {
     problems: problem === "" ? [] : [problem],
     trace: result.trace,

@@ -7,6 +7,7 @@
  */
 import { type ShardRecord, stepTargetOf } from "../../../master/db/index.js";
 import { describeWaitReasons } from "../../../master/plan/index.js";
+import type { LogEnd } from "../../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { membersOf } from "../../../shared/types/membership.js";
 import { survives } from "../../kit/survival.js";
@@ -84,7 +85,24 @@ export function isPromised(sight: CalmSight, faults: LastingByMachine, shardId: 
   const hasData = ([id, hostId]: readonly [ReplicaId, HostId]): boolean =>
     isHealthy(hostId) && shard.dataSets.get(id) === system.host(hostId)?.identity.dataSetId;
   const gone = [...membersOf(m)].filter((member) => !hasData(member)).map(([id]) => id);
-  return survives(m, gone) && !missedPromotion(sight, shardId, gone);
+  return survives(m, gone) && !missedPromotion(sight, shardId, gone) && !isBehindWitness(sight, shardId, gone);
+}
+
+/**
+ * The documented limit of witnesses: only faulty voters have the newest entries. The shard then has no leader, because
+ * a healthy witness knows of those entries, and votes for no healthy voter.
+ */
+function isBehindWitness({ system, ledger }: CalmSight, shardId: ShardId, gone: readonly ReplicaId[]): boolean {
+  const m = ledger.newest(shardId);
+  if (m === undefined || ledger.leaderOf(shardId) !== undefined) return false;
+  const logEndsOf = (group: ReadonlyMap<ReplicaId, HostId>): LogEnd[] =>
+    [...group]
+      .filter(([id, hostId]) => !gone.includes(id) && ledger.stats(hostId, shardId, id) !== undefined)
+      .map(([, hostId]) => system.host(hostId)?.getShardInfo(shardId).logEnd ?? { term: 0, index: 0 });
+  const voters = logEndsOf(m.voters);
+  const isAhead = ({ term, index }: LogEnd): boolean =>
+    voters.every((end) => (term - end.term || index - end.index) > 0);
+  return voters.length > 0 && logEndsOf(m.witnesses).some(isAhead);
 }
 
 /**

@@ -202,6 +202,19 @@ export class Ledger {
     return live.map(([replicaId]) => replicaId);
   }
 
+  /**
+   * True if a running voter on one of the chosen hosts has stored every entry that a running member has. Otherwise a
+   * witness may get ahead of all those voters, and then votes for none of them.
+   */
+  hasVoterWithLongestLog(shardId: ShardId, isChosen: (hostId: HostId) => boolean): boolean {
+    const m = this.newest(shardId);
+    if (m === undefined) return false;
+    const longest = Math.max(...[...membersOf(m)].map(([id, at]) => this.stats(at, shardId, id)?.lastIndex ?? 0));
+    return [...m.voters].some(
+      ([id, at]) => isChosen(at) && (this.stats(at, shardId, id)?.durableIndex ?? -1) >= longest,
+    );
+  }
+
   /** Number of voters that are running and hold every committed entry. */
   caughtUp(shardId: ShardId, voters: ReadonlyMap<ReplicaId, HostId>): number {
     const floor = this.commitBefore(shardId, 0);

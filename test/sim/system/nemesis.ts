@@ -318,8 +318,8 @@ export class Nemesis {
     const hostId = this.#system.hostIdOf(number);
     for (const shardId of this.#options.ledger.shards) {
       const m = this.#options.ledger.newest(shardId);
-      // Only voters that do not run count: a voter that joined after the disk loss has its data.
-      for (const [id, target] of m?.voters ?? []) {
+      // Only members that do not run count: a member that joined after the disk loss has its data.
+      for (const [id, target] of m === undefined ? [] : [...m.voters, ...m.witnesses]) {
         if (target === hostId && this.#options.ledger.stats(hostId, shardId, id) === undefined) return true;
       }
     }
@@ -349,10 +349,13 @@ export class Nemesis {
       const m = ledger.newest(shardId);
       // An only voter may be moving there, and the promotion in flight would make this machine half of the quorum.
       if (m?.voters.size === 1 && [...m.nonVotings.values()].includes(hostId)) return false;
-      if (m === undefined || ![...m.voters.values()].includes(hostId)) continue;
-      const voters = new Map([...m.voters].filter(([, target]) => target !== hostId));
-      // The quorum of all present voters, not only of the remaining ones: a resize in progress may enlarge it by one.
-      if (ledger.caughtUp(shardId, voters) < Math.floor(m.voters.size / 2) + 1) return false;
+      if (m === undefined) continue;
+      const voting = [...m.voters, ...m.witnesses];
+      const others = new Map(voting.filter(([, target]) => target !== hostId));
+      if (others.size === voting.length) continue;
+      // The quorum of all present members, not only of the remaining ones: a resize in progress may enlarge it by one.
+      if (ledger.caughtUp(shardId, others) < Math.floor(voting.length / 2) + 1) return false;
+      if (m.witnesses.size > 0 && !ledger.hasVoterWithLongestLog(shardId, (at) => at !== hostId)) return false;
     }
     return true;
   }

@@ -58,6 +58,8 @@ export interface SystemOptions {
   readonly voters?: number;
   /** Witnesses of each new shard. Default: 0. */
   readonly witnesses?: number;
+  /** The share of new shards that get a witness, beside two, three or four voters. Default: 0. */
+  readonly witnessShare?: number;
   readonly rttMs: number;
   readonly downAfterMs: number;
   /** Length of the phase with faults, in events: timers, deliveries, disk operations. */
@@ -108,6 +110,16 @@ export function keyspaceOptions(seed: number): Partial<SystemOptions> {
 
 const STREAM = 0x513a7e;
 const UNHEALTHY_HOST_STREAM = 0x51c4;
+const WITNESS_STREAM = 0x717e55;
+/** Tests rely on the histories of the seeds up to this one. */
+const LAST_FIXED_SEED = 100;
+
+/** Half of the seeds have witnesses. They are drawn from a stream of their own, so the others keep their histories. */
+export function drawWitnesses(seed: number): Partial<SystemOptions> {
+  const random = seededRandom(seed ^ WITNESS_STREAM);
+  if (seed <= LAST_FIXED_SEED || random.next() < 0.5) return {};
+  return { witnessShare: random.next() < 0.5 ? 0.5 : 1 };
+}
 
 export function drawOptions(seed: number, given: Partial<SystemOptions> = {}): SystemOptions {
   const random = seededRandom(seed ^ STREAM);

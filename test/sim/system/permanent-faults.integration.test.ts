@@ -25,12 +25,12 @@ test("V11: shards with a healthy quorum become fully replicated despite permanen
 });
 
 test("V11: a repair abandons a failing target for the host of the wiped voter", async () => {
-  const { problem } = await systemRun(71_000_515, { isLasting: true, events: LASTING_EVENTS });
+  const { problem } = await systemRun(71_000_515, { isLasting: true, events: LASTING_EVENTS, witnessShare: 0 });
   assert.equal(problem, "");
 });
 
 test("M7: a host that is cut off does not get its targets marked as failing before its isolation is known", async () => {
-  assert.equal((await systemRun(72_000_411, { events: 10_000 })).problem, "");
+  assert.equal((await systemRun(72_000_411, { events: 10_000, witnessShare: 0 })).problem, "");
 });
 
 /** One shard with some data, and no fault so far. */

@@ -24,7 +24,7 @@ import { deadlineMs, isPromised, whyNotBegun, whyUnderReplicated } from "./lasti
 import { drawLasting, type Lasting, LastingFaults } from "./lasting-faults.js";
 import { Ledger } from "./ledger.js";
 import { Nemesis } from "./nemesis.js";
-import { drawOptions, type Fault, type SystemOptions } from "./options.js";
+import { drawOptions, drawWitnesses, type Fault, type SystemOptions } from "./options.js";
 import { drawSizes } from "./sizes.js";
 import { SimSystem } from "./system.js";
 import { type SeenRequest, Tap } from "./tap.js";
@@ -457,5 +457,6 @@ export class SystemRun {
 
 export function systemRun(seed: number, given: Partial<SystemOptions> = {}): Promise<SystemResult> {
   const options = drawOptions(seed, given);
-  return new SystemRun({ ...options, ...(options.keyspace === undefined && drawSizes(options)), ...given }).run();
+  const extras = options.keyspace === undefined && { ...drawSizes(options), ...drawWitnesses(seed) };
+  return new SystemRun({ ...options, ...extras, ...given }).run();
 }

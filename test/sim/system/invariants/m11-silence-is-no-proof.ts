@@ -8,6 +8,7 @@ import type { Master } from "../../../../master/loop/index.js";
 import { ASK_MS, RELAY_MS } from "../../../../shared/client/port.js";
 import { isOpError } from "../../../../shared/errors.js";
 import type { HostId, ReplicaId, ShardId } from "../../../../shared/types/ids.js";
+import { isTextbookQuorum } from "../../../kit/majority.js";
 import { answers } from "../asking.js";
 import type { Invariant, Sight } from "./invariant.js";
 
@@ -32,7 +33,8 @@ export function m11({ system, ledger, blindMs, fail }: Sight): Invariant {
   const note = (master: number): void => {
     const now = new Map<string, number>();
     for (const shardId of ledger.shards) {
-      for (const member of ledger.newest(shardId)?.voters ?? []) {
+      const m = ledger.newest(shardId);
+      for (const member of m === undefined ? [] : [...m.voters, ...m.witnesses]) {
         if (!runs(master, shardId, member)) continue;
         now.set(`${master} ${shardId} ${member[0]}`, Math.min(system.world.nowMs, sinceMs(master, shardId, member[0])));
       }
@@ -43,10 +45,13 @@ export function m11({ system, ledger, blindMs, fail }: Sight): Invariant {
   const checkStatus = (number: number, master: Master): void => {
     const knownMs = system.world.nowMs - blindMs - system.timing.suspectMs - 2 * QUESTION_MS;
     for (const { shardId, health } of master.loop.lastPlan?.shards ?? []) {
-      const voters = [...(master.store.shard(shardId)?.confirmed?.voters.keys() ?? [])];
-      const running = voters.filter((replicaId) => sinceMs(number, shardId, replicaId) < knownMs);
-      if (health !== "quorumLost" || 2 * running.length <= voters.length) continue;
-      fail(`M11: shard ${shardId} is said to have lost its quorum, while its voters ${running} run and can be asked`);
+      const m = master.store.shard(shardId)?.confirmed;
+      if (health !== "quorumLost" || m === undefined) continue;
+      const running = [...m.voters.keys(), ...m.witnesses.keys()].filter(
+        (id) => sinceMs(number, shardId, id) < knownMs,
+      );
+      if (!isTextbookQuorum(m, (id) => running.includes(id))) continue;
+      fail(`M11: shard ${shardId} is said to have lost its quorum, while its members ${running} run and can be asked`);
     }
   };
 
