@@ -4,6 +4,7 @@ import type { OperatorCommand } from "./operator-commands.js";
 import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
 import { truncateCommandText } from "./state/check.js";
 import type { MasterState } from "./state/state.js";
+import { isFeatureEnabled } from "./state/supports.js";
 import type { HostRecord } from "./state/types.js";
 import { updateHostRecord } from "./update-hosts.js";
 import { moveOperationToHistory, stepTargetOf } from "./update-operations.js";
@@ -68,8 +69,9 @@ function updateAll(
 }
 
 /**
- * Cancels an open operation. This is refused if the operation's new member already votes: only the removal of the old
- * member is left then, and skipping it would leave the shard with an extra voter.
+ * Cancels an open operation. This is refused if the operation's new member already has a vote of its own: only the
+ * removal of the old member is left then, and skipping it would leave the shard with an extra voter. From level 11 on, a
+ * joint pair is no obstacle, because the planner ends a pair that no operation owns.
  */
 function cancelOperation(
   state: MasterState,
@@ -87,7 +89,8 @@ function cancelOperation(
     return refusedResult("DL_ERR_REJECTED", `operation ${c.operationId}: the new shards have the slots already`);
   }
   const newMember = stepTargetOf(operation, "promote");
-  if (newMember !== undefined && shard.confirmed?.voters.has(newMember.replicaId) === true) {
+  const isPair = shard.confirmed?.joint !== undefined && isFeatureEnabled(state, "commandsOf11");
+  if (newMember !== undefined && !isPair && shard.confirmed?.voters.has(newMember.replicaId) === true) {
     const what = `replica ${newMember.replicaId} votes already, only the old one is still to go`;
     return refusedResult("DL_ERR_REJECTED", `operation ${c.operationId}: ${what}`);
   }

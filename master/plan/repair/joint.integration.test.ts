@@ -15,9 +15,9 @@ function membershipOf(world: World): Membership {
 }
 
 /** Begins to drain the host of one voter or witness of shard 1, and returns that member. */
-function beginDrain(spec: Partial<ShardSpec>, group: "voters" | "witnesses", level = FEATURE_LEVEL_MAX) {
+function beginDrain(spec: Partial<ShardSpec>, group: "voters" | "witnesses") {
   const world = World.ready(9, [spec], (i) => ({ zone: `z${i % 3}` }));
-  assert.equal(world.commit({ kind: "setFeatureLevel", level }).code, "ok");
+  assert.equal(world.commit({ kind: "setFeatureLevel", level: FEATURE_LEVEL_MAX }).code, "ok");
   assert.ok(world.runUntil(() => world.whole && world.state.operations.size === 0, 30_000));
   const [[replicaId, hostId] = assert.fail()] = membershipOf(world)[group];
   world.commit({ kind: "setDraining", hostId, draining: true, atMs: world.nowMs });
@@ -77,16 +77,11 @@ for (const [name, spec, group] of MOVES) {
   });
 }
 
-test("below feature level 10, and with an even number of votes, a move uses plain changes", () => {
-  for (const [voters, level] of [
-    [3, 9],
-    [4, 10],
-  ]) {
-    const { world, replicaId } = beginDrain({ voters: voters ?? 0 }, "voters", level);
-    assert.ok(world.runUntil(() => isDrained(world, replicaId), 30_000));
-    const promotions = world.requests.flatMap(({ action }) => (action.kind === "promote" ? [action.replaces] : []));
-    assert.deepEqual([...new Set(promotions)], [undefined]);
-  }
+test("with an even number of votes, a move uses plain changes", () => {
+  const { world, replicaId } = beginDrain({ voters: 4 }, "voters");
+  assert.ok(world.runUntil(() => isDrained(world, replicaId), 30_000));
+  const promotions = world.requests.flatMap(({ action }) => (action.kind === "promote" ? [action.replaces] : []));
+  assert.deepEqual([...new Set(promotions)], [undefined]);
 });
 
 test("the status shows a joint configuration", () => {

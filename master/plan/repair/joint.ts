@@ -8,24 +8,21 @@
  */
 import type { ReplicaId } from "../../../shared/types/ids.js";
 import { isInJointPair } from "../../../shared/types/membership.js";
-import { isFeatureEnabled, type Operation, stepTargetOf } from "../../db/index.js";
+import { type Operation, stepTargetOf } from "../../db/index.js";
 import type { MemberFacts } from "../facts/member-facts.js";
 import type { ShardFacts } from "../facts/shard-facts.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import { createNonBlockingNote, NO_WAITS, type WaitReason } from "../pass/waits.js";
 import { promotionRaisesQuorum } from "./replacement.js";
+import type { OperationEnd } from "./step-timeout.js";
 
 /**
  * Returns the member that the operation's new voter or witness must share a vote with, or undefined if the addition is
  * a plain one. A plain addition is better if it leaves the quorum unchanged, because it is safe and a pair is less
  * available. A lost member cannot share a vote, and is removed first (replacement.ts).
  */
-export function memberToReplaceJointly(
-  ctx: PlanContext,
-  facts: ShardFacts,
-  operation: Operation,
-): ReplicaId | undefined {
-  if (!isFeatureEnabled(ctx.view.db, "jointConsensus") || !promotionRaisesQuorum(facts)) return undefined;
+export function memberToReplaceJointly(facts: ShardFacts, operation: Operation): ReplicaId | undefined {
+  if (!promotionRaisesQuorum(facts)) return undefined;
   const peers = stepTargetOf(operation, "addWitness") === undefined ? facts.voters : facts.witnesses;
   const oldId = stepTargetOf(operation, "remove")?.replicaId;
   return peers.some((m) => m.replicaId === oldId && !m.lost) ? oldId : undefined;
@@ -44,6 +41,25 @@ export function isBlockedByJointPair({ membership }: ShardFacts, operation: Oper
   ];
   if (added === undefined) return !isInJointPair(membership, removed);
   return added !== joint.incoming || removed !== joint.outgoing;
+}
+
+/**
+ * Ends an operation whose new member has stopped working in its pair, while the old member is live (simulator invariant
+ * M25). The old member's vote counts only together with the new one's, so the shard is weaker than before the move
+ * until the new member is removed. That costs no more than the copy, so it does not wait until the host is down.
+ */
+export function endIfPairIsStuck(ctx: PlanContext, facts: ShardFacts, operation: Operation): OperationEnd | undefined {
+  const { joint } = facts.membership;
+  if (joint === undefined) return undefined;
+  const [old, added] = [joint.outgoing, joint.incoming].map((id) => facts.members.find((m) => m.replicaId === id));
+  if (old?.live !== true || added === undefined || added.live) return undefined;
+  const silentMs = facts.leader?.info.progress.find((p) => p.replicaId === added.replicaId)?.silentMs ?? 0;
+  const notLiveMs = ctx.nowMs - (added.progress?.notLiveSinceMs ?? ctx.nowMs);
+  if (Math.max(silentMs, notLiveMs) < 2 * ctx.view.config.memberSilentMs) return undefined;
+  // A failure blames the target of the current step, and the next attempt avoids its host.
+  const isBlamed = operation.steps[operation.step]?.targets[0]?.replicaId === added.replicaId;
+  const note = `the new replica is not live, so replica ${old.replicaId} stays`;
+  return { state: isBlamed ? "failed" : "canceled", note };
 }
 
 /**

@@ -29,7 +29,7 @@ import {
   stepRequestId,
   whyTargetHostLost,
 } from "./host-requests.js";
-import { isBlockedByJointPair, memberToReplaceJointly } from "./joint.js";
+import { endIfPairIsStuck, isBlockedByJointPair, memberToReplaceJointly } from "./joint.js";
 import { hasLeaderCandidate, planLeaderTransfer, shouldAwaitLeaderTransfer } from "./leader-transfers.js";
 import { type OperationPassResult, operationResultWithAction } from "./operation-outcome.js";
 import { hasDivergedLeader } from "./quarantine.js";
@@ -143,6 +143,8 @@ function whyEnd(running: RunningOperation): OperationEnd | undefined {
   const newMember = stepTargetOf(operation, "join");
   const oldMember = stepTargetOf(operation, "remove");
   if (newMember === undefined) return whyNotRemove(running, oldMember);
+  const stuck = endIfPairIsStuck(running.ctx, facts, operation);
+  if (stuck !== undefined) return stuck;
   const promoted = operation.kind !== "addWitness" && facts.membership.voters.has(newMember.replicaId);
   if (promoted) return whyEndAfterPromotion(running, newMember, oldMember);
   if (facts.membership.removed.has(newMember.replicaId)) return { state: "failed", note: "the new member was removed" };
@@ -320,7 +322,7 @@ function perform(running: RunningOperation, step: OperationStep): OperationPassR
       const { kind } = step;
       if (kind !== "promote" && !ctx.current.has(target.hostId))
         return running.wait({ kind: "targetSilent", hostId: target.hostId });
-      const replaces = kind === "addNonVoting" ? undefined : memberToReplaceJointly(ctx, facts, operation);
+      const replaces = kind === "addNonVoting" ? undefined : memberToReplaceJointly(facts, operation);
       const change = { kind, replicaId, ...(replaces !== undefined && { replaces }) };
       const refusal = checkQuorumForStep(facts, change);
       if (refusal !== undefined) return running.wait(refusal);

@@ -286,7 +286,6 @@ export class WorldModel {
       fail("during a joint configuration");
     }
     if (kind === "remove" || action.replaces === undefined) return m.joint;
-    if (this.state.featureLevel < 10) fail("uses joint consensus too early");
     if (!(kind === "promote" ? m.voters : m.witnesses).has(action.replaces)) fail("replaces another role");
     if (this.hosts.get(action.target)?.replica(shardId, replicaId) === undefined)
       fail("shares a vote before its start");
