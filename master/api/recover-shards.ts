@@ -238,7 +238,7 @@ function recoveryText(recoveries: readonly Recovery[], hosts: readonly HostId[])
   const lines = recoveries.flatMap(shardLines);
   const shown = lines.length <= LINES_MAX ? lines : [...lines.slice(0, LINES_MAX), "…"];
   const losing = recoveries.filter(({ loss }) => loss.mayLose).length;
-  const known = recoveries.filter(({ loss }) => loss.knownLost > 0).length;
+  const known = recoveries.filter(({ loss, survivor }) => loss.knownLost > 0 || survivor.isSuperseded).length;
   const sum = `${pluralize(recoveries.length, "shard continues", "shards continue")} from one survivor each`;
   shown.push(`${sum}; acknowledged writes may be lost in ${losing}, and certainly are in ${known}`);
   if (hosts.length > 0) {
@@ -266,7 +266,9 @@ function shardLines({ loss, survivor }: Recovery): string[] {
       (m) => `  ${m.runs ? "GIVEN UP, THOUGH IT RUNS" : "excluded"}: replica ${m.replicaId} on ${m.hostId}: ${m.why}`,
     ),
   ];
-  if (knownLost > 0)
+  if (survivor.isSuperseded)
+    lines.push("  LOST: all writes since the last recovery or restore; if a backup is newer, use drumline restore");
+  else if (knownLost > 0)
     lines.push(
       `  LOST: at least ${pluralize(knownLost, "entry that was", "entries that were")} committed after ${logEnd.index}`,
     );

@@ -16,6 +16,7 @@ import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
 import type { ShardLifecycleCommand, ShardToRecover } from "./shard-commands.js";
 import { pruneSplits } from "./state/split-outcome.js";
 import type { MasterState } from "./state/state.js";
+import { isFeatureEnabled } from "./state/supports.js";
 import { updateHostRecord } from "./update-hosts.js";
 import { moveOperationToHistory, newOperation } from "./update-operations.js";
 import { updateSpec } from "./update-shards.js";
@@ -95,7 +96,9 @@ function entryProblem(state: MasterState, entry: ShardToRecover): MasterCommandR
   }
   const { replicaId, hostId, dataSetId } = survivor;
   const role = roleOf(m, replicaId);
-  if (role === undefined || role === "witness" || memberAddressOf(m, replicaId) !== hostId) {
+  // From level 11 on, the survivor may be a replica of an old lineage, of which shard 0 has no record.
+  const mayBeSuperseded = role === undefined && m.lineage > 0 && isFeatureEnabled(state, "commandsOf11");
+  if (!mayBeSuperseded && (role === undefined || role === "witness" || memberAddressOf(m, replicaId) !== hostId)) {
     return refusedResult(
       "DL_ERR_REJECTED",
       `replica ${replicaId} on ${hostId} is no member with data of shard ${shardId}`,

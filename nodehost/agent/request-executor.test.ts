@@ -5,6 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { HostAction, HostRequest, HostResult, RequestFence } from "../../shared/types/control.js";
+import { OLD_LINEAGE_FAULT } from "../../shared/types/report-rows.js";
 import { APPS, KV, SHARD, SimCluster } from "../../test/sim/hosts/sim-cluster.js";
 import { KvMachine } from "../apps/kv/kv-machine.js";
 import { RequestExecutor } from "./request-executor.js";
@@ -266,7 +267,6 @@ test("a survivor continues alone after a loss of quorum, if its log ends where t
   const moved = [
     { ...alone, logEnd: { ...logEnd, index: logEnd.index + 1 } },
     { ...alone, logEnd: { ...logEnd, term: logEnd.term + 1 } },
-    { ...alone, lineage: 1 },
   ];
   for (const action of moved) {
     assert.equal((await run(action)).code, "DL_ERR_FENCED");
@@ -278,5 +278,25 @@ test("a survivor continues alone after a loss of quorum, if its log ends where t
   const { lineage, membership } = cluster.host(0).getShardInfo(SHARD);
   assert.deepEqual([lineage, [...(membership?.voters.keys() ?? [])]], [1, [1]]);
   assert.equal((await run(alone)).code, "DL_ERR_FENCED", "a late one changes nothing");
+  await cluster.close();
+});
+
+test("a superseded replica is stopped and reports its log; it can continue alone, above the lineage of its shard", async () => {
+  const { cluster, run } = await rig();
+  await run(create(cluster));
+  await cluster.put(0, "a", "1");
+  const { logEnd } = cluster.host(0).getShardInfo(SHARD);
+  assert.ok(logEnd !== undefined);
+  const stop = { kind: "stop", replicaId: 1, supersededBy: 1 } as const;
+  for (let i = 0; i < 2; i++) assert.equal((await run(stop)).code, "");
+  const [row] = cluster.host(0).getNodeHostInfo().clusterInfo;
+  assert.deepEqual([row?.fault, row?.lineage, row?.role, row?.logEnd], [OLD_LINEAGE_FAULT, 0, "voter", logEnd]);
+  assert.throws(() => cluster.host(0).getLeaderId(SHARD), { code: "DL_ERR_SHARD_NOT_FOUND" });
+
+  assert.equal((await run({ kind: "goOnAlone", replicaId: 1, lineage: 1, logEnd })).code, "");
+  assert.equal(await cluster.get(0, "a"), "1");
+  assert.equal((await run(stop)).code, "");
+  const { fault, lineage } = cluster.host(0).getShardInfo(SHARD);
+  assert.deepEqual([fault, lineage], ["", 2], "a late request does not stop it");
   await cluster.close();
 });

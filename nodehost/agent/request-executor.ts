@@ -195,6 +195,7 @@ export class RequestExecutor {
       case "createChildren":
         return createSplitChildReplicas(this.#options, action);
       case "stop":
+        if (action.supersededBy !== undefined) return host.stopSuperseded(shardId, replicaId, action.supersededBy);
         if (this.#holds(shardId, replicaId)) await host.stopReplica(shardId, replicaId);
         return;
       case "removeData":
@@ -243,11 +244,11 @@ export class RequestExecutor {
    * the change fails, because a stopped replica does not help the shard.
    */
   async #goOnAlone(shardId: ShardId, action: Extract<HostAction, { readonly kind: "goOnAlone" }>): Promise<void> {
-    const { host, apps } = this.#options;
-    const { replicaId } = action;
+    const { host, apps, identity } = this.#options;
+    const { replicaId, lineage, logEnd } = action;
     if (this.#holds(shardId, replicaId)) await host.stopReplica(shardId, replicaId);
     try {
-      await host.makeSoleMember(shardId, replicaId, action);
+      await host.makeSoleMember(shardId, replicaId, { lineage, logEnd, target: identity.hostId });
     } finally {
       if (host.hasNodeInfo(shardId, replicaId)) await host.restartReplica(shardId, replicaId, apps);
     }

@@ -115,7 +115,7 @@ function clusterInfoList(engine: Engine, nowMs: TimeMs, options: ShardInfoOption
   return list.sort((a, b) => a.shardId - b.shardId);
 }
 
-function brokenInfo(broken: UnstartableReplica): ClusterInfo {
+function brokenInfo({ superseded, ...broken }: UnstartableReplica): ClusterInfo {
   return {
     ...broken,
     isLeader: false,
@@ -132,6 +132,7 @@ function brokenInfo(broken: UnstartableReplica): ClusterInfo {
     progress: [],
     stateHash: "",
     waiting: "",
+    ...superseded,
   };
 }
 

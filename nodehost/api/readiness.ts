@@ -41,7 +41,7 @@ const NAMED_MAX = 20;
 const LEFT = ["removed", "superseded"];
 
 export interface HostReadinessOptions {
-  readonly engine: Pick<Engine, "replica" | "restarts" | "closed" | "isBusy" | "reachability">;
+  readonly engine: Pick<Engine, "replica" | "restarts" | "closed" | "isBusy" | "isSuperseded" | "reachability">;
   readonly logDb: Pick<LogDb, "list" | "state">;
   readonly env: Pick<Env, "now" | "timers" | "logger">;
   readonly calls: Pick<Calls, "read">;
@@ -161,7 +161,7 @@ export class Readiness {
   #shouldRun(pending: Pending, replica: Replica | undefined): boolean {
     const { logDb, engine } = this.#options;
     const stored = logDb.state(pending);
-    if (stored === undefined || stored.fence !== undefined) return false;
+    if (stored === undefined || stored.fence !== undefined || engine.isSuperseded(pending.shardId)) return false;
     if (replica !== undefined) return replica.replicaId === pending.replicaId && !LEFT.includes(replica.fault);
     return pending.contactMs === undefined || engine.restarts.has(pending.shardId);
   }

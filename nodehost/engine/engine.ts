@@ -14,7 +14,8 @@ import { SlowCallLogger } from "../../shared/scheduling/slow-calls.js";
 import { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
 import { UncommittedChangeBudget } from "../../shared/types/change-budget.js";
 import type { ReplicaId, ShardId, Target } from "../../shared/types/ids.js";
-import { membersOf } from "../../shared/types/membership.js";
+import { membersOf, roleOf } from "../../shared/types/membership.js";
+import { OLD_LINEAGE_FAULT } from "../../shared/types/report-rows.js";
 import type { LogUpdate, ReplicaKey } from "../logdb/port.js";
 import type { Hello, SnapshotChunks, SnapshotHeader } from "../transport/port.js";
 import { CapacityGuard } from "./capacity/capacity-guard.js";
@@ -322,6 +323,36 @@ export class Engine {
       this.#wal.discard(replica);
       this.#deps.events({ type: "replicaUnloaded", shardId, replicaId: replica.replicaId });
     });
+  }
+
+  /**
+   * Stops a running replica if its lineage is below `lineage`, and resolves to true if it did. The replica is not
+   * fenced, because it may become the shard's last copy. It stays in the reports, with the end of its log.
+   */
+  async stopSuperseded({ shardId, replicaId }: ReplicaKey, lineage: number): Promise<boolean> {
+    const replica = this.#replicas.get(shardId);
+    if (replica?.replicaId !== replicaId || replica.fault !== "") return false;
+    const { membership } = replica.raft;
+    if (membership.lineage >= lineage) return false;
+    try {
+      await this.stopReplica(shardId, replicaId);
+    } finally {
+      const { logDb } = this.#options;
+      const stored = logDb.state({ shardId, replicaId });
+      if (stored !== undefined && stored.fence === undefined) {
+        const { last, hardState, bootstrap } = stored;
+        const role = bootstrap.kind === "witness" ? "witness" : (roleOf(membership, replicaId) ?? "nonVoting");
+        const logEnd = last === 0 ? undefined : { index: last, term: logDb.term(stored, last) ?? 0 };
+        const superseded = { lineage: membership.lineage, role, commit: hardState.commit, logEnd };
+        this.#broken.set(shardId, { shardId, replicaId, app: replica.app, fault: OLD_LINEAGE_FAULT, superseded });
+      }
+    }
+    return true;
+  }
+
+  /** True if `stopSuperseded` has stopped the shard's replica. */
+  isSuperseded(shardId: ShardId): boolean {
+    return this.#broken.get(shardId)?.superseded !== undefined;
   }
 
   /**

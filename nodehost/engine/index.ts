@@ -7,7 +7,7 @@ export { compactStoppedReplica } from "./lifecycle/compaction.js";
 export type { ReloadableConfig } from "./lifecycle/reload.js";
 export { buildSoleMemberUpdate, type ExpectedLog, forceSoleMember } from "./lifecycle/sole-member.js";
 export type { ReplicaStartSpec } from "./lifecycle/start.js";
-export { readMembershipAtLogEnd } from "./lifecycle/stopped-membership.js";
+export { buildLogWithoutOwnRemoval, readStoppedMembership } from "./lifecycle/stopped-membership.js";
 export type { PeerConnectionState } from "./peer-reachability.js";
 export {
   checkAutoPromoteMaxLag,

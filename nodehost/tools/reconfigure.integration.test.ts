@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { LIMITS } from "../../shared/limits.js";
+import { longTest } from "../../test/kit/volume.js";
 import { diskKvApp } from "../../test/sim/hosts/disk-kv.js";
 import { KV, kvPut, SHARD, SimCluster } from "../../test/sim/hosts/sim-cluster.js";
 import { noOpSession, type ReplicaConfig } from "../index.js";
@@ -11,6 +12,7 @@ import {
   type ReconfigureOptions,
   reconfigureShard,
   type SurvivorOptions,
+  shrinkToSurvivors,
 } from "./index.js";
 import { encodeSurvivorToken, parseSurvivorToken } from "./survivors.js";
 
@@ -209,4 +211,82 @@ test("a token is refused after any typing error, and for another shard or deploy
     if (typed !== token) assert.throws(() => parseSurvivorToken(typed, scope), refusal);
     assert.throws(() => parseSurvivorToken(token, { ...scope, [i % 2 ? "shardId" : "deploymentId"]: 3 }), refusal);
   }
+});
+
+async function makeLeader(cluster: SimCluster, i: number): Promise<void> {
+  const leader = await cluster.leader();
+  if (leader !== i) await cluster.world.until(cluster.host(leader).syncRequestLeaderTransfer(SHARD, i + 1));
+}
+
+/**
+ * Cuts the power while the first replica's log ends with an uncommitted removal of itself, and then a write. Host 1 leads, and
+ * hears no acknowledgement.
+ */
+async function crashDuringRemoval(cluster: SimCluster): Promise<void> {
+  const { world, network } = cluster;
+  await makeLeader(cluster, 1);
+  await cluster.put(1, "second", "2");
+  await cluster.get(0, "second");
+  const { lastIndex } = cluster.host(1).stats(SHARD);
+  for (const i of [0, 2]) network.block(cluster.machine(i).address, cluster.machine(1).address);
+  cluster.host(1).requestDeleteReplica(SHARD, 1, 0);
+  await world.when("the removal is stored", () => cluster.host(0).stats(SHARD).durableIndex === lastIndex + 1);
+  cluster.host(1).propose(noOpSession(SHARD), kvPut("third", "3"));
+  await world.when("the write is stored", () => cluster.host(0).stats(SHARD).durableIndex === lastIndex + 2);
+  for (const { number } of cluster.machines) cluster.crash(number);
+  network.heal();
+}
+
+async function shrinkAndStart(cluster: SimCluster): Promise<void> {
+  await cluster.world.until(shrinkToSurvivors(placeOf(cluster, 0)));
+  await cluster.world.until(cluster.openHost(0, { apps: [cluster.appOf(0)] }));
+}
+
+for (const tool of ["reconfigure", "shrink"]) {
+  test(`${tool} continues from a replica with an uncommitted removal of itself, and keeps the later entries`, async (t) => {
+    const cluster = await opened(t);
+    await crashDuringRemoval(cluster);
+    if (tool === "shrink") await shrinkAndStart(cluster);
+    else {
+      await install(cluster, 0, { ...(await disaster(cluster, [0])), force: true });
+      await start(cluster, 0);
+    }
+    assert.deepEqual([await cluster.get(0, "second"), await cluster.get(0, "third")], ["2", "3"]);
+  });
+}
+
+test("shrink continues from a replica whose log has an uncommitted removal of the only other member", async (t) => {
+  const cluster = await opened(t);
+  await makeLeader(cluster, 0);
+  await cluster.put(0, "second", "2");
+  await cluster.world.until(cluster.host(0).syncRequestDeleteReplica(SHARD, 3, 0));
+  cluster.crash(1);
+  const { lastIndex } = cluster.host(0).stats(SHARD);
+  cluster.host(0).requestDeleteReplica(SHARD, 2, 0);
+  await cluster.world.when("the removal is stored", () => cluster.host(0).stats(SHARD).durableIndex > lastIndex);
+  cluster.crash(0);
+  await shrinkAndStart(cluster);
+  assert.equal(await cluster.get(0, "second"), "2");
+});
+
+longTest("a new member whose log ends before the entry that adds it continues alone, given its address", async (t) => {
+  const cluster = await opened(t, { snapshotEntries: 0 });
+  const { world } = cluster;
+  const leader = await cluster.leader();
+  // The log is longer than one message, so the new member gets it in parts.
+  for (let i = 0; i < 96; i++) await cluster.put(leader, "large", "x".repeat(LIMITS.inflightBytesMax / 64));
+  const target = cluster.machine(3).address;
+  await world.until(cluster.host(leader).syncRequestAddNonVoting(SHARD, 4, target, 0));
+  const { lastIndex } = cluster.host(leader).stats(SHARD);
+  const joiner = cluster.host(3);
+  await world.until(joiner.startApp(new Map(), true, KV, { shardId: SHARD, replicaId: 4 }));
+  await world.when("it has the first write", () => joiner.stats(SHARD).durableIndex > 10);
+  for (const i of ALL) cluster.crash(i);
+  await world.run(1_000);
+  const { logEnd = assert.fail() } = joiner.getShardInfo(SHARD);
+  assert.ok(logEnd.index < lastIndex);
+  await world.until(joiner.stopReplica(SHARD, 4));
+  await world.until(joiner.makeSoleMember(SHARD, 4, { lineage: 0, logEnd, target }));
+  await world.until(joiner.restartReplica(SHARD, 4, new Map([[KV.name, KV]])));
+  assert.equal(await cluster.get(3, "first"), "1");
 });

@@ -14,7 +14,6 @@
  *   the source's token, so the source's data must be usable.
  */
 import { defined } from "../../shared/assert.js";
-import type { Crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
 import { BOOLEAN, NUMBER, OptionTable, STRINGS } from "../../shared/input/option-table.js";
 import { BlockBuilder, EntryType, sealBlock } from "../../shared/raft/block.js";
@@ -29,7 +28,7 @@ import {
 } from "../../shared/types/membership.js";
 import { MEMBERS } from "../api/import-replica.js";
 import { throwIfDirectoryRefused, usedReplicaIds } from "../api/index.js";
-import { readMembershipAtLogEnd } from "../engine/index.js";
+import { buildLogWithoutOwnRemoval, readStoppedMembership } from "../engine/index.js";
 import type { LogUpdate, RecoveredReplica } from "../logdb/port.js";
 import { describeSnapshotIntegrity } from "./inspect.js";
 import {
@@ -137,7 +136,7 @@ export async function reconfigureShard(options: ReconfigureOptions): Promise<Rec
       throw rejected(replica, "has changed since its token was made: stop all hosts, and use new tokens on each");
     }
     if (options.dryRun === true) return { ...report, done: false };
-    await data.logDb.append(isSource ? [sourceUpdate(replica, plan, scope.crc32)] : replacement(replica, replicaId));
+    await data.logDb.append(isSource ? [await sourceUpdate(data, replica, plan)] : replacement(replica, replicaId));
     return { ...report, done: true };
   });
 }
@@ -181,7 +180,7 @@ async function survivorOf(
     );
   }
   if (bootstrap.kind === "witness") throw rejected(replica, "is a witness, which has no data: leave it out");
-  const membership = await readMembershipAtLogEnd(logDb, replica);
+  const { membership } = await readStoppedMembership(logDb, replica);
   if (replica.fence !== undefined || roleOf(membership, replicaId) === undefined) {
     throw rejected(replica, "was removed, or has not finished joining: leave it out");
   }
@@ -202,7 +201,7 @@ async function isInstalled(
   replica: RecoveredReplica,
   plan: RecoveryMembershipPlan,
 ): Promise<boolean> {
-  const membership = await readMembershipAtLogEnd(logDb, replica);
+  const { membership } = await readStoppedMembership(logDb, replica);
   const found = [...membersOf(membership)];
   const isSame = found.length === plan.members.size && found.every(([id, target]) => plan.members.get(id) === target);
   return isSame && membership.lineage === plan.source.lineage + 1;
@@ -215,7 +214,11 @@ async function isInstalled(
  * The entries are marked as committed from the start. This is safe because the first entry makes the source the only
  * voter, so no other member has to acknowledge them.
  */
-function sourceUpdate(replica: RecoveredReplica, { members, source }: RecoveryMembershipPlan, crc32: Crc32): LogUpdate {
+async function sourceUpdate(
+  { logDb, env: { crc32 } }: OpenDataDirectory,
+  replica: RecoveredReplica,
+  { members, source }: RecoveryMembershipPlan,
+): Promise<LogUpdate> {
   const { shardId, replicaId, hardState, last } = replica;
   const changes: ConfigChange[] = [];
   for (const [id, target] of members) {
@@ -230,7 +233,9 @@ function sourceUpdate(replica: RecoveredReplica, { members, source }: RecoveryMe
     builder.add(EntryType.ConfigChange, { replicaId: 0, incarnation: 0, sequence: i }, encodeConfigChange(change));
     return sealBlock(builder.finish(), { shardId, firstIndex: last + 1 + i, term }, crc32);
   });
-  return { shardId, replicaId, blocks, hardState: { term, vote: 0, commit: last + blocks.length } };
+  const kept = await buildLogWithoutOwnRemoval(logDb, replica, await readStoppedMembership(logDb, replica), crc32);
+  const commit = last + blocks.length;
+  return { shardId, replicaId, blocks: [...kept, ...blocks], hardState: { term, vote: 0, commit } };
 }
 
 /**

@@ -2,9 +2,9 @@
  * Recovery after a loss of quorum: makes one surviving replica the only voter of its shard, so that it can lead and get
  * new members. Operators run this tool on the data directory of a stopped host. The masters never run it.
  *
- * The tool treats all entries in the survivor's log as committed, and appends a config change that removes all other
- * members. Unlike an ordinary config change, this one raises the lineage by one, and leaves the config change index
- * (CCI) as it is.
+ * The tool treats all entries in the survivor's log as committed, except for an uncommitted removal of the survivor
+ * itself. It appends a config change that removes all other members. Unlike an ordinary config change, this one raises
+ * the lineage by one, and leaves the config change index (CCI) as it is.
  *
  * Removed members that come back later learn from the survivor that they are superseded, and fence themselves. Removed
  * members that never reach the survivor may keep running the shard among themselves, so the operator must keep them
@@ -82,7 +82,8 @@ function shrink(options: ShrinkOptions): Promise<ShrinkReport> {
     const { shardId, replicaId, hardState, last } = findStoredReplica(data, options.shardId, options.replicaId);
     const key = { shardId, replicaId };
     const replica = findStoredReplica(data, shardId, replicaId);
-    const { before, after, update } = await buildSoleMemberUpdate(logDb, env.crc32, replica, options.target ?? "");
+    const { target = "" } = options;
+    const { before, after, update } = await buildSoleMemberUpdate(logDb, env.crc32, replica, { target });
     const report = {
       ...key,
       hostId,

@@ -5,6 +5,12 @@
 import type { ClusterInfo, MemberProgress, PeerContact } from "./control.js";
 
 /**
+ * The `fault` of a replica that the masters have stopped because a recovery or restore left it behind. Unlike a replica
+ * with the fault "superseded", it is not fenced, and another recovery can continue from it.
+ */
+export const OLD_LINEAGE_FAULT = "old lineage";
+
+/**
  * A member that lags by at most this many entries counts as nearly caught up (`isMemberNearlyCaughtUp`). The masters
  * have a separate, larger limit for counting a member as caught up.
  */

@@ -10,6 +10,7 @@ import { MASTERS } from "./bank-masters.js";
 import { MOVES } from "./bank-moves.js";
 import { EXACTLY_ONCE } from "./bank-once.js";
 import { RAFT } from "./bank-raft.js";
+import { RECOVERY } from "./bank-recovery.js";
 import { RELEASES } from "./bank-releases.js";
 import { RIGHTS } from "./bank-rights.js";
 import { SPLITS } from "./bank-splits.js";
@@ -20,6 +21,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...LOG,
   ...MASTERS,
   ...MOVES,
+  ...RECOVERY,
   ...BALANCE,
   ...EXACTLY_ONCE,
   ...LEADER_WORK,

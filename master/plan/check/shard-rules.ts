@@ -29,6 +29,7 @@ import {
   NO_HOUSEKEEPING,
   planNonMemberReplicaRemovals,
   planReplicaRestarts,
+  planSupersededReplicaStops,
 } from "../repair/housekeeping.js";
 import { describeJointPair } from "../repair/joint.js";
 import { describeNewMemberLag, recordBrokenLinks } from "../repair/lagging.js";
@@ -88,12 +89,19 @@ const NOTHING: Omit<ShardCheckResult, "shard" | "status"> = {
 };
 
 export function checkShardAndPlanActions(ctx: PlanContext, shard: ShardRecord): ShardCheckResult {
-  const pass = passMembers(ctx, shard);
+  const pass = withSupersededStops(planSupersededReplicaStops(ctx, shard), passMembers(ctx, shard));
   const split = shard.tombstone ? undefined : continueSplit(ctx, shard, pass.facts);
   if (split === undefined) return pass;
   const doing = [split.doing, pass.status.doing].filter((t) => t !== "").join("; ");
   const status = { ...pass.status, doing, waits: [...split.waiting, ...pass.status.waits] };
   return { ...pass, status, continues: [...split.actions, ...pass.continues] };
+}
+
+/** The stops are as urgent as restarts, and are also planned while the other rules wait for reports. */
+function withSupersededStops({ actions, doing }: HousekeepingResult, pass: ShardCheckResult): ShardCheckResult {
+  if (doing.length === 0) return pass;
+  const status = { ...pass.status, doing: [...doing, pass.status.doing].filter((t) => t !== "").join("; ") };
+  return { ...pass, status, restarts: [...actions, ...pass.restarts] };
 }
 
 function passMembers(ctx: PlanContext, shard: ShardRecord): ShardCheckResult {

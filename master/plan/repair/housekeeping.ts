@@ -6,11 +6,16 @@
  * masters' own record of the members may be outdated. So a replica is treated as a zombie only if the shard's leader
  * confirms that the replica is not a member. The leader's membership must also be at least as new as the replica's own.
  * A zombie is stopped immediately, and its data is removed after `zombieHoldMs`.
+ *
+ * A replica of an old lineage is stopped without a leader, and whatever else holds the planner back, because such
+ * replicas can form a quorum and acknowledge writes that the shard never gets (simulator invariant M23). Its data may be
+ * the last copy, so it is removed only like that of any other zombie.
  */
 import type { HostAction } from "../../../shared/types/control.js";
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import { roleOf } from "../../../shared/types/membership.js";
-import { compareMembershipVersions, membersOfShard, type ShardRecord } from "../../db/index.js";
+import { OLD_LINEAGE_FAULT } from "../../../shared/types/report-rows.js";
+import { compareMembershipVersions, membersOfShard, type ShardRecord, stepTargetOf } from "../../db/index.js";
 import type { LeaderClaim, ReplicaObservation } from "../../detect/index.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import type { PlannedAction } from "../pass/types.js";
@@ -103,12 +108,55 @@ export function buildHousekeepingRequestAction(
   });
 }
 
+/**
+ * Returns the replicas that a recovery or restore has left behind in an old lineage, and that run or were stopped for
+ * that reason. A replica that has met the new lineage is fenced, and is not among them.
+ */
+export function findSupersededReplicas(ctx: PlanContext, shard: ShardRecord): ReplicaObservation[] {
+  const { shardId, confirmed, tombstone } = shard;
+  if (tombstone || confirmed === undefined || confirmed.lineage === 0) return [];
+  return ctx.current.replicasOf(shardId).filter(({ replicaId, info }) => {
+    if (info === undefined || info.lineage >= confirmed.lineage) return false;
+    if (roleOf(confirmed, replicaId) !== undefined) return false;
+    if (info.fault !== "") return info.fault === OLD_LINEAGE_FAULT;
+    // A new member that shard 0 has not recorded yet also reports an old lineage while it replays the log, but not as
+    // a voter.
+    return info.role === "voter" || confirmed.removed.has(replicaId);
+  });
+}
+
+/** Stops the replicas of an old lineage, and keeps their data. */
+export function planSupersededReplicaStops(ctx: PlanContext, shard: ShardRecord): HousekeepingResult {
+  const superseded = findSupersededReplicas(ctx, shard);
+  if (superseded.length === 0 || shard.confirmed === undefined) return NO_HOUSEKEEPING;
+  const actions: PlannedAction[] = [];
+  const doing: string[] = [];
+  for (const { hostId, replicaId, info } of superseded) {
+    if (info?.fault !== "" || isRecoveringFrom(ctx, shard, replicaId)) continue;
+    const text = `stopping replica ${replicaId} on ${hostId}, of an old lineage`;
+    const action = buildHousekeepingRequestAction(
+      { ctx, shard, hostId, replicaId, text, key: "superseded-stop" },
+      { kind: "stop", replicaId, supersededBy: shard.confirmed.lineage },
+    );
+    if (action !== undefined) actions.push(action);
+    doing.push(text);
+  }
+  return { actions, doing, waiting: [] };
+}
+
+/** The survivor of a recovery reports its old lineage until it has replayed its log. */
+function isRecoveringFrom(ctx: PlanContext, shard: ShardRecord, replicaId: ReplicaId): boolean {
+  const operation = ctx.view.db.operations.get(shard.operationId);
+  return operation !== undefined && stepTargetOf(operation, "goOnAlone")?.replicaId === replicaId;
+}
+
 /** Stops and removes replicas that a host runs or stores, but that are not members. */
 export function planNonMemberReplicaRemovals(ctx: PlanContext, shard: ShardRecord): HousekeepingResult {
   const actions: PlannedAction[] = [];
   const doing: string[] = [];
   const waiting: WaitReason[] = [];
   const leader = ctx.current.leaderOf(shard.shardId);
+  const superseded = findSupersededReplicas(ctx, shard);
   for (const seen of ctx.current.replicasOf(shard.shardId)) {
     if (isWanted(ctx, shard, seen)) continue;
     const name = `replica ${seen.replicaId} on ${seen.hostId}`;
@@ -120,6 +168,8 @@ export function planNonMemberReplicaRemovals(ctx: PlanContext, shard: ShardRecor
     const { hostId, replicaId } = seen;
     const over = isHoldOver(ctx, shard, seen);
     const runs = seen.info !== undefined && seen.info.fault === "";
+    // `planSupersededReplicaStops` stops it.
+    if (!over && runs && superseded.some(({ info }) => info === seen.info)) continue;
     if (!over && !runs) {
       doing.push(`data of ${name} is kept for a while, and then removed`);
       continue;

@@ -8,13 +8,13 @@
  * meant for those situations. The recovery is completed only by reports from hosts, so a new leading master can
  * continue the recovery.
  */
-import type { Operation, ReplicaLocation } from "../../db/index.js";
+import { isFeatureEnabled, type Operation, type ReplicaLocation } from "../../db/index.js";
 import type { ShardFacts } from "../facts/shard-facts.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import type { OperationPassResult } from "./operation-outcome.js";
 import { planCurrentStepRequest } from "./operation-steps.js";
 import { RunningOperation } from "./running-operation.js";
-import { assessQuorumLoss, hasMoreCompleteLog, type QuorumLossAssessment } from "./survivors.js";
+import { assessRecovery, hasMoreCompleteLog, type QuorumLossAssessment } from "./survivors.js";
 
 /**
  * Plans the next step of an open recovery, in which one survivor becomes the only member of a shard without a quorum.
@@ -36,7 +36,7 @@ export function continueShardRecovery(ctx: PlanContext, facts: ShardFacts, opera
   if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "") return running.wait(...ctx.restraints);
   const info = ctx.current.has(hostId) ? ctx.view.reports.replicaOn(hostId, facts.shard.shardId, replicaId) : undefined;
   if (info?.fault === "" && info.lineage > step.expectedLineage) return running.wait({ kind: "firstElection" });
-  const loss = assessQuorumLoss(ctx, facts.shard, ctx.view.givenUp?.get(facts.shard.shardId));
+  const loss = assessRecovery(ctx, facts.shard, ctx.view.givenUp?.get(facts.shard.shardId));
   if ("code" in loss) {
     return loss.over
       ? running.finish("canceled", loss.text)
@@ -60,11 +60,25 @@ function requestRecovery(
     const note = `replica ${best.replicaId} on ${best.hostId} holds more now: choose again`;
     return running.finish("failed", note);
   }
-  const { lineage } = loss.membership;
   return planCurrentStepRequest(running, hostId, replicaId, {
     kind: "goOnAlone",
     replicaId,
-    lineage,
+    lineage: highestPossibleLineage(running, loss.membership.lineage),
     logEnd: chosen.logEnd,
   });
+}
+
+/**
+ * An earlier recovery or restore that has failed may have begun a lineage after all, on a host that may return. Two
+ * histories must never share a lineage, or neither would supersede the other. So each such attempt uses up a number.
+ */
+function highestPossibleLineage({ ctx, operation }: RunningOperation, confirmed: number): number {
+  const { db } = ctx.view;
+  // Hosts before 0.11 accept only the survivor's own lineage.
+  if (!isFeatureEnabled(db, "commandsOf11")) return confirmed;
+  const attempts = db.history.filter(
+    ({ shardId, steps: [step] }) =>
+      shardId === operation.shardId && step?.kind === "goOnAlone" && step.expectedLineage === confirmed,
+  );
+  return confirmed + attempts.length;
 }

@@ -7,6 +7,9 @@
  * in a Raft election. The applied index is not a criterion: a follower may have acknowledged a write without knowing
  * that it was committed.
  *
+ * The replicas that an earlier recovery has left behind count as survivors too, because the survivor of that recovery
+ * may be lost before it has a second copy. Their terms are below those of every later lineage, so they come last.
+ *
  * Invariant: a member does not count as lost before its silent host has been probed, or while the member is known to
  * run, unless the operator explicitly abandons the member's host. Such a member may have writes that no survivor has,
  * and may acknowledge further writes.
@@ -16,13 +19,14 @@ import type { LogEnd } from "../../../shared/types/control.js";
 import type { DataSetId, HostId, Index, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { type Membership, membersOf, type Role } from "../../../shared/types/membership.js";
 import { isAmong, isQuorum } from "../../../shared/types/quorum.js";
-import { compareMembershipVersions, type ShardRecord, stepTargetOf } from "../../db/index.js";
+import { compareMembershipVersions, isFeatureEnabled, type ShardRecord, stepTargetOf } from "../../db/index.js";
 import { CurrentReports } from "../../detect/index.js";
 import type { MemberFacts } from "../facts/member-facts.js";
 import { deriveShardFacts, type ShardFacts } from "../facts/shard-facts.js";
 import { isSilentLeaderStillFollowed, replicaFromApiProbe } from "../facts/verdict.js";
 import { PlanContext } from "../pass/plan-context.js";
 import type { PlanView } from "../pass/types.js";
+import { findSupersededReplicas } from "./housekeeping.js";
 
 /** A member whose data is available. */
 export interface SurvivingMember {
@@ -33,6 +37,8 @@ export interface SurvivingMember {
   readonly logEnd: LogEnd;
   readonly applied: Index;
   readonly commit: Index;
+  /** True for a replica of an old lineage, which lacks all writes since the recovery or restore that left it behind. */
+  readonly isSuperseded: boolean;
 }
 
 /** A member that a recovery counts as lost, with the reason in `why`. */
@@ -102,13 +108,33 @@ export function assessQuorumLossById(
   if (shard === undefined || shard.tombstone) {
     return { code: "DL_ERR_SHARD_NOT_FOUND", text: `shard ${shardId} is not known, or deleted`, over: true };
   }
-  return assessQuorumLoss(new PlanContext(view, view.detector.effectiveMs, 0), shard, givenUp);
+  return assessRecovery(new PlanContext(view, view.detector.effectiveMs, 0), shard, givenUp);
 }
 
+/** Like `assessQuorumLoss`, but also considers the replicas of old lineages. */
+export function assessRecovery(
+  ctx: PlanContext,
+  shard: ShardRecord,
+  givenUp = NOBODY,
+): QuorumLossAssessment | RecoveryRefusal {
+  const operation = ctx.view.db.operations.get(shard.operationId);
+  // An operator who restores the shard has preferred the backup to these replicas.
+  const isRestoring = operation?.kind === "makeUp" && stepTargetOf(operation, "goOnAlone") !== undefined;
+  const superseded =
+    isRestoring || !isFeatureEnabled(ctx.view.db, "commandsOf11") ? [] : findSupersededReplicas(ctx, shard);
+  const survivors = superseded.flatMap(({ hostId, replicaId, info }) => {
+    if (info === undefined || ctx.isQuarantined(shard.shardId, replicaId)) return [];
+    return survivorOf(ctx, shard, { hostId, replicaId, role: info.role }, true) ?? [];
+  });
+  return assessQuorumLoss(ctx, shard, givenUp, survivors);
+}
+
+/** Judges the members of the shard. `superseded` lists further survivors that are not members. */
 export function assessQuorumLoss(
   ctx: PlanContext,
   shard: ShardRecord,
   givenUp = NOBODY,
+  superseded: readonly SurvivingMember[] = [],
 ): QuorumLossAssessment | RecoveryRefusal {
   const { shardId, spec } = shard;
   const membership = newestMembership(ctx, shard);
@@ -132,7 +158,8 @@ export function assessQuorumLoss(
   }
   const unsure = statuses.filter((s) => s.state === "unsure").map((s) => s.why);
   if (unsure.length > 0) return no(unsure.join("; "));
-  const survivors = statuses.flatMap((s) => s.survivor ?? []).sort((a, b) => compareSurvivors(facts, a, b));
+  const survivors = [...statuses.flatMap((s) => s.survivor ?? []), ...superseded];
+  survivors.sort((a, b) => compareSurvivors(facts, a, b));
   const [best] = survivors;
   if (best === undefined) {
     return { ...no("no member with data is left: drumline restore brings it back from a backup", true), allLost: lost };
@@ -165,8 +192,8 @@ function compareSurvivors(facts: ShardFacts, a: SurvivingMember, b: SurvivingMem
 }
 
 /**
- * Rates how likely a survivor's log has an uncommitted entry that removes the survivor itself. Its host then refuses to
- * let it continue alone. Either member of a joint pair may be the one that leaves.
+ * Rates how likely a survivor was about to leave the shard, and would have to be moved again after the recovery. Either
+ * member of a joint pair may be the one that leaves.
  */
 function removalRiskOf({ operation, membership: { joint } }: ShardFacts, { replicaId }: SurvivingMember): number {
   if (operation !== undefined && stepTargetOf(operation, "remove")?.replicaId === replicaId) return 2;
@@ -203,7 +230,7 @@ interface MemberStatus {
   readonly member: MemberFacts;
   readonly state: "here" | "lost" | "unsure";
   readonly why: string;
-  readonly survivor?: SurvivingMember;
+  readonly survivor?: SurvivingMember | undefined;
   readonly lost?: LostMember;
 }
 
@@ -217,10 +244,7 @@ function statusOf(ctx: PlanContext, facts: ShardFacts, member: MemberFacts): Mem
   switch (condition) {
     case "running":
     case "unconfirmed":
-      return (
-        statusIfPresent(ctx, facts, member) ??
-        unsure("does not report its last log index: run drumline data shrink on its host")
-      );
+      return { member, state: "here", why: "", survivor: survivorOf(ctx, facts.shard, member, false) };
     case "stopped":
       return unsure("has its data and is about to be started");
     case "maintenance":
@@ -280,15 +304,18 @@ function contactText(ctx: PlanContext, { hostId }: MemberFacts): string {
   return "";
 }
 
-function statusIfPresent(ctx: PlanContext, { shard }: ShardFacts, member: MemberFacts): MemberStatus | undefined {
-  const { replicaId, hostId, role } = member;
-  if (role === "witness") return { member, state: "here", why: "" };
-  const info = ctx.view.reports.replicaOn(hostId, shard.shardId, replicaId);
+/** Returns undefined for a replica without data: a witness, or a new member that has not received anything yet. */
+function survivorOf(
+  ctx: PlanContext,
+  { shardId }: ShardRecord,
+  { replicaId, hostId, role }: Pick<MemberFacts, "replicaId" | "hostId" | "role">,
+  isSuperseded: boolean,
+): SurvivingMember | undefined {
+  const info = ctx.view.reports.replicaOn(hostId, shardId, replicaId);
   const dataSetId = ctx.view.reports.of(hostId)?.dataSetId;
-  if (info?.logEnd === undefined || dataSetId === undefined) return undefined;
+  if (role === "witness" || info?.logEnd === undefined || dataSetId === undefined) return undefined;
   const { logEnd, applied, commit } = info;
-  const survivor = { replicaId, hostId, dataSetId, role, logEnd, applied, commit };
-  return { member, state: "here", why: "", survivor };
+  return { replicaId, hostId, dataSetId, role, logEnd, applied, commit, isSuperseded };
 }
 
 /**

@@ -6,24 +6,32 @@
 
 import type { Env } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
-import { BlockBuilder, EntryType, sealBlock } from "../../../shared/raft/block.js";
+import { buildSingleEntryBlockBody, EntryType, sealBlock } from "../../../shared/raft/block.js";
 import { encodeConfigChange } from "../../../shared/raft/membership-codec.js";
 import type { LogEnd } from "../../../shared/types/control.js";
-import type { Target } from "../../../shared/types/ids.js";
-import { firstTermOfLineage, type Membership, roleOf } from "../../../shared/types/membership.js";
+import type { ReplicaId, Target } from "../../../shared/types/ids.js";
+import {
+  type ConfigChangeKind,
+  firstTermOfLineage,
+  type Membership,
+  roleOf,
+} from "../../../shared/types/membership.js";
 import type { LogDb, LogUpdate, RecoveredReplica, ReplicaKey } from "../../logdb/port.js";
 import { applyConfigChange } from "../../rsm/index.js";
 import type { ReplicaDeps } from "../ports/ports.js";
 import { appendDurably } from "./start.js";
-import { readMembershipAtLogEnd } from "./stopped-membership.js";
+import { buildLogWithoutOwnRemoval, readStoppedMembership, type StoppedMembership } from "./stopped-membership.js";
 
 /**
  * The state in which a master saw the replica's log when it requested the recovery. The request is valid only if the
  * log is still in this state.
  */
 export interface ExpectedLog {
+  /** The highest lineage that the shard may have had. The replica continues in the next one. */
   readonly lineage: number;
   readonly logEnd: LogEnd;
+  /** The address under which the shard has added the replica. It is needed if the log ends before that change. */
+  readonly target?: Target;
 }
 
 /** The log update that makes a replica the only member of its shard, with the membership before and after it. */
@@ -34,38 +42,59 @@ export interface SoleMemberUpdate {
   readonly update: LogUpdate;
 }
 
+/** How a replica continues alone. */
+export interface SoleMemberOptions {
+  /** The new address of the replica, or "" to keep its address. */
+  readonly target: Target;
+  /** The new lineage is above this one, and above the replica's own. */
+  readonly aboveLineage?: number;
+  /** The address of a new member whose log ends before the entry that adds it. Without it, such a member is refused. */
+  readonly targetIfJoining?: Target | undefined;
+}
+
 /**
- * Creates the log entry that makes a stopped replica the only voter of its shard. Everything in its log counts as
- * committed. The entry is a membership change that removes all other members permanently and raises the lineage by one.
- * `target` is the new address of the replica, or "" to keep its address. Rejects with DL_ERR_REJECTED if the replica
- * cannot continue alone.
+ * Creates the log entries that make a stopped replica the only voter of its shard. Everything in its log counts as
+ * committed, except for its own removal (stopped-membership.ts). The last entry is a membership change that removes all
+ * other members permanently and raises the lineage. Rejects with DL_ERR_REJECTED if the replica cannot continue alone.
  */
 export async function buildSoleMemberUpdate(
   logDb: LogDb,
   crc32: Env["crc32"],
   replica: RecoveredReplica,
-  target: Target,
+  { target, aboveLineage = 0, targetIfJoining }: SoleMemberOptions,
 ): Promise<SoleMemberUpdate> {
   const { shardId, replicaId, hardState, last } = replica;
-  const before = await readMembershipAtLogEnd(logDb, replica);
-  checkSurvivor(before, replicaId, target);
-  const expectedConfigChangeIndex = before.configChangeIndex;
-  const change = { kind: "shrink", replicaId, target, expectedConfigChangeIndex, bootstrap: false } as const;
-  const index = last + 1;
-  const { membership: after, refusal } = applyConfigChange(before, change, index);
-  if (refusal !== undefined) throw new OpError("DL_ERR_REJECTED", refusal);
-  const term = firstTermOfLineage(after.lineage, hardState.term);
-  const builder = new BlockBuilder();
-  builder.add(EntryType.ConfigChange, { replicaId: 0, incarnation: 0, sequence: 1 }, encodeConfigChange(change));
-  const block = sealBlock(builder.finish(), { shardId, firstIndex: index, term }, crc32);
-  const update = { shardId, replicaId, blocks: [block], hardState: { term, vote: 0, commit: index } };
-  return { before, after, update };
-}
-
-function checkSurvivor(membership: Membership, replicaId: number, target: Target): void {
-  if (membership.removed.has(replicaId)) {
+  const stopped = await readStoppedMembership(logDb, replica);
+  const before = stopped.membership;
+  if (before.removed.has(replicaId)) {
     throw new OpError("DL_ERR_REJECTED", `replica ${replicaId} was removed from its shard: it must not come back`);
   }
+  if (before.lineage >= aboveLineage) checkNotAlone(stopped, replicaId, target);
+  const lineage = Math.max(before.lineage, aboveLineage) + 1;
+  const term = firstTermOfLineage(lineage, hardState.term);
+  const blocks = await buildLogWithoutOwnRemoval(logDb, replica, stopped, crc32);
+  let [after, index] = [before, last];
+  const append = (kind: ConfigChangeKind, at: Target, bootstrap: boolean): void => {
+    index += 1;
+    const change = { kind, replicaId, target: at, expectedConfigChangeIndex: after.configChangeIndex, bootstrap };
+    const { membership, refusal } = applyConfigChange(after, change, index);
+    if (refusal !== undefined) throw new OpError("DL_ERR_REJECTED", refusal);
+    after = membership;
+    const key = { replicaId: 0, incarnation: 0, sequence: index - last };
+    const body = buildSingleEntryBlockBody(EntryType.ConfigChange, key, encodeConfigChange(change));
+    blocks.push(sealBlock(body, { shardId, firstIndex: index, term }, crc32));
+  };
+  const isJoining = roleOf(before, replicaId) === undefined && replica.bootstrap.kind !== "witness";
+  // `bootstrap` skips the check of the address, which an earlier member in this outdated membership may have.
+  if (isJoining && targetIfJoining !== undefined) append("addNonVoting", targetIfJoining, true);
+  // A shrink raises the lineage by one.
+  while (after.lineage < lineage) append("shrink", target, false);
+  return { before, after, update: { shardId, replicaId, blocks, hardState: { term, vote: 0, commit: index } } };
+}
+
+function checkNotAlone({ membership, hasOpenChange }: StoppedMembership, replicaId: ReplicaId, target: Target): void {
+  // The removal of the last other member takes effect only when it is committed, which needs that member.
+  if (hasOpenChange) return;
   const alone = membership.voters.size === 1 && membership.witnesses.size === 0 && membership.nonVotings.size === 0;
   const moves = target !== "" && target !== membership.voters.get(replicaId);
   if (alone && !moves && roleOf(membership, replicaId) === "voter") {
@@ -90,8 +119,9 @@ export async function forceSoleMember(deps: ReplicaDeps, key: ReplicaKey, expect
     const wanted = `index ${index}, term ${term}`;
     throw new OpError("DL_ERR_FENCED", `${name} ends at index ${found.last}, term ${lastTerm}, expected ${wanted}`);
   }
-  const { before, after, update } = await buildSoleMemberUpdate(logDb, env.crc32, found, "");
-  if (before.lineage !== expected.lineage) {
+  const options = { target: "", aboveLineage: expected.lineage, targetIfJoining: expected.target };
+  const { before, after, update } = await buildSoleMemberUpdate(logDb, env.crc32, found, options);
+  if (before.lineage > expected.lineage) {
     throw new OpError("DL_ERR_FENCED", `${name} is of lineage ${before.lineage}, expected ${expected.lineage}`);
   }
   await appendDurably(deps, update);

@@ -5,6 +5,7 @@ import type { BlockBuilder } from "../../../shared/raft/block.js";
 import type { WireMessage } from "../../../shared/raft/message.js";
 import type { TimeSlicer } from "../../../shared/scheduling/time-slicer.js";
 import type { UncommittedChangeBudget } from "../../../shared/types/change-budget.js";
+import type { ClusterInfo } from "../../../shared/types/control.js";
 import type { HostId, ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
 import type { SharedStoreResources } from "../../../shared/types/storage.js";
 import type { LogDb, LogUpdate, ReplicaKey } from "../../logdb/port.js";
@@ -58,6 +59,8 @@ export interface StateMachineDirectoryStore {
 export interface UnstartableReplica extends ReplicaKey {
   readonly app: string;
   readonly fault: string;
+  /** Set for a replica that the masters have stopped because of its old lineage. A recovery may still need its log. */
+  readonly superseded?: Pick<ClusterInfo, "lineage" | "role" | "commit" | "logEnd">;
 }
 
 /** Access to a shard's data on this host while none of its replicas run here. */
