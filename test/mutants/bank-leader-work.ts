@@ -56,7 +56,7 @@ export const LEADER_WORK: readonly Mutant[] = [
   {
     id: "term-falls-after-recovery",
     file: "nodehost/engine/lifecycle/sole-member.ts",
-    find: "firstTermOfLineage(after.lineage, hardState.term)",
+    find: "firstTermOfLineage(lineage, hardState.term)",
     replace: "firstTermOfLineage(before.lineage, hardState.term)",
     invariant: "a survivor leads in a lower term than a lost member did",
     ...BY_LEADER_WORK,

@@ -54,8 +54,9 @@ export function endIfPairIsStuck(ctx: PlanContext, facts: ShardFacts, operation:
   const [old, added] = [joint.outgoing, joint.incoming].map((id) => facts.members.find((m) => m.replicaId === id));
   if (old?.live !== true || added === undefined || added.live) return undefined;
   const silentMs = facts.leader?.info.progress.find((p) => p.replicaId === added.replicaId)?.silentMs ?? 0;
-  const notLiveMs = ctx.nowMs - (added.progress?.notLiveSinceMs ?? ctx.nowMs);
-  if (Math.max(silentMs, notLiveMs) < 2 * ctx.view.config.memberSilentMs) return undefined;
+  // A member that is catching up stays. A new witness gets its whole log only in its pair.
+  const stalledMs = ctx.nowMs - (added.progress?.gainedMs ?? ctx.nowMs);
+  if (Math.max(silentMs, stalledMs) < 2 * ctx.view.config.memberSilentMs) return undefined;
   // A failure blames the target of the current step, and the next attempt avoids its host.
   const isBlamed = operation.steps[operation.step]?.targets[0]?.replicaId === added.replicaId;
   const note = `the new replica is not live, so replica ${old.replicaId} stays`;
