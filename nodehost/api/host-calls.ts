@@ -349,6 +349,11 @@ export abstract class HostCalls {
     });
   }
 
+  /** Stops a replica whose lineage is below `lineage`, and keeps it available for another recovery. @internal */
+  async stopSuperseded(shardId: ShardId, replicaId: ReplicaId, lineage: number): Promise<void> {
+    if (await this.#engine().stopSuperseded({ shardId, replicaId }, lineage)) this.parts.leaders.forget(shardId);
+  }
+
   /** True if the replica was started on this host before and its data was not removed. */
   hasNodeInfo(shardId: ShardId, replicaId: ReplicaId): boolean {
     return this.parts.logDb.state({ shardId, replicaId }) !== undefined;

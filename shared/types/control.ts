@@ -529,7 +529,15 @@ export type HostAction =
     }
   | { readonly kind: "remove"; readonly replicaId: ReplicaId; readonly configChangeIndex: Index }
   /** Stops a replica that is not a member any more. Its data stays until `removeData`. */
-  | { readonly kind: "stop"; readonly replicaId: ReplicaId }
+  | {
+      readonly kind: "stop";
+      readonly replicaId: ReplicaId;
+      /**
+       * The shard's lineage, if the replica has an older one. The host then keeps reporting the end of the replica's
+       * log, for another recovery. Hosts before 0.11 only stop the replica.
+       */
+      readonly supersededBy?: number;
+    }
   /** Deletes the data of a replica that is not a member. If the replica still runs, it is stopped first. */
   | { readonly kind: "removeData"; readonly replicaId: ReplicaId };
 

@@ -189,7 +189,11 @@ function actionFromWire(m: RequestMessage): HostAction {
     const configChangeIndex = checkUintField(m.remove.configChangeIndex, "configChangeIndex");
     return { kind: "remove", replicaId: checkPositiveField(m.remove.replicaId, "replicaId"), configChangeIndex };
   }
-  if (m.stop) return { kind: "stop", replicaId: checkPositiveField(m.stop.replicaId, "replicaId") };
+  if (m.stop) {
+    const replicaId = checkPositiveField(m.stop.replicaId, "replicaId");
+    const supersededBy = checkUintField(m.stop.supersededBy, "supersededBy");
+    return { kind: "stop", replicaId, ...(supersededBy > 0 && { supersededBy }) };
+  }
   if (m.goOnAlone) {
     const { replicaId, lineage, lastIndex, lastTerm } = m.goOnAlone;
     return {

@@ -22,10 +22,39 @@ import { m19 } from "./m19-leaders-return.js";
 import { m20 } from "./m20-automatic-removal.js";
 import { m21 } from "./m21-moves-survive-domains.js";
 import { m22 } from "./m22-joint-needs-level.js";
+import { m23 } from "./m23-old-lineages-stop.js";
+import { m25 } from "./m25-stuck-pairs-end.js";
+import { m26 } from "./m26-longest-log-continues.js";
 
 export type { Invariant, Sight } from "./invariant.js";
 
 export function allInvariants(sight: Sight): readonly Invariant[] {
-  const all = [m1, m2, m3, m4, m5, m6, m7, m8, m9, m10, m11, m12, m13, m14, m15, m16, m17, m18, m19, m20, m21, m22];
+  const all = [
+    m1,
+    m2,
+    m3,
+    m4,
+    m5,
+    m6,
+    m7,
+    m8,
+    m9,
+    m10,
+    m11,
+    m12,
+    m13,
+    m14,
+    m15,
+    m16,
+    m17,
+    m18,
+    m19,
+    m20,
+    m21,
+    m22,
+    m23,
+    m25,
+    m26,
+  ];
   return all.map((make) => make(sight));
 }
