@@ -106,8 +106,10 @@ for (const release of recordings()) {
     async (t) => {
       const { top, reopened } = await open(t, release, ["restored"]);
       const { store } = await reopened.master(join(top, "restored"), RESTORED);
-      await eventually("the floor", () => store.featureLevel === PEER_FEATURE_LEVEL_MIN);
-      assert.ok(store.view().scheduler.paused);
+      await eventually(
+        "the floor",
+        () => store.view().scheduler.paused && store.featureLevel === PEER_FEATURE_LEVEL_MIN,
+      );
     },
   );
 }
