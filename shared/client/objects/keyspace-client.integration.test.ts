@@ -129,6 +129,10 @@ test("calls of objects reach their shard through any host, and each command is a
   await masters.waitForKeyspace("audit", LONG_TIMEOUT);
   // The host knows both keyspaces once a client has found the second.
   (await connect(hosts.slice(0, 1), { keyspace: "audit", ...LONG_TIMEOUT })).close();
+  await assert.rejects(
+    connect(hosts.slice(0, 1), { ...LONG_TIMEOUT, keyspace: undefined as never }),
+    codeIs("DL_ERR_INVALID_ARGUMENT", /keyspace is undefined, expected one of audit, main/),
+  );
   const later = await connect(hosts.slice(0, 1), LONG_TIMEOUT);
   t.after(() => later.close());
   assert.equal(await later.object<typeof Account>("account", "alice").deposit(1), 8, "a new client keeps main");

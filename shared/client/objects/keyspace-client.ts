@@ -121,8 +121,8 @@ export async function connectWithAccess(
 }
 
 /**
- * Throws unless the deployment has only one keyspace. Restored keyspaces count: with an unset variable as `keyspace`, a
- * program that is meant for a restored keyspace would work on the original.
+ * Throws unless the deployment has only one keyspace, counting restored ones. With an unset variable as `keyspace`, a
+ * program that is meant for another keyspace would work on the default one.
  */
 function checkSingleKeyspace({ shards }: ShardRegistry): void {
   const names = [...new Set([...shards.values()].flatMap(({ slots }) => slots?.keyspace ?? []))].sort();

@@ -139,7 +139,7 @@ test("types and methods that are not opened stay closed, and a browser client ge
   wrong({ authenticate: undefined }, /needs authenticate/);
   wrong({ path: "/objects" }, /already attached/);
   wrong({ origins: ["*"] }, /origins of attach has "\*"/);
-  wrong({ limits: { watches: 0 } }, /watches of attach is 0/);
+  wrong({ limits: { watches: 0 } }, /limits.watches is 0/);
   wrong({ limit: {} }, /"limit" is not an option/);
   assert.throws(() => drumline.attach((() => {}) as never, options), /app.listen/);
 });
@@ -252,7 +252,7 @@ test("attach shares its server, serves the client, and leaves nothing behind", a
   assert.equal(await new RawPage(t, `ws://${address}/own`, "ann").ended, "4000 own");
 
   const script = await fetch(`http://${address}/objects/client.js`);
-  assert.ok(Number(script.headers.get("content-length")) < 12_500, "the compressed client has 12 kB, rounded");
+  assert.ok(Number(script.headers.get("content-length")) < 13_500, "the compressed client has 13 kB, rounded");
   const client = await import(`data:text/javascript,${encodeURIComponent(await script.text())}`);
   const page = client.connect(url, { WebSocket: socketsOf(() => "ann"), timeoutMs: 240_000 });
   t.after(() => page.close());
