@@ -114,21 +114,15 @@ test("a renewal keeps further names and roles, unless the command gives others",
   await runCertificates(output, certs, ["k"], {});
   await runCertificates(output, certs, [], { client: ["bob"] });
   assert.deepEqual([certificateOf("k").subjectAltName, roleOf("bob"), roleOf("client")], [names, "read", "web"]);
-  await runCertificates(output, certs, ["k="], { client: ["client=data", "b"] });
+  await runCertificates(output, certs, ["k="], { client: ["client=data"] });
   assert.deepEqual([certificateOf("k").checkHost("k.example"), roleOf("client")], [undefined, "data"]);
-  assert.equal(roleOf("b"), "data", "a caller does not inherit the rights of a machine of the same name");
-  await runCertificates(output, certs, ["b"], { client: [] });
 });
 
-test("a renewal that turns a caller into a machine, or back, warns and says how to undo it", async () => {
-  const notes: string[] = [];
-  const noting = Object.assign(new Output(false), { line: () => {}, note: (text: string) => notes.push(text) });
-  await runCertificates(noting, certs, ["m=m.example"], { client: ["joe=operate"] });
-  for (let i = 0; i < 2; i++) await runCertificates(noting, certs, ["joe"], { client: ["m"] });
-  const [ofJoe = "", ofM = "", ...others] = notes.filter((text) => text.startsWith("warning"));
-  assert.match(ofJoe, /joe was a caller, .* the role admin\. .* --client joe=operate$/);
-  assert.match(ofM, /m was a machine, .*' m=m\.example$/);
-  assert.deepEqual(others, []);
+test("a renewal that would turn a caller into a machine, or back, is refused before anything is written", async () => {
+  await runCertificates(output, certs, ["m"], { client: ["joe=operate"] });
+  await assert.rejects(runCertificates(output, certs, ["new", "joe"], {}), /joe is a caller: renew it with --client/);
+  await assert.rejects(runCertificates(output, certs, [], { client: ["m"] }), /m is a machine/);
+  assert.ok(!existsSync(join(certs, "new")));
 });
 
 test("each new CA has its own name, and the key of an earlier release keeps the name of its CA", async () => {

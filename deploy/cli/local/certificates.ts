@@ -81,11 +81,12 @@ export async function runCertificates(
   }
   const specs = [...machines.flatMap(machinesOf), ...(flags.client?.map(clientOf) ?? DEFAULT_CLIENTS)];
   checkNames(specs);
+  for (const spec of specs) checkKindIsKept(directory, spec);
   await prepare(directory);
   for (const spec of specs) {
     const { kind, name } = spec;
     const before = existingOf(directory, name);
-    const more = spec.isDefault && before?.kind === kind ? before.more : spec.more;
+    const more = spec.isDefault && before !== undefined ? before.more : spec.more;
     await promisify(execFile)("sh", [SCRIPT, kind, name, ...more], { cwd: directory }).catch((error: unknown) => {
       const why = String(Object(error).stderr ?? "").trim() || errorText(error);
       throw new NotMade(`the certificate of ${name} was not made: ${why}`);
@@ -97,7 +98,6 @@ export async function runCertificates(
       output.line(
         `${path}: ${kind === "host" ? `machine ${[name, ...more].join(", ")}` : `caller with role ${more[0]}`}`,
       );
-    if (before !== undefined && before.kind !== kind) output.note(changeOfKind(directory, name, before));
   }
   output.note("The certificates expire in 365 days; the same command renews them.");
   output.note(
@@ -135,16 +135,15 @@ function clientOf(word: string): CertificateSpec {
 }
 
 /**
- * Returns the warning for a renewal that turns a client's certificate into a machine's, or the reverse. Without the
- * warning, a forgotten `--client` would silently give a client the rights of a machine.
+ * Refuses a renewal that turns a client's certificate into a machine's, or the reverse. A forgotten `--client` would
+ * otherwise give a client the rights of a machine.
  */
-function changeOfKind(directory: string, name: string, { kind, more }: Existing): string {
-  const [change, flag] =
-    kind === "client"
-      ? ["a caller, and is now a machine, which has the role admin", "--client "]
-      : ["a machine, and is now a caller", ""];
-  const undo = `drumline certificates ${quoteForShell(directory)} ${flag}${name}=${more.join(",")}`;
-  return `warning: ${name} was ${change}. To undo that, run: ${undo}`;
+function checkKindIsKept(directory: string, { kind, name }: CertificateSpec): void {
+  const before = existingOf(directory, name);
+  if (before === undefined || before.kind === kind) return;
+  const what =
+    before.kind === "client" ? `a caller: renew it with --client ${name}` : "a machine: renew it without --client";
+  throw invalidArgument(`${name} is ${what}, or first remove ${join(directory, name)}`);
 }
 
 function existingOf(directory: string, name: string): Existing | undefined {
