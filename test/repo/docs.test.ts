@@ -67,7 +67,7 @@ test("each alert links to a section of the runbook", () => {
 });
 
 // Operators copy the alerts into Prometheus once, and keep using them after they upgrade Drumline.
-test("the runbook links in the alerts of every release resolve", async (t) => {
+test("the runbook links in the alerts of the previous release resolve", async (t) => {
   const tarballs = readdirSync(join(ROOT, "test/compat"))
     .map((release) => `test/compat/${release}/package.tgz`)
     .filter(exists);
