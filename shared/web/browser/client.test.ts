@@ -72,7 +72,11 @@ function begin(t: TestContext, address: Address = "http://server/objects", optio
   return {
     ...{ page, wall, document, sockets, reply, reasons, room: page.object<Room>("room", "a") },
     sent: () => last().sent.splice(0) as CallRequest[],
-    welcome: (timeMs = 1e12) => reply({ kind: "welcome", caller: "ann", timeMs, ...LIMITS }),
+    /** Opens the connection, and takes the ping with which the client begins. */
+    welcome(timeMs = 1e12): void {
+      reply({ kind: "welcome", caller: "ann", timeMs, ...LIMITS });
+      assert.deepEqual(last().sent.shift(), { kind: "ping" });
+    },
     fire: (type: string) => window.dispatchEvent(new Event(type)),
     end: (code: number, reason: string) => last().dispatchEvent(Object.assign(new Event("close"), { code, reason })),
     lose: () => last().dispatchEvent(new Event("error")),
@@ -159,33 +163,29 @@ test("the client obeys the limits on rate and open calls, and counts the calls t
       .object<Room>("room", `a${i}`)
       .say("x")
       .catch(() => {});
-  assert.equal(sent().length, 10);
+  assert.equal(sent().length, 9, "the first ping counts as well");
   stop.abort();
   await assert.rejects(first, { code: "DL_ERR_CANCELED", outcome: "unknown" });
   await pass(2_000);
-  assert.equal(sent().length, 10);
+  assert.equal(sent().length, 11);
   reply({ kind: "answer", id: 1, value: encodeBrowserValue(1), refusal: undefined });
   assert.equal(sent().length, 1);
 });
 
-test("follow refuses options that an old server would ignore, and asks for the last rows only once", async (t) => {
+test("follow asks for the last rows only once", async (t) => {
   const { page, welcome, pass, reply, sent, lose } = begin(t);
   welcome();
-  for (const options of [{ last: 0 }, { untilRemoved: true }]) {
-    await assert.rejects(page.follow("room", "a", "messages", options).next(), { code: "DL_ERR_VERSION" });
-  }
   const connectAgain = async (): Promise<void> => {
     lose();
     await pass(1_000);
-    reply({ kind: "welcome", caller: "ann", timeMs: 1e12, ...LIMITS, hasFollowOptions: true });
+    welcome();
   };
-  await connectAgain();
   const ended = page.follow("room", "a", "messages", { last: 0, untilRemoved: true }).next();
-  reply({ kind: "rows", id: 3, born: 7, upTo: 5, value: encodeBrowserValue([]), object: "exists" });
+  reply({ kind: "rows", id: 1, born: 7, upTo: 5, value: encodeBrowserValue([]), object: "exists" });
   await connectAgain();
   const position = { born: 7, after: 5, untilRemoved: true, hasExisted: true };
-  assert.deepEqual(sent(), [{ kind: "follow", type: "room", key: "a", name: "messages", ...position, id: 4 }]);
-  reply({ kind: "rows", id: 4, born: 7, upTo: 5, value: encodeBrowserValue([]), object: "removed" });
+  assert.deepEqual(sent(), [{ kind: "follow", type: "room", key: "a", name: "messages", ...position, id: 2 }]);
+  reply({ kind: "rows", id: 2, born: 7, upTo: 5, value: encodeBrowserValue([]), object: "removed" });
   assert.equal((await ended).done, true);
 });
 
@@ -212,7 +212,7 @@ const WELCOME = { kind: "welcome", caller: "ann", timeMs: 1e12, ...LIMITS, heart
 for (const event of ["online", "visibilitychange"]) {
   test(`${event} probes the connection, keeps a live one and replaces a dead one`, async (t) => {
     const { page, room, sockets, reply, sent, fire, pass, lose } = begin(t);
-    reply({ ...WELCOME, takesPings: true });
+    reply(WELCOME);
     assert.deepEqual(sent(), [{ kind: "ping" }]);
     fire(event);
     assert.deepEqual(sent(), [{ kind: "ping" }]);
@@ -228,11 +228,9 @@ for (const event of ["online", "visibilitychange"]) {
     assert.deepEqual([page.state, page.reason], ["connecting", "the server is silent"]);
     await pass(250);
     reply(WELCOME);
-    reply({ kind: "answer", id: sent()[0]?.id ?? 0, value: encodeBrowserValue(7), refusal: undefined });
+    reply({ kind: "answer", id: sent().at(-1)?.id ?? 0, value: encodeBrowserValue(7), refusal: undefined });
     assert.equal(await said, 7);
 
-    fire(event);
-    assert.deepEqual(sent(), [], "a server of version 0.3 would cut the connection off for a ping");
     lose();
     fire(event);
     assert.equal(sockets.length, 3, "it does not wait for the end of a pause");
@@ -244,7 +242,7 @@ for (const event of ["online", "visibilitychange"]) {
 
 test("a web page that becomes hidden does not probe its connection, unless it comes online", (t) => {
   const { document, reply, sent, fire } = begin(t);
-  reply({ ...WELCOME, takesPings: true });
+  reply(WELCOME);
   sent();
   document.hidden = true;
   fire("visibilitychange");
@@ -359,14 +357,14 @@ test("a call belongs to the login under which it was made", async (t) => {
   page.reconnect();
   const ofBob = [refused(room.say("of bob"), "unknown")];
   reply({ ...WELCOME, caller: "bob" });
-  assert.deepEqual(textsOf(sent()), [["of bob"]]);
+  assert.deepEqual(textsOf(sent().slice(1)), [["of bob"]]);
   await Promise.all(former);
   // Another tab changes the cookie, so this page does not call reconnect.
   lose();
   ofBob.push(refused(room.say("of bob, without a connection"), "rejected"));
   await pass(250);
   reply(WELCOME);
-  assert.deepEqual(sent(), []);
+  assert.deepEqual(sent(), [{ kind: "ping" }]);
   await Promise.all(ofBob);
 });
 
