@@ -19,6 +19,7 @@ export {
   rewriteSnapshotForRestore,
   type SnapshotInventory,
 } from "./objects/admin/backup.js";
+export { decodeFeedPosition, type FeedPosition } from "./objects/admin/feed-position.js";
 export type { StoredDataFinding } from "./objects/admin/findings.js";
 export { ReleaseCheck, type ReleaseDataCheckReport } from "./objects/admin/release-check.js";
 export { readChunks, SnapshotReader } from "./rsm/index.js";

@@ -4,20 +4,12 @@
  */
 import assert from "node:assert/strict";
 import { execFile, spawnSync } from "node:child_process";
-import {
-  mkdirSync,
-  readdirSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  symlinkSync,
-  utimesSync,
-  writeFileSync,
-} from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, utimesSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { promisify } from "node:util";
 import { childEnvironment } from "../../deploy/cli/local/drumline-process.js";
+import { writeServeFile } from "../../deploy/server/directory.js";
 import { type OpenDeployment, open } from "../../deploy/server/index.js";
 import { listen } from "../../examples/deployment.js";
 import { Order, Stock } from "../../examples/shop/objects.js";
@@ -51,7 +43,11 @@ class Project {
     symlinkSync(DRUMLINE, join(dir, "node_modules/.bin/drumline"));
   }
 
-  async open(t: TestContext): Promise<OpenDeployment> {
+  async open(t: TestContext, deploymentId?: number): Promise<OpenDeployment> {
+    if (deploymentId !== undefined) {
+      mkdirSync(join(this.dir, "data"));
+      await writeServeFile(join(this.dir, "data"), { deploymentId, mode: "single" });
+    }
     const drumline = await open({
       objects: [Order, Stock],
       data: join(this.dir, "data"),
@@ -147,8 +143,9 @@ test("an offsite backup is kept for 30 days, and an alert fires when the newest 
 
   const [owner = ""] = readdirSync(directory).sort();
   assert.match(owner, /^0-owner-\d+$/, "it sorts before the copies");
-  // The name that the recipe of 0.6 gave it.
-  renameSync(join(directory, owner), join(directory, owner.slice(2)));
+  // The marker as the recipe of 0.6 has left it.
+  rmSync(join(directory, owner));
+  writeFileSync(join(directory, owner.slice(2)), "");
 
   const unit = readFileSync(join(ROOT, "deploy/offsite/drumline-offsite.service"), "utf8");
   await project.type((/^ExecStart=(.*)$/m.exec(unit)?.[1] ?? "").replace("/var/lib/drumline", "."));
@@ -160,6 +157,13 @@ test("an offsite backup is kept for 30 days, and an alert fires when the newest 
   await project.type("npx drumline keyspace delete main --shards --yes --master ./data");
   await assert.rejects(project.type(copy), /the deployment has no shards/);
   assert.deepEqual(stored(), after);
+
+  await project.type("npx drumline keyspace create main --app main --shards 1 --voters 1 --wait --master ./data");
+  await project.type(copy);
+  const ofNamesake = stored().at(-1) ?? "";
+  for (const name of stored()) await age(name, 31);
+  await project.type(copy);
+  assert.deepEqual(stored().slice(0, -1), after, `only ${ofNamesake} is of the new keyspace`);
   assert.deepEqual(
     readdirSync(join(project.dir, "tmp")).filter((name) => name.startsWith("offsite")),
     [],
@@ -171,7 +175,8 @@ test("a machine that comes back empty leaves the bucket alone until it is restor
   const { project, directory, stored, age } = await withBucket(t);
   const [copy, restore] = [cronCommand("sh offsite.sh"), printed(BACKUPS, "rclone cat")];
   await assert.rejects(project.type(restore), /the bucket is empty/);
-  const first = await project.open(t);
+  // Both deployments have the same id, as if it were in the configuration.
+  const first = await project.open(t, 77);
   await trade(t, first);
   const before = await all(first.export());
   await project.type(copy);
@@ -180,7 +185,7 @@ test("a machine that comes back empty leaves the bucket alone until it is restor
   await first.close();
   rmSync(join(project.dir, "data"), { recursive: true });
 
-  const second = await project.open(t);
+  const second = await project.open(t, 77);
   await assert.rejects(project.type(copy), /belongs to another deployment/);
   assert.deepEqual(stored(), [good]);
 

@@ -13,7 +13,7 @@ import { exportOf, joined, marksOf, readerOf } from "../../../../test/kit/archiv
 import { all } from "../../../../test/kit/data-model.js";
 import { tempDir } from "../../../../test/kit/temp.js";
 import { seedsOf } from "../../../../test/kit/volume.js";
-import { LAST_MARK_FILE, OPEN_FILE_SUFFIX } from "./format.js";
+import { DELETED_BASES_FILE, LAST_MARK_FILE, OPEN_FILE_SUFFIX } from "./format.js";
 import { findMark } from "./mark-search.js";
 import { ArchiveReader, listBaseDirectories } from "./reader.js";
 import { formatIsoTime } from "./time.js";
@@ -329,6 +329,26 @@ test("keep deletes only bases that no time within it needs, and never the last o
     assert.deepEqual(exportOf(directory, {}).objects, [...marks.values()].at(-1));
   }
   assert.equal(listBaseDirectories(directory).length, 2);
+});
+
+test("keep spares the bases of an earlier keyspace with the same name, and still deletes those of the new one", async (t) => {
+  const { directory, objects, mark, writer, restart } = await open(t, DAY_MS);
+  await objects.object(Box, "ann").act(0, 1);
+  const at = await mark();
+  const earlier = listBaseDirectories(directory);
+  writer().endBase("the keyspace is new");
+  const namesake = new TestObjects([Box]);
+  t.mock.method(objects, "recordChanges", namesake.recordChanges.bind(namesake));
+  for (let n = 0; n < 12; n++) {
+    await mark(DAY_MS / 2);
+    if (n % 5 === 0) restart();
+  }
+  assert.deepEqual([...exportOf(directory, { at }).objects.keys()], ["ann"]);
+  const [first, ...own] = listBaseDirectories(directory);
+  assert.deepEqual([[first], own.length <= 3], [earlier, true]);
+  const deleted = fs.readFileSync(join(directory, DELETED_BASES_FILE), "utf8");
+  assert.match(deleted, /^(base-\S+\/\*\*\n)+$/);
+  assert.ok(!deleted.includes(`${first}`));
 });
 
 const FORMAT_1 = `{"archive":1,"keyspace":"main","base":"base-2020-01-01T00-00-00.000Z","file":1,"crc":"9ac983ea"}

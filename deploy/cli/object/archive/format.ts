@@ -20,6 +20,11 @@ export const OPEN_FILE_SUFFIX = ".open";
  * archive are missing.
  */
 export const LAST_MARK_FILE = "last-mark.json";
+/**
+ * Name of the file that lists the bases that the archiver has deleted, as patterns for rclone. A job that prunes a copy
+ * of the archive deletes only these, so the copy keeps the bases of an earlier keyspace, and of a lost archive.
+ */
+export const DELETED_BASES_FILE = "deleted.txt";
 /** Matches the name of a base: a directory of an archive, with a listing of all objects and the changes after it. */
 export const BASE_DIRECTORY_PATTERN = /^base-(\d{4}-\d\d-\d\dT\d\d)-(\d\d)-(\d\d\.\d{3}Z)$/;
 /** Matches the name of a numbered file of an archive, whether it is finished or still open. */

@@ -4,12 +4,14 @@
  *
  * Invariants: a finished file never changes, and ends just after a checkpoint. LAST_MARK_FILE names a mark only after
  * that mark is durable, and all files of the mark's base directory exist at that time. A base that contains a mark is
- * deleted only when a later base contains a mark in a finished file.
+ * deleted only when a later base contains a mark in a finished file, and never for a base of another keyspace
+ * (base-origins.ts).
  */
 import * as fs from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { crc32 } from "node:zlib";
 import type { FullRecordChangeBatch } from "../../../../shared/client/objects/feed-reader.js";
+import { BaseOrigins } from "./base-origins.js";
 import { isOldestBaseExpired } from "./base-times.js";
 import {
   ARCHIVE_FILE_PATTERN,
@@ -17,6 +19,7 @@ import {
   type Checkpoint,
   type ChecksummedLineContent,
   checkpointOf,
+  DELETED_BASES_FILE,
   fileName,
   formatBaseDirectoryName,
   formatChangeLine,
@@ -86,6 +89,9 @@ interface OpenFile {
 export class ArchiveWriter {
   readonly #directory: string;
   readonly #options: ArchiveWriterOptions;
+  readonly #origins: BaseOrigins;
+  /** The newest base of an earlier keyspace that a note has named. */
+  #noted: string | undefined;
   #base: Base | undefined;
   #file: OpenFile | undefined;
   /** The checkpoint of the last batch, if it has not been written yet. */
@@ -102,6 +108,7 @@ export class ArchiveWriter {
   constructor(archive: ArchiveReader, options: ArchiveWriterOptions) {
     this.#directory = archive.directory;
     this.#options = options;
+    this.#origins = new BaseOrigins(archive.directory);
     try {
       this.#resume(archive);
     } catch (error) {
@@ -340,7 +347,14 @@ export class ArchiveWriter {
 
   #deleteOldBases(isLastUsable: boolean): void {
     const { now, keepMs, note } = this.#options;
-    const bases = listBaseDirectories(this.#directory).slice(0, isLastUsable ? undefined : -1);
+    if (!Number.isFinite(keepMs)) return;
+    const all = listBaseDirectories(this.#directory);
+    const earlier = this.#origins.countEarlier(all, this.#base?.cursor);
+    if (earlier > 0 && this.#noted !== all[earlier - 1]) {
+      this.#noted = all[earlier - 1];
+      note(`${this.#noted} and all older bases are of an earlier keyspace, so --keep spares them: delete them by hand`);
+    }
+    const bases = all.slice(earlier, isLastUsable ? undefined : -1);
     for (const [at, base] of bases.entries()) {
       if (!isOldestBaseExpired(this.#directory, bases.slice(at), now(), keepMs)) return;
       this.#deleteBase(base);
@@ -357,6 +371,7 @@ export class ArchiveWriter {
     if (!fs.existsSync(path)) return;
     for (const name of fs.readdirSync(path).sort().reverse()) fs.rmSync(join(path, name), { recursive: true });
     fs.rmdirSync(path);
+    fs.appendFileSync(join(this.#directory, DELETED_BASES_FILE), `${base}/**\n`, { mode: 0o600 });
   }
 }
 
