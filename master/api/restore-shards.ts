@@ -3,15 +3,16 @@
  * the call records an operation in shard 0. The operation completes without the caller (master/plan/repair/restore.ts).
  */
 
+import { readFile } from "node:fs/promises";
 import * as path from "node:path";
-import { uploadPlaceholderPath } from "../../nodehost/backups.js";
+import { EXPORT_DESCRIPTION_FILE, parseExportDescription, uploadPlaceholderPath } from "../../nodehost/backups.js";
 import { exportedIds, importSnapshot } from "../../nodehost/index.js";
-import { errorText, isOpError } from "../../shared/errors.js";
+import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { REPEATED_EFFECT_IDS_WARNING } from "../../shared/objects/message.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
-import { checkNotSplitSinceBackup, readManifest } from "../backup/index.js";
+import { checkNotSplitSinceBackup, readBackedUpMasters, readManifest } from "../backup/index.js";
 import { findSplitThatRetiredShard, type MasterStateView } from "../db/index.js";
 import { EXPORT_DIRECTORY_PATTERN, type Plan, planRestore, type RestorePlan } from "../plan/index.js";
 import { appHoldsObjects } from "../views/object-apps.js";
@@ -42,6 +43,10 @@ interface Exported {
   readonly exportedAtMs: number;
   /** The highest replica id that the shard had used. */
   readonly highest: number;
+  /** 0 if unknown. */
+  readonly deploymentId: number;
+  /** When the shard was created, according to the backup's shard 0. 0 if unknown. */
+  readonly createdAtMs: number;
 }
 
 /**
@@ -62,6 +67,7 @@ export async function restoreShards(context: AdminContext, plan: Plan, request: 
   const lost = plan.shards.filter(({ health }) => health === "quorumLost").map(({ shardId }) => shardId);
   const view = await probeSilentMemberHosts(context, shardIds.length > 0 ? shardIds : lost);
   const manifest = isUploaded ? undefined : await readManifest(createRealFiles(), directory);
+  const saved = isUploaded ? undefined : await readBackedUpMasters(env, directory).catch(() => undefined);
   const restored: Restored[] = [];
   const notNow: { readonly shardId: ShardId; readonly text: string }[] = [];
   for (const shardId of shardIds.length > 0 ? new Set(shardIds) : lost) {
@@ -72,7 +78,8 @@ export async function restoreShards(context: AdminContext, plan: Plan, request: 
       // needs the backup's manifest. With an upload, only the caller has the manifest, so the caller makes this check.
       if (!isUploaded) checkNotSplitSinceBackup(shardId, childrenIn(view.db), manifest);
       const restorePlan = planRestore(view, { shardId, from, why, hostId: upload?.hostId ?? undefined });
-      const exported = isUploaded ? uploadedExport(shardId, upload, dryRun) : await readExported(shardId, from);
+      const exported = isUploaded ? uploadedExport(shardId, upload, dryRun) : await readExported(shardId, from, saved);
+      checkSameShard(view.db, shardId, exported);
       restored.push({ shardId, restorePlan, exported });
     } catch (error) {
       if (shardIds.length > 0 || !isOpError(error)) throw error;
@@ -115,11 +122,22 @@ function childrenIn(db: MasterStateView): Map<ShardId, ShardId[]> {
 function uploadedExport(shardId: ShardId, upload: Uploaded | undefined, dryRun: boolean): Exported {
   if (upload === undefined || !(dryRun || upload.hostId))
     throw invalidArgument(`directory is missing, and shard ${shardId} is not uploaded`);
-  return { index: upload.index ?? 0, exportedAtMs: upload.exportedAtMs ?? 0, highest: upload.highest ?? 0 };
+  const origin = { deploymentId: upload.deploymentId ?? 0, createdAtMs: upload.createdAtMs ?? 0 };
+  return { index: upload.index ?? 0, exportedAtMs: upload.exportedAtMs ?? 0, highest: upload.highest ?? 0, ...origin };
+}
+
+/** Refuses the export of another deployment's shard, which only happens to have the same id. */
+function checkSameShard(db: MasterStateView, shardId: ShardId, { deploymentId, createdAtMs }: Exported): void {
+  const shard = db.shards.get(shardId);
+  // A shard without initial members was adopted from its hosts, so the masters do not know when it was created.
+  const isNamesake = createdAtMs !== 0 && shard?.bootstrap.length !== 0 && shard?.createdAtMs !== createdAtMs;
+  if (!isNamesake && (deploymentId === 0 || deploymentId === db.deploymentId)) return;
+  const what = `shard ${shardId} of the backup belongs to another deployment, and is not this shard ${shardId}`;
+  throw new OpError("DL_ERR_DEPLOYMENT_MISMATCH", `${what}: take a backup of this deployment, or restore with --as`);
 }
 
 /** Checks the export, and reads it without changing anything. */
-async function readExported(shardId: ShardId, from: string): Promise<Exported> {
+async function readExported(shardId: ShardId, from: string, saved: MasterStateView | undefined): Promise<Exported> {
   const highest = Math.max(0, ...(await exportedIds(from)));
   const replicaId = highest + 1;
   const members = new Map([[replicaId, "127.0.0.1:1"]]);
@@ -130,7 +148,9 @@ async function readExported(shardId: ShardId, from: string): Promise<Exported> {
     shardId: found,
   } = await importSnapshot({ from, dataDir, replicaId, members, dryRun: true });
   if (found !== shardId) throw invalidArgument(`${from} is an export of shard ${found}`);
-  return { index, exportedAtMs, highest };
+  const file = path.join(from, EXPORT_DESCRIPTION_FILE);
+  const { deploymentId } = parseExportDescription(await readFile(file, "utf8"), file);
+  return { index, exportedAtMs, highest, deploymentId, createdAtMs: saved?.shards.get(shardId)?.createdAtMs ?? 0 };
 }
 
 function linesOf(db: MasterStateView, restored: readonly Restored[], lostHosts: readonly HostId[]): string[] {

@@ -40,6 +40,11 @@ test("all hosts are lost: one command brings the shards back from a backup, on n
   });
   assert.deepEqual([...plan.lostHosts].sort(), [...lost].sort());
 
+  for (const origin of [{ deploymentId: 4711 }, { createdAtMs: 1 }]) {
+    const foreign = restore({ directory: "", shardIds: [1], dryRun: true, uploads: [{ shardId: 1, ...origin }] });
+    await assert.rejects(foreign, codeIs("DL_ERR_DEPLOYMENT_MISMATCH", /belongs to another deployment/));
+  }
+
   const masters = d.members.map((m) => m.apiAddress).join(",");
   const command = (...args: string[]) =>
     runCli(["--master", masters, "--timeout", "60s", "restore", "--from", directory, ...args]);

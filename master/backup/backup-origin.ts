@@ -29,7 +29,7 @@ export function originOf({ hosts, shards, keyspaces }: State): string[] {
 }
 
 /** True if `saved` has shards of another deployment than `current`, or an earlier keyspace with a name in use. */
-export function hasOtherOrigin(saved: State, current: State): boolean {
+function hasOtherOrigin(saved: State, current: State): boolean {
   const own = new Set(originOf(current));
   if (saved.shards.size > 0 && !originOf(saved).some((line) => own.has(line))) return true;
   return [...saved.keyspaces.values()].some(({ name, createdAtMs, isCopy }) => {
@@ -38,18 +38,23 @@ export function hasOtherOrigin(saved: State, current: State): boolean {
   });
 }
 
+/** Decodes the export of shard 0 in a backup's directory. Rejects if it is missing or damaged. */
+export async function readBackedUpMasters({ crc32 }: Pick<Env, "crc32">, directory: string): Promise<MasterStateView> {
+  const file = path.join(directory, shardExportDirectoryName(MASTER_SHARD_ID), EXPORT_SNAPSHOT_FILE);
+  const decoder = new MasterSnapshotDecoder();
+  const reader = new SnapshotReader(readChunks(createRealFiles(), file, LIMITS.backupPieceBytes), crc32, file);
+  for await (const chunk of reader.payload()) decoder.push(chunk);
+  return decoder.finish().view();
+}
+
 /** True if no backup of `current` can take the place of the backup in `directory`. Never rejects. */
 export async function isIrreplaceableBackup(
-  { crc32 }: Pick<Env, "crc32">,
+  env: Pick<Env, "crc32">,
   directory: string,
   current: State,
 ): Promise<boolean> {
-  const file = path.join(directory, shardExportDirectoryName(MASTER_SHARD_ID), EXPORT_SNAPSHOT_FILE);
   try {
-    const decoder = new MasterSnapshotDecoder();
-    const reader = new SnapshotReader(readChunks(createRealFiles(), file, LIMITS.backupPieceBytes), crc32, file);
-    for await (const chunk of reader.payload()) decoder.push(chunk);
-    return hasOtherOrigin(decoder.finish().view(), current);
+    return hasOtherOrigin(await readBackedUpMasters(env, directory), current);
   } catch (error) {
     // A backup without an intact shard 0 cannot be attributed, and must not stay for ever. Other errors of the disk may
     // be temporary.

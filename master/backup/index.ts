@@ -1,6 +1,6 @@
 /** Public interface of master/backup: making, scheduling, listing and checking backups. */
 export type { BackupOptions, BackupResult } from "./backup.js";
-export { isIrreplaceableBackup } from "./backup-origin.js";
+export { isIrreplaceableBackup, readBackedUpMasters } from "./backup-origin.js";
 export { type BackupRun, BackupRunner } from "./backup-runner.js";
 export {
   BACKUP_STARTED_FILE_NAME,

@@ -68,7 +68,7 @@ test("a backup is restored into a new single-host deployment, and replaces its e
   await eventually("clients find it", async () => (await (await b.connect("main", 1_000)).status()).length === 3);
   const main = await b.connect();
   const shardIds = (await main.status()).map(({ shardId }) => shardId);
-  assert.deepEqual(shardIds, [1_004, 1_005, 1_006], "no id that clients of the old deployment may still have");
+  assert.deepEqual(shardIds, [10_004, 10_005, 10_006], "no id that clients of the old deployment may still have");
   assert.deepEqual(await objectsOf(main), expected);
   await account(main, "key 1").pay("key 2", 1);
   await untilDelivered(main);

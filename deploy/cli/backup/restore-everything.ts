@@ -47,7 +47,7 @@ const NO_MASTER: readonly string[] = ["DL_ERR_UNREACHABLE", "DL_ERR_NOT_LEADER",
  * deployment skips all ids that the backup knows, and this many more for the shards that were created after the backup.
  * The gap is no larger because the masters iterate over all ids.
  */
-const SKIPPED_IDS = 1_000;
+const SKIPPED_IDS = 10_000;
 
 /**
  * Runs `drumline restore --everything`, which restores all keyspaces and shards of a backup. Resolves to the exit code.

@@ -45,12 +45,16 @@ export async function restoreLostShardsByUpload(
   const { admin, output } = call;
   const unavailable = (await admin.shards({ unhealthy: true })).filter(({ state }) => state === "unavailable");
   const children = await fetchChildrenOfSplitShards(call);
+  // A directory of single exports has no shard 0.
+  const saved = await backup.masters().catch(() => undefined);
   const uploads = [];
   const unusable = new Map<ShardId, unknown>();
   for (const shardId of shardIds.length > 0 ? shardIds : unavailable.map((shard) => shard.shardId)) {
     try {
       const { description, highest } = await verifyLostShardExport(backup, children, shardId);
-      uploads.push({ shardId, hostId: "", index: description.index, exportedAtMs: description.exportedAtMs, highest });
+      const { index, exportedAtMs, deploymentId } = description;
+      const createdAtMs = saved?.shards.get(shardId)?.createdAtMs ?? 0;
+      uploads.push({ shardId, hostId: "", index, exportedAtMs, highest, deploymentId, createdAtMs });
     } catch (error) {
       if (shardIds.length > 0) throw error;
       unusable.set(shardId, error);

@@ -60,7 +60,7 @@ async function isOnOneMaster({ admin }: CliContext, directory: string): Promise<
  * backup is uploaded to the hosts.
  */
 async function requestLostRestore(call: CliContext, words: readonly string[], flags: RestoreFlags) {
-  const { admin, output } = call;
+  const { admin } = call;
   const options = { dryRun: isUnconfirmedOrDryRun(flags), ...reasonOptionOfFlags(flags) };
   const { deploymentId } = await admin.status();
   const isNamedByPath = flags.from.startsWith("/") && !existsSync(flags.from);
@@ -74,7 +74,10 @@ async function requestLostRestore(call: CliContext, words: readonly string[], fl
   const backup = await StoredBackup.open(call, flags.from);
   backup.demandComplete(call, true);
   const theirs = backup.manifest?.deploymentId ?? deploymentId;
-  if (theirs !== deploymentId) output.note(`warning: the backup is of deployment ${theirs}, this is ${deploymentId}`);
+  if (theirs !== deploymentId) {
+    const what = `the backup is of deployment ${theirs}, whose shard ids mean other shards than those of ${deploymentId}`;
+    throw new OpError("DL_ERR_DEPLOYMENT_MISMATCH", `${what}: restore it with --as or --everything`);
+  }
   const shardIds = await Promise.all(words.map((word) => admin.shardId(word)));
   return await restoreLostShardsByUpload(call, backup, { shardIds, ...options });
 }

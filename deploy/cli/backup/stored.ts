@@ -59,6 +59,7 @@ export class StoredBackup {
   readonly #read: ReadFile;
   readonly #crc32 = createRealEnv().crc32;
   readonly #verified = new Map<ShardId, VerifiedExport>();
+  #masters: Promise<MasterStateView> | undefined;
 
   private constructor(directory: string, read: ReadFile, manifest: ParsedBackupManifest | undefined) {
     this.directory = directory;
@@ -181,7 +182,12 @@ export class StoredBackup {
   }
 
   /** Decodes the backup's export of shard 0, which has the shards and keyspaces that the masters knew. */
-  async masters(): Promise<MasterStateView> {
+  masters(): Promise<MasterStateView> {
+    this.#masters ??= this.#decodeMasters();
+    return this.#masters;
+  }
+
+  async #decodeMasters(): Promise<MasterStateView> {
     await this.verify(MASTER_SHARD_ID);
     return await this.checked(MASTER_SHARD_ID, async () => {
       const decoder = new MasterSnapshotDecoder();
