@@ -118,6 +118,8 @@ const OF_04 = {
 
 const OF_05 = { ...OF_04, host: [...OF_04.host, "entry of objects 1, replace"].sort() };
 
+const OF_10 = { ...OF_04, host: [...OF_04.host, "entry of objects 1, import"].sort() };
+
 /** Expected forms by release and kind of directory, with their names in docs/internals/formats.md. */
 const FORMS: Readonly<Record<string, Readonly<Record<string, readonly string[]>>>> = {
   "7bd38e7": OF_01,
@@ -125,7 +127,7 @@ const FORMS: Readonly<Record<string, Readonly<Record<string, readonly string[]>>
   ef507d80: OF_03,
   fceb3eff: OF_04,
   "5b8cd093": OF_05,
-  "2698ab05": OF_05,
+  "2698ab05": OF_10,
 };
 
 for (const release of volume([GATE_RECORDING], recordings())) {

@@ -15,6 +15,7 @@ import { PREVIOUS } from "./old-build.js";
 /** What this version removes or changes on purpose. The changelog has a line for each. */
 const ON_PURPOSE: readonly RegExp[] = [
   /^drumline .* --http is removed$/,
+  /^ObjectAppOptions\.giveWay is removed$/,
   // The source still names these metrics, but they are published only in seconds.
   /^drumline_\w+_ms is /,
   // Only servers before 0.10 use these.

@@ -92,7 +92,7 @@ test("files named in documents exist", () => {
   );
   // Files of a data directory, and files that the reader creates.
   const data =
-    /: (host|addresses|data-check|fence|serve|growth|handed-back|backup|last-mark)\.json$|: x(\.\w+)?\.test\.ts$|: (first|account|bank|correct|vote|trial|tasks|enable)\.mjs$/;
+    /: (host|addresses|data-check|fence|serve|growth|handed-back|backup|last-mark)\.json$|: x(\.\w+)?\.test\.ts$|: (first|account|bank|shop|correct|vote|trial|tasks|enable)\.mjs$/;
   assert.deepEqual(
     missing.filter((line) => !data.test(line)),
     [],
