@@ -74,6 +74,17 @@ export interface RestoringShard {
   readonly waiting: string;
 }
 
+/** The export of a lost shard that a caller sends to a host; see UploadedExport in proto/recover.proto. @internal */
+export interface UploadedExport {
+  readonly shardId: ShardId;
+  readonly hostId: string;
+  readonly index: number;
+  readonly exportedAtMs: number;
+  readonly highest: number;
+  readonly deploymentId: number;
+  readonly createdAtMs: number;
+}
+
 /** One piece of a backup that is streamed to a client; see BackupPart in proto/backups.proto. @internal */
 export interface BackupPart {
   readonly id: string;
@@ -215,7 +226,7 @@ export class BackupCalls {
 
   /** Restores a lost shard from the export that was uploaded to a host. @internal */
   async restoreUploaded(
-    uploads: readonly { shardId: ShardId; hostId: string; index: number; exportedAtMs: number; highest: number }[],
+    uploads: readonly UploadedExport[],
     options: OrderOptions & { readonly consistent: readonly string[]; readonly shardIds: readonly ShardId[] },
   ) {
     MASTER_OPTIONS.restoreUploaded.require("restoreUploaded", options);

@@ -82,6 +82,25 @@ test("shards are removed from the registry only by a host that has the complete 
   assert.deepEqual(await shardsAt(3), [2]);
 });
 
+test("a shard id that returns with another name on other hosts is refused, although the deployment id is the same", async (t) => {
+  const rest = { shardId: 1, app: "kv", configChangeIndex: 1, leaderReplicaId: 1, leaderTerm: 1 };
+  const life = (revision: number, name: string, hostId: string) => {
+    const replicas = [{ replicaId: 1, hostId, role: "voter" as const }];
+    return { revision, shards: [{ ...rest, name, replicas }], isComplete: true };
+  };
+  const namesake = life(5, "tenant-b", "c");
+  const moves = [life(1, "copy", "a"), life(2, "tenant-a", "a"), life(3, "tenant-a", "b")];
+  const host = await restartingHost(t, [...moves, { revision: 4, isComplete: true }, namesake, namesake]);
+  const registry = await openRegistry(t, [host.address]);
+  const client = clientOf(t, registry);
+  for (const revision of [2, 3, 4, 5]) {
+    await assert.rejects(client.read(1, QUERY, { timeoutMs: 1 }), codeIs("DL_ERR_UNREACHABLE"));
+    host.restart();
+    await eventually(`revision ${revision}`, () => registry.revision === revision);
+  }
+  await assert.rejects(client.read(1, QUERY, { timeoutMs: 1 }), codeIs("DL_ERR_DEPLOYMENT_MISMATCH"));
+});
+
 test("the reply to a write names the leader, whichever host was asked", async (t) => {
   const cluster = await Hosts.open(t, 3, { apiAddress: "127.0.0.1:0", apps: [kvApp()] });
   await cluster.startKv(3);

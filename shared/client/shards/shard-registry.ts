@@ -65,6 +65,8 @@ export class ShardRegistry {
    */
   #timeOffsetMs: number;
   #lastError: OpError;
+  /** The shards that disappeared while the client was disconnected. */
+  readonly #vanished = new Map<ShardId, RegistryShard>();
   #highestShardId: ShardId = 0;
   #highestFormerShardId: ShardId = 0;
 
@@ -79,13 +81,7 @@ export class ShardRegistry {
       onError: (error) => {
         this.#lastError = error;
       },
-      onDeployment: (deploymentId, isMove) => {
-        if (isMove) {
-          this.#highestFormerShardId = this.#highestShardId;
-          this.#table.clear();
-        }
-        for (const listener of this.#listeners) listener(deploymentId, isMove);
-      },
+      onDeployment: (deploymentId, isMove) => this.#onDeployment(deploymentId, isMove),
       warn: (text) => process.emitWarning(text, "DrumlineWarning"),
     });
     this.#lastError = new OpError("DL_ERR_UNREACHABLE", addresses.join(", "), { outcome: "rejected" });
@@ -256,6 +252,32 @@ export class ShardRegistry {
     this.#table.close();
   }
 
+  #onDeployment(deploymentId: number, isMove: boolean): void {
+    if (isMove) {
+      this.#highestFormerShardId = this.#highestShardId;
+      this.#vanished.clear();
+      this.#table.clear();
+    }
+    for (const listener of this.#listeners) listener(deploymentId, isMove);
+  }
+
+  /**
+   * True if the shard's id was that of another shard. This reveals a new deployment that has the id of the old one,
+   * because that id is in the configuration. A promotion renames shards too, but leaves their replicas where they are.
+   */
+  #reusesId({ shardId, name, app, replicas }: RegistryShard): boolean {
+    const known = this.#table.shards.get(shardId) ?? this.#vanished.get(shardId);
+    if (known === undefined || known.name === "" || name === "" || (known.name === name && known.app === app))
+      return false;
+    return !known.replicas.some(({ hostId }) => replicas.some((replica) => replica.hostId === hostId));
+  }
+
+  /** Removes the hosts and shards that a complete stream has not listed. */
+  #complete(hostIds: ReadonlySet<HostId>, shardIds: ReadonlySet<ShardId>): void {
+    for (const [shardId, shard] of this.#table.shards) if (!shardIds.has(shardId)) this.#vanished.set(shardId, shard);
+    this.#table.complete(hostIds, shardIds);
+  }
+
   async #ask(address: string): Promise<number> {
     const connection = new MonitoredHostConnection(address, this.access);
     try {
@@ -333,6 +355,11 @@ export class ShardRegistry {
       )) {
         const change = registryChangeFromWire(sent);
         if (!this.#finder.accepts(sent.deploymentId)) break;
+        if (change.shards.some((shard) => this.#reusesId(shard))) {
+          // The move forgets the earlier parts of this stream too, so begin another stream.
+          this.#onDeployment(this.#finder.deploymentId, true);
+          return true;
+        }
         hasAnswered = true;
         connection.liveness.onHeard();
         this.#table.apply(change);
@@ -348,7 +375,7 @@ export class ShardRegistry {
           for (const { shardId } of change.shards) shardIds.add(shardId);
           // Remove the hosts and shards that this stream has not listed: they disappeared while the client was
           // disconnected. That is safe only once the followed host has the complete registry (`isComplete`).
-          if (change.isComplete) this.#table.complete(hostIds, shardIds);
+          if (change.isComplete) this.#complete(hostIds, shardIds);
           state.isComplete = change.isComplete;
         }
         if (change.isCurrent) onCurrent();
