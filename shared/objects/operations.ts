@@ -167,10 +167,7 @@ export type EncodedRecord = Omit<
   readonly missingPages?: number;
   readonly collections?: readonly EncodedCollection[];
   readonly state: Uint8Array;
-  /**
-   * In an import: a second encoding of the state, which preserves objects without a prototype and holes in arrays. It
-   * is set only if the state has any of these.
-   */
+  /** Clients of 0.10 import a state here if it has objects without a prototype, or holes in arrays. */
   readonly exact?: Uint8Array;
 };
 
@@ -279,7 +276,7 @@ export interface IndexStatus {
   readonly failed: number;
   /** The error of the first object that `failed` counts. */
   readonly error: string;
-  /** The same figures for each single index, with the index's version if it has one. Absent below feature level 4. */
+  /** The same figures for each single index, with the index's version if it has one. Absent for the indexes of level 3. */
   readonly each?: readonly {
     readonly name: string;
     readonly version?: number;

@@ -126,16 +126,6 @@ export function encodeWith(value: unknown, what: string, encoding: ValueEncoding
   return new ValueWriter(VALUE_BYTES_MAX, SMALL_BYTES).begin(what, encoding).value(value).finish();
 }
 
-/**
- * Takes a value in the `EXACT_ENCODING`, and returns true if its `PORTABLE_ENCODING` is certainly the
- * same. The two differ only in the tags Dictionary and Hole. This function searches for those tag bytes without
- * decoding, so it may return false for a portable value.
- */
-export function isSurelyPortableEncoding(exact: Uint8Array): boolean {
-  const { includes } = Uint8Array.prototype;
-  return !includes.call(exact, ValueTag.Dictionary) && !includes.call(exact, ValueTag.Hole);
-}
-
 /** A quick check without decoding. False means that the encoded value certainly contains no Date. */
 export function mayHoldDate(bytes: Uint8Array): boolean {
   return bytes.includes(ValueTag.Date);

@@ -217,7 +217,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
   },
   {
     id: "object-fill-overwrites-newer-value",
-    file: "nodehost/objects/state/shard-data.ts",
+    file: "nodehost/objects/state/legacy-indexes.ts",
     find: "if (stored?.revision !== object.revision) continue;",
     replace: "if (stored === undefined) continue;",
     invariant: "an index keeps the value that the fill read before a command changed the object",

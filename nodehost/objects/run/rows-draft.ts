@@ -68,11 +68,6 @@ export class RowsDraft {
     return this.#bytes;
   }
 
-  /** The stored object on whose rows the changes are overlaid. */
-  get stored(): StoredObject | undefined {
-    return this.#stored;
-  }
-
   /** True if the current command has written a row. Deleting a row does not count. */
   get hasSetRows(): boolean {
     return this.#hasSetRows;

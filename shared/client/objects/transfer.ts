@@ -18,13 +18,7 @@ import {
 } from "../../objects/operations.js";
 import { describeWithoutContent } from "../../objects/order.js";
 import { checkRevision, hasIfRevision } from "../../objects/revision.js";
-import {
-  checkStateRoot,
-  EXACT_ENCODING,
-  encodeValue,
-  encodeWith,
-  isSurelyPortableEncoding,
-} from "../../objects/value.js";
+import { checkStateRoot, EXACT_ENCODING, encodeWith } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import { errorWithOutcome } from "../../wire/grpc-status.js";
 import { checksumOf, DuplicateDetector } from "./duplicate-detector.js";
@@ -429,13 +423,13 @@ class Pass {
 
   async #entryOf(shardId: ShardId, given: ObjectRecord, place: string): Promise<Entry> {
     const own = encodeRecord(given);
-    const { type, key, version, wakeAt, state, exact = state } = own;
+    const { type, key, version, wakeAt, state } = own;
     const kind = `${shardId} ${version} ${wakeAt === undefined} ${hasIfRevision(own)} ${type}`;
     if (!this.#accepted.has(kind)) await this.#askShard(shardId, [own]);
     this.#accepted.add(kind);
     const rows = await this.#rows.collectionsOf({ shardId, type, key }, given, place);
     const timers = await this.#timers.timersOf(shardId, given);
-    const checksum = checksumOf(exact, `${version} ${wakeAt}`);
+    const checksum = checksumOf(state, `${version} ${wakeAt}`);
     const parts =
       (checksumOf(`${rows.checksum} ${timers.checksum}`) & ~1) | Number(rows.hasSeparate || timers.hasSeparate);
     this.#checkRepeat(formatObjectName(own), place, checksum, parts);
@@ -449,7 +443,7 @@ class Pass {
       ...(first && { timers: first }),
       ...(later.length > 0 && { missingPages: later.length }),
     };
-    const stateBytes = state.length + (own.exact?.length ?? 0) + maxEncodedRowsAndTimersBytes(record);
+    const stateBytes = state.length + maxEncodedRowsAndTimersBytes(record);
     return { shardId, record, covered, place, later, bytes: stateBytes + Buffer.byteLength(type + key) + RECORD_BYTES };
   }
 
@@ -663,8 +657,7 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
   const { type, key, state: value, version = null, wakeAt = null, ifRevision } = Object(given);
   const what = formatObjectName(given);
   const stateName = `the state of ${what}`;
-  const exact = encodeWith(checkStateRoot(value, stateName), stateName, EXACT_ENCODING);
-  const state = isSurelyPortableEncoding(exact) ? exact : encodeValue(value, stateName);
+  const state = encodeWith(checkStateRoot(value, stateName), stateName, EXACT_ENCODING);
   if (state.length > LIMITS.objectStateBytesMax) {
     throw new OpError(
       "DL_ERR_PAYLOAD_TOO_BIG",
@@ -680,7 +673,6 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
   // For `ifRevision`, null is an error. A jq script produces null if it sets `ifRevision` from an export without
   // revisions. If null counted as missing, `replace` would overwrite the object unconditionally.
   if (Object.hasOwn(given, "ifRevision")) checkRevision(ifRevision, what);
-  const states = exact === state || Buffer.compare(exact, state) === 0 ? { state } : { state, exact };
   const { version: wakeVersion, seed: wakeSeed } = checkTimerVersionAndSeed(
     given.wakeVersion,
     given.wakeSeed,
@@ -690,7 +682,7 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
   return {
     type,
     key,
-    ...states,
+    state,
     ...(version !== null && { version }),
     ...alarm,
     ...(ifRevision !== undefined && { ifRevision }),
