@@ -1,9 +1,11 @@
 /** Tests the order of the steps of `master replace`. test/sim/system runs them, and loses a zone in between. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { silentLogger } from "../../shared/env/env.js";
+import { createRealEnv } from "../../shared/env/real-env.js";
 import type { ClusterInfo } from "../../shared/types/control.js";
 import { planRemoveMaster } from "./master-members.js";
-import { nextRequestedReplacementStep } from "./requested-master-replacer.js";
+import { nextRequestedReplacementStep, RequestedMasterReplacer } from "./requested-master-replacer.js";
 import type { MasterStore } from "./store.js";
 
 const DEAD_MS = 60_000;
@@ -76,4 +78,18 @@ test("in a joint configuration only one of the pair can be removed, and only if 
   assert.throws(() => remove(2, PAIRED), { code: "DL_ERR_CONFIG_CHANGE_PENDING" });
   assert.deepEqual(remove(4, PAIRED).plan, ["master 4 at m4 is removed permanently"]);
   assert.throws(() => remove(3, { ...PAIRED, unheard: [2, 4] }), { code: "DL_ERR_UNSAFE" });
+});
+
+test("a master that votes already cannot replace another, except in a repeated request", async () => {
+  const request = (state: State, raftAddress: string, requestedReplacement?: typeof RECORD) => {
+    const info = infoOf(state);
+    const view = () => ({ featureLevel: 10, requestedReplacement });
+    const store = { info: () => info, membership: () => info.membership, lineage: () => 0, view };
+    const env = createRealEnv({ logger: silentLogger });
+    const replacer = new RequestedMasterReplacer({ env, store: store as unknown as MasterStore, deadMs: DEAD_MS });
+    return replacer.request("m3", raftAddress, true);
+  };
+  await assert.rejects(request({}, "m2"), { code: "DL_ERR_INVALID_ARGUMENT", message: /m2 is already a voting/ });
+  assert.equal((await request(JOINING, "m4")).replicaId, 4);
+  assert.equal((await request(PAIRED, "m4", RECORD)).needed, false);
 });

@@ -90,7 +90,7 @@ export class RequestedMasterReplacer {
   /**
    * On the leader: records that the master at `raftAddress` is to replace the voter at `oldAddress`. A repeated request
    * changes nothing. Rejects with DL_ERR_VERSION below feature level 10, with DL_ERR_INVALID_ARGUMENT unless another
-   * voter is at `oldAddress`, and with DL_ERR_REJECTED during another replacement.
+   * voter is at `oldAddress` and none at `raftAddress`, and with DL_ERR_REJECTED during another replacement.
    */
   async request(oldAddress: string, raftAddress: string, dryRun: boolean): Promise<MasterChange> {
     const { store } = this.#options;
@@ -107,6 +107,12 @@ export class RequestedMasterReplacer {
       const next = `wait for that, or run drumline master remove ${recorded.raftAddress} --yes`;
       // Clients would retry DL_ERR_CONFIG_CHANGE_PENDING until their timeout, but a replacement can wait for an hour.
       throw new OpError("DL_ERR_REJECTED", `${what}: ${next}`);
+    }
+    // The steps would take this voter for a promoted new master, and remove it if it is silent.
+    if (recorded === undefined && store.membership()?.voters.has(newId)) {
+      const what = `${raftAddress} is already a voting master, so it cannot replace ${oldAddress}`;
+      const next = `name a new master, or run drumline master remove ${oldAddress}`;
+      throw new OpError("DL_ERR_INVALID_ARGUMENT", `${what}: ${next}`);
     }
     const needed = recorded === undefined && !dryRun;
     const replacement = { raftAddress, oldId, newId, lineage: store.lineage() };
