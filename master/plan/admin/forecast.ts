@@ -174,12 +174,15 @@ export function forecastSpecChange(view: PlanView, shard: ShardRecord, spec: Sha
   if (confirmed === undefined) return { lines: ["after it has been created"], against: "" };
   const facts = deriveShardFacts(ctx, shard, confirmed);
   const taken = hostsWithReplicaOf(ctx, facts);
-  const staying = stayingMembers<PlacedMember>(facts.members);
-  const { lines, against } = moveUnfit({ ctx, facts, spec, taken, staying });
+  // The pair of a joint configuration counts as one member, because its outgoing member leaves with any spec.
+  const members = facts.members.filter(({ replicaId }) => replicaId !== confirmed.joint?.outgoing);
+  const voters = members.filter(({ role }) => role === "voter");
+  const staying = stayingMembers<PlacedMember>(members);
+  const { lines, against } = moveUnfit({ ctx, shardId, voters, spec, taken, staying });
   const nonVoterSlots = matchNonVoterSlots(ctx, { ...shard, spec }, confirmed);
   const counts = [
-    ["voter", facts.voters.length, spec.voters],
-    ["witness", facts.witnesses.length, spec.witnesses],
+    ["voter", voters.length, spec.voters],
+    ["witness", members.filter(({ role }) => role === "witness").length, spec.witnesses],
     ["nonVoting", facts.nonVotings.length, nonVoterSlots.wanted],
   ] as const;
   for (const [role, has, wanted] of counts) {
@@ -226,19 +229,20 @@ function tellUnplaced(findings: Findings, what: string, { waits, temporary }: Pl
 
 interface Changing {
   readonly ctx: PlanContext;
-  readonly facts: ShardFacts;
+  readonly shardId: ShardId;
+  readonly voters: readonly MemberFacts[];
   readonly spec: ShardSpec;
   readonly taken: Set<HostId>;
   readonly staying: PlacedMember[];
 }
 
 /** Predicts the moves of the voters whose hosts the new placement rules do not allow. */
-function moveUnfit({ ctx, facts, spec, taken, staying }: Changing): Findings {
+function moveUnfit({ ctx, shardId, voters, spec, taken, staying }: Changing): Findings {
   const findings: Findings = { lines: [], against: [] };
-  for (const { replicaId, hostId } of facts.voters) {
+  for (const { replicaId, hostId } of voters) {
     const host = ctx.view.db.hosts.get(hostId);
     const others = staying.filter((other) => other.hostId !== hostId);
-    const request = { role: "voter" as const, shardId: facts.shard.shardId, spec, taken, staying: others };
+    const request = { role: "voter" as const, shardId, spec, taken, staying: others };
     if (host === undefined || findBrokenPlacementRule(ctx, host, request) === undefined) continue;
     const placement = placeReplica(ctx, { ...request, ...ADMIN_LIMITS });
     if ("place" in placement) {

@@ -283,6 +283,24 @@ test("leader: also holds while hosts lead equally many shards", () => {
   );
 });
 
+test("the preview of a changed spec counts the pair of a joint configuration as one member", () => {
+  const world = zoned("aaaaa");
+  world.createShard({});
+  settled(world);
+  const shard = world.state.shards.get(1) ?? assert.fail();
+  const before = shard.confirmed ?? assert.fail();
+  const free = [...world.state.view().hosts.values()].find(
+    ({ hostId }) => ![...before.voters.values()].includes(hostId),
+  );
+  const voters = new Map([...before.voters, [99, free?.hostId ?? ""]]);
+  const paired = { ...shard, confirmed: { ...before, voters, joint: { outgoing: 1, incoming: 99 } } };
+  const preview = (count: number): string =>
+    forecastSpecChange(world.view(), paired, { ...shard.spec, voters: count }).lines.join("; ");
+  assert.equal(preview(3), "no member is added or removed");
+  assert.equal(preview(1), "2 of 3 members of role voter leave");
+  assert.match(preview(4), /^one more of role voter/);
+});
+
 test("the preview of a group of non-voting members names a host that fits its rule", () => {
   const world = zoned("aaabcd");
   world.createShard({ placement: ["member=3;zone=a", "replica:read=1;zone=d"] });
