@@ -155,11 +155,12 @@ export class DiskTable<Value> implements Table<Value> {
    * the table until the next `write` is durable. The caller must not modify the bytes afterwards.
    */
   load({ prefix, key, value: body }: TableEntry<Uint8Array>, hash: number): void {
-    this.#loaded.push({ name: encodeRecordName(this.#place.number, prefix, key), hash, body });
+    const name = encodeRecordName(this.#place.number, prefix, key);
+    this.#loaded.push({ name, hash, body });
     this.#prefix(prefix).count += 1;
     this.#sum = (this.#sum + hash) | 0;
-    this.#changedBytes += CHANGE_BYTES + key.length + body.length;
-    this.#loadedPageBytes += estimateBytesCopiedForSnapshotRecord(prefix.length + key.length, body.length);
+    this.#changedBytes += CHANGE_BYTES + name.length + body.length;
+    this.#loadedPageBytes += estimateBytesCopiedForSnapshotRecord(name.length, body.length);
   }
 
   delete(prefix: string, key: string): boolean {

@@ -1,5 +1,7 @@
 /** Describes the memory that a value takes in its stored form, and adds up that memory for a table. */
 import { heapPageGapBytesPerValue, type MemoryUse } from "../../../shared/types/heap.js";
+import { characterBytesOf } from "./heap-size.js";
+import { nameBytesOf } from "./page.js";
 
 /**
  * The heap overhead of a table entry, besides its value and the characters of its key. It is the space that the entry
@@ -25,9 +27,13 @@ export class Footprints implements MemoryFootprint {
   outsideBytes = 0;
 
   /** Counts the memory of a key. `sign` is 1 to add the key, and -1 to remove it. */
-  addKey({ length }: string, sign: number, isPaged = false): void {
-    this.encodedBytes += sign * length;
-    this.heapBytes += sign * ((isPaged ? PAGED_HEAP_BYTES : ENTRY_HEAP_BYTES) + length);
+  addKey(key: string, sign: number, isPaged = false): void {
+    const { length } = key;
+    const pagedBytes = nameBytesOf(key);
+    const isAscii = pagedBytes === length;
+    const stringBytes = isAscii ? length : characterBytesOf(key);
+    this.encodedBytes += sign * (isAscii ? length : Buffer.byteLength(key));
+    this.heapBytes += sign * (isPaged ? PAGED_HEAP_BYTES + pagedBytes : ENTRY_HEAP_BYTES + stringBytes);
   }
 
   /** Counts a value that is stored as a string with one character per byte. */

@@ -95,8 +95,13 @@ function inOnePiece(bytes: number, tally: Tally): number {
   return bytes;
 }
 
+/** The heap bytes of a string's characters. V8 uses two bytes for each, unless all of them are in Latin-1. */
+export function characterBytesOf(text: string): number {
+  return TWO_BYTES.test(text) ? 2 * text.length : text.length;
+}
+
 function stringSize(text: string): number {
-  return HEADER + WORD * Math.ceil((TWO_BYTES.test(text) ? 2 * text.length : text.length) / WORD);
+  return HEADER + WORD * Math.ceil(characterBytesOf(text) / WORD);
 }
 
 function objectSize(value: object, tally: Tally): number {

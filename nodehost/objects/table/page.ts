@@ -200,6 +200,16 @@ export function nameOfKey(key: string): string {
   return isPrintable(key) ? key : key.replace(ESCAPED, escapeUnit);
 }
 
+/** Equals `nameOfKey(key).length`, without building the name. */
+export function nameBytesOf(key: string): number {
+  let bytes = key.length;
+  for (let i = 0; i < key.length; i++) {
+    const unit = key.charCodeAt(i);
+    if (unit < 0x20 || unit > 0x7e) bytes += 2;
+  }
+  return bytes;
+}
+
 function keyOfName(name: string): string {
   return isPrintable(name) ? name : name.replace(ESCAPE, unescapeUnit);
 }
