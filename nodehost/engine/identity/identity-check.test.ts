@@ -43,6 +43,8 @@ class Start {
   readonly newcomer: IdentityCheckedReplica;
   readonly identityCheck: IdentityCheck;
   removed = new Set<number>();
+  /** The data set on which this host has recorded each other member. */
+  readonly recorded = new Map<number, string>();
 
   constructor(voters: number, kind: IdentityCheckKind) {
     const members = new Map(Array.from({ length: voters }, (_, i) => [i + 1, target(i + 1)]));
@@ -74,9 +76,12 @@ class Start {
         env,
         logger: silentLogger,
         peers: {
-          originOf: () => undefined,
+          originOf: (_shard, replicaId) => {
+            const dataSetId = this.recorded.get(replicaId);
+            return dataSetId === undefined ? undefined : { dataSetId, lineage: 0, saved: true };
+          },
           setOrigin: async () => {},
-          isUnproven: () => false,
+          isUnproven: () => kind === "unproven" && this.proven.length === 0,
           setUnproven: async (_shard, _replica, unproven) => {
             this.proven.push(!unproven);
           },
@@ -168,6 +173,31 @@ test("a starting replica is refused if a member knew it on another directory, wh
       assert.match(start.fault, /^DL_ERR_DATA_LOST host host-3 at h:3 knows it .* new replica id/, `${kind} ${asked}`);
     }
   }
+});
+
+test("a stranger at the address of a member stops no replica, whether that member has ever run or not", () => {
+  for (const recorded of [[[3, "set-old"]], [[2, "set-2"]]] as const) {
+    for (const asked of [true, false]) {
+      const start = new Start(3, "again");
+      for (const [replicaId, dataSetId] of recorded) start.recorded.set(replicaId, dataSetId);
+      start.answer(2, "unknownButActive");
+      start.answer(3, "known", asked ? start.nonce : 0);
+      assert.deepEqual([start.fault, start.newcomer.hold], ["", ""], `${recorded} ${asked}`);
+    }
+  }
+});
+
+test("a replica that a quorum has contacted is still refused by a recorded member, or while it is unproven", () => {
+  const unproven = new Start(3, "unproven");
+  unproven.recorded.set(2, "set-2");
+  unproven.answer(3, "known");
+  assert.match(unproven.fault, /^DL_ERR_DATA_LOST/);
+  const free = new Start(3, "free");
+  free.recorded.set(2, "set-2");
+  free.answer(3, "known");
+  free.recorded.set(3, "set-3");
+  free.answer(3, "known");
+  assert.match(free.fault, /^DL_ERR_DATA_LOST/);
 });
 
 test("a reported removal ends a new replica; one with data learns it from its shard", () => {

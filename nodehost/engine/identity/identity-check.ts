@@ -5,15 +5,17 @@
  * The replica may have cast a vote that its current directory does not record: its earlier directory may be lost, or
  * the current directory may be an old copy. If such a vote is possible, the replica must not vote, campaign or
  * acknowledge anything before the others have answered. If a member answers "known" (on another directory), at any
- * time, the replica stops with DL_ERR_DATA_LOST.
+ * time, the replica stops with DL_ERR_DATA_LOST. The exception is an answer from a stranger: a host of another cluster
+ * that has taken over a member's address, and has a shard with the same ids.
  */
 
 import { backoffMs } from "../../../shared/backoff.js";
+import { createOncePerMinuteLogLimiter } from "../../../shared/env/log-rate-limiter.js";
 import type { ErrorCode } from "../../../shared/errors.js";
 import { HostMessageType, type IdentityRespMessage, type WireMessage } from "../../../shared/raft/message.js";
 import type { ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/ids.js";
 import type { Membership } from "../../../shared/types/membership.js";
-import { majorityOf } from "../../../shared/types/quorum.js";
+import { isQuorum, majorityOf } from "../../../shared/types/quorum.js";
 import type { Hello } from "../../transport/port.js";
 import type { ReplicaDeps } from "../ports/ports.js";
 
@@ -99,9 +101,11 @@ export class IdentityCheck {
   #asking = 0;
   readonly #askedWaiters: (() => void)[] = [];
   #polledMs: TimeMs = Number.NEGATIVE_INFINITY;
+  readonly #mayLog: (kind: string) => boolean;
 
   constructor(options: IdentityCheckOptions) {
     this.#options = options;
+    this.#mayLog = createOncePerMinuteLogLimiter(options.deps.env.now);
   }
 
   /** Starts the identity check of a replica that is about to run. `members` are all members that it knows of. */
@@ -151,7 +155,9 @@ export class IdentityCheck {
     if (answer.verdict === "known") {
       // Nonce 0 marks an unsolicited reply: the peer has refused a message, because it remembers the replica on another
       // directory.
-      if (isAsked || answer.nonce === 0) this.#refuse(replica, from, "knows it on another data directory");
+      if (!isAsked && answer.nonce !== 0) return;
+      if (this.#isStranger(replica, from, answer)) this.#ignore(replica, from, answer.from);
+      else this.#refuse(replica, from, "knows it on another data directory");
       return;
     }
     if (!isAsked) return;
@@ -164,6 +170,37 @@ export class IdentityCheck {
     open.answers += 1;
     if (answer.verdict === "unknownButActive") open.needed = Math.max(open.needed, open.answers + open.waiting.size);
     this.#checkAnswers(open);
+  }
+
+  /**
+   * True if the host that answers for a member cannot be taken for that member. This is the case if the member is
+   * recorded on another data directory. It is also the case if the member has never contacted this host, although a
+   * quorum has.
+   *
+   * A replica that has lost its data has lost these records too, so it believes any member. Once a quorum has contacted
+   * it, the members that remember it are either recorded, or become so with their first message.
+   */
+  #isStranger(replica: IdentityCheckedReplica, from: Hello, answer: IdentityRespMessage): boolean {
+    const { peers } = this.#options.deps;
+    const { shardId, replicaId, raft } = replica;
+    if (peers.isUnproven(shardId, replicaId)) return false;
+    const origin = peers.originOf(shardId, answer.from);
+    if (origin?.dataSetId === from.dataSetId) return false;
+    if (origin !== undefined && answer.lineage <= origin.lineage) return true;
+    const isInContact = (id: ReplicaId): boolean =>
+      id === replicaId || (id !== answer.from && peers.originOf(shardId, id) !== undefined);
+    return isQuorum(raft.membership, isInContact);
+  }
+
+  /** Treats a member as unreachable, because a stranger answers at its address. The queries to that member continue. */
+  #ignore({ shardId }: IdentityCheckedReplica, { hostId, raftAddress }: Hello, member: ReplicaId): void {
+    if (this.#mayLog(hostId)) {
+      const todo = "stop that host or replace the member, and give each cluster its own deploymentId";
+      const about = { shardId, member, hostId, raftAddress, todo };
+      this.#options.deps.logger.warn(about, "a host of another cluster seems to have the address of a member");
+    }
+    const open = this.#open.get(shardId);
+    if (open?.untried.delete(member) === true) this.#checkAnswers(open);
   }
 
   /** Repeats the unanswered queries to `target`, to which a connection was just established. */
