@@ -1,6 +1,7 @@
 /** Opening, verifying and committing to LMDB environments, also on a full disk. */
 export { commitLmdb, LmdbWriter } from "./commit.js";
 export { LmdbKeyPrefetcher } from "./key-prefetcher.js";
+export { LmdbKeyVerifier } from "./key-verifier.js";
 export { type RecordChecker, serveLmdbCheckRequests } from "./live-reader.js";
 export { isOperatingSystemError, openLmdb, POOLED_VALUE_ENCODING } from "./open.js";
 export { type CheckedLmdb, type LmdbRewriteQueue, type OpenOptions, openCheckedLmdb } from "./open-checked.js";

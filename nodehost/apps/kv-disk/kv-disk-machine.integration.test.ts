@@ -350,6 +350,30 @@ test("P48: reads, updates and snapshots refuse a pair that was damaged while the
   assert.equal(get(machine, "key8"), "a8");
 });
 
+test("a pair with a damaged key does not count as absent, in any query or command", async (t) => {
+  const directory = await closedWith(t, 20);
+  const { machine } = await opened(t, directory);
+  await changed(directory, async (db) => {
+    await db.put(keyBytes("key7!"), db.get(keyBytes("key7")) ?? ROW);
+    await db.remove(keyBytes("key7"));
+  });
+  const corrupt = { code: "DL_ERR_LOGDB_CORRUPT" };
+  const [key, value] = [encodeKvText("key7"), encodeKvText("x")];
+  assert.throws(() => get(machine, "key7"), corrupt);
+  assert.throws(() => count(machine, "key7"), corrupt);
+  const list = { op: "list", prefix: encodeKvText("key"), first: encodeKvText(""), limit: 100, values: false } as const;
+  assert.throws(() => machine.lookup(encodeKvQuery(list)), corrupt);
+  const commands: KvCommand[] = [
+    { op: "put", key, value },
+    { op: "append", key, value },
+    { op: "delete", key },
+    { op: "compareAndSet", key, expected: undefined, value },
+  ];
+  for (const command of commands)
+    assert.throws(() => machine.update([{ index: 21, cmd: encodeKvCommand(command) }]), corrupt);
+  assert.equal(get(machine, "key3!"), undefined);
+});
+
 test("P48: damaged pages are found before they are used, also if they may have crashed the last process", async (t) => {
   const { machine, directory } = await opened(t);
   await fill(machine, 1, 20, "a");

@@ -63,14 +63,24 @@ export function encodeHashedValue({ a, b }: KeyValueHash, value: Buffer): Buffer
 
 /** Decodes the LMDB value of the key `name`, and verifies its hash. Throws DL_ERR_LOGDB_CORRUPT. */
 export function decodeHashedValue(bytes: Buffer, name: string, file: string): HashedValue {
-  const value = bytes.subarray(HASH_BYTES);
-  const hash = extendKeyValueHash(startKeyValueHash(name), value);
+  return { hash: verifiedHashOf(bytes, name, file), value: bytes.toString("latin1", HASH_BYTES) };
+}
+
+/** Verifies any record of a table, including the first byte of its LMDB key. Throws DL_ERR_LOGDB_CORRUPT. */
+export function verifyKvRecord(key: Buffer, bytes: Buffer, file: string): void {
+  if (key[0] === KV_PAIR_RANGE_START_KEY[0]) verifiedHashOf(bytes, fromLmdbKey(key), file);
+  else if (key.equals(KV_TABLE_METADATA_KEY)) decodeKvTableMetadata(bytes, file);
+  else throw new OpError("DL_ERR_LOGDB_CORRUPT", `${file}: a stored key is damaged`);
+}
+
+function verifiedHashOf(bytes: Buffer, name: string, file: string): KeyValueHash {
+  const hash = extendKeyValueHash(startKeyValueHash(name), bytes.subarray(HASH_BYTES));
   const isValid = bytes.length >= HASH_BYTES && bytes.readInt32LE(0) === hash.a && bytes.readInt32LE(4) === hash.b;
   if (!isValid) {
     const key = JSON.stringify(name.slice(0, SHOWN_KEY_LENGTH));
     throw new OpError("DL_ERR_LOGDB_CORRUPT", `${file}: the pair of key ${key} fails its checksum`);
   }
-  return { value: value.toString("latin1"), hash };
+  return hash;
 }
 
 /** Encodes a table's metadata record, with its CRC. */

@@ -22,7 +22,14 @@ import {
   type UncommittedChangeAccount,
   UncommittedChangeBudget,
 } from "../../../shared/types/change-budget.js";
-import { LmdbKeyPrefetcher, LmdbWriter, lmdbUsedBytesOf, type OpenOptions, withReadAhead } from "../../lmdb/index.js";
+import {
+  LmdbKeyPrefetcher,
+  LmdbKeyVerifier,
+  LmdbWriter,
+  lmdbUsedBytesOf,
+  type OpenOptions,
+  withReadAhead,
+} from "../../lmdb/index.js";
 import type { KvReadWriter } from "../kv/kv-commands.js";
 import { extendKeyValueHash, StateHash, startKeyValueHash } from "../kv/kv-hash.js";
 import {
@@ -37,6 +44,7 @@ import {
   KV_TABLE_METADATA_KEY,
   type KvTableTotals,
   toLmdbKey,
+  verifyKvRecord,
 } from "./pair-codec.js";
 import {
   corruptFileError,
@@ -71,6 +79,7 @@ export class KvDiskTable implements KvReadWriter {
   readonly #writer: LmdbWriter;
   readonly #db: KvDiskDb;
   readonly #prefetcher: LmdbKeyPrefetcher;
+  readonly #verifier: LmdbKeyVerifier;
   readonly #account: UncommittedChangeAccount;
   /** `usedBytes` after the last commit. */
   #committedBytes: number;
@@ -83,10 +92,14 @@ export class KvDiskTable implements KvReadWriter {
   #flushing: Promise<void> | undefined;
 
   private constructor(opened: OpenedKvTable, account: UncommittedChangeAccount) {
-    const { db, sums } = opened;
+    const { db, file, sums } = opened;
     this.#opened = opened;
     this.#writer = new LmdbWriter(opened.directory, opened.mark);
     this.#prefetcher = new LmdbKeyPrefetcher(db);
+    this.#verifier = new LmdbKeyVerifier(opened, {
+      verify: (key, value) => verifyKvRecord(key, value, file),
+      damaged: (what) => corruptFileError(file, what),
+    });
     this.#account = account;
     this.#committedBytes = lmdbUsedBytesOf(db);
     this.#db = db;
@@ -176,15 +189,35 @@ export class KvDiskTable implements KvReadWriter {
     const newer = merged(this.#layers);
     const added = [...newer].flatMap(([key, pair]) => (pair === null || key < first ? [] : [key])).sort();
     let next = 0;
-    // Truncate the start key, because LMDB rejects keys that are too long. The truncated key is still one byte longer
-    // than any stored key can be, so it sorts before and after the same stored keys as the full key does.
-    const start = toLmdbKey(first.slice(0, KV_DISK_KEY_BYTES_MAX + 1));
-    for (const bytes of this.#db.getKeys({ start, end: KV_PAIR_RANGE_END_KEY })) {
+    for (const bytes of this.#verifier.keys(toLmdbBound(first), false)) {
       const key = fromLmdbKey(bytes);
       for (; (added[next] ?? key) < key; next++) yield added[next] ?? "";
       if (!newer.has(key)) yield key;
     }
     for (; next < added.length; next++) yield added[next] ?? "";
+  }
+
+  /**
+   * Verifies only the records at both ends of the range, so that it need not read all values. A damaged key between
+   * them still counts once if it has kept the prefix, and otherwise ends the range.
+   */
+  countKeys(prefix: string): number {
+    const newer = merged(this.#layers);
+    let count = 0;
+    for (const [key, pair] of newer) if (pair !== null && key.startsWith(prefix)) count += 1;
+    const start = toLmdbBound(prefix);
+    let last: Buffer | undefined;
+    for (const bytes of this.#db.getKeys({ start })) {
+      const key = fromLmdbKey(bytes);
+      if (bytes[0] !== start[0] || !key.startsWith(prefix)) break;
+      if (last !== undefined && bytes.compare(last) <= 0)
+        throw corruptFileError(this.#opened.file, "the stored keys are out of order");
+      last = bytes;
+      if (!newer.has(key)) count += 1;
+    }
+    this.#verifier.verifyAround(start);
+    if (last !== undefined) this.#verifier.verifyAround(last);
+    return count;
   }
 
   hash(): string {
@@ -236,6 +269,7 @@ export class KvDiskTable implements KvReadWriter {
       void this.#db.clearAsync();
       void this.#db.put(KV_TABLE_METADATA_KEY, metadata);
     });
+    this.#verifier.onDeleted();
     this.#layers = [newLayer()];
     this.#index = 0;
     this.#count = 0;
@@ -298,8 +332,11 @@ export class KvDiskTable implements KvReadWriter {
 
   #stored(key: string): HashedValue | undefined {
     try {
-      const bytes = this.#opened.get === undefined ? this.#db.get(toLmdbKey(key)) : this.#opened.get(toLmdbKey(key));
-      return bytes === undefined ? undefined : decodeHashedValue(bytes, key, this.#opened.file);
+      const lmdbKey = toLmdbBound(key);
+      const bytes = this.#opened.get === undefined ? this.#db.get(lmdbKey) : this.#opened.get(lmdbKey);
+      if (bytes !== undefined) return decodeHashedValue(bytes, key, this.#opened.file);
+      this.#verifier.verifyAbsent(lmdbKey);
+      return undefined;
     } catch (error) {
       throw translateLmdbReadError(this.#opened.file, error);
     }
@@ -328,8 +365,11 @@ export class KvDiskTable implements KvReadWriter {
     await this.#commit(() => {
       void this.#db.put(KV_TABLE_METADATA_KEY, encodeKvTableMetadata(sums, false));
       for (const [key, pair] of merged(frozen)) {
-        if (pair === null) void this.#db.remove(toLmdbKey(key));
-        else void this.#db.put(toLmdbKey(key), encodeHashedValue(pair.hash, Buffer.from(pair.value, "latin1")));
+        const lmdbKey = toLmdbKey(key);
+        if (pair === null) {
+          void this.#db.remove(lmdbKey);
+          this.#verifier.onDeleted(lmdbKey);
+        } else void this.#db.put(lmdbKey, encodeHashedValue(pair.hash, Buffer.from(pair.value, "latin1")));
       }
     });
     // The written layers can be dropped from memory. From here on, reads find these pairs in LMDB: the `lmdb` package
@@ -344,6 +384,7 @@ export class KvDiskTable implements KvReadWriter {
    */
   async #commit(change: () => void): Promise<void> {
     await this.#writer.commit(() => this.#db.batch(change));
+    this.#verifier.onCommitted();
     this.#committedBytes = this.usedBytes;
     this.#account.weigh(this.#activeLayer().bytes, 0);
   }
@@ -410,6 +451,15 @@ export class KvDiskTableView {
     this.#open = false;
     this.#transaction.done();
   }
+}
+
+/**
+ * Converts a key of any length to an LMDB key to search for. LMDB rejects keys that are too long, so the key is
+ * truncated. It is then still one byte longer than any stored key can be, so it sorts before and after the same stored
+ * keys as the full key does.
+ */
+function toLmdbBound(key: string): Buffer {
+  return toLmdbKey(key.slice(0, KV_DISK_KEY_BYTES_MAX + 1));
 }
 
 function newLayer(): Layer {

@@ -38,6 +38,8 @@ export interface KvReader {
   readonly size: number;
   /** Keys in byte order, beginning with `first`. */
   keysFrom(first: string): Iterable<string>;
+  /** Counts the keys with a non-empty prefix, if that is cheaper than iterating over `keysFrom`. */
+  countKeys?(prefix: string): number;
   hash(): string;
 }
 
@@ -117,6 +119,7 @@ function answer(pairs: KvReader, query: KvQuery): { found: boolean; bytes: Uint8
  */
 function count(pairs: KvReader, prefix: string): number {
   if (prefix === "") return pairs.size;
+  if (pairs.countKeys !== undefined) return pairs.countKeys(prefix);
   let found = 0;
   for (const key of pairs.keysFrom(prefix)) {
     if (!key.startsWith(prefix)) break;

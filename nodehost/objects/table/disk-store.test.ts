@@ -1,5 +1,7 @@
-/** Loading a snapshot into LMDB. */
+/** Loading a snapshot into LMDB, and damaged keys. */
 import assert from "node:assert/strict";
+import { readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
 import { test } from "node:test";
 import { tempDir } from "../../../test/kit/temp.js";
 import { ROW_CODEC } from "../state/stored-object.js";
@@ -17,3 +19,29 @@ for (const bytes of [200, 1_300, 1_900]) {
     assert.ok(store.usedBytes < 1.4 * count * value.length, `${store.usedBytes} bytes`);
   });
 }
+
+test("a record with a damaged key does not count as absent, in any read, change or scan", async (t) => {
+  const directory = await tempDir();
+  const open = () => DiskStore.open(directory, new TableCache(0), (error) => error);
+  const written = await open();
+  const rows = written.table(ROW_CODEC);
+  for (const key of ["ann", "bob-unique", "eve"]) rows.set("rows", key, "value");
+  await written.write();
+  await written.close();
+  const file = join(directory, "data.mdb");
+  const bytes = await readFile(file);
+  bytes.write("c", bytes.indexOf("bob-unique"));
+  await writeFile(file, bytes);
+  const store = await open();
+  t.after(() => store.close());
+  const table = store.table(ROW_CODEC);
+  const corrupt = { code: "DL_ERR_LOGDB_CORRUPT" };
+  assert.throws(() => table.get("rows", "bob-unique"), corrupt);
+  assert.throws(() => table.set("rows", "bob-unique", "other"), corrupt);
+  assert.throws(() => table.delete("rows", "bob-unique"), corrupt);
+  for (const reverse of [false, true]) {
+    assert.throws(() => table.keys("rows", { reverse }, 10), corrupt);
+    assert.throws(() => table.keys("rows", { from: "b", to: "c", reverse }, 10), corrupt);
+  }
+  assert.equal(table.get("rows", "zoe"), undefined);
+});

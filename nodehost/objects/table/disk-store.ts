@@ -184,6 +184,7 @@ export class DiskStore {
       tables = this.#tables.map((table) => table.totals());
       return this.#lmdb.db.batch(change);
     });
+    this.#records.verifier.onCommitted();
     this.#records.areDiscarded = false;
     this.#committedBytes = this.usedBytes;
     for (const finish of finishes) finish();
@@ -222,6 +223,7 @@ export class DiskStore {
   }
 
   #release(): void {
+    this.#records.verifier.onDeleted();
     for (const table of this.#tables) table.release();
     this.#tables = [];
     this.#stored = [];

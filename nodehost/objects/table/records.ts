@@ -12,7 +12,8 @@
  *               for a long name: u32 length, the name
  *               the body, which is the entry's encoded value
  *
- * Invariant: damaged data is never returned. It is reported as DL_ERR_LOGDB_CORRUPT, through `CorruptionHandler`.
+ * Invariant: damaged data is never returned, and a record with a damaged key never counts as absent. Damage is reported
+ * as DL_ERR_LOGDB_CORRUPT, through `CorruptionHandler`.
  */
 import { createHash } from "node:crypto";
 import { crc32 } from "node:zlib";
@@ -20,7 +21,7 @@ import type { Transaction } from "lmdb";
 import { crc32OfRange, TABLE_CRC_BYTES_MAX } from "../../../shared/codec/crc32.js";
 import { errorText, OpError } from "../../../shared/errors.js";
 import type { KeyRange } from "../../../shared/objects/order.js";
-import { type CheckedLmdb, LmdbKeyPrefetcher, withReadAhead } from "../../lmdb/index.js";
+import { type CheckedLmdb, LmdbKeyPrefetcher, LmdbKeyVerifier, withReadAhead } from "../../lmdb/index.js";
 
 const NAME_BYTES = 1_800;
 const DIGEST_BYTES = 16;
@@ -130,6 +131,8 @@ export type CorruptionHandler = (error: OpError) => OpError;
 
 /** Reads and writes the entries of a store's tables as checksummed LMDB records. */
 export class LmdbRecordStore {
+  /** The store must tell the verifier of each commit, and when it drops all records. */
+  readonly verifier: LmdbKeyVerifier;
   readonly #lmdb: CheckedLmdb;
   readonly #onDamage: CorruptionHandler;
   readonly #prefetcher: LmdbKeyPrefetcher;
@@ -144,6 +147,7 @@ export class LmdbRecordStore {
     this.#lmdb = lmdb;
     this.#onDamage = onDamage;
     this.#prefetcher = new LmdbKeyPrefetcher(lmdb.db);
+    this.verifier = new LmdbKeyVerifier(lmdb, { verify: decodeRecord, damaged: (what) => new Error(what) });
   }
 
   /** True while so many of the host's LMDB reads wait for the disk that a prefetch is worth its cost. */
@@ -156,7 +160,9 @@ export class LmdbRecordStore {
     const key = keyOf(name);
     try {
       const value = this.#lmdb.get === undefined ? this.#lmdb.db.get(key) : this.#lmdb.get(key);
-      return value === undefined ? undefined : decodeRecord(key, value);
+      if (value !== undefined) return decodeRecord(key, value);
+      this.verifier.verifyAbsent(key);
+      return undefined;
     } catch (error) {
       throw this.damaged(errorText(error));
     }
@@ -167,6 +173,7 @@ export class LmdbRecordStore {
     const key = keyOf(name);
     if (record === undefined) {
       void this.#lmdb.db.remove(key);
+      this.verifier.onDeleted(key);
       return;
     }
     const start = HEAD_BYTES + (key === name ? 0 : 4 + name.length);
@@ -262,7 +269,7 @@ export class LmdbRecordStore {
     const long: Buffer[] = [];
     const sorted = (): Buffer[] => long.splice(0).sort((a, b) => (reverse ? b.compare(a) : a.compare(b)));
     try {
-      for (const key of this.#lmdb.db.getKeys({ start, reverse })) {
+      for (const key of this.verifier.keys(start, reverse)) {
         const isLong = key.length > NAME_BYTES;
         if (long.length > 0 && (!isLong || long[0]?.compare(key, 0, NAME_BYTES, 0, NAME_BYTES) !== 0)) yield* sorted();
         if (isLong) long.push(Buffer.from(decodeRecord(key, this.#lmdb.db.get(key) ?? Buffer.alloc(0)).name));
