@@ -12,7 +12,7 @@
 import type { Env } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { CALL_OPTIONS, SIGNAL_OPTIONS } from "../../shared/input/option-table.js";
-import type { Entry } from "../../shared/raft/block.js";
+import { type Entry, EntryType } from "../../shared/raft/block.js";
 import type { Index, ReplicaId, ShardId, Term } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import { type LogQueryResult, readableLogRangeOf } from "../engine/index.js";
@@ -99,15 +99,19 @@ export class LogReader {
   }
 
   /**
-   * Yields every entry from `firstIndex` on as soon as it is committed, until `signal` aborts (DL_ERR_CANCELED) or the
-   * caller leaves the loop. Throws DL_ERR_OUT_OF_RANGE if the next entry is compacted: continue from a snapshot, or
-   * query the state machine. Throws DL_ERR_SHARD_NOT_FOUND when the replica was stopped.
+   * Yields every entry from `firstIndex` on as soon as this replica has applied it, until `signal` aborts
+   * (DL_ERR_CANCELED) or the caller leaves the loop. Only the commands that the state machine got have the type
+   * `Application`. A session's other entries, such as a retry of an applied command, are yielded as empty no-ops.
+   *
+   * Throws DL_ERR_OUT_OF_RANGE if the next entry is compacted: continue from a snapshot, or query the state machine.
+   * Throws DL_ERR_SHARD_NOT_FOUND when the replica was stopped.
    */
   async *follow(firstIndex: Index, options: Pick<CallOptions, "signal"> = {}): AsyncGenerator<Entry, void, undefined> {
     SIGNAL_OPTIONS.check("follow", options);
     const { env, rttMs = DEFAULT_RTT_MS } = this.#context;
     for (let next = firstIndex; ; ) {
-      const { firstIndex: first, lastIndex: last } = this.range();
+      const { firstIndex: first, lastIndex } = this.range();
+      const last = Math.min(lastIndex, Math.max(first, this.#replica.rsm.applied + 1));
       if (next >= last) {
         await sleepUnlessCanceled(env, rttMs, options.signal);
         continue;
@@ -117,9 +121,19 @@ export class LogReader {
         const what = `index ${next} of shard ${this.shardId} is compacted, the log begins at ${first}`;
         throw new OpError("DL_ERR_OUT_OF_RANGE", what);
       }
-      yield* entries;
+      yield* entries.map((entry) => this.#asApplied(entry));
       next = (entries.at(-1)?.index ?? next - 1) + 1;
     }
+  }
+
+  #asApplied(entry: Entry): Entry {
+    if (entry.session === undefined) return entry;
+    const isSkipped = this.#replica.rsm.skipped?.has(entry.index);
+    if (isSkipped === undefined) {
+      const what = `this replica no longer knows whether index ${entry.index} of shard ${this.shardId} was applied`;
+      throw new OpError("DL_ERR_OUT_OF_RANGE", `${what}: continue from its newest snapshot`);
+    }
+    return isSkipped ? { ...entry, type: EntryType.Noop, session: undefined, cmd: new Uint8Array(0) } : entry;
   }
 
   get #replica() {

@@ -35,6 +35,7 @@ import { callStateMachineAndReportErrors } from "./machine-errors.js";
 import { applyConfigEntry } from "./members.js";
 import { batchResultsProblem, copyResult, EntryFailure, errorTextWithoutStack } from "./results.js";
 import { SessionTable } from "./session-table.js";
+import { SkippedEntries } from "./skipped-entries.js";
 import { isStateHashEntry, StateHashHistory } from "./state-checks.js";
 import type { Result, SmEntry, StateMachine } from "./state-machine.js";
 import { MachineFailure, MachineLost, type RsmOptions } from "./types.js";
@@ -54,6 +55,7 @@ export class Applier {
   /** Progress of an on-disk state machine; undefined for other kinds. */
   readonly disk: DiskProgress | undefined;
   readonly checks = new StateHashHistory();
+  readonly skipped = new SkippedEntries();
   /** True if an update has found the disk full. The replica must then be restarted. */
   lacksRoom = false;
   /** True if an update has found damaged data. The state machine's memory may then hold part of a batch. */
@@ -133,6 +135,7 @@ export class Applier {
 
   restoredTo(meta: SnapshotMeta): void {
     this.#queue.dropTo(meta.index);
+    this.skipped.dropThrough(meta.index);
     this.isHalted = false;
     this.#applied = meta.index;
     this.#appliedTerm = meta.term;
@@ -186,6 +189,7 @@ export class Applier {
     if (verdict.kind === "apply") return this.#updateUnlessApplied(entry, deadline);
     if (entry.index === this.disk?.held) throw this.#failForOtherLog(entry.index);
     this.#queue.take();
+    this.skipped.add(entry.index);
     this.#advance(entry);
     if (this.#isOwn(entry)) {
       const { sink } = this.#options;

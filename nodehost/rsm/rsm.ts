@@ -30,6 +30,7 @@ import { callStateMachineAndReportErrors } from "./machine-errors.js";
 import { type ReplicaJob, ReplicaJobs } from "./replica-jobs.js";
 import { copyIfBytes, stateHashResultProblem } from "./results.js";
 import type { SessionIdleTracker } from "./session-table.js";
+import type { SkippedEntries } from "./skipped-entries.js";
 import type { OnDiskSnapshotInfo, SnapshotHeader } from "./snapshot-format.js";
 import type { StateAt } from "./state-checks.js";
 import type { SnapshotSink } from "./state-machine.js";
@@ -159,7 +160,11 @@ export class Rsm implements ReplicaStateMachine {
       const failure = this.#applier.fail(0, what);
       throw isOpError(error) ? error : failure;
     }
-    if (found.snapshot !== undefined) await this.#restore(found.snapshot, signal, {});
+    if (found.snapshot !== undefined) {
+      await this.#restore(found.snapshot, signal, {});
+      const skipped = await this.#options.store.loadSkipped(found.snapshot);
+      if (skipped !== undefined) this.skipped.restore(skipped);
+    }
     const { kind, machine } = this.#options.machine;
     if (kind === "onDisk") machine.reportDamageTo?.((error) => this.noteDamage(error).errorFor(error));
   }
@@ -320,6 +325,10 @@ export class Rsm implements ReplicaStateMachine {
     return this.#applier.sessions;
   }
 
+  get skipped(): SkippedEntries {
+    return this.#applier.skipped;
+  }
+
   sessionHash(): string | undefined {
     const down = this.#closing !== undefined || this.#applier.failure !== undefined;
     if (down || this.#restoring || this.#applier.updating !== undefined) return undefined;
@@ -362,6 +371,9 @@ export class Rsm implements ReplicaStateMachine {
       if (index <= this.#snapshotIndex && !again) throw new OpError("DL_ERR_NO_SNAPSHOT", `applied index is ${index}`);
       const header = this.#newHeader();
       const sessions = this.#applier.sessions.encode();
+      // The last entry of a session is followed by a skipped entry that closes or evicts the session. So a shard with
+      // neither sessions nor skipped entries has no session entries in its log, and needs no record.
+      const skipped = sessions.length === 0 && this.skipped.isEmpty ? undefined : this.skipped.encode();
       let stored: SnapshotMeta;
       if (owned.kind === "memory") {
         const save: SaveCall = (sink, files) =>
@@ -377,6 +389,8 @@ export class Rsm implements ReplicaStateMachine {
         release();
         stored = await this.#savePrepared(header, { sessions, prepared }, job);
       }
+      release();
+      if (skipped !== undefined) await store.saveSkipped(stored, skipped);
       this.#snapshotIndex = Math.max(this.#snapshotIndex, index);
       return stored;
     } finally {

@@ -10,7 +10,7 @@
  */
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { isOpError, OpError, systemErrorCode, toDiskOpError } from "../../shared/errors.js";
-import type { Files } from "../../shared/files/port.js";
+import { type Files, readWholeFile } from "../../shared/files/port.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
@@ -26,6 +26,7 @@ import type { SnapshotStore } from "./types.js";
 import { readChunks, WritableSnapshotFile } from "./writable-snapshot-file.js";
 
 const REPLICA_NAME = /^\d+-\d+$/;
+const SKIPPED_FILE_NAME = "skipped-entries";
 const SNAPSHOT_NAME = /^snapshot-[0-9a-f]{16}$/;
 
 export interface SnapshotStoreOptions {
@@ -161,6 +162,35 @@ class FileSnapshotStore implements SnapshotStore {
 
   load(meta: SnapshotMeta, onSessions: (sessions: Uint8Array) => void = () => {}): SnapshotSource {
     return this.#stored(meta).load(onSessions);
+  }
+
+  async saveSkipped(meta: SnapshotMeta, bytes: Uint8Array): Promise<void> {
+    const directory = this.#directoryOf(meta);
+    const path = `${directory}/${SKIPPED_FILE_NAME}`;
+    try {
+      // The file exists if the snapshot was saved before. A crash while it is replaced leaves it absent or with a wrong
+      // checksum, which makes log readers fail, but never misleads them.
+      await this.#files.remove(path);
+      const file = await WritableSnapshotFile.create(this.#files, path);
+      try {
+        await file.append(bytes);
+        await file.sync();
+      } finally {
+        await file.close();
+      }
+      await this.#files.syncDirectory(directory);
+    } catch (error) {
+      throw toDiskOpError(error, path);
+    }
+  }
+
+  async loadSkipped(meta: SnapshotMeta): Promise<Uint8Array | undefined> {
+    const path = `${this.#directoryOf(meta)}/${SKIPPED_FILE_NAME}`;
+    try {
+      return (await this.#files.exists(path)) ? await readWholeFile(this.#files, path) : undefined;
+    } catch (error) {
+      throw toDiskOpError(error, path);
+    }
   }
 
   async describe(meta: SnapshotMeta): Promise<OnDiskSnapshotInfo | undefined> {

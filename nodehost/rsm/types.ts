@@ -16,6 +16,7 @@ import type { Compression } from "../../shared/types/replica-config.js";
 import type { SessionErrorCode } from "../../shared/types/session.js";
 import type { StateMachineCorruption } from "./corruption.js";
 import type { SessionIdleTracker, SessionLimits } from "./session-table.js";
+import type { SkippedEntries } from "./skipped-entries.js";
 import type { OnDiskSnapshotInfo, SnapshotHeader } from "./snapshot-format.js";
 import type { StateAt } from "./state-checks.js";
 import type {
@@ -257,6 +258,8 @@ export interface ReplicaStateMachine {
   sessionHash(): string | undefined;
   /** The ages of the client sessions, for their expiry. Absent on a witness, which has no sessions. */
   readonly sessionAges?: SessionIdleTracker;
+  /** The session entries up to `applied` that the state machine never got. Absent on a witness. */
+  readonly skipped?: Pick<SkippedEntries, "has" | "dropThrough">;
   close(): Promise<void>;
 }
 
@@ -277,6 +280,10 @@ export interface SnapshotStore {
    * session area, if there is one. A DL_ERR_LOGDB_CORRUPT error names the file and the offset.
    */
   load(meta: SnapshotMeta, onSessions?: (sessions: Uint8Array) => void): SnapshotSource;
+  /** Durably stores an encoded `SkippedEntries` beside a snapshot. Transfers and exports do not include it. */
+  saveSkipped(meta: SnapshotMeta, bytes: Uint8Array): Promise<void>;
+  /** Returns what `saveSkipped` has stored beside the snapshot, or undefined if it has stored nothing. */
+  loadSkipped(meta: SnapshotMeta): Promise<Uint8Array | undefined>;
   /**
    * Reads the header fields that only snapshots of on-disk state machines have; undefined for other kinds. Rejects with
    * DL_ERR_LOGDB_CORRUPT.
