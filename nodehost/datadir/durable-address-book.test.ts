@@ -84,6 +84,17 @@ test("a failed write loses nothing in memory, and the next change is written", a
   assert.equal((await opened(files)).resolve(A), "one:1");
 });
 
+test("sync rejects while the addresses cannot be written, and then repeats the write", async () => {
+  const files = await disk();
+  const addressBook = await opened(files);
+  files.fault = ({ kind }) => (kind === "write" ? "ENOSPC" : undefined);
+  addressBook.learn(A, "one:1", 1);
+  await assert.rejects(addressBook.sync(), { code: "DL_ERR_DISK_FULL" });
+  files.fault = undefined;
+  await addressBook.sync();
+  assert.equal((await opened(files)).resolve(A), "one:1");
+});
+
 test("a damaged file is discarded, and invalid entries are skipped", async () => {
   const files = await disk();
   const write = async (text: string): Promise<void> => {

@@ -26,6 +26,8 @@ export class DurableAddressBook implements AddressBook {
   readonly #places = new Map<HostId, Place>();
   #writing: Promise<void> | undefined;
   #dirty = false;
+  /** The error of the last write, if it failed. */
+  #failure: unknown;
 
   constructor(files: Files, directory: string, logger: Logger) {
     this.#files = files;
@@ -59,6 +61,13 @@ export class DurableAddressBook implements AddressBook {
     if (known?.raftAddress !== raftAddress) this.#save();
   }
 
+  /** Repeats a write that has failed. Rejects with DL_ERR_DISK_FULL or DL_ERR_STORAGE_FAILED. */
+  async sync(): Promise<void> {
+    if (this.#failure !== undefined) this.#save();
+    await this.#writing;
+    if (this.#failure !== undefined) throw this.#failure;
+  }
+
   /** Waits for the write in progress. */
   async close(): Promise<void> {
     await this.#writing;
@@ -89,7 +98,9 @@ export class DurableAddressBook implements AddressBook {
         const text = `${JSON.stringify(Object.fromEntries(this.#places), null, 2)}\n`;
         await replaceFileDurably(this.#files, this.#directory, FILE, Buffer.from(text));
       }
+      this.#failure = undefined;
     } catch (error) {
+      this.#failure = error;
       this.#logger.warn({ error: errorText(error) }, "could not write the address book");
     } finally {
       // Reset this synchronously when the loop ends, so that any later change starts a new write.

@@ -106,6 +106,8 @@ export interface AddressBook {
    * the address from its highest incarnation wins.
    */
   learn(hostId: HostId, raftAddress: string, incarnation: number): void;
+  /** Resolves when all learned addresses are durable. An address book that stores nothing needs no such method. */
+  sync?(): Promise<void>;
 }
 
 /** The number of a transport's open connections, and its traffic since it was created. */

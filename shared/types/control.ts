@@ -564,6 +564,11 @@ export interface HostRequest {
   readonly shardId: ShardId;
   readonly fence: RequestFence;
   readonly action: HostAction;
+  /**
+   * If the action starts a new replica: the hosts of the other members. The host stores their addresses before it
+   * starts the replica, so that the replica can reach these members even if the masters fail immediately afterwards.
+   */
+  readonly peers?: readonly RegistryHost[];
 }
 
 /**

@@ -84,7 +84,7 @@ function rowsFromWire(
   };
 }
 
-function hostFromWire(m: drumline.v1.RegistryHost.$Properties): RegistryHost {
+export function hostFromWire(m: drumline.v1.RegistryHost.$Properties): RegistryHost {
   return {
     hostId: checkNameField(m.hostId, "hostId"),
     raftAddress: checkNameField(m.raftAddress, "raftAddress"),

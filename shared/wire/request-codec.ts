@@ -27,6 +27,7 @@ import {
   truncateForWire,
 } from "./check.js";
 import { membersFromWire, membershipFromWire, membershipToWire, membersToWire } from "./membership-codec.js";
+import { hostFromWire } from "./registry-codec.js";
 import { reportBucketsFromWire, splitChildrenFromWire } from "./report-codec.js";
 import { decodeProtobuf } from "./safe-reader.js";
 
@@ -93,17 +94,19 @@ export function decodeHostResult(bytes: Uint8Array): HostResult {
 }
 
 function requestToWire(request: HostRequest): drumline.v1.HostRequest.$Properties {
-  const { requestId, operationId, shardId, fence } = request;
-  return { requestId, operationId, shardId, fence, ...actionToWire(request.action) };
+  const { requestId, operationId, shardId, fence, peers = [] } = request;
+  return { requestId, operationId, shardId, fence, peers: [...peers], ...actionToWire(request.action) };
 }
 
 function requestFromWire(m: RequestMessage): HostRequest {
+  const peers = checkListField(m.peers, LIMITS.registryHostsMax, "peers").map(hostFromWire);
   return {
     requestId: checkNameField(m.requestId, "requestId"),
     operationId: checkUintField(m.operationId, "operationId"),
     shardId: checkPositiveField(m.shardId, "shardId"),
     fence: fenceFromWire(checkRequiredField(m.fence, "fence")),
     action: actionFromWire(m),
+    ...(peers.length > 0 && { peers }),
   };
 }
 

@@ -6,8 +6,9 @@
  */
 
 import { backoffMs } from "../../../shared/backoff.js";
-import type { HostAction, HostRequest } from "../../../shared/types/control.js";
+import type { HostAction, HostRequest, RegistryHost } from "../../../shared/types/control.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
+import { membersOf } from "../../../shared/types/membership.js";
 import type { MasterCommand, Operation, ReplicaLocation } from "../../db/index.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import type { PlannedAction } from "../pass/types.js";
@@ -29,6 +30,7 @@ export interface HostRequestSpec {
 export function buildHostRequestAction(ctx: PlanContext, wanted: HostRequestSpec): PlannedAction | undefined {
   const report = ctx.view.reports.of(wanted.hostId);
   if (report === undefined || !ctx.takeRequest(wanted.hostId)) return undefined;
+  const peers = peersOf(ctx, wanted);
   const request: HostRequest = {
     requestId: wanted.requestId,
     operationId: wanted.operationId,
@@ -43,8 +45,33 @@ export function buildHostRequestAction(ctx: PlanContext, wanted: HostRequestSpec
       ttlMs: ctx.view.config.requestTtlMs,
     },
     action: wanted.action,
+    ...(peers.length > 0 && { peers }),
   };
   return { kind: "request", shardId: wanted.shardId, hostId: wanted.hostId, request, reason: wanted.reason };
+}
+
+/**
+ * Returns the other hosts that the replica which a request starts must be able to reach (simulator invariant M24). The
+ * registry is not enough for that, because a new host may not have received it yet.
+ */
+function peersOf(ctx: PlanContext, wanted: HostRequestSpec): RegistryHost[] {
+  const hostIds = new Set(memberHostsOf(ctx, wanted));
+  hostIds.delete(wanted.hostId);
+  return [...hostIds].flatMap((hostId) => {
+    const host = ctx.view.db.hosts.get(hostId);
+    if (host === undefined || host.removed) return [];
+    return { hostId, raftAddress: host.raftAddress, apiAddress: "", incarnation: host.incarnation.counter };
+  });
+}
+
+/** Returns the hosts of the shard's members if the request starts a new replica, and otherwise none. */
+function memberHostsOf(ctx: PlanContext, { shardId, action }: HostRequestSpec): HostId[] {
+  if (action.kind === "create") return [...action.initial.values()];
+  if (action.kind === "createChildren")
+    return action.children.flatMap(({ membership }) => [...membersOf(membership)].map(([, hostId]) => hostId));
+  if (action.kind !== "join" && action.kind !== "joinWitness") return [];
+  const confirmed = ctx.view.db.shards.get(shardId)?.confirmed;
+  return confirmed === undefined ? [] : [...membersOf(confirmed)].map(([, hostId]) => hostId);
 }
 
 /**
