@@ -43,10 +43,7 @@ test("the masters finish the replacement of their leader after the command has t
   await d.closeMaster(oldId);
 
   const third = d.members[oldId % 3]?.raftAddress;
-  assert.match(
-    (await drumline(`master replace ${next} ${third} --dry-run`)).stderr,
-    /already votes.* leaves 2 of 3 masters/,
-  );
+  await assert.rejects(drumline(`master replace ${next} ${third} --yes`), { stderr: /is already a voting master/ });
 
   const replacing = drumline(`master replace ${next} ${other} --yes`);
   await eventually("it is added", async () => (await d.status()).masters.some((m) => m.raftAddress === other));

@@ -74,8 +74,7 @@ export async function replaceMaster(
     call.output.note(`then start it${howToStart(next)}`);
     if (!dry && flags.wait === true) await untilVoter(call, next, waitMs);
   } else {
-    await warnIfOnlyRemoved(call, { old, next });
-    const removesFirst = await isRemovedFirst(call, old);
+    const removesFirst = !(await isPromotedAlready(call, { old, next })) && (await isRemovedFirst(call, old));
     // The new master is added without a vote, and the leader promotes it automatically once it has caught up. With
     // `removesFirst`, that promotion must not raise the quorum, so the old master is removed right after the addition.
     const oldId = removesFirst ? undefined : await idIfMastersCanReplace(call, old);
@@ -118,16 +117,20 @@ async function isRemovedFirst({ admin }: CliContext, raftAddress: string): Promi
   return await isSilent();
 }
 
-/** A new master that already votes is normal if the command is repeated. It can also be a mistyped address. */
-async function warnIfOnlyRemoved(
-  { admin, output }: CliContext,
+/**
+ * True if both masters vote during a replacement, as they may if the command is repeated. The masters then check that it
+ * is the same replacement. Throws if both vote at any other time, because the command would only remove the old master.
+ */
+async function isPromotedAlready(
+  { admin }: CliContext,
   { old, next }: Record<"old" | "next", string>,
-): Promise<void> {
-  const voters = (await admin.detailed.status()).masters.filter((m) => m.role === "voter").map((m) => m.raftAddress);
-  if (!voters.includes(old) || !voters.includes(next)) return;
-  output.note(
-    `warning: ${next} already votes, so this only removes ${old}, and leaves ${voters.length - 1} of ${voters.length} masters`,
-  );
+): Promise<boolean> {
+  const { masters, replacement } = await admin.detailed.status();
+  const voters = masters.filter((m) => m.role === "voter").map((m) => m.raftAddress);
+  if (!voters.includes(old) || !voters.includes(next)) return false;
+  if (replacement !== "") return true;
+  const what = `${next} is already a voting master, so it cannot replace ${old}`;
+  throw new OpError("DL_ERR_INVALID_ARGUMENT", `${what}: name a new master, or run drumline master remove ${old}`);
 }
 
 /** Returns the id of the voter at this address, if the feature level lets the masters replace it themselves. */
