@@ -298,7 +298,8 @@ export class Snapshotter {
   }
 
   #compacted(index: Index): void {
-    const { shardId, replicaId } = this.#replica;
+    const { shardId, replicaId, rsm } = this.#replica;
+    rsm.skipped?.dropThrough(index);
     if (index > 0) this.#deps.events({ type: "logCompacted", shardId, replicaId, index });
   }
 
