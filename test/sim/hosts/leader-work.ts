@@ -162,7 +162,7 @@ class LeaderWork {
     const [host, app] = [cluster.host(number), cluster.appOf(number)];
     await world.until(host.barrier(SHARD));
     const from = `/export-${this.#runs.length}`;
-    if (way === "restore") await world.until(host.syncRequestSnapshot(SHARD, { exportPath: from }));
+    if (way === "restore") await world.until(host.syncRequestSnapshot(SHARD, { exportPath: from, stale: true }));
     const { replicaId, lineage, logEnd = { index: 0, term: 0 } } = host.getShardInfo(SHARD);
     await world.until(host.stopShard(SHARD));
     const transfer = async (): Promise<void> => {
