@@ -101,6 +101,7 @@ export class RequestExecutor {
     let result: HostResult;
     try {
       await this.#checkFence(request, receivedMs);
+      if (request.peers !== undefined) await this.#options.host.storeAddresses(request.peers);
       await this.#perform(shardId, action);
       result = { requestId, hostId, ok: true, code: "", detail: "" };
     } catch (error) {

@@ -11,7 +11,7 @@ import type { BytesInput } from "../../shared/input/input-bytes.js";
 import { BOOLEAN, internal, NUMBER, nested, OptionTable, STRING } from "../../shared/input/option-table.js";
 import type { CallBatch, ObjectCalls } from "../../shared/objects/port.js";
 import type { JobDeadline, QueryMemoryLimiter } from "../../shared/scheduling/shard-queue.js";
-import type { ClusterInfo } from "../../shared/types/control.js";
+import type { ClusterInfo, RegistryHost } from "../../shared/types/control.js";
 import type { HostId, Index, ReplicaId, ShardId, Target } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import type { KeyspaceReport } from "../../shared/types/object-reports.js";
@@ -959,6 +959,12 @@ export abstract class HostCalls {
    */
   learnAddress(hostId: HostId, raftAddress: string, incarnation: number): void {
     this.parts.addressBook.learn(hostId, raftAddress, incarnation);
+  }
+
+  /** @internal Records the addresses of other hosts, and resolves when they are durable. */
+  async storeAddresses(hosts: readonly RegistryHost[]): Promise<void> {
+    for (const { hostId, raftAddress, incarnation } of hosts) this.learnAddress(hostId, raftAddress, incarnation);
+    await this.parts.addressBook.sync?.();
   }
 
   /**

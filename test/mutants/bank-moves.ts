@@ -22,6 +22,14 @@ export const MOVES: readonly Mutant[] = [
     tests: PLANNER,
   },
   {
+    id: "joins-without-addresses",
+    file: "master/plan/repair/host-requests.ts",
+    find: 'if (action.kind !== "join" && action.kind !== "joinWitness") return [];',
+    replace: 'if (action.kind !== "joinWitness") return [];',
+    invariant: "a new voter does not know the address of another voter (M24)",
+    tests: ["test/sim/system/addresses.integration.test.ts"],
+  },
+  {
     id: "witness-moves-without-pair",
     file: "master/plan/repair/joint.ts",
     find: "? facts.voters : facts.witnesses;",

@@ -23,6 +23,7 @@ import { m20 } from "./m20-automatic-removal.js";
 import { m21 } from "./m21-moves-survive-domains.js";
 import { m22 } from "./m22-joint-needs-level.js";
 import { m23 } from "./m23-old-lineages-stop.js";
+import { m24 } from "./m24-addresses-before-vote.js";
 import { m25 } from "./m25-stuck-pairs-end.js";
 import { m26 } from "./m26-longest-log-continues.js";
 
@@ -53,6 +54,7 @@ export function allInvariants(sight: Sight): readonly Invariant[] {
     m21,
     m22,
     m23,
+    m24,
     m25,
     m26,
   ];
