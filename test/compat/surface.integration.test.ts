@@ -18,6 +18,8 @@ const ON_PURPOSE: readonly RegExp[] = [
   /^ObjectAppOptions\.giveWay is removed$/,
   // The source still names these metrics, but they are published only in seconds.
   /^drumline_\w+_ms is /,
+  // The new message has the same field, and one more.
+  /^field drumline\.v1\.HostRequest\.stop is "drumline\.v1\.StopAction = 11"/,
   // Only servers before 0.10 use these.
   /^field drumline\.v1\.ReportReply\.takes_deltas is removed$/,
   /^WireMessage: ProposeDroppedMessage is removed$/,
