@@ -202,7 +202,8 @@ test("wrong options are all named, before anything is created", async () => {
     assert.rejects(open(options as OpenDeploymentOptions), { code: "DL_ERR_INVALID_CONFIG", message });
   const good = { objects: [Counter], data };
   await refused(undefined, /open needs options/);
-  await refused({ dat: data }, /did you mean data\?; objects is missing.*; data is missing/);
+  await refused({ dat: data }, /did you mean data\?/);
+  await refused({}, /objects is missing.*; data is missing/);
   await refused({ ...good, objects: [Counter, undefined] }, /objects is \[counter, undefined\]/);
   await refused({ ...good, data: " " }, /data is " "/);
   await refused({ ...good, shards: 1_025, commandLimitMs: -1 }, /shards is 1025.*commandLimitMs is -1/);
