@@ -13,7 +13,6 @@ import { riskLines } from "../../shared/text/refusal.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import {
-  checkCommandFeatureLevel,
   describeDefaultKeyspaceOnCreate,
   describeDefaultKeyspaceOnDelete,
   findSplitThatRetiredShard,
@@ -86,7 +85,7 @@ export async function createKeyspace(
   const { env, master, view } = context;
   const isAuto = request.defaulted?.includes("shards") === true;
   const spec = specOf(request, view.db, settings);
-  if (isAuto) checkAuto(view.db, spec);
+  if (isAuto) checkAuto(spec);
   const isChosen = isAuto && request.shardIds.length === 0;
   const shardIds = shardIdsOf(isChosen ? { shards: initialShardCount(view, spec), shardIds: [] } : request);
   const known = view.db.keyspaces.has(spec.name);
@@ -124,9 +123,8 @@ export async function createKeyspace(
   return { keyspace: record === undefined ? null : shown(now, record), created: !known, plan };
 }
 
-function checkAuto(db: MasterStateView, { app }: ShardSpec): void {
-  checkCommandFeatureLevel(db, "setWantedShards");
-  // A custom state machine gets only a warning, because programs that ask for auto with such an app must keep working.
+function checkAuto({ app }: ShardSpec): void {
+  // A custom state machine gets only a warning, because its keyspace works with a fixed number of shards.
   if (builtinApps().some(({ name }) => name === app)) throw invalidArgument(describeUselessAuto(app));
 }
 

@@ -12,17 +12,11 @@ import { buildHostListReply } from "../views/views.js";
 const incarnation = { counter: 1, nonce: "0011223344556677" };
 const SUMS = new Array<number>(64).fill(0);
 
-/** A report in the format of version 0.1. */
 function oldReport(hostId: string, sequence: number) {
-  const {
-    version: _version,
-    featureLevel: _level,
-    ...old
-  } = nodeHostInfoToWire(info(hostId, 1, { sequence, incarnation }));
-  return old;
+  return nodeHostInfoToWire(info(hostId, 1, { sequence, incarnation, version: "0.10.0", featureLevel: 10 }));
 }
 
-test("hosts show their version: new ones, those of 0.1, which report none, and silent ones", () => {
+test("hosts show their version: new ones, older ones, and silent ones", () => {
   const big = bigDeployment({ hosts: 3, shards: 1, silent: 0, zones: 1 });
   const reports = new ReportStore(1_000);
   const { NodeHostInfo, HostDelta } = drumline.v1;
@@ -32,11 +26,11 @@ test("hosts show their version: new ones, those of 0.1, which report none, and s
       version,
       featureLevel,
     ]);
-  reports.onReport(info(hostIdOf(0), 1, { version: "0.2.0", featureLevel: 2 }));
+  reports.onReport(info(hostIdOf(0), 1, { version: "0.11.0", featureLevel: 11 }));
   reports.onReport(decodeNodeHostInfo(NodeHostInfo.encode(oldReport(hostIdOf(1), 1)).finish()));
   const expected = [
-    [hostIdOf(0), "0.2.0", 2],
-    [hostIdOf(1), "0.1", 1],
+    [hostIdOf(0), "0.11.0", 11],
+    [hostIdOf(1), "0.10.0", 10],
     [hostIdOf(2), "", 0],
   ];
   assert.deepEqual(builds(), expected);
@@ -46,6 +40,6 @@ test("hosts show their version: new ones, those of 0.1, which report none, and s
   const { replicas } = toDetailedShardMessage({ ...big.view, reports }, big.plan, 1);
   assert.deepEqual(
     replicas.map((replica) => replica.version),
-    ["0.2.0", "0.1", ""],
+    ["0.11.0", "0.10.0", ""],
   );
 });

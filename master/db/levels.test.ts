@@ -66,13 +66,13 @@ test("a snapshot of a newer level is refused, also in a form that this version c
 });
 
 test("a newer command is proposed only if the current level includes it", () => {
-  assert.equal(isFeatureEnabled({ featureLevel: 1 }, "commandsOf02"), false);
-  assert.equal(isFeatureEnabled({ featureLevel: 2 }, "commandsOf02"), true);
+  assert.equal(isFeatureEnabled({ featureLevel: 10 }, "commandsOf11"), false);
+  assert.equal(isFeatureEnabled({ featureLevel: 11 }, "commandsOf11"), true);
   assert.throws(
-    () => checkCommandFeatureLevel({ featureLevel: 1 }, "commandsOf02"),
-    /feature level 2, 1 is .* version 0\.2 /,
+    () => checkCommandFeatureLevel({ featureLevel: 10 }, "commandsOf11"),
+    /feature level 11, 10 is .* version 0\.11 /,
   );
-  checkCommandFeatureLevel({ featureLevel: 2 }, "commandsOf02");
+  checkCommandFeatureLevel({ featureLevel: 11 }, "commandsOf11");
   for (const kind of ["setLimits", "toString"]) checkCommandFeatureLevel({ featureLevel: 1 }, kind);
 });
 

@@ -16,7 +16,7 @@ import type { ClusterInfo } from "../../shared/types/control.js";
 import { MASTER_SHARD_ID, type ReplicaId } from "../../shared/types/ids.js";
 import { memberAddressOf } from "../../shared/types/membership.js";
 import { totalVotes } from "../../shared/types/quorum.js";
-import { checkCommandFeatureLevel, type MasterReplacement } from "../db/index.js";
+import type { MasterReplacement } from "../db/index.js";
 import {
   addMaster,
   isCaughtUp,
@@ -89,12 +89,11 @@ export class RequestedMasterReplacer {
 
   /**
    * On the leader: records that the master at `raftAddress` is to replace the voter at `oldAddress`. A repeated request
-   * changes nothing. Rejects with DL_ERR_VERSION below feature level 10, with DL_ERR_INVALID_ARGUMENT unless another
+   * changes nothing. Rejects with DL_ERR_INVALID_ARGUMENT unless another
    * voter is at `oldAddress` and none at `raftAddress`, and with DL_ERR_REJECTED during another replacement.
    */
   async request(oldAddress: string, raftAddress: string, dryRun: boolean): Promise<MasterChange> {
     const { store } = this.#options;
-    checkCommandFeatureLevel(store.view(), "setRequestedReplacement");
     const { replicaId: newId, plan } = planAddMaster(store, raftAddress);
     const [oldId] = [...(store.membership()?.voters ?? [])].find(([, at]) => at === oldAddress) ?? [];
     if (oldId === undefined || oldId === newId) {

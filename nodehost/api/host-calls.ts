@@ -465,8 +465,7 @@ export abstract class HostCalls {
     return this.calls.promote(shardId, replicaId, policy, options);
   }
   /**
-   * Adds a witness, which votes but stores no data. Start it on its host with `isWitness` and `join`. All hosts of the
-   * shard must run version 0.2 or later.
+   * Adds a witness, which votes but stores no data. Start it on its host with `isWitness` and `join`.
    *
    * With `strictReconfig` (the default), fails with DL_ERR_UNSAFE unless the members that respond would still be a
    * quorum after the change, not counting the new witness. A shard with one voter and no witness can never meet that

@@ -1,14 +1,11 @@
-/** Questions about silent hosts over real API ports: directly, through another host, and to a host before version 0.4. */
+/** Questions about silent hosts over real API ports: directly, and through another host. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Server } from "@grpc/grpc-js";
 import { Access } from "../../shared/access/index.js";
 import { fetchHostIdentity } from "../../shared/client/port.js";
-import { createGrpcHandlers, MASTER_SERVICE, NODE_HOST_SERVICE, nodeHostInfoToWire } from "../../shared/wire/index.js";
+import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { Deployment } from "../../test/kit/deployment.js";
-import { info } from "../../test/kit/detect/detect-fixtures.js";
 import { eventually } from "../../test/kit/wait.js";
-import { bindServer, closeServer } from "./grpc-service.js";
 
 const ACCESS = new Access({});
 
@@ -41,20 +38,4 @@ test("a host answers for itself and for members of its deployment, and masters a
   const { shards, notNow } = await d.call(MASTER_SERVICE.recoverShards, { dryRun: true });
   assert.deepEqual(shards, []);
   assert.match(notNow[0]?.text ?? "", /is not lost/);
-});
-
-test("a host without the call is asked for its report, and passes nothing on", async (t) => {
-  const [hostId, dataSetId] = [crypto.randomUUID(), crypto.randomUUID()];
-  const report = info(hostId, 1, { dataSetId, incarnation: { counter: 1, nonce: "0011223344556677" } });
-  const service = { getNodeHostInfo: NODE_HOST_SERVICE.getNodeHostInfo };
-  const server = new Server();
-  server.addService(
-    service,
-    createGrpcHandlers(service, { getNodeHostInfo: async () => nodeHostInfoToWire(report) }, () => {}),
-  );
-  const apiAddress = await bindServer(server, "127.0.0.1:0");
-  t.after(() => closeServer(server));
-  const { deploymentId } = report;
-  assert.deepEqual(await fetchHostIdentity(ACCESS, { apiAddress }), { deploymentId, hostId, dataSetId, replicas: [] });
-  await assert.rejects(fetchHostIdentity(ACCESS, { apiAddress, about: hostId }), { code: "DL_ERR_NOT_IMPLEMENTED" });
 });

@@ -21,7 +21,6 @@ import type {
   SnapshotTransferProgress,
 } from "../types/control.js";
 import { SPLIT_PHASES, type SplitReport } from "../types/control.js";
-import { FEATURE_LEVEL_MIN, VERSION_IF_UNREPORTED } from "../types/features.js";
 import type { Incarnation } from "../types/ids.js";
 import { REPORT_BUCKET_COUNT } from "../types/report-sums.js";
 import {
@@ -165,8 +164,8 @@ export function nodeHostInfoFromWire(m: drumline.v1.NodeHostInfo): NodeHostInfo 
     recoveredSequence: checkUintField(m.recoveredSequence, "recoveredSequence"),
     durableSequence: checkUintField(m.durableSequence, "durableSequence"),
     controlLevel: checkUintField(m.controlLevel, "controlLevel"),
-    version: checkOptionalNameField(m.version, "version") || VERSION_IF_UNREPORTED,
-    featureLevel: checkUintField(m.featureLevel, "featureLevel") || FEATURE_LEVEL_MIN,
+    version: checkOptionalNameField(m.version, "version"),
+    featureLevel: checkUintField(m.featureLevel, "featureLevel"),
     clockMs: checkUintField(m.clockMs, "clockMs"),
     timeMs: checkUintField(m.timeMs, "timeMs"),
     uptimeMs: checkUintField(m.uptimeMs, "uptimeMs"),

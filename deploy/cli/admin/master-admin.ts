@@ -6,7 +6,6 @@
 import { sleep } from "../../../shared/env/real-env.js";
 import { OpError } from "../../../shared/errors.js";
 import { pick } from "../../../shared/pick.js";
-import { REQUIRED_FEATURE_LEVELS } from "../../../shared/types/features.js";
 import type { CliContext } from "../common/call.js";
 import {
   type AdminRequestFlags,
@@ -77,7 +76,7 @@ export async function replaceMaster(
     const removesFirst = !(await isPromotedAlready(call, { old, next })) && (await isRemovedFirst(call, old));
     // The new master is added without a vote, and the leader promotes it automatically once it has caught up. With
     // `removesFirst`, that promotion must not raise the quorum, so the old master is removed right after the addition.
-    const oldId = removesFirst ? undefined : await idIfMastersCanReplace(call, old);
+    const oldId = removesFirst ? undefined : await voterIdAt(call, old);
     await change(call, oldId === undefined ? add : { ...add, replaces: old });
     if (removesFirst) await change(call, remove);
     if (dry && !removesFirst) {
@@ -133,10 +132,9 @@ async function isPromotedAlready(
   throw new OpError("DL_ERR_INVALID_ARGUMENT", `${what}: name a new master, or run drumline master remove ${old}`);
 }
 
-/** Returns the id of the voter at this address, if the feature level lets the masters replace it themselves. */
-async function idIfMastersCanReplace({ admin }: CliContext, raftAddress: string): Promise<number | undefined> {
-  const { featureLevel, masters } = await admin.detailed.status();
-  if (featureLevel < REQUIRED_FEATURE_LEVELS.setRequestedReplacement) return undefined;
+/** Returns the id of the voter at this address, if there is one. The masters replace a voter themselves. */
+async function voterIdAt({ admin }: CliContext, raftAddress: string): Promise<number | undefined> {
+  const { masters } = await admin.detailed.status();
   return masters.find((m) => m.raftAddress === raftAddress && m.role === "voter")?.replicaId;
 }
 

@@ -5,8 +5,6 @@ import { KEYSPACE_SLOT_COUNT } from "../../../shared/codec/slots.js";
 import { create, fresh, place, spec } from "../../../test/kit/db/db-fixtures.js";
 import {
   applyEncodedMasterCommand,
-  applyMasterCommand,
-  checkCommandFeatureLevel,
   encodeMasterCommand,
   encodeMasterSnapshot,
   hashMasterState,
@@ -91,16 +89,6 @@ test("a shard outlives its keyspace unless its deletion is requested, and anothe
   assert.deepEqual(state.events.at(-1)?.text, "keyspace accounts, with its shards: unused");
 });
 
-test("keyspaces need the feature level of 0.2", () => {
-  for (const { kind } of [made([0]), shardOf(0), gone(true)]) {
-    assert.throws(() => checkCommandFeatureLevel({ featureLevel: 1 }, kind), /install version 0\.2 or later/);
-    checkCommandFeatureLevel({ featureLevel: 2 }, kind);
-  }
-  const state = fresh();
-  applyMasterCommand(state, made([0]));
-  assert.equal(state.events.at(-1)?.kind, "keyspace.created");
-});
-
 test("a change reaches all shards, also later ones, or none; what it does not name stays", () => {
   const state = fresh();
   const changed = (members: Partial<typeof spec>): MasterCommandResult =>
@@ -126,5 +114,4 @@ test("a change reaches all shards, also later ones, or none; what it does not na
   ]);
   assert.equal(state.keyspaces.get("accounts")?.spec.voters, 5);
   assert.equal(state.events.at(-1)?.kind, "keyspace.changed");
-  assert.throws(() => checkCommandFeatureLevel({ featureLevel: 2 }, "changeKeyspace"), { code: "DL_ERR_VERSION" });
 });

@@ -4,7 +4,6 @@ import { test } from "node:test";
 import { confirm, fresh, membership, place, spec } from "../../../test/kit/db/db-fixtures.js";
 import {
   applyEncodedMasterCommand,
-  checkCommandFeatureLevel,
   encodeMasterCommand,
   encodeMasterSnapshot,
   keyspaceRestoreStateOf,
@@ -40,7 +39,6 @@ test("a restored keyspace never starts empty, is finished only with all data, an
   const state = fresh();
   const finish = { kind: "finishCopy", shardId: 1, ...AUDIT } as const;
   const promote = { kind: "promoteCopy", keyspace: "copy", name: "main", ...AUDIT } as const;
-  assert.throws(() => checkCommandFeatureLevel({ featureLevel: 2 }, "createCopy"), { code: "DL_ERR_VERSION" });
   assert.equal(codeOf(state, { ...CREATE, places: [{ ...place(1), dataSetId: "other" }] }), "DL_ERR_NOT_PLACEABLE");
   assert.deepEqual([codeOf(state, CREATE), codeOf(state, CREATE)], ["ok", "DL_ERR_KEYSPACE_EXISTS"]);
   assert.deepEqual([state.shards.size, state.operations.size, stateOf(state, "copy")], [2, 0, "restoring"]);

@@ -7,7 +7,6 @@ import { fc } from "../../../test/kit/fast-check.js";
 import {
   applyEncodedMasterCommand,
   areValidRangeStarts,
-  checkCommandFeatureLevel,
   encodeMasterCommand,
   encodeMasterSnapshot,
   findSplitThatRetiredShard,
@@ -62,7 +61,6 @@ const gone = (deletesShards: boolean): MasterCommand => ({
 
 test("the children appear with the publication, after which the split cannot be canceled", () => {
   const state = withKeyspace();
-  assert.throws(() => checkCommandFeatureLevel({ featureLevel: 3 }, "beginSplit"), /feature level 4/);
   assert.equal(apply(state, begin(state, 1, 100, 40)).id, 41, "the id is above the last one that the shard knows");
   assert.deepEqual([state.shards.size, rangesOf(state)], [1, [[0, 1]]]);
   assert.equal(apply(state, open()).code, "DL_ERR_OPERATION_OPEN", "its members do not change meanwhile");

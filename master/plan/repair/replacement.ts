@@ -11,7 +11,7 @@
  * - If that number is even, the promotion comes first, because it does not change the quorum.
  *
  * The order is decided again in every pass, whatever the order of the recorded steps. There are two reasons: the old
- * voter may die or return during the transfer, and masters of versions 0.1 and 0.2 always record the promotion first.
+ * voter may die or return during the transfer, and operations that 0.1 or 0.2 has stored always have the promotion first.
  */
 import { OpError } from "../../../shared/errors.js";
 import { totalVotes } from "../../../shared/types/quorum.js";

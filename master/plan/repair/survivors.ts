@@ -293,8 +293,8 @@ function withProbeResult(ctx: PlanContext, shard: ShardRecord, status: MemberSta
  * Returns a warning if another host reports a connection to the member's host, and otherwise "". It is called when the
  * member's host has not answered the masters' probe.
  *
- * The masters also send their probe through other hosts, but a host before version 0.4 cannot relay it. Such a host
- * does report its connections, so a connection may be the only sign that the member still runs.
+ * The masters also send their probe through other hosts, but a host may be reachable on its Raft port alone. So a
+ * connection may be the only sign that the member still runs.
  */
 function contactText(ctx: PlanContext, { hostId }: MemberFacts): string {
   for (const { hostId: peer, contacts } of ctx.current.all()) {

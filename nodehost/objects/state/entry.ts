@@ -95,7 +95,7 @@ export const OUTCOME_ENTRY_KINDS: readonly number[] = [
 ];
 
 /** The feature level of a shard whose log has never raised it. */
-export const INITIAL_FEATURE_LEVEL: number = REQUIRED_FEATURE_LEVELS.createKeyspace;
+export const INITIAL_FEATURE_LEVEL: number = REQUIRED_FEATURE_LEVELS.commandsOf02;
 /** The feature level that adds version 0.3's entries, values and snapshots to object shards. */
 export const FEATURE_LEVEL_3: number = REQUIRED_FEATURE_LEVELS.objectsOf03;
 /** The feature level that adds all the log entries and snapshot contents of version 0.4. */

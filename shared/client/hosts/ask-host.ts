@@ -2,9 +2,9 @@
 
 import { type Access, openHostChannel } from "../../access/index.js";
 import { isOpError, OpError } from "../../errors.js";
-import { buildHostProbeAnswer, type HostProbeAnswer } from "../../types/host-answer.js";
+import type { HostProbeAnswer } from "../../types/host-answer.js";
 import type { HostId } from "../../types/ids.js";
-import { NODE_HOST_SERVICE, nodeHostInfoFromWire } from "../../wire/index.js";
+import { NODE_HOST_SERVICE } from "../../wire/index.js";
 import { HostCallSender } from "./call-sender.js";
 import type { MonitoredHostConnection } from "./monitored-connection.js";
 import { HEALTHY_RESPONSE_MAX_MS, HOST_CONNECT_TIMEOUT_MS } from "./timing.js";
@@ -23,10 +23,6 @@ export interface HostIdentityRequest {
 /**
  * Asks a host for its ids and its replicas. The caller must compare the ids in the answer with the expected ids,
  * because another host may have taken over the address.
- *
- * A host before version 0.4 answers for itself, but rejects a question about another host with DL_ERR_NOT_IMPLEMENTED.
- * The answer of such a host is accepted, although its version is too old to be supported for anything else. Without
- * that answer, the command `recover` would mistake a running host for a lost one.
  */
 export async function fetchHostIdentity(
   access: Access,
@@ -44,10 +40,6 @@ export async function fetchHostIdentity(
       return { shardId: shardId ?? 0, replicaId: replicaId ?? 0, isLeader: isLeader === true };
     });
     return { deploymentId: reply.deploymentId, hostId: reply.hostId, dataSetId: reply.dataSetId, replicas };
-  } catch (error) {
-    if (about !== undefined || !isOpError(error) || error.code !== "DL_ERR_NOT_IMPLEMENTED") throw error;
-    const info = await channel.call(NODE_HOST_SERVICE.getNodeHostInfo, { skipLogInfo: true }, limit);
-    return buildHostProbeAnswer(nodeHostInfoFromWire(info));
   } finally {
     channel.close();
   }

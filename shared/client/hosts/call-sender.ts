@@ -17,7 +17,7 @@ import {
   NODE_HOST_SERVICE,
   type OutgoingAnswer,
 } from "../../wire/index.js";
-import { CallStream, OldHostError } from "./call-stream.js";
+import { CallStream } from "./call-stream.js";
 import { type AttemptState, decideAttemptAction } from "./fate.js";
 import { LatestValue } from "./latest-value.js";
 import type { MonitoredHostConnection } from "./monitored-connection.js";
@@ -359,9 +359,7 @@ export class HostCallSender {
     } catch (error) {
       if (!isOpError(error)) throw error;
       // No call has been sent yet.
-      throw error.code === "DL_ERR_NOT_IMPLEMENTED"
-        ? new OldHostError(this.address)
-        : errorWithOutcome(error, "rejected");
+      throw errorWithOutcome(error, "rejected");
     }
   }
 }

@@ -16,7 +16,6 @@ import { hasErrorReason, isOpError, OpError } from "../../errors.js";
 import { unpackAnswers } from "../../objects/call-block.js";
 import type { ObjectCall } from "../../objects/port.js";
 import { ADMITS_ALL } from "../../overload-thresholds.js";
-import { peerTooOldMessage } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
 import { cancelStreamQuietly } from "../../wire/grpc.js";
 import {
@@ -66,16 +65,6 @@ export class BacklogError extends OpError {
   constructor(isStalled = false) {
     super("DL_ERR_SYSTEM_BUSY", "more calls wait for the shard than it can take within their timeout: retry later");
     this.#isStalled = isStalled;
-  }
-}
-
-/**
- * The error for a host that runs a version too old for this client, older than the previous Drumline release. The call
- * was not sent.
- */
-export class OldHostError extends OpError {
-  constructor(address: string) {
-    super("DL_ERR_VERSION", `${address} ${peerTooOldMessage(undefined)}`);
   }
 }
 
@@ -139,12 +128,6 @@ export class CallStream {
   #open = new Map<number, UnbatchedCall | ObjectCallBatch>();
   /** The newest block (batch of object calls) of each shard. Further calls are added to the block until it is sent. */
   readonly #lastBlocks = new Map<ShardId, ObjectCallBatch>();
-  /**
-   * True if the host accepts blocks of object calls. A host before version 0.4 does not accept them. Such a host gets
-   * no object calls at all, not even single ones, because it would silently ignore the request fields that it does not
-   * know.
-   */
-  #takesBlocks = false;
   readonly #timer: TimerHandle;
   #outgoing: (UnbatchedCall | ObjectCallBatch)[] = [];
   #outgoingBytes = 0;
@@ -201,10 +184,7 @@ export class CallStream {
     this.#timer = this.#env.timers.every(OPEN_CALL_POLL_MS, () => this.#tick());
   }
 
-  /**
-   * Resolves when the host has granted the first window; no call is sent before. Rejects with DL_ERR_NOT_IMPLEMENTED if
-   * the host is of version 0.1.
-   */
+  /** Resolves when the host has granted the first window; no call is sent before. */
   static open(connection: MonitoredHostConnection, metadata: Metadata): Promise<CallStream> {
     const duplex = connection.channel.openCalls(metadata);
     const stream = new CallStream(duplex, connection);
@@ -240,7 +220,6 @@ export class CallStream {
     limit: CallTimeLimits,
     transport: UnbatchedCallHandlers<T>,
   ): Promise<T> {
-    if (question.objectCall && !this.#takesBlocks) return Promise.reject(new OldHostError(this.#connection.address));
     return new Promise<T>((resolve, reject) => {
       const call = createUnbatchedCall(shardId, question, { resolve, reject }, limit);
       call.transport = transport;
@@ -256,8 +235,7 @@ export class CallStream {
     const call = new OpenCall(content.shardId, content, settler, limit);
     call.key = content.key;
     call.bytes = content.args.length;
-    if (this.#takesBlocks) this.#add(call, limit.signal);
-    else call.reject(new OldHostError(this.#connection.address));
+    this.#add(call, limit.signal);
   }
 
   /**
@@ -395,8 +373,7 @@ export class CallStream {
     return shed;
   }
 
-  #take({ answers, windowCalls, windowBytes, goingAway, lastId, takesBlocks, waits }: OutgoingCallsReply): void {
-    if (takesBlocks === true) this.#takesBlocks = true;
+  #take({ answers, windowCalls, windowBytes, goingAway, lastId, waits }: OutgoingCallsReply): void {
     const nowMs = this.#env.now();
     this.#usedMs = nowMs;
     this.#owesReply = false;
@@ -415,8 +392,7 @@ export class CallStream {
     if (sent === undefined) return;
     const latencyMs = this.#usedMs - sent.sentMs;
     this.#gathering.onAnswer(latencyMs);
-    // Hosts before version 0.9 do not report how long calls wait in their queue. So the latency of a slow answer also
-    // serves as an estimate of that wait.
+    // Besides the host's own reports, the latency of a slow answer serves as an estimate of the wait in its queue.
     if (latencyMs >= ANSWER_GRACE_MS && !answer.error) this.#noteWait(sent.shardId, latencyMs);
     const isDone = sent instanceof ObjectCallBatch ? this.#answerBlock(sent, answer) : this.#answerSingle(sent, answer);
     if (isDone) this.#open.delete(id);

@@ -617,7 +617,7 @@ export class HostClient {
 
   /**
    * Makes the host's replica read its stored data, as part of a scrub. The result's `kind` is the state of that check:
-   * "reading" (ask again), "sound", "damaged" or "unread". `kind` is empty if the host is older than version 0.7.
+   * "reading" (ask again), "sound", "damaged" or "unread".
    *
    * `index` is the log index at which `markState` has made the replicas hash their state. The data is read only once
    * for each such index, so the call can be repeated to poll the progress.

@@ -17,8 +17,7 @@ interface GivenMembers {
  * Converts the member counts and placement rules to the fields of a request.
  *
  * In the result, `fields` names the fields that the caller has given. `defaulted` names the omitted fields, for which
- * the masters use their own defaults. Masters of version 0.1 ignore `defaulted`, so an omitted field is still sent,
- * with its value from `INITIAL_SHARD_DEFAULTS`.
+ * the masters use their own defaults. They ignore the values that are sent for those.
  */
 export function membersAndPlacementToWire({
   voters,

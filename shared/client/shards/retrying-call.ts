@@ -12,7 +12,7 @@ import type { ClientEnv } from "../../env/plain-env.js";
 import { hasErrorReason, isOpError, OpError } from "../../errors.js";
 import { EMPTY_LIST } from "../../lazy-list.js";
 import type { ShardId } from "../../types/ids.js";
-import { BacklogError, OldHostError, SilenceError } from "../hosts/call-stream.js";
+import { BacklogError, SilenceError } from "../hosts/call-stream.js";
 import { blockedHostWaitDeadlineMs, NEVER_TIMESTAMP_MS } from "../hosts/fate.js";
 import type { HostClient } from "../hosts/host-client.js";
 import type { ReadFrom } from "../hosts/host-ranking.js";
@@ -421,7 +421,7 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
       this.#overload = error;
     } else if (hasErrorReason(error, "overloaded")) this.#onOverloaded(error);
     if (this.#last === undefined || !isMoreInformative(this.#last, error)) this.#last = error;
-    this.#isDenied &&= error.code === "DL_ERR_PERMISSION_DENIED" || error instanceof OldHostError;
+    this.#isDenied &&= error.code === "DL_ERR_PERMISSION_DENIED";
     if (hasErrorReason(error, "tooNew")) this.#tooNew = error;
     else this.#mayBeServed ||= isErrorFromReplica(error);
     this.#isBusy ||= error.code === "DL_ERR_SYSTEM_BUSY" && this.#from === "leader";
