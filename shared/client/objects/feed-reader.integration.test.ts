@@ -30,7 +30,7 @@ const EXPIRED = { code: "DL_ERR_CURSOR_EXPIRED" };
 const INVALID = { code: "DL_ERR_INVALID_ARGUMENT" };
 
 async function cursorOf(objects: TestObjects, types?: string[]): Promise<string> {
-  return (await new Mirror().catchUp(objects.changes({ types }))).at(-1) ?? "";
+  return (await new Mirror().catchUp(objects.changes(types && { types }))).at(-1) ?? "";
 }
 
 test("the feed begins with a cursor, lists what exists, and then waits for changes", async () => {

@@ -62,8 +62,8 @@ test("a hook says what is wrong with its arguments", () => {
   const room = connect("/objects").object<Room>("room", "a");
   assert.throws(() => render(() => useWatch(drumline.object(Room, "a"), "times", 1)), /handle .* drumline\/browser/);
   assert.throws(() => render(() => useWatch(room, "times", NaN)), /arguments of room.times\[0\] is NaN/);
-  assert.throws(() => render(() => useFollow(room, "messages", { first: 1 } as never)), /the option first/);
-  assert.throws(() => render(() => useFollow(room, "messages", 50 as never)), /the option 50/);
+  assert.throws(() => render(() => useFollow(room, "messages", { first: 1 } as never)), /"first" is not an option/);
+  assert.throws(() => render(() => useFollow(room, "messages", 50 as never)), /the options are 50/);
   assert.throws(() => render(() => useConnection(undefined as never)), /needs the client/);
 });
 
