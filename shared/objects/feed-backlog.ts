@@ -2,8 +2,7 @@
  * The fields that a client and a shard exchange while a reader of the change feed is more than one page behind
  * (docs/internals/change-log.md#catching-up). The client first scans the unread change log without values, and keeps
  * only the last item for each state, row and timer. The items that remain are the client's backlog. The client then
- * fetches their values, one part of the backlog at a time. Hosts of version 0.7 ignore these fields, and answer with an
- * ordinary page.
+ * fetches their values, one part of the backlog at a time.
  */
 import { invalidArgument } from "../input/arguments.js";
 

@@ -35,10 +35,7 @@ export interface EffectCallOrigin {
  */
 export interface EffectCallMessage extends Message {
   readonly origin?: EffectCallOrigin | undefined;
-  /**
-   * The version of the called object's type, as defined in the code that runs the effect. Set only from feature level 5
-   * on.
-   */
+  /** The version of the called object's type, as defined in the code that runs the effect. */
   readonly from?: number | undefined;
 }
 

@@ -174,8 +174,7 @@ export const SHARD_OPERATION_TYPE = "";
 
 /**
  * The prefix of the object type in a call or watch that a web server makes on behalf of a user. The sender needs the
- * role `web`, and states the caller's name. Hosts of version 0.2 do not know the prefix. They refuse such a call,
- * because no type name contains this character.
+ * role `web`, and states the caller's name. No type name contains this character.
  */
 export const ON_BEHALF_TYPE_PREFIX = "@";
 

@@ -7,7 +7,7 @@
  *
  * The refusal code is "" if the query returned normally. `origin` is one of:
  * - 1: the query is refused unless its arguments have schemas in `args` (`needsSchema`).
- * - 2: the query comes from a web server's own code (`isFromServer`). Hosts before 0.4 read 2 as 0.
+ * - 2: the query comes from a web server's own code (`isFromServer`).
  * - 0: neither applies.
  */
 

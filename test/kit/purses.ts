@@ -81,7 +81,6 @@ export function importerOf(port: ImporterPort, writes = Number.POSITIVE_INFINITY
     ...port,
     links: () => ({ shards: { callObject }, timeoutMs: 10_000 }) as never,
     feed: () => Promise.reject(new Error("an importer reads no feed")),
-    call: callObject,
     withId(_, use) {
       const id = port.newId();
       return use((call) => callObject({ ...call, id }));

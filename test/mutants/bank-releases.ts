@@ -47,8 +47,8 @@ const BUGS: readonly Mutant[] = [
   {
     id: "effect-call-has-no-version",
     file: "nodehost/objects/effects/effect-calls.ts",
-    find: 'shardSupports(level, "callVersions")',
-    replace: "level < 0",
+    find: "args, origin, from };",
+    replace: "args, origin, from: from === 0 ? from : undefined };",
     invariant: "the call of an effect is booked in the wrong unit",
     seed: ["objects", 12],
   },

@@ -485,13 +485,12 @@ export function initialOrMigratedStateOf(
   const { name, version, initial, migrate } = definition;
   // `strict` rejects a state with parts that encoding would lose, such as a getter. It is off for the initial state,
   // because `defineObject` has already warned about such parts.
-  if (stored === undefined)
-    return copyStateAsStored(initial(), `${name}: the initial state`, { exact: true, strict: false });
+  if (stored === undefined) return copyStateAsStored(initial(), `${name}: the initial state`, { strict: false });
   if (stored.version === version || migrate === undefined) return stored.state;
   const copy = copyValue(stored.state);
   const migrated = requireSync(
     Reflect.apply(migrate, undefined, [copy, stored.version, { key: stored.key }]),
     `${name}.migrate`,
   );
-  return copyStateAsStored(migrated, `${name}: the migrated state`, { exact: true, strict: true });
+  return copyStateAsStored(migrated, `${name}: the migrated state`, { strict: true });
 }

@@ -10,7 +10,7 @@
  * A stopped task runs again after `object retry`, or on a host whose definition of the type has different code.
  */
 import { crc32 } from "node:zlib";
-import { STABLE_ERROR_PHRASES, wasStoppedWithCodeHash } from "../../../shared/codec/older-peers.js";
+import { STABLE_ERROR_PHRASES, wasStoppedWithCodeHash } from "../../../shared/codec/stored-phrases.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { encodeTaskCrashEntry, encodeTaskRepairEntry } from "../state/entry.js";
 import { isTaskStoppedAfterCrash, qualifiedMethodName, STOPPED_TASK_DUE_MS, type Task } from "../state/task-store.js";

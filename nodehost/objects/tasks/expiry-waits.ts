@@ -18,10 +18,7 @@ import { objectIdOf } from "../state/task-store.js";
 import type { ObjectExpirer } from "./expirer.js";
 
 const POLL_MS = 100;
-/**
- * The delay before a request is repeated if the runner has not answered it, for example because the runner is on
- * Drumline 0.3.
- */
+/** The delay before a request is repeated if the runner has not answered it. */
 const ASK_AGAIN_MS = 1_000;
 
 /**

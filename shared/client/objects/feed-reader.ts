@@ -12,7 +12,7 @@
  */
 import { once, setMaxListeners } from "node:events";
 import { defined } from "../../assert.js";
-import { type ErrorCode, hasErrorReason, isOpError, OpError } from "../../errors.js";
+import { type ErrorCode, isOpError, OpError } from "../../errors.js";
 import { ANY, narrowing, OptionTable, rule, SIGNAL } from "../../input/option-table.js";
 import { isBytes } from "../../kinds.js";
 import type {
@@ -33,7 +33,6 @@ import {
 import { SHARD_OPERATION_TYPE } from "../../objects/port.js";
 import { decodeValue } from "../../objects/value.js";
 import { encodeWatchQuery } from "../../objects/watch-codec.js";
-import { featureLevelNeededMessage } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
 import type { KeyspaceCallRoute } from "./data-calls.js";
 import { decodeFeedCursor, encodeFeedCursor, type FeedPositions } from "./feed-cursor.js";
@@ -351,17 +350,8 @@ const REPLACED: Partial<Record<ErrorCode, string>> = {
 
 function explainToReader(error: unknown): unknown {
   const cause = isOpError(error) ? REPLACED[error.code] : undefined;
-  if (cause === undefined) return toChangeLogVersionError(error);
+  if (cause === undefined) return error;
   return new OpError("DL_ERR_SHARD_NOT_READY", `${cause}; start again with the last cursor`, { cause: error });
-}
-
-/**
- * Converts an "unknown operation" error to DL_ERR_VERSION. A host before version 0.7 can neither read nor configure a
- * change log.
- */
-export function toChangeLogVersionError(error: unknown): unknown {
-  if (!hasErrorReason(error, "unknownOperation")) return error;
-  return new OpError("DL_ERR_VERSION", featureLevelNeededMessage("the change log", "changeLog"), { cause: error });
 }
 
 function decodeChange(change: EncodedChange): FullRecordChange {

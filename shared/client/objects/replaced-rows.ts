@@ -26,15 +26,13 @@ export interface ReplacingRecord {
 export async function findDataLossWarnings(
   operators: {
     readonly operate: CallShardOperation;
-    readonly operateOnce?: CallShardOperation;
     readonly keepWork: boolean;
   },
   shardId: ShardId,
   replacements: readonly ReplacingRecord[],
 ): Promise<(string | undefined)[]> {
-  const { operate, operateOnce = operate } = operators;
   const objects = replacements.map(({ record: { type, key } }) => ({ type, key }));
-  const sizes = await operateOnce(shardId, "sizes", { objects, withEffects: true, withReplies: true });
+  const sizes = await operators.operate(shardId, "sizes", { objects, withEffects: true, withReplies: true });
   return replacements.map(({ record, covered }, at) => {
     const kept =
       operators.keepWork && hasIfRevision(record) ? [...covered, EFFECT_COUNT_KEY, REPLY_COUNT_KEY] : covered;

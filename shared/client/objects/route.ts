@@ -124,9 +124,8 @@ export interface BrowserRouteOptions {
 }
 
 /**
- * Returns a route that calls the hosts in the name of a browser's user. A host of version 0.2 would ignore the named
- * caller and run the call with the web server's permissions. To prevent that, the object type of every call and watch
- * is prefixed with `ON_BEHALF_TYPE_PREFIX`, so that such a host rejects the type as unknown.
+ * Returns a route that calls the hosts in the name of a browser's user. The object type of every call and watch is
+ * prefixed with `ON_BEHALF_TYPE_PREFIX`, which selects the role `web`.
  */
 export function createBrowserUserRoute(
   caller: string,

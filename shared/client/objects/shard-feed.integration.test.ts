@@ -109,7 +109,7 @@ test("a reader may restart at any batch of a backlog, while the objects keep cha
 
 const ITEM = { offset: 0, kind: 1, type: "doc", key: "a", name: "", keys: [] };
 
-test("a backlog stops growing at its bound, and is dropped when a host of 0.7 answers", async () => {
+test("a backlog stops growing at its bound, and is dropped when a host answers with an ordinary page", async () => {
   const page = { changes: [], position: Uint8Array.of(1), isAtEnd: false, bytes: 1 };
   const behind = { ...page, unread: { from: 0, to: 100 } };
   const answers: SizedChangesPage[] = [

@@ -242,8 +242,6 @@ export interface ImportTarget {
   readonly shardOf: (key: string) => Promise<ShardId>;
   readonly write: WritePage;
   readonly operate: CallShardOperation;
-  /** Like `operate`, but asks no other replica if a host is too old for the operation. Default: `operate`. */
-  readonly operateOnce?: CallShardOperation;
   /** Access to all shards, for suspending the timers of imported objects (import-hold.ts). */
   readonly keyspace: ImportKeyspaceAccess;
   /** The time of the hosts, for the warning about objects that have expired. */
@@ -490,9 +488,8 @@ class Pass {
    * whether a record's object type is defined, whether its version is known, and whether the type has an alarm.
    */
   async #askShard(shardId: ShardId, records: readonly EncodedRecord[]): Promise<void> {
-    const { operate, operateOnce = operate } = this.#parts;
     try {
-      await operateOnce(shardId, "checkImport", { records, replace: false });
+      await this.#parts.operate(shardId, "checkImport", { records, replace: false });
     } catch (error) {
       // Whatever the outcome of the call, it has written nothing.
       throw isOpError(error) ? errorWithOutcome(error, "rejected") : error;

@@ -2,7 +2,7 @@
  * What `drumline/react` needs of the client beyond its public API.
  *
  * The client may come from a separate bundle, the script that `attach` serves, which has its own copy of this module.
- * `Symbol.for` gives both copies the same symbols. That script may be of version 0.4, which has only `HANDLE_IDENTITY`.
+ * `Symbol.for` gives both copies the same symbols.
  */
 
 /**

@@ -85,8 +85,8 @@ export class BrowserConnection {
   #failureBytes = 0;
   readonly #link: LinkMonitor;
   /**
-   * Queues and paces the replies. The field is set once the client has shown that it can read replies in parts. Clients
-   * of version 0.3 cannot read parts, so they get each reply immediately and in one piece.
+   * Queues and paces the replies. The client's first ping sets the field, because it shows that the client can read
+   * replies in parts. Until then, each reply is sent immediately and in one piece.
    */
   #sender: ReplySender | undefined;
   /**

@@ -268,10 +268,8 @@ class Feed implements FollowPosition {
     }
     const { stamp, refused } = page;
     // If the page has no `refused` list, the host has not called `authorize` for each reader's user. That is normal if
-    // `authorize` ignores the state. But in two cases the check was necessary, so all readers of the group must leave
-    // the feed and read individually:
-    // - The request listed readers, but a host older than version 0.4 has ignored the list.
-    // - The request listed no readers, because `authorize` has only just begun to use the state.
+    // `authorize` ignores the state. But if the request listed readers, or `authorize` has only just begun to use the
+    // state, the check was necessary. All readers of the group must then leave the feed and read individually.
     const isUnchecked = refused === undefined && (isNamed || stamp !== undefined);
     const names = new Set(refused);
     this.#release(isUnchecked ? group : group.filter((reader) => names.has(reader.caller)));
