@@ -153,7 +153,6 @@ export class TestObjects extends Administration implements FeedClient {
       shardOf: async () => SHARD,
       successors: NEVER_SPLIT_SUCCESSOR_FINDER,
       withId: (_, use) => use(callObject),
-      call: callObject,
       feed: async () => {
         await this.setChangeLog(true);
         const shards = async () => [{ shardId: SHARD, firstSlot: 0, lastSlot: KEYSPACE_SLOT_COUNT - 1 }];

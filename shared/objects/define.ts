@@ -367,10 +367,10 @@ export function checkObjectState(state: unknown, what: string): PlainObjectOrArr
 export function copyStateAsStored(
   state: unknown,
   what: string,
-  { exact, strict }: Omit<ValueEncoding, "draft">,
+  { strict }: Pick<ValueEncoding, "strict">,
 ): PlainObjectOrArray {
   if (!isPlain(state) && !Array.isArray(state)) throw invalidArgument(`${what} must be a plain object or an array`);
-  return decodeValue(encodeWith(state, what, { exact, strict, draft: undefined })) as PlainObjectOrArray;
+  return decodeValue(encodeWith(state, what, { exact: true, strict, draft: undefined })) as PlainObjectOrArray;
 }
 
 /**
@@ -381,7 +381,7 @@ export function copyStateAsStored(
 function checkInitial(state: unknown, what: string): void {
   checkObjectState(state, what);
   try {
-    copyStateAsStored(state, what, { exact: true, strict: true });
+    copyStateAsStored(state, what, { strict: true });
   } catch (error) {
     process.emitWarning(isOpError(error) ? errorDetailOf(error) : errorText(error), "DrumlineWarning");
   }

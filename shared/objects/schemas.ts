@@ -4,7 +4,7 @@
  */
 
 import { types } from "node:util";
-import { STABLE_ERROR_PHRASES } from "../codec/older-peers.js";
+import { STABLE_ERROR_PHRASES } from "../codec/stored-phrases.js";
 import { errorText } from "../errors.js";
 
 interface Issue {

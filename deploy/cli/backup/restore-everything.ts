@@ -13,7 +13,7 @@ import {
   type MasterStateView,
 } from "../../../master/db/index.js";
 import type { DetailedStatus } from "../../../shared/client/index.js";
-import { isRestoreOperationReason } from "../../../shared/codec/older-peers.js";
+import { isRestoreOperationReason } from "../../../shared/codec/stored-phrases.js";
 import { errorDetailOf, isOpError, OpError } from "../../../shared/errors.js";
 import { REPEATED_EFFECT_IDS_WARNING } from "../../../shared/objects/message.js";
 import { pluralize } from "../../../shared/text/count.js";

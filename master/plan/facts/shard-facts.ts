@@ -3,7 +3,7 @@
  * (member-facts.ts). All decisions about a shard are based on these facts.
  */
 
-import { isFencedFault } from "../../../shared/codec/older-peers.js";
+import { isFencedFault } from "../../../shared/codec/stored-phrases.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { Membership } from "../../../shared/types/membership.js";
 import { countVotes, isAmong, quorumSize } from "../../../shared/types/quorum.js";

@@ -12,7 +12,11 @@
  * `goOnAlone`, because masters of every version can store such an operation. The operation's `reason` begins with the
  * directory of the export (`STABLE_ERROR_PHRASES.restoreFrom`, `restoreSourceOf`).
  */
-import { isAbandonedRestoreFailure, restoreSourceOf, STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
+import {
+  isAbandonedRestoreFailure,
+  restoreSourceOf,
+  STABLE_ERROR_PHRASES,
+} from "../../../shared/codec/stored-phrases.js";
 import { OpError } from "../../../shared/errors.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { type MasterCommand, NEW_REPLICA_PLACEHOLDER_ID, type Operation } from "../../db/index.js";

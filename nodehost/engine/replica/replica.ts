@@ -5,7 +5,7 @@
  * that replica, and the host keeps running.
  */
 
-import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
+import { STABLE_ERROR_PHRASES } from "../../../shared/codec/stored-phrases.js";
 import { type ErrorCode, errorText, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { type EntrySession, EntryType } from "../../../shared/raft/block.js";

@@ -20,7 +20,6 @@ import { isOpError, OpError } from "../../../shared/errors.js";
 import type { EffectCallMessage, Message } from "../../../shared/objects/message.js";
 import { encodeShardOperationCall } from "../../../shared/objects/operations.js";
 import type { CallId, ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
-import { shardSupports } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { canRunInShardState } from "../run/gate.js";
@@ -79,8 +78,7 @@ export class EffectCalls {
     const { type, key, name, args } = message;
     const isOwn = type === effect.type && key === effect.key;
     const origin = isOwn ? { incarnation: effect.incarnation, taskId: effect.id } : undefined;
-    const { level, definitions } = this.#replica.machine;
-    const from = shardSupports(level, "callVersions") ? definitions.get(type)?.version : undefined;
+    const from = this.#replica.machine.definitions.get(type)?.version;
     const sent = { type, key, name, args, origin, from };
     const { idempotencyKey, signal: given, timeoutMs = DEFAULT_OBJECT_CALL_TIMEOUT_MS } = options;
     if (given === undefined || given === signal) return await this.#call(sent, idempotencyKey, { timeoutMs, signal });

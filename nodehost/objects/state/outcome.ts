@@ -23,7 +23,7 @@
  *   answer   u8 kind, text code, bytes of the value
  *   state    u8 StateChangeKind, varint size, bytes: consecutive changes (draft.ts), or the whole state (value.ts)
  */
-import { wrongArgumentsErrorFields } from "../../../shared/codec/older-peers.js";
+import { wrongArgumentsErrorFields } from "../../../shared/codec/stored-phrases.js";
 import { OpError } from "../../../shared/errors.js";
 import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { writeObjectMessage } from "../../../shared/objects/message.js";

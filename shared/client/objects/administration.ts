@@ -14,7 +14,6 @@ import {
   type TaskSelection,
 } from "../../objects/operations.js";
 import { describeWithoutContent } from "../../objects/order.js";
-import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import type { ShardId } from "../../types/ids.js";
 import {
   checkChangesOptions,
@@ -22,7 +21,6 @@ import {
   type FeedOptions,
   FeedReader,
   type FullRecordChangeBatch,
-  toChangeLogVersionError,
 } from "./feed-reader.js";
 import {
   type FixedCallIdSender,
@@ -76,8 +74,6 @@ export interface AdministrationParts extends KeyspaceShardLookup {
    * operations under that id.
    */
   withId<T>(shardId: ShardId, use: (send: FixedCallIdSender) => Promise<T>): Promise<T>;
-  /** Sends an admin operation. If the host is too old to know the operation, no other replica is asked. */
-  call(call: ObjectCall): Promise<ObjectAnswer>;
 }
 
 /**
@@ -141,10 +137,6 @@ export class Administration {
         write,
         keyspace: { shardIds: () => parts.shardIds(), successors: parts.successors, operate: this.#operate },
         operate: withRetryAfterSplit(parts, this.#operate),
-        operateOnce: withRetryAfterSplit(
-          parts,
-          createShardOperationCaller((call) => parts.call(call)),
-        ),
       },
       options ?? {},
     );
@@ -171,11 +163,7 @@ export class Administration {
   /** @internal */
   async setChangeLog(bound: number | true): Promise<number> {
     const set = (shardId: ShardId): Promise<number> => this.#operate(shardId, "changeLog", bound);
-    try {
-      return Math.min(...(await askEachShard(this.#parts.successors, await this.#parts.shardIds(), set)));
-    } catch (error) {
-      throw toChangeLogVersionError(error);
-    }
+    return Math.min(...(await askEachShard(this.#parts.successors, await this.#parts.shardIds(), set)));
   }
 
   /** Runs failing tasks again now, and resolves to their number. */

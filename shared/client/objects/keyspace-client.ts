@@ -200,7 +200,6 @@ export class KeyspaceClient extends Administration implements FeedClient {
         this.#ids.send(shardId, timeoutMs, (id, leftMs) =>
           use((call) => this.#route.send(call.shardId, call, id, { timeoutMs: leftMs })),
         ),
-      call: (call) => this.#route.call(call),
     });
     this.#identity = isNamed ? undefined : { caller: undefined };
     this.#registry = registry;
