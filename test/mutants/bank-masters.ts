@@ -286,7 +286,7 @@ export const MASTERS: readonly Mutant[] = [
   {
     id: "level-rises-past-silent-host",
     file: "master/plan/facts/host-levels.ts",
-    find: "if (hasMembers) return ANY_HOST;",
+    find: "if (hasMembers) return PEER_FEATURE_LEVEL_MIN;",
     replace: "",
     invariant: "a silent host may return with a version that skips entries",
     tests: ["test/sim/system/versions.integration.test.ts"],

@@ -61,6 +61,7 @@ const OBJECTS_HOST = [
   "nodehost/engine/index.ts",
   "nodehost/api/call-options.ts",
   "nodehost/api/host-calls.ts",
+  "nodehost/api/host-exposure.ts",
 ];
 const objects = (...folders: string[]): string[] => folders.map((folder) => `nodehost/objects/${folder}/`);
 const PLANNER = ["master/plan/", "master/detect/", "master/db/"];
@@ -195,6 +196,7 @@ export const LAYERS: readonly Layer[] = [
     may: [
       ...PURE,
       ...PORTS,
+      "shared/env/log-rate-limiter.ts",
       "shared/overload-thresholds.ts",
       ...ENGINE_PORTS,
       SLICER,

@@ -22,7 +22,6 @@ import { SimApi } from "../hosts/sim-api.js";
 import { SimCluster, type SimMachine } from "../hosts/sim-cluster.js";
 import { SimHeap } from "../hosts/sim-heap.js";
 import { askHostFrom, transferLeadersFrom } from "./asking.js";
-import { olderMasterClient, olderTransport } from "./older-host.js";
 import type { SystemOptions } from "./options.js";
 import { type BusTap, ProcessBus } from "./process-bus.js";
 import { SimSizes } from "./sizes.js";
@@ -33,7 +32,6 @@ export const CLIENT_MACHINE = "clients.sim:0";
 const NEVER_MS = 1e12;
 const ASK_AGAIN_MS = 500;
 /** The last version without joint consensus. */
-const OLDER = { version: "0.9.0", featureLevel: 9 };
 
 /** Observers of the system. */
 export interface SystemListeners {
@@ -83,8 +81,6 @@ export class SimSystem {
   kvOf: (number: number) => App = () => kvApp();
   /** The addresses of the old and the new master, once an operator has run `master replace`. */
   readonly replacedMasters = new Set<string>();
-  /** Hosts that imitate version 0.9 when they start. */
-  readonly olderHosts = new Set<number>();
   /** Masters that start without the module. */
   readonly withoutPlanner = new Set<number>();
   /** CPU time that each host has used. Only scenarios raise it. */
@@ -289,24 +285,16 @@ export class SimSystem {
     const kv = machine.appFaults.wrap(heap?.holding(sized) ?? sized);
     const network = this.#networkOf(machine, process.env);
     const nats = this.#connect(machine, "host");
-    const isOlder = this.olderHosts.has(number);
-    const transport = olderTransport(OLDER, process.factories.transport);
-    const client = olderMasterClient(OLDER, {
-      bus: nats,
-      env: process.env,
-      deploymentId: DEPLOYMENT,
-      reportIntervalMs,
-    });
     return {
       ...process,
       apiAddress: apiAddressOf(machine),
-      factories: { ...process.factories, api: () => network, ...(isOlder && { transport }) },
+      factories: { ...process.factories, api: () => network },
       env: { ...process.env, ...this.envMarks, heap, cpuMs: () => this.cpuMs.get(number) ?? 0 },
       hostId: this.hostIdOf(number),
       deploymentId: DEPLOYMENT,
       apps: [kv, ...(this.objects ? [this.objects.appOf(number, process.env)] : [])],
       labels: { ...(zone !== "" && { zone }), ...(label !== undefined && { machine: label }) },
-      master: { nats, reportIntervalMs, peerSilenceMs: peerEvidenceMs, ...(isOlder && { client }) },
+      master: { nats, reportIntervalMs, peerSilenceMs: peerEvidenceMs },
       listeners: this.#listeners.hostListeners(machine),
       onFatal: (error: unknown) => this.#listeners.failed(machine, error),
     };

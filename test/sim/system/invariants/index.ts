@@ -21,7 +21,7 @@ import { m18 } from "./m18-load-is-not-failure.js";
 import { m19 } from "./m19-leaders-return.js";
 import { m20 } from "./m20-automatic-removal.js";
 import { m21 } from "./m21-moves-survive-domains.js";
-import { m22 } from "./m22-joint-needs-level.js";
+import { m22 } from "./m22-floor-comes-first.js";
 import { m23 } from "./m23-old-lineages-stop.js";
 import { m24 } from "./m24-addresses-before-vote.js";
 import { m25 } from "./m25-stuck-pairs-end.js";

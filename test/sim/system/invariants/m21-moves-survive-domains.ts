@@ -15,7 +15,6 @@ import { textOf } from "../ledger.js";
 import { textOfRequest } from "../tap.js";
 import { applied } from "./change.js";
 import type { Invariant, Sight } from "./invariant.js";
-import { JOINT_LEVEL } from "./m22-joint-needs-level.js";
 
 /** The replacement of one voting member by another. */
 interface Move {
@@ -93,11 +92,8 @@ function checkShards({ system, ledger, blindMs, fail }: Sight): Invariant {
   const hasStarted = (shardId: ShardId, replicaId: ReplicaId, hostId: HostId): boolean =>
     system.world.nowMs - (system.wipedMs.get(system.numberOf(hostId)) ?? -Infinity) < blindMs ||
     system.host(hostId)?.hasNodeInfo(shardId, replicaId) !== false;
-  /** Last time at which the leading master was seen below the level. Its requests may be repeated for a while. */
-  let belowLevelMs = 0;
   return {
     sample: () => {
-      if ((system.leader()?.master.store.featureLevel ?? JOINT_LEVEL) < JOINT_LEVEL) belowLevelMs = system.world.nowMs;
       for (const shardId of ledger.shards) noteFailures(shardId);
     },
     onRequest: ({ master, request }) => {
@@ -108,7 +104,7 @@ function checkShards({ system, ledger, blindMs, fail }: Sight): Invariant {
       if (now === undefined || step === undefined || operation === undefined || action.kind === "addNonVoting") return;
       const old = stepTargetOf(operation, "remove");
       const added = stepTargetOf(operation, "promote") ?? stepTargetOf(operation, "addWitness");
-      if (old === undefined || added === undefined || system.world.nowMs - belowLevelMs < blindMs) return;
+      if (old === undefined || added === undefined) return;
       const group = operation.kind === "addWitness" ? "witnesses" : "voters";
       if (!now[group].has(old.replicaId)) return;
       noteFailures(shardId);
