@@ -8,7 +8,7 @@ import { EXPORT_READ_MS } from "../../shared/client/hosts/unconfirmed-export.js"
 import type { MetricFamily } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import type { BytesInput } from "../../shared/input/input-bytes.js";
-import { BOOLEAN, internal, NUMBER, nested, OptionTable, STRING } from "../../shared/input/option-table.js";
+import { BOOLEAN, internal, NUMBER, nested, OBJECT, OptionTable, STRING } from "../../shared/input/option-table.js";
 import type { CallBatch, ObjectCalls } from "../../shared/objects/port.js";
 import type { JobDeadline, QueryMemoryLimiter } from "../../shared/scheduling/shard-queue.js";
 import type { ClusterInfo, RegistryHost } from "../../shared/types/control.js";
@@ -106,6 +106,7 @@ const SNAPSHOT_OPTIONS = new OptionTable<SnapshotOptions>({
   stale: BOOLEAN,
   dropsOlder: internal(BOOLEAN),
 });
+const EXPECTED_LOG = new OptionTable<ExpectedLog>({ lineage: NUMBER, logEnd: OBJECT, target: STRING });
 const WATCH_OPTIONS = new OptionTable<WatchOptions>({ ...HOST_CALL_OPTIONS.rules, after: NUMBER });
 const SHARD_INFO_OPTIONS = new OptionTable<ShardInfoOptions>({ skipStateHash: BOOLEAN });
 const HOST_INFO_OPTIONS = new OptionTable<HostInfoOptions>({ ...SHARD_INFO_OPTIONS.rules, skipLogInfo: BOOLEAN });
@@ -342,6 +343,8 @@ export abstract class HostCalls {
    * (a witness, or already the only voter).
    */
   makeSoleMember(shardId: ShardId, replicaId: ReplicaId, expected: ExpectedLog): Promise<Membership> {
+    const error = EXPECTED_LOG.errorOf("makeSoleMember", expected);
+    if (error !== undefined) return Promise.reject(error);
     const engine = this.#engine();
     return engine.exclusively(shardId, (ports) => {
       if (engine.replica(shardId) === undefined) return forceSoleMember(ports, { shardId, replicaId }, expected);
