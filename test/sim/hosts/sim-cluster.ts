@@ -203,7 +203,12 @@ export class SimCluster {
   newProcess(machine: SimMachine): SimProcess {
     const { env: right, ...controls } = this.world.hostEnv(this.#options.logger?.(machine.number) ?? silentLogger);
     const env = { ...right, wallClockMs: () => right.wallClockMs() + machine.clockAheadMs };
-    Object.assign(machine, controls);
+    let isKilled = false;
+    const kill = (): void => {
+      isKilled = true;
+      controls.kill();
+    };
+    Object.assign(machine, controls, { kill });
     return {
       raftAddress: machine.address,
       dataDir: "/data",
@@ -213,6 +218,8 @@ export class SimCluster {
       onFatal: (error) => machine.fatal.push(error),
       factories: {
         lock: async (directory) => {
+          // A crash ends a start only through its pending disk operation, and there is none before this one.
+          if (isKilled) await new Promise(() => {});
           await machine.disk.makeDirectory(directory);
           return { release: async () => {} };
         },
