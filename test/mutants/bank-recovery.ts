@@ -45,10 +45,10 @@ export const RECOVERY: readonly Mutant[] = [
     tests: SYSTEM,
   },
   {
-    id: "recovery-prefers-staying-member",
+    id: "recovery-prefers-shorter-log",
     file: "master/plan/repair/survivors.ts",
-    find: "    b.logEnd.term - a.logEnd.term ||",
-    replace: "    removalRiskOf(facts, a) - removalRiskOf(facts, b) || b.logEnd.term - a.logEnd.term ||",
+    find: "b.logEnd.index - a.logEnd.index ||",
+    replace: "a.logEnd.index - b.logEnd.index ||",
     invariant: "a recovery drops the writes that only the leaving member has (M26)",
     tests: SYSTEM,
   },

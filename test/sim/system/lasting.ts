@@ -157,7 +157,9 @@ function whyShardIsWeak({ system, ledger }: CalmSight, faults: LastingByMachine,
   for (const [replicaId, hostId] of membersOf(m)) {
     if (replicaId === crawling) continue;
     const fault = faults.get(system.numberOf(hostId));
-    if (fault !== undefined && mustLeave(system, hostId, fault))
+    // A witness has no state machine that could stall.
+    const isImmune = fault?.kind === "stalled" && m.witnesses.has(replicaId);
+    if (fault !== undefined && !isImmune && mustLeave(system, hostId, fault))
       return `replica ${replicaId} is on a host with ${fault.kind}`;
     const { appFaults } = system.cluster.machine(system.numberOf(hostId));
     if (appFaults.damagedReplica(shardId) === replicaId) return `replica ${replicaId} is damaged`;

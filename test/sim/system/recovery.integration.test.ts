@@ -8,6 +8,7 @@ import { recoverShards } from "../../../master/api/recover-shards.js";
 import { encodeKvCommand, encodeKvText } from "../../../nodehost/apps/index.js";
 import { isOpError, noOpSession } from "../../../nodehost/index.js";
 import { type Membership, memberAddressOf } from "../../../shared/types/membership.js";
+import { OLD_LINEAGE_FAULT } from "../../../shared/types/report-rows.js";
 import { MASTER_SERVICE } from "../../../shared/wire/index.js";
 import { adminOf } from "./admin.js";
 import { whyNotWhole } from "./calm.js";
@@ -124,7 +125,10 @@ test("superseded members that return without the survivor are stopped, and repla
   await run.recover();
   run.kill(a);
   for (const number of [b, c]) system.start(number);
-  await run.when("both are stopped", () => [b, c].every((number) => Boolean(run.rowOn(number)?.fault)), 3_000);
+  await system.world.run(3_000);
+  const faults = [b, c].map((number) => run.rowOn(number)?.fault);
+  await run.pass(system.timing.downMs);
+  assert.deepEqual(faults, [OLD_LINEAGE_FAULT, OLD_LINEAGE_FAULT]);
   await run.setPaused(false);
   // A new leading master must learn everything from the reports.
   const { number: first } = system.leader() ?? assert.fail();
