@@ -55,10 +55,10 @@ function whyShardNotWhole(
     if (stats.state === "leader") leaders += 1;
   }
   if (leaders !== 1) return `${leaders} leaders`;
-  return badlySpread(system, spec, [...m.voters.values()]);
+  return badlySpread(system, spec, [...m.voters.values(), ...m.witnesses.values()]);
 }
 
-/** Reports voters that share a zone although another zone has no voter, and a running host that is not drained. */
+/** Reports voters and witnesses that share a zone although another zone has none, and a running, undrained host. */
 function badlySpread(system: SimSystem, spec: ShardSpec, hosts: readonly HostId[]): string {
   // Only balancing moves replicas to a better zone; without it the initial placement may remain.
   if (usesPlannerModule(spec) || system.options.zones === 0 || !system.options.balance) return "";
