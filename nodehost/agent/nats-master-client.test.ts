@@ -218,7 +218,7 @@ test("a host sends what has changed; buckets and a full report are sent immediat
   await send([row(1)]);
   assert.deepEqual(
     whole.map((info) => [info.sequence, info.clusterInfo.length]),
-    [[6, 1]],
+    [[7, 1]],
   );
 });
 

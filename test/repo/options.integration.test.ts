@@ -171,7 +171,7 @@ test("every public function refuses unknown options, wrong types, and options th
     for (const [options, expected] of cases) {
       const { code = "", message } = await attempt(parameter, options);
       if (
-        code.startsWith("DL_ERR_INVALID_") &&
+        ["DL_ERR_INVALID_ARGUMENT", "DL_ERR_INVALID_CONFIG", "DL_ERR_INVALID_ADDRESS"].includes(code) &&
         expected.test(message) &&
         !/is not an option/.test(message.replace(expected, ""))
       )

@@ -135,8 +135,6 @@ test("status does not count shards as healthy whose state the master does not kn
   };
   assert.match(await shardsLine({ mode: "running" }), /8 healthy/);
   assert.match(await shardsLine({ mode: "observeOnly", shardsUnknown: true }), /not known without NATS/);
-  const following = answering({ mode: "following" });
-  assert.equal((await following.status()).shardsUnknown, true, "also for a master before 0.6");
 });
 
 test("status says once that the scheduler is paused, and keeps the operator's reason as it is", async (t) => {

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { OpError } from "../../../shared/errors.js";
 import { SMALL_WRITE_BYTES_MAX, UNLIMITED_WRITE_ADMISSION } from "../../../shared/types/capacity.js";
+import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { defineObject } from "../../objects.js";
 import { commitEntry, type ReplicaPort } from "./replica-port.js";
@@ -49,6 +50,7 @@ test("a large entry of another kind is refused while there is no capacity, and a
     settled({ code: "completed", index: 1, result: { value: 0 } });
   const replica = {
     capacity: { ...UNLIMITED_WRITE_ADMISSION, hasRoom: () => false },
+    machine: { level: FEATURE_LEVEL_MAX },
     propose,
   } as unknown as ReplicaPort;
   await commitEntry(replica, new Uint8Array(SMALL_WRITE_BYTES_MAX));

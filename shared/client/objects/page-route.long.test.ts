@@ -1,4 +1,4 @@
-/** Tests what the hosts do with calls for a browser client: with each role, in version 0.2, and short of memory. */
+/** Tests what the hosts do with calls for a browser client: with each role, and short of memory. */
 import assert from "node:assert/strict";
 import { copyFileSync, writeFileSync } from "node:fs";
 import { type TestContext, test } from "node:test";
