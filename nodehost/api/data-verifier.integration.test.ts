@@ -30,6 +30,8 @@ test("the only replica of a shard reports its damage, and serves what it can rea
   const host = hosts.host(0);
   await host.startApp(hosts.members(1), false, kvDiskApp(), { shardId: SHARD, replicaId: 1 });
   await hosts.put(0, "cold", "a cold value");
+  // The damaged record could be that of any absent key beside it, so the new key below needs an intact neighbour.
+  await hosts.put(0, "mild", "intact");
   await host.syncRequestSnapshot(SHARD);
   const [file = ""] = filesBelow(hosts.dataDir(0), /machines.*data\.mdb$/);
   assert.equal(flipBitIn(file, "a cold value"), 1);

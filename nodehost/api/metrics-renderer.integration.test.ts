@@ -24,7 +24,7 @@ test("latencies, queues, log, network and events are counted, and replicas only 
   const after = numbersOf(cluster.host(at));
   const of = (name: string): number => after.get(name) ?? Number.NaN;
   const grew = (name: string): number => of(name) - (before.get(name) ?? 0);
-  for (const name of ["propose", "commit", "apply"]) assert.equal(grew(`drumline_${name}_ms_count`), 20, name);
+  for (const name of ["propose", "commit", "apply"]) assert.equal(grew(`drumline_${name}_seconds_count`), 20, name);
   assert.ok(of("drumline_propose_seconds_sum") >= of("drumline_commit_seconds_sum"));
   assert.ok(of("drumline_commit_seconds_sum") > 0, "a round trip and a disk write take time");
   assert.ok(grew("drumline_read_index_seconds_count") >= 5);

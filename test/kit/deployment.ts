@@ -165,7 +165,13 @@ export class Deployment {
       rttMs: RTT_MS,
       labels: { machine: `m${i}`, name: `host-${i}` },
       apps: [app],
-      master: { nats: bus, reportIntervalMs: TIMING.reportIntervalMs, peerSilenceMs: TIMING.peerEvidenceMs },
+      master: {
+        nats: bus,
+        reportIntervalMs: TIMING.reportIntervalMs,
+        peerSilenceMs: TIMING.peerEvidenceMs,
+        // These masters have no certificates, even if a host has some.
+        controlSignatures: "accept",
+      },
       env: this.#env,
       ...options,
     });
