@@ -37,7 +37,7 @@ const Note = defineObject("note", {
     erase: ({ remove }) => remove(),
     copy({ state, collections }) {
       try {
-        state.text = collections.lines.get(1)?.trim() ?? "";
+        state.text = collections.lines.get(2)?.trim() ?? "";
       } catch {
         state.text = "lost";
       }
@@ -194,6 +194,8 @@ test("a damaged page of a table is an error after a crash, and does not crash th
 test("a damaged row makes its replica yield, and a command that catches the error runs again elsewhere", async (t) => {
   // The log stays whole: a snapshot from the leader would replace the damaged row.
   const objects = await ObjectHosts.open(t, Note, "disk", { snapshotEntries: 10_000 });
+  // The damaged row lies between intact ones, because the scans at a start also verify the records beside their ranges.
+  await objects.call("a", "write", "the first");
   await objects.call("a", "write", "a precious text");
   await objects.call("a", "write", "another");
   await objects.settle([2]);
