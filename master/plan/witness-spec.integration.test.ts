@@ -38,6 +38,7 @@ test("a new shard gets its voters first, then its witness, on a host of its own"
   assert.equal(new Set([...(m?.voters.values() ?? []), ...(m?.witnesses.values() ?? [])]).size, 3);
   const kinds = world.requests.map((r) => r.action.kind);
   assert.ok(kinds.includes("addWitness") && kinds.includes("joinWitness") && !kinds.includes("join"));
+  assert.ok(kinds.indexOf("joinWitness") < kinds.indexOf("addWitness"), "it runs before a quorum can need its vote");
 });
 
 test("a lost witness is removed before the new one is added: two live voters are a quorum of two, not of four", () => {

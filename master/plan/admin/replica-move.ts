@@ -19,6 +19,7 @@ import type { PlanView } from "../pass/types.js";
 import { moveObstacleText } from "../pass/wait-text.js";
 import type { MoveObstacle } from "../pass/waits.js";
 import { whyHostCannotTakeReplica } from "../placement/placement.js";
+import { witnessAdditionStep } from "../repair/joint.js";
 import { buildMoveCommand } from "../repair/move-command.js";
 import { checkQuorumForStep } from "../repair/quorum-guard.js";
 import { requireChangeableShard } from "./changeable.js";
@@ -127,7 +128,8 @@ export function whyMoveForbidden(
   const { shard, voters } = facts;
   const { spec, shardId, dataSets } = shard;
   const { role, replicaId } = oldMember;
-  const unsafe = checkQuorumForStep(facts, { kind: role === "witness" ? "addWitness" : "addNonVoting" });
+  const addition = role === "witness" ? witnessAdditionStep(facts, oldMember) : ({ kind: "addNonVoting" } as const);
+  const unsafe = checkQuorumForStep(facts, addition);
   if (unsafe !== undefined) return { kind: "unsafe", guard: unsafe };
   if (role === "witness" && !dataSets.has(replicaId)) return { kind: "manualWitness" };
   const lost = voters.find((m) => m.lost && m !== oldMember);

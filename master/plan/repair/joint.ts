@@ -13,6 +13,7 @@ import type { MemberFacts } from "../facts/member-facts.js";
 import type { ShardFacts } from "../facts/shard-facts.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import { createNonBlockingNote, NO_WAITS, type WaitReason } from "../pass/waits.js";
+import type { MembershipStep } from "./quorum-guard.js";
 import { promotionRaisesQuorum } from "./replacement.js";
 import type { OperationEnd } from "./step-timeout.js";
 
@@ -22,10 +23,18 @@ import type { OperationEnd } from "./step-timeout.js";
  * available. A lost member cannot share a vote, and is removed first (replacement.ts).
  */
 export function memberToReplaceJointly(facts: ShardFacts, operation: Operation): ReplicaId | undefined {
-  if (!promotionRaisesQuorum(facts)) return undefined;
   const peers = stepTargetOf(operation, "addWitness") === undefined ? facts.voters : facts.witnesses;
   const oldId = stepTargetOf(operation, "remove")?.replicaId;
-  return peers.some((m) => m.replicaId === oldId && !m.lost) ? oldId : undefined;
+  return peers.some((m) => m.replicaId === oldId && mustShareVote(facts, m)) ? oldId : undefined;
+}
+
+/** Returns the step that adds a witness in place of `old`, as the quorum guard must check it. */
+export function witnessAdditionStep(facts: ShardFacts, old: MemberFacts | undefined): MembershipStep {
+  return { kind: "addWitness", ...(old !== undefined && mustShareVote(facts, old) && { replaces: old.replicaId }) };
+}
+
+function mustShareVote(facts: ShardFacts, old: MemberFacts): boolean {
+  return promotionRaisesQuorum(facts) && !old.lost;
 }
 
 /**

@@ -326,7 +326,7 @@ function perform(running: RunningOperation, step: OperationStep): OperationPassR
       const change = { kind, replicaId, ...(replaces !== undefined && { replaces }) };
       const refusal = checkQuorumForStep(facts, change);
       if (refusal !== undefined) return running.wait(refusal);
-      const first = kind === "addWitness" && replaces !== undefined ? startWitnessFirst(running, target) : undefined;
+      const first = kind === "addWitness" ? startWitnessFirst(running, target) : undefined;
       return (
         first ?? planCurrentStepRequest(running, leader.hostId, replicaId, { ...change, target: target.hostId, ...cci })
       );
@@ -348,8 +348,8 @@ function perform(running: RunningOperation, step: OperationStep): OperationPassR
 }
 
 /**
- * Starts a witness that will share a vote with the witness that it replaces. That vote counts only if the new witness
- * answers, so the new witness must run before it is added. Returns undefined once it runs.
+ * Starts a witness before it is added, because a quorum may need its vote from then on. If the leader failed right after
+ * the addition, no step could start it any more. Returns undefined once it runs.
  */
 function startWitnessFirst(
   running: RunningOperation,

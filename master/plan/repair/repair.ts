@@ -33,7 +33,7 @@ import {
 import { canReuseOldMemberHost } from "./bad-target.js";
 import { hostsCrashedByShard } from "./crash-spread.js";
 import { stepRetryDelayMs } from "./host-requests.js";
-import { chooseMemberToLeavePair } from "./joint.js";
+import { chooseMemberToLeavePair, witnessAdditionStep } from "./joint.js";
 import type { BuiltOperation, UnplacedOperation, WantedOperation } from "./operation-outcome.js";
 import { hasDivergedLeader } from "./quarantine.js";
 import { checkQuorumForStep } from "./quorum-guard.js";
@@ -246,7 +246,7 @@ interface Need {
 
 function adding(ctx: PlanContext, facts: ShardFacts, need: Need): RepairDecision {
   const { kind, reason } = need;
-  const wait = checkCanAdd(ctx, facts, kind);
+  const wait = checkCanAdd(ctx, facts, need);
   if (wait !== undefined) return { waiting: [createNonBlockingNote("wanted", reason), wait] };
   const build = (): BuiltOperation | UnplacedOperation =>
     reuseNonVoter(ctx, facts, need) ?? addOnNewHost(ctx, facts, need);
@@ -254,8 +254,9 @@ function adding(ctx: PlanContext, facts: ShardFacts, need: Need): RepairDecision
 }
 
 /** Returns why no member may be added now. */
-function checkCanAdd(ctx: PlanContext, facts: ShardFacts, kind: OperationKind): WaitReason | undefined {
-  const refusal = checkQuorumForStep(facts, { kind: kind === "addWitness" ? "addWitness" : "addNonVoting" });
+function checkCanAdd(ctx: PlanContext, facts: ShardFacts, { kind, oldMember }: Need): WaitReason | undefined {
+  const addition = kind === "addWitness" ? witnessAdditionStep(facts, oldMember) : ({ kind: "addNonVoting" } as const);
+  const refusal = checkQuorumForStep(facts, addition);
   if (refusal !== undefined) return { ...refusal, blocked: "add" };
   // The new member would get its state from this leader.
   if (hasDivergedLeader(ctx, facts)) return { kind: "divergedLeader" };

@@ -67,6 +67,14 @@ for (const kind of ["noBus", "noSubscription"] as const) {
   });
 }
 
+test("a witness that no leader can reach is replaced beside two voters", async () => {
+  const { run, system, last } = await begun({ hosts: 4, voters: 2, witnesses: 1 });
+  const witnesses = () => [...(run.ledger.newest(SHARD)?.witnesses.values() ?? [])].map((id) => system.numberOf(id));
+  const deaf = witnesses()[0] ?? assert.fail();
+  await last([deaf, { kind: "deaf" }]);
+  assert.ok(!witnesses().includes(deaf));
+});
+
 test("a voter that has stopped on a host without the bus is replaced", async () => {
   const { system, voters, follower, last } = await begun({ hosts: 4, shards: 4 });
   const host = system.cluster.host(follower);
