@@ -12,7 +12,7 @@ import type { Crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
-import { BOOLEAN, NUMBER, OptionTable, rule, STRING } from "../../shared/input/option-table.js";
+import { BOOLEAN, DRY_RUN, NUMBER, OptionTable, rule, STRING } from "../../shared/input/option-table.js";
 import {
   type HostId,
   type Index,
@@ -40,7 +40,7 @@ export const IMPORTED_REPLICA = new OptionTable<ImportedReplica>({
   members: MEMBERS,
   lineage: NUMBER,
   replace: BOOLEAN,
-  dryRun: BOOLEAN,
+  dryRun: DRY_RUN,
 });
 
 /** The options for importing a replica from an exported snapshot. */

@@ -15,7 +15,7 @@
  */
 import { defined } from "../../shared/assert.js";
 import { OpError } from "../../shared/errors.js";
-import { BOOLEAN, NUMBER, OptionTable, STRINGS } from "../../shared/input/option-table.js";
+import { BOOLEAN, DRY_RUN, NUMBER, OptionTable, STRINGS } from "../../shared/input/option-table.js";
 import { BlockBuilder, EntryType, sealBlock } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import { isUuid, MASTER_SHARD_ID, type ReplicaId, type ShardId, type Target } from "../../shared/types/ids.js";
@@ -54,7 +54,7 @@ const RECONFIGURE_OPTIONS = new OptionTable<ReconfigureOptions>({
   survivors: STRINGS,
   members: MEMBERS,
   force: BOOLEAN,
-  dryRun: BOOLEAN,
+  dryRun: DRY_RUN,
 });
 
 /** A shard in the data directory of a stopped host. */

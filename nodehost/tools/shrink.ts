@@ -14,7 +14,7 @@
  * (last term, last index), which a dry run shows. Entries that were never acknowledged may take effect.
  */
 
-import { BOOLEAN, NUMBER, OptionTable, STRING } from "../../shared/input/option-table.js";
+import { DRY_RUN, NUMBER, OptionTable, STRING } from "../../shared/input/option-table.js";
 import type { HostId, Index, ReplicaId, ShardId, Target, Term } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import { throwIfDirectoryRefused } from "../api/index.js";
@@ -32,7 +32,7 @@ const OPTIONS = new OptionTable<ShrinkOptions>({
   shardId: NUMBER,
   replicaId: NUMBER,
   target: STRING,
-  dryRun: BOOLEAN,
+  dryRun: DRY_RUN,
 });
 
 /** The surviving replica and its data directory. */

@@ -129,6 +129,8 @@ export function rule(expected: string, accepts: (value: unknown) => boolean): Op
 /** For an option whose value is data, or is checked where it is used. */
 export const ANY = rule("a value", () => true);
 export const BOOLEAN = rule("true or false", (value) => typeof value === "boolean");
+/** If this rule accepted undefined, `{ dryRun: args.dryrun }` would make the change that it is meant to preview. */
+export const DRY_RUN = narrowing(BOOLEAN);
 export const STRING = rule("a string", (value) => typeof value === "string");
 export const NAME = rule("a string that is not empty", (value) => typeof value === "string" && value !== "");
 export const NUMBER = rule("a number", (value) => typeof value === "number");

@@ -3,6 +3,7 @@ import { describeMismatch, invalidArgument } from "../../input/arguments.js";
 import {
   BOOLEAN,
   CALL_RULES,
+  DRY_RUN,
   either,
   FUNCTION,
   integerFrom,
@@ -30,7 +31,7 @@ const SURVIVORS = listOf(
 );
 const MEMBERS = { voters: integerFrom(0), nonVoters: integerFrom(0), witnesses: integerFrom(0), place: STRINGS };
 const AUDIT = { ...CALL_RULES, reason: STRING, by: STRING };
-const ADMIN = { ...AUDIT, dryRun: BOOLEAN };
+const ADMIN = { ...AUDIT, dryRun: DRY_RUN };
 const WAIT = { ...CALL_RULES, onProgress: FUNCTION, failFast: BOOLEAN };
 const FORCED = { ...ADMIN, force: BOOLEAN };
 const CREATE_SHARD = { ...CALL_RULES, ...MEMBERS, app: STRING, name: STRING, key: NAME };
@@ -59,9 +60,9 @@ export const MASTER_OPTIONS = {
     place: narrowing(STRING),
   }),
   createShard: new OptionTable<Client.CreateShardOptions>(CREATE_SHARD),
-  planShard: new OptionTable({ ...CREATE_SHARD, dryRun: BOOLEAN }),
+  planShard: new OptionTable({ ...CREATE_SHARD, dryRun: DRY_RUN }),
   createKeyspace: new OptionTable<Client.CreateKeyspaceOptions>(CREATE_KEYSPACE),
-  planKeyspace: new OptionTable({ ...CREATE_KEYSPACE, dryRun: BOOLEAN }),
+  planKeyspace: new OptionTable({ ...CREATE_KEYSPACE, dryRun: DRY_RUN }),
   changeShard: new OptionTable<Client.ChangeShardOptions>({
     ...FORCED,
     ...MEMBERS,

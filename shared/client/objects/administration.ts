@@ -1,6 +1,6 @@
 /** The methods of an `ObjectClient` that need role admin. They are the same over gRPC and in `TestObjects`. */
 import { invalidArgument } from "../../input/arguments.js";
-import { BOOLEAN, FUNCTION, narrowing, OptionTable, STRING } from "../../input/option-table.js";
+import { BOOLEAN, DRY_RUN, FUNCTION, narrowing, OptionTable, STRING } from "../../input/option-table.js";
 import type { ChangeBatch, ChangesOptions, ObjectChange } from "../../objects/changes.js";
 import { checkObjectKey, type ObjectDefinition, type ObjectWatch } from "../../objects/define.js";
 import { toAbortableWatch } from "../../objects/handle.js";
@@ -50,13 +50,13 @@ const TARGET = new OptionTable(
   { type: narrowing(STRING), key: STRING, all: BOOLEAN },
   { hint: "dryRun belongs in the second argument" },
 );
-const AMEND_OPTIONS = new OptionTable({ dryRun: BOOLEAN }, { selects: true });
+const AMEND_OPTIONS = new OptionTable({ dryRun: DRY_RUN }, { selects: true });
 const DROP_OPTIONS = new OptionTable({ ...AMEND_OPTIONS.rules, waiting: BOOLEAN, givenUp: BOOLEAN }, { selects: true });
 const EXPORT_OPTIONS = new OptionTable({ revisions: BOOLEAN }, { selects: true });
 export const IMPORT_OPTIONS = new OptionTable<ImportOptions>({
   replace: BOOLEAN,
   keepWork: BOOLEAN,
-  dryRun: BOOLEAN,
+  dryRun: DRY_RUN,
   placeOf: FUNCTION,
   onWarning: FUNCTION,
   onSkipped: FUNCTION,
