@@ -20,7 +20,7 @@ import { errorText, OpError } from "../../../shared/errors.js";
 import { escapeControlChars } from "../common/escape.js";
 import { EXIT_CODES } from "../common/failure.js";
 import type { Output } from "../common/output.js";
-import { createShardRouter } from "../common/route.js";
+import { createShardRouter, findLiveHost } from "../common/route.js";
 import { parseCountArgument } from "../common/words.js";
 
 export interface KvFlags {
@@ -53,8 +53,8 @@ export async function runKv(output: Output, admin: MasterClient, call: KvCall): 
     const shardId = await shardOf(admin, call);
     if (api === undefined) client.expectDeployment((await admin.status()).deploymentId);
     if (call.verb !== "get") return await write(output, client, shardId, call);
-    const hosts = call.flags.stale === true ? await route(shardId) : [];
-    return await get(output, client, { shardId, call, near: hosts[0] });
+    const near = call.flags.stale === true ? (api ?? (await findLiveHost({ ...call, admin }, shardId))) : undefined;
+    return await get(output, client, { shardId, call, near });
   } finally {
     client.close();
   }

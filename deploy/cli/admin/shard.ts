@@ -6,7 +6,7 @@ import { byteSizeText, transferProgressText } from "../../../shared/text/size-te
 import type { CliContext } from "../common/call.js";
 import { fetchHostNameOrShortIdReplacer, type HostIdToNameReplacer } from "../common/host-names.js";
 import { createColouredStateCell, type Output, type TableCell } from "../common/output.js";
-import { createShardRouter } from "../common/route.js";
+import { findLiveHost } from "../common/route.js";
 import { type MemberFlags, omitUndefinedProperties, parseCountArgument, parseMemberFlags } from "../common/words.js";
 import { shouldWait, type WaitFlags, waitForNewShardLeaders } from "./creation-wait.js";
 
@@ -178,8 +178,7 @@ export async function exportShard(
   if (!Number.isSafeInteger(shardId) || shardId < 0) {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `shard is ${shard}, expected its id: only masters know names`);
   }
-  const api = flags.api ?? (await createShardRouter(admin)(shardId))[0];
-  if (api === undefined) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `no host with an API runs shard ${shardId}`);
+  const api = flags.api ?? (await findLiveHost({ admin, access, timeoutMs }, shardId));
   const client = new HostClient(api, access);
   try {
     const snapshot = { exportPath: flags.to, stale: flags.stale === true };
