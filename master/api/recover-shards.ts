@@ -172,10 +172,26 @@ function recoveryOf(view: PlanView, shardId: ShardId, givenUp: ReadonlySet<HostI
     return { code: "DL_ERR_OPERATION_OPEN", text, over: false };
   }
   const loss = assessQuorumLossById(view, shardId, givenUp);
-  if ("code" in loss) return loss.code === "DL_ERR_UNSAFE" ? { ...loss, text: `${loss.text}; ${OVERRIDE}` } : loss;
+  if ("code" in loss) {
+    if (loss.code === "DL_ERR_UNSAFE") return { ...loss, text: `${loss.text}; ${OVERRIDE}` };
+    return loss.over ? loss : { ...loss, text: `${loss.text}${waitAdviceOf(view, shardId)}` };
+  }
   const [survivor] = loss.survivors;
   if (survivor === undefined) throw new OpError("DL_ERR_INTERNAL", `shard ${shardId} has a loss without survivors`);
   return { loss, survivor };
+}
+
+/** Says when the shard's silent hosts will count as lost. Returns "" if they all do already. */
+function waitAdviceOf(view: PlanView, shardId: ShardId): string {
+  const { disconnectedMs, downMs } = view.config.timing;
+  const lostAfterMs = Math.min(disconnectedMs, downMs);
+  const agesMs = findSilentHostsOfLeaderlessShard(view, shardId).flatMap(
+    (hostId) => view.detector.hosts.get(hostId)?.ageMs ?? [],
+  );
+  const leftMs = lostAfterMs - Math.min(...agesMs);
+  if (leftMs < 0) return "";
+  const rule = `a host counts as lost once the leading master has not heard from it for ${lostAfterMs / 1_000} s`;
+  return `; ${rule}, so plan again in ${Math.floor(leftMs / 1_000) + 1} s`;
 }
 
 /**

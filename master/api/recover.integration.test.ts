@@ -6,7 +6,9 @@ import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { describe, it } from "node:test";
 import { runCli } from "../../deploy/cli/program/program.js";
+import { MasterClient } from "../../shared/client/index.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
+import { runCaptured } from "../../test/kit/backups.js";
 import { codeIs, Deployment } from "../../test/kit/deployment.js";
 import { eventually } from "../../test/kit/wait.js";
 
@@ -30,6 +32,20 @@ async function withShards(d: Deployment): Promise<number[]> {
 }
 
 describe("recovery of lost quorums", () => {
+  it("a shard that is left without a quorum fails the command", async (t) => {
+    const d = await Deployment.open(t, 0);
+    const notNow = [{ shardId: 1, text: "shard 1: a host may come back" }];
+    const plan = { shards: [], notNow, lostHosts: [], plan: [], planHash: "abc", begun: false };
+    t.mock.method(MasterClient.prototype, "recoverShards", async () => plan);
+    const run = (...args: string[]) => runCaptured("--master", d.members[0]?.apiAddress ?? "", "recover", ...args);
+    const confirmed = await run("--yes", "abc");
+    assert.deepEqual([confirmed.code, confirmed.out], [1, "not now: shard 1: a host may come back\n"]);
+    const planned = await run("--dry-run");
+    assert.deepEqual([planned.code, planned.out.endsWith(" abc\n")], [0, true]);
+    notNow.pop();
+    assert.equal((await run("--yes", "abc")).code, 0);
+  });
+
   it("two of three hosts are lost: one command recovers all shards; a returning host is cleaned up", async (t) => {
     const d = await Deployment.open(t, 3);
     const shardIds = await withShards(d);

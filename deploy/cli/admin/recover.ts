@@ -17,6 +17,7 @@ import { pluralize } from "../../../shared/text/count.js";
 import { isSafeUint } from "../../../shared/types/ids.js";
 import { ask } from "../common/ask.js";
 import type { CliContext } from "../common/call.js";
+import { EXIT_CODES } from "../common/failure.js";
 import { POLL_MS } from "../common/output.js";
 import { parseCountArgument } from "../common/words.js";
 import { type AdminRequestFlags, printPlan, reasonOptionOfFlags } from "./changes.js";
@@ -38,11 +39,12 @@ interface Choice {
 
 const FILE_VERSION = 1;
 
+/** Resolves to the exit code: 1 if a shard without a quorum is left unrecovered, unless only the plan was asked for. */
 export async function recoverShards(
   call: CliContext,
   words: readonly string[],
   flags: RecoverShardFlags,
-): Promise<void> {
+): Promise<number> {
   const { output, admin } = call;
   const file = flags.plan === undefined ? undefined : await readPlan(flags.plan, words);
   const asked = file?.shards ?? choicesOf(words, flags);
@@ -55,12 +57,18 @@ export async function recoverShards(
   });
   const shown = { ...preview, dryRun: true };
   if (flags.out !== undefined) await writePlan(flags.out, preview);
-  const only = flags.dryRun === true || flags.out !== undefined || preview.shards.length === 0;
-  if (only || !output.json) await printPlan(output, shown);
-  if (!output.json) for (const { shardId, text } of shown.notNow) output.line(`not now: shard ${shardId}: ${text}`);
-  if (only) {
-    output.note(`nothing was changed; the plan's hash is ${preview.planHash}`);
-    return;
+  const { notNow } = preview;
+  const isPlanOnly = flags.dryRun === true || flags.out !== undefined;
+  const isEmpty = preview.shards.length === 0;
+  if (isPlanOnly || isEmpty || !output.json) await printPlan(output, shown);
+  if (!output.json) for (const reason of notNow) output.line(notNowText(reason));
+  if (isPlanOnly) {
+    if (!output.json) output.line(`nothing was changed; the plan's hash is ${preview.planHash}`);
+    return EXIT_CODES.ok;
+  }
+  if (isEmpty) {
+    output.note("nothing was changed");
+    return reportUnrecovered(call, notNow.length);
   }
   const planHash = file?.planHash ?? flags.yes ?? preview.planHash;
   if (flags.yes === undefined) await confirm(preview.shards.length);
@@ -71,7 +79,21 @@ export async function recoverShards(
   const operations = new Map(reply.shards.map((s) => [s.operationId, s.shardId]));
   await untilEnded(call, operations);
   if (flags.wait === true) await waitUntilFullyReplicated(call, new Set(operations.values()));
-  if (output.json) output.object({ ...reply, dryRun: false });
+  if (output.json) output.object({ ...reply, notNow, dryRun: false });
+  return reportUnrecovered(call, notNow.length);
+}
+
+/** Names the shard once: most of the masters' reasons already begin with it. */
+function notNowText({ shardId, text }: RecoveryPlan["notNow"][number]): string {
+  const subject = `shard ${shardId}: `;
+  return `not now: ${text.startsWith(subject) ? "" : subject}${text}`;
+}
+
+/** Says how many shards are left without a quorum, and returns the exit code. */
+function reportUnrecovered({ output }: CliContext, count: number): number {
+  if (count === 0) return EXIT_CODES.ok;
+  output.note(`${pluralize(count, "shard is", "shards are")} not recovered: see the lines "not now"`);
+  return EXIT_CODES.failed;
 }
 
 function choicesOf(words: readonly string[], flags: RecoverShardFlags): Choice[] {

@@ -130,7 +130,7 @@ function addRecoverVerb(program: Command, run: CliActionWrapper): void {
     .action((words: string[], flags: RecoverShardFlags) =>
       run(async (call) => {
         const { recoverShards } = await import("../admin/recover.js");
-        await recoverShards(call, words, flags);
+        return await recoverShards(call, words, flags);
       })(),
     );
 }

@@ -102,6 +102,20 @@ test("hosts that answer only through another one keep their shards available, an
   world.assertSafe();
 });
 
+test("recover says how long to wait for hosts that may come back, and has a plan after that time", async (t) => {
+  const world = await World.withSilent([]);
+  const { system, shardId } = world;
+  world.run.kill(1);
+  world.run.kill(2);
+  await system.world.run((system.timing.suspectMs + system.timing.disconnectedMs) / 2);
+  // With the simulator's short timing, the hosts would count as lost before their probes time out.
+  t.mock.method(world.leading.master.silentHosts, "askNow", async () => {}, { times: 1 });
+  const { text = "" } = (await world.recover()).notNow.find((shard) => shard.shardId === shardId) ?? {};
+  const [, seconds] = /may come back.*plan again in (\d+) s$/.exec(text) ?? assert.fail(text);
+  await system.world.run(Number(seconds) * 1_000);
+  assert.ok((await world.recover()).shards.some((shard) => shard.shardId === shardId));
+});
+
 test("no host is heard, and all answer: restore does not treat their shards as lost", async () => {
   const world = await World.withSilent([0, 1, 2]);
   const { leading, shardId } = world;
