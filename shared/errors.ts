@@ -278,7 +278,7 @@ export const ERROR_CODES = {
   DL_ERR_INTERNAL: unknown("a bug in the process that replied", "report it with that process's log"),
   DL_ERR_BACKUP_DAMAGED: rejected(
     "the backup is damaged or incomplete",
-    "use another backup; see drumline backup list",
+    "use another backup (drumline backup list), or restore an incomplete one with --force",
   ),
   DL_ERR_ARCHIVE_DAMAGED: rejected(
     "the archive is damaged or incomplete",

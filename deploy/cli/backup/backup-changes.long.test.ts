@@ -35,6 +35,9 @@ test("without a quorum a backup fails and prunes nothing, also if the host would
   const rescued = b.d.pathOf("rescued");
   const stale = await b.run("backup", "create", "--download", rescued, "--stale");
   assert.deepEqual([stale.code, /shard 1: exported without a quorum/.test(stale.out)], [1, true], stale.out);
+  assert.match(stale.out, /^2 of 2 shards are in .*not complete.*--force/);
+  const verified = await b.run("backup", "verify", rescued);
+  assert.deepEqual([verified.code, /the exports are intact.*--force/.test(verified.err)], [1, true], verified.err);
   const restore = ["restore", "--from", rescued, "--keyspace", "main", "--as", "copy", "--voters", "1"];
   assert.match((await b.run(...restore)).err, /--force/);
   await b.ok(...restore, "--force");

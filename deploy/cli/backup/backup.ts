@@ -55,11 +55,12 @@ function progressOn(output: Output): (progress: Pick<BackupProgress, "id" | "don
 function report(output: Output, { id, directory, entries, failed, pruned, warnings }: BackupProgress): number {
   if (output.json) output.object({ id, directory, entries: entries.map(entryJson), failed, pruned, warnings });
   else {
-    const saved = entries.length - failed;
+    // An export that was rescued without a quorum has an error, but is in the directory.
+    const saved = entries.filter(({ error, checked }) => !error || checked).length;
+    const use =
+      failed === 0 ? "and can be restored" : "but the backup is not complete: restore accepts it only with --force";
     output.line(
-      escapeControlChars(
-        `${saved} of ${pluralize(entries.length, "shard is", "shards are")} in ${directory}, and can be restored`,
-      ),
+      escapeControlChars(`${saved} of ${pluralize(entries.length, "shard is", "shards are")} in ${directory}, ${use}`),
     );
     for (const e of entries)
       if (e.error) output.line(output.paint("red", escapeControlChars(`shard ${e.shardId}: ${e.error}`)));

@@ -113,8 +113,8 @@ export class StoredBackup {
       return `${path.join(directory, MANIFEST_FILE_NAME)} is missing or unreadable: the backup was interrupted, or is in progress`;
     }
     if (!manifest.failed) return undefined;
-    const { shardId = "?", error = "" } = manifest.entries.find((entry) => entry.error !== "") ?? {};
-    return `backup ${directory} has failed for shard ${shardId}: ${error}`;
+    const { shardId = "?", error = "", checked } = manifest.entries.find((entry) => entry.error !== "") ?? {};
+    return `backup ${directory} ${checked ? "is not complete" : "has failed"} for shard ${shardId}: ${error}`;
   }
 
   /**

@@ -65,7 +65,9 @@ export async function verifyBackup(call: CliContext, word: string): Promise<void
   }
   if (problems.size === 0) return;
   const more = problems.size > NAMED_MAX ? `; and ${problems.size - NAMED_MAX} more` : "";
-  throw backupDamagedError(`${result.problems.slice(0, NAMED_MAX).join("; ")}${more}`);
+  const isIntact = incompleteness !== undefined && problems.size === 1;
+  const next = isIntact ? "; the exports are intact, and restore --force uses them" : "";
+  throw backupDamagedError(`${result.problems.slice(0, NAMED_MAX).join("; ")}${more}${next}`);
 }
 
 /**
