@@ -32,6 +32,20 @@ test("pages are refused for foreign Host names; health checks and metrics answer
   }
 });
 
+test("servers with local pages share a port on different loopback addresses", async (t) => {
+  const probes = { registry: { scrape: async () => "" }, notReady: () => "", onScrape: () => {}, arePagesLocal: true };
+  const start = async (address: string, text: string): Promise<string> => {
+    const pages = async () => ({ status: 200, headers: {}, body: Buffer.from(text) });
+    const server = await startHttpServer({ address, pages, ...probes });
+    t.after(() => server.close());
+    return server.address;
+  };
+  const second = await start("127.0.0.2:0", "second");
+  const first = await start(second.replace("127.0.0.2", "127.0.0.1"), "first");
+  assert.equal(await (await fetch(`http://${first}/`)).text(), "first");
+  assert.equal(await (await fetch(`http://${second}/`)).text(), "second");
+});
+
 test("requests with the configured name are answered", async (t) => {
   const probes = { registry: { scrape: async () => "" }, notReady: () => "", onScrape: () => {} };
   const pages = async () => ({ status: 200, headers: {}, body: new Uint8Array(0) });

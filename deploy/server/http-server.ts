@@ -29,8 +29,9 @@ export interface HttpServerOptions {
   /** Names or `host:port` under which browsers may request pages, in addition to the host in `address`. */
   readonly names?: readonly string[];
   /**
-   * If true, the pages are served only on loopback, because they show without a login what needs the role `read`. The
-   * server then listens on 127.0.0.1 too. Probes and metrics are served on all its addresses.
+   * If true, the pages are served only on loopback, because they show without a login what needs the role `read`. If
+   * `address` does not include a loopback address, the server listens on 127.0.0.1 too. Probes and metrics are served
+   * on all its addresses.
    */
   readonly arePagesLocal?: boolean;
   /** Is told if the pages cannot be served on loopback. */
@@ -85,7 +86,7 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
   const server = createServer(listener);
   const bound = await bindHttpServer(server, options.address);
   const { address: ip, port } = server.address() as AddressInfo;
-  if (options.arePagesLocal !== true || ["127.0.0.1", "0.0.0.0", "::"].includes(ip)) return bound;
+  if (options.arePagesLocal !== true || isLoopbackIp(ip) || ["0.0.0.0", "::"].includes(ip)) return bound;
   const localAddress = formatHostPort("127.0.0.1", port);
   // A master must run even if another process has this port on loopback.
   const local = await bindHttpServer(createServer(listener), localAddress).catch((error: unknown) => {

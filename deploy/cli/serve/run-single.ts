@@ -4,7 +4,7 @@
  */
 import { isObjectApp } from "../../../nodehost/objects.js";
 import type { LoadedConfig } from "../../../shared/config/index.js";
-import { withPortOf } from "../../../shared/input/host-port.js";
+import { formatHostPort, isLoopback, withPortOf } from "../../../shared/input/host-port.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
 import type { ChangeLogSizeSetting } from "../../server/change-log.js";
 import { readServeFile } from "../../server/directory.js";
@@ -89,7 +89,7 @@ export async function runSingle(serving: Serving): Promise<never> {
     const single = await starting;
     if (apps.some(isObjectApp)) lifecycle.defer(surviveStrayErrors(single.env, calls.onError));
     lifecycle.becomeReady();
-    tell(serving, single, hasMain);
+    tell(serving, single, hasMain, loopback);
   });
 }
 
@@ -121,6 +121,7 @@ function tell(
   { output, config }: Serving,
   { addresses, deploymentId, hostId }: SingleProcessDeployment,
   hasMain: boolean,
+  loopbackAlias: string | undefined,
 ): void {
   const { api, admin, http, objects } = addresses;
   if (output.json) {
@@ -136,7 +137,9 @@ function tell(
   else output.line(`A shard:   npx drumline shard create --app kv --voters 1 ${master}`);
   const scheme = tlsAndTokenOptionsOf(config.values) === undefined ? "http" : "https";
   if (objects !== undefined) output.line(`Over HTTP: ${scheme}://${objects}/${MAIN_KEYSPACE_AND_APP}/TYPE/KEY/METHOD`);
-  const dashboard = isDashboardLocal(config.values) ? withPortOf("127.0.0.1:0", http ?? "") : http;
+  const listening = loopbackAlias ?? config.values.listenHost ?? config.values.host;
+  const local = formatHostPort(isLoopback(listening) ? listening : "127.0.0.1", 0);
+  const dashboard = isDashboardLocal(config.values) ? withPortOf(local, http ?? "") : http;
   output.line(`Dashboard: http://${dashboard}/`);
   output.line(`Commands:  npx drumline status ${master}`);
 }
