@@ -130,7 +130,7 @@ interface Context {
 export async function startSingleProcess(options: SingleProcessOptions): Promise<SingleProcessDeployment> {
   const settings = withSingleProcessDefaults(options.settings);
   const env = createRealEnv(options.logger === undefined ? {} : { logger: options.logger });
-  await checkSettings(settings);
+  await checkSingleProcessSettings(settings);
   const cleanup = new CleanupStack();
   const started: StartedSingleProcessComponents = { notReady: () => "starting" };
   const keepAlive = setInterval(() => {}, KEEP_ALIVE_MS);
@@ -155,7 +155,8 @@ export async function startSingleProcess(options: SingleProcessOptions): Promise
   }
 }
 
-async function checkSettings(settings: SingleProcessSettingsWithDefaults): Promise<void> {
+/** Rejects with DL_ERR_INVALID_CONFIG if `startSingleProcess` would refuse these settings. */
+export async function checkSingleProcessSettings(settings: SingleProcessSettingsWithDefaults): Promise<void> {
   checkSchedules({ ...settings });
   const { ports = 0 } = settings;
   if (ports + SINGLE_PROCESS_PORT_OFFSETS.admin > PORT_MAX) {

@@ -72,11 +72,13 @@ test("without certificates or insecure, no process starts beyond loopback, and i
     // The master binds its address in the list, although `host` is loopback.
     ["master", ...own, "--masters", `${MISSING}:7400`],
     ["serve", "--data", data, "--listen-host", MISSING],
+    ["serve", "--data", data, "--host", MISSING],
     ["serve", ...own, "--host", MISSING, "--masters", `${MISSING}:7300,192.0.2.2:7300,192.0.2.3:7300`],
   ];
   for (const args of commands) {
     const started = promisify(execFile)(process.execPath, [MAIN, ...args], { cwd: folder, timeout: HANG_MS });
     await assert.rejects(started, { code: 2, stderr: /192\.0\.2\.1 is not a loopback address.*insecure/ });
+    await started.catch(({ stdout, stderr }) => assert.doesNotMatch(stdout + stderr, /FOUNDING/));
     assert.ok(!existsSync(data), args[0]);
   }
 });

@@ -15,8 +15,9 @@ import {
   SINGLE_PROCESS_DEFAULTS,
   SINGLE_PROCESS_SETTING_KEYS,
   tlsAndTokenOptionsOf,
+  withSingleProcessDefaults,
 } from "../../server/settings.js";
-import { type SingleProcessDeployment, startSingleProcess } from "../../server/single.js";
+import { checkSingleProcessSettings, type SingleProcessDeployment, startSingleProcess } from "../../server/single.js";
 import { quoteForShell } from "../common/escape.js";
 import type { Output } from "../common/output.js";
 import { loadApps } from "../process/apps.js";
@@ -59,9 +60,11 @@ export async function runSingle(serving: Serving): Promise<never> {
     for (const text of warningsOf(serving, hasMain)) logger.warn({}, text);
     const loopback = await detectLoopbackAlias(values);
     if (loopback !== undefined) logger.warn({}, formatLoopbackWarning(values.host, loopback));
+    const settings = await withIpv4Fallback(values);
+    // A start that is refused must not announce a new deployment.
+    await checkSingleProcessSettings(withSingleProcessDefaults(settings));
     const isNamed = values.host !== SINGLE_PROCESS_DEFAULTS.host;
     if (isNamed && (await readServeFile(values.data)) === undefined) logger.warn({}, foundingText(values));
-    const settings = await withIpv4Fallback(values);
     const calls = {
       onError: combineErrorHandlers(apps),
       showErrors: process.env["NODE_ENV"] === "development",
