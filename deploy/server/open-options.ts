@@ -189,8 +189,9 @@ export async function parseOpenDeploymentOptions(options: OpenDeploymentOptions)
     if (!given.includes(key)) continue;
     const value: unknown = Reflect.get(options, key);
     const { data, error } = schema.safeParse(value);
-    if (error === undefined) settings[key] = data;
-    else problems.push(`${key} is ${shown(value)}, ${error.issues[0]?.message}`);
+    const problem = error === undefined ? typeProblemOf(key, value, data) : error.issues[0]?.message;
+    if (problem === undefined) settings[key] = data;
+    else problems.push(`${key} is ${shown(value)}, ${problem}`);
   }
   problems.push(...mismatchesOf(new Set(given)));
   for (const key of ["data", "backupDir"] as const) {
@@ -249,6 +250,14 @@ function problemsOf(options: OpenDeploymentOptions): string[] {
     methods.every((name) => typeof Object(logger)[name] === "function"),
   );
   return problems;
+}
+
+/** The schemas also read flags and environment variables, so they convert strings. An option must have its own type. */
+function typeProblemOf(key: string, value: unknown, parsed: unknown): string | undefined {
+  // A duration is a string that is parsed to a number.
+  if (typeof value === typeof parsed || key === "dataCheckInterval") return undefined;
+  if (typeof parsed === "boolean") return "expected true or false";
+  return typeof parsed === "number" ? "expected a number: convert it with Number()" : undefined;
 }
 
 /** Returns an error text for each given setting that has no effect because another setting is missing. */

@@ -209,6 +209,9 @@ test("wrong options are all named, before anything is created", async () => {
   await refused({ ...good, shards: 1_025, commandLimitMs: -1 }, /shards is 1025.*commandLimitMs is -1/);
   await refused({ ...good, data: join(data, "$USER") }, /\$USER is not replaced/);
   await refused({ ...good, ports: "x" }, /ports is "x"/);
+  await refused({ ...good, ports: "0" }, /ports is "0", expected a number/);
+  for (const insecure of ["false", "true", 1]) await refused({ ...good, insecure }, /insecure is .*true or false/);
+  await refused({ ...good, dataCheckInterval: "1d", shards: 0 }, /valid: shards is 0[^;]*$/);
   await refused({ ...good, ports: 65_533 }, /at most 65532/);
   await refused({ ...good, tlsDir: "certs", backupKeep: 3 }, /tlsDir needs ports; backupKeep needs backupDir/);
   await refused({ ...good, backupDir: "/b", backupSchedule: "61 * * * *" }, /backupSchedule/);
