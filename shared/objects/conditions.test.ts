@@ -86,12 +86,16 @@ test("find refuses conditions that are undefined, or have another type than the 
   }
 });
 
-test("list refuses an undefined prefix, and a number in a string if all keys are numbers", async () => {
+test("list refuses an undefined prefix, a number in a string on numeric keys, and a number on string keys", async () => {
   const order = (await filled()).object(Order, "ann");
   await assert.rejects(order.list("names", { prefix: undefined }), /prefix is undefined/);
   for (const options of [{ before: "2" }, { after: "-1.5" }, { prefix: "1" }])
     await assert.rejects(order.list("log", options), /is a string, but the keys are numbers/);
+  for (const options of [{ after: 0 }, { before: 5 }])
+    await assert.rejects(order.list("names", options), /is a number, but the keys are strings/);
+  assert.equal(await order.list("names", { after: 0, before: "" }), 0);
   await order.put("names", 1);
+  assert.equal(await order.list("names", { after: 0 }), 2);
   assert.equal(await order.list("names", { after: "2" }), 1);
 });
 
@@ -99,7 +103,6 @@ test("list warns about options that are probably mistakes", async (t) => {
   const warnings = warningsOf(t);
   const cases: ["log" | "names", Omit<ListOptions, "limit">, number, RegExp?][] = [
     ["log", { after: "" }, 0, /after is a string/],
-    ["names", { before: 5 }, 0, /before is a number, but the keys are strings/],
     ["log", { reverse: true, after: 1 }, 2, /give the last key as before/],
     ["log", { reverse: true, after: 3, before: 1 }, 0, /after is greater than before/],
     ["log", { reverse: true, after: 1, before: undefined }, 2],

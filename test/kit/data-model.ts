@@ -2,11 +2,13 @@
  * Random programs on states, collections and indexes, and a model of plain Maps and arrays that says what they must
  * return. The model shares no code with the product, not even the order of keys.
  */
+
 import assert from "node:assert/strict";
 import type { FindOptions, IndexValue, ListOptions, Row, RowKey } from "../../nodehost/objects.js";
 import { type Collection, collection, defineObject, isRefusal, Refusal } from "../../nodehost/objects.js";
 import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 import { isOpError } from "../../shared/errors.js";
+import { invalidArgument } from "../../shared/input/arguments.js";
 
 const NAMES = ["log", "map"] as const;
 type Name = (typeof NAMES)[number];
@@ -43,7 +45,12 @@ function perform(step: Step, state: State, rows: Rows, remove: () => void): unkn
     case "append":
       return Array.from({ length: step.times }, () => rows[step.in].append(step.value)).at(-1);
     case "list":
-      return rows[step.in].list(step.options);
+      try {
+        return rows[step.in].list(step.options);
+      } catch (error) {
+        if (isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT") return "mistyped";
+        throw error;
+      }
     case "size":
       return rows[step.in].size;
     case "clear":
@@ -165,6 +172,10 @@ class ModelCollection implements Collection {
   }
 
   list({ limit, after, before, prefix, reverse }: ListOptions): Row[] {
+    const hasOnlyStrings =
+      this.last === 0 && this.size > 0 && [...this.rows.keys()].every((key) => typeof key === "string");
+    if (hasOnlyStrings && typeof before !== "string" && (typeof after === "number" || before !== undefined))
+      throw invalidArgument("the keys are strings");
     const keys = [...this.rows.keys()]
       .filter((key) => after === undefined || compare(key, after) > 0)
       .filter((key) => before === undefined || compare(key, before) < 0)

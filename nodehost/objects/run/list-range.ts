@@ -36,8 +36,20 @@ export function listRangeOf(rows: RowsDraft, name: string, options: ListOptions,
     // Numbers sort before all strings, so such a bound would select every row, or none.
     throw invalidArgument(`${bound} of ${what} is a string, but the keys are numbers: convert it with Number()`);
   }
+  const numeric = typeof after === "number" ? "after" : typeof before === "number" ? "before" : undefined;
+  // A range from a number to a string, such as { after: 0, before: "" }, is meant for a collection that mixes types.
+  if (numeric !== undefined && typeof before !== "string" && hasOnlyStringKeys(rows, name)) {
+    throw invalidArgument(`${numeric} of ${what} is a number, but the keys are strings: pass a key, or undefined`);
+  }
   if (prefix === undefined) return range;
   return intersectRanges(range, rangeWithPrefix(encodeRowKey(prefix, `prefix of ${what}`)));
+}
+
+/** False for a collection that has had appended rows, because a cursor into them stays valid after they are deleted. */
+function hasOnlyStringKeys(rows: RowsDraft, name: string): boolean {
+  if (rows.head(name).last > 0) return false;
+  const [least] = rows.keys(name, {}, 1);
+  return least !== undefined && typeof decodeRowKey(least) === "string";
 }
 
 function hasOnlyNumberKeys(rows: RowsDraft, name: string): boolean {

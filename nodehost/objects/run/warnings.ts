@@ -74,9 +74,8 @@ export class CollectionWarnings {
     }
     for (const name of ["after", "before", "prefix"] as const) {
       const bound = conditions[name];
-      if (bound === undefined || fitsKeys(used, bound, keys, name !== "prefix")) continue;
-      const others = typeof bound === "string" ? "numbers" : "strings";
-      warn(`${name} is a ${typeof bound}, but the keys are ${others}, and numbers come before all strings`);
+      if (typeof bound !== "string" || fitsKeys(used, bound, keys, name !== "prefix")) continue;
+      warn(`${name} is a string, but the keys are numbers, and numbers come before all strings`);
     }
   }
 
@@ -108,20 +107,17 @@ export class CollectionWarnings {
 /**
  * Checks whether a bound of `list` (`after`, `before` or `prefix`) fits the collection's keys. `isBound` is true for
  * `after` and `before`, and false for `prefix`. Returns false if the bound seems to have the wrong type:
- * - the bound is a string, and the collection has only number keys;
- * - the bound is a number, and the collection has only string keys; or
+ * - the collection has only number keys; or
  * - `after` or `before` is a string of digits, such as "42", and the listed keys include numbers.
  */
 function fitsKeys(
   { rows, name }: CollectionWarningContext,
-  bound: unknown,
+  bound: string,
   keys: readonly string[],
   isBound: boolean,
 ): boolean {
-  const { size, last } = rows.head(name);
-  if (size === 0) return true;
-  if (typeof bound === "number") return last > 0 || rows.keys(name, { to: FIRST_STRING }, 1).length > 0;
+  if (rows.head(name).size === 0) return true;
   const hasNumber = keys.some((key) => key < FIRST_STRING);
-  if (isBound && hasNumber && /^\d+$/.test(String(bound))) return false;
+  if (isBound && hasNumber && /^\d+$/.test(bound)) return false;
   return keys.some((key) => key >= FIRST_STRING) || rows.keys(name, { from: FIRST_STRING }, 1).length > 0;
 }
