@@ -47,6 +47,8 @@ test("keys are put, read, compared, appended and deleted", async (t) => {
     assert.equal(await kv.compareAndSet("greeting", "hello wörld", "x"), true);
     assert.equal(await kv.compareAndSet("new", undefined, "1"), true);
     assert.equal(await kv.count(), 2);
+    assert.equal(await kv.count(undefined, {}), 2);
+    await assert.rejects(kv.count(undefined), /prefix is undefined/);
     assert.deepEqual([await kv.delete("new"), await kv.delete("new")], [true, false]);
     await assert.rejects(kv.put("big", "x".repeat(16 * 1024 * 1024 + 1)), isTooBig);
     await assert.rejects(kv.put("k".repeat(70_000), ""), isTooBig);
@@ -101,6 +103,13 @@ test("a page is limited by its bytes, and a larger pair gets its own page", asyn
   assert.deepEqual(await keysOf(""), ["a", true]);
   assert.deepEqual(await keysOf("b"), ["b", true]);
   assert.deepEqual(await keysOf("c"), ["c", false]);
+});
+
+test("the constructor refuses what is not a client, a shard's id or a session", () => {
+  const shards = shardOf(new KvMachine());
+  assert.throws(() => new KvClient({} as never, 1), /not a client/);
+  assert.throws(() => new KvClient(shards, "orders" as never), /not a shard's number/);
+  assert.throws(() => new KvClient(shards, 1, Promise.resolve() as never), /pass await/);
 });
 
 test("a call to a shard of another app fails with an error that names the shard", async () => {

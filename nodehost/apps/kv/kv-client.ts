@@ -1,9 +1,10 @@
 /** A client for the keys of one shard of the apps `kv` or `kv-disk`. Strings are encoded as UTF-8. */
 
 import { OpError } from "../../../shared/errors.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import { type BytesInput, inputToBytes } from "../../../shared/input/input-bytes.js";
 import { CALL_OPTIONS, CALL_RULES, NUMBER, narrowing, OptionTable, rule } from "../../../shared/input/option-table.js";
-import type { ShardId } from "../../../shared/types/ids.js";
+import { isSafeUint, type ShardId } from "../../../shared/types/ids.js";
 import {
   decodeKvAnswer,
   decodeKvNumber,
@@ -50,7 +51,7 @@ export interface KvListOptions extends CallOptions {
   readonly prefix?: BytesInput;
   /** Only keys from this one on, in byte order. */
   readonly first?: BytesInput;
-  /** Maximum number of keys. A page also ends at about 1 MiB. Default 1,000. */
+  /** Maximum number of keys in a page; `entries` reads all pages. A page also ends at about 1 MiB. Default 1,000. */
   readonly limit?: number;
 }
 
@@ -102,6 +103,14 @@ export class KvClient {
    * `append`. With `await shards.withSession(shardId)` each write is applied once.
    */
   constructor(shards: KvShards, shardId: ShardId, session?: KvWriter) {
+    if (typeof shards?.propose !== "function" || typeof shards.read !== "function")
+      throw invalidArgument("KvClient: the first argument is not a client: pass new ShardClient(registry)");
+    if (!isSafeUint(shardId))
+      throw invalidArgument(
+        "KvClient: shardId is not a shard's number: look a name up with registry.waitFor({ name })",
+      );
+    if (session != null && typeof session.propose !== "function")
+      throw invalidArgument("KvClient: the third argument is not a session: pass await shards.withSession(shardId)");
     this.#shards = shards;
     this.#shardId = shardId;
     this.#writer = session ?? { propose: (command, options) => shards.propose(shardId, command, options) };
@@ -150,8 +159,14 @@ export class KvClient {
     return (await this.#write(command as KvCommand, options)).value === KvStatus.Ok;
   }
 
-  /** Returns the number of keys. With a prefix, counting takes time proportional to the number of matching keys. */
+  /**
+   * Returns the number of keys. With a prefix, counting takes time proportional to the number of matching keys.
+   * `count()` and `count(undefined, options)` count all keys. `count(undefined)` is refused.
+   */
   async count(prefix: BytesInput = "", options?: CallOptions): Promise<number> {
+    // biome-ignore lint/complexity/noArguments: The default value hides whether the caller has passed undefined.
+    if (arguments.length === 1 && arguments[0] === undefined)
+      throw invalidArgument("count: prefix is undefined; check the value, or leave it out to count all keys");
     const answer = await this.#read({ op: "count", prefix: inputToBytes(prefix, "prefix") }, options);
     return decodeKvNumber(decodeKvAnswer(answer).bytes);
   }
