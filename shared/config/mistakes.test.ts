@@ -25,6 +25,7 @@ test("a setting that would not do what its author wants is refused", () => {
     ["labels: zone=$ZONE", /\$ZONE is not replaced/],
     ["labels: zone=a machine=m1", /of zone: it contains another label/],
     ["removeDownAfter: 1M", /removeDownAfter is "1M" .* months or minutes/],
+    ["downAfter: 1M", /months or minutes: expected a duration from/],
     ["dataCheckInterval: 3 M", /months or minutes/],
   ] as const;
   for (const [text, message] of cases)

@@ -49,7 +49,10 @@ function durationReader(minMs: number, maxMs: number, orElse: string): (value: u
   const range = `from ${exactDurationText(minMs)} to ${exactDurationText(maxMs)}`;
   const expected = `expected a duration ${range}, such as ${examples.join(" or ")}${orElse}`;
   return (value) => {
-    if (isMonthsOrMinutes(String(value))) return new Refused(MONTHS_OR_MINUTES_HINT);
+    if (isMonthsOrMinutes(String(value)))
+      return new Refused(
+        fits(parseDuration("30d")) ? MONTHS_OR_MINUTES_HINT : `which could mean months or minutes: ${expected}`,
+      );
     const ms = typeof value === "string" ? parseDuration(value) : undefined;
     return fits(ms) ? ms : new Refused(expected);
   };
