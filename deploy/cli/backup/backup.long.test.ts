@@ -39,7 +39,11 @@ test("a damaged or incomplete backup is rejected with an error that names the fi
       /shard-2\S+ belongs to another backup/,
     ],
     ["shard-2/snapshot.dls", (file) => cpSync(join(whole, "shard-1/snapshot.dls"), file), /shardId is 1, but 2/],
-    ["backup.json", (file) => writeFileSync(file, failed(readFileSync(file, "utf8"))), /failed for shard 2: no quorum/],
+    [
+      "backup.json",
+      (file) => writeFileSync(file, failed(readFileSync(file, "utf8"))),
+      /not complete for shard 2: no quorum/,
+    ],
     ["backup.json", rmSync, /backup.json is missing/],
   ];
   const from = b.d.pathOf("harmed");
