@@ -62,6 +62,14 @@ export const MOVES: readonly Mutant[] = [
     tests: ["test/sim/system/recovery.integration.test.ts"],
   },
   {
+    id: "removed-member-stopped-early",
+    file: "master/plan/repair/housekeeping.ts",
+    find: "if (!over && mayStillBeNeeded(ctx, shard, replicaId)) {",
+    replace: "if (over && !over && mayStillBeNeeded(ctx, shard, replicaId)) {",
+    invariant: "the masters stop a removed replica whose vote the other members still need (M27)",
+    tests: ["test/sim/system/recovery.integration.test.ts"],
+  },
+  {
     id: "pair-left-behind",
     file: "master/plan/repair/joint.ts",
     find: "if (outgoing === undefined || incoming === undefined) return undefined;",

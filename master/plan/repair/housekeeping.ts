@@ -5,7 +5,7 @@
  * A restart is always safe (same id, same data set, same host), so it is allowed during a large outage, too. The
  * masters' own record of the members may be outdated. So a replica is treated as a zombie only if the shard's leader
  * confirms that the replica is not a member. The leader's membership must also be at least as new as the replica's own.
- * A zombie is stopped immediately, and its data is removed after `zombieHoldMs`.
+ * A zombie is stopped once no election can need it, and its data is removed after `zombieHoldMs`.
  *
  * A replica of an old lineage is stopped without a leader, and whatever else holds the planner back, because such
  * replicas can form a quorum and acknowledge writes that the shard never gets (simulator invariant M23). Its data may be
@@ -174,6 +174,10 @@ export function planNonMemberReplicaRemovals(ctx: PlanContext, shard: ShardRecor
       doing.push(`data of ${name} is kept for a while, and then removed`);
       continue;
     }
+    if (!over && mayStillBeNeeded(ctx, shard, replicaId)) {
+      doing.push(`${name} keeps running until all members know of its removal`);
+      continue;
+    }
     const kind = over ? "removeData" : "stop";
     const text = over ? `removing ${name}, not a member` : `stopping ${name}, not a member`;
     const action = buildHousekeepingRequestAction(
@@ -184,6 +188,19 @@ export function planNonMemberReplicaRemovals(ctx: PlanContext, shard: ShardRecor
     doing.push(text);
   }
   return { actions, doing, waiting };
+}
+
+/**
+ * True if the replica is removed, but a voter or witness has not reported the new membership yet. If the leader failed
+ * now, such a member would count by the old membership, and could need the removed replica's vote to elect a leader.
+ */
+function mayStillBeNeeded(ctx: PlanContext, shard: ShardRecord, replicaId: ReplicaId): boolean {
+  const { shardId, confirmed, tombstone } = shard;
+  if (confirmed === undefined || !confirmed.removed.has(replicaId) || tombstone) return false;
+  return [...confirmed.voters, ...confirmed.witnesses].some(([memberId, hostId]) => {
+    const info = ctx.view.reports.replicaOn(hostId, shardId, memberId);
+    return info !== undefined && info.fault === "" && compareMembershipVersions(info, confirmed) < 0;
+  });
 }
 
 /**

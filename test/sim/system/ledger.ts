@@ -63,7 +63,7 @@ export class Ledger {
    * ones.
    */
   applied(hostId: HostId, shardId: ShardId): MembershipSeen | undefined {
-    const now = this.#membershipOn(hostId, shardId);
+    const now = this.membershipOn(hostId, shardId);
     if (now === undefined) return undefined;
     const { lineage } = this.#newest.get(shardId) ?? now;
     if (now.lineage < lineage) return undefined;
@@ -85,12 +85,12 @@ export class Ledger {
 
   /** Records the first membership of a restored shard or of the child of a split, which no replica applies as a change. */
   elected(hostId: HostId, shardId: ShardId): void {
-    const lineage = this.#membershipOn(hostId, shardId)?.lineage ?? 0;
+    const lineage = this.membershipOn(hostId, shardId)?.lineage ?? 0;
     const isChild = !this.#newest.has(shardId) && this.#system.host(hostId)?.objects?.splits?.splitOf(shardId)?.splitId;
     if (isChild || lineage > (this.newest(shardId)?.lineage ?? 0)) this.applied(hostId, shardId);
   }
 
-  #membershipOn(hostId: HostId, shardId: ShardId): Membership | undefined {
+  membershipOn(hostId: HostId, shardId: ShardId): Membership | undefined {
     const host = this.#system.host(hostId);
     try {
       return host?.getShardInfo(shardId).membership;

@@ -1,6 +1,7 @@
 /**
  * Recoveries and interrupted moves in the whole system: old lineages are stopped and stay usable (M23), a pair ends when
- * its new member dies (M25), and a recovery continues from the longest log (M26).
+ * its new member dies (M25), a recovery continues from the longest log (M26), and the old member of a pair runs for as
+ * long as an election can need it (M27).
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -220,6 +221,20 @@ for (const [group, size] of [
     assert.ok(world.nowMs - diedMs >= 19_000 && world.nowMs - diedMs < 30_000, `${world.nowMs - diedMs} ms`);
   });
 }
+
+test("a shard elects a leader if the old one fails when only it and the masters know that a pair has ended", async () => {
+  const run = await Scenario.begun();
+  const { world, cluster } = run.system;
+  const { outgoing } = await run.beginPair("voters");
+  const { leader } = run;
+  await run.setPaused(false);
+  await world.when("the leader applies the removal", () => run.members.removed.has(outgoing), 100_000);
+  for (const { address } of cluster.machines) cluster.network.block(cluster.machine(leader).address, address);
+  await run.when("the masters know", () => run.master.store.shard(SHARD)?.confirmed?.removed.has(outgoing) === true);
+  await world.run(500);
+  run.kill(leader);
+  await run.when("another member leads", () => (run.ledger.leaderOf(SHARD) ?? leader) !== leader);
+});
 
 test("op cancel works in a pair, which then ends without its dead new member", async () => {
   const run = await Scenario.begun({ downAfterMs: 300_000 });

@@ -26,6 +26,7 @@ import { m23 } from "./m23-old-lineages-stop.js";
 import { m24 } from "./m24-addresses-before-vote.js";
 import { m25 } from "./m25-stuck-pairs-end.js";
 import { m26 } from "./m26-longest-log-continues.js";
+import { m27 } from "./m27-removed-replicas-stop-last.js";
 
 export type { Invariant, Sight } from "./invariant.js";
 
@@ -57,6 +58,7 @@ export function allInvariants(sight: Sight): readonly Invariant[] {
     m24,
     m25,
     m26,
+    m27,
   ];
   return all.map((make) => make(sight));
 }
