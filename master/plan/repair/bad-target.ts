@@ -21,9 +21,9 @@ import { hostsCrashedByShard } from "./crash-spread.js";
  */
 export function whyAbandonTargetHost(ctx: PlanContext, facts: ShardFacts, operation: Operation): string | undefined {
   const target = stepTargetOf(operation, "join");
-  // There is nothing to judge until the new replica is a member. Until then, the operation waits for the leader.
   const member = facts.members.find(({ replicaId }) => replicaId === target?.replicaId);
-  if (facts.leader === undefined || member === undefined) return undefined;
+  if (facts.leader === undefined) return undefined;
+  if (member === undefined) return whyAbandonUnstartedWitness(ctx, facts, operation);
   const { hostId, progressProblem: problem } = member;
   if (hostsCrashedByShard(ctx, facts).includes(hostId))
     return "the crashes of the shard's hosts have followed it to the new host";
@@ -41,6 +41,21 @@ export function whyAbandonTargetHost(ctx: PlanContext, facts: ShardFacts, operat
     (speed) => `${byteSizeText(Math.round(speed))}/s`,
   );
   return `the copy runs at ${speeds[0]}, and another host is expected to reach ${speeds[1]}`;
+}
+
+/**
+ * Judges the target while the new replica is not a member yet. Only a witness is started before it is added. For any
+ * other replica, the operation is waiting for the leader, so the target is not at fault.
+ */
+function whyAbandonUnstartedWitness(ctx: PlanContext, facts: ShardFacts, operation: Operation): string | undefined {
+  const { shardId, operationId } = operation;
+  const target = stepTargetOf(operation, "addWitness");
+  if (target === undefined) return undefined;
+  if (ctx.view.reports.replicaOn(target.hostId, shardId, target.replicaId)?.fault === "") return undefined;
+  const { progressMs } = ctx.view.config;
+  if (!ctx.memory.shard(shardId).hasLasted("witnessStart", progressMs, operationId)) return undefined;
+  if (operation.kind !== "move" && !hasOtherHost(ctx, facts, operation, false)) return undefined;
+  return `the new witness has not started for ${roundedDurationText(progressMs)}`;
 }
 
 /**

@@ -75,6 +75,22 @@ test("a witness that no leader can reach is replaced beside two voters", async (
   assert.ok(!witnesses().includes(deaf));
 });
 
+test("a repair abandons a host that does not start the new witness", async () => {
+  const { run, system, voters, last } = await begun({ hosts: 6, voters: 2, witnesses: 1 });
+  const witnesses = () => [...(run.ledger.newest(SHARD)?.witnesses.values() ?? [])].map((id) => system.numberOf(id));
+  const dead = witnesses()[0] ?? assert.fail();
+  const spares = system.hostMachines.map(({ number }) => number).filter((n) => n !== dead && !voters().includes(n));
+  const healthy = spares.pop();
+  await last([dead, { kind: "dead" }], ...spares.map((number) => [number, { kind: "noSubscription" }] as const));
+  assert.deepEqual(witnesses(), [healthy]);
+  const notes =
+    system
+      .leader()
+      ?.master.store.view()
+      .history.map(({ note }) => note) ?? [];
+  assert.match(notes.join("\n"), /the new witness has not started/);
+});
+
 test("a voter that has stopped on a host without the bus is replaced", async () => {
   const { system, voters, follower, last } = await begun({ hosts: 4, shards: 4 });
   const host = system.cluster.host(follower);
