@@ -43,15 +43,18 @@ for (const valueBytes of [100, 5_000]) {
       const verify = (key: Buffer, value: Buffer): void => {
         if (!value.equals(valueOfKey(key))) throw damage;
       };
-      const verifier = new LmdbKeyVerifier({ db }, { verify, damaged: () => damage });
+      const createVerifier = () => new LmdbKeyVerifier({ db }, { verify, damaged: () => damage });
+      const verifier = createVerifier();
       // Reading a large value switches the verifier to its other way of reading.
       verifier.verifyAround(KEYS[200] ?? assert.fail());
       for (const [at, key] of KEYS.entries()) {
         if (db.get(key) === undefined) assert.throws(() => verifier.verifyAbsent(key), damage);
-        for (const reverse of [false, true]) {
+        // A new verifier switches in the middle of its first scan.
+        const scans = [false, true].flatMap((reverse) => [verifier, createVerifier()].map((by) => ({ by, reverse })));
+        for (const { by, reverse } of scans) {
           const found: Buffer[] = [];
           try {
-            for (const each of verifier.keys(key, reverse)) if (found.push(each) === 2) break;
+            for (const each of by.keys(key, reverse)) if (found.push(each) === 2) break;
           } catch (error) {
             assert.equal(error, damage);
             continue;

@@ -91,14 +91,24 @@ export class LmdbKeyVerifier {
 
   *#verified(start: Buffer, reverse: boolean): Generator<Buffer> {
     const { db } = this.#lmdb;
+    let resumed: Buffer | undefined;
     if (this.#large.size === 0) {
-      for (const { key, value } of db.getRange({ start, reverse })) yield this.#verify(key, value);
-      return;
+      for (const { key, value } of db.getRange({ start, reverse })) {
+        this.#verify(key, value);
+        // On a cold page cache, a scan waits for each page of a large value, whereas `get` preloads the value.
+        if (value.length >= LARGE_BYTES) {
+          resumed = key;
+          break;
+        }
+        yield key;
+      }
+      if (resumed === undefined) return;
     }
     // This LMDB has large values, so read values only on demand. Damage can turn a key into a copy of another key,
     // whose intact record that read would find. But the copy is then out of order, so check the order first.
     let last: Buffer | undefined;
-    for (const key of db.getKeys({ start, reverse })) {
+    for (const key of db.getKeys({ start: resumed ?? start, reverse })) {
+      if (last === undefined && resumed?.equals(key) === false) throw this.#disorder();
       if (last !== undefined) {
         if (key.compare(last) !== (reverse ? -1 : 1)) throw this.#disorder();
         yield this.#verifyByKey(last);
@@ -106,6 +116,7 @@ export class LmdbKeyVerifier {
       last = key;
     }
     if (last !== undefined) yield this.#verifyByKey(last);
+    else if (resumed !== undefined) throw this.#disorder();
   }
 
   #verifyByKey(key: Buffer): Buffer {

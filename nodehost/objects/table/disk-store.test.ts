@@ -45,3 +45,20 @@ test("a record with a damaged key does not count as absent, in any read, change 
   }
   assert.equal(table.get("rows", "zoe"), undefined);
 });
+
+test("a scan that goes from small to large rows lists each once, and the reads after it see the newest rows", async (t) => {
+  const store = await DiskStore.open(await tempDir(), new TableCache(0), (error) => error);
+  t.after(() => store.close());
+  const table = store.table(ROW_CODEC);
+  const keys = ["a", "b", "c", "d", "e"];
+  for (const letter of ["x", "y"]) {
+    const values = [1, 1, 5_000, 1, 70_000].map((length) => letter.repeat(length));
+    for (const [at, key] of keys.entries()) table.set("rows", key, values[at] ?? assert.fail());
+    await store.write();
+    assert.deepEqual(table.keys("rows", {}, 10), keys);
+    assert.deepEqual(
+      keys.map((key) => table.get("rows", key)),
+      values,
+    );
+  }
+});

@@ -184,7 +184,7 @@ export class DiskStore {
       tables = this.#tables.map((table) => table.totals());
       return this.#lmdb.db.batch(change);
     });
-    this.#records.verifier.onCommitted();
+    this.#records.onCommitted();
     this.#records.areDiscarded = false;
     this.#committedBytes = this.usedBytes;
     for (const finish of finishes) finish();

@@ -35,6 +35,9 @@ const SHORT_BYTES = 64;
 const SEPARATOR = 0xfe;
 /** The byte that serves as the upper bound of a range. It never occurs in an encoded UTF-16 code unit. */
 const HIGHEST = 0xff;
+/** From this size on, a record that a scan of keys has verified is kept for the read that usually follows. */
+const KEPT_RECORD_BYTES_MIN = 4096;
+const KEPT_BYTES_MAX = 16 * 1024 * 1024;
 const APPEND = { append: true } as const;
 /**
  * The smallest record that is written in LMDB's append mode. Append mode fills each page, whereas a normal insert
@@ -131,11 +134,17 @@ export type CorruptionHandler = (error: OpError) => OpError;
 
 /** Reads and writes the entries of a store's tables as checksummed LMDB records. */
 export class LmdbRecordStore {
-  /** The store must tell the verifier of each commit, and when it drops all records. */
+  /** The store must tell the verifier when it drops all records. */
   readonly verifier: LmdbKeyVerifier;
   readonly #lmdb: CheckedLmdb;
   readonly #onDamage: CorruptionHandler;
   readonly #prefetcher: LmdbKeyPrefetcher;
+  /**
+   * Large records that the verifier has just read, by their keys as Latin-1 strings. They are dropped in a microtask,
+   * and at a commit, which may outdate them.
+   */
+  readonly #kept = new Map<string, LmdbTableRecord>();
+  #keptBytes = 0;
   /** Counts the records that `all` has read. */
   #scanned = 0;
   /** The highest key that is stored in LMDB or queued for writing. Set only in append mode (see `appendAfter`). */
@@ -147,7 +156,10 @@ export class LmdbRecordStore {
     this.#lmdb = lmdb;
     this.#onDamage = onDamage;
     this.#prefetcher = new LmdbKeyPrefetcher(lmdb.db);
-    this.verifier = new LmdbKeyVerifier(lmdb, { verify: decodeRecord, damaged: (what) => new Error(what) });
+    this.verifier = new LmdbKeyVerifier(lmdb, {
+      verify: (key, value) => this.#verifyAndKeep(key, value),
+      damaged: (what) => new Error(what),
+    });
   }
 
   /** True while so many of the host's LMDB reads wait for the disk that a prefetch is worth its cost. */
@@ -158,6 +170,8 @@ export class LmdbRecordStore {
   get(name: Buffer): LmdbTableRecord | undefined {
     if (this.areDiscarded) return undefined;
     const key = keyOf(name);
+    const kept = this.#keptBytes > 0 ? this.#kept.get(key.toString("latin1")) : undefined;
+    if (kept !== undefined) return kept;
     try {
       const value = this.#lmdb.get === undefined ? this.#lmdb.db.get(key) : this.#lmdb.get(key);
       if (value !== undefined) return decodeRecord(key, value);
@@ -166,6 +180,12 @@ export class LmdbRecordStore {
     } catch (error) {
       throw this.damaged(errorText(error));
     }
+  }
+
+  /** The store must call this after each commit. */
+  onCommitted(): void {
+    this.verifier.onCommitted();
+    this.#dropKept();
   }
 
   /** Writes a record, or deletes it if `record` is undefined. Call it only within a batch. */
@@ -259,6 +279,20 @@ export class LmdbRecordStore {
   /** Reports corrupt data, and returns the error to throw. */
   damaged(what: string): OpError {
     return this.#onDamage(new OpError("DL_ERR_LOGDB_CORRUPT", `${this.#lmdb.file}: ${what}`, { outcome: "rejected" }));
+  }
+
+  /** Spares `list` from reading and verifying each large row twice. */
+  #verifyAndKeep(key: Buffer, value: Buffer): void {
+    const record = decodeRecord(key, value);
+    if (value.length < KEPT_RECORD_BYTES_MIN || this.#keptBytes + value.length > KEPT_BYTES_MAX) return;
+    if (this.#keptBytes === 0) queueMicrotask(() => this.#dropKept());
+    this.#kept.set(key.toString("latin1"), record);
+    this.#keptBytes += value.length;
+  }
+
+  #dropKept(): void {
+    this.#kept.clear();
+    this.#keptBytes = 0;
   }
 
   /**
