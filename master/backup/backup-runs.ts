@@ -43,7 +43,7 @@ export interface BackupManifest {
    * none.
    */
   readonly retired?: readonly ShardId[];
-  /** What tells this deployment and its keyspaces from others (backup-origin.ts), for scripts that prune copies. */
+  /** Identifies the deployment and its keyspaces (backup-origin.ts). Scripts that prune copies compare it. */
   readonly origin?: readonly string[];
 }
 

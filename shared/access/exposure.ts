@@ -8,7 +8,7 @@ import { BlockList, isIP } from "node:net";
 import { invalidConfig } from "../input/arguments.js";
 import { isUnixSocketAddress, parseHostPort } from "../input/host-port.js";
 
-/** What `drumline status` and the log say about a process that has `insecure` and no certificates. */
+/** Shown by `drumline status` and in the log for a process that has `insecure` and no certificates. */
 export const INSECURE_NOTICE = "insecure is set and there are no certificates: whoever reaches a port has full access";
 
 /** The remedy for a process that is configured with settings. */

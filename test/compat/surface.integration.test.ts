@@ -12,7 +12,7 @@ import { ROOT } from "../repo/scan.js";
 import { compareSurfaces, type Surface } from "./compare.js";
 import { PREVIOUS } from "./old-build.js";
 
-/** What this version removes or changes on purpose. The changelog has a line for each. */
+/** The removals and changes that this version makes on purpose. The changelog has a line for each. */
 const ON_PURPOSE: readonly RegExp[] = [
   /^drumline .* --http is removed$/,
   /^ObjectAppOptions\.giveWay is removed$/,
