@@ -39,3 +39,10 @@ test("delayed clients slow a snapshot transfer down, but not below an eighth of 
   assert.deepEqual(await passed(100_000, delayMs), [0, 14, 28, 42]);
   assert.deepEqual(await passed(100_000, 1_000 * delayMs), [0, 80, 160, 240]);
 });
+
+test("a higher limit, or none, does not raise the rate to which a transfer yields", async () => {
+  for (const bytesPerSecond of [50e6, 400e6, 0]) {
+    const [, secondMs = 0] = await passed(bytesPerSecond, 1e6);
+    assert.equal(Math.round(CHUNK.length / secondMs), 6_250);
+  }
+});

@@ -20,6 +20,8 @@ const PAUSE_FACTOR = 4;
  * replica is at risk.
  */
 const SLOWDOWN_MAX = 8;
+/** However high its limit is, a transfer can yield down to this rate. So a higher limit costs delayed clients nothing. */
+const FLOOR_BYTES_PER_SECOND_MAX = 6_250_000;
 
 /**
  * Throttles all snapshot streams of one direction together. It enforces a fixed rate. In addition, it pauses between
@@ -70,7 +72,8 @@ export class SnapshotRateLimiter {
 
   #pauseForClients(bytes: number): number {
     const wantedMs = PAUSE_FACTOR * this.#clients.copied(bytes / LIMITS.snapshotChunkBytes);
-    const chunkMs = (1000 * bytes) / (this.#bytesPerSecond || LIMITS.snapshotBytesPerSecond);
-    return Math.min(wantedMs, (SLOWDOWN_MAX - 1) * chunkMs);
+    const rate = this.#bytesPerSecond || Number.POSITIVE_INFINITY;
+    const floor = Math.min(rate / SLOWDOWN_MAX, FLOOR_BYTES_PER_SECOND_MAX);
+    return Math.min(wantedMs, 1000 * (bytes / floor - bytes / rate));
   }
 }
