@@ -274,6 +274,10 @@ export class FailureDetector {
     if (this.#leading) this.#warmUp.end();
   }
 
+  get isWarmingUp(): boolean {
+    return this.#leading && !this.#warmUp.isOver;
+  }
+
   tick(nowMs: number): void {
     this.#advance(nowMs);
     this.#listen(nowMs);

@@ -251,13 +251,13 @@ export class BusReceiver {
   }
 
   /**
-   * Records the host's load, and starts a cycle of the leader loop if reports have changed or the host has pending
-   * requests.
+   * Records the host's load, and starts a cycle of the leader loop if reports have changed, the host has pending
+   * requests, or the report may end the warm-up.
    */
   #tellNews({ hostId, load }: NodeHostInfo): void {
-    const { env, reports, dispatcher, onReport } = this.#options;
+    const { env, reports, dispatcher, detector, onReport } = this.#options;
     reports.history.note(hostId, load, env.now());
-    if (reports.hasChanged || dispatcher.requestsFor(hostId).length > 0) onReport();
+    if (reports.hasChanged || detector.isWarmingUp || dispatcher.requestsFor(hostId).length > 0) onReport();
   }
 
   /** Replies to a report if this master leads. `verdict` is undefined if the report was not evaluated. */

@@ -69,6 +69,7 @@ function rig(sliceMs: number, commands = false, logger = silentLogger) {
       setMaintenances: () => {},
       tick: () => {},
       view: () => detector,
+      isWarmingUp: false,
       onCoverage: () => {},
     },
     reports: planned.master().reports,

@@ -45,7 +45,7 @@ export interface LeaderLoopOptions {
   >;
   readonly detector: Pick<
     FailureDetector,
-    "onLeadership" | "gapsUntil" | "setHosts" | "setMaintenances" | "tick" | "view" | "onCoverage"
+    "onLeadership" | "gapsUntil" | "isWarmingUp" | "setHosts" | "setMaintenances" | "tick" | "view" | "onCoverage"
   >;
   readonly reports: ReportStore;
   readonly dispatcher: Pick<RequestDispatcher, "set" | "refusals" | "clear">;
@@ -220,6 +220,13 @@ export class LeaderLoop {
     return Math.min(mostMs, Math.max(GATHER_MS, factor * this.#planMs));
   }
 
+  /** True if the warm-up has ended with the plan that was just made, which has counted the shards that have a leader. */
+  #hasWarmedUp(): boolean {
+    const { detector, env } = this.#options;
+    detector.tick(env.now());
+    return !detector.isWarmingUp;
+  }
+
   #isFounding(): boolean {
     return this.#notInitialised !== "" && this.#options.bootstrapGuard.isListening;
   }
@@ -293,7 +300,7 @@ export class LeaderLoop {
     onStep("dispatched");
     const news = [...this.#eventDetector.of(view, plan), ...this.#leaderEvents.of(view, plan)];
     const recorded = await this.#record(plan.actions, news);
-    this.#again ||= recorded > 0 || this.#isFounding();
+    this.#again ||= recorded > 0 || this.#isFounding() || (view.detector.mode === "warming" && this.#hasWarmedUp());
     this.#plansAgainSoon = recorded > 0 && !isFollowUp && this.#planMs <= cycleMs;
     onStep("recorded");
     this.#watchSpread(view);
@@ -367,8 +374,11 @@ export class LeaderLoop {
   async #takeOver(term: number): Promise<void> {
     this.#follow();
     await this.#leadershipProof.takeOver(term);
-    const { env } = this.#options;
+    const { env, store, bootstrapGuard } = this.#options;
     env.logger.info({ term }, "this master leads");
+    // The warm-up needs a report from each host. The next regular one may be a whole interval away, or may still wait for
+    // the reply of the former leader.
+    if (store.view().deploymentId !== 0) bootstrapGuard.callRoll();
     this.#options.onStep("tookOver");
   }
 

@@ -186,7 +186,7 @@ export class Master {
       deploymentId,
       members,
       known: known ?? (async () => undefined),
-      onApplied: () => late.loop?.poke(),
+      onChange: () => late.loop?.poke(),
       assumeNew: options.assumeNew,
       ...(rttMs === undefined ? {} : { rttMs }),
       ...(options.dataCheckIntervalMs === undefined ? {} : { dataCheckIntervalMs: options.dataCheckIntervalMs }),

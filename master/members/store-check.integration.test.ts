@@ -24,7 +24,7 @@ test("a damaged snapshot of shard 0 is saved again, and the master starts from i
       ...host,
       members,
       known,
-      onApplied() {},
+      onChange() {},
       factories: { transport: createNoNetworkTransportFactory() },
     });
     stores.push(store);

@@ -3,7 +3,7 @@
  * NodeHost.
  */
 
-import { NodeHost, type NodeHostOptions, VERSION, withPeerRules } from "../../nodehost/index.js";
+import { type HostListeners, NodeHost, type NodeHostOptions, VERSION, withPeerRules } from "../../nodehost/index.js";
 import { isErrorCode, isOpError, OpError } from "../../shared/errors.js";
 import type { ClusterInfo } from "../../shared/types/control.js";
 import { type Build, FEATURE_LEVEL_MAX, PEER_FEATURE_LEVEL_MIN } from "../../shared/types/features.js";
@@ -41,8 +41,8 @@ export interface MasterStoreOptions extends NodeHostOptions {
   readonly known: (present: readonly ReplicaId[]) => Promise<ReportedMasterMembership | undefined>;
   /** See `MasterOptions.assumeNew`. */
   readonly assumeNew?: boolean | undefined;
-  /** Called after commands were applied to the local replica. */
-  readonly onApplied: () => void;
+  /** Called after commands were applied to the local replica, and when shard 0 has another leader. */
+  readonly onChange: () => void;
 }
 
 /** Who leads shard 0 in which term, as this master sees it. `leading` is true if this master is the leader. */
@@ -79,12 +79,17 @@ export class MasterStore {
 
   /** Opens the directory and starts this master's replica of shard 0, for the first time or again. */
   static async open(options: MasterStoreOptions): Promise<MasterStore> {
-    const { members, known: ask, onApplied, assumeNew, ...rest } = options;
+    const { members, known: ask, onChange, assumeNew, ...rest } = options;
     const { raftAddress, dataDir } = rest;
-    const db = new MasterDb(onApplied);
+    const db = new MasterDb(onChange);
     const builds = new MasterVersionGuard(() => db.featureLevel, rest.env?.wallClockMs() ?? 0);
     const transport = withPeerRules(builds, rest.factories?.transport);
-    const host = await NodeHost.open({ ...rest, factories: { ...rest.factories, transport } });
+    const leaderUpdated: HostListeners["leaderUpdated"] = (event) => {
+      onChange();
+      return rest.listeners?.leaderUpdated?.(event);
+    };
+    const listeners = { ...rest.listeners, leaderUpdated };
+    const host = await NodeHost.open({ ...rest, listeners, factories: { ...rest.factories, transport } });
     try {
       const present = replicasHere(host, dataDir);
       const known = await ask(present);

@@ -107,8 +107,8 @@ export class NatsMasterClient implements IMasterClient {
       this.#enqueue(decodeHostRequest(message.payload));
       options.onPushed();
     };
-    // The leading master sends a roll call when it initialises a new deployment, to ask all hosts to report now. The
-    // masters answer no reports before they are initialised, so stop waiting for the reply to the last report.
+    // A master sends a roll call after its election, and when it has initialised a new deployment. Nobody has answered
+    // reports until then, so stop waiting for the reply to the last one.
     const onRollCall = (): void => {
       this.#waiting.abort();
       this.#waiting = new AbortController();

@@ -40,8 +40,8 @@ export function hostRequestSubject(deploymentId: number, hostId: string): string
 }
 
 /**
- * The NATS subject of the roll call: when the leading master initialises a new deployment, it asks all hosts to report
- * immediately. The subject looks like a `hostRequestSubject` for a host named `_all`, so that the NATS permissions
+ * The NATS subject of the roll call: a master that has been elected, or has initialised a new deployment, asks all hosts
+ * to report immediately. The subject looks like a `hostRequestSubject` for a host named `_all`, so that the NATS permissions
  * which let hosts subscribe to their requests cover it too.
  */
 export function rollCallSubject(deploymentId: number): string {

@@ -32,7 +32,7 @@ export async function prepareMasters(directory: string, ports: readonly number[]
     env: createRealEnv(),
     deploymentId: DEPLOYMENT,
     members: masters,
-    onApplied: () => {},
+    onChange: () => {},
     rttMs: RTT_MS,
   };
   const known = async () => undefined;

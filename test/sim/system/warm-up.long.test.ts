@@ -29,14 +29,15 @@ test("new masters plan before the hosts' second regular report would have arrive
   assert.ok(ms < 5_000, `${ms} ms`);
 });
 
-test("a new leading master plans within 8 s if all hosts report, and waits out its warm-up if two are silent", async () => {
+test("a new leading master plans within 300 ms of its election if all hosts report, and waits out its warm-up if two are silent", async () => {
   const run = defaultRun({ hosts: 5 });
   const { system } = run;
   await run.begin();
   const first = system.leader()?.number ?? assert.fail();
   run.kill(first);
+  await within(run, 5_000, "an election", () => system.leader() !== undefined);
   const ms = await timeToPlan(run);
-  assert.ok(ms < 8_000, `${ms} ms`);
+  assert.ok(ms <= 300, `${ms} ms`);
 
   system.start(first);
   await system.world.run(5_000);
