@@ -1,4 +1,4 @@
-/** Tests requests for new shards that arrive before the masters can place them. */
+/** Tests requests for new shards, on the planner's model of a deployment. */
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -6,6 +6,7 @@ import { createRealEnv } from "../../shared/env/real-env.js";
 import { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
 import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import { TIMING, World } from "../../test/sim/planner/planner-world.js";
+import type { MasterCommand } from "../db/index.js";
 import type { Master } from "../loop/index.js";
 import type { LeadingMasterState } from "../views/leader-state.js";
 import { createShards } from "./create-shards.js";
@@ -15,8 +16,24 @@ import { restoreAsNewKeyspaceOrShard } from "./restore-keyspace.js";
 const WISH = { key: "", app: "kv", name: "", voters: 3, nonVotings: 0, witnesses: 0, count: 1, shardId: 0 };
 const SETTINGS = { electionTicks: 10, heartbeatTicks: 1, snapshotEntries: 10, compactionOverhead: 10 };
 
-function create(world: World, request: Partial<typeof WISH & { placement: string[] }> = {}) {
-  const master = { loop: { view: () => world.view() }, store: { view: () => world.view().db } } as unknown as Master;
+function create(
+  world: World,
+  request: Partial<typeof WISH & { placement: string[]; dryRun: boolean }> = {},
+  commits = { open: 0, most: 0 },
+) {
+  const commit = async (command: MasterCommand) => {
+    commits.most = Math.max(commits.most, ++commits.open);
+    await Promise.resolve();
+    commits.open--;
+    world.commit(command);
+    return world.view().db.nextShardId - 1;
+  };
+  const store = { view: () => world.view().db, commit };
+  const master = {
+    loop: { view: () => world.view(), poke() {} },
+    store,
+    reports: world.view().reports,
+  } as unknown as Master;
   const context = { env: createRealEnv(), master, settings: SETTINGS, signal: new AbortController().signal };
   return createShards(context, { ...WISH, placement: [], dryRun: true, settings: null, ...request });
 }
@@ -27,6 +44,27 @@ test("a master that has just become leader says so, instead of reporting that th
   world.run(120_000);
   assert.equal((await create(world)).plan.length, 1);
   await assert.rejects(create(world, { voters: 5 }), { code: "DL_ERR_NOT_PLACEABLE" });
+});
+
+test("many shards are committed in batches, in the order of their names, and spread evenly", async () => {
+  const world = World.ready(5);
+  const commits = { open: 0, most: 0 };
+  const { shardIds } = await create(world, { name: "a", count: 250, dryRun: false }, commits);
+  const { shards, placedCounts } = world.view().db;
+  assert.equal(commits.most, 100);
+  assert.deepEqual(
+    shardIds.map((shardId) => shards.get(shardId)?.spec.name),
+    Array.from({ length: 250 }, (_, i) => `a-${i + 1}`),
+  );
+  assert.deepEqual([...placedCounts.values()], [150, 150, 150, 150, 150]);
+});
+
+test("if one of the names is taken, no shard is created", async () => {
+  const world = World.ready(3);
+  await create(world, { name: "a-3", dryRun: false });
+  for (const dryRun of [true, false])
+    await assert.rejects(create(world, { name: "a", count: 5, dryRun }), { code: "DL_ERR_SHARD_EXISTS" });
+  assert.equal(world.view().db.shards.size, 1);
 });
 
 test("an even number of voters is accepted, with a note that one voter less tolerates as many failures", async () => {

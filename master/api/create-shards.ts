@@ -1,6 +1,6 @@
 /**
- * CreateShard: checks the request, then places and commits the shards one after another, so that each placement takes
- * the earlier ones into account. The call is idempotent if the caller gives a key. Each shard gets its own key, made of
+ * CreateShard: checks the request, then places and commits the shards in batches. Each placement takes the earlier ones
+ * into account. The call is idempotent if the caller gives a key. Each shard gets its own key, made of
  * the caller's key, the shard's number and the requested count, such as "orders#2/5". Repeating an interrupted call
  * creates only the missing shards.
  */
@@ -25,8 +25,8 @@ import type { Master } from "../loop/index.js";
 import {
   findPlacementRulesProblem,
   hostCapacityWarnings,
+  newShardPlacer,
   type PlanView,
-  placeNewShard,
   unmatchedRuleWarnings,
 } from "../plan/index.js";
 import { appHoldsObjects } from "../views/object-apps.js";
@@ -35,6 +35,8 @@ const VOTERS_MAX = 7;
 const NON_VOTINGS_MAX = 64;
 const WITNESSES_MAX = 3;
 const COUNT_MAX = 1_000;
+/** Shards that are placed and committed together, so that they share flushes, plans and reports. */
+const BATCH = 100;
 const KEY = /^[\x21-\x7e]{1,128}$/;
 const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/;
 const TICKS_MAX = 10_000;
@@ -90,6 +92,7 @@ export async function createShards(
   const members = withShardDefaults(request, master.store.view(), first?.spec);
   const shardRequests = shardRequestsOf(request, members, settingsOf(request, context.settings));
   checkKey(master.store.view(), request.key, shardRequests);
+  checkNames(master.store.view(), shardRequests);
   const advice = [
     ...evenVoteCountWarnings(members),
     ...unmatchedRuleWarnings(members.placement, master.store.view().hosts.values()),
@@ -106,14 +109,16 @@ export async function createShards(
   };
   const hostIds = new Set<HostId>();
   const created = shardRequests.some((shardRequest) => !isKnown(shardRequest));
-  for (const shardRequest of shardRequests) {
-    if (signal.aborted)
-      throw new OpError("DL_ERR_CANCELED", `${reply.shardIds.length} of ${shardRequests.length} made`);
-    const places = isKnown(shardRequest)
-      ? []
-      : chooseReplicaHosts(viewOf(master), shardRequest.spec, env.random.int(0x7fffffff));
-    for (const { hostId } of places) hostIds.add(hostId);
-    reply.shardIds.push(await commit(shardRequest, places));
+  for (let at = 0; at < shardRequests.length; at += BATCH) {
+    if (signal.aborted) throw new OpError("DL_ERR_CANCELED", `${at} of ${shardRequests.length} made`);
+    let choose: HostChooser | undefined;
+    const batch = shardRequests.slice(at, at + BATCH).map((shardRequest) => {
+      if (isKnown(shardRequest)) return { shardRequest, places: [] };
+      choose ??= hostChooser(viewOf(master), env.random.int(0x7fffffff));
+      return { shardRequest, places: choose(shardRequest.spec) };
+    });
+    for (const { hostId } of batch.flatMap(({ places }) => places)) hostIds.add(hostId);
+    reply.shardIds.push(...(await Promise.all(batch.map(({ shardRequest, places }) => commit(shardRequest, places)))));
   }
   master.loop.poke();
   return { ...reply, created, plan: [...reply.plan, ...hostCapacityWarnings(master.reports, hostIds)] };
@@ -274,44 +279,51 @@ function checkKey(db: MasterStateView, key: string, shardRequests: readonly Shar
   }
 }
 
+/** Rejects a name that another shard has, before any shard of the request is created. */
+function checkNames(db: MasterStateView, shardRequests: readonly ShardRequest[]): void {
+  for (const { spec, clientKey } of shardRequests) {
+    const shardId = db.names.get(spec.name);
+    if (shardId !== undefined && !db.clientKeys.has(clientKey))
+      throw new OpError("DL_ERR_SHARD_EXISTS", `shard ${shardId} has the name ${spec.name}`);
+  }
+}
+
 /** Returns the idempotency key of the n-th of the `count` shards that one call creates. */
 function keyOf(key: string, n: number, count: number): string {
   return `${key}#${n}/${count}`;
 }
 
-/**
- * Chooses the hosts for the initial voters of a new shard. Throws DL_ERR_APP_UNKNOWN, DL_ERR_WARMING_UP or
- * DL_ERR_NOT_PLACEABLE.
- */
-export function chooseReplicaHosts(
-  view: PlanView,
-  spec: ShardSpec,
-  seed: number,
-  acceptsAbsent = true,
-): readonly ReplicaLocation[] {
-  const apps = new Set([...view.db.hosts.values()].filter((h) => !h.removed).flatMap((h) => h.apps));
-  if (apps.size > 0 && !apps.has(spec.app)) {
-    const plain = appNameForStorage(spec.app, "memory");
-    if (!appHoldsObjects(view.db, plain)) {
-      const what = `app ${plain} has no objects, and only objects have a choice of storage`;
-      throw new OpError("DL_ERR_APP_UNKNOWN", `${what}: leave out storage`);
-    }
-    throw new OpError("DL_ERR_APP_UNKNOWN", `${spec.app}, the hosts have ${[...apps].sort().join(", ")}`);
-  }
-  const placement = placeNewShard(view, spec, seed, acceptsAbsent);
-  if ("places" in placement) return placement.places;
-  const { mode, isNew } = view.detector;
-  if (mode === "warming" || isNew) throw new OpError("DL_ERR_WARMING_UP", placement.reason);
-  throw new OpError("DL_ERR_NOT_PLACEABLE", placement.reason);
-}
+type HostChooser = (spec: ShardSpec) => readonly ReplicaLocation[];
 
 /**
- * Describes on which hosts each shard would be created. The hosts are only examples: nothing is committed, so the
- * placements do not take each other into account.
+ * Returns a function that chooses the hosts for the initial voters of new shards, and takes its earlier choices into
+ * account. That function throws DL_ERR_APP_UNKNOWN, DL_ERR_WARMING_UP or DL_ERR_NOT_PLACEABLE.
  */
+export function hostChooser(view: PlanView, seed: number, acceptsAbsent = true): HostChooser {
+  const apps = new Set([...view.db.hosts.values()].filter((h) => !h.removed).flatMap((h) => h.apps));
+  const place = newShardPlacer(view, seed, acceptsAbsent);
+  return (spec) => {
+    if (apps.size > 0 && !apps.has(spec.app)) {
+      const plain = appNameForStorage(spec.app, "memory");
+      if (!appHoldsObjects(view.db, plain)) {
+        const what = `app ${plain} has no objects, and only objects have a choice of storage`;
+        throw new OpError("DL_ERR_APP_UNKNOWN", `${what}: leave out storage`);
+      }
+      throw new OpError("DL_ERR_APP_UNKNOWN", `${spec.app}, the hosts have ${[...apps].sort().join(", ")}`);
+    }
+    const placement = place(spec);
+    if ("places" in placement) return placement.places;
+    const { mode, isNew } = view.detector;
+    if (mode === "warming" || isNew) throw new OpError("DL_ERR_WARMING_UP", placement.reason);
+    throw new OpError("DL_ERR_NOT_PLACEABLE", placement.reason);
+  };
+}
+
+/** Describes on which hosts each shard would be created. The hosts are only examples, because ties are broken at random. */
 function dryRun(view: PlanView, shardRequests: readonly ShardRequest[], env: Env): string[] {
+  const choose = hostChooser(view, env.random.int(0x7fffffff));
   return shardRequests.map(({ spec }, n) => {
-    const places = chooseReplicaHosts(view, spec, env.random.int(0x7fffffff)).map((place) => place.hostId);
+    const places = choose(spec).map((place) => place.hostId);
     const name = spec.name === "" ? "" : ` (${spec.name})`;
     return `shard ${view.db.nextShardId + n}${name}: voters on ${places.join(", ")}`;
   });

@@ -46,8 +46,8 @@ import { type AuditFields, formatAuditReason } from "./audit.js";
 import {
   checkNewShardName,
   checkShardSpec,
-  chooseReplicaHosts,
   evenVoteCountWarnings,
+  hostChooser,
   withShardDefaults,
 } from "./create-shards.js";
 import type { AdminContext } from "./host-admin.js";
@@ -99,7 +99,7 @@ export async function createKeyspace(
     ...describeDefaultKeyspaceOnCreate(view.db, spec.name),
   ];
   if (!known && request.shardIds.length === 0) {
-    const hostIds = chooseReplicaHosts(view, spec, env.random.int(0x7fffffff)).map((place) => place.hostId);
+    const hostIds = hostChooser(view, env.random.int(0x7fffffff))(spec).map((place) => place.hostId);
     const slots = `about ${Math.round(KEYSPACE_SLOT_COUNT / shardIds.length)} of ${KEYSPACE_SLOT_COUNT} slots each`;
     plan.unshift(
       `${pluralize(shardIds.length, "shard")} of app ${spec.app}, ${slots}; the first on ${hostIds.join(", ")}`,

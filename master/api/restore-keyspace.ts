@@ -30,7 +30,7 @@ import type { LeadingMasterState } from "../views/leader-state.js";
 import { appHoldsObjects } from "../views/object-apps.js";
 import { keyspaceShardStateWithReason } from "../views/shard-views.js";
 import { type AuditFields, formatAuditReason } from "./audit.js";
-import { checkNewShardName, checkShardSpec, chooseReplicaHosts } from "./create-shards.js";
+import { checkNewShardName, checkShardSpec, hostChooser } from "./create-shards.js";
 import type { AdminContext } from "./host-admin.js";
 
 /**
@@ -173,7 +173,7 @@ function* firstPlaces(
   for (let at = 0; at < count; at++) {
     // The argument `false` excludes silent hosts. A restore loads the data into only one replica, but the restore is
     // not complete until the shard has all its voters. So each voter needs a running host.
-    const places = chooseReplicaHosts(view, spec, seed + at, false);
+    const places = hostChooser(view, seed + at, false)(spec);
     chosen.push(places.reduce((best, place) => (load(place) < load(best) ? place : best)));
     yield;
   }

@@ -60,19 +60,20 @@ import { describeHostShortage } from "./pass/wait-text.js";
 export { describeWaitReasons } from "./pass/wait-text.js";
 export type { WaitReason } from "./pass/waits.js";
 
-/** Chooses the hosts for the initial voters of a new shard, or returns the reason why there are not enough hosts. */
-export function placeNewShard(
+/** The hosts for the initial voters of a new shard, or the reason why there are not enough hosts. */
+export type NewShardPlacement = { readonly places: readonly ReplicaLocation[] } | { readonly reason: string };
+
+/** Returns a function that places new shards. Each placement takes the earlier ones into account. */
+export function newShardPlacer(
   view: PlanView,
-  spec: ShardSpec,
   seed: number,
   acceptsAbsent = true,
-): { readonly places: readonly ReplicaLocation[] } | { readonly reason: string } {
-  const placement = chooseInitialVoterHosts(
-    new PlanContext(view, view.detector.effectiveMs, seed),
-    spec,
-    acceptsAbsent,
-  );
-  return "places" in placement ? placement : { reason: describeHostShortage(placement) };
+): (spec: ShardSpec) => NewShardPlacement {
+  const ctx = new PlanContext(view, view.detector.effectiveMs, seed);
+  return (spec) => {
+    const placement = chooseInitialVoterHosts(ctx, spec, acceptsAbsent);
+    return "places" in placement ? placement : { reason: describeHostShortage(placement) };
+  };
 }
 export { featureLevelNoteLines, hostFeatureLevelNote, maxFeatureLevelAllowedByHosts } from "./facts/host-levels.js";
 export { checkOperationCancelable } from "./repair/replacement.js";

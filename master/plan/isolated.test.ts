@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { specOf, TIMING, World } from "../../test/sim/planner/planner-world.js";
-import { explainShard, placeNewShard } from "./index.js";
+import { explainShard, newShardPlacer } from "./index.js";
 import { describeWaitReasons } from "./pass/wait-text.js";
 
 function isolate(world: World, ...hosts: readonly number[]): void {
@@ -20,7 +20,7 @@ test("new shards are placed on hosts that their peers reach, and balancing moves
   assert.deepEqual([world.host(6).replicas.size, world.host(7).replicas.size], [0, 0]);
   const notDone = world.lastPlan?.notDone.map((r) => describeWaitReasons(r.waits)).join("\n") ?? "";
   assert.match(notDone, /host h6 gets no replicas: its peers cannot reach it: .*refused/);
-  const placement = placeNewShard(world.view(), specOf({ voters: 7 }), 1);
+  const placement = newShardPlacer(world.view(), 1)(specOf({ voters: 7 }));
   assert.match("reason" in placement ? placement.reason : "", /2 unreachable for their peers/);
   world.host(6).isolatedMs = undefined;
   const takes = world.runUntil(() => world.host(6).replicas.size > 0, 120_000);

@@ -16,7 +16,7 @@ import { freePortTriples } from "./ports.js";
 
 /** Timeout of a call to the masters. It is short, because callers poll. */
 const CALL_MS = 2_000;
-/** Timeout for creating shards. It is long, because they are created one after another. */
+/** Timeout for creating shards. It is long, because the machine may be busy with starting processes. */
 export const CREATE_SHARDS_TIMEOUT_MS = 20_000;
 
 /** The options of a `LocalCluster`. */

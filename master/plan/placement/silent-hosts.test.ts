@@ -4,10 +4,10 @@ import { test } from "node:test";
 import { hostFromWire } from "../../../shared/client/masters/index.js";
 import { specOf, TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import { buildHostListReply } from "../../views/views.js";
-import { placeNewShard } from "../index.js";
+import { newShardPlacer } from "../index.js";
 
 function placed(world: World, voters: number): string {
-  const placement = placeNewShard(world.view(), specOf({ voters }), 1);
+  const placement = newShardPlacer(world.view(), 1)(specOf({ voters }));
   if ("reason" in placement) return placement.reason;
   return placement.places
     .map(({ hostId }) => hostId)

@@ -1,7 +1,7 @@
 /** The ordinary operations from which a seeded run of balancing draws its sequence. */
 
 import type { ShardSpec } from "../../../master/db/index.js";
-import { placeNewShard } from "../../../master/plan/index.js";
+import { newShardPlacer } from "../../../master/plan/index.js";
 import type { Random } from "../../../shared/env/env.js";
 import { membersOf } from "../../../shared/types/membership.js";
 import { type BalanceChecks, Violation } from "./balance-checks.js";
@@ -92,7 +92,7 @@ export function createKeyspace(scene: Scene): void {
 
 function createShards(scene: Scene, spec = drawSpec(scene), count = 1 + scene.random.int(12)): void {
   // A host takes no replicas just after a restart, so the masters refuse a creation that needs it, and its caller retries.
-  const isPlaceable = (): boolean => "places" in placeNewShard(scene.world.view(), specOf(spec), 1);
+  const isPlaceable = (): boolean => "places" in newShardPlacer(scene.world.view(), 1)(specOf(spec));
   scene.checks.runUntil(isPlaceable, 30_000, "hosts for new shards");
   scene.world.note(`${count} shards are created: ${JSON.stringify(spec)}`);
   for (let created = 0; created < count; created++) scene.world.createShard(spec);

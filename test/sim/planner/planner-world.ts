@@ -14,11 +14,11 @@ import { type DetectorTiming, FailureDetector, ReportStore, registeredHosts } fr
 import {
   DirtyShards,
   EMPTY_PLAN_MEMORY,
+  newShardPlacer,
   type Plan,
   type PlanConfig,
   type PlanMemory,
   type PlanView,
-  placeNewShard,
   runPlanningPass,
 } from "../../../master/plan/index.js";
 import { assert } from "../../../shared/assert.js";
@@ -110,7 +110,7 @@ export class World extends WorldModel {
 
   createShard(spec: Partial<ShardSpec> = {}, clientKey = ""): MasterCommandResult {
     const full = specOf(spec);
-    const placement = placeNewShard(this.view(), full, 1);
+    const placement = newShardPlacer(this.view(), 1)(full);
     if (!("places" in placement)) throw new Error(placement.reason);
     return this.commit({ kind: "createShard", clientKey, spec: full, places: placement.places, atMs: this.nowMs });
   }

@@ -5,7 +5,7 @@
  */
 import type { MasterCommand, ShardSpec } from "../../../master/db/index.js";
 import type { Master } from "../../../master/loop/index.js";
-import { placeNewShard, prepareReplicaMove, validateLeaderTransfer } from "../../../master/plan/index.js";
+import { newShardPlacer, prepareReplicaMove, validateLeaderTransfer } from "../../../master/plan/index.js";
 import { updateSelectedShards } from "../../../shared/client/masters/index.js";
 import { isOpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";
@@ -235,7 +235,7 @@ export class AdminRequests {
     const view = master.loop.view();
     if (view === undefined || view.db.shards.size >= SHARDS_MAX) return false;
     const spec = this.#spec();
-    const placement = placeNewShard(view, spec, this.#system.world.random.int(1000));
+    const placement = newShardPlacer(view, this.#system.world.random.int(1000))(spec);
     if (!("places" in placement)) return false;
     this.#keys += 1;
     const clientKey = `key-${this.#keys}`;

@@ -1,7 +1,7 @@
 /** Hosts that join together, die in a row, or die among unstable hosts, in the whole system on virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { placeNewShard } from "../../../master/plan/index.js";
+import { newShardPlacer } from "../../../master/plan/index.js";
 import { specOf } from "../planner/planner-world.js";
 import { drawOptions, type SystemOptions } from "./options.js";
 import { SystemRun } from "./seeded-run.js";
@@ -61,7 +61,7 @@ test("hosts that have just joined are all candidates for a new shard", async () 
   }
   await world.when("all hosts are registered", () => view()?.db.hosts.size === 7, 60_000);
   for (let passedMs = 0; passedMs < 8_000; passedMs += 250) {
-    const chosen = Array.from({ length: 60 }, (_, seed) => placeNewShard(view() ?? assert.fail(), specOf({}), seed));
+    const chosen = Array.from({ length: 60 }, (_, seed) => newShardPlacer(view() ?? assert.fail(), seed)(specOf({})));
     const hostIds = chosen.flatMap((placement) => ("places" in placement ? placement.places.map((p) => p.hostId) : []));
     assert.equal(new Set(hostIds).size, 7, `${passedMs} ms after the last host has joined`);
     await world.run(250);
