@@ -8,7 +8,16 @@ import { EXPORT_READ_MS } from "../../shared/client/hosts/unconfirmed-export.js"
 import type { MetricFamily } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import type { BytesInput } from "../../shared/input/input-bytes.js";
-import { BOOLEAN, internal, NUMBER, nested, OBJECT, OptionTable, STRING } from "../../shared/input/option-table.js";
+import {
+  ANY,
+  BOOLEAN,
+  internal,
+  NUMBER,
+  nested,
+  OBJECT,
+  OptionTable,
+  STRING,
+} from "../../shared/input/option-table.js";
 import type { CallBatch, ObjectCalls } from "../../shared/objects/port.js";
 import type { JobDeadline, QueryMemoryLimiter } from "../../shared/scheduling/shard-queue.js";
 import type { ClusterInfo, RegistryHost } from "../../shared/types/control.js";
@@ -107,7 +116,11 @@ const SNAPSHOT_OPTIONS = new OptionTable<SnapshotOptions>({
   dropsOlder: internal(BOOLEAN),
 });
 const EXPECTED_LOG = new OptionTable<ExpectedLog>({ lineage: NUMBER, logEnd: OBJECT, target: STRING });
-const WATCH_OPTIONS = new OptionTable<WatchOptions>({ ...HOST_CALL_OPTIONS.rules, after: NUMBER });
+const WATCH_OPTIONS = new OptionTable<WatchOptions>({
+  ...HOST_CALL_OPTIONS.rules,
+  after: NUMBER,
+  trigger: internal(ANY),
+});
 const SHARD_INFO_OPTIONS = new OptionTable<ShardInfoOptions>({ skipStateHash: BOOLEAN });
 const HOST_INFO_OPTIONS = new OptionTable<HostInfoOptions>({ ...SHARD_INFO_OPTIONS.rules, skipLogInfo: BOOLEAN });
 

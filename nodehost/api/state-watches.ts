@@ -1,7 +1,8 @@
 /**
  * Implements watches by running the query again whenever the state has changed. This works for every kind of state
  * machine, also in a worker thread. A slow reader costs nothing, because the query runs only when the reader asks for
- * its next value.
+ * its next value. A watch with a `trigger` sleeps until the part of the state that it reads has changed, and costs
+ * nothing meanwhile.
  *
  * Invariants:
  * - A reader never goes back in time. The first value is a linearizable read. Later values come from the same replica,
@@ -15,6 +16,7 @@
  */
 
 import { createHash } from "node:crypto";
+import { defined } from "../../shared/assert.js";
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { isBytes } from "../../shared/kinds.js";
@@ -23,7 +25,7 @@ import type { MemoryLimitedQueryExecutor } from "../../shared/objects/port.js";
 import { ShardQueue } from "../../shared/scheduling/shard-queue.js";
 import type { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
 import type { Index, ShardId, TimeMs } from "../../shared/types/ids.js";
-import { WATCH_ANSWER_UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
+import { WATCH_ANSWER_UNCHANGED, type WatchedValue, type WatchTrigger } from "../../shared/types/watched-value.js";
 import type { Replica } from "../engine/index.js";
 import type { CallOptions } from "./call-options.js";
 import { awaitRequestCompletion, type Calls } from "./calls.js";
@@ -37,8 +39,8 @@ const POLL_MS = 100;
  */
 const CHECK_TIMEOUTS = 10;
 /**
- * After each query, a watch pauses for this many milliseconds times the number of open watches. So all watches of a
- * host together make at most 10,000 queries per second, however many commands are applied.
+ * After each query, a watch pauses for this many milliseconds times the number of watches that are not asleep. So
+ * all watches of a host together make at most 10,000 queries per second, however many commands are applied.
  */
 const PAUSE_MS = 0.1;
 /**
@@ -75,6 +77,11 @@ export interface WatchOptions extends CallOptions {
    * @internal
    */
   readonly lookUp?: MemoryLimitedQueryExecutor;
+  /**
+   * Default: the query runs again after every change of the state.
+   * @internal
+   */
+  readonly trigger?: WatchTrigger;
 }
 
 type Step = IteratorResult<WatchedValue<unknown>, undefined>;
@@ -93,14 +100,22 @@ class Reader {
   costMs = 0;
   /**
    * The result of the last query. "same" means that the query computed the answer that the reader already had.
-   * "skipped" means that the query computed no answer, and returned `WATCH_ANSWER_UNCHANGED`.
+   * "skipped" means that the query computed no answer, and returned `WATCH_ANSWER_UNCHANGED`, or that the watch has
+   * slept through a change.
    */
   result: "new" | "same" | "skipped" = "new";
+  readonly trigger: WatchTrigger | undefined;
+  /** Cancels the call that the watch awaits from its trigger. It is set only while the last answer is still current. */
+  cancelTrigger: (() => void) | undefined;
   /** Fingerprint of the last answer. */
   #last: unknown = NOTHING;
   readonly #ended = new AbortController();
   #resume: (() => void) | undefined;
   #isPausing = false;
+
+  constructor(trigger: WatchTrigger | undefined) {
+    this.trigger = trigger;
+  }
 
   /** Aborts when the watch must end. */
   get ended(): AbortSignal {
@@ -149,8 +164,12 @@ class Reader {
 
 interface Watched {
   readonly readers: Set<Reader>;
+  /** The readers that the next change of the state resumes. The others are asleep until their trigger wakes them. */
+  readonly awake: Set<Reader>;
   /** The queue for the first query of each watch, and for queries that were cheap on their previous run. */
   readonly queue: ShardQueue;
+  /** Counts the changes of the state. */
+  changes: number;
   /** Time of the last known contact with a leader. */
   contactMs: TimeMs;
   /** The replica's applied index at the last poll. */
@@ -169,6 +188,8 @@ export class StateWatches {
   readonly #env: Pick<Env, "now" | "timers">;
   readonly #watched = new Map<Replica, Watched>();
   #count = 0;
+  /** The number of watches that wait for their trigger, and have no pause left. */
+  #asleepCount = 0;
   /** The number of watches that pause because of the cost of their query. */
   #pacedCount = 0;
   readonly #slicer: TimeSlicer;
@@ -184,10 +205,10 @@ export class StateWatches {
   }
 
   open(shardId: ShardId, query: unknown, options: WatchOptions = {}): AsyncIterable<WatchedValue<unknown>> {
-    const { lookUp = async (find) => find(), ...rest } = options;
+    const { lookUp = async (find) => find(), trigger, ...rest } = options;
     return {
       [Symbol.asyncIterator]: () => {
-        const reader = new Reader();
+        const reader = new Reader(trigger);
         const changes = this.#changes(reader, shardId, rest);
         const next = async (): Promise<Step> => {
           for (;;) {
@@ -236,12 +257,12 @@ export class StateWatches {
       if (replica.rsm.applied < after) throw olderThan(after, replica);
       while (reader.end === undefined) {
         if (!replica.working) throw replica.whyNotWorking();
-        if (replica.rsm.applied === reader.seen) {
-          await reader.change();
-          continue;
+        if (reader.cancelTrigger !== undefined) await this.#sleep(replica, reader);
+        else if (replica.rsm.applied === reader.seen) await reader.change();
+        else {
+          yield replica;
+          await this.#pause(reader);
         }
-        yield replica;
-        await this.#pause(reader);
       }
     } catch (error) {
       if (reader.end === undefined) throw error;
@@ -252,10 +273,20 @@ export class StateWatches {
     if (reader.end !== "left") throw reader.end;
   }
 
+  /** Resolves when the change that the reader's trigger has reported is applied, or when the watch must end. */
+  async #sleep(replica: Replica, reader: Reader): Promise<void> {
+    const watched = defined(this.#watched.get(replica), "the replica of an open watch");
+    const { changes } = watched;
+    watched.awake.delete(reader);
+    this.#asleepCount += 1;
+    await reader.change();
+    this.#asleepCount -= 1;
+    if (watched.changes > changes + 1) reader.result = "skipped";
+  }
+
   #askInTurn(replica: Replica, query: unknown, reader: Reader, lookUp: MemoryLimitedQueryExecutor): Promise<unknown> {
     const ask = (): unknown => this.#ask(replica, query, reader);
-    // Most changes of a shard concern other objects than the watched one, and the query then returns
-    // `WATCH_ANSWER_UNCHANGED` at no cost. Such queries must not wait behind costly queries.
+    // A watch that skips changes at no cost needs little time on average, and must not wait behind costly queries.
     const wasCheap = reader.costMs <= COSTLY_MS || reader.result === "skipped";
     const queue = wasCheap ? this.#watched.get(replica)?.queue : undefined;
     return queue === undefined ? lookUp(() => this.#askInBackground(ask)) : queue.call(ask, undefined, lookUp);
@@ -283,6 +314,11 @@ export class StateWatches {
     const startMs = this.#env.now();
     reader.seen = replica.rsm.applied;
     const found = replica.rsm.lookup(query);
+    // Waking does not resume the reader yet, because the state cannot be read in the middle of a change.
+    reader.cancelTrigger = reader.trigger?.(() => {
+      reader.cancelTrigger = undefined;
+      this.#watched.get(replica)?.awake.add(reader);
+    });
     const answer = isPromiseLike(found)
       ? Promise.resolve(found).then((value) => reader.ifNew(value))
       : reader.ifNew(found);
@@ -303,7 +339,7 @@ export class StateWatches {
     const factor = isPaced ? Math.min(WASTE_PAUSE.perWatch * (this.#pacedCount + 1), WASTE_PAUSE.max) : 0;
     const paused = reader.pause(
       this.#env.timers,
-      this.#count * PAUSE_MS + Math.min(factor * costMs, COST_PAUSE_MAX_MS),
+      (this.#count - this.#asleepCount) * PAUSE_MS + Math.min(factor * costMs, COST_PAUSE_MAX_MS),
     );
     if (!isPaced) return paused;
     this.#pacedCount += 1;
@@ -318,25 +354,31 @@ export class StateWatches {
     }
     this.#count += 1;
     this.#timer ??= this.#env.timers.every(POLL_MS, () => this.#poll());
-    const known = this.#watched.get(replica);
-    if (known !== undefined) {
-      known.readers.add(reader);
-      return;
-    }
-    const readers = new Set([reader]);
+    const { readers, awake } = this.#watched.get(replica) ?? this.#addReplica(replica);
+    readers.add(reader);
+    awake.add(reader);
+  }
+
+  #addReplica(replica: Replica): Watched {
+    const [readers, awake] = [new Set<Reader>(), new Set<Reader>()];
     const nowMs = this.#env.now();
     const { applied } = replica.rsm;
     const queue = new ShardQueue(this.#slicer.calls, replica.shardId);
-    this.#watched.set(replica, { readers, queue, contactMs: nowMs, applied, stillMs: nowMs, isChecking: false });
+    const watched = { readers, awake, queue, changes: 0, contactMs: nowMs, applied, stillMs: nowMs, isChecking: false };
+    this.#watched.set(replica, watched);
     replica.onStateChange = () => {
-      for (const other of readers) other.onStateChange();
+      watched.changes += 1;
+      for (const reader of replica.working ? awake : readers) reader.onStateChange();
     };
+    return watched;
   }
 
   #remove(replica: Replica, reader: Reader): void {
     const watched = this.#watched.get(replica);
     if (watched?.readers.delete(reader) !== true) return;
     this.#count -= 1;
+    watched.awake.delete(reader);
+    reader.cancelTrigger?.();
     if (watched.readers.size > 0) return;
     this.#watched.delete(replica);
     replica.onStateChange = undefined;

@@ -14,3 +14,10 @@ export interface WatchedValue<Value> {
  * previous answer in order to return it again.
  */
 export const WATCH_ANSWER_UNCHANGED: Uint8Array = new Uint8Array(0);
+
+/**
+ * Lets a watch sleep through the changes that cannot affect its answer. It is called right after each query. If it can
+ * tell which change matters next, it calls `wake` while that change is applied, and returns a function that cancels
+ * this. If it returns undefined, the query runs again after any change.
+ */
+export type WatchTrigger = (wake: () => void) => (() => void) | undefined;

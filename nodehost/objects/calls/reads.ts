@@ -23,7 +23,7 @@ import { decodeWatchQuery, encodeWatchAnswer } from "../../../shared/objects/wat
 import type { CallScheduler } from "../../../shared/scheduling/call-scheduler.js";
 import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import { isSlowCall } from "../../../shared/scheduling/slow-calls.js";
-import { WATCH_ANSWER_UNCHANGED, type WatchedValue } from "../../../shared/types/watched-value.js";
+import { WATCH_ANSWER_UNCHANGED, type WatchedValue, type WatchTrigger } from "../../../shared/types/watched-value.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { watchChangeLogEnd } from "../admin/feed.js";
 import { type AppInvoker, initialOrMigratedStateOf } from "../run/app-invoker.js";
@@ -303,7 +303,10 @@ export class ObjectReads {
     const { expiry } = this.#deps;
     const object = { type, key };
     let seen: number | undefined;
-    return this.#replica.watch((machine) => {
+    /** The state machine that the last query has read, if that query has left the reader with the current answer. */
+    let current: BaseObjectMachine | undefined;
+    const query = (machine: BaseObjectMachine): Uint8Array => {
+      current = undefined;
       // Send nothing while the shard is frozen for a split. After the split, the watch continues on a child shard,
       // which starts at the log index at which this shard was sealed. A value sent now could have a later index, which
       // the child has not reached.
@@ -311,7 +314,10 @@ export class ObjectReads {
       // After a split this throws, and the client opens the watch again, on the child shard if it knows the child.
       checkCanStillRunInShardState("watch", machine);
       const revision = machine.find(type, key)?.revision ?? 0;
-      if (revision === seen) return WATCH_ANSWER_UNCHANGED;
+      if (revision === seen) {
+        current = machine;
+        return WATCH_ANSWER_UNCHANGED;
+      }
       // If the object has expired, request that its expiry is processed, and send nothing yet. Processing the expiry
       // changes the state, after which this callback runs again.
       if (expiry.blocksNow("watch", object)) {
@@ -319,7 +325,10 @@ export class ObjectReads {
         return WATCH_ANSWER_UNCHANGED;
       }
       seen = revision;
+      current = machine;
       return encodeWatchAnswer(answer(machine));
-    }, options);
+    };
+    const trigger: WatchTrigger = (wake) => current?.data.observers.add(object, wake);
+    return this.#replica.watch(query, { ...options, trigger });
   }
 }

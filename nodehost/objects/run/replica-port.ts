@@ -14,7 +14,7 @@ import type { JobDeadline } from "../../../shared/scheduling/shard-queue.js";
 import { inFlightLimitError, type ShardWriteAdmission, SMALL_WRITE_BYTES_MAX } from "../../../shared/types/capacity.js";
 import { FEATURE_LEVEL_MAX, REQUIRED_FEATURE_LEVELS } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import type { WatchedValue } from "../../../shared/types/watched-value.js";
+import type { WatchedValue, WatchTrigger } from "../../../shared/types/watched-value.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { RequestResult } from "../../engine/index.js";
 import type { Result } from "../../rsm/state-machine.js";
@@ -117,7 +117,7 @@ export interface ReplicaPort {
   /** Calls `query` once as a linearizable read and again after changes of the state, and yields each new answer. */
   watch(
     query: (machine: BaseObjectMachine) => Uint8Array,
-    options: ObjectWatchOptions,
+    options: ObjectWatchOptions & { readonly trigger?: WatchTrigger },
   ): AsyncIterable<WatchedValue<unknown>>;
 }
 

@@ -49,6 +49,7 @@ import {
 import { ImportRows } from "./import-rows.js";
 import { IndexSets, type IndexSetsDeps, type StoredIndex } from "./index-sets.js";
 import { LegacyIndexes } from "./legacy-indexes.js";
+import { ObjectObservers } from "./object-observers.js";
 import {
   bytesOfRow,
   type CollectionMetadata,
@@ -135,6 +136,7 @@ export class ShardData {
   readonly indexSets: IndexSets;
   readonly legacyIndexes: LegacyIndexes;
   readonly versionCounts: VersionCounts;
+  readonly observers = new ObjectObservers();
   readonly #objects: Table<StoredObject>;
   readonly #rows: Table<string>;
   readonly #listener: ShardDataListener;
@@ -246,6 +248,7 @@ export class ShardData {
     data: CollectionAndIndexChanges | undefined,
     needsIncarnation = false,
   ): void {
+    this.observers.notify(after);
     const { type, key, version, revision } = after;
     const indexes = this.#keepsVersions ? this.indexSets : this.legacyIndexes;
     if (this.#keepsVersions && version !== before?.version)
@@ -284,6 +287,7 @@ export class ShardData {
 
   remove(stored: StoredObject | undefined): void {
     if (stored === undefined) return;
+    this.observers.notify(stored);
     for (const head of stored.refs?.collections ?? []) this.#discard(head);
     if (this.#keepsVersions) {
       this.indexSets.remove(stored);
