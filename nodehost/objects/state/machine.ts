@@ -809,6 +809,7 @@ export abstract class BaseObjectMachine {
   }
 
   protected clear(): void {
+    this.#data.observers.notifyAll();
     this.#replayBytes = this[REPLAY_COST_BYTES]();
     this.#memory.objects.release();
     this.#memory = createMemoryTables(this.#cache);
