@@ -41,6 +41,24 @@ export function hasNullPrototype(value: object): boolean {
   return Object.getPrototypeOf(value) === null;
 }
 
+/** The handlers of the proxies that stand for large objects in stored states. */
+const HANDLERS = new WeakMap<object, KeyLister>();
+
+/** The handler of a proxy whose properties are all enumerable. */
+export interface KeyLister {
+  ownKeys(): string[];
+}
+
+/** Lets `keysOf` ask the handler of a proxy directly. */
+export function registerKeyLister(proxy: PlainObject, handler: KeyLister): void {
+  HANDLERS.set(proxy, handler);
+}
+
+/** Equals `Object.keys`, which is several times slower for a proxy, because it calls a trap for each key. */
+export function keysOf(record: PlainObject): string[] {
+  return HANDLERS.get(record)?.ownKeys() ?? Object.keys(record);
+}
+
 export function isMap(value: unknown): value is Map<unknown, unknown> {
   return value instanceof Map || types.isMap(value);
 }
@@ -57,14 +75,6 @@ export function isDate(value: unknown): value is Date {
 /** Returns the milliseconds of a Date, even if a subclass overrides `getTime`. NaN for an invalid Date. */
 export function epochMsOfDate(date: Date): number {
   return Date.prototype.getTime.call(date);
-}
-
-/** The Dates in a decoded value. */
-export function findDates(value: unknown, found: Date[] = []): Date[] {
-  if (typeof value !== "object" || value === null || isBytes(value)) return found;
-  if (isDate(value)) found.push(value);
-  else for (const part of isMap(value) || isSet(value) ? value : Object.values(value)) findDates(part, found);
-  return found;
 }
 
 /** True if the key names an element of an array. */

@@ -35,6 +35,7 @@ import {
   isMap,
   isPlain,
   isSet,
+  keysOf,
   type PlainObject,
   type PlainObjectOrArray,
 } from "./value-kinds.js";
@@ -126,14 +127,9 @@ export function encodeWith(value: unknown, what: string, encoding: ValueEncoding
   return new ValueWriter(VALUE_BYTES_MAX, SMALL_BYTES).begin(what, encoding).value(value).finish();
 }
 
-/** A quick check without decoding. False means that the encoded value certainly contains no Date. */
-export function mayHoldDate(bytes: Uint8Array): boolean {
-  return bytes.includes(ValueTag.Date);
-}
-
 /**
  * Returns a deep copy of a state or of a part of it. Use it instead of `structuredClone`, which fails because the state
- * is a proxy. Throws DL_ERR_INVALID_ARGUMENT for values that a state cannot contain.
+ * consists of proxies and views. Throws DL_ERR_INVALID_ARGUMENT for values that a state cannot contain.
  */
 export function copyValue<Value>(value: Value): Value {
   return decodeValue(encodeWith(value, "the value to copy", EXACT_ENCODING)) as Value;
@@ -452,7 +448,7 @@ export class ValueWriter {
   }
 
   #record(value: PlainObject): void {
-    const keys = Object.keys(value);
+    const keys = keysOf(value);
     const tag = this.#encoding.exact && hasNullPrototype(value) ? ValueTag.Dictionary : ValueTag.Object;
     this.u8(tag).varint(keys.length).enter(value);
     for (const key of keys) this.at(key).key(key).value(value[key]);

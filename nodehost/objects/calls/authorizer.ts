@@ -25,16 +25,26 @@ export interface AuthorizeArgs {
 
 type Verdict = ReturnType<AppInvoker["authorize"]>;
 
-/**
- * The last argument of `authorize`. It builds the state only on first access, because that may run `initial` or
- * `migrate`.
- */
-export function lazyAuthorizeContext(state: () => PlainObjectOrArray): AuthorizeContext<PlainObjectOrArray> {
+const CHECK_UNCHANGED = Symbol("checkUnchanged");
+
+/** The last argument of `authorize`. */
+export interface LazyAuthorizeContext extends AuthorizeContext<PlainObjectOrArray> {
+  /** Throws if `authorize` has changed the state. Discards the draft, because several calls may share one context. */
+  [CHECK_UNCHANGED](): void;
+}
+
+/** Returns a context that builds the state only on first access, because that may run `initial` or `migrate`. */
+export function lazyAuthorizeContext(state: () => PlainObjectOrArray): LazyAuthorizeContext {
   let draft: Draft | undefined;
   return {
     get state() {
       draft ??= new Draft(state(), false, "authorize");
       return draft.state;
+    },
+    [CHECK_UNCHANGED]() {
+      const used = draft;
+      draft = undefined;
+      used?.checkUnchanged();
     },
   };
 }
@@ -88,8 +98,8 @@ export class ObjectAuthorizer {
   }
 
   /** Calls `authorize`. Throws DL_ERR_NOT_AUTHORIZED if it refuses, or DL_ERR_COMMAND_FAILED if it throws. */
-  demand(definition: ObjectDefinition, question: AuthorizeArgs, context: AuthorizeContext<PlainObjectOrArray>): void {
-    const verdict = this.#application.authorize(definition, question, context);
+  demand(definition: ObjectDefinition, question: AuthorizeArgs, context: LazyAuthorizeContext): void {
+    const verdict = this.#verdictOf(definition, question, context);
     if (verdict !== true) throw this.#errorOf(verdict, definition, question);
   }
 
@@ -97,12 +107,8 @@ export class ObjectAuthorizer {
    * True if `authorize` allows the call. An exception counts as a denial and is not reported, so after a denial the
    * calling code must call `demand`, which reports the exception.
    */
-  allows(
-    definition: ObjectDefinition,
-    question: AuthorizeArgs,
-    context: AuthorizeContext<PlainObjectOrArray>,
-  ): boolean {
-    return this.#application.authorize(definition, question, context) === true;
+  allows(definition: ObjectDefinition, question: AuthorizeArgs, context: LazyAuthorizeContext): boolean {
+    return this.#verdictOf(definition, question, context) === true;
   }
 
   /**
@@ -117,6 +123,16 @@ export class ObjectAuthorizer {
     const tag = this.#application.random.uuid();
     this.#tags.set(state, { definition, tag });
     return tag;
+  }
+
+  #verdictOf(definition: ObjectDefinition, question: AuthorizeArgs, context: LazyAuthorizeContext): Verdict {
+    const verdict = this.#application.authorize(definition, question, context);
+    try {
+      context[CHECK_UNCHANGED]();
+      return verdict;
+    } catch (thrown) {
+      return { thrown };
+    }
   }
 
   #errorOf(

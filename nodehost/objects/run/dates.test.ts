@@ -54,7 +54,7 @@ test("a setter is recorded in a command, and refused in a query and in an index"
   await one.name("x", AT);
   for (let run = 0; run < 2; run++) {
     await assert.rejects(one.midnight(), /a query cannot change the state \(a Date at state\.due\)/);
-    await assert.rejects(one.midnights(), /a query cannot change the state \(a Date at state\.byName\)/);
+    await assert.rejects(one.midnights(), /a query cannot change the state \(a Date at state\.byName\.x\)/);
   }
   assert.deepEqual([await one.due(), await one.named()], [AT, new Map([["x", AT]])]);
   await one.postpone();

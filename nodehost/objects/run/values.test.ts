@@ -2,15 +2,21 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { format, inspect } from "node:util";
+import { format, inspect, types } from "node:util";
 import { runInNewContext } from "node:vm";
 import { z } from "zod";
 import { type CallShardOperation, exportShard, importRecords } from "../../../shared/client/objects/transfer.js";
 import { silentLogger } from "../../../shared/env/env.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
-import { type CommandContext, defineObject, isRefusal, Refusal } from "../../../shared/objects/define.js";
+import {
+  type CommandContext,
+  defineObject,
+  isRefusal,
+  type ObjectDefinition,
+  Refusal,
+} from "../../../shared/objects/define.js";
 import { valueToJson } from "../../../shared/objects/json.js";
-import { copyValue, decodeValue, EXACT_ENCODING, encodeValue, encodeWith } from "../../../shared/objects/value.js";
+import { copyValue, EXACT_ENCODING, encodeValue, encodeWith } from "../../../shared/objects/value.js";
 import { importTargetOf, mode } from "../../../test/kit/import-target.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
@@ -46,7 +52,13 @@ const FAILURES: readonly (readonly [RegExp, Code])[] = [
   [/state\.by\.self refers to a value that contains it/, ({ state }) => void Object.assign(state.by, { self: state })],
   [/t\.c replaces context\.state/, (context) => void Object.assign(context, { state: initial() })],
   [/state\.n is changed after remove\(\)/, ({ state, remove }) => [remove(), Object.assign(state, { n: 7 })]],
-  [/t\.c changes the state after remove\(\)/, ({ state, remove }) => [remove(), state.map.clear()]],
+  [/state\.map is changed after remove\(\)/, ({ state, remove }) => [remove(), state.map.clear()]],
+  [
+    /t\.c changes the state after remove\(\)/,
+    ({ state, remove }) => [state.list.push([]), remove(), Object(state.list[1]).push(1)],
+  ],
+  [/state\.map is changed through Map\.prototype/, ({ state }) => Map.prototype.set.call(state.map, "b", {})],
+  [/copy it with copyValue/, ({ state }) => structuredClone(state.map)],
   [/t\.c calls wakeAt after remove\(\)/, ({ remove, wakeAt }) => [remove(), wakeAt(1)]],
   [/copy it with copyValue/, ({ state }) => structuredClone(state)],
   [/t\.c returned a promise/, () => runInNewContext("Promise.reject(new Error('late'))")],
@@ -134,33 +146,85 @@ test("the state prints as it is now, and copyValue copies it", async () => {
   assert.deepEqual(printed, [format(plain), inspect(plain.list)]);
 });
 
-test("a getter in the initial state causes a warning", (t) => {
-  const emit = t.mock.method(process, "emitWarning", () => {});
-  const total = Object.defineProperty({}, "total", { get: () => 0, enumerable: true });
-  defineObject("t", { initial: () => total, commands: {} });
-  assert.match(String(emit.mock.calls[0]?.arguments[0]), /t: the initial state\.total is a getter/);
+test("a getter in the initial state fails the calls of new and of existing objects", () => {
+  const define = (initial: () => { total: number }) =>
+    defineObject("t", { initial, commands: { add: ({ state }) => ++state.total } });
+  const application = new AppInvoker({ random: seededRandom(1), logger: silentLogger }, {});
+  const subject = new OutcomeBuilder(new ObjectMachine(1, new Map()), { type: "t", key: "k" }, 0);
+  const add = (T: ObjectDefinition): string => {
+    const method = application.methods(T).named.get("add") ?? assert.fail();
+    return subject.keep(application.run(method, { key: "k", args: encodeValue([], "") }, subject)).code;
+  };
+  const withGetter = define(() => Object.defineProperty({ total: 0 }, "total", { get: () => 0 }));
+  assert.match(add(withGetter), /t: the initial state\.total is a getter/);
+  assert.equal(add(define(() => ({ total: 0 }))), "");
+  assert.match(add(withGetter), /t: the initial state\.total is a getter/);
 });
 
-test("a query that changes a Map is answered, and logged once", (t) => {
+const mixed = () => ({
+  set: new Set<unknown>(["a", new Date(1)]),
+  map: new Map([["a", { list: [2, 1], bytes: new Uint8Array(1) }]]),
+  date: new Date(1),
+});
+const WRITES: readonly (readonly [RegExp, (state: ReturnType<typeof mixed>) => unknown])[] = [
+  [/\(state\.set\)/, ({ set }) => set.add("b")],
+  [/\(state\.set\)/, ({ set }) => set.clear()],
+  [/\(state\.map\)/, ({ map }) => map.delete("a")],
+  [/\(state\.map\.a\.list\[0\]\)/, ({ map }) => map.get("a")?.list.sort()],
+  [/a Uint8Array at state\.map\.a\.bytes/, ({ map }) => map.get("a")?.bytes.fill(1)],
+  [/a Date at state\.date/, ({ date }) => date.setTime(2)],
+  [/a Date at state\.set\[an object\]/, ({ set }) => Object([...set][1]).setTime(2)],
+  [/a Map at state\.map/, ({ map }) => Object.assign(map, { b: 1 })],
+  [/a Set at state\.set/, ({ set }) => Set.prototype.add.call(set, "b")],
+];
+
+test("a query, an index function or authorize fails each time that it changes any part of the state", async () => {
+  for (const [place, write] of WRITES) {
+    const base = {
+      initial: mixed,
+      commands: { c: ({ state }: CommandContext<object>) => void Object.assign(state, { n: 1 }) },
+    };
+    const Query = defineObject("q", { ...base, queries: { q: ({ state }) => void write(state) } });
+    const Index = defineObject("i", { ...base, indexes: { i: (state) => void write(state) } });
+    const Guard = defineObject("g", { ...base, authorize: (_c, _k, _n, { state }) => write(state) !== null });
+    const objects = new TestObjects([Query, Index, Guard]);
+    const calls = {
+      "a query": () => objects.object(Query, "k").q(),
+      "an index function": () => objects.object(Index, "k").c(),
+      authorize: () => objects.object(Guard, "k", { caller: "ann" }).c(),
+    };
+    for (const [reader, call] of [...Object.entries(calls), ...Object.entries(calls)]) {
+      const message = new RegExp(`${reader} cannot change the state.*${place.source}`);
+      await assert.rejects(call, { code: "DL_ERR_COMMAND_FAILED", message });
+    }
+  }
+});
+
+test("a Map or Set of the state can be inspected, compared, sent and put into a refusal", async () => {
   const T = defineObject("t", {
-    initial,
-    commands: {},
-    queries: { read: ({ state }) => state.map.size, take: ({ state }) => state.map.delete("a") },
+    initial: () => ({ a: new Set([1]), b: new Set([2]), map: new Map([[1, { n: 1 }]]), got: [] as unknown[] }),
+    commands: {
+      share({ state: { a, b, map }, send }): void {
+        assert.ok(a instanceof Set && map instanceof Map && types.isSet(a) && types.isMap(map));
+        assert.equal(inspect([a, map]), inspect([new Set([1]), new Map([[1, { n: 1 }]])]));
+        assert.notDeepStrictEqual(a, b);
+        b.add(1).delete(2);
+        assert.deepStrictEqual(a, b);
+        send(T, "other", "take", [b, map]);
+        a.add(3);
+      },
+      take: ({ state }, all: unknown[]) => state.got.push(...all),
+      refuse({ state }): void {
+        throw new Refusal("no", { a: state.a.add(4) });
+      },
+    },
+    queries: { read: ({ state }) => state },
   });
-  const warn = t.mock.fn();
-  const logger = Object.assign(Object.create(silentLogger), { warn });
-  const application = new AppInvoker({ random: seededRandom(1), logger }, {});
-  const machine = new ObjectMachine(1, new Map());
-  const subject = new OutcomeBuilder(machine, { type: "t", key: "k" }, 0);
-  const answers = ["read", "take", "take", "read"].map((name) => {
-    const method = application.methods(T).named.get(name) ?? assert.fail();
-    return decodeValue(application.run(method, { key: "k", args: encodeValue([], "") }, subject).answer.value);
-  });
-  assert.deepEqual(answers, [1, true, true, 1]);
-  assert.deepEqual(
-    warn.mock.calls.map((call) => call.arguments[0]),
-    [{ method: "t.take" }],
-  );
+  const objects = new TestObjects([T]);
+  await objects.object(T, "k").share();
+  await assert.rejects(objects.object(T, "k").refuse(), { data: { a: new Set([1, 3, 4]) } });
+  assert.deepEqual((await objects.object(T, "k").read()).a, new Set([1, 3]));
+  assert.deepEqual((await objects.object(T, "other").read()).got, [new Set([1]), new Map([[1, { n: 1 }]])]);
 });
 
 test("a schema that throws is not called asynchronous", async () => {

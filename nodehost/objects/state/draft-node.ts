@@ -1,35 +1,26 @@
 /**
  * The proxy of one object or array within a draft. A draft is the state as a running method sees it (draft.ts). The
- * proxy reads the original until the first change, and a shallow copy from then on. If a change cannot be stored in a
+ * proxy reads the original until the first change, and a copy from then on. If a change cannot be stored in a
  * state, the proxy throws a `Mistake` that names the path of the change.
  */
 import { inspect } from "node:util";
 import { LIMITS } from "../../../shared/limits.js";
 import {
-  formatPropertyPath,
-  hasNullPrototype,
   isArrayIndexKey,
+  keysOf,
   type PlainObject,
   type PlainObjectOrArray,
 } from "../../../shared/objects/value-kinds.js";
+import { DraftPart, type DraftPartOwner } from "./draft-part.js";
+import { entriesIfLarge, shallowCopy } from "./layered.js";
+import { LayeredRecord } from "./layered-record.js";
+import { Overlay } from "./overlay.js";
 
 /**
  * An error in a call, for example a misuse of the object API, an exceeded limit, or a feature level that is too low.
  * The error's message comes from Drumline and not from the application, so it may be shown to the caller.
  */
 export class Mistake extends TypeError {}
-
-/** What a `DraftNode` needs from the `Draft` to which it belongs. A "part" is one object or array within the state. */
-export interface DraftNodeOwner {
-  /** Throws if the part may not be changed now. */
-  checkWrite(part: DraftNode, key: string | symbol | undefined): void;
-  /**
-   * Called when the command reads the object `value` from `parent`. Returns the proxy or copy that the command gets.
-   */
-  shown(value: object, parent: DraftNode, key: string): unknown;
-  /** Called when the command puts this value into the state. */
-  put(value: unknown): void;
-}
 
 /**
  * Maximum length of an array. Each element takes at least one byte, so a longer array cannot fit into a state. Such an
@@ -57,60 +48,45 @@ const PRINTED = {
 const OBJECT_TARGET: PlainObjectOrArray = Object.defineProperties({}, PRINTED);
 const ARRAY_TARGET: PlainObjectOrArray = Object.defineProperties([], PRINTED);
 
-export function shallowCopy(object: PlainObject): PlainObject {
-  return hasNullPrototype(object) ? Object.assign(Object.create(null), object) : { ...object };
-}
-
-/**
- * The proxy handler for one object or array (a "part") within the state that a command works on. It reads the original
- * until the first change, and a shallow copy from then on.
- */
-export class DraftNode implements ProxyHandler<PlainObjectOrArray> {
+/** The proxy handler for one object or array within the state that a command works on. */
+export class DraftNode extends DraftPart implements ProxyHandler<PlainObjectOrArray> {
   readonly original: PlainObjectOrArray;
-  readonly proxy: PlainObjectOrArray;
+  readonly standIn: PlainObjectOrArray;
   /** A shallow copy of `original`, made before the first change. Unchanged values are shared with `original`. */
   copy: PlainObjectOrArray | undefined;
-  /** Keys whose values the command has read, and so may have modified in place. */
-  read: Set<string> | undefined;
+  /** A large object is not really copied: its `copy` records the changes in this overlay. */
+  overlay: Overlay | undefined;
   /** The keys that the command has deleted from an object, including keys that it has since set again. */
   deleted: Set<unknown> | undefined;
   /** True if an array was given a property that is not an element, even if that property was later deleted. */
   hasNamedProperty = false;
-  readonly #owner: DraftNodeOwner;
-  /** The parent and key through which the command first reached this part, for the path in error messages. */
-  readonly #parent: DraftNode | undefined;
-  readonly #key: string;
+  readonly #owner: DraftPartOwner;
 
-  constructor(owner: DraftNodeOwner, original: PlainObjectOrArray, parent: DraftNode | undefined, key: string) {
+  constructor(owner: DraftPartOwner, original: PlainObjectOrArray, parent: DraftPart | undefined, key: unknown) {
+    super(parent, key);
     this.#owner = owner;
-    this.#parent = parent;
-    this.#key = key;
     this.original = original;
-    this.proxy = new Proxy(Array.isArray(original) ? ARRAY_TARGET : OBJECT_TARGET, this);
+    this.standIn = new Proxy(Array.isArray(original) ? ARRAY_TARGET : OBJECT_TARGET, this);
   }
 
   get content(): PlainObjectOrArray {
     return this.copy ?? this.original;
   }
 
-  /** Returns the path of this part within the state, or the path of one of its properties, for error messages. */
-  placeOf(key: string | symbol | undefined): string {
-    return `state${formatPropertyPath(this.#keysTo(key))}`;
-  }
-
-  #keysTo(key: string | symbol | undefined): unknown[] {
-    const keys = this.#parent === undefined ? [] : this.#parent.#keysTo(this.#key);
-    if (key === undefined) return keys;
-    return [
-      ...keys,
-      Array.isArray(this.original) && typeof key === "string" && isArrayIndexKey(key) ? Number(key) : key,
-    ];
-  }
-
   #changed(key: string | symbol | undefined): PlainObjectOrArray {
     this.#owner.checkWrite(this, key);
-    this.copy ??= Array.isArray(this.original) ? this.original.slice() : shallowCopy(this.original);
+    this.copy ??= this.#copyOriginal();
     return this.copy;
+  }
+
+  #copyOriginal(): PlainObjectOrArray {
+    const { original } = this;
+    this.touch();
+    if (Array.isArray(original)) return original.slice();
+    const entries = entriesIfLarge(original);
+    if (entries === undefined) return shallowCopy(original);
+    this.overlay = new Overlay(entries);
+    return new LayeredRecord(this.overlay, original).proxy;
   }
 
   get(_: PlainObjectOrArray, key: string | symbol): unknown {
@@ -120,10 +96,6 @@ export class DraftNode implements ProxyHandler<PlainObjectOrArray> {
     if (typeof value !== "object" || value === null || typeof key === "symbol") return value;
     // Own keys only: if a caller passes `__proto__`, it must not reach the prototype that all JavaScript objects share.
     if (!Object.hasOwn(from, key)) return undefined;
-    if (this.copy === undefined) {
-      this.read ??= new Set();
-      this.read.add(key);
-    }
     return this.#owner.shown(value, this, key);
   }
 
@@ -134,10 +106,9 @@ export class DraftNode implements ProxyHandler<PlainObjectOrArray> {
   #fastArrayMethod(key: string | symbol): unknown {
     if (key !== "shift" && key !== "unshift" && key !== "splice") return undefined;
     const part = this;
-    const shown = (value: unknown): unknown =>
-      typeof value === "object" && value !== null ? this.#owner.shown(value, this, `${key}()`) : value;
+    const shown = (value: unknown): unknown => this.#owner.shown(value, this, `${key}()`);
     return function (this: unknown, ...args: unknown[]): unknown {
-      if (this !== part.proxy) return Reflect.apply(Array.prototype[key], this, args);
+      if (this !== part.standIn) return Reflect.apply(Array.prototype[key], this, args);
       const list = part.#changed(undefined);
       for (const value of args) part.#owner.put(value);
       const result = Reflect.apply(Array.prototype[key], list, args);
@@ -148,7 +119,7 @@ export class DraftNode implements ProxyHandler<PlainObjectOrArray> {
   set(_: PlainObjectOrArray, key: string | symbol, value: unknown, receiver: unknown): boolean {
     // If the receiver is not this proxy, the write targets another object: one that inherits from this proxy, or an
     // application's proxy around it. Pass the write on to that object.
-    if (receiver !== this.proxy) return Reflect.set(Object.create(null), key, value, receiver);
+    if (receiver !== this.standIn) return Reflect.set(Object.create(null), key, value, receiver);
     return this.#assign(key, value);
   }
 
@@ -162,7 +133,7 @@ export class DraftNode implements ProxyHandler<PlainObjectOrArray> {
       if (length === undefined) this.hasNamedProperty = true;
       else if (length > LENGTH_MAX) {
         const what = `would have ${length} elements, but a state has at most ${LENGTH_MAX} bytes`;
-        throw new Mistake(`${this.placeOf(undefined)} ${what}: for large ids use an object or a Map`);
+        throw new Mistake(`${this.placeOf()} ${what}: for large ids use an object or a Map`);
       }
     }
     this.#owner.put(value);
@@ -184,12 +155,13 @@ export class DraftNode implements ProxyHandler<PlainObjectOrArray> {
   }
 
   ownKeys(): (string | symbol)[] {
-    return Reflect.ownKeys(this.content);
+    const { content } = this;
+    return Array.isArray(content) ? Reflect.ownKeys(content) : keysOf(content);
   }
 
-  getOwnPropertyDescriptor(target: PlainObjectOrArray, key: string | symbol): PropertyDescriptor | undefined {
+  getOwnPropertyDescriptor(_: PlainObjectOrArray, key: string | symbol): PropertyDescriptor | undefined {
     const found = Reflect.getOwnPropertyDescriptor(this.content, key);
-    if (found !== undefined) found.value = this.get(target, key);
+    if (found !== undefined && typeof found.value === "object") found.value = this.#owner.shown(found.value, this, key);
     return found;
   }
 
@@ -206,10 +178,10 @@ export class DraftNode implements ProxyHandler<PlainObjectOrArray> {
   }
 
   setPrototypeOf(): boolean {
-    throw new Mistake(`${this.placeOf(undefined)} cannot get another prototype: assign a new object`);
+    throw new Mistake(`${this.placeOf()} cannot get another prototype: assign a new object`);
   }
 
   preventExtensions(): boolean {
-    throw new Mistake(`${this.placeOf(undefined)} cannot be frozen or sealed: freeze a copy made by copyValue`);
+    throw new Mistake(`${this.placeOf()} cannot be frozen or sealed: freeze a copy made by copyValue`);
   }
 }

@@ -14,74 +14,73 @@
  *   5 order   the runs of the new array, then u8 0. It is the first operation of an array. A run is either copied
  *             from the old array (u8 1, varint start, varint count) or new (u8 2, value).
  *
- * Map, Set, Date and Uint8Array are copied when a command reads them, and written as a whole if they have changed.
+ * From feature level 11, the changes of a Map, a Set or a large object name its entries by key. The key is a text in an
+ * object, and otherwise a value. One list of operations never has both positions and keys.
+ *
+ *   6 put     key, value. The value of a Set's member is undefined. A new key goes to the end.
+ *   7 remove  key
+ *   8 enter   key, the changes of its value
+ *
+ * A value that has changed is written as a whole if these operations cannot express the change: a Date, a Uint8Array,
+ * a Map or Set below level 11 or after `clear`, and one in which a changed entry has an object as its key.
  *
  * Invariants:
  * - Either the next state equals what the same code would leave in a plain value, or the command fails with an error
  *   that names the path of the problem.
  * - The state is a tree, like the values that `decodeValue` returns: no part occurs in the state twice.
- * - The command never gets one of the state's own objects, only proxies and copies.
+ * - The command never gets one of the state's own objects, only stand-ins: proxies (draft-node.ts), views
+ *   (collection-node.ts) and copies (copied-leaf.ts).
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
-import { EMPTY_LIST } from "../../../shared/lazy-list.js";
+import { isBytes } from "../../../shared/kinds.js";
 import {
-  decodeValue,
-  EXACT_ENCODING,
-  encodeWith,
   isPlain,
-  mayHoldDate,
   type PlainObject,
   type PlainObjectOrArray,
   ValueReader,
-  ValueWriter,
+  type ValueWriter,
 } from "../../../shared/objects/value.js";
-import { epochMsOfDate, findDates } from "../../../shared/objects/value-kinds.js";
-import { DraftNode, type DraftNodeOwner, Mistake, shallowCopy } from "./draft-node.js";
+import { isDate, isMap, isSet, keysOf } from "../../../shared/objects/value-kinds.js";
+import { PEER_FEATURE_LEVEL_MIN, shardSupports } from "../../../shared/types/features.js";
+import { CollectionNode } from "./collection-node.js";
+import type { Collection } from "./collection-views.js";
+import { CopiedLeaf } from "./copied-leaf.js";
+import { DraftNode, Mistake } from "./draft-node.js";
+import type { DraftPart, DraftPartOwner } from "./draft-part.js";
+import { beginChange, endChange, entriesIfLarge, shallowCopy } from "./layered.js";
+import { Overlay } from "./overlay.js";
 
 /** The operation codes in the encoded changes of a state. The top of this file describes them. */
-export const Op = { End: 0, Set: 1, Delete: 2, Into: 3, Add: 4, Order: 5 } as const;
+export const Op = { End: 0, Set: 1, Delete: 2, Into: 3, Add: 4, Order: 5, Put: 6, Remove: 7, Enter: 8 } as const;
 const Run = { End: 0, Copy: 1, Value: 2 } as const;
 
 /** The diff of an array searches this many elements ahead for a moved element, before it treats the element as new. */
 const WINDOW = 16;
 
-/** The copy that a command got of a Map, Set, Date or Uint8Array. */
-interface Copy {
-  readonly value: object;
-  /** The encoded original. */
-  readonly before: Uint8Array;
-}
+type Part = DraftNode | CollectionNode | CopiedLeaf;
+
+/** How a part has changed: not at all, in ways that operations can express, or so that it must be written as a whole. */
+type Change = "none" | "inside" | "whole";
 
 /**
- * A Date that was handed to read-only code. It is the code's copy of `parent[key]`, or is nested in that copy. `timeMs`
- * is the Date's original time, which `checkDates` compares later to detect a change.
- */
-interface ReadDate {
-  readonly date: Date;
-  readonly timeMs: number;
-  readonly parent: DraftNode;
-  readonly key: string;
-}
-
-/**
- * One command's or query's view of an object's state. It hands out proxies that record changes without touching the
+ * One command's or query's view of an object's state. It hands out stand-ins that record changes without touching the
  * original, and can then encode those changes.
  */
-export class Draft implements DraftNodeOwner {
-  /**
-   * All parts that the command has accessed, except the root. Each part is keyed both by its original and by its proxy.
-   */
-  #parts: Map<unknown, DraftNode> | undefined;
-  /** The copies of Maps, Sets, Dates and Uint8Arrays that the command has received, keyed by their originals. */
-  #copies: Map<object, Copy> | undefined;
-  /** The Dates that were handed out, so that `checkDates` can detect a change. Used only by a read-only draft. */
-  #dates: ReadDate[] | undefined;
+export class Draft implements DraftPartOwner {
+  /** True if the command has written to the state, even if the write left it unchanged. */
+  hasWrites = false;
+  /** All parts that the command has accessed, except the root. Each is keyed by its original and by its stand-in. */
+  #parts: Map<unknown, Part> | undefined;
+  /** The parts that can change without a call of `checkWrite`. */
+  #unguarded: (CollectionNode | CopiedLeaf)[] | undefined;
   /** Objects that the command made and put into the state. */
   #fresh: Set<unknown> | undefined;
   readonly #root: DraftNode;
   /** The error message for an attempt to change the draft. Undefined while the draft is writable. */
   #closed: string | undefined;
   #isRemoved = false;
+  /** True while `changes` may write the operations that name entries by key. */
+  #writesKeys = false;
 
   /** If `writable` is false, every change throws a TypeError that names the `reader`. */
   constructor(state: PlainObjectOrArray, writable: boolean, reader = "a query") {
@@ -90,7 +89,7 @@ export class Draft implements DraftNodeOwner {
   }
 
   get state(): PlainObjectOrArray {
-    return this.#root.proxy;
+    return this.#root.standIn;
   }
 
   /** Ends the command's write access. Later changes throw a TypeError. */
@@ -103,21 +102,24 @@ export class Draft implements DraftNodeOwner {
     this.#isRemoved = true;
   }
 
-  /** Encodes the changes so far, or returns undefined if there are none. `what` names the state in error messages. */
-  changes(writer: ValueWriter, what = "state"): Uint8Array | undefined {
+  /**
+   * Encodes the changes so far, or returns undefined if there are none. `what` names the state in error messages, and
+   * `level` is the feature level of the shard that will apply the changes.
+   */
+  changes(writer: ValueWriter, what = "state", level: number = PEER_FEATURE_LEVEL_MIN): Uint8Array | undefined {
+    if (this.#unguarded !== undefined) for (const part of this.#unguarded) checkNotBypassed(part);
+    this.#writesKeys = shardSupports(level, "changesByKey");
     writer.begin(what, { exact: true, strict: true, draft: this });
-    return this.#write(writer, this.#root) ? writer.take() : undefined;
+    return this.#write(writer, this.#root) === "none" ? undefined : writer.take();
   }
 
-  /**
-   * Throws if read-only code, such as a query, has changed a Date. No proxy guards a Date's setters, because a proxy of
-   * a Date is not a valid Date.
-   */
-  checkDates(): void {
-    if (this.#dates === undefined) return;
-    for (const { date, timeMs, parent, key } of this.#dates) {
-      if (epochMsOfDate(date) === timeMs) continue;
-      throw new Mistake(`${this.#closed} (a Date at ${parent.placeOf(key)}): change a copy, made by new Date(date)`);
+  /** Throws if read-only code, such as a query, has made one of the changes that a stand-in cannot refuse. */
+  checkUnchanged(): void {
+    if (this.#unguarded === undefined) return;
+    for (const part of this.#unguarded) {
+      if (part instanceof CopiedLeaf ? !part.hasChanged() : !part.hasProperty() && !part.wasBypassed()) continue;
+      const kind = isDate(part.original) ? "Date" : Reflect.get(part.original, Symbol.toStringTag);
+      throw new Mistake(`${this.#closed} (a ${kind} at ${part.placeOf()}): change a copy, made by new ${kind}(…)`);
     }
   }
 
@@ -126,93 +128,136 @@ export class Draft implements DraftNodeOwner {
     if (this.#closed !== undefined) throw new TypeError(this.#closed);
   }
 
-  checkWrite(part: DraftNode, key: string | symbol | undefined): void {
+  checkWrite(part: DraftPart, key?: string | symbol): void {
     if (this.#closed !== undefined) throw new TypeError(`${this.#closed} (${part.placeOf(key)})`);
     if (this.#isRemoved) throw new Mistake(`${part.placeOf(key)} is changed after remove(): call remove() last`);
+    this.hasWrites = true;
   }
 
-  shown(value: object, parent: DraftNode, key: string): unknown {
-    if (this.#fresh?.has(value) === true || value === this.#root.proxy) return value;
-    const known = this.#parts?.get(value);
-    if (known !== undefined) return known.proxy;
-    if (Array.isArray(value) || isPlain(value)) {
-      const part = new DraftNode(this, value, parent, key);
-      this.#parts ??= new Map();
-      this.#parts.set(value, part).set(part.proxy, part);
-      return part.proxy;
+  shown(value: unknown, parent: DraftPart, key: unknown): unknown {
+    if (!isObject(value) || this.#fresh?.has(value) === true || value === this.#root.standIn) return value;
+    this.#parts ??= new Map();
+    let part = this.#parts.get(value);
+    if (part === undefined) {
+      part = this.#newPart(value, parent, key);
+      this.#parts.set(value, part).set(part.standIn, part);
     }
-    this.#copies ??= new Map();
-    let copy = this.#copies.get(value);
-    if (copy === undefined) {
-      const before = encodeWith(value, "state", EXACT_ENCODING);
-      copy = { value: decodeValue(before) as object, before };
-      this.#copies.set(value, copy);
-      for (const date of this.#closed !== undefined && mayHoldDate(before) ? findDates(copy.value) : EMPTY_LIST) {
-        this.#dates ??= [];
-        this.#dates.push({ date, timeMs: epochMsOfDate(date), parent, key });
-      }
-    }
-    return copy.value;
+    return part.standIn;
+  }
+
+  #newPart(value: object, parent: DraftPart, key: unknown): Part {
+    if (Array.isArray(value) || isPlain(value)) return new DraftNode(this, value, parent, key);
+    const part =
+      value instanceof Map || value instanceof Set || !(isBytes(value) || isDate(value))
+        ? new CollectionNode(this, value as Collection, parent, key)
+        : new CopiedLeaf(value, parent, key);
+    this.#unguarded ??= [];
+    this.#unguarded.push(part);
+    if (this.#closed === undefined) part.touch();
+    return part;
   }
 
   put(value: unknown): void {
-    if (typeof value !== "object" || value === null || this.#parts?.has(value) === true) return;
+    if (!isObject(value) || this.#parts?.has(value) === true) return;
     this.#fresh ??= new Set();
     this.#fresh.add(value);
   }
 
+  originalOf(value: unknown): unknown {
+    return isObject(value) ? (this.#parts?.get(value)?.original ?? value) : value;
+  }
+
   /**
-   * Returns the current content of an object, with the command's changes. `value` may be a proxy or an original. Each
-   * nested part of the result may also be a proxy or an original.
+   * Returns the current content of an object, with the command's changes. `value` may be a stand-in or an original.
+   * Each nested part of the result may also be a stand-in or an original.
    */
   contentOf(value: object): object {
-    const part = value === this.#root.proxy ? this.#root : this.#parts?.get(value);
-    return part?.content ?? this.#copies?.get(value)?.value ?? value;
+    const part = value === this.#root.standIn ? this.#root : this.#parts?.get(value);
+    return part?.content ?? value;
   }
 
-  /**
-   * True if a Map, Set or Uint8Array was changed in place. No proxy stops a query from changing such values, so each
-   * copy is compared with its earlier encoding.
-   */
-  hasChangedCopies(): boolean {
-    for (const { value, before } of this.#copies?.values() ?? []) {
-      try {
-        if (Buffer.compare(new ValueWriter(2 * before.length).begin("", EXACT_ENCODING).value(value).finish(), before))
-          return true;
-      } catch {
-        return true;
-      }
-    }
-    return false;
-  }
-
-  /** True if `value` is `original` or its proxy, regardless of changes made inside it. */
+  /** True if `value` is `original` or its stand-in, regardless of changes made inside it. */
   #same(value: unknown, original: unknown): boolean {
     if (Object.is(value, original)) return true;
     const part = typeof value === "object" ? this.#parts?.get(value) : undefined;
     return part !== undefined && part.original === original;
   }
 
-  /** Writes the changes of a part. Returns false, and writes nothing, if there are none. */
-  #write(writer: ValueWriter, part: DraftNode): boolean {
-    const { original, copy, read } = part;
+  /** Writes the operations for a part. Unless the result is "inside", the caller must discard what was written. */
+  #write(writer: ValueWriter, part: Part): Change {
     const start = writer.length;
-    if (part.hasNamedProperty) writer.checkWhole(part.content);
-    writer.enter(part.content);
+    if (part instanceof DraftNode) {
+      if (part.copy === undefined && part.touched === undefined) return "none";
+      if (part.hasNamedProperty) writer.checkWhole(part.content);
+      writer.enter(part.content);
+      this.#writeNode(writer, part);
+      writer.leave();
+    } else {
+      writer.checkWhole(part.standIn);
+      if (part instanceof CopiedLeaf) return part.hasChanged() ? "whole" : "none";
+      writer.enter(part.content);
+      const isExpressed = this.#writeEntries(writer, part, part.overlay);
+      writer.leave();
+      if (!isExpressed || (!this.#writesKeys && writer.length > start)) return "whole";
+    }
+    if (writer.length === start) return "none";
+    writer.u8(Op.End);
+    return "inside";
+  }
+
+  #writeNode(writer: ValueWriter, part: DraftNode): void {
+    const { original, copy, touched } = part;
     if (Array.isArray(original)) {
       if (copy !== undefined) this.#writeArray(writer, original, copy as unknown[]);
-      else for (const key of read ?? []) this.#into(writer.at(Number(key)), Number(key), original[Number(key)]);
-    } else if (copy !== undefined) this.#writeObject(writer, original, copy as PlainObject, part.deleted);
-    else if (read !== undefined) {
-      const keys = Object.keys(original);
+      else for (const key of touched ?? []) this.#into(writer.at(Number(key)), Number(key), original[Number(key)]);
+      return;
+    }
+    const entries = this.#writesKeys ? entriesIfLarge(original) : undefined;
+    if (entries !== undefined) this.#writeEntries(writer, part, part.overlay ?? new Overlay(entries));
+    else if (copy !== undefined) this.#writeObject(writer, original, copy as PlainObject, part.deleted);
+    else {
+      const keys = keysOf(original);
       for (let position = 0; position < keys.length; position++) {
         const key = keys[position] ?? "";
-        if (read.has(key)) this.#into(writer.at(key), position, original[key]);
+        if (touched?.has(key) === true) this.#into(writer.at(key), position, original[key]);
       }
     }
-    writer.leave();
-    if (writer.length === start) return false;
-    writer.u8(Op.End);
+  }
+
+  /**
+   * Writes the changes of a Map, a Set or a large object by key. Returns false if that cannot express them. An object
+   * as a key can be added, but not named afterwards, because each decoding gives another object.
+   */
+  #writeEntries(writer: ValueWriter, part: DraftNode | CollectionNode, overlay: Overlay): boolean {
+    const { base, removed, replaced, added } = overlay;
+    if (overlay.isCleared) return false;
+    const begin = (op: number, key: unknown): ValueWriter =>
+      part instanceof DraftNode ? writer.at(key).u8(op).key(String(key)) : writer.at(key).u8(op).value(key);
+    for (const key of removed) {
+      if (isObject(key)) return false;
+      begin(Op.Remove, key);
+    }
+    for (const [key, value] of replaced) {
+      if (this.#same(value, base.get?.(key))) continue;
+      if (isObject(key)) return false;
+      begin(Op.Put, key).value(value);
+    }
+    for (const key of part.touched ?? []) {
+      const original = base.get?.(key);
+      if (!overlay.isKept(key) || !this.#same(overlay.get(key), original)) continue;
+      const start = writer.length;
+      if (isObject(key)) {
+        this.#into(writer.at(key), 0, key);
+        this.#into(writer, 0, original);
+        if (writer.length > start) return false;
+        continue;
+      }
+      const inner = this.#parts?.get(original);
+      const change = inner === undefined ? "none" : this.#write(begin(Op.Enter, key), inner);
+      if (change !== "inside") writer.cut(start);
+      if (change === "whole") begin(Op.Put, key).value(original);
+    }
+    for (const [key, value] of added) begin(Op.Put, key).value(value);
     return true;
   }
 
@@ -226,7 +271,7 @@ export class Draft implements DraftNodeOwner {
     copy: PlainObject,
     deleted: ReadonlySet<unknown> | undefined,
   ): void {
-    const keys = Object.keys(original);
+    const keys = keysOf(original);
     let kept = 0;
     for (let position = 0; position < keys.length; position++) {
       const key = keys[position] ?? "";
@@ -240,7 +285,7 @@ export class Draft implements DraftNodeOwner {
       if (this.#same(value, original[key])) this.#into(writer, position, original[key]);
       else writer.u8(Op.Set).varint(position).value(value);
     }
-    const now = Object.keys(copy);
+    const now = keysOf(copy);
     if (now.length === kept) return;
     for (const key of now) {
       if (deleted?.has(key) === true || !Object.hasOwn(original, key))
@@ -250,18 +295,12 @@ export class Draft implements DraftNodeOwner {
 
   /** Writes the changes made inside a nested value that was not itself replaced. */
   #into(writer: ValueWriter, position: number, original: unknown): void {
-    if (typeof original !== "object" || original === null) return;
-    const start = writer.length;
-    const copy = this.#copies?.get(original);
-    if (copy !== undefined) {
-      const valueStart = writer.u8(Op.Set).varint(position).length;
-      if (Buffer.compare(writer.value(copy.value).since(valueStart), copy.before) === 0) writer.cut(start);
-      return;
-    }
-    const part = this.#parts?.get(original);
+    const part = isObject(original) ? this.#parts?.get(original) : undefined;
     if (part === undefined) return;
-    writer.u8(Op.Into).varint(position);
-    if (!this.#write(writer, part)) writer.cut(start);
+    const start = writer.length;
+    const change = this.#write(writer.u8(Op.Into).varint(position), part);
+    if (change !== "inside") writer.cut(start);
+    if (change === "whole") writer.u8(Op.Set).varint(position).value(original);
   }
 
   /**
@@ -323,6 +362,16 @@ export class Draft implements DraftNodeOwner {
   }
 }
 
+function isObject(value: unknown): value is object {
+  return typeof value === "object" && value !== null;
+}
+
+function checkNotBypassed(part: CollectionNode | CopiedLeaf): void {
+  if (part instanceof CopiedLeaf || !part.wasBypassed()) return;
+  const problem = "is changed through Map.prototype or Set.prototype, which is not stored";
+  throw new Mistake(`${part.placeOf()} ${problem}: call the method on the value itself`);
+}
+
 /** Returns the next state. Throws MalformedError, for example if the changes do not fit the state. */
 export function applyChanges(state: PlainObjectOrArray, bytes: Uint8Array): PlainObjectOrArray {
   const reader = new ValueReader(bytes);
@@ -335,17 +384,37 @@ export function applyChanges(state: PlainObjectOrArray, bytes: Uint8Array): Plai
 export function readChanges(tree: unknown, reader: ValueReader): PlainObjectOrArray {
   if (Array.isArray(tree)) return changedArray(tree, reader);
   if (!isPlain(tree)) throw new MalformedError("changes of a value that has no parts");
-  const next = shallowCopy(tree);
-  const keys = Object.keys(tree);
-  for (let op = reader.u8(); op !== Op.End; op = reader.u8()) {
+  const first = reader.u8();
+  if (first >= Op.Put) return changedEntries(tree, first, reader) as PlainObject;
+  const keys = keysOf(tree);
+  const next = shallowCopy(tree, keys);
+  for (let op = first; op !== Op.End; op = reader.u8()) {
     const key = op === Op.Add ? reader.key() : keys[reader.varint()];
     if (key === undefined) throw new MalformedError("a change of a part that does not exist");
     if (op === Op.Set || op === Op.Add) next[key] = reader.value();
     else if (op === Op.Delete) delete next[key];
-    else if (op === Op.Into) next[key] = readChanges(next[key], reader);
+    else if (op === Op.Into) next[key] = changedPart(next[key], reader);
     else throw new MalformedError(`unknown change ${op} of property ${key}`);
   }
   return next;
+}
+
+function changedPart(tree: unknown, reader: ValueReader): unknown {
+  const isCollection = !Array.isArray(tree) && !isPlain(tree) && (isMap(tree) || isSet(tree));
+  return isCollection ? changedEntries(tree, reader.u8(), reader) : readChanges(tree, reader);
+}
+
+function changedEntries(old: Collection | PlainObject, firstOp: number, reader: ValueReader): object {
+  const overlay = beginChange(old);
+  const isRecord = isPlain(old);
+  for (let op = firstOp; op !== Op.End; op = reader.u8()) {
+    if (op < Op.Put || op > Op.Enter) throw new MalformedError(`unknown change ${op} of an entry`);
+    const key = isRecord ? reader.key() : reader.value();
+    if (op === Op.Put) overlay.set(key, reader.value());
+    else if (op === Op.Enter) overlay.set(key, changedPart(overlay.get(key), reader));
+    else if (!overlay.delete(key)) throw new MalformedError("a removal of an entry that does not exist");
+  }
+  return endChange(old, overlay);
 }
 
 function changedArray(list: readonly unknown[], reader: ValueReader): unknown[] {
@@ -356,7 +425,7 @@ function changedArray(list: readonly unknown[], reader: ValueReader): unknown[] 
     const index = reader.varint();
     if (index >= next.length) throw new MalformedError(`a change of element ${index} in an array of ${next.length}`);
     if (op === Op.Set) next[index] = reader.value();
-    else if (op === Op.Into) next[index] = readChanges(next[index], reader);
+    else if (op === Op.Into) next[index] = changedPart(next[index], reader);
     else throw new MalformedError(`unknown change ${op} of an array`);
   }
   return next;

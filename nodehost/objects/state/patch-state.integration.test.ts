@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import * as valueModule from "../../../shared/objects/value.js";
 import { oldBuild } from "../../../test/compat/old-build.js";
+import { Differential } from "../../../test/kit/drafts/differential.js";
 import { Command } from "../../../test/kit/drafts/program.js";
 import { fc } from "../../../test/kit/fast-check.js";
 import { FIRST_SEED, volume } from "../../../test/kit/volume.js";
@@ -23,7 +24,8 @@ async function previousCodec(): Promise<typeof CURRENT> {
   return { ...(await load("nodehost/objects/state/draft.js")), ...(await load("shared/objects/value.js")) };
 }
 
-const codecs = [CURRENT, await previousCodec()];
+const PREVIOUS = await previousCodec();
+const codecs = [CURRENT, PREVIOUS];
 
 function changesOf(
   state: valueModule.PlainObjectOrArray,
@@ -77,6 +79,11 @@ test("random changes give identical bytes on both paths, with the encoders of bo
     if (compare(pick(codecs), state, commands)) patched += 1;
   }
   assert.ok(patched > runs / 4 && patched < runs, `${patched} of ${runs} were patched`);
+});
+
+test("the previous release applies all changes that are written at its feature level", () => {
+  const differential = new Differential(PREVIOUS.applyChanges);
+  for (let seed = FIRST_SEED; seed < FIRST_SEED + volume(600, 30_000); seed++) differential.check(seed);
 });
 
 test("holes, dictionaries, and keys in an order that no plain object has", () => {

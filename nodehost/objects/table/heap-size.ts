@@ -10,6 +10,7 @@ import {
   isMap,
   isPlain,
   isSet,
+  keysOf,
   type PlainObject,
 } from "../../../shared/objects/value-kinds.js";
 import { heapPageGapBytesPerValue, type MemoryUse } from "../../../shared/types/heap.js";
@@ -137,7 +138,7 @@ function hashTableSize(count: number): number {
 
 function recordSize(record: PlainObject, tally: Tally): number {
   const { names } = tally;
-  const keys = Object.keys(record);
+  const keys = keysOf(record);
   // Integer keys come first, in rising order.
   let indexes = 0;
   while (indexes < keys.length && isArrayIndexKey(keys[indexes] ?? "")) indexes += 1;

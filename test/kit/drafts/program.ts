@@ -22,6 +22,9 @@ const SYMBOL = Symbol("s");
 const GETTER = { get: () => 1, set() {}, enumerable: true, configurable: true };
 /** With the first and the last time of a Date, and years before 0 and after 9999. */
 const TIMES = [0, 1, -1, 18, 1_893_456_000_000, -1e14, 3e14, 8.64e15, -8.64e15];
+const SET_METHODS = "union intersection difference symmetricDifference isSubsetOf isSupersetOf isDisjointFrom".split(
+  " ",
+);
 const STEPS_MAX = 6;
 
 interface Kinds {
@@ -68,6 +71,8 @@ const UNSTORABLE: readonly (() => unknown)[] = [
 export class Command {
   /** What the command has observed. */
   readonly seen: unknown[] = [];
+  /** What the command returns: a part of the state, or a value made from one. */
+  answer: unknown;
   /** It did something that a draft may refuse immediately, although a later step might have undone it. */
   isDoubtful = false;
   /** It did something that is too costly for the plain value, and that a draft must refuse. */
@@ -76,6 +81,8 @@ export class Command {
   readonly #makesDates: boolean;
   /** Parts that the command keeps in variables. They may have left the state since. */
   readonly #held: object[] = [];
+  /** Iterators of Maps and Sets that the command has begun. They stay valid across changes. */
+  readonly #iterators: IterableIterator<unknown>[] = [];
   #root: object = {};
   #isPlain = false;
 
@@ -92,6 +99,20 @@ export class Command {
     return state;
   }
 
+  /** Like `initial`, with a Map, a Set or an object that has about `size` entries. */
+  wideInitial(size: number): object {
+    const entries = (): [string, unknown][] =>
+      Array.from({ length: size - 2 + this.#random.int(8) }, (_, i) => [
+        i % 4 === 0 ? `${i}` : `k${i}`,
+        this.#one(2) ? i : this.#one(2) ? { i } : this.#one(2) ? new Set([i]) : this.#value(1),
+      ]);
+    const record = Object.assign(this.#one(2) ? {} : Object.create(null), Object.fromEntries(entries()));
+    const map = new Map<unknown, unknown>(entries());
+    const set = new Set(entries().map(([key, value]) => (this.#one(20) ? value : key)));
+    if (this.#one(4)) map.set({}, []);
+    return this.#pick([record, { map }, { set }, { record }, [new Map([[1, this.#pick([record, map, set])]])]]);
+  }
+
   run(context: Context, isPlain: boolean): void {
     this.#root = context.state;
     this.#isPlain = isPlain;
@@ -101,12 +122,14 @@ export class Command {
       if (this.#one(10)) this.#observe(part);
       else if (this.#one(40)) this.#misuse(part);
       else if (Array.isArray(part)) this.#changeArray(part);
+      else if ((isMap(part) || isSet(part)) && this.#one(2)) this.#useCollection(part);
       else if (isMap(part)) this.#changeMap(part);
       else if (isSet(part)) this.#changeSet(part);
       else if (isDate(part)) this.#changeDate(part);
       else if (ArrayBuffer.isView(part)) Reflect.set(part, this.#random.int(4), this.#random.int(3));
       else this.#changeObject(part as Loose);
     }
+    if (this.#one(2)) this.answer = this.#part();
   }
 
   #one(of: number): boolean {
@@ -197,6 +220,7 @@ export class Command {
     const key = this.#one(2) ? this.#key() : (this.#pick(Object.keys(object)) ?? "a");
     const own = (): unknown => (Object.hasOwn(object, key) ? this.#hold(object[key]) : undefined);
     const kind = this.#random.int(9);
+    if (this.#one(30)) for (const name of Object.keys(object).slice(-40)) Reflect.set(object, name, this.#value(0));
     if (kind < 3) Reflect.set(object, key, this.#new());
     else if (kind === 3) Object.assign(object, { [key]: this.#new(), [this.#key()]: own() });
     else if (kind === 4) Reflect.set(new Proxy(object, {}), key, this.#new());
@@ -247,6 +271,48 @@ export class Command {
     const value = this.#one(2) ? this.#pick([...set]) : this.#new();
     if (this.#one(2)) this.seen.push(set.delete(value));
     if (!this.#one(3)) set.add(value);
+  }
+
+  #useCollection(all: Map<unknown, unknown> | Set<unknown>): void {
+    const put = (key: unknown): unknown => ("add" in all ? all.add(key) : all.set(key, this.#value(1)));
+    const key = (): unknown => (this.#one(2) ? this.#pick([...all.keys()]) : this.#value(0));
+    let changesLeft = 50;
+    const changeWhileIterating = (value: unknown, current: unknown, owner: unknown): void => {
+      this.seen.push(owner === all, value === current);
+      this.#hold(current);
+      if (changesLeft-- <= 0) return;
+      if (this.#one(2)) all.delete(this.#one(2) ? current : key());
+      if (this.#one(3)) put(this.#one(2) ? current : key());
+      if (this.#one(200)) all.clear();
+    };
+    const result = this.#pick<() => unknown>([
+      () => all.size,
+      () => all.has(key()),
+      () => all.has(this.#pick(this.#held)),
+      () => put(key()) === all,
+      () => (this.#one(3) ? all.clear() : all.delete(all.keys().next().value)),
+      () => all.forEach(changeWhileIterating),
+      () => this.#iterators.push(this.#pick([all.keys(), all.values(), all.entries(), all[Symbol.iterator]()])),
+      () => this.#advance(),
+      () => ("add" in all ? new Set(all) : new Map(all)),
+      () => ("add" in all ? this.#combine(all) : Array.from(all.values())),
+    ])();
+    this.#hold(result);
+    if (this.#one(2)) this.#hold(this.#advance());
+  }
+
+  /** Leaves the loop early, which does not end the iterator of a Map or Set. */
+  #advance(): unknown {
+    for (const item of this.#pick(this.#iterators) ?? []) return item;
+    return "done";
+  }
+
+  /** Node 20 has none of these methods. */
+  #combine(set: Set<unknown>): unknown {
+    const name = this.#pick(SET_METHODS);
+    const other = this.#held.findLast((part) => part !== set && (isSet(part) || isMap(part))) ?? new Set(NUMBERS);
+    const [left, right] = isSet(other) && this.#one(2) ? [other, set] : [set, other];
+    return Reflect.get(left, name)?.call(left, right);
   }
 
   /** At the ends of its range a setter makes the Date invalid. */
