@@ -3,7 +3,6 @@
  * types of a definition, and never runs its code.
  */
 
-import { errorDetailOf, errorText, isOpError } from "../errors.js";
 import { invalidArgument } from "../input/arguments.js";
 import { ANY, OptionTable } from "../input/option-table.js";
 import { LIMITS } from "../limits.js";
@@ -227,7 +226,7 @@ function checked(name: string, definition: Partial<ObjectDefinition> & Hooks<obj
   PARTS.check(name, definition);
   if (typeof initial !== "function")
     throw invalidArgument(`${name}: "initial" must be a function that returns the first state`);
-  checkInitial(initial(), `${name}: the initial state`);
+  checkObjectState(initial(), `${name}: the initial state`);
   checkMethods(name, "commands", commands);
   checkMethods(name, "queries", queries);
   const twice = Object.keys(queries).find((method) => Object.hasOwn(commands, method));
@@ -371,20 +370,6 @@ export function copyStateAsStored(
 ): PlainObjectOrArray {
   if (!isPlain(state) && !Array.isArray(state)) throw invalidArgument(`${what} must be a plain object or an array`);
   return decodeValue(encodeWith(state, what, { exact: true, strict, draft: undefined })) as PlainObjectOrArray;
-}
-
-/**
- * Validates the initial state, and throws if it cannot be encoded. A part that encoding would silently lose, such as a
- * getter, only causes a warning. The reason is that this check runs while the application's module loads, and an
- * exception at that time would stop the hosts that run the module.
- */
-function checkInitial(state: unknown, what: string): void {
-  checkObjectState(state, what);
-  try {
-    copyStateAsStored(state, what, { strict: true });
-  } catch (error) {
-    process.emitWarning(isOpError(error) ? errorDetailOf(error) : errorText(error), "DrumlineWarning");
-  }
 }
 
 function checkMethods(name: string, kind: "commands" | "queries", methods: unknown): asserts methods is object {

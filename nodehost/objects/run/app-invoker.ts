@@ -60,11 +60,6 @@ import type { Watchdog } from "./watchdog.js";
 const NOTHING = new Uint8Array(0);
 const EMPTY = {};
 const NO_COLLECTIONS = Object.freeze({});
-/**
- * A query gets copies of the state's Maps, Sets and byte arrays. Checking whether the query changed these copies costs
- * as much as making them. So each query is checked only once in this many runs.
- */
-const QUERIES_PER_CHECK = 100;
 
 /** The settings of an `AppInvoker`: how it reports errors, and how it limits the application's code. */
 export interface ApplicationOptions {
@@ -114,8 +109,6 @@ export class AppInvoker {
   readonly #options: ApplicationOptions;
   readonly #rowWarnings: CollectionWarnings;
   readonly #writer = new ValueWriter(ENCODER_BYTES_MAX);
-  /** The run count of each query; -1 once the query was found to change the state. */
-  readonly #queryRuns = new Map<Method, number>();
   readonly #methods = new Map<ObjectDefinition, Methods>();
   readonly #declarations = new Map<ObjectDefinition, IndexDeclaration>();
 
@@ -185,6 +178,7 @@ export class AppInvoker {
     this.#options.watchdog?.begin(what, invocation.kind !== undefined);
     try {
       const given = decodeAndCheckArguments(invocation, method);
+      if (method.initialLoss !== undefined) throw new Mistake(method.initialLoss);
       const state = subject.state(method.definition);
       const draft = new Draft(state, kind !== "query");
       const rows = collections === undefined ? undefined : subject.rows();
@@ -219,7 +213,7 @@ export class AppInvoker {
       running.hasEnded = true;
       const polluted = restorePrototype(inherited);
       if (polluted !== undefined) throw new Mistake(`${what} has set ${polluted}: keep the keys of callers in a Map`);
-      if (kind === "query") this.#checkQuery(method, draft);
+      if (kind === "query") draft.checkUnchanged();
       else result.changes = encodeFinalStateChanges(context.state, running, this.#writer);
       result.rowBytes = rows?.bytes ?? 0;
       if (indexes !== undefined && mustStoreState(result)) {
@@ -302,21 +296,6 @@ export class AppInvoker {
     return { version, names, versions, values: names.map((name) => indexValueOf(definition, name, state)) };
   }
 
-  /**
-   * Checks that a query has not changed the state. A changed Date throws. A changed Map, Set or Uint8Array only logs a
-   * warning, because the answer may still be right, for example if the query only sorts a list inside a Map.
-   */
-  #checkQuery(method: Method, draft: Draft): void {
-    draft.checkDates();
-    const runs = this.#queryRuns.get(method) ?? 0;
-    if (runs === -1) return;
-    const hasChanged = runs % QUERIES_PER_CHECK === 0 && draft.hasChangedCopies();
-    this.#queryRuns.set(method, hasChanged ? -1 : runs + 1);
-    if (!hasChanged) return;
-    const message = "a query changes a Map, Set or Uint8Array of the state, which is not stored: use a command";
-    this.#env.logger.warn({ method: method.what }, message);
-  }
-
   /** Converts a value that the application has thrown into an answer. An exception is logged unless `logs` is false. */
   failed(error: unknown, what: string, key: string, { logs = true } = {}): Answer {
     try {
@@ -356,7 +335,7 @@ export class AppInvoker {
     if (error instanceof Mistake || error instanceof MalformedError || isOpError(error))
       return failedAnswer(drumlineErrorMessageOf(error));
     const isClone = isError(error) && error.name === "DataCloneError";
-    const hint = isClone ? "; the state is a proxy: copy it with copyValue, not with structuredClone" : "";
+    const hint = isClone ? "; the state and its parts are views: copy it with copyValue, not with structuredClone" : "";
     return {
       ...failedAnswer(`${what}, ${this.#logged(error, what, key, logs)}${hint}`),
       thrown: thrownTextAndStack(error),
@@ -423,7 +402,7 @@ export function indexValueOf(definition: ObjectDefinition, name: string, state: 
   const what = `the value of index ${definition.name}.${name}`;
   const draft = new Draft(state, false, "an index function");
   const value = requireSync(definition.indexes?.[name]?.(draft.state as never), what);
-  draft.checkDates();
+  draft.checkUnchanged();
   return value === undefined ? "" : encodeIndexValue(value, what);
 }
 

@@ -118,8 +118,8 @@ function provenanceOf(running: MethodRun, type: string, ...name: readonly string
   return { version: definitions.get(type)?.version ?? 0, seed: name.length === 0 ? "" : idsOf(running).next(...name) };
 }
 
-function changesOf({ method, draft }: MethodRun, writer: ValueWriter): Uint8Array | undefined {
-  return draft.changes(writer, method.ofState);
+function changesOf({ method, draft, subject }: MethodRun, writer: ValueWriter): Uint8Array | undefined {
+  return draft.changes(writer, method.ofState, subject.machine.level);
 }
 
 /**
@@ -136,8 +136,8 @@ export function encodeFinalStateChanges(
     throw new Mistake(`${method.what} replaces context.state: change the state in place, as Object.assign does`);
   }
   const changes = changesOf(running, writer);
-  // The proxies refuse changes after `remove`, but Maps, Sets, byte arrays and new objects have no proxy. So compare
-  // the changes with those at the time of `remove`.
+  // The draft refuses changes after `remove`, but cannot guard Dates, byte arrays and new objects. So compare the
+  // changes with those at the time of `remove`.
   if (!result.removed || Buffer.compare(changes ?? NOTHING, atRemoval ?? NOTHING) === 0) return changes;
   throw new Mistake(`${method.what} changes the state after remove(): call remove() last`);
 }

@@ -22,6 +22,7 @@ import {
 } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
 import type { Task } from "../state/task-store.js";
+import { findInitialLoss } from "./initial-loss.js";
 import type { RowsDraft } from "./rows-draft.js";
 
 /**
@@ -43,6 +44,8 @@ export interface Method {
   /** If true, only the application's own messages, timers and effects may run the method. */
   readonly isInternal: boolean;
   readonly schemas: readonly ArgumentSchema[] | undefined;
+  /** If the type's initial state cannot be stored whole, the error text with which the method fails. */
+  readonly initialLoss: string | undefined;
 }
 
 /** The reason why a method runs: either a call or a task. A call has no `kind`, and a task has no `caller`. */
@@ -55,7 +58,7 @@ export type MethodTrigger =
 
 /** The object on which a method runs, and its shard. */
 export interface MethodTarget {
-  readonly machine: Pick<BaseObjectMachine, "definitions">;
+  readonly machine: Pick<BaseObjectMachine, "level" | "definitions">;
   readonly now: number;
   /**
    * The object as it is stored. Consecutive commands on one object can share one outcome, and `stored` is the object
@@ -114,6 +117,7 @@ export interface Methods {
 
 export function methodsOf(definition: ObjectDefinition): Methods {
   const { name: type, commands, queries, alarm, args, effects = {}, internal = [] } = definition;
+  const initialLoss = findInitialLoss(definition);
   const named = new Map<string, Method>();
   const results = new Map<string, Method>();
   const add = (kind: Method["kind"], name: string, run: Method["run"] | undefined): void => {
@@ -122,7 +126,7 @@ export function methodsOf(definition: ObjectDefinition): Methods {
     const isInternal = internal.includes(name);
     const what = `${type}.${name || kind}`;
     const [ofAnswer, ofState] = [`the answer of ${what}`, `after ${what}, state`];
-    const method = { definition, type, name, what, ofAnswer, ofState, run, kind, isInternal, schemas };
+    const method = { definition, type, name, what, ofAnswer, ofState, run, kind, isInternal, schemas, initialLoss };
     (kind === "result" ? results : named).set(name, method);
   };
   for (const [name, run] of Object.entries(commands)) add("command", name, run);
