@@ -26,6 +26,7 @@ import type { NewMemberHostProbe } from "./identity/host-probes.js";
 import { ApplyMonitor } from "./leadership/apply-monitor.js";
 import { LeadershipDrain, type LeadershipDrainDeps } from "./leadership/drain.js";
 import { SlowDiskMonitor } from "./leadership/slow-disk-monitor.js";
+import { Successions } from "./leadership/successions.js";
 import { AbandonedMachines } from "./lifecycle/abandoned-machines.js";
 import { JobQueue } from "./lifecycle/job-queue.js";
 import { type ReloadableConfig, reloadReplicaConfig } from "./lifecycle/reload.js";
@@ -122,14 +123,12 @@ export class Engine {
     this.slicer = new TimeSlicer(env, computeHeartbeatGapMaxMs(DEFAULT_ELECTION_TICKS, rttMs));
     this.#saves = new JobQueue(LIMITS.snapshotSavesBudget, env.now);
     this.logQueries = new LogQueryLimiter(logDb);
-    const appended = (hasWaiting: boolean): void => {
-      if (hasWaiting) this.capacity.writes.wake();
-      this.#turns.appended();
-    };
+    const appended = (hasWaiting: boolean): void => this.#onAppended(hasWaiting);
     this.#wal = new WalQueue(logDb, (error) => this.fatal(error), appended, env.now);
     const stall = new StallDetector(rttMs, env.now());
     const ready = (replica: Replica): void => this.#turns.add(replica);
-    this.hosts = new QuiescenceHostWatch(transport);
+    this.hosts = new QuiescenceHostWatch(transport, (target, evidence) => successions.onHostFailed(target, evidence));
+    const successions: Successions = new Successions({ env, hosts: this.hosts, replicas: this.#replicas });
     this.#leaderless = new LeaderlessShards({ ...options, hosts: this.hosts });
     this.reachability = new PeerReachability({ ...options, hosts: this.hosts });
     const watch: LeadershipDrainDeps["watch"] = (one) => this.watch(one);
@@ -159,6 +158,7 @@ export class Engine {
       rttMs,
       beats: this.#turns.beats,
       handovers,
+      successions,
       capacity: this.capacity,
       hosts: this.hosts,
       leaderless: this.#leaderless,
@@ -188,6 +188,11 @@ export class Engine {
     const isHoldingBack = (): boolean => this.capacity.writes.hasWaiting && this.#wal.window.isSlow;
     const appendAgeMs = (): number => logDb.appendAgeMs();
     this.#slowDisk = new SlowDiskMonitor({ rttMs, logger: env.logger, appendAgeMs, isHoldingBack });
+  }
+
+  #onAppended(hasWaiting: boolean): void {
+    if (hasWaiting) this.capacity.writes.wake();
+    this.#turns.appended();
   }
 
   /** Starts the host's periodic tick. */
@@ -480,6 +485,10 @@ export class Engine {
     }
   }
 
+  onEnded(target: Target): void {
+    this.hosts.ended(target);
+  }
+
   /** Stores an incoming snapshot for a running replica, then passes it to the replica's Raft core. */
   async onSnapshot(from: Hello, header: SnapshotHeader, chunks: SnapshotChunks): Promise<void> {
     const replica = this.#replicas.get(header.shardId);
@@ -538,12 +547,12 @@ export class Engine {
 
   /**
    * Shuts the engine down because the log has failed, so that durability can no longer be guaranteed. Closes the
-   * sockets immediately; open requests end with an unknown outcome.
+   * sockets first, so that the peers elect new leaders; open requests end with an unknown outcome.
    */
   fatal(error: unknown): void {
     if (this.#closed) return;
-    this.#shutDown(new OpError("DL_ERR_STORAGE_FAILED", undefined, { cause: error }));
     this.#options.transport.close().catch(() => {});
+    this.#shutDown(new OpError("DL_ERR_STORAGE_FAILED", undefined, { cause: error }));
     this.#options.onFatal(error);
   }
 

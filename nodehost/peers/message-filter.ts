@@ -106,6 +106,10 @@ export class PeerMessageFilter implements TransportHandler {
     this.#options.contacts.onUnreachable(target, error?.message);
   }
 
+  onEnded(target: Target): void {
+    this.#options.engine.onEnded(target);
+  }
+
   onRefused(peer: Target, error: OpError, byPeer: boolean): void {
     const { code, message } = error;
     const { engine, env } = this.#options;

@@ -169,6 +169,7 @@ function guardedHandler(handler: TransportHandler, levels: PeerFeatureLevels): T
       if (levels.mayTalkTo(from.hostId)) handler.onPulse(from, pulse);
     },
     onUnreachable: (target, error) => handler.onUnreachable(target, error),
+    onEnded: (target) => handler.onEnded?.(target),
     onConnected: (target, peer) => {
       levels.onConnected(target, peer);
       handler.onConnected?.(target, peer);

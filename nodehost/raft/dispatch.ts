@@ -52,6 +52,7 @@ import { handleHeartbeatResp, handleReplicateResp } from "./replication.js";
 import { becomeFollower, scheduleCampaignRetry } from "./roles.js";
 import { sendHeartbeatResp } from "./send.js";
 import type { RaftState } from "./state.js";
+import { keepIgnoredPreVote } from "./succession.js";
 import { expectNewLeaderAfterTransfer } from "./transfer.js";
 import type { RaftRole } from "./types.js";
 import { isWellFormedMessage } from "./validate.js";
@@ -194,7 +195,10 @@ function call<T extends MessageType>(
  */
 function passesTermRule(s: RaftState, m: Message): boolean {
   if ((m.type === MessageType.Vote && !m.transfer) || m.type === MessageType.PreVote) {
-    if (m.term >= s.term && (isVotingBarredByLease(s) || isLeaderSticky(s, m.from))) return false;
+    if (m.term >= s.term && (isVotingBarredByLease(s) || isLeaderSticky(s, m.from))) {
+      if (m.type === MessageType.PreVote) keepIgnoredPreVote(s, m);
+      return false;
+    }
   }
   if (m.term === s.term) return true;
   if (m.term < s.term) {

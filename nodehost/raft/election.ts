@@ -29,6 +29,7 @@ import {
 } from "./roles.js";
 import { send } from "./send.js";
 import type { RaftState } from "./state.js";
+import { isSucceeding, reorderSuccessors, schedulePreVoteRepeat } from "./succession.js";
 import { expectNewLeaderAfterTransfer } from "./transfer.js";
 
 /**
@@ -41,13 +42,15 @@ export function startElection(s: RaftState): void {
     resetElectionTimer(s);
     return;
   }
-  s.counters.campaignsLaunched += 1;
+  const isRepeat = s.role === "preCandidate" && isSucceeding(s);
+  if (!isRepeat) s.counters.campaignsLaunched += 1;
   exchangeCommitIndex(s);
   if (!s.config.preVote) {
     runForLeader(s, false);
     return;
   }
   becomePreCandidate(s);
+  schedulePreVoteRepeat(s);
   s.votes.set(s.id, true);
   const { shardId, id: from, lineage } = s;
   const { last: lastIndex, lastTerm } = s.log;
@@ -151,12 +154,13 @@ export function handleVoteResp(s: RaftState, m: VoteRespMessage): void {
 }
 
 /**
- * Answers a pre-vote request without changing any state. `m.term` is at least the current term, because dispatch.ts has
- * already refused requests of lower terms.
+ * Answers a pre-vote request without changing the term or the vote. `m.term` is at least the current term, because
+ * dispatch.ts has already refused requests of lower terms.
  */
 export function handlePreVote(s: RaftState, m: PreVoteMessage): void {
   const isUpToDate = s.log.isUpToDate(m.lastIndex, m.lastTerm);
   const granted = (m.term > s.term || canVoteFor(s, m.from)) && isUpToDate;
+  reorderSuccessors(s, m);
   if (!granted) {
     refusePreVote(s, m.from);
     if (!isUpToDate) handleOutdatedCandidate(s, m.from);

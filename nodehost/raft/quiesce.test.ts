@@ -298,7 +298,7 @@ test("a repeated quiesce message changes nothing, a newer one wakes a member tha
   assert.equal(net.node(2).raft.quiesced, false);
 });
 
-test("after the leader's host is lost the preferred candidate campaigns immediately, others after a timeout", () => {
+test("after the leader's host is lost the first successor campaigns immediately, and the others later", () => {
   for (const preVote of [true, false]) {
     const net = quiescedNet([1, 2, 3], { preVote });
     net.elapse(10 * T, T);
@@ -323,9 +323,9 @@ test("after the leader's host is lost the preferred candidate campaigns immediat
   assert.equal(campaigning.length, 1);
   net.crash(campaigning[0] ?? 0);
   net.messages = [];
-  for (const { alive, raft } of net.nodes.values()) if (alive) assert.ok(raft.deadlineMs >= net.nowMs + T);
-  net.elapse(3 * T);
-  assert.notEqual(net.leader()?.id, undefined, "the preferred one died too");
+  for (const { alive, raft } of net.nodes.values()) if (alive) assert.ok(raft.deadlineMs >= net.nowMs + 2 * HEARTBEAT);
+  net.elapse(T);
+  assert.notEqual(net.leader()?.id, undefined, "the first successor died too");
 });
 
 test("a leader does not treat its own host as lost", () => {

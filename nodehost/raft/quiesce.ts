@@ -6,7 +6,7 @@
  * - The log of a quiesced replica is completely committed and durable, and nothing is in progress.
  * - A member quiesces only under the leader of its own term, at exactly the index in the message.
  * - A leader that wakes contacts its members within a heartbeat interval; any other member that wakes restarts its
- *   election timer with a full timeout.
+ *   election timer with a full timeout, unless it has evidence that its leader has failed (succession.ts).
  */
 
 import { type Message, MessageType, type QuiesceMessage } from "../../shared/raft/message.js";
@@ -20,6 +20,7 @@ import { sendHeartbeats } from "./replication.js";
 import { canCampaign, resetElectionTimer, setLeader } from "./roles.js";
 import { send } from "./send.js";
 import type { RaftState } from "./state.js";
+import { beginSuccession, successionRank } from "./succession.js";
 import type { MemberHostLiveness } from "./types.js";
 
 /** True if a leader has been idle for long enough and nothing is in progress. */
@@ -69,6 +70,7 @@ export function quiesceIfPossible(s: RaftState, hostOf: (member: ReplicaId) => M
 /** Frees the memory that a quiesced replica does not need, because most replicas of a host may be quiesced. */
 function releaseMemory(s: RaftState): void {
   s.log.dropCache();
+  s.ignoredPreVote = undefined;
 }
 
 function isAtEnd(s: RaftState, peer: Progress): boolean {
@@ -129,15 +131,15 @@ export function wakeWithoutHeartbeats(s: RaftState): void {
 }
 
 /**
- * Wakes a quiesced replica because its leader's host has failed. The preferred candidate campaigns immediately, and the
- * other members wait for an election timeout.
+ * Wakes a quiesced replica because its leader's host is silent or has restarted. If the shard's settings allow no
+ * succession, the first successor still campaigns immediately, and the other members wait for an election timeout.
  */
 export function handleLeaderHostFailure(s: RaftState): void {
-  if (!s.quiesced || s.role === "leader") return;
-  const candidate = preferredCandidate(s);
+  if (!s.quiesced || s.role === "leader" || beginSuccession(s, s.leaderId)) return;
+  const isFirst = successionRank(s) === 0;
   wake(s);
   setLeader(s, 0);
-  if (candidate === s.id && canCampaign(s) && !s.avoidsLeadership) startElection(s);
+  if (isFirst && canCampaign(s) && !s.avoidsLeadership) startElection(s);
 }
 
 /**
@@ -150,13 +152,4 @@ export function recordHostContactWhileQuiesced(s: RaftState, member: ReplicaId, 
   const peer = s.peers.get(member);
   if (peer !== undefined) peer.hostHeardMs = Math.max(peer.hostHeardMs, atMs);
   else if (member === s.leaderId && member !== s.id) s.leaderContactMs = Math.max(s.leaderContactMs, atMs);
-}
-
-/**
- * Returns the voter that campaigns first when the leader's host fails. All members compute the same voter. The choice
- * differs between shards, so that the leaderships of a failed host are spread over the remaining hosts.
- */
-function preferredCandidate(s: RaftState): ReplicaId {
-  const others = [...s.membership.voters.keys()].filter((id) => id !== s.leaderId).sort((a, b) => a - b);
-  return others[(s.shardId + s.term) % Math.max(1, others.length)] ?? 0;
 }

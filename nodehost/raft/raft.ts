@@ -36,6 +36,7 @@ import {
 } from "./row.js";
 import { handleSnapshotCreated, handleSnapshotSendEnded } from "./snapshots.js";
 import { createInitialLog, RaftState } from "./state.js";
+import { beginSuccession, successorExpectedMs } from "./succession.js";
 import {
   applyTunableConfig,
   extendTimeoutsAfterStall,
@@ -44,7 +45,7 @@ import {
   stepDown,
   tick,
 } from "./timers.js";
-import { beginLeaderTransfer, isTransferringLeadership } from "./transfer.js";
+import { abortTransferToFailedMember, beginLeaderTransfer, isTransferringLeadership } from "./transfer.js";
 import type {
   Counters,
   LeaderTransferRefusal,
@@ -96,6 +97,13 @@ export class Raft implements RaftCore {
   get leaderContactMs(): TimeMs {
     return this.#kept.leaderContactMs;
   }
+  get transferTarget(): ReplicaId {
+    const s = this.#kept;
+    return s.packed || s.role !== "leader" ? 0 : (s.transfer?.target ?? 0);
+  }
+  get successorExpectedMs(): TimeMs {
+    return this.#kept.packed ? Number.NEGATIVE_INFINITY : successorExpectedMs(this.#kept);
+  }
   get commit(): Index {
     return this.#kept.packed ? this.#kept.last : this.#kept.log.commit;
   }
@@ -138,7 +146,8 @@ export class Raft implements RaftCore {
   isChangingLeader(nowMs: TimeMs): boolean {
     const s = this.#kept;
     if (s.packed) return false;
-    return s.role === "leader" ? isTransferringLeadership(s) || isRemovingSelf(s) : nowMs < s.successorDueMs;
+    if (s.role === "leader") return isTransferringLeadership(s) || isRemovingSelf(s);
+    return nowMs < s.successorDueMs || nowMs < successorExpectedMs(s);
   }
 
   hasCommitInTerm(): boolean {
@@ -252,6 +261,12 @@ export class Raft implements RaftCore {
   leaderGone(nowMs: TimeMs): void {
     this.#advance(nowMs);
     handleLeaderHostFailure(this.#state());
+  }
+
+  memberFailed(member: ReplicaId, nowMs: TimeMs): void {
+    this.#advance(nowMs);
+    abortTransferToFailedMember(this.#state(), member);
+    beginSuccession(this.#state(), member);
   }
 
   heardAtRest(member: ReplicaId, atMs: TimeMs): void {

@@ -55,6 +55,7 @@ export function setLeader(s: RaftState, leaderId: ReplicaId): void {
   if (leaderId === 0) s.leaderlessSinceMs = s.nowMs;
   else s.answeredMs.clear();
   if (leaderId !== 0) endTransferOnNewLeader(s);
+  if (leaderId !== 0) s.successionStartMs = Number.NEGATIVE_INFINITY;
   if (leaderId !== 0 && s.blockedReason?.kind === "logAhead") s.blockedReason = undefined;
 }
 

@@ -7,7 +7,7 @@ import { assert, defined } from "../../shared/assert.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { EMPTY_LIST } from "../../shared/lazy-list.js";
 import { LazyMap } from "../../shared/lazy-map.js";
-import type { Message, SnapshotMeta } from "../../shared/raft/message.js";
+import type { Message, PreVoteMessage, SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, ReplicaId, ShardId, Term, TimeMs } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import { DEFAULT_BUSY_LOG_BYTES_MAX } from "./constants.js";
@@ -211,6 +211,10 @@ export class RaftState {
    * soon learn of the new leader. Reset when a leader is known.
    */
   successorDueMs: TimeMs = Number.NEGATIVE_INFINITY;
+  /** When the first successor of a failed leader may campaign (succession.ts). Reset when a leader is known. */
+  successionStartMs: TimeMs = Number.NEGATIVE_INFINITY;
+  /** The last pre-vote request that this follower has ignored for its leader's sake, and when it arrived. */
+  ignoredPreVote: { readonly message: PreVoteMessage; readonly atMs: TimeMs } | undefined;
   /** The promotions of non-voting members to voters. Empty unless this replica is the leader. */
   readonly promotions = new LazyMap<ReplicaId, PromotionProgress>();
   /**

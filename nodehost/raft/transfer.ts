@@ -81,6 +81,11 @@ export function abortTransferIfTargetRemoved(s: RaftState): void {
   if (s.transfer !== undefined && !s.membership.voters.has(s.transfer.target)) abort(s, s.transfer, "targetRemoved");
 }
 
+/** Aborts a transfer to a member whose host seems to have failed, so that the leader accepts proposals again. */
+export function abortTransferToFailedMember(s: RaftState, member: ReplicaId): void {
+  if (s.role === "leader" && s.transfer?.target === member) abort(s, s.transfer, "targetFailed");
+}
+
 /**
  * Records that this replica has no leader because of a leadership transfer, and should soon learn of the new leader.
  */

@@ -210,7 +210,7 @@ export interface LeaderTransferResult {
    */
   readonly outcome: "done" | "aborted";
   /** Only set if the transfer was aborted. */
-  readonly reason: "timeout" | "targetRemoved" | "leadsAgain" | undefined;
+  readonly reason: "timeout" | "targetRemoved" | "targetFailed" | "leadsAgain" | undefined;
   /** The leader sent TimeoutNow to the target, which may therefore still campaign and win after an abort. */
   readonly asked: boolean;
   /** The current leader. `term` is that leader's term. */
@@ -391,6 +391,10 @@ export interface RaftCore {
   readonly leaderId: ReplicaId;
   /** On members that do not lead: time of the last contact with a leader, −Infinity before the first one. */
   readonly leaderContactMs: TimeMs;
+  /** The target of this leader's leadership transfer; 0 = none. */
+  readonly transferTarget: ReplicaId;
+  /** Until this time, calls should wait for the successor of a failed leader. −Infinity while a leader is known. */
+  readonly successorExpectedMs: TimeMs;
   readonly commit: Index;
   readonly applied: Index;
   readonly last: Index;
@@ -416,8 +420,8 @@ export interface RaftCore {
   readonly hasOutput: boolean;
   tick(nowMs: TimeMs): void;
   /**
-   * True while this replica hands its leadership over, or knows that the shard is electing the target of a transfer. A
-   * proposal would be dropped now, but a leader will accept it soon.
+   * True while this replica hands its leadership over, or knows that the shard is electing the target of a transfer
+   * or the successor of a failed leader. A proposal would be dropped now, but a leader will accept it soon.
    */
   isChangingLeader(nowMs: TimeMs): boolean;
   /** True once this replica knows that an entry of its current term is committed. */
@@ -483,8 +487,14 @@ export interface RaftCore {
   quiesce(nowMs: TimeMs, hostOf: (member: ReplicaId) => MemberHostLiveness): boolean;
   /** Ends quiescence, even if other members may still be quiesced. Does nothing to a replica that is not quiesced. */
   wake(nowMs: TimeMs): void;
-  /** Call this when the leader's host has failed. A quiesced replica then starts or awaits an election. */
+  /** Call this when the leader's host is silent or has restarted. A quiesced replica then starts or awaits an election. */
   leaderGone(nowMs: TimeMs): void;
+  /**
+   * Call this when this host has evidence that the host of `member` has failed, after passing in that member's last
+   * messages. A follower of `member` begins a succession, and a leader aborts its transfer to `member`. False evidence
+   * is safe.
+   */
+  memberFailed(member: ReplicaId, nowMs: TimeMs): void;
   /**
    * Records that the host of `member` was in contact at `atMs`. For a quiesced replica this counts as contact with the
    * member. If the member is the leader, the contact keeps this replica from voting for other candidates. Call this

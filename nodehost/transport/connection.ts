@@ -35,6 +35,8 @@ export interface ConnectionCloseReason {
   readonly error: OpError;
   /** Which side refused the other: this host ("us") or the peer. Undefined if neither side refused. */
   readonly refusedBy: "us" | "peer" | undefined;
+  /** True if the other end closed or reset the connection without giving a reason. */
+  readonly hasHungUp?: boolean;
 }
 
 /**
@@ -110,9 +112,11 @@ export class TransportConnection implements FrameSink, Closable {
       const tlsError = tlsErrorOf(error);
       if (tlsError !== undefined) this.#fail({ error: tlsError, refusedBy: "us" });
       // If connecting fails for all addresses of a host name, the error has a code but no message.
-      this.fail(new OpError("DL_ERR_UNREACHABLE", error.message || error.code, { cause: error }));
+      const failure = new OpError("DL_ERR_UNREACHABLE", error.message || error.code, { cause: error });
+      if (error.code === "ECONNRESET" || error.code === "EPIPE") this.#hungUp(failure);
+      else this.fail(failure);
     });
-    socket.on("end", () => this.fail(new OpError("DL_ERR_UNREACHABLE", "the peer closed the connection")));
+    socket.on("end", () => this.#hungUp(new OpError("DL_ERR_UNREACHABLE", "the peer closed the connection")));
     socket.on("close", () => {
       this.fail(new OpError("DL_ERR_UNREACHABLE", "the connection is closed"));
       this.#deadline.cancel();
@@ -282,6 +286,10 @@ export class TransportConnection implements FrameSink, Closable {
     writeRefuseFrame(w, error, this.#core.env.crc32);
     this.finish(w.finish());
     this.#owner.closed({ error, refusedBy: "us" });
+  }
+
+  #hungUp(error: OpError): void {
+    this.#fail({ error, refusedBy: undefined, hasHungUp: true });
   }
 
   #fail(ending: ConnectionCloseReason): void {

@@ -170,6 +170,13 @@ export class TransportCore {
     });
   }
 
+  /** Reports the end of a peer's process asynchronously, like `unreachable`. */
+  ended(target: Target): void {
+    this.env.timers.soon(() => {
+      if (!this.#closed) this.handler.onEnded?.(target);
+    });
+  }
+
   refused(peer: Target, error: OpError, byPeer: boolean): void {
     this.env.timers.soon(() => {
       if (!this.#closed) this.handler.onRefused?.(peer, error, byPeer);

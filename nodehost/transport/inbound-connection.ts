@@ -50,6 +50,11 @@ export class InboundConnection implements ConnectionOwner {
     return this.#peer;
   }
 
+  /** False for a snapshot stream, which is no sign of life: while it is paused, it does not notice a close. */
+  get carriesMessages(): boolean {
+    return this.#connection.open && this.#receiver === undefined;
+  }
+
   /** Closes this connection because its peer has restarted, and has connected again as a newer incarnation. */
   replace(): void {
     this.#connection.fail(new OpError("DL_ERR_UNREACHABLE", "the peer was started again"));

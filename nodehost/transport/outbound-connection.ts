@@ -1,6 +1,6 @@
 /**
  * The outgoing message connection to one target. Messages are batched per flush and written together. The
- * connection is opened when there is something to send.
+ * connection is opened when there is something to send, or to find out whether the peer has ended (end-detector.ts).
  *
  * - Nothing here waits or throws: messages that cannot be sent are dropped and counted.
  * - While the connection is being opened, messages are kept up to a limit. During backoff they are dropped.
@@ -13,10 +13,11 @@ import { TLSSocket } from "node:tls";
 import { OpError } from "../../shared/errors.js";
 import type { WireMessage } from "../../shared/raft/message.js";
 import type { HostPulse } from "../../shared/raft/pulse.js";
-import type { Target, TimeMs } from "../../shared/types/ids.js";
+import type { HostId, Target, TimeMs } from "../../shared/types/ids.js";
 import { parseAddress } from "./address.js";
 import { type ConnectionCloseReason, type ConnectionOwner, TransportConnection } from "./connection.js";
 import type { TransportCore } from "./core.js";
+import { EndDetector } from "./end-detector.js";
 import { FrameKind } from "./frame.js";
 import { checkExpectedHost, encodeEmptyFrame, Lane, toErrorForPeer } from "./hello.js";
 import { reconnectDelayMs } from "./limits.js";
@@ -46,6 +47,7 @@ export class OutboundConnection implements ConnectionOwner {
    * the delay ends.
    */
   held = false;
+  readonly endDetector: EndDetector;
   readonly #core: TransportCore;
   readonly #batch: MessageBatch;
   #connection: TransportConnection | undefined;
@@ -62,8 +64,9 @@ export class OutboundConnection implements ConnectionOwner {
   #probedMs: TimeMs = 0;
   #roundTripMs: TimeMs | undefined;
 
-  constructor(core: TransportCore, target: Target) {
+  constructor(core: TransportCore, target: Target, hearsFrom: (hostId: HostId) => boolean) {
     this.#core = core;
+    this.endDetector = new EndDetector(core, target, hearsFrom);
     this.target = target;
     this.#batch = new MessageBatch(core.encoder, core.env.crc32);
   }
@@ -229,6 +232,7 @@ export class OutboundConnection implements ConnectionOwner {
    */
   seen(hello: Hello): void {
     if (this.target !== hello.hostId && this.target !== hello.raftAddress) return;
+    this.endDetector.seen(hello.hostId);
     const known = this.#connection?.peer;
     if (this.#connection === undefined) this.#nextAttemptAt = 0;
     else if (known !== undefined && known.hostId === hello.hostId) {
@@ -244,6 +248,7 @@ export class OutboundConnection implements ConnectionOwner {
 
   opened(peer: Hello): void {
     this.#openedAt = this.#core.env.now();
+    this.endDetector.opened(peer.hostId);
     this.#core.connected(this.target, peer);
     const connection = this.#connection;
     if (connection === undefined || (this.#batch.count === 0 && !this.#beatDue)) return;
@@ -272,5 +277,17 @@ export class OutboundConnection implements ConnectionOwner {
       this.#core.refused(this.target, error, refusedBy === "peer");
     }
     this.#failed(error);
+    const pauseMs = this.endDetector.closed(ending);
+    if (pauseMs === undefined) return;
+    // These dials must not lengthen the backoff.
+    this.#failures -= 1;
+    if (pauseMs === 0) this.#dialNow();
+    else this.#core.env.timers.after(pauseMs, () => this.#dialNow());
+  }
+
+  #dialNow(): void {
+    if (this.#connection !== undefined) return;
+    this.#nextAttemptAt = 0;
+    this.#reconnect();
   }
 }

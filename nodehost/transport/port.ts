@@ -80,6 +80,11 @@ export interface TransportHandler {
   onHello(hello: Hello): void;
   /** The connection to this target failed or broke. Called once per failure. */
   onUnreachable(target: Target, error?: OpError): void;
+  /**
+   * Called once when the process at `target` seems to have ended, after its last message was delivered. Its shards then
+   * elect new leaders immediately. A wrong report is safe, and without any report they wait for an election timeout.
+   */
+  onEnded?(target: Target): void;
   /** Called when a peer has accepted an outgoing connection. `peer` is the host that answers at `target`. */
   onConnected?(target: Target, peer: Hello): void;
   /**

@@ -6,6 +6,7 @@
 import { createServer, type Server, type Socket } from "node:net";
 import { assert } from "../../shared/assert.js";
 import type { Env } from "../../shared/env/env.js";
+import { beforeProcessEnds } from "../../shared/env/process-end.js";
 import { OpError } from "../../shared/errors.js";
 import type { HostPort } from "../../shared/input/host-port.js";
 import type { WireMessage } from "../../shared/raft/message.js";
@@ -62,6 +63,7 @@ export class TcpTransport implements Transport, InboundConnectionContext {
   /** The peers that have a delayed message, which was sent with `mayWait`. */
   readonly #held: OutboundConnection[] = [];
   #server: Server | undefined;
+  #cancelExitHook: (() => void) | undefined;
   #snapshotsIn = 0;
   #closing: Promise<void> | undefined;
 
@@ -101,6 +103,7 @@ export class TcpTransport implements Transport, InboundConnectionContext {
         port: advertised.port === 0 ? port : advertised.port,
       });
       this.core.listening(raftAddress);
+      this.#cancelExitHook = beforeProcessEnds(() => void this.close());
       return { raftAddress };
     } catch (error) {
       this.#server = undefined;
@@ -167,9 +170,13 @@ export class TcpTransport implements Transport, InboundConnectionContext {
   #peer(target: Target): OutboundConnection {
     const known = this.#peers.get(target);
     if (known !== undefined) return known;
-    const peer = new OutboundConnection(this.core, target);
+    const peer = new OutboundConnection(this.core, target, (hostId) => this.#hearsFrom(hostId));
     this.#peers.set(target, peer);
     return peer;
+  }
+
+  #hearsFrom(hostId: HostId): boolean {
+    return [...this.#inbounds].some((inbound) => inbound.carriesMessages && inbound.peer?.hostId === hostId);
   }
 
   #flushLater(peer: OutboundConnection): void {
@@ -232,17 +239,17 @@ export class TcpTransport implements Transport, InboundConnectionContext {
   }
 
   async #close(): Promise<void> {
+    this.#cancelExitHook?.();
+    // Stop listening first, so that a peer that sees its connection close is refused when it dials again.
+    const server = this.#server;
+    const stopped = server?.listening === true && new Promise((resolve) => server.close(resolve));
     if (this.#held.length > 0) this.#flushHeld();
     this.core.close();
     this.#acceptor?.close();
     for (const inbound of this.#inbounds) inbound.shutdown();
     this.#inbounds.clear();
     for (const sender of [...this.#senders]) sender.fail(new OpError("DL_ERR_CLOSED", "the transport is closed"));
-    const server = this.#server;
-    if (server?.listening !== true) return;
-    await new Promise<void>((resolve) => {
-      server.close(() => resolve());
-    });
+    await stopped;
   }
 
   takeSnapshotSlot(): boolean {
@@ -266,6 +273,7 @@ export class TcpTransport implements Transport, InboundConnectionContext {
 
   ended(inbound: InboundConnection): void {
     this.#inbounds.delete(inbound);
+    if (inbound.peer !== undefined) for (const peer of this.#peers.values()) peer.endDetector.check();
   }
 }
 

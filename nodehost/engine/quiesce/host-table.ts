@@ -29,6 +29,9 @@ export interface WatchedReplica extends ReplicaKey {
   ready(): void;
 }
 
+/** The evidence that a host has failed: the transport saw its process end, or nothing arrives from it. */
+export type HostFailure = "ended" | "silent";
+
 /** One period in which a replica is quiesced. */
 export interface QuiescedPeriod {
   /** The hosts that list the replica in their `led` or `followed` set. It is removed from these sets when it wakes. */
@@ -86,6 +89,8 @@ export class WatchedHost {
    */
   pulsing = false;
   silent = false;
+  /** True from the transport's report that the host's process has ended, until the host is heard from again. */
+  ended = false;
   /** Sequence number of the last digest (a summary of the quiesced shards) that was sent to the other host. */
   notified = 0;
   /** The quiesced shards that the two hosts share and whose leader is on this host. */
@@ -211,6 +216,7 @@ export class WatchedHostTable {
     }
     host.heardMs = nowMs;
     host.silent = false;
+    host.ended = false;
     if (returns) this.#onReturned(host);
     return host;
   }

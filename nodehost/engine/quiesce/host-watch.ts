@@ -18,6 +18,7 @@ import type { MemberHostLiveness, PeerStatus, RaftStatus } from "../../raft/type
 import type { Hello, Transport } from "../../transport/port.js";
 import {
   EMPTY_MEMBERSHIP,
+  type HostFailure,
   type MemberTarget,
   type QuiescedPeriod,
   type WatchedHost,
@@ -64,6 +65,7 @@ interface Wake {
 export class QuiescenceHostWatch {
   readonly #transport: Pick<Transport, "pulse" | "hostAt">;
   readonly #table: WatchedHostTable;
+  readonly #onFailed: (target: Target, evidence: HostFailure) => void;
   readonly #received: { readonly host: WatchedHost; readonly pulse: HostPulse }[] = [];
   /**
    * Hosts that sent a digest of their quiesced shards, although this host knows of no shard that it shares with them.
@@ -83,7 +85,12 @@ export class QuiescenceHostWatch {
    */
   #stalledMs: TimeMs = Number.NEGATIVE_INFINITY;
 
-  constructor(transport: Pick<Transport, "pulse" | "hostAt">) {
+  /** `onFailed` is called for each target of a host that has ended or fallen silent. */
+  constructor(
+    transport: Pick<Transport, "pulse" | "hostAt">,
+    onFailed: (target: Target, evidence: HostFailure) => void,
+  ) {
+    this.#onFailed = onFailed;
     this.#transport = transport;
     this.#table = new WatchedHostTable(
       (target) => transport.hostAt(target),
@@ -249,9 +256,27 @@ export class QuiescenceHostWatch {
 
   /** Time of the last contact with the host of this member; -Infinity if there was none. */
   heardMs(target: Target): TimeMs {
+    return this.#hostAt(target)?.heardMs ?? Number.NEGATIVE_INFINITY;
+  }
+
+  /** Records that the process at `target` seems to have ended. */
+  ended(target: Target): void {
+    const host = this.#hostAt(target);
+    if (host === undefined) return;
+    host.ended = true;
+    for (const link of host.links) this.#onFailed(link.target, "ended");
+  }
+
+  /** The evidence that the host at `target` has failed. Undefined if there is none, or the host was heard from since. */
+  failureOf(target: Target): HostFailure | undefined {
+    const host = this.#hostAt(target);
+    if (host?.ended === true) return "ended";
+    return host?.silent === true ? "silent" : undefined;
+  }
+
+  #hostAt(target: Target): WatchedHost | undefined {
     const link = this.#table.link(target);
-    const host = link === undefined ? undefined : this.#table.bind(link);
-    return host?.heardMs ?? Number.NEGATIVE_INFINITY;
+    return link === undefined ? undefined : this.#table.bind(link);
   }
 
   isConnected(target: Target): boolean {
@@ -280,11 +305,14 @@ export class QuiescenceHostWatch {
    */
   tick(nowMs: TimeMs, stalled: boolean): boolean {
     const intervalMs = this.#shortestTimeoutMs / PULSES_PER_TIMEOUT;
+    // If no replica may quiesce, there are no pulses, but the heartbeats of a leader still show that its host runs.
+    const silenceMs = this.#longestTimeoutMs + Math.min(intervalMs, this.#longestTimeoutMs / PULSES_PER_TIMEOUT);
     if (stalled) this.#stalledMs = nowMs;
     for (const host of this.#table.hosts()) {
       const sinceMs = Math.max(host.heardMs, this.#stalledMs);
-      if (host.silent || nowMs - sinceMs <= this.#longestTimeoutMs + intervalMs) continue;
+      if (host.silent || nowMs - sinceMs <= silenceMs) continue;
       host.silent = true;
+      for (const link of host.links) this.#onFailed(link.target, "silent");
       this.#wakeAll(host);
     }
     if (nowMs - this.#pulsedMs < intervalMs) return false;

@@ -31,6 +31,7 @@ import { ApplyDelay } from "../applying/apply-delay.js";
 import { ApplyLoop, type ApplyLoopListener } from "../applying/apply-loop.js";
 import { type CapacityGuard, writerKindOf } from "../capacity/capacity-guard.js";
 import { FENCE_CODES, RemovalGrace } from "../identity/removal-grace.js";
+import type { SucceedingReplica, Successions } from "../leadership/successions.js";
 import type { FullReplicaConfig } from "../ports/config.js";
 import type { ReplicaEvent } from "../ports/events.js";
 import { formatDirectoryRefusal } from "../ports/peer-memory.js";
@@ -64,6 +65,7 @@ export interface ReplicaParts {
 export interface ReplicaEngineDeps extends ReplicaDeps {
   readonly beats: BeatPort;
   readonly handovers: Handovers;
+  readonly successions: Successions;
   readonly capacity: CapacityGuard;
   /** Schedules the replica for the engine's next turn, its batched pass over replicas (engine/turn.ts). */
   ready(replica: Replica): void;
@@ -89,6 +91,7 @@ export class Replica
     ApplyLoopListener,
     SnapshotRestoreListener,
     SnapshottingReplica,
+    SucceedingReplica,
     ItemWithDeadline,
     WatchedReplica
 {
@@ -106,6 +109,7 @@ export class Replica
   #counts: RetainedRequestState;
   /** True while the replica is queued for the engine's next turn (turn.ts). */
   scheduled = false;
+  hasEvidence = false;
   armedSlot = NO_DEADLINE_SLOT;
   readonly watched = new ReplicaQuiescenceState();
   /** Reason why this replica no longer works, or empty. A replica with a fault only waits to be stopped. */
@@ -247,6 +251,11 @@ export class Replica
 
   get electionTimeoutMs(): number {
     return this.config.electionTicks * this.#deps.rttMs;
+  }
+
+  /** True while calls wait for the successor of a failed leader. */
+  get awaitsSuccessor(): boolean {
+    return this.hasEvidence || this.#deps.env.now() < this.raft.successorExpectedMs;
   }
 
   get isStalled(): boolean {
@@ -505,6 +514,8 @@ export class Replica
       const inbox = this.#inbox;
       this.#inbox = undefined;
       if (inbox !== undefined) for (const message of inbox) this.raft.receive(message, nowMs);
+      if (this.hasEvidence) this.#deps.successions.deliver(this, nowMs);
+      if (this.raft.transferTarget !== 0) this.#deps.successions.checkTransfer(this, nowMs);
       this.#deps.beats.tickCore(this, nowMs);
       if (this.#requests?.queue.waits === true) this.#requests.proposeAll(nowMs);
       if (this.#requests?.isWaiting === true) this.#requests.resume(nowMs);
@@ -512,6 +523,7 @@ export class Replica
       this.#asked = false;
       this.#tracker().askRead(nowMs);
       this.#tracker().leading.begin(this.raft, nowMs);
+      if (this.raft.transferTarget !== 0) this.#deps.successions.checkTransfer(this, nowMs);
     } catch (error) {
       this.fence(errorText(error));
     }

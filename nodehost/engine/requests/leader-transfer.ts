@@ -86,7 +86,8 @@ function abortError({ target, reason, asked }: LeaderTransferResult): OpError {
   if (reason === "leadsAgain") return new OpError("DL_ERR_REJECTED", "this replica was elected again");
   const what = asked ? "did not take over" : "did not catch up";
   const outcome = asked ? "unknown" : "rejected";
-  return new OpError("DL_ERR_TIMEOUT", `replica ${target} ${what} within an election timeout`, { outcome });
+  const why = reason === "targetFailed" ? "because its host is not running" : "within an election timeout";
+  return new OpError("DL_ERR_TIMEOUT", `replica ${target} ${what} ${why}`, { outcome });
 }
 
 /** Restricts and orders the voters among which `pickLeadershipTransferTarget` chooses. */

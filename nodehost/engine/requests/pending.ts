@@ -271,17 +271,13 @@ export class PendingReads {
     this.#waiting = pushOrCreate(this.#waiting, { requests: batch.requests, startedMs: batch.startedMs, index });
   }
 
-  /**
-   * Fails the reads of the batch. If `isLeaderChange` is true, the reads that keep waiting during a leadership transfer
-   * (`awaitsTransfer`) are queued again instead.
-   */
-  drop(sequence: number, error: OpError, isLeaderChange = false): void {
+  /** Fails the reads of the batch. Those for which `waits` returns true are queued again instead. */
+  drop(sequence: number, error: OpError, waits?: (request: RequestState) => boolean): void {
     const batch = this.#asked.get(sequence);
     if (batch === undefined) return;
     this.#forget(sequence);
     const failed: RequestState[] = [];
-    for (const request of batch.requests)
-      (isLeaderChange && request.awaitsTransfer ? this.#queue : failed).push(request);
+    for (const request of batch.requests) (waits?.(request) === true ? this.#queue : failed).push(request);
     this.#failEach(failed, "dropped", error);
   }
 

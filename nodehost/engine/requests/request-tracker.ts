@@ -6,6 +6,9 @@
  * callers and the object layer retry by themselves, so their requests are dropped. The requests of shard 0 are dropped
  * too, because a master that has lost the leadership must not submit its commands again.
  *
+ * While the successor of a failed leader is being elected, the requests of remote callers wait too, because no other
+ * host could serve them either.
+ *
  * Invariants:
  * - Only request keys with this replica id and this incarnation count as the replica's own.
  * - A proposal is submitted again only if it was certainly not appended, and never after a later proposal.
@@ -57,7 +60,15 @@ export interface RequestTrackerReplica {
   readonly electionTimeoutMs: number;
   readonly raft: Pick<
     RaftCore,
-    "propose" | "readIndex" | "role" | "term" | "leaderId" | "membership" | "isChangingLeader" | "hasCommitInTerm"
+    | "propose"
+    | "readIndex"
+    | "role"
+    | "term"
+    | "leaderId"
+    | "membership"
+    | "isChangingLeader"
+    | "successorExpectedMs"
+    | "hasCommitInTerm"
   >;
   readonly admission: ProposalObserver;
   readonly waiting: string;
@@ -222,7 +233,7 @@ export class RequestTracker implements RetainedRequestState {
   /** The error if these commands would exceed the memory limits of the replica, or undefined. */
   limitRefusal(commands: readonly Uint8Array[]): OpError | undefined {
     if (this.#waitingCount() > 0 && this.#waitingCount() + commands.length > LIMITS.pendingRequestsMax) {
-      return new OpError("DL_ERR_SYSTEM_BUSY", `${this.#waitingCount()} commands wait for a leader transfer`);
+      return new OpError("DL_ERR_SYSTEM_BUSY", `${this.#waitingCount()} commands wait for a new leader`);
     }
     const { size } = this.proposals;
     const isQueueFull = this.queue.bytes + (this.#waiting?.bytes ?? 0) >= LIMITS.proposalQueueBytesMax;
@@ -279,7 +290,7 @@ export class RequestTracker implements RetainedRequestState {
       request.fail("rejected", new OpError("DL_ERR_NOT_LEADER", `the leadership of term ${leaderTerm} has ended`));
       return false;
     }
-    if (!request.awaitsTransfer) return true;
+    if (!request.awaitsTransfer && !this.#holdsRemote(request, mustWait)) return true;
     // A new leader refuses membership changes until it has committed an entry of its own term.
     const isEarly = request.kind === "configChange" && raft.leaderId !== 0 && !raft.hasCommitInTerm();
     if (mustWait || isEarly || this.#waitingCount() > 0) {
@@ -290,6 +301,22 @@ export class RequestTracker implements RetainedRequestState {
     }
     if (leaderTerm === 0) request.resubmittable = proposal;
     return true;
+  }
+
+  /** True if a remote caller's proposal must wait: for a successor, or behind another one that it must not overtake. */
+  #holdsRemote(request: RequestState, mustWait: boolean): boolean {
+    if (mustWait && this.#awaitsSuccessor(request)) return true;
+    return this.#waiting?.hasRemote === true && this.#owner.raft.leaderId !== 0;
+  }
+
+  /**
+   * True if a remote caller's request waits for the successor of a failed leader. A request that could run out of time
+   * meanwhile fails immediately instead, so that its caller learns that it had no effect.
+   */
+  #awaitsSuccessor({ deadlineMs }: RequestState): boolean {
+    const { raft, shardId } = this.#owner;
+    const waitMs = raft.successorExpectedMs - this.#deps.env.now();
+    return waitMs > 0 && shardId !== 0 && deadlineMs >= raft.successorExpectedMs + waitMs;
   }
 
   #wait(proposal: QueuedProposal, sequence: number, count: number): void {
@@ -326,7 +353,7 @@ export class RequestTracker implements RetainedRequestState {
       // The leader then refused only the earlier proposal, and the later one may be applied already. Resubmitting the
       // earlier proposal would reverse their order, so it must fail. The order matters if the later proposal is a
       // barrier: no earlier proposal may be applied after a barrier.
-      const isOvertaken = sequence < this.proposals.lastOrdered;
+      const isOvertaken = request.awaitsTransfer && sequence < this.proposals.lastOrdered;
       // A batch can be split: its first commands went to the core, and only its last commands are waiting. The last
       // commands may be submitted only if the first ones are known to be applied. That is unknown after a snapshot has
       // replaced their entries, in which case `skipped` has cleared `resubmittable`.
@@ -353,6 +380,9 @@ export class RequestTracker implements RetainedRequestState {
     // Wait while the leader, on another host, may still be transferring its leadership. A follower is not told when its
     // leader abandons a transfer, but no transfer outlasts an election timeout, so the wait ends then.
     if (this.#remoteTransfer?.term === raft.term && nowMs < this.#remoteTransfer.endMs) return false;
+    // Proposals that were never submitted may follow the open ones, like new proposals. If the leader was only cut off
+    // for a moment, an open proposal may have been lost, and would block them until its timeout.
+    if (this.#waiting?.hasDropped !== true) return !this.#mustWait(nowMs);
     // Wait until the proposals that the core already has are resolved. Some of them are older than the waiting ones. If
     // such a proposal is dropped, it must be submitted again ahead of the waiting ones, to keep the order.
     return !this.proposals.hasResubmittable;
@@ -462,7 +492,8 @@ export class RequestTracker implements RetainedRequestState {
     if (kind !== "readIndex") this.#owner.admission.onLost(firstKey.sequence, count);
     if (kind === "readIndex") {
       const isLeaderChange = reason === "leaderChanged" || (reason === "noLeader" && this.#isElectingSuccessor(nowMs));
-      reads.drop(firstKey.sequence, error, isLeaderChange);
+      const waits = (read: RequestState): boolean => read.awaitsTransfer || this.#awaitsSuccessor(read);
+      reads.drop(firstKey.sequence, error, isLeaderChange ? waits : undefined);
       if (isLeaderChange && reads.queued > 0) this.#areReadsWaiting = true;
     } else if (reason === "transferring" || reason === "leaderChanged") {
       // A leader refuses forwarded proposals while it transfers its leadership. But its refusal can arrive after the

@@ -1,5 +1,5 @@
 /**
- * Holds the proposals that wait for the end of a leader transfer. Their callers are in this process. Some proposals
+ * Holds the proposals that wait for the end of a leader transfer, or for the successor of a failed leader. Some proposals
  * have not been passed to the Raft core yet, and others were passed to it and dropped.
  *
  * Invariants:
@@ -28,11 +28,23 @@ export class WaitingProposals {
   readonly #waiting = new Map<RequestState, ProposalAwaitingLeaderTransfer>();
   #count = 0;
   #bytes = 0;
+  #hasRemote = false;
+  #hasDropped = false;
   #deadlineMs: TimeMs = Number.POSITIVE_INFINITY;
 
   /** Number of waiting commands. */
   get count(): number {
     return this.#count;
+  }
+
+  /** True if a proposal of a remote caller is among them. */
+  get hasRemote(): boolean {
+    return this.#hasRemote;
+  }
+
+  /** True if the core has dropped one of them, so that later proposals may be in the log. */
+  get hasDropped(): boolean {
+    return this.#hasDropped;
   }
 
   get bytes(): number {
@@ -56,6 +68,8 @@ export class WaitingProposals {
     }
     entry.sequence = Math.min(entry.sequence, sequence);
     entry.count += count;
+    this.#hasRemote ||= request.isRemote;
+    this.#hasDropped ||= request.resubmittable !== undefined;
     this.#count += count;
     // If all of the request's commands wait here, none of them is in a log. Canceling the request is then certain to
     // have no effect on the shard, as it was before the request was passed to the Raft core.
@@ -68,6 +82,8 @@ export class WaitingProposals {
     this.#waiting.clear();
     this.#count = 0;
     this.#bytes = 0;
+    this.#hasRemote = false;
+    this.#hasDropped = false;
     this.#deadlineMs = Number.POSITIVE_INFINITY;
     return open.sort((a, b) => a.sequence - b.sequence);
   }
@@ -91,6 +107,7 @@ export class WaitingProposals {
       error ??= droppedRequestError("transferring");
       request.drop(count, error);
     }
+    if (this.#count === 0) this.takeAll();
   }
 
   dropAll(error: OpError): void {

@@ -6,6 +6,7 @@ import { OpError } from "../../../shared/errors.js";
 import type { WireMessage } from "../../../shared/raft/message.js";
 import type { HostPulse } from "../../../shared/raft/pulse.js";
 import type { Target, TimeMs } from "../../../shared/types/ids.js";
+import { EndDetector } from "../../transport/end-detector.js";
 import { FrameKind } from "../../transport/frame.js";
 import { checkExpectedHost, encodeEmptyFrame, Lane } from "../../transport/hello.js";
 import { reconnectDelayMs } from "../../transport/limits.js";
@@ -23,6 +24,7 @@ export class SimLink {
   readonly target: Target;
   readonly #local: SimStation;
   readonly #network: SimWorld;
+  readonly #endDetector: EndDetector;
   #state: "idle" | "connecting" | "open" = "idle";
   #waiting: (WireMessage | HostPulse)[] = [];
   #beatDue = false;
@@ -38,6 +40,8 @@ export class SimLink {
     this.#local = local;
     this.#network = network;
     this.target = target;
+    // A simulated transport refuses connections only once it has closed, and then delivers nothing more.
+    this.#endDetector = new EndDetector(local.core, target, () => false);
     this.#line = new SimChannel(network);
   }
 
@@ -88,7 +92,7 @@ export class SimLink {
   peerClosed(remote: SimStation): void {
     if (this.#remote !== remote || this.#state === "idle") return;
     const generation = this.#generation;
-    this.#line.after(() => this.#fail(generation, new OpError("DL_ERR_UNREACHABLE", "the peer closed")));
+    this.#line.after(() => this.#fail(generation, new OpError("DL_ERR_UNREACHABLE", "the peer closed"), true));
   }
 
   /** Called when a peer has connected to this host. The peer is alive, so a link to it may skip the backoff. */
@@ -124,7 +128,8 @@ export class SimLink {
     const { core } = this.#local;
     if (core.closed || remote === undefined) return;
     if (this.#network.at(remote.address) !== remote || !this.#network.reaches(this.#local.address, remote.address)) {
-      this.#fail(generation, new OpError("DL_ERR_UNREACHABLE", "the connection broke"));
+      const isReset = this.#network.reaches(this.#local.address, remote.address);
+      this.#fail(generation, new OpError("DL_ERR_UNREACHABLE", "the connection broke"), isReset);
       return;
     }
     const error = remote.deliver(core.hello(), bytes);
@@ -174,6 +179,7 @@ export class SimLink {
     this.#state = "open";
     this.#failures = 0;
     this.#remote = remote;
+    this.#endDetector.opened(remote.core.hello().hostId);
     this.#local.core.counters.connections += 1;
     this.#local.core.connected(this.target, remote.core.hello());
     this.flush();
@@ -187,7 +193,7 @@ export class SimLink {
     this.#remote = undefined;
   }
 
-  #fail(generation: number, error: OpError): void {
+  #fail(generation: number, error: OpError, hasHungUp = false): void {
     if (generation !== this.#generation || this.#state === "idle") return;
     const { core } = this.#local;
     if (core.closed) return;
@@ -198,5 +204,9 @@ export class SimLink {
     this.#failures += 1;
     core.env.logger.debug({ target: this.target, error: error.message }, "peer unreachable");
     core.unreachable(this.target, error);
+    if (this.#endDetector.closed({ error, hasHungUp }) === undefined) return;
+    this.#failures -= 1;
+    this.#nextAttemptAt = 0;
+    this.#connect();
   }
 }

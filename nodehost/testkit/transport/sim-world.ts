@@ -145,6 +145,11 @@ export class SimWorld implements Delays {
     if (sender !== undefined) this.#bound.get(to)?.deliver(sender.core.hello(), bytes);
   }
 
+  /** Tells the host at `address` that the process at `target` has ended, whether or not that is true. @internal */
+  reportEnd(address: string, target: string): void {
+    this.#bound.get(address)?.core.ended(target);
+  }
+
   /**
    * Binds a transport to an address. Port 0 is replaced with a free port. Throws DL_ERR_ADDRESS_IN_USE or
    * DL_ERR_INVALID_ADDRESS.

@@ -139,6 +139,8 @@ export class RecordingTransportHandler implements TransportHandler {
   readonly unreachable: Target[] = [];
   /** The error message for each entry of `unreachable`. */
   readonly reasons: string[] = [];
+  /** The targets whose process was reported to have ended. */
+  readonly ended: Target[] = [];
   readonly connected: { readonly target: Target; readonly peer: Hello }[] = [];
   /** Frames without messages. */
   readonly beats: { readonly from: Hello; readonly durableSequence: number }[] = [];
@@ -194,6 +196,11 @@ export class RecordingTransportHandler implements TransportHandler {
   onUnreachable(target: Target, error?: OpError): void {
     this.reasons.push(error?.message ?? "");
     this.unreachable.push(target);
+    this.#changed();
+  }
+
+  onEnded(target: Target): void {
+    this.ended.push(target);
     this.#changed();
   }
 

@@ -91,6 +91,8 @@ export function inspect({ inspected: s }: Raft): Inspection {
  */
 const NO_STATE: ReadonlySet<string> = new Set([
   ...["config", "reader", "random", "crc32", "counters", "log", "sequence", "metadataBlocks"],
+  // It only matters after evidence of a failed leader, and then has the same effect as a delayed message.
+  "ignoredPreVote",
 ]);
 
 /**

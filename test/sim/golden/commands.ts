@@ -18,6 +18,7 @@
  *   disk 2 slow|fast · persist 2 [1]   writes on a slow disk wait for persist, which makes all (or the first N) durable
  *   applier 2 slow|fast · apply 2      the same for applying entries
  *   crash 2 · restart 2      a crash loses everything that is not durable
+ *   evidence 2 1             replica 2 gets evidence that the host of replica 1 has failed
  *   snapshot 1               take a snapshot at the applied index and compact the log
  *   stream 1 [lost|to 3]     send the newest snapshot to all that need it · it fails · to 3 without a request
  *   force 1 1 2              rewrite the membership of replica 1 to voters 1 and 2 and raise its lineage
@@ -148,6 +149,7 @@ const COMMANDS: Readonly<Record<string, Run>> = {
   },
   campaign: (w, [id]) => w.net.node(number(id)).raft.campaign(w.net.nowMs),
   stepdown: (w, [id]) => w.net.node(number(id)).raft.stepDown(w.net.nowMs),
+  evidence: (w, [id, member]) => w.net.node(number(id)).raft.memberFailed(number(member), w.net.nowMs),
   propose: (w, [id, ...texts]) => w.net.propose(number(id), ...texts),
   read: (w, [id, count = "1"]) => {
     for (let i = 0; i < number(count); i++) w.net.read(number(id));

@@ -29,11 +29,12 @@ async function commandsOf(cluster: SimCluster, number: number): Promise<string[]
   return linesOf(await cluster.world.until(cluster.host(number).syncRead(SHARD, ""))).map(({ command }) => command);
 }
 
-/** Crashes a follower, and begins a transfer to it, which the leader abandons after an election timeout. */
+/** Cuts off a follower, and begins a transfer to it, which the leader abandons after an election timeout. */
 async function hopelessTransfer(cluster: SimCluster): Promise<{ leader: number; follower: number }> {
   const leader = await cluster.leader();
   const target = (leader + 1) % 3;
-  cluster.crash(target);
+  const others = cluster.machines.filter(({ number }) => number !== target).map(({ address }) => address);
+  cluster.network.partition([cluster.machine(target).address], others);
   cluster.host(leader).requestLeaderTransfer(SHARD, target + 1);
   await cluster.world.run(1);
   return { leader, follower: (leader + 2) % 3 };
