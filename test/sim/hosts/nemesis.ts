@@ -6,6 +6,7 @@
  */
 import { isOpError, type NodeHost } from "../../../nodehost/index.js";
 import type { Clients } from "./clients.js";
+import { spreadFalseEvidence } from "./false-evidence.js";
 import { Members } from "./members.js";
 import { whyNotServed } from "./serves-again.js";
 import { SHARD, type SimCluster, type SimMachine } from "./sim-cluster.js";
@@ -68,7 +69,8 @@ export class Nemesis {
     });
   }
 
-  start(): void {
+  start(seed: number): void {
+    spreadFalseEvidence(this.#cluster, { seed, everyMs: 1_000 }, () => this.#running && !this.storage.paused);
     this.#next();
   }
 

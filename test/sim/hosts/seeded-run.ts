@@ -94,7 +94,7 @@ export async function seededRun(options: SeededRunOptions): Promise<SeededRunRes
   clients.start(4);
   clients.sessions.start(options.sessionClients ?? 0);
   clients.watchers.start(options.sessionClients ?? 0, KEYS);
-  nemesis.start();
+  nemesis.start(seed);
   await world.run(options.forMs ?? 6_000);
   clients.stop();
   await nemesis.stop();

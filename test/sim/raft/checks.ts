@@ -34,6 +34,7 @@ export class Checks implements ChecksPort {
       durable: having(all, "beforeDurable"),
       send: having(all, "onSend"),
       deliver: having(all, "onDeliver"),
+      evidence: having(all, "onEvidence"),
       apply: having(all, "onApply"),
       change: having(all, "onChange"),
       restore: having(all, "onRestore"),
@@ -105,6 +106,10 @@ export class Checks implements ChecksPort {
 
   delivered(node: SimNode, message: Message): void {
     for (const invariant of this.#lists.deliver) invariant.onDeliver(node, message);
+  }
+
+  evidence(node: SimNode, member: ReplicaId): void {
+    for (const invariant of this.#lists.evidence) invariant.onEvidence(node, member);
   }
 
   applied(node: SimNode, index: Index, entry: DecodedEntry): void {

@@ -96,6 +96,12 @@ export const FAULTS = [
   "machinesAhead",
   "resultsLost",
   "lateCampaigns",
+  "trueEvidence",
+  "falseEvidence",
+  "successions",
+  "successionsUnderLease",
+  "successionsOfWitnesses",
+  "successionsOfQuiescent",
 ] as const;
 
 export type Fault = (typeof FAULTS)[number];
@@ -121,6 +127,7 @@ export const JOINT_EVENTS = [
   "jointReads",
   "jointLeaseReads",
   "jointQuiescences",
+  "jointSuccessions",
 ] as const;
 
 export type JointEvent = (typeof JOINT_EVENTS)[number];

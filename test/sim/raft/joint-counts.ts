@@ -21,6 +21,9 @@ export function countJointEvents(world: World): Invariant {
       for (const event of eventsOfChange(world, node, change.replaces !== undefined)) count(event);
     },
     onLeader: (node) => countIfJoint(node, "jointElections"),
+    onEvidence(node, member) {
+      if (node.core?.leaderId === member) countIfJoint(node, "jointSuccessions");
+    },
     onTransferred(node, { outcome }) {
       if (outcome === "done") countIfJoint(node, "jointTransfers");
     },

@@ -94,6 +94,7 @@ export interface World {
   readonly workload: WorkloadPort;
   readonly repair: RepairPort;
   readonly ambush: AmbushPort;
+  readonly evidence: EvidencePort;
   readonly checks: ChecksPort;
   readonly nodes: ReadonlyMap<ReplicaId, SimNode>;
   /** Entries 1 … n, which write the initial members into every new log. */
@@ -266,6 +267,11 @@ export interface NemesisPort {
   changeApplied(node: SimNode): void;
 }
 
+export interface EvidencePort {
+  /** Lets the other nodes find out that this node has crashed. */
+  crashed(node: SimNode): void;
+}
+
 export interface RepairPort {
   /** A member lost data, or has damage that it may discover. */
   readonly needed: boolean;
@@ -297,6 +303,7 @@ export interface ChecksPort {
   beforeDurable(node: SimNode, update: RaftUpdate): void;
   sent(node: SimNode, message: Message): void;
   delivered(node: SimNode, message: Message): void;
+  evidence(node: SimNode, member: ReplicaId): void;
   applied(node: SimNode, index: Index, entry: DecodedEntry): void;
   session(node: SimNode, index: Index, entry: DecodedEntry, outcome: SessionOutcome): void;
   changed(node: SimNode, index: Index): void;
@@ -333,6 +340,8 @@ export interface Invariant {
   beforeDurable?(node: SimNode, update: RaftUpdate): void;
   onSend?(node: SimNode, message: Message): void;
   onDeliver?(node: SimNode, message: Message): void;
+  /** The node is about to get evidence, true or false, that the host of `member` has failed. */
+  onEvidence?(node: SimNode, member: ReplicaId): void;
   onApply?(node: SimNode, index: Index, entry: DecodedEntry): void;
   /** A session entry was handled; the node's session table already includes it. */
   onSession?(node: SimNode, index: Index, entry: DecodedEntry, outcome: SessionOutcome): void;

@@ -170,6 +170,7 @@ export class ReplicaNode implements SimNode {
     this.core = undefined;
     this.disk.crash();
     this.machine?.crash(this.random);
+    this.world.evidence.crashed(this);
   }
 
   /** Stops the replica permanently because it was removed. */

@@ -35,6 +35,10 @@ export interface ProtocolOptions {
   readonly strictReconfig: boolean;
   /** Bytes of unapplied entries in memory above which every proposal is refused; 0 = the core's default. */
   readonly busyBytesMax: number;
+  /** Probability that a node gets evidence of another node's crash (evidence.ts). */
+  readonly evidenceChance: number;
+  /** Interval of false evidence; 0 = none. */
+  readonly falseEvidenceEveryMs: number;
 }
 
 /** All options that the configuration of a node depends on. */
@@ -54,6 +58,17 @@ export function drawProtocol(seed: number, T: number): ProtocolOptions {
     ...drawCompression(seed),
     ...drawReconfig(seed),
     ...drawBusy(seed),
+    ...drawEvidence(seed, T),
+  };
+}
+
+function drawEvidence(seed: number, T: number) {
+  const r = new Prng(seed, 60);
+  // Some runs have none, because the ordinary election timer must be enough.
+  if (r.chance(0.4)) return { evidenceChance: 0, falseEvidenceEveryMs: 0 };
+  return {
+    evidenceChance: r.chance(0.5) ? 1 : r.float(),
+    falseEvidenceEveryMs: r.chance(0.7) ? r.logRange(T, 20 * T) : 0,
   };
 }
 

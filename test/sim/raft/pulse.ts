@@ -108,8 +108,11 @@ export class PulseWatch implements PulsePort {
     const { core } = this.#node;
     if (core === undefined) return;
     const nowMs = this.#node.clock();
-    if (core.role !== "leader" && core.leaderId === id) core.leaderGone(nowMs);
-    else if (core.role === "leader") core.wake(nowMs);
+    if (core.role === "leader") core.wake(nowMs);
+    else if (core.leaderId === id && core.quiesced) {
+      this.#node.world.checks.evidence(this.#node, id);
+      core.leaderGone(nowMs);
+    }
   }
 
   onPulse(pulse: Pulse): void {

@@ -9,6 +9,7 @@ import { emptyMembership, type Membership } from "../../../shared/types/membersh
 import { Instant } from "../../kit/instant.js";
 import { Ambush } from "./ambush.js";
 import { Checks } from "./checks.js";
+import { Evidence } from "./evidence.js";
 import { createInvariants } from "./invariants/index.js";
 import { IsolatedMembers } from "./isolated-members.js";
 import { Ledger } from "./ledger.js";
@@ -45,6 +46,7 @@ export class SimulatedWorld implements World {
   readonly storageNemesis: StorageNemesis;
   readonly repair: Repair;
   readonly ambush: Ambush;
+  readonly evidence: Evidence;
   readonly linkNemesis: LinkNemesis;
   readonly isolatedMembers: IsolatedMembers;
   readonly workload: Workload;
@@ -74,6 +76,7 @@ export class SimulatedWorld implements World {
     this.ambush = new Ambush(this, this.stream(17));
     this.linkNemesis = new LinkNemesis(this, this.stream(18));
     this.isolatedMembers = new IsolatedMembers(this, this.stream(33));
+    this.evidence = new Evidence(this, this.stream(61));
     this.workload = new Workload(this, this.stream(12));
     this.initialMembership = initialMembers(options);
     this.bootstrapBlock = sealBlock(bootstrapBody(this.initialMembership), {
@@ -192,6 +195,7 @@ export class SimulatedWorld implements World {
     this.storageNemesis.begin();
     this.linkNemesis.begin();
     this.isolatedMembers.begin();
+    this.evidence.begin();
     this.workload.begin();
   }
 }

@@ -4,6 +4,7 @@
  * step of its loop. A disk is lost only if every shard can spare it and the previously lost one has been replaced.
  */
 import { LEADER_LOOP_STEPS, type LeaderLoopStep } from "../../../master/loop/index.js";
+import { spreadFalseEvidence } from "../hosts/false-evidence.js";
 import type { SimMachine } from "../hosts/sim-cluster.js";
 import { AdminRequests } from "./admin-requests.js";
 import type { SimKeyspace } from "./keyspace.js";
@@ -48,7 +49,8 @@ export class Nemesis {
   }
 
   start(): void {
-    const { options, world } = this.#system;
+    const { options, world, cluster } = this.#system;
+    spreadFalseEvidence(cluster, { seed: options.seed, everyMs: options.faultEveryMs }, () => this.#running);
     if (options.goneForever) this.#after(this.#pick(40) * options.rttMs, () => this.#bury());
     // Begins with a fault that needs a repair, so that the other faults happen during it.
     else this.#try(OPENINGS[world.random.int(OPENINGS.length)] ?? "longCrash");

@@ -37,6 +37,7 @@ import { removedLeadersHandOver } from "./r32-removed-leader-transfers.js";
 import { packingKeepsState } from "./r33-packed-core-keeps-state.js";
 import { jointHasOnlyTwoNeighbours } from "./r34-joint-consensus.js";
 import { pairsKeepTheirVote } from "./r35-pair-keeps-its-vote.js";
+import { evidenceStaysLocal } from "./r36-evidence-stays-local.js";
 
 export function createInvariants(world: World): readonly Invariant[] {
   const all = [
@@ -74,6 +75,7 @@ export function createInvariants(world: World): readonly Invariant[] {
     packingKeepsState,
     jointHasOnlyTwoNeighbours,
     pairsKeepTheirVote,
+    evidenceStaysLocal,
     oracle,
     requestsAreAnswered,
     countJointEvents,

@@ -2,8 +2,8 @@
  * R21: a shard is quiescent only while it has nothing to do. (a) A leader becomes quiescent only if its whole log is
  * committed and durable, it has told a quorum (itself included), and every member it told holds the same log. A
  * follower does so only if a Quiesce for its term and last index was sent to it. In both cases no membership change is
- * unapplied. (b) A quiescent node has no work and no timers. On waking a follower has a full election timeout; a leader
- * contacts every member by its next heartbeat, so that none waits for a pulse that will not come, and does not step
+ * unapplied. (b) A quiescent node has no work and no timers. On waking a follower has a full election timeout, unless
+ * it has evidence that its leader has failed (R36); a leader contacts every member by its next heartbeat, so that none waits for a pulse that will not come, and does not step
  * down before they had time to answer. quiescence.ts checks that a quiescent shard elects a new leader when its leader
  * is gone.
  */
@@ -137,6 +137,8 @@ function isStill(node: SimNode): void {
 function hasTime(node: SimNode): void {
   const { core, world } = node;
   if (core === undefined || !core.membership.voters.has(node.id)) return;
+  // R36 checks when a succession may begin, and the timer of a successor.
+  if (Number.isFinite(core.successorExpectedMs)) return;
   const { electionTimeoutMs, heartbeatIntervalMs } = world.options;
   const leftMs = core.deadlineMs - node.clock();
   const fits = core.role === "leader" ? leftMs <= heartbeatIntervalMs : leftMs >= electionTimeoutMs;
