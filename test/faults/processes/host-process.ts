@@ -9,6 +9,7 @@
 import { EXIT_CODES, formatFatalError } from "../../../deploy/cli/common/failure.js";
 import { kvApp } from "../../../nodehost/apps/index.js";
 import { FatalStorageError, NodeHost } from "../../../nodehost/index.js";
+import { exportUrl } from "../../compat/build.js";
 
 export interface HostSettings {
   readonly dataDir: string;
@@ -17,6 +18,10 @@ export interface HostSettings {
   readonly listenAddress?: string;
   readonly apiAddress: string;
   readonly rttMs: number;
+  /** The folder of another release's package, which then runs the host. */
+  readonly home?: string | undefined;
+  /** If true, the host finds the others only by the `routes` of its start message. */
+  readonly isRouted?: boolean | undefined;
 }
 
 export type ToHost =
@@ -26,11 +31,16 @@ export type ToHost =
       readonly replicaId: number;
       readonly members: readonly (readonly [number, string])[];
       readonly snapshotEntries: number;
+      readonly leaseRead?: boolean;
+      /** The address at which this host reaches each host id. */
+      readonly routes?: readonly (readonly [string, string])[];
     }
+  /** Throws an uncaught exception, and then hangs in its exit like a process with a large heap. */
+  | { readonly kind: "throw" }
   | { readonly kind: "stop" };
 
 export type FromHost =
-  | { readonly kind: "open"; readonly raftAddress: string; readonly apiAddress: string }
+  | { readonly kind: "open"; readonly hostId: string; readonly raftAddress: string; readonly apiAddress: string }
   | { readonly kind: "started" };
 
 function say(message: FromHost): void {
@@ -43,16 +53,34 @@ function fatal(error: unknown): never {
   process.exit(EXIT_CODES.fatal);
 }
 
-async function main(settings: HostSettings): Promise<void> {
-  const app = kvApp();
-  const host = await NodeHost.open({ ...settings, insecure: true, apps: [app], onFatal: fatal });
+function throwAndHang(): void {
+  process.on("exit", () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0));
+  setImmediate(() => {
+    throw new Error("planted");
+  });
+}
+
+async function load(home: string | undefined): Promise<{ kvApp: typeof kvApp; NodeHost: typeof NodeHost }> {
+  if (home === undefined) return { kvApp, NodeHost };
+  return { ...(await import(exportUrl(home, "drumline"))), ...(await import(exportUrl(home, "drumline/kv"))) };
+}
+
+async function main({ home, isRouted, ...settings }: HostSettings): Promise<void> {
+  const build = await load(home);
+  const app = build.kvApp();
+  let routes = new Map<string, string>();
+  const registry = async () => ({ resolve: (hostId: string) => routes.get(hostId), learn() {} });
+  const factories = isRouted === true ? { registry } : {};
+  const host = await build.NodeHost.open({ ...settings, insecure: true, apps: [app], factories, onFatal: fatal });
   const handle = async (message: ToHost): Promise<void> => {
     if (message.kind === "stop") {
       await host.close();
       process.exit(0);
     }
-    const { shardId, replicaId, members, snapshotEntries } = message;
-    const config = { shardId, replicaId, snapshotEntries, compactionOverhead: 100 };
+    if (message.kind === "throw") return throwAndHang();
+    const { shardId, replicaId, members, snapshotEntries, leaseRead = false } = message;
+    const config = { shardId, replicaId, snapshotEntries, leaseRead, compactionOverhead: 100 };
+    routes = new Map(message.routes);
     await host.startApp(new Map(members), false, app, config);
     say({ kind: "started" });
   };
@@ -60,7 +88,7 @@ async function main(settings: HostSettings): Promise<void> {
   process.on("message", (message: ToHost) => {
     handle(message).catch(fatal);
   });
-  say({ kind: "open", raftAddress: host.raftAddress, apiAddress: host.apiAddress });
+  say({ kind: "open", hostId: host.hostId, raftAddress: host.raftAddress, apiAddress: host.apiAddress });
 }
 
 main(JSON.parse(process.argv[2] ?? "{}")).catch(fatal);

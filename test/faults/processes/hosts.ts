@@ -31,6 +31,11 @@ export interface HostsOptions {
   readonly snapshotEntries?: number;
   /** Default 8. */
   readonly threadPoolSize?: number;
+  readonly leaseRead?: boolean;
+  /** The package folder of another release that runs host i. */
+  readonly home?: (i: number) => string | undefined;
+  /** Returns the address at which host `from` reaches host `to`, which listens at `address`. */
+  readonly route?: ((from: number, to: number, address: string) => Promise<string>) | undefined;
 }
 
 export interface Exit {
@@ -45,6 +50,7 @@ export class HostProcess {
   #stderr = "";
   #isOpen = false;
   #isStarted = false;
+  hostId = "";
   raftAddress = "";
   apiAddress = "";
 
@@ -59,7 +65,8 @@ export class HostProcess {
       this.#stderr = (this.#stderr + text).slice(-STDERR_CHARS_MAX);
     });
     child.on("message", (message: FromHost) => {
-      if (message.kind === "open") ({ raftAddress: this.raftAddress, apiAddress: this.apiAddress } = message);
+      if (message.kind === "open")
+        ({ hostId: this.hostId, raftAddress: this.raftAddress, apiAddress: this.apiAddress } = message);
       this.#isOpen = true;
       if (message.kind === "started") this.#isStarted = true;
     });
@@ -118,15 +125,20 @@ export class ChaosHosts {
 
   /** Starts all hosts and the shard. */
   async start(): Promise<void> {
-    const { count, snapshotEntries = 500 } = this.#options;
+    const { count, snapshotEntries = 500, leaseRead = false, route } = this.#options;
     const all = Array.from({ length: count }, (_, i) => i);
     await Promise.all(all.map((i) => this.open(i)));
-    const members = all.map((i) => [i + 1, this.process(i).raftAddress] as const);
-    await Promise.all(
-      all.map((i) =>
-        this.process(i).start({ kind: "start", shardId: SHARD, replicaId: i + 1, members, snapshotEntries }),
-      ),
-    );
+    const members = all.map((i) => [i + 1, this.process(i)[route === undefined ? "raftAddress" : "hostId"]] as const);
+    const start = async (i: number): Promise<void> => {
+      const routes: [string, string][] = [];
+      for (const to of all) {
+        const { hostId, raftAddress } = this.process(to);
+        if (route !== undefined && to !== i) routes.push([hostId, await route(i, to, raftAddress)]);
+      }
+      const shard = { shardId: SHARD, members, snapshotEntries, leaseRead };
+      await this.process(i).start({ kind: "start", replicaId: i + 1, routes, ...shard });
+    };
+    await Promise.all(all.map(start));
     for (const i of all) {
       const client = new HostClient(this.process(i).apiAddress);
       this.#cleanup.add(() => client.close());
@@ -145,6 +157,8 @@ export class ChaosHosts {
       ...(listenAddress === undefined ? {} : { listenAddress: listenAddress(i) }),
       apiAddress: before?.apiAddress ?? this.#options.apiAddress(i),
       rttMs,
+      home: this.#options.home?.(i),
+      isRouted: this.#options.route !== undefined,
     };
     const words = [...(prefix?.(i) ?? []), process.execPath, "--enable-source-maps", PROGRAM, JSON.stringify(settings)];
     const started = new HostProcess(this.#cleanup, words, threadPoolSize);
