@@ -1,7 +1,6 @@
 /** Random programs on states, collections and indexes give the same results as plain Maps and arrays. */
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { isDeepStrictEqual } from "node:util";
 import { exportShard } from "../../shared/client/objects/transfer.js";
 import { findAcrossShards } from "../../shared/objects/find.js";
 import { all, boxOf, DataModel, type Subject } from "../../test/kit/data-model.js";
@@ -81,15 +80,11 @@ async function withFaults(t: TestContext, storage: ObjectStorage): Promise<void>
 /** True once the shards have done what a release asks of them, and count what the model counts. */
 function hasReleased(machines: readonly BaseObjectMachine[], model: DataModel): boolean {
   const statuses = machines.flatMap(indexStatusOf);
-  const leftOut: Record<string, number> = {};
-  for (const { name, failed } of statuses.flatMap(({ each = [] }) => each))
-    leftOut[name] = (leftOut[name] ?? 0) + failed;
   const newer = machines.flatMap((machine) => machine.newerObjects()).reduce((sum, [, count]) => sum + count, 0);
   const { version, modulus } = model.release;
   const isDeclared = statuses.every((status) => status.version === version && status.each?.[0]?.version === modulus);
-  return (
-    isDeclared && statuses.every(({ isReady }) => isReady) && isDeepStrictEqual({ newer, leftOut }, model.refused())
-  );
+  const isScanned = machines.every(({ data }) => data.indexesOf("box").every(({ next }) => next === undefined));
+  return isDeclared && isScanned && newer === model.refused();
 }
 
 test("a shard agrees with the model through releases and rollbacks, and so does an import of its export", async () => {
@@ -123,7 +118,7 @@ test("a shard agrees with the model through releases and rollbacks, and so does 
       assert.equal(start, rankStart, "the unchanged index is never filled again");
       await shards.world.when("the garbage is gone", () => !shards.machine().data.hasGarbage);
       assert.deepEqual(shards.machine().data.rowCounts(), model.counts());
-      if (model.refused().newer > 0) continue;
+      if (model.refused() > 0) continue;
       const copy = new TestObjects(shards.definitions);
       await copy.import(await all(exportShard((...call) => shards.operate(...call), 1, undefined)));
       await model.checkAll(subjectOf(copy));
@@ -139,18 +134,18 @@ longTest("three hosts on disk agree with the model through rolling releases and 
   let refusals = 0;
   for (let step = 0; step < volume(3, 20); step++) {
     for (let round = 0; round < 4; round++) await model.runPrograms(objects, 3, false);
-    const ranks = await objects.find("rank", {}, { waits: false });
+    const ranks = await objects.find("rank", {});
     releases.push(model.deploy(planned[step] ?? model.drawRelease(releases)));
     objects.definition = boxOf(model.release);
     for (const i of [0, 1, 2]) {
       await objects.restart(i);
-      assert.deepEqual(await objects.find("rank", {}, { waits: false }), ranks, "the unchanged index answers");
+      assert.deepEqual(await objects.find("rank", {}), ranks, "the unchanged index keeps its values");
     }
     await eventually("the release is done", () =>
       [0, 1, 2].every((i) => hasReleased(objects.machines().slice(2 * i, 2 * i + 2), model)),
     );
     await model.checkAll(objects);
-    refusals += model.refused().newer;
+    refusals += model.refused();
   }
   await objects.settle();
   assert.ok(refusals > 0, "the rollback has met changed objects");

@@ -256,10 +256,9 @@ export class DataModel {
     return this.#release;
   }
 
-  /** The number of objects that a newer version wrote, and of those that each index leaves out. */
-  refused(): { newer: number; leftOut: Record<string, number> } {
-    const leftOut = [...modelIndexes(this.#release)].map(([name, { id }]) => [name, this.#leftOut.get(id)?.length]);
-    return { newer: this.#newer().length, leftOut: Object.fromEntries(leftOut) };
+  /** The number of objects that are too new for the current release. */
+  refused(): number {
+    return this.#newer().length;
   }
 
   #newer(): string[] {
@@ -329,7 +328,7 @@ export class DataModel {
   counts(): { rows: number; entries: number } {
     const rows = [...this.#objects.values()].reduce((sum, { rows: { log, map } }) => sum + log.size + map.size, 0);
     const hits = [...modelIndexes(this.#release).keys()].flatMap((index) => this.#find(index, {}));
-    return { rows, entries: hits.length + [...this.#leftOut.values()].flat().length };
+    return { rows, entries: hits.length };
   }
 
   #run(key: string, steps: readonly Step[]): unknown {

@@ -112,9 +112,9 @@ export class ObjectHosts implements Subject {
     return unwrapAnswer(await this.#route.call(call));
   }
 
-  /** With `waits`, it waits while the index is being filled, as a client does. */
-  find(index: string, options: unknown, { waits = true } = {}): Promise<unknown[]> {
-    const target = { type: this.definition.name, index, rounds: createIndexRetrySchedule(waits ? HANG_MS : 0) };
+  /** Waits while the index is being filled, as a client does. */
+  find(index: string, options: unknown): Promise<unknown[]> {
+    const target = { type: this.definition.name, index, rounds: createIndexRetrySchedule(HANG_MS) };
     return all(findAcrossShards(createFindPageReaders(this.#route, SHARDS), target, options));
   }
 

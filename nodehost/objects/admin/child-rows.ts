@@ -7,7 +7,7 @@ import { hashKeyBytesToSlot, hashKeyToSlot } from "../../../shared/codec/slots.j
 import { decodeIndexValue, readSortableNumber, SORTABLE_NUMBER_CHARS } from "../../../shared/objects/order.js";
 import { decodeValue, encodeValue, isPlain, ValueReader, type ValueWriter } from "../../../shared/objects/value.js";
 import { CHANGE_LOG_PREFIX } from "../state/change-log.js";
-import { INDEX_FAILURE_MARKER } from "../state/data-changes.js";
+import { INDEX_FAILURE_MARKER, isIndexFailure } from "../state/data-changes.js";
 import {
   IMPORT_HELD_OBJECT_ROW_PREFIX,
   IMPORT_PROGRESS_ROW_PREFIX,
@@ -159,7 +159,7 @@ export class ChildRows {
 
   #keepsEntry(key: string): boolean {
     const place = key.slice(START_CHARS);
-    if (!place.startsWith(INDEX_FAILURE_MARKER)) return this.#has(hashKeyToSlot(decodeIndexValue(place).rest));
+    if (!isIndexFailure(place)) return this.#has(hashKeyToSlot(decodeIndexValue(place).rest));
     if (!this.#has(hashKeyToSlot(place.slice(INDEX_FAILURE_MARKER.length)))) return false;
     const start = key.slice(0, START_CHARS);
     this.#leftOut.set(start, (this.#leftOut.get(start) ?? 0) + 1);

@@ -215,6 +215,7 @@ test("mistakes that no host would notice are warnings, and their remedies end th
     await shards.restart();
     for (const name of ["book", "line"]) await shards.call("a", name, [5]);
   }
+  await shards.world.run(100);
   const chunks = await shards.snapshot();
   const collections = { lines: collection({ migrate: {} }) };
   const inCents = ({ euros }: { euros: number }) => ({ euros: euros * 100 });

@@ -19,8 +19,9 @@ import { decodeIndexValue, decodeRowKey, encodeRowKey, successorKey } from "../.
 import type { ObjectAnswer } from "../../../shared/objects/port.js";
 import { decodeValue } from "../../../shared/objects/value.js";
 import { takeFirstKeys } from "../../../shared/sorted-keys.js";
+import { shardSupports } from "../../../shared/types/features.js";
 import type { AppInvoker } from "../run/app-invoker.js";
-import { isIndexDefinedByAnyReplica } from "../run/declarations.js";
+import { indexCodeOf, isIndexDefinedByAnyReplica } from "../run/declarations.js";
 import { checkObjectNotTooNew } from "../run/gate.js";
 import { hasCollectionMigration } from "../run/row-migration.js";
 import type { StoredIndex } from "../state/index-sets.js";
@@ -33,6 +34,7 @@ import {
   valueOfRow,
   versionOfRow,
 } from "../state/stored-object.js";
+import type { IndexComparer } from "../tasks/index-comparer.js";
 
 const PAGE_ROWS = 1_000;
 /**
@@ -40,6 +42,12 @@ const PAGE_ROWS = 1_000;
  * the largest page of `find`.
  */
 const SCANNED = 1_000;
+/**
+ * When a type's version has changed, `find` waits until the scan has compared this many objects of the shard. That
+ * takes a fraction of a second. Waiting for all objects of a larger shard could make `find` time out after every
+ * release, even if no value changes.
+ */
+const AWAITED_OBJECTS = 25_000;
 
 /** Throws DL_ERR_INVALID_ARGUMENT unless clients may follow this collection. */
 export function checkFollowable({ name: type, collections = {} }: ObjectDefinition, name: string): void {
@@ -170,6 +178,7 @@ export function readKeyPage(
 }
 
 interface PageSource {
+  readonly comparer: IndexComparer;
   /** Runs the query of the request on one object. */
   readonly answerOf: ((key: string) => ObjectAnswer) | undefined;
   readonly isLeftOut: OmitKeyPredicate;
@@ -184,10 +193,14 @@ export function readFindPage(
   machine: BaseObjectMachine,
   definition: ObjectDefinition,
   request: FindRequest,
-  { answerOf, isLeftOut, isTimeUp }: PageSource,
+  { comparer, answerOf, isLeftOut, isTimeUp }: PageSource,
 ): FoundPage | { readonly next: FindRequest } {
   const state = filledIndex(machine, definition, request.index);
-  const version = state && { version: `version ${state.version} of ${state.isPlain ? definition.name : "the index"}` };
+  if (state !== undefined) checkIndexValues(machine, definition, state, comparer);
+  const version = state && {
+    version: `version ${state.version} of ${state.isPlain ? definition.name : "the index"}`,
+    correctedIn: state.correctedIn ?? 0,
+  };
   const scan = (count: number) => {
     const stored = state === undefined ? [] : machine.data.places(state, request, count);
     const isLive = (place: string): boolean => isLeftOut?.(decodeIndexValue(place).rest) !== true;
@@ -258,4 +271,35 @@ function filledIndex(machine: BaseObjectMachine, definition: ObjectDefinition, n
       ? "it is filled when all hosts have the code with this index"
       : `a shard has filled it for ${Math.min(index.filled, count)} of its ${count} objects`;
   throw new OpError("DL_ERR_INDEX_NOT_READY", `${type}.${name}: ${progress}`);
+}
+
+/** Throws if a filled index is known to have wrong values for this code, or to lack an object. */
+function checkIndexValues(
+  machine: BaseObjectMachine,
+  definition: ObjectDefinition,
+  index: StoredIndex,
+  comparer: IndexComparer,
+): void {
+  const { name: type, version } = definition;
+  const set = machine.data.indexSets.all.get(type);
+  if (set === undefined || !shardSupports(machine.level, "indexScans")) return;
+  const differs = comparer.differing(definition).includes(index.name);
+  const isScanning = index.next !== undefined;
+  if (differs && !(isScanning && set.code === indexCodeOf(definition))) {
+    // The client then asks the other replicas. During a rolling release, those with the runner's code answer.
+    throw new OpError("DL_ERR_SHARD_NOT_READY", `${type}.${index.name} has the values of other code than this host's`);
+  }
+  const awaitsVersion =
+    (index.reason === "version" && index.filled < AWAITED_OBJECTS) ||
+    (set.version !== version && !machine.versionsOfOthers().some((versions) => versions.get(type) === set.version));
+  const blocker = machine.data.indexSets.firstBlocker(index);
+  if (differs || awaitsVersion || (isScanning && blocker !== "")) {
+    throw new OpError(
+      "DL_ERR_INDEX_NOT_READY",
+      `${type}.${index.name}: a shard is comparing its values with the new code`,
+    );
+  }
+  if (blocker === "") return;
+  const remedy = "release an index function or a migrate that handles this state, or change or remove the object";
+  throw new OpError("DL_ERR_COMMAND_FAILED", `find in ${type}.${index.name} would miss ${type} ${blocker}; ${remedy}`);
 }

@@ -5,7 +5,8 @@
 import { crc32 } from "node:zlib";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { unwrapIndexDefinition } from "../../../shared/objects/index-definition.js";
-import type { IndexDeclaration } from "../state/data-changes.js";
+import { shardSupports } from "../../../shared/types/features.js";
+import type { IndexDeclaration, ObjectIndexValues } from "../state/data-changes.js";
 import type { TypeVersions } from "../state/entry.js";
 import type { StoredIndex } from "../state/index-sets.js";
 import type { BaseObjectMachine } from "../state/machine.js";
@@ -27,6 +28,34 @@ export function indexSourceChecksumsOf({ indexes = {} }: ObjectDefinition, { nam
     Object.entries(indexes).map(([name, index]) => [name, String(unwrapIndexDefinition(index).value)]),
   );
   return names.map((name) => crc32(texts.get(name)?.replace(/\s+/g, "") ?? "") || 1);
+}
+
+const INDEX_CODES = new WeakMap<ObjectDefinition, number>();
+
+/**
+ * Returns a checksum of all that decides a type's index values: the index functions, and the code that makes the states
+ * that they read. It is small enough for four bytes of each outcome. White space counts, because it may be in a string.
+ */
+export function indexCodeOf(definition: ObjectDefinition): number {
+  let code = INDEX_CODES.get(definition);
+  if (code === undefined) {
+    const { version, indexes = {}, migrate } = definition;
+    const texts = Object.entries(indexes).map(([name, index]) => `${name} ${unwrapIndexDefinition(index).value}`);
+    code = crc32([version, migrate, definition.initial, ...texts.sort()].join("\n")) >>> 4;
+    INDEX_CODES.set(definition, code);
+  }
+  return code;
+}
+
+/** Adds the code that has computed an object's index values, if the shard's feature level allows it. */
+export function withIndexCode(
+  indexed: ObjectIndexValues,
+  definition: ObjectDefinition | undefined,
+  level: number,
+): ObjectIndexValues {
+  if (definition === undefined || !shardSupports(level, "indexScans")) return indexed;
+  const { version, names, versions, values } = indexed;
+  return { version, names, versions, values, code: indexCodeOf(definition) };
 }
 
 /**

@@ -134,14 +134,15 @@ test("a new index is filled in the background while objects change, and continue
   await shards.restart();
   await Promise.all(["k0", "k999", "a", "z"].map((key, at) => shards.call(key, "put", [at])));
   await filled(shards, 2);
+  const { indexes: [status] = [] } = await shards.operate(1, "status", undefined);
+  assert.match(`${status?.failed} ${status?.error}`, /^1 "bad": .*unlucky/);
+  await shards.operate(1, "amend", { type: "order", key: "bad", action: "remove", dryRun: false });
   const hits = await find(shards);
   assert.equal(hits.length, 5_002);
   assert.deepEqual(
     hits.slice(0, 6).map((hit) => Object(hit).key),
     ["k0", "k999", "a", "z", "k7", "k1"],
   );
-  const { indexes: [status] = [] } = await shards.operate(1, "status", undefined);
-  assert.match(`${status?.failed} ${status?.error}`, /^1 "bad": .*unlucky/);
 });
 
 test("a changed index replaces the old entries, and a removed index leaves nothing", async () => {

@@ -3,19 +3,19 @@
  *
  * An outcome (outcome.ts) has its changes in a `data` block, which is made of the three blocks that follow it here:
  *
- *   data        u8 flags (1: the object's collections are removed first, 2: `indexed` has versions); varint count,
- *               each a `collection`; `indexed`
+ *   data        u8 flags (1: the object's collections are removed first, 2: `indexed` has versions, 4: it has a
+ *               code); varint count, each a `collection`; `indexed`
  *   collection  text name; u8 1 if its rows are removed first; varint last key of `append`; text id of the staged rows
  *               that replace its rows ("": none), varint number of their parts; `rows`
  *   rows        varint count, each a text key (order.ts) and the bytes of the value. An empty value deletes the row
  *   indexed     varint version of the definition (0: it has no indexes); varint count, each a text name and a text
  *               value (order.ts; "": the object is not in this index); with flag 2, a varint version for each index
- *               (0: the index is a plain function, without an explicit version)
+ *               (0: the index is a plain function, without an explicit version); with flag 4, varint code
  *
  * A value in `indexed` may also be "!", followed by the reason why the index value could not be calculated. Such a
- * value needs feature level 4, and so does flag 2.
+ * value needs feature level 4, and so does flag 2. Flag 4 needs level 11.
  *
- * There are also six kinds of entries:
+ * There are also eight kinds of entries:
  *
  *   fill        text type, varint version, varint count and texts of the index names; varint id of the indexes (0: the
  *               entry only declares them), text first key of the page, text first key of the next page ("": none);
@@ -28,6 +28,9 @@
  *               then the first keys of this page and the next as in `fill`; varint count, each a text key, varint
  *               revision, varint count and texts of the values
  *   recount     text type
+ *   indexCode   varint code; the fields of `declare`
+ *   indexScan   varint number of the scan, varint number of objects that the page covers; the fields of `indexPage`,
+ *               with only those objects whose values differ from the stored ones
  */
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { beginEntry, EntryKind } from "./entry.js";
@@ -61,6 +64,10 @@ export interface IndexDeclaration {
    * explicit version, and is always undefined below feature level 4.
    */
   readonly versions?: readonly number[] | undefined;
+  /**
+   * From feature level 11 on, a checksum of the code that computes the values (`indexCodeOf` in run/declarations.ts).
+   */
+  readonly code?: number | undefined;
 }
 
 /** An index declaration, with a checksum of the source code of each index function. */
@@ -76,7 +83,19 @@ export interface IndexDeclareEntry extends IndexDeclaration {
 export const INDEX_FAILURE_MARKER = "!";
 
 /**
- * The content of an `indexPage` entry: the index values of a page of objects, for some of a type's indexes. Such
+ * From feature level 11 on, the shard stores this marker for an object whose value could not be calculated, and `find`
+ * fails while an index has one. `INDEX_FAILURE_MARKER` then remains only for the objects that the index has left out
+ * since an earlier level. Log entries always have `INDEX_FAILURE_MARKER`.
+ */
+export const INDEX_BLOCKER_MARKER = " ";
+
+/** True if an index value is one of the two markers. Both sort before all real values. */
+export function isIndexFailure(value: string | undefined): boolean {
+  return value?.[0] === INDEX_FAILURE_MARKER || value?.[0] === INDEX_BLOCKER_MARKER;
+}
+
+/**
+ * The content of an `indexPage` or `indexScan` entry: the index values of a page of objects, for some of a type's indexes. Such
  * entries exist from feature level 4 on.
  */
 export interface IndexBuildPage {
@@ -89,6 +108,8 @@ export interface IndexBuildPage {
    */
   readonly step?: Pick<LegacyIndexBuildPage, "from" | "next"> | undefined;
   readonly objects: readonly Omit<IndexBuildObject, "error">[];
+  /** Only in an `indexScan` entry: the `IndexSet.scan` that it advances, and how many objects it has looked at. */
+  readonly scan?: { readonly number: number; readonly seen: number } | undefined;
 }
 
 /** The index values of one object, in the order of `names`. */
@@ -141,7 +162,7 @@ export interface StagedRowsPart {
   readonly rows: readonly RowChange[];
 }
 
-const Flag = { Reset: 1, Versions: 2 } as const;
+const Flag = { Reset: 1, Versions: 2, Code: 4 } as const;
 const NO_DATA: CollectionAndIndexChanges = { isReset: false, collections: [], indexed: undefined };
 
 /** Encodes an outcome's changes to collections and index values. */
@@ -149,8 +170,9 @@ export function writeCollectionAndIndexChanges(
   w: ValueWriter,
   { isReset, collections, indexed }: CollectionAndIndexChanges = NO_DATA,
 ): void {
-  const { version = 0, names = [], values = [], versions } = indexed ?? {};
-  w.u8((isReset ? Flag.Reset : 0) | (versions === undefined ? 0 : Flag.Versions)).varint(collections.length);
+  const { version = 0, names = [], values = [], versions, code } = indexed ?? {};
+  const flags = (versions === undefined ? 0 : Flag.Versions) | (code === undefined ? 0 : Flag.Code);
+  w.u8((isReset ? Flag.Reset : 0) | flags).varint(collections.length);
   for (const { name, isCleared, last, staged, rows } of collections) {
     w.text(name).u8(Number(isCleared)).varint(last);
     writeRows(w.text(staged?.id ?? "").varint(staged?.parts ?? 0), rows);
@@ -158,6 +180,7 @@ export function writeCollectionAndIndexChanges(
   w.varint(version).varint(names.length);
   for (const [at, name] of names.entries()) w.text(name).text(values[at] ?? "");
   if (versions !== undefined) for (const own of versions) w.varint(own);
+  if (code !== undefined) w.varint(code);
 }
 
 /** Decodes an outcome's changes to collections and index values. */
@@ -172,7 +195,8 @@ export function readCollectionAndIndexChanges(r: ValueReader): CollectionAndInde
     return name;
   });
   const versions = (flags & Flag.Versions) === 0 ? undefined : names.map(() => r.varint());
-  const indexed = version === 0 ? undefined : { version, names, versions, values };
+  const code = (flags & Flag.Code) === 0 ? undefined : r.varint();
+  const indexed = version === 0 ? undefined : { version, names, versions, code, values };
   return { isReset: (flags & Flag.Reset) !== 0, collections, indexed };
 }
 
@@ -213,8 +237,10 @@ export function readLegacyIndexBuildPage(r: ValueReader): LegacyIndexBuildPage {
 }
 
 /** Builds the log entry that declares the indexes of a type. */
-export function encodeIndexDeclareEntry({ type, version, names, versions, checksums }: IndexDeclareEntry): Uint8Array {
-  const w = beginEntry(EntryKind.Declare).text(type).varint(version).varint(names.length);
+export function encodeIndexDeclareEntry(entry: IndexDeclareEntry): Uint8Array {
+  const { type, version, names, versions, checksums, code } = entry;
+  const w = code === undefined ? beginEntry(EntryKind.Declare) : beginEntry(EntryKind.IndexCode).varint(code);
+  w.text(type).varint(version).varint(names.length);
   for (const [at, name] of names.entries())
     w.text(name)
       .varint(versions?.[at] ?? 0)
@@ -222,29 +248,34 @@ export function encodeIndexDeclareEntry({ type, version, names, versions, checks
   return w.finish();
 }
 
-export function readIndexDeclareEntry(r: ValueReader): IndexDeclareEntry {
+export function readIndexDeclareEntry(r: ValueReader, kind: number): IndexDeclareEntry {
+  const code = kind === EntryKind.IndexCode ? r.varint() : undefined;
   const [type, version] = [r.text(), r.varint()];
   const indexes = r.items(() => ({ name: r.text(), own: r.varint(), checksum: r.varint() }));
   const [names, versions] = [indexes.map(({ name }) => name), indexes.map(({ own }) => own)];
-  return { type, version, names, versions, checksums: indexes.map(({ checksum }) => checksum) };
+  return { type, version, names, versions, code, checksums: indexes.map(({ checksum }) => checksum) };
 }
 
 /** Builds the log entry with the index values of one page of objects. */
-export function encodeIndexBuildEntry({ type, starts, step, objects }: IndexBuildPage): Uint8Array {
-  const w = writeStringList(beginEntry(EntryKind.IndexPage).text(type), starts).u8(Number(step !== undefined));
+export function encodeIndexBuildEntry({ type, starts, step, objects, scan }: IndexBuildPage): Uint8Array {
+  const w = beginEntry(scan === undefined ? EntryKind.IndexPage : EntryKind.IndexScan);
+  if (scan !== undefined) w.varint(scan.number).varint(scan.seen);
+  writeStringList(w.text(type), starts).u8(Number(step !== undefined));
   if (step !== undefined) w.text(step.from).text(step.next);
   w.varint(objects.length);
   for (const { key, revision, values } of objects) writeStringList(w.text(key).varint(revision), values);
   return w.finish();
 }
 
-export function readIndexBuildPage(r: ValueReader): IndexBuildPage {
+export function readIndexBuildPage(r: ValueReader, kind: number): IndexBuildPage {
+  const scan = kind === EntryKind.IndexScan ? { number: r.varint(), seen: r.varint() } : undefined;
   const [type, starts] = [r.text(), readStringList(r)];
   const step = r.u8() === 1 ? { from: r.text(), next: r.text() } : undefined;
   return {
     type,
     starts,
     step,
+    scan,
     objects: r.items(() => ({ key: r.text(), revision: r.varint(), values: readStringList(r) })),
   };
 }

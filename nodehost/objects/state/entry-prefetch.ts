@@ -49,8 +49,8 @@ class EntryPrefetch {
     const kind = readEntryKind(r);
     if (OUTCOME_ENTRY_KINDS.includes(kind)) this.#outcomes(new OutcomesEntryReader(r, 0, kind, (type) => type));
     else if (kind === EntryKind.Fire) this.#dueTimers(r.varint());
-    else if (kind === EntryKind.IndexPage) {
-      const { type, objects } = readIndexBuildPage(r);
+    else if (kind === EntryKind.IndexPage || kind === EntryKind.IndexScan) {
+      const { type, objects } = readIndexBuildPage(r, kind);
       for (const { key } of objects) this.#object({ type, key });
     } else if (kind === EntryKind.Messages || kind === EntryKind.Envelopes) {
       // Skip the id of the sending shard. Prefetch the target objects, which the runner reads as soon as the entry is

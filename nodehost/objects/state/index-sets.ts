@@ -5,23 +5,42 @@
  *
  *   indexSets  type → IndexSet
  *   entries    start, index value, object key → nothing
- *              start, "!", object key → why the object's index value could not be calculated
+ *              start, "!" or " ", object key → why the object's index value could not be calculated (data-changes.ts)
  *
  * Invariants:
  * - An outcome declares the indexes of the code that produced it, and carries the object's values for them. So an
  *   object that changes gets its index entries in the same step. All other objects get theirs from the build.
  * - An index keeps its entries for as long as its name and version are declared.
+ * - From feature level 11 on, the shard knows which code has computed the values. An entry from any other code starts
+ *   a "scan": a build that goes through all objects again, and corrects the values that differ. So every object before
+ *   an index's `next` has the value of `IndexSet.code`, unless it is too new for that code.
  * - The `start` of an index is never used again for another index.
  */
 import { encodeSortableNumber, rangeWithPrefix } from "../../../shared/objects/order.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
 import type { Table } from "../table/port.js";
-import { INDEX_FAILURE_MARKER, type IndexBuildPage, type IndexDeclaration } from "./data-changes.js";
+import {
+  INDEX_BLOCKER_MARKER,
+  INDEX_FAILURE_MARKER,
+  type IndexBuildPage,
+  type IndexDeclaration,
+  isIndexFailure,
+} from "./data-changes.js";
 import { bytesOfRow, latin1Of, type StoredObject } from "./stored-object.js";
 
 /** The prefix, in the shard's table of rows, under which the `IndexSet` of each object type is stored. */
 export const INDEX_SET_ROW_PREFIX = "indexSets";
 const ENTRIES = "entries";
+
+/**
+ * Why an index is being scanned, from the weakest reason to the strongest. These strings are stored.
+ * - "upgrade": the shard has reached feature level 11, and the code is unchanged. The index stays ready whatever the
+ *   scan corrects, and `find` does not fail for the objects that the scan leaves out.
+ * - "code": the code has another text, which may still compute the same values.
+ * - "version": the type has another version, so `migrate` may have changed any state.
+ */
+const SCAN_REASONS = ["upgrade", "code", "version"] as const;
+type ScanReason = (typeof SCAN_REASONS)[number];
 
 /** One index of an object type, with the progress of its build. */
 export interface StoredIndex {
@@ -36,15 +55,20 @@ export interface StoredIndex {
   /** The object key at which the index build continues; undefined once the build is done. */
   readonly next: string | undefined;
   /**
-   * True if `find` may use the index. During a build this is false, with one exception: an index that was converted
-   * from feature level 3 stays usable during its rebuild (`adopt`). Such an index keeps its entries, and is rebuilt
-   * only to list the objects whose index value could not be calculated.
+   * True if `find` may use the index. During a build this is false, with two exceptions:
+   * - During a scan, an index stays ready until one of its values differs.
+   * - An index that was converted from feature level 3 stays usable during its rebuild (`adopt`). Such an index keeps
+   *   its entries, and is rebuilt only to list the objects whose index value could not be calculated.
    */
   readonly isReady: boolean;
   /** The number of objects that the index build has processed. */
   readonly filled: number;
   /** The number of objects that are currently left out, because their index value could not be calculated. */
   readonly failed: number;
+  /** The reason for the scan that is in progress. */
+  readonly reason?: ScanReason | undefined;
+  /** The last scan that has corrected a value. The pages of one `find` must agree on it. */
+  readonly correctedIn?: number;
 }
 
 /** The stored indexes of one object type. */
@@ -53,6 +77,10 @@ export interface IndexSet {
   readonly version: number;
   /** Sorted by name. */
   readonly indexes: readonly StoredIndex[];
+  /** The `IndexDeclaration.code` of the current or last scan. Absent until the first scan. */
+  readonly code?: number;
+  /** The number of scans that have begun. */
+  readonly scan?: number;
 }
 
 /** What `IndexSets` needs from its owner, `ShardData`: the tables, and the functions that change the tables. */
@@ -85,18 +113,30 @@ export class IndexSets {
     return this.#sets;
   }
 
-  /** Returns the keys of the objects whose value for this index could not be calculated, starting at `from`. */
-  leftOut({ start }: StoredIndex, from: string, limit: number): string[] {
-    const prefix = start + INDEX_FAILURE_MARKER;
+  /** Returns the keys of the objects that have this marker instead of a value in the index, starting at `from`. */
+  leftOut({ start }: StoredIndex, from: string, limit: number, marker = INDEX_FAILURE_MARKER): string[] {
+    const prefix = start + marker;
     const range = { ...rangeWithPrefix(prefix), from: prefix + from };
     return this.#rows.keys(ENTRIES, range, limit).map((key) => key.slice(prefix.length));
   }
 
-  /** Describes the first object whose index value could not be calculated, with the reason. "" if there is none. */
+  /**
+   * Describes the first object whose index value could not be calculated, with the reason. "" if there is none. Objects
+   * that make `find` fail come first.
+   */
   firstFailure(index: StoredIndex): string {
-    const [key] = this.leftOut(index, "", 1);
+    return this.firstBlocker(index) || this.#describeFirst(index, INDEX_FAILURE_MARKER);
+  }
+
+  /** Like `firstFailure`, but only for the objects that make `find` fail. */
+  firstBlocker(index: StoredIndex): string {
+    return index.failed === 0 ? "" : this.#describeFirst(index, INDEX_BLOCKER_MARKER);
+  }
+
+  #describeFirst(index: StoredIndex, marker: string): string {
+    const [key] = this.leftOut(index, "", 1, marker);
     if (key === undefined) return "";
-    const reason = bytesOfRow(this.#rows.get(ENTRIES, index.start + INDEX_FAILURE_MARKER + key) ?? "");
+    const reason = bytesOfRow(this.#rows.get(ENTRIES, index.start + marker + key) ?? "");
     return `${JSON.stringify(key)}: ${new TextDecoder().decode(reason)}`;
   }
 
@@ -112,25 +152,32 @@ export class IndexSets {
 
   /**
    * Applies a declaration of a type's indexes: keeps the unchanged ones, drops the others, and starts building new
-   * ones.
+   * ones. `checksums` is undefined if the declaration is part of an outcome.
    */
   declare(type: string, declaration: IndexDeclaration, checksums?: readonly number[]): void {
     const old = this.#sets.get(type);
-    if (checksums === undefined && matchesIndexDeclaration(declaration, old)) return;
+    const { version, code } = declaration;
+    // An outcome never starts the first scan, because only checksums tell whether the code is that of level 10.
+    const scans = code !== undefined && (checksums !== undefined || (old?.code ?? code) !== code);
+    if (checksums === undefined && !scans && matchesIndexDeclaration(declaration, old)) return;
     const next = this.#owner.objects.keys(type, {}, 1).length === 0 ? undefined : "";
     const indexes = declaration.names.map((name, at): StoredIndex => {
       const kept = old?.indexes.find((index) => isSameIndex(declaration, at, index));
       const checksum = checksums?.[at] ?? kept?.checksum ?? 0;
-      if (kept !== undefined) return { ...kept, checksum };
+      if (old !== undefined && kept !== undefined) {
+        if (!scans || next === undefined) return { ...kept, checksum };
+        return { ...kept, checksum, next, filled: 0, reason: scanReasonOf(old, kept, { version, checksum }) };
+      }
       const own = declaration.versions?.[at] ?? 0;
-      const identity = { name, version: own || declaration.version, isPlain: own === 0 };
+      const identity = { name, version: own || version, isPlain: own === 0 };
       const start = indexKeyPrefix(this.#owner.newId(), 0);
-      return { ...identity, start, checksum, next, isReady: next === undefined, filled: 0, failed: 0 };
+      const reason = code !== undefined && next !== undefined && { reason: "code" as const };
+      return { ...identity, start, checksum, next, isReady: next === undefined, filled: 0, failed: 0, ...reason };
     });
     for (const { start } of old?.indexes ?? []) {
       if (!indexes.some((index) => index.start === start)) this.#owner.discard(start);
     }
-    this.#store(type, { version: declaration.version, indexes });
+    this.#store(type, { ...old, version, indexes, ...(scans && { code, scan: (old?.scan ?? 0) + 1 }) });
     this.#owner.onMaintenanceDue();
   }
 
@@ -144,18 +191,22 @@ export class IndexSets {
     values: readonly (string | undefined)[],
   ): readonly string[] {
     const entries: string[] = [];
-    for (const [at, { start }] of (this.#sets.get(type)?.indexes ?? []).entries()) {
+    const set = this.#sets.get(type);
+    for (const [at, { start, reason }] of (set?.indexes ?? []).entries()) {
       const before = old.find((entry) => entry.startsWith(start));
       const value = values[at];
       const isLeftOut = value?.startsWith(INDEX_FAILURE_MARKER) === true;
-      const after =
-        value === undefined ? before : value === "" ? undefined : start + (isLeftOut ? INDEX_FAILURE_MARKER : value);
+      let after = value === undefined ? before : value === "" ? undefined : start + value;
+      if (isLeftOut) {
+        const isExcused = set?.code === undefined || reason === "upgrade" || before === start + INDEX_FAILURE_MARKER;
+        after = start + (isExcused ? INDEX_FAILURE_MARKER : INDEX_BLOCKER_MARKER);
+      }
       if (after !== undefined) entries.push(after);
       if (after === before) continue;
       if (before !== undefined) this.#rows.delete(ENTRIES, before + key);
       if (after !== undefined)
         this.#rows.set(ENTRIES, after + key, isLeftOut ? latin1Of(Buffer.from(value.slice(1))) : "");
-      const more = Number(isLeftOut) - Number(before?.[start.length] === INDEX_FAILURE_MARKER);
+      const more = Number(isLeftOut) - Number(isIndexFailure(before?.[start.length]));
       if (more !== 0) this.#change(type, [start], ({ failed }) => ({ failed: failed + more }));
     }
     return entries;
@@ -171,30 +222,44 @@ export class IndexSets {
    * values could not be calculated. If an object has changed since the page was read, the object is skipped, because
    * that change has already indexed it.
    */
-  fill({ type, starts, step, objects }: IndexBuildPage): void {
-    const indexes = this.#sets.get(type)?.indexes ?? [];
+  fill({ type, starts, step, objects, scan }: IndexBuildPage): void {
+    const { indexes = [], scan: current } = this.#sets.get(type) ?? {};
+    // A page of an earlier scan may have the values of other code.
+    if (scan?.number !== current) return;
     const isDue = ({ start, next }: StoredIndex) =>
       starts.includes(start) && (step === undefined || next === step.from);
     const positions = indexes.map((index) => (isDue(index) ? starts.indexOf(index.start) : -1));
     const due = indexes.filter(isDue).map(({ start }) => start);
     if (due.length === 0) return;
+    const corrected = new Set<string>();
     for (const { key, revision, values } of objects) {
       const stored = this.#owner.objects.get(type, key);
       if (stored?.revision !== revision) continue;
       const ordered = positions.map((at) => values[at]);
-      this.#owner.setEntries(stored, this.index(stored, stored.refs?.entries ?? [], ordered));
+      const before = stored.refs?.entries ?? [];
+      const after = this.index(stored, before, ordered);
+      this.#owner.setEntries(stored, after);
+      for (const start of due) if (indexValueIn(before, start) !== indexValueIn(after, start)) corrected.add(start);
     }
     if (step === undefined) return;
     const next = step.next || undefined;
-    this.#change(type, due, ({ filled, isReady }) => {
-      return { next, isReady: isReady || next === undefined, filled: filled + objects.length };
+    this.#change(type, due, ({ start, filled, isReady, reason }) => {
+      if (scan === undefined) return { next, isReady: isReady || next === undefined, filled: filled + objects.length };
+      const differs = corrected.has(start) && reason !== "upgrade";
+      return {
+        next,
+        isReady: (isReady && !differs) || next === undefined,
+        filled: filled + scan.seen,
+        reason: next === undefined ? undefined : reason,
+        ...(differs && { correctedIn: scan.number }),
+      };
     });
   }
 
   #change(type: string, starts: readonly string[], change: (index: StoredIndex) => Partial<StoredIndex>): void {
-    const { version = 0, indexes = [] } = this.#sets.get(type) ?? {};
-    const changed = indexes.map((index) => (starts.includes(index.start) ? { ...index, ...change(index) } : index));
-    this.#store(type, { version, indexes: changed });
+    const set = this.#sets.get(type) ?? { version: 0, indexes: [] };
+    const changed = set.indexes.map((index) => (starts.includes(index.start) ? { ...index, ...change(index) } : index));
+    this.#store(type, { ...set, indexes: changed });
   }
 
   #store(type: string, set: IndexSet): void {
@@ -210,6 +275,25 @@ export class IndexSets {
 
 export function readIndexSet(row: string): IndexSet {
   return decodeValue(bytesOfRow(row)) as IndexSet;
+}
+
+/** Returns an object's value or marker in the index with this key prefix, or "" if it has none. */
+export function indexValueIn(entries: readonly string[] | undefined, start: string): string {
+  return entries?.find((entry) => entry.startsWith(start))?.slice(start.length) ?? "";
+}
+
+/**
+ * Returns the reason for the scan that code with this type version and index checksum starts. An unfinished scan passes
+ * on its own reason if that is stronger.
+ */
+export function scanReasonOf(
+  set: IndexSet,
+  index: StoredIndex,
+  { version, checksum }: Pick<StoredIndex, "version" | "checksum">,
+): ScanReason {
+  const isUpgrade = set.code === undefined && (index.checksum === 0 || index.checksum === checksum);
+  const reason = version !== set.version ? "version" : isUpgrade ? "upgrade" : "code";
+  return SCAN_REASONS.findLast((one) => one === reason || one === index.reason) ?? reason;
 }
 
 /** True if the stored indexes in `set` are exactly those of the declaration. */

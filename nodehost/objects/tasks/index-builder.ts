@@ -3,12 +3,14 @@
  * the indexes, or carry the index values for one page of objects.
  *
  * An object is left out of an index if the index function or `migrate` has failed for it, or if a newer version has
- * written it. A replica that becomes the runner retries these objects, because its code may include a fix.
+ * written it. From feature level 11 on, each change of the code starts a scan (state/index-sets.ts), which also visits
+ * these objects. A replica that becomes the runner retries those of earlier levels, because its code may include a fix.
  */
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { successorKey } from "../../../shared/objects/order.js";
-import { type AppInvoker, initialOrMigratedStateOf } from "../run/app-invoker.js";
-import { indexDeclarationOf, indexSourceChecksumsOf } from "../run/declarations.js";
+import { shardSupports } from "../../../shared/types/features.js";
+import type { AppInvoker } from "../run/app-invoker.js";
+import { indexCodeOf, indexDeclarationOf, indexSourceChecksumsOf } from "../run/declarations.js";
 import { objectTooNewReason } from "../run/gate.js";
 import type { ReplicaPort } from "../run/replica-port.js";
 import {
@@ -16,8 +18,11 @@ import {
   encodeIndexDeclareEntry,
   INDEX_FAILURE_MARKER,
   type IndexBuildPage,
+  isIndexFailure,
 } from "../state/data-changes.js";
 import { type IndexSet, isSameIndex, matchesIndexDeclaration, type StoredIndex } from "../state/index-sets.js";
+import type { StoredObject } from "../state/stored-object.js";
+import type { IndexComparer } from "./index-comparer.js";
 
 /** A page of an index build ends when it reaches any of these limits. */
 const PAGE = { objects: 512, chars: 64 * 1024, ms: 5 };
@@ -33,15 +38,17 @@ export interface IndexBuildStep {
 export class IndexBuilder {
   readonly #replica: ReplicaPort;
   readonly #application: AppInvoker;
+  readonly #comparer: IndexComparer;
   /**
    * The progress of retrying the objects that are left out of an index. The map's key is the index's key prefix. The
    * value is the next object key to retry, or null if the retry is done.
    */
   readonly #retries = new Map<string, string | null>();
 
-  constructor(replica: ReplicaPort, application: AppInvoker) {
+  constructor(replica: ReplicaPort, application: AppInvoker, comparer: IndexComparer) {
     this.#replica = replica;
     this.#application = application;
+    this.#comparer = comparer;
   }
 
   /**
@@ -57,7 +64,7 @@ export class IndexBuilder {
    * values, and returns only index declarations.
    */
   next(isFull: boolean): IndexBuildStep | undefined {
-    const { definitions } = this.#replica.machine;
+    const { definitions, level } = this.#replica.machine;
     const first = (step: (definition: ObjectDefinition) => IndexBuildStep | undefined): IndexBuildStep | undefined => {
       for (const definition of definitions.values()) {
         const found = step(definition);
@@ -65,86 +72,127 @@ export class IndexBuilder {
       }
       return undefined;
     };
-    const declaration = first((one) => this.#declare(one));
+    const scans = shardSupports(level, "indexScans");
+    const declaration = first((one) => (scans ? this.#declareCode(one) : this.#declare(one)));
     if (declaration !== undefined || isFull) return declaration;
     return first((one) => this.#fill(one)) ?? first((one) => this.#retry(one));
   }
 
+  /** Starts a scan if the shard has the values of other code. */
+  #declareCode(definition: ObjectDefinition): IndexBuildStep | undefined {
+    const declaration = { ...indexDeclarationOf(definition), code: indexCodeOf(definition) };
+    const set = this.#setOf(definition);
+    const differs = this.#comparer.differing(definition).length > 0;
+    if (matchesIndexDeclaration(declaration, set)) {
+      const isScanning = set?.indexes.some(({ next }) => next !== undefined);
+      if (set === undefined || (set.code === declaration.code && (isScanning || !differs))) return undefined;
+    }
+    const checksums = indexSourceChecksumsOf(definition, declaration);
+    return { entry: encodeIndexDeclareEntry({ type: definition.name, ...declaration, checksums }) };
+  }
+
+  /** Declares the indexes below feature level 11. A kept index keeps its checksum, for the first scan to compare. */
   #declare(definition: ObjectDefinition): IndexBuildStep | undefined {
     const { name: type, version } = definition;
     const declaration = indexDeclarationOf(definition);
-    const checksums = indexSourceChecksumsOf(definition, declaration);
     const set = this.#setOf(definition);
     const { indexes = [] } = set ?? {};
+    const checksums = indexSourceChecksumsOf(definition, declaration).map((checksum, at) => {
+      const kept = indexes.find((index) => isSameIndex(declaration, at, index));
+      if (kept === undefined || kept.checksum === 0 || kept.checksum === checksum) return checksum;
+      const what = `${type}.${kept.name}`;
+      const problem = `the function of index ${what} has changed, and its values are corrected only at feature level 11`;
+      this.#application.warnings.once(what, "index", `${problem}: finish the upgrade of Drumline`);
+      return kept.checksum;
+    });
     const isKnown = (set?.version ?? version) === version && indexes.every((one, at) => one.checksum === checksums[at]);
     if (isKnown && matchesIndexDeclaration(declaration, set)) return undefined;
-    for (const index of indexes) {
-      const at = declaration.names.indexOf(index.name);
-      if (!isSameIndex(declaration, at, index) || [0, checksums[at]].includes(index.checksum)) continue;
-      const what = `${type}.${index.name}`;
-      const problem = `the function of index ${what} has changed, but not the version of ${index.isPlain ? type : "the index"}`;
-      const remedy = "if it returns other values now, raise that version, or find will mix old and new values";
-      this.#application.warnings.once(what, "index", `${problem}: ${remedy}`);
-    }
     return { entry: encodeIndexDeclareEntry({ type, ...declaration, checksums }) };
   }
 
   /** Builds the next page of index values. It covers all indexes whose build has progressed to the same object key. */
   #fill(definition: ObjectDefinition): IndexBuildStep | undefined {
-    const { indexes = [] } = this.#setOf(definition) ?? {};
+    const { indexes = [], scan: number } = this.#setOf(definition) ?? {};
     const from = indexes.find(({ next }) => next !== undefined)?.next;
     if (from === undefined) return undefined;
     const due = indexes.filter(({ next }) => next === from);
-    if (from === "") for (const { start } of due) this.#retries.set(start, null);
-    const keys = this.#replica.machine.data.tables.objects.keys(definition.name, { from }, PAGE.objects);
-    const { objects, next } = this.#page(definition, keys, due, true);
     const starts = due.map(({ start }) => start);
-    return { entry: encodeIndexBuildEntry({ type: definition.name, starts, step: { from, next }, objects }) };
+    if (from === "" && number === undefined) for (const start of starts) this.#retries.set(start, null);
+    const keys = this.#replica.machine.data.tables.objects.keys(definition.name, { from }, PAGE.objects);
+    const { objects, next, seen } = this.#page(definition, keys, (stored) =>
+      number === undefined
+        ? this.#valuesOf(definition, stored, due, true)
+        : this.#correctionOf(definition, stored, due),
+    );
+    const scan = number === undefined ? undefined : { number, seen };
+    return { entry: encodeIndexBuildEntry({ type: definition.name, starts, step: { from, next }, objects, scan }) };
   }
 
   #retry(definition: ObjectDefinition): IndexBuildStep | undefined {
-    const { indexes = [] } = this.#setOf(definition) ?? {};
+    const { indexes = [], scan: number } = this.#setOf(definition) ?? {};
     const index = indexes.find(({ start, failed }) => failed > 0 && this.#retries.get(start) !== null);
     if (index === undefined) return undefined;
     const { start } = index;
     const keys = this.#replica.machine.data.indexSets.leftOut(index, this.#retries.get(start) ?? "", PAGE.objects);
-    const page = this.#page(definition, keys, [index], false);
-    const objects = page.objects.filter(({ values }) => values[0]?.startsWith(INDEX_FAILURE_MARKER) === false);
+    const page = this.#page(definition, keys, (stored) => this.#valuesOf(definition, stored, [index], false));
+    const objects = page.objects.filter(({ values }) => !isIndexFailure(values[0]));
+    const scan = number === undefined ? undefined : { number, seen: page.seen };
     return {
       entry:
-        objects.length === 0 ? undefined : encodeIndexBuildEntry({ type: definition.name, starts: [start], objects }),
+        objects.length === 0
+          ? undefined
+          : encodeIndexBuildEntry({ type: definition.name, starts: [start], objects, scan }),
       onDone: () => this.#retries.set(start, page.next || null),
     };
   }
 
-  /**
-   * Computes the index values for one page of objects. `next` is the first key of the next page, or "" if there is
-   * none.
-   */
-  #page(
+  #valuesOf(
     definition: ObjectDefinition,
-    keys: readonly string[],
+    stored: StoredObject,
     indexes: readonly StoredIndex[],
     reports: boolean,
-  ): Pick<IndexBuildPage, "objects"> & { readonly next: string } {
+  ): string[] {
+    return objectTooNewReason("upkeep", stored, definition) === undefined
+      ? this.#comparer.valuesOf(definition, stored, indexes, reports)
+      : indexes.map(() => `${INDEX_FAILURE_MARKER}the newer version ${stored.version} wrote it`);
+  }
+
+  /** Computes failing values a second time to log them, so that a scan logs only the objects that it changes. */
+  #correctionOf(
+    definition: ObjectDefinition,
+    stored: StoredObject,
+    indexes: readonly StoredIndex[],
+  ): string[] | undefined {
+    const values = this.#comparer.correctionOf(definition, stored, indexes);
+    const reports = values?.some(isIndexFailure) && objectTooNewReason("upkeep", stored, definition) === undefined;
+    return reports ? this.#comparer.valuesOf(definition, stored, indexes, true) : values;
+  }
+
+  /**
+   * Computes the index values for one page of objects, without the objects for which `valuesOf` returns none. `next` is
+   * the first key of the next page, or "" if there is none.
+   */
+  #page(
+    { name: type }: ObjectDefinition,
+    keys: readonly string[],
+    valuesOf: (stored: StoredObject) => readonly string[] | undefined,
+  ): Pick<IndexBuildPage, "objects"> & { readonly next: string; readonly seen: number } {
     const { machine, env } = this.#replica;
-    const names = indexes.map(({ name }) => name);
     const objects: IndexBuildPage["objects"][number][] = [];
     const endMs = env.now() + PAGE.ms;
-    let chars = 0;
+    let [chars, seen] = [0, 0];
     for (const key of keys) {
-      const stored = machine.find(definition.name, key);
-      const state = () => initialOrMigratedStateOf(stored, definition);
-      const values =
-        objectTooNewReason("upkeep", stored, definition) === undefined
-          ? this.#application.indexValues(definition, { key, state, reports }, names)
-          : names.map(() => `${INDEX_FAILURE_MARKER}the newer version ${stored?.version} wrote it`);
-      objects.push({ key, revision: stored?.revision ?? 0, values });
-      chars += values.reduce((sum, { length }) => sum + length, key.length);
+      const stored = machine.find(type, key);
+      const values = stored && valuesOf(stored);
+      seen += 1;
+      if (stored !== undefined && values !== undefined) {
+        objects.push({ key, revision: stored.revision, values });
+        chars += values.reduce((sum, { length }) => sum + length, key.length);
+      }
       if (chars >= PAGE.chars || env.now() > endMs) break;
     }
-    const isLast = objects.length === keys.length && keys.length < PAGE.objects;
-    return { objects, next: isLast ? "" : successorKey(objects.at(-1)?.key ?? "") };
+    const isLast = seen === keys.length && keys.length < PAGE.objects;
+    return { objects, seen, next: isLast ? "" : successorKey(keys[seen - 1] ?? "") };
   }
 
   #setOf({ name }: ObjectDefinition): IndexSet | undefined {

@@ -5,6 +5,7 @@ import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js
 import type { RunnerElection } from "../run/runner-election.js";
 import { encodeRecountVersionsEntry, encodeSweepRowsEntry } from "../state/data-changes.js";
 import { IndexBuilder } from "./index-builder.js";
+import type { IndexComparer } from "./index-comparer.js";
 
 /**
  * An import can upload a collection's rows in parts, before it writes their object. These rows are discarded as
@@ -27,10 +28,10 @@ export class MaintenanceJob {
   /** Time of the next search for abandoned rows. */
   #searchMs = 0;
 
-  constructor(replica: ReplicaPort, election: RunnerElection, application: AppInvoker) {
+  constructor(replica: ReplicaPort, election: RunnerElection, application: AppInvoker, comparer: IndexComparer) {
     this.#replica = replica;
     this.#election = election;
-    this.#filler = new IndexBuilder(replica, application);
+    this.#filler = new IndexBuilder(replica, application, comparer);
     this.job = new BackgroundJob(replica, "indexes cannot be filled, or removed rows cannot be freed", () =>
       this.#step(),
     );
