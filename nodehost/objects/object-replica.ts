@@ -28,6 +28,7 @@ import { isEffect } from "./state/task.js";
 import { ObjectExpirer } from "./tasks/expirer.js";
 import { ExpiryWaits } from "./tasks/expiry-waits.js";
 import { Inbox } from "./tasks/inbox.js";
+import { IndexComparer } from "./tasks/index-comparer.js";
 import { MaintenanceJob } from "./tasks/maintenance-job.js";
 import { OutboxSender } from "./tasks/outbox-sender.js";
 import { TaskScheduler } from "./tasks/scheduler.js";
@@ -61,14 +62,15 @@ function partsOf(replica: ReplicaPort, application: AppInvoker, marker: CrashMar
     slices,
   });
   const scheduler = new TaskScheduler(running, { election, executor, crashGuard, waiting, expirer });
-  const maintenance = new MaintenanceJob(replica, election, application);
+  const indexes = new IndexComparer(replica.machine, application);
+  const maintenance = new MaintenanceJob(replica, election, application, indexes);
 
   // Calls and operations.
   const splitCalls = new SplitCalls(replica);
   const admission = new CallAdmission(replica, application, counters);
-  const reads = new ObjectReads(replica, { application, admission, counters, expiry, splitCalls, slices });
+  const reads = new ObjectReads(replica, { application, admission, counters, expiry, splitCalls, slices, indexes });
   const delays = () => [...courier.delays(), ...scheduler.delays()];
-  const operated = { replica, application, inbox, expiry, reads, delays };
+  const operated = { replica, application, election, inbox, expiry, reads, delays };
   const calls = new ObjectCallDispatcher(replica, {
     admission,
     election,

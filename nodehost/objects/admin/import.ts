@@ -36,7 +36,7 @@ import {
 import type { CallOptions } from "../../api/call-options.js";
 import { type AppInvoker, EMPTY_ANSWER, failedAnswer, initialOrMigratedStateOf } from "../run/app-invoker.js";
 import { checkAlarmTime } from "../run/context.js";
-import { indexDeclarationOf } from "../run/declarations.js";
+import { indexDeclarationOf, withIndexCode } from "../run/declarations.js";
 import { checkCanStillRunInShardState } from "../run/gate.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import {
@@ -314,7 +314,7 @@ function dataOf(
   if (reason !== undefined && record["version"] === undefined) {
     throw invalidArgument(`${type} ${JSON.stringify(key)} cannot be indexed: ${reason}`);
   }
-  return { isReset: true, collections, indexed: { ...declaration, values } };
+  return { isReset: true, collections, indexed: withIndexCode({ ...declaration, values }, definition, machine.level) };
 }
 
 /**

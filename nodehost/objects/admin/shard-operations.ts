@@ -61,6 +61,7 @@ import { exportedDueTimeOf, readTimerPage, toExportedAlarmFields } from "./timer
 export interface ShardOperationDeps {
   readonly replica: ReplicaPort;
   readonly inbox: Inbox;
+  readonly election: { readonly isRunner: boolean };
   readonly application: AppInvoker;
   delays(): Iterable<Delay>;
   readonly expiry: Pick<ExpiryWaits, "serve">;

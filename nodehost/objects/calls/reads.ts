@@ -44,6 +44,7 @@ import type { ObjectName } from "../state/expiry.js";
 import type { BaseObjectMachine } from "../state/machine.js";
 import { AnswerKind, callResultOfAnswer } from "../state/outcome.js";
 import type { CallTarget, ExpiryWaits } from "../tasks/expiry-waits.js";
+import type { IndexComparer } from "../tasks/index-comparer.js";
 import { type AdmittedCall, type Call, type CallAdmission, ENCODED_EMPTY_ARGUMENTS } from "./admission.js";
 import { type OmitKeyPredicate, readFindPage, readKeyPage, unknownDefinitionMemberError } from "./data-reads.js";
 import { EXPENSIVE_QUERY_MS_MIN, HotObjects } from "./hot-objects.js";
@@ -65,6 +66,7 @@ export interface ObjectReadsDeps {
   readonly counters: MethodCounters;
   readonly expiry: ExpiryWaits;
   readonly splitCalls: SplitCalls;
+  readonly indexes: IndexComparer;
 }
 
 /** Serves the reads of one replica's objects: queries, watches, `keys`, `find`, `exists` and `follow`. */
@@ -218,6 +220,7 @@ export class ObjectReads {
       const answer = await this.read("find", options, (machine) => {
         const page = readFindPage(machine, definition, request, {
           answerOf,
+          comparer: this.#deps.indexes,
           isTimeUp: this.#pageTimer(),
           isLeftOut: this.leftOut(name === undefined ? "keys" : "find", type),
         });

@@ -44,6 +44,7 @@ import {
 import { type BackpressureCheck, MessageSenderKind, messageSenderKindOf } from "./backpressure.js";
 import { outcomeTooLargeMessage } from "./collections.js";
 import type { CrashGuard } from "./crash-guard.js";
+import { withIndexCode } from "./declarations.js";
 import { isDeleteOnlyRun } from "./deletions.js";
 import { activityOfTask, conditionBlocks, taskTooNewReason } from "./gate.js";
 import { FIXED_SHARD_MEMORY_BUDGETS, heapLimitErrorSuffixOf, type ShardMemoryBudgets } from "./heap-budgets.js";
@@ -253,7 +254,9 @@ export class OutcomeBuilder implements MethodTarget {
     if (!isReset && this.#rows === undefined && this.#indexed === undefined) return undefined;
     const collections = this.#rows?.changes() ?? [];
     if (!isReset && collections.length === 0 && this.#indexed === undefined) return undefined;
-    return { isReset, collections, indexed: this.#indexed };
+    const { definitions, level } = this.machine;
+    const indexed = this.#indexed && withIndexCode(this.#indexed, definitions.get(this.#type), level);
+    return { isReset, collections, indexed };
   }
 
   #current(): PlainObjectOrArray {

@@ -36,6 +36,8 @@
  *   import     (32) outcomes of an import, with rules for their timers and work: apply-import.ts, as are the next two
  *   release    (33) resumes the timers, alarms and expiries that an import has held
  *   progress   (34) notes how far an import has come
+ *   indexCode  (38) as declare, and starts a scan that compares the stored values: data-changes.ts, as is the next one
+ *   indexScan  (39) advances that scan, with the values that differ
  *   message    text type, text key, text command, bytes of the arguments
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
@@ -83,6 +85,8 @@ export const EntryKind = {
   Import: 32,
   Release: 33,
   ImportProgress: 34,
+  IndexCode: 38,
+  IndexScan: 39,
 } as const;
 
 /** The kinds of entries that consist of the outcomes of commands (outcome.ts). */

@@ -440,8 +440,10 @@ export abstract class BaseObjectMachine {
     Stage: { needs: "collections", apply: (m, r) => m.#data.stage(readStagedRowsPart(r)) },
     Sweep: { needs: "collections", isUpkeep: true, apply: (m, r) => m.#data.sweep(readStringList(r)) },
     Fill: { needs: "indexes", apply: (m, r) => m.#data.fill(readLegacyIndexBuildPage(r)) },
-    Declare: { needs: "indexVersions", isUpkeep: true, apply: (m, r) => m.#declare(r) },
-    IndexPage: { needs: "indexVersions", apply: (m, r) => m.#data.indexSets.fill(readIndexBuildPage(r)) },
+    Declare: { needs: "indexVersions", isUpkeep: true, apply: (m, r, kind) => m.#declare(r, kind) },
+    IndexPage: { needs: "indexVersions", apply: (m, r, kind) => m.#data.indexSets.fill(readIndexBuildPage(r, kind)) },
+    IndexCode: { needs: "indexScans", isUpkeep: true, apply: (m, r, kind) => m.#declare(r, kind) },
+    IndexScan: { needs: "indexScans", apply: (m, r, kind) => m.#data.indexSets.fill(readIndexBuildPage(r, kind)) },
     Recount: { needs: "rowVersions", isUpkeep: true, apply: (m, r) => m.#data.versionCounts.count(r.text()) },
     ChangeLog: { needs: "changeLog", isUpkeep: true, apply: (m, r) => m.#setChangeLog(r) },
 
@@ -570,8 +572,8 @@ export abstract class BaseObjectMachine {
     for (const id of r.items(() => r.varint())) this.#givenUp.remove(id);
   }
 
-  #declare(r: ValueReader): void {
-    const declared = readIndexDeclareEntry(r);
+  #declare(r: ValueReader, kind: number): void {
+    const declared = readIndexDeclareEntry(r, kind);
     this.#data.indexSets.declare(declared.type, declared, declared.checksums);
   }
 

@@ -42,6 +42,7 @@ import {
   type CollectionAndIndexChanges,
   type CollectionChange,
   INDEX_FAILURE_MARKER,
+  isIndexFailure,
   type LegacyIndexBuildPage,
   type RowChange,
   type StagedRowsPart,
@@ -211,7 +212,7 @@ export class ShardData {
   valuesOf({ type, refs }: StoredObject): Record<string, IndexValue> {
     const values = this.indexesOf(type).flatMap(({ name, start }) => {
       const value = refs?.entries.find((one) => one.startsWith(start))?.slice(start.length) ?? INDEX_FAILURE_MARKER;
-      return value === INDEX_FAILURE_MARKER ? [] : [[name, decodeIndexValue(value).value]];
+      return isIndexFailure(value) ? [] : [[name, decodeIndexValue(value).value]];
     });
     return Object.fromEntries(values);
   }
