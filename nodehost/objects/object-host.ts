@@ -15,6 +15,7 @@ export interface ObjectHost
     | "machineOf"
     | "getShardInfo"
     | "getLeaderId"
+    | "awaitsSuccessor"
     | "capacity"
     | "slicer"
     | "requestSnapshot"

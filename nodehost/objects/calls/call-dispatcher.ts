@@ -261,8 +261,19 @@ export class ObjectCallDispatcher {
       if (this.#deps.election.check()) this.#execute(commands, batch, options);
       else this.#executeWhenCaughtUp(commands, batch, options);
     } catch (error) {
-      failAll(batch, commands, error);
+      if (this.#replica.awaitsSuccessor?.() === true) this.#commandsAfterSuccession(commands, batch, options);
+      else failAll(batch, commands, error);
     }
+  }
+
+  /** Holds commands until the successor of a failed leader is known. A read barrier waits for exactly that. */
+  #commandsAfterSuccession(commands: readonly Accepted[], batch: Batch, options: CallOptions): void {
+    const { env } = this.#replica;
+    const { deadlineMs } = jobDeadlineOf(options, env.now());
+    this.#replica.readPoint(options).then(
+      () => this.#commands(commands, batch, { ...options, timeoutMs: Math.max(1, Math.ceil(deadlineMs - env.now())) }),
+      (error: unknown) => failAll(batch, commands, error),
+    );
   }
 
   #executeWhenCaughtUp(commands: readonly Accepted[], batch: Batch, options: CallOptions): void {
