@@ -798,6 +798,11 @@ export abstract class HostCalls {
     return raft.leaderId === 0 ? undefined : { leaderId: raft.leaderId, term: raft.term };
   }
 
+  /** True while the shard's calls wait for the successor of a failed leader. @internal */
+  awaitsSuccessor(shardId: ShardId): boolean {
+    return this.#engine().replica(shardId)?.awaitsSuccessor === true;
+  }
+
   /**
    * Confirms that the local replica is the leader, by contacting a quorum or by its lease. Resolves to the term in
    * which it led during the whole call. Rejects with DL_ERR_NOT_LEADER.

@@ -335,6 +335,7 @@ class HostObjects implements ObjectCalls {
       keepLevel: (level) => void host.level.keep(level),
       checkReadable: () => void host.staleRead(shardId, isThis),
       leader: () => host.getLeaderId(shardId),
+      awaitsSuccessor: () => host.awaitsSuccessor(shardId),
       wasRemoved(replicaId) {
         try {
           return host.getShardInfo(shardId, { skipStateHash: true }).membership?.removed.has(replicaId) === true;

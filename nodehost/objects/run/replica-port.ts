@@ -79,6 +79,8 @@ export interface ReplicaPort {
    * for example because it has stopped, failed or been removed.
    */
   leader(): { readonly leaderId: number; readonly term: number } | undefined;
+  /** True while `readPoint` waits for the successor of a failed leader. Undefined without a host. */
+  awaitsSuccessor?(): boolean;
   /** True if the given replica was removed from the shard's membership, and so never runs again. */
   wasRemoved(replicaId: number): boolean;
   /**
