@@ -71,6 +71,12 @@ const RETRY_PARTS = new OptionTable<NonNullable<EffectDefinition["retry"]>>(
   { minMs: ANY, maxMs: ANY },
   { selects: true },
 );
+const DROPPED_PARTS = new OptionTable<NonNullable<ObjectDefinition["dropped"]>>(
+  { types: ANY, collections: ANY },
+  { selects: true },
+);
+/** The key of a definition's `InitialAtLoad`. It is registered, because another copy of this package may read it. */
+const INITIAL_AT_LOAD = Symbol.for("drumline.initialAtLoad");
 const HOOKS = ["alarm", "migrate", "authorize"] as const;
 const PARTS = new OptionTable<Omit<ObjectDefinition, "name">>(
   {
@@ -86,6 +92,7 @@ const PARTS = new OptionTable<Omit<ObjectDefinition, "name">>(
     alarm: ANY,
     migrate: ANY,
     authorize: ANY,
+    dropped: ANY,
   },
   { selects: true },
 );
@@ -227,6 +234,7 @@ function checked(name: string, definition: Partial<ObjectDefinition> & Hooks<obj
   if (typeof initial !== "function")
     throw invalidArgument(`${name}: "initial" must be a function that returns the first state`);
   checkObjectState(initial(), `${name}: the initial state`);
+  const atLoad = sampleInitial(name, initial);
   checkMethods(name, "commands", commands);
   checkMethods(name, "queries", queries);
   const twice = Object.keys(queries).find((method) => Object.hasOwn(commands, method));
@@ -237,7 +245,36 @@ function checked(name: string, definition: Partial<ObjectDefinition> & Hooks<obj
   const indexes = definition.indexes === undefined ? {} : { indexes: indexesOf(name, definition.indexes) };
   checkCollections(name, definition, { ...commands, ...queries });
   checkWork(name, definition, commands);
-  return Object.freeze({ ...definition, ...indexes, ...steps, name, version, queries, args });
+  if (definition.dropped !== undefined) checkDropped(name, definition.dropped);
+  const defined = { ...definition, ...indexes, ...steps, name, version, queries, args };
+  return Object.freeze(Object.defineProperty(defined, INITIAL_AT_LOAD, { value: atLoad }));
+}
+
+/** What `initial` returned when its module was loaded. */
+export interface InitialAtLoad {
+  readonly state: PlainObjectOrArray;
+  /** The top-level keys of `state`, except those that differ from call to call. An array has none. */
+  readonly fields: readonly string[];
+}
+
+/** Returns what `initial` returned in `defineObject`. For a modified copy of a definition, it calls `initial` now. */
+export function initialStateAtLoadOf(definition: ObjectDefinition): InitialAtLoad {
+  return Object(definition)[INITIAL_AT_LOAD] ?? sampleInitial(definition.name, definition.initial);
+}
+
+function sampleInitial(name: string, initial: () => object): InitialAtLoad {
+  const state = copyStateAsStored(initial(), `${name}: the initial state`, { strict: false });
+  const again = Object(initial());
+  const isField = (key: string): boolean => key.isWellFormed() && Object.hasOwn(again, key);
+  return { state, fields: Array.isArray(state) ? [] : Object.keys(state).filter(isField) };
+}
+
+function checkDropped(name: string, dropped: unknown): void {
+  DROPPED_PARTS.require(`${name}: dropped`, dropped);
+  for (const [kind, names = []] of Object.entries(Object(dropped))) {
+    if (Array.isArray(names) && names.every((one) => typeof one === "string")) continue;
+    throw invalidArgument(`${name}: dropped.${kind} is ${describeWithoutContent(names)}, expected an array of names`);
+  }
 }
 
 function checkHooks(name: string, definition: Omit<Hooks<object>, "migrate"> & { migrate?: unknown }): void {

@@ -19,12 +19,14 @@ import type { ShardId } from "../../../shared/types/ids.js";
 import { GivenUpEffects } from "../state/given-up-effects.js";
 import { readSentMessageFrame } from "../state/outbox.js";
 import type { TaskProvenance } from "../state/provenance.js";
+import { exportedStateOf, type ShardShapes } from "../state/shapes.js";
 import { RESTORE_PAUSE_MARKER } from "../state/shard-state.js";
 import {
   readRow,
   readSnapshot,
   readSnapshotHead,
   type SnapshotFrameReaders,
+  type SnapshotHead,
   writeSnapshotHead,
 } from "../state/snapshot.js";
 import { NEVER_SPLIT } from "../state/split.js";
@@ -33,7 +35,7 @@ import {
   bytesOfRow,
   fallbackTypeVersionOf,
   readObject,
-  type StoredObject,
+  StoredObject,
   valueOfRow,
   versionOfRow,
 } from "../state/stored-object.js";
@@ -121,6 +123,7 @@ function copiedHead(r: ValueReader, shardIds: ReadonlyMap<ShardId, ShardId>): Ui
 /** The tasks and collections that a shard's snapshot contains, without the states of its objects. */
 export interface SnapshotInventory {
   readonly types: ReadonlySet<string>;
+  readonly shapes: ShardShapes;
   /** Messages that wait to be delivered or to run. */
   readonly messages: number;
   /** Effects that have not finished. */
@@ -147,7 +150,7 @@ export async function readSnapshotInventory(payload: Chunks): Promise<SnapshotIn
   const collections = new Map<string, Pick<ObjectRecord, "type" | "key" | "collection">>();
   let sent = 0;
   let hasTimers = false;
-  await readSnapshotSections(payload, {
+  const { shapes } = await readSnapshotSections(payload, {
     object: (r) => {
       const { type, key, refs } = readObject(r, String);
       types.add(type);
@@ -169,6 +172,7 @@ export async function readSnapshotInventory(payload: Chunks): Promise<SnapshotIn
   const dueTimers = [...tasks.all.values()].flatMap((task) => timerOfTask(task) ?? []);
   return {
     types,
+    shapes,
     messages: tasks.messages + sent,
     effects: tasks.effects,
     dueTimers,
@@ -216,7 +220,8 @@ export async function* readSnapshotObjectsWithSpool(
           work.alarmProvenance?.get(objectIdOf(object)),
         );
         const own = (timers.get(object.refs?.incarnation ?? 0) ?? []).map((timer) => toEncodedTimer(timer, object));
-        for (const record of recordsOf(object, alarm, own, spool)) {
+        const exported = new StoredObject(object, exportedStateOf(object, work.shapes), object.refs);
+        for (const record of recordsOf(exported, alarm, own, spool)) {
           yield [record];
         }
       }
@@ -323,7 +328,7 @@ function objectsOf(payload: Chunks): AsyncIterable<readonly StoredObject[]> {
  * Reads a snapshot, which has sections such as objects and rows, each made of frames. `parts` has a reader for each
  * section that the caller wants, and that reader gets the section's frames. The other sections are skipped.
  */
-export function readSnapshotSections(payload: Chunks, parts: Partial<SnapshotFrameReaders>): Promise<unknown> {
+export function readSnapshotSections(payload: Chunks, parts: Partial<SnapshotFrameReaders>): Promise<SnapshotHead> {
   return readSnapshot(payload, new AbortController().signal, {
     object: (r) => readObject(r, String),
     row: readRow,

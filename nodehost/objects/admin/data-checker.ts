@@ -4,6 +4,7 @@
  * Invariant: every reported failure is one that a host would hit too, because it comes from the same function that a
  * host calls for that item. Mistakes that a host would not notice are reported as warnings.
  */
+
 import { isDeepStrictEqual } from "node:util";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { isOpError } from "../../../shared/errors.js";
@@ -19,13 +20,14 @@ import {
   type PlainObject,
   type PlainObjectOrArray,
 } from "../../../shared/objects/value.js";
-import { indexValueOf, initialOrMigratedStateOf } from "../run/app-invoker.js";
+import { indexValueOf } from "../run/app-invoker.js";
 import { indexDeclarationOf } from "../run/declarations.js";
 import { drumlineErrorMessageOf, thrownTextAndStack } from "../run/failures.js";
 import { objectTooNewReason, taskTooNewReason } from "../run/gate.js";
 import { decodeAndCheckArguments, type Methods, methodsOf } from "../run/method.js";
 import { isDiscardableEffectResult, stateTooLargeReason } from "../run/outcome-builder.js";
 import { hasCollectionMigration, migrateAndEncodeRow } from "../run/row-migration.js";
+import { migratedStateOf } from "../run/visible-state.js";
 import { INDEX_FAILURE_MARKER } from "../state/data-changes.js";
 import { Mistake } from "../state/draft-node.js";
 import { type IndexSet, isSameIndex, type StoredIndex } from "../state/index-sets.js";
@@ -132,7 +134,7 @@ export class DataChecker {
     if (stored.version === definition.version || definition.migrate === undefined) return stored.state;
     this.migrated.objects += 1;
     return this.#migrate(place, stored.state, [stored.version, definition.version], (old, from, to) => {
-      const state = initialOrMigratedStateOf({ ...stored, state: old, version: from }, { ...definition, version: to });
+      const state = migratedStateOf({ ...stored, state: old, version: from }, { ...definition, version: to });
       const error = stateTooLargeReason(stored.type, encodeWith(state, "state", EXACT_ENCODING).length);
       if (error !== undefined) throw new Mistake(error);
       return state;

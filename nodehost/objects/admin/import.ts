@@ -34,11 +34,12 @@ import {
   type PlainObject,
 } from "../../../shared/objects/value.js";
 import type { CallOptions } from "../../api/call-options.js";
-import { type AppInvoker, EMPTY_ANSWER, failedAnswer, initialOrMigratedStateOf } from "../run/app-invoker.js";
+import { type AppInvoker, EMPTY_ANSWER, failedAnswer } from "../run/app-invoker.js";
 import { checkAlarmTime } from "../run/context.js";
 import { indexDeclarationOf, withIndexCode } from "../run/declarations.js";
 import { checkCanStillRunInShardState } from "../run/gate.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { visibleStateOf } from "../run/visible-state.js";
 import {
   countTimers,
   encodeImportEntry,
@@ -308,7 +309,7 @@ function dataOf(
   if (!hasIndexes && collections.length === 0 && machine.find(type, key)?.refs === undefined) return undefined;
   if (!hasIndexes) return { isReset: true, collections, indexed: undefined };
   const declaration = indexDeclarationOf(definition);
-  const state = () => initialOrMigratedStateOf(stored, definition);
+  const state = () => visibleStateOf(stored, definition, machine.shapes);
   const values = application.indexValues(definition, { key, state, reports: true }, declaration.names);
   const reason = values.find((value) => value.startsWith(INDEX_FAILURE_MARKER))?.slice(INDEX_FAILURE_MARKER.length);
   if (reason !== undefined && record["version"] === undefined) {

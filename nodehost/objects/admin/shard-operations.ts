@@ -29,6 +29,7 @@ import { encodeBackupHoldEntry } from "../state/entry.js";
 import { type BackupHold, BackupHoldState } from "../state/holds.js";
 import { indexStatusOf } from "../state/index-status.js";
 import type { BaseObjectMachine } from "../state/machine.js";
+import { exportedStateOf } from "../state/shapes.js";
 import { encodeResumeShardEntry, isPausedAfterRestore } from "../state/shard-state.js";
 import { isInheritedReplicaId } from "../state/split.js";
 import { isAwaitingTypeVersion, isTaskStoppedAfterCrash, type Task } from "../state/task-store.js";
@@ -405,7 +406,7 @@ async function pageOf(page: ExportPageRequest, { machine, replica }: Request): P
     const stored = machine.find(type, key);
     if (stored === undefined) continue;
     const alarm = machine.tasks.alarmOf(type, key);
-    const state = encodeWith(stored.state, "state", EXACT_ENCODING);
+    const state = encodeWith(exportedStateOf(stored, machine.shapes), "state", EXACT_ENCODING);
     const collections = readCollectionsForExport(machine, stored);
     const { timers, hasMore } = readTimerPage(machine, stored, { withStamps: true });
     const more = {
@@ -420,7 +421,7 @@ async function pageOf(page: ExportPageRequest, { machine, replica }: Request): P
       ...more,
       ...(timers.length > 0 && { timers }),
       ...(hasMore && { hasMoreTimers: true as const }),
-      ...(lineage !== undefined && { revision: exportedRevisionOf(machine, lineage, stored, state) }),
+      ...(lineage !== undefined && { revision: exportedRevisionOf(machine, lineage, stored) }),
     };
     records.push(record);
     bytes += state.length + key.length + maxEncodedRowsAndTimersBytes(record);

@@ -7,12 +7,15 @@ import { checkObjectKey, type ObjectDefinition } from "../../../shared/objects/d
 import type { FollowPageRequest } from "../../../shared/objects/follow.js";
 import type { BatchCallRef } from "../../../shared/objects/port.js";
 import { encodeValue, type PlainObjectOrArray } from "../../../shared/objects/value.js";
-import { type AppInvoker, AuthorizeFailure, initialOrMigratedStateOf } from "../run/app-invoker.js";
+import { type AppInvoker, AuthorizeFailure } from "../run/app-invoker.js";
 import type { MethodCall } from "../run/command-executor.js";
 import { checkObjectNotTooNew, objectTooNewReason } from "../run/gate.js";
+import { initialStateOf } from "../run/initial-fields.js";
 import { type Method, type MethodTarget, publicMethodNames } from "../run/method.js";
 import type { MethodCounters } from "../run/method-counters.js";
+import { renamedTypeReason } from "../run/release.js";
 import { type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { visibleStateOf } from "../run/visible-state.js";
 import { AnswerKind } from "../state/outcome.js";
 import type { StoredObject } from "../state/stored-object.js";
 import { lazyAuthorizeContext, ObjectAuthorizer } from "./authorizer.js";
@@ -90,7 +93,7 @@ export class CallAdmission {
   /** Throws unless the caller may learn the keys of a type. */
   admitListing(type: string, caller: string | undefined): void {
     const definition = this.definition(type);
-    const initial = lazyAuthorizeContext(() => initialOrMigratedStateOf(undefined, definition));
+    const initial = lazyAuthorizeContext(() => initialStateOf(definition));
     this.#rights.demand(definition, { caller, key: "", name: "keys" }, initial);
   }
 
@@ -102,7 +105,7 @@ export class CallAdmission {
   ): void {
     const definition = this.definition(type);
     checkObjectNotTooNew("query", stored, definition);
-    const state = lazyAuthorizeContext(() => initialOrMigratedStateOf(stored, definition));
+    const state = lazyAuthorizeContext(() => visibleStateOf(stored, definition, this.#replica.machine.shapes));
     this.#rights.demand(definition, { caller, key, name: "exists" }, state);
   }
 
@@ -116,11 +119,14 @@ export class CallAdmission {
     return new FollowReads({ rights: this.#rights, application: this.#application }, definition, followed, call);
   }
 
-  /** Returns the definition of a type. Throws UnknownMethod if this host has none. */
+  /** Returns the definition of a type. Throws UnknownMethod if this host has none. Also throws if the type looks renamed. */
   definition(type: string, name?: string): ObjectDefinition {
-    const definition = this.#replica.machine.definitions.get(type);
-    if (definition !== undefined) return definition;
-    throw this.unknownType(type, name);
+    const { machine } = this.#replica;
+    const definition = machine.definitions.get(type);
+    if (definition === undefined) throw this.unknownType(type, name);
+    const renamed = renamedTypeReason(machine, type);
+    if (renamed !== undefined) throw new OpError("DL_ERR_INVALID_OPERATION", renamed);
+    return definition;
   }
 
   unknownType(type: string, name: string | undefined): UnknownMethod {
@@ -144,7 +150,7 @@ export class CallAdmission {
     // Skip the check if the command has a stored answer, or if a newer version wrote the object. In those cases the
     // executor settles the call without calling `authorize`.
     if (this.#wasAnswered(call) || objectTooNewReason("command", stored, method.definition) !== undefined) return;
-    this.demand(call, method, () => initialOrMigratedStateOf(stored, method.definition));
+    this.demand(call, method, () => visibleStateOf(stored, method.definition, machine.shapes));
   }
 
   /** Throws unless `authorize` allows the call on this state. */

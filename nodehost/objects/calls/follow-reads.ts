@@ -21,9 +21,12 @@ import {
   type UsersByLastAuthorizedState,
 } from "../../../shared/objects/follow.js";
 import type { ObjectCall } from "../../../shared/objects/port.js";
-import { type AppInvoker, initialOrMigratedStateOf } from "../run/app-invoker.js";
+import type { AppInvoker } from "../run/app-invoker.js";
 import { checkObjectNotTooNew } from "../run/gate.js";
+import { renamedCollectionReason, renamedTypeReason, suspectCollectionsOf } from "../run/release.js";
+import { visibleStateOf } from "../run/visible-state.js";
 import type { BaseObjectMachine } from "../state/machine.js";
+import { collectionMetadataOf } from "../state/stored-object.js";
 import { type AuthorizeArgs, lazyAuthorizeContext, type ObjectAuthorizer } from "./authorizer.js";
 import { checkFollowable, collectionTailOf, readFollowPage } from "./data-reads.js";
 
@@ -63,11 +66,13 @@ export class FollowReads {
   }
 
   tail(machine: BaseObjectMachine): CollectionTail {
+    this.#checkNotRenamed(machine);
     const tag = this.#authorize(machine);
     return { ...collectionTailOf(machine, this.#request), ...(tag !== undefined && { stamp: tag }) };
   }
 
   page(machine: BaseObjectMachine, isTimeUp: () => boolean): FollowedPage {
+    this.#checkNotRenamed(machine);
     const { readers } = this.#request;
     if (readers !== undefined) return this.#pageFor(readers, machine, isTimeUp);
     const tag = this.#authorize(machine);
@@ -75,6 +80,14 @@ export class FollowReads {
       ...readFollowPage(machine, this.#request, this.#application, isTimeUp),
       ...(tag !== undefined && { stamp: tag }),
     };
+  }
+
+  #checkNotRenamed(machine: BaseObjectMachine): void {
+    const { type, key, collection } = this.#request;
+    const suspect = suspectCollectionsOf(this.#definition, machine.shapes).find(({ name }) => name === collection);
+    const hasRows = (name: string): boolean => (collectionMetadataOf(machine.find(type, key), name)?.size ?? 0) > 0;
+    const reason = renamedTypeReason(machine, type) ?? (suspect && renamedCollectionReason(type, suspect, hasRows));
+    if (reason !== undefined) throw new OpError("DL_ERR_INVALID_OPERATION", reason);
   }
 
   #pageFor(readers: UsersByLastAuthorizedState, machine: BaseObjectMachine, isTimeUp: () => boolean): FollowedPage {
@@ -105,7 +118,7 @@ export class FollowReads {
     const { type, key }: FollowedCollection = this.#request;
     const stored = machine.find(type, key);
     checkObjectNotTooNew("follow", stored, definition);
-    const context = lazyAuthorizeContext(() => initialOrMigratedStateOf(stored, definition));
+    const context = lazyAuthorizeContext(() => visibleStateOf(stored, definition, machine.shapes));
     return { tag: this.#rights.tagOf(definition, stored), context };
   }
 }

@@ -12,19 +12,18 @@ import { isOpError, OpError } from "../../../shared/errors.js";
 import { isError } from "../../../shared/kinds.js";
 import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { copyStateAsStored, isRefusal, type ObjectDefinition, type Refusal } from "../../../shared/objects/define.js";
+import { isRefusal, type ObjectDefinition, type Refusal } from "../../../shared/objects/define.js";
 import type { FollowedCollection } from "../../../shared/objects/follow.js";
 import { encodeIndexValue } from "../../../shared/objects/order.js";
-import { detectThenableAndIgnoreRejection, WrongArguments } from "../../../shared/objects/schemas.js";
-import { copyValue, type PlainObjectOrArray, ValueWriter } from "../../../shared/objects/value.js";
+import { WrongArguments } from "../../../shared/objects/schemas.js";
+import { type PlainObjectOrArray, ValueWriter } from "../../../shared/objects/value.js";
 import { formatPropertyPath } from "../../../shared/objects/value-kinds.js";
 import { SlowCallLogger } from "../../../shared/scheduling/slow-calls.js";
 import { errorLogFields } from "../../../shared/text/thrown.js";
 import { INDEX_FAILURE_MARKER, type IndexDeclaration, type ObjectIndexValues } from "../state/data-changes.js";
-import { applyChanges, Draft } from "../state/draft.js";
+import { applyChanges, Draft, Op } from "../state/draft.js";
 import { Mistake } from "../state/draft-node.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
-import type { StoredObject } from "../state/stored-object.js";
 import { openCollectionsForRun } from "./collections.js";
 import {
   createMethodContext,
@@ -52,12 +51,17 @@ import {
   type MethodTrigger,
   methodsOf,
 } from "./method.js";
+import { renamedCollectionReason, renamedTypeReason, suspectCollectionsOf } from "./release.js";
+import { requireSync } from "./require-sync.js";
 import { migrateAndEncodeRow, type RowToMigrate } from "./row-migration.js";
 import type { RowsDraft } from "./rows-draft.js";
+import { VisibleStates } from "./visible-state.js";
 import { CollectionWarnings, MethodWarnings } from "./warnings.js";
 import type { Watchdog } from "./watchdog.js";
 
 const NOTHING = new Uint8Array(0);
+/** The encoded changes of a state that is stored although it has not changed. */
+const NO_CHANGES = Uint8Array.of(Op.End);
 const EMPTY = {};
 const NO_COLLECTIONS = Object.freeze({});
 
@@ -174,12 +178,15 @@ export class AppInvoker {
     const { indexes, collections } = method.definition;
     const result = unchangedRunResult(EMPTY_ANSWER);
     let running: MethodRun | undefined;
+    let state: PlainObjectOrArray | undefined;
     const inherited = inheritedKeys();
     this.#options.watchdog?.begin(what, invocation.kind !== undefined);
     try {
+      const renamed = renamedTypeReason(subject.machine, method.type);
+      if (renamed !== undefined) throw new Mistake(renamed);
       const given = decodeAndCheckArguments(invocation, method);
       if (method.initialLoss !== undefined) throw new Mistake(method.initialLoss);
-      const state = subject.state(method.definition);
+      state = subject.state(method.definition);
       const draft = new Draft(state, kind !== "query");
       const rows = collections === undefined ? undefined : subject.rows();
       const { random } = this.#env;
@@ -215,6 +222,7 @@ export class AppInvoker {
       if (polluted !== undefined) throw new Mistake(`${what} has set ${polluted}: keep the keys of callers in a Map`);
       if (kind === "query") draft.checkUnchanged();
       else result.changes = encodeFinalStateChanges(context.state, running, this.#writer);
+      if (result.changes === undefined && hasMadeUpValue(method, subject, state)) result.changes = NO_CHANGES;
       result.rowBytes = rows?.bytes ?? 0;
       if (indexes !== undefined && mustStoreState(result)) {
         const next = result.changes === undefined ? state : applyChanges(state, result.changes);
@@ -225,9 +233,17 @@ export class AppInvoker {
       running?.draft.close();
       if (running !== undefined) running.hasEnded = true;
       restorePrototype(inherited);
-      return unchangedRunResult(
-        this.failed(error, what, key, { logs: invocation.kind !== undefined || this.#logsCalls }),
-      );
+      const options = { logs: invocation.kind !== undefined || this.#logsCalls };
+      const answer = this.failed(error, what, key, options);
+      if (answer.kind !== AnswerKind.Refused || state === undefined || !hasMadeUpValue(method, subject, state))
+        return unchangedRunResult(answer);
+      // A refusal may reveal the made-up value, so the state is stored as the command has found it.
+      try {
+        const indexed = indexes && this.#indexedOf(method.definition, state);
+        return { ...unchangedRunResult(answer), changes: NO_CHANGES, indexed };
+      } catch (cause) {
+        return unchangedRunResult(this.failed(cause, what, key, options));
+      }
     } finally {
       this.#options.watchdog?.end();
     }
@@ -406,6 +422,10 @@ export function indexValueOf(definition: ObjectDefinition, name: string, state: 
   return value === undefined ? "" : encodeIndexValue(value, what);
 }
 
+function hasMadeUpValue({ kind, definition }: Method, { machine }: MethodTarget, state: PlainObjectOrArray): boolean {
+  return kind !== "query" && VisibleStates.of(definition, machine.shapes).hasMadeUpValue(state);
+}
+
 function collectionsIn(running: MethodRun, rows: RowsDraft, warnings: CollectionWarnings): object {
   const { method, draft, result } = running;
   const check = (what: string, writes: boolean): void => {
@@ -414,13 +434,26 @@ function collectionsIn(running: MethodRun, rows: RowsDraft, warnings: Collection
     if (method.kind === "query") throw new Mistake(`${method.what} calls ${what}, but a query cannot change rows`);
     if (result.removed) throw new Mistake(`${method.what} calls ${what} after remove(): call remove() last`);
   };
-  return openCollectionsForRun(method.definition, {
+  const collections = openCollectionsForRun(method.definition, {
     method,
     warnings,
     rows,
     draft,
     check,
   });
+  const suspects = suspectCollectionsOf(method.definition, running.subject.machine.shapes);
+  if (suspects.length === 0) return collections;
+  const guarded = { ...collections };
+  for (const suspect of suspects) {
+    const reason = renamedCollectionReason(method.type, suspect, (name) => rows.head(name).size > 0);
+    if (reason === undefined) continue;
+    Object.defineProperty(guarded, suspect.name, {
+      get() {
+        throw new Mistake(reason);
+      },
+    });
+  }
+  return Object.freeze(guarded);
 }
 
 /** The enumerable keys of `Object.prototype`. Usually there are none. */
@@ -446,30 +479,4 @@ function restorePrototype(before: readonly string[]): string | undefined {
     added = `Object.prototype${formatPropertyPath([key])}`;
   }
   return added;
-}
-
-function requireSync(value: unknown, what: string): unknown {
-  if (!detectThenableAndIgnoreRejection(value)) return value;
-  throw new Mistake(`${what} returned a promise, but must be synchronous: do asynchronous work in an effect`);
-}
-
-/**
- * Returns an object's state for the definition's version: the initial state if the object does not exist, or the
- * migrated state if another version wrote it.
- */
-export function initialOrMigratedStateOf(
-  stored: StoredObject | undefined,
-  definition: ObjectDefinition,
-): PlainObjectOrArray {
-  const { name, version, initial, migrate } = definition;
-  // `strict` rejects a state with parts that encoding would lose, such as a getter. It is off for the initial state,
-  // because `defineObject` has already warned about such parts.
-  if (stored === undefined) return copyStateAsStored(initial(), `${name}: the initial state`, { strict: false });
-  if (stored.version === version || migrate === undefined) return stored.state;
-  const copy = copyValue(stored.state);
-  const migrated = requireSync(
-    Reflect.apply(migrate, undefined, [copy, stored.version, { key: stored.key }]),
-    `${name}.migrate`,
-  );
-  return copyStateAsStored(migrated, `${name}: the migrated state`, { strict: true });
 }

@@ -12,16 +12,19 @@
  * its own replicas. Nobody repeats the placeholders, so the leader removes them like the announcements of silent
  * replicas.
  *
- * The runner also raises the shard's feature level as soon as its host may, before it runs another command.
+ * The runner also raises the shard's feature level as soon as its host may, before it runs another command. Likewise,
+ * it first records its release (release.ts).
  */
+
 import { pause } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
-import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX, shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { encodeVersionAnnouncementEntry, type TypeVersions } from "../state/entry.js";
 import { isInheritedReplicaId } from "../state/split.js";
 import { BackgroundJob } from "./background-job.js";
 import { typeAndIndexVersionsOf } from "./declarations.js";
+import { encodeReleaseEntry } from "./release.js";
 import {
   canRaiseFeatureLevel,
   commitEntry,
@@ -62,6 +65,12 @@ export class RunnerElection {
   #runnerJobs: readonly BackgroundJob[] = [];
   /** The latest term in which the state machine is known to have applied all entries of earlier terms. */
   #caughtUpTerm = -1;
+  /**
+   * The latest term in which this replica has recorded its release. It does so only once per term, because two runners
+   * with different code would otherwise overwrite each other's record forever.
+   */
+  #recordedTerm = -1;
+  #recording: Promise<unknown> | undefined;
   /** The replicas that take precedence over this replica as the runner. */
   #preferred: readonly number[] = [];
   /** The replicas over which this replica takes precedence as the runner. */
@@ -133,7 +142,41 @@ export class RunnerElection {
     // Do not run commands with an unverified clock: if it is ahead, it advances the shard's time permanently.
     if (!this.#replica.knowsTime())
       throw new OpError("DL_ERR_SHARD_NOT_READY", "this host waits for the time from the masters or from most voters");
-    return term === this.#caughtUpTerm && !canRaiseFeatureLevel(this.#replica);
+    return term === this.#caughtUpTerm && !canRaiseFeatureLevel(this.#replica) && !this.#mustRecord(term);
+  }
+
+  /** Must be called after the object definitions were replaced. */
+  redefine(): void {
+    this.#recordedTerm = -1;
+  }
+
+  #mustRecord(term: number): boolean {
+    const { machine } = this.#replica;
+    return term !== this.#recordedTerm && shardSupports(machine.level, "shapes") && !machine.isFrozen;
+  }
+
+  /** True if this replica is the runner, or will be once it has caught up. */
+  #isChosen(): boolean {
+    const leaderId = this.#replica.leader()?.leaderId ?? 0;
+    return leaderId === this.#replica.machine.replicaId
+      ? this.#preferred.length === 0
+      : this.#standsInFor.includes(leaderId);
+  }
+
+  async #recordRelease(term: number): Promise<void> {
+    // The entry is ignored if another replica has changed the record meanwhile, so compare again afterwards.
+    while (this.#mustRecord(term) && this.#isChosen() && term === this.#replica.leader()?.term) {
+      this.#replica.checkReadable();
+      const entry = encodeReleaseEntry(this.#replica.machine);
+      if (entry === undefined) this.#recordedTerm = term;
+      else {
+        // After a start, many calls catch up at the same time. They share one proposal.
+        this.#recording ??= commitEntry(this.#replica, entry).finally(() => {
+          this.#recording = undefined;
+        });
+        await this.#recording;
+      }
+    }
   }
 
   get isRunner(): boolean {
@@ -154,6 +197,7 @@ export class RunnerElection {
     await this.#replica.readPoint(options);
     if (canRaiseFeatureLevel(this.#replica)) await raiseFeatureLevel(this.#replica, options.timeoutMs);
     this.#caughtUpTerm = Math.max(this.#caughtUpTerm, term);
+    await this.#recordRelease(term);
   }
 
   /**
@@ -200,6 +244,7 @@ export class RunnerElection {
     if (leader === undefined) return undefined;
     if (leader.term !== this.#caughtUpTerm || canRaiseFeatureLevel(this.#replica))
       await this.catchUp(INTERNAL_REQUEST_OPTIONS);
+    else await this.#recordRelease(leader.term);
     this.wakeJobs();
     if (!isEqual(machine.announced.get(machine.replicaId)?.versions ?? new Map(), this.#own)) await this.#announce();
     const isWaiting = leader.leaderId === machine.replicaId && this.#awaited().length > 0;

@@ -86,6 +86,7 @@ import {
   StateChangeKind,
 } from "./outcome.js";
 import { patchState } from "./patch-state.js";
+import { NO_SHAPES, readShapes, type ShardShapes } from "./shapes.js";
 import {
   createMemoryTables,
   type MemoryTables,
@@ -175,7 +176,7 @@ export interface MachineListener extends TaskListener {
   onTimer(dueMs: number): void;
   onSent(message: SentMessage): void;
   onStall(stall: EventLoopStall): void;
-  /** Called when `announced`, `written` or `level` has changed. */
+  /** Called when `announced`, `written`, `shapes` or `level` has changed. */
   onVersions(): void;
   /** Called when there are indexes to build, or rows to remove. */
   onMaintenanceDue(): void;
@@ -226,6 +227,7 @@ export abstract class BaseObjectMachine {
   #level = INITIAL_FEATURE_LEVEL;
   #holds: BackupHolds = [];
   #split = NEVER_SPLIT;
+  #shapes = NO_SHAPES;
   #changeLog: ChangeLog | undefined;
   #replayBytes = 0;
 
@@ -264,6 +266,11 @@ export abstract class BaseObjectMachine {
   get isFrozen(): boolean {
     const state = shardLifecycleStateOf(this);
     return state === "frozen" || state === "retired";
+  }
+
+  /** What the shard has recorded about the releases of the application that it has run. */
+  get shapes(): ShardShapes {
+    return this.#shapes;
   }
 
   get holds(): BackupHolds {
@@ -446,6 +453,7 @@ export abstract class BaseObjectMachine {
     IndexScan: { needs: "indexScans", apply: (m, r, kind) => m.#data.indexSets.fill(readIndexBuildPage(r, kind)) },
     Recount: { needs: "rowVersions", isUpkeep: true, apply: (m, r) => m.#data.versionCounts.count(r.text()) },
     ChangeLog: { needs: "changeLog", isUpkeep: true, apply: (m, r) => m.#setChangeLog(r) },
+    Shapes: { needs: "shapes", isUpkeep: true, apply: (m, r) => m.#recordShapes(readShapes(r)) },
 
     Versions: { frozen: "all", isUpkeep: true, apply: (m, r) => m.#announce(r) },
     Level: { frozen: "all", isUpkeep: true, apply: (m, r) => m.#applyLevel(readFeatureLevelEntry(r)) },
@@ -575,6 +583,12 @@ export abstract class BaseObjectMachine {
   #declare(r: ValueReader, kind: number): void {
     const declared = readIndexDeclareEntry(r, kind);
     this.#data.indexSets.declare(declared.type, declared, declared.checksums);
+  }
+
+  #recordShapes(shapes: ShardShapes): void {
+    if (shapes.number !== this.#shapes.number + 1) return;
+    this.#shapes = shapes;
+    this.listener?.onVersions();
   }
 
   #setChangeLog(r: ValueReader): void {
@@ -755,6 +769,7 @@ export abstract class BaseObjectMachine {
       holds: this.#holds,
       suspects: new Map(this.#tasks.suspects),
       split: this.#split,
+      shapes: this.#shapes,
       changeLog: this.#changeLog?.head(),
     };
   }
@@ -804,6 +819,7 @@ export abstract class BaseObjectMachine {
     // first snapshot also lists the suspects of its sibling.
     this.#tasks.suspects = new Map([...head.suspects].filter(([id]) => this.#tasks.all.has(id)));
     this.#split = head.split;
+    this.#shapes = head.shapes;
     this.#changeLog = head.changeLog && this.#openChangeLog(head.changeLog);
     this.#level = INITIAL_FEATURE_LEVEL;
     this.#raise(head.level);

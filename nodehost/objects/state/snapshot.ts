@@ -6,7 +6,7 @@
  * rows, and effects that were given up (given-up-effects.ts). The objects are in no particular order, and neither are the rows,
  * so the snapshots of equal replicas may differ.
  *
- *   head    u8 format version (1 to 6)
+ *   head    u8 format version (1 to 7)
  *           varints: log index, time, last task id, last message number
  *           varint count, each a varint sending shard and the last message number received from it
  *           the highest version that has written each object type (entry.ts)
@@ -16,7 +16,8 @@
  *           varints: the frame counts of objects, clients, tasks and sent messages
  *           from format 3: varint frame count of rows
  *           from format 4: varint frame count of effects that were given up
- *           in format 6: the shard's `ChangeLogHead` (change-log.ts)
+ *           in format 7: the record of releases (shapes.ts); u8 1 if the change log is on
+ *           from format 6, if the change log is on: the shard's `ChangeLogHead` (change-log.ts)
  *           from format 5: the state of the shard's last split (split.ts), if it has had one
  *   row     text prefix, text key, bytes of the value (shard-data.ts)
  *
@@ -26,10 +27,12 @@
  * - 4 while it lists effects that were given up
  * - 5 once it has taken part in a split
  * - 6 while its change log is on
+ * - 7 once it has recorded a release
  *
  * After a split, a child's first snapshot is written before the number of frames in each section is known. Its head has
  * `UNKNOWN_FRAME_COUNT` for each section, and an empty frame ends each section.
  */
+
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
@@ -49,6 +52,7 @@ import {
 import { type GivenUpEffect, writeGivenUpEffect } from "./given-up-effects.js";
 import { type BackupHolds, readBackupHold, writeBackupHold } from "./holds.js";
 import { type SentMessage, writeSentMessage } from "./outbox.js";
+import { NO_SHAPES, readShapes, type ShardShapes, writeShapes } from "./shapes.js";
 import { NEVER_SPLIT, readSplitState, type SplitState, writeSplitState } from "./split.js";
 import { type ClientAnswersSnapshot, writeClientAnswers } from "./stored-answers.js";
 import { type Task, writeTask } from "./task-store.js";
@@ -87,6 +91,7 @@ export interface SnapshotHead {
   readonly holds: BackupHolds;
   readonly suspects: ReadonlyMap<number, number>;
   readonly split: SplitState;
+  readonly shapes: ShardShapes;
   readonly changeLog?: ChangeLogHead | undefined;
 }
 
@@ -147,7 +152,9 @@ function* writeFramesOneByOne(objects: TableView, w: ValueWriter): Generator<voi
 export type SnapshotHeadWithCounts = SnapshotHead & Readonly<Record<SnapshotSection, { readonly length: number }>>;
 
 /** Returns the snapshot format version with which this state is written. */
-export function snapshotFormatVersionOf({ level, rows, givenUp, split, changeLog }: SnapshotHeadWithCounts): number {
+export function snapshotFormatVersionOf(head: SnapshotHeadWithCounts): number {
+  const { level, rows, givenUp, split, changeLog, shapes } = head;
+  if (shapes.number > 0) return 7;
   if (changeLog !== undefined) return 6;
   if (split.splitId > 0) return 5;
   if (givenUp.length > 0) return 4;
@@ -172,6 +179,7 @@ export function writeSnapshotHead(w: ValueWriter, view: SnapshotHeadWithCounts):
   for (const { length } of [view.objects, view.answers, view.tasks, view.sent]) w.varint(length);
   if (snapshotFormatVersionOf(view) > 2) w.varint(view.rows.length);
   if (snapshotFormatVersionOf(view) > 3) w.varint(view.givenUp.length);
+  if (snapshotFormatVersionOf(view) > 6) writeShapes(w, view.shapes).u8(Number(view.changeLog !== undefined));
   if (view.changeLog !== undefined) writeChangeLogHead(w, view.changeLog);
   return view.split.splitId > 0 ? writeSplitState(w, view.split) : w;
 }
@@ -179,7 +187,7 @@ export function writeSnapshotHead(w: ValueWriter, view: SnapshotHeadWithCounts):
 /** Reads a snapshot's head, including the number of frames in each section. */
 export function readSnapshotHead(r: ValueReader): SnapshotHeadWithCounts {
   const version = r.u8();
-  if (version < 1 || version > 6) throw new MalformedError(`unknown version ${version} of a snapshot of objects`);
+  if (version < 1 || version > 7) throw new MalformedError(`unknown version ${version} of a snapshot of objects`);
   return {
     index: r.varint(),
     timeMs: r.varint(),
@@ -197,7 +205,8 @@ export function readSnapshotHead(r: ValueReader): SnapshotHeadWithCounts {
     sent: { length: r.varint() },
     rows: { length: version > 2 ? r.varint() : 0 },
     givenUp: { length: version > 3 ? r.varint() : 0 },
-    ...(version > 5 && { changeLog: readChangeLogHead(r) }),
+    shapes: version > 6 ? readShapes(r) : NO_SHAPES,
+    ...((version > 6 ? r.u8() === 1 : version > 5) && { changeLog: readChangeLogHead(r) }),
     split: version === 5 || (version > 5 && !r.isAtEnd) ? readSplitState(r) : NEVER_SPLIT,
   };
 }

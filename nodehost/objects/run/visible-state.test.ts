@@ -1,0 +1,204 @@
+/** A release adds a field to `initial`: which stored objects get it, and which do not. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { importRecords } from "../../../shared/client/objects/transfer.js";
+import { defineObject, type ObjectDefinition, Refusal } from "../../../shared/objects/define.js";
+import type { ObjectRecord } from "../../../shared/objects/operations.js";
+import { decodeValue } from "../../../shared/objects/value.js";
+import { FEATURE_LEVEL_MAX, PEER_FEATURE_LEVEL_MIN } from "../../../shared/types/features.js";
+import { importTargetOf } from "../../../test/kit/import-target.js";
+import { ObjectShards } from "../../../test/kit/object-shards.js";
+import { SplitShards, streamOf } from "../../../test/kit/split-shards.js";
+import { readSnapshotInventory, readSnapshotObjects } from "../admin/backup.js";
+import { initialChecksumOf } from "./initial-fields.js";
+
+type State = Record<string, unknown>;
+
+function accountOf(initial: () => State, parts: object = {}): ObjectDefinition {
+  const definition = defineObject("account", {
+    initial,
+    commands: {
+      set({ state }, field: string, value: unknown) {
+        state[field] = value;
+      },
+      drop: ({ state }, field: string) => delete state[field],
+      peek: ({ state }, field: string) => state[field],
+      refuse({ state }, field: string) {
+        throw new Refusal("no", { value: state[field] });
+      },
+      end: ({ remove }) => remove(),
+    },
+    queries: { all: ({ state }) => state, get: ({ state }, field: string) => state[field] },
+  });
+  const { name, ...own } = definition;
+  return Reflect.apply(defineObject, undefined, [name, { ...own, ...parts }]);
+}
+
+const Plain = accountOf(() => ({ balance: 0 }));
+const Limited = accountOf(() => ({ balance: 0, limit: 100 }));
+
+async function deploy(shards: ObjectShards, definition: ObjectDefinition): Promise<void> {
+  shards.definitions = [definition];
+  await shards.restart();
+}
+
+/** "old" was written before the release of `next`, and has the balance 5. */
+async function released(next: ObjectDefinition, shards = new ObjectShards([Plain])): Promise<ObjectShards> {
+  for (const key of ["old", "other"]) await shards.call(key, "set", ["balance", 5]);
+  await deploy(shards, next);
+  return shards;
+}
+
+test("old objects get an added field, which a query does not store, and a rollback stays free", async () => {
+  const shards = await released(Limited);
+  assert.deepEqual(await shards.call("old", "all"), { balance: 5, limit: 100 });
+  assert.deepEqual(shards.machine().find("account", "old")?.state, { balance: 5 });
+  await shards.call("old", "set", ["balance", 6]);
+  assert.deepEqual(shards.machine().find("account", "old")?.state, { balance: 6, limit: 100 });
+
+  await deploy(shards, Plain);
+  for (const key of ["old", "other", "born"]) await shards.call(key, "set", ["balance", 7]);
+  await deploy(shards, Limited);
+  for (const key of ["old", "other", "born"])
+    assert.deepEqual(await shards.call(key, "all"), { balance: 7, limit: 100 });
+});
+
+test("a deleted field stays deleted, even if old code writes the object in between", async () => {
+  const shards = await released(Limited);
+  await shards.call("new", "set", ["balance", 5]);
+  for (const key of ["old", "new"]) await shards.call(key, "drop", ["limit"]);
+  await shards.world.until(
+    Promise.all([shards.send("other", "drop", ["limit"]), shards.send("other", "set", ["balance", 5])]),
+  );
+  for (const release of [Limited, Plain, Limited]) {
+    await deploy(shards, release);
+    for (const key of ["old", "new", "other"]) {
+      assert.deepEqual(await shards.call(key, "all"), { balance: 5 });
+      for (const balance of [6, 5]) await shards.call(key, "set", ["balance", balance]);
+    }
+  }
+  await shards.call("old", "set", ["limit", 1]);
+  assert.deepEqual(shards.machine().find("account", "old")?.state, { balance: 5, limit: 1 });
+  await shards.world.until(Promise.all([shards.send("new", "end"), shards.send("new", "set", ["balance", 1])]));
+  assert.deepEqual(shards.machine().find("account", "new")?.state, { balance: 1, limit: 100 });
+});
+
+test("the fields at the first run of level 11 are a baseline, and below that level nothing is recorded", async () => {
+  const shards = new ObjectShards([Limited]);
+  shards.level = PEER_FEATURE_LEVEL_MIN;
+  await shards.call("a", "drop", ["limit"]);
+  assert.equal(shards.machine().shapes.number, 0);
+  assert.deepEqual(shards.machine().find("account", "a")?.state, { balance: 0 });
+  shards.level = FEATURE_LEVEL_MAX;
+  await shards.call("b", "drop", ["limit"]);
+  await deploy(
+    shards,
+    accountOf(() => ({ balance: 0, limit: 100, fee: 1 })),
+  );
+  for (const key of ["a", "b"]) assert.deepEqual(await shards.call(key, "all"), { balance: 0, fee: 1 });
+});
+
+test("a rollback fills in a field that the newer release had removed from initial", async () => {
+  const shards = new ObjectShards([Limited]);
+  await shards.call("deleted", "drop", ["limit"]);
+  await deploy(shards, Plain);
+  for (const key of ["deleted", "born"]) await shards.call(key, "set", ["balance", 5]);
+  await deploy(shards, Limited);
+  assert.deepEqual(await shards.call("born", "all"), { balance: 5, limit: 100 });
+  assert.deepEqual(await shards.call("deleted", "all"), { balance: 5 });
+});
+
+test("fields are filled in after migrate, and a new version keeps what was deleted", async () => {
+  const shards = await released(Limited);
+  await shards.call("other", "drop", ["limit"]);
+  const initial = () => ({ cents: 0, limit: 100, fee: 1 });
+  const step = ({ balance, ...rest }: State) => ({ ...rest, cents: Number(balance) * 100, fee: rest["fee"] });
+  await deploy(shards, accountOf(initial, { version: 2, migrate: { 2: step } }));
+  for (const _ of ["migrated", "stored"]) {
+    assert.deepEqual(await shards.call("old", "all"), { cents: 500, limit: 100, fee: 1 });
+    assert.deepEqual(await shards.call("other", "all"), { cents: 500, fee: 1 });
+    for (const key of ["old", "other"]) for (const fee of [2, 1]) await shards.call(key, "set", ["fee", fee]);
+  }
+  assert.deepEqual(shards.machine().find("account", "old")?.state, { cents: 500, limit: 100, fee: 1 });
+
+  await deploy(
+    shards,
+    accountOf(() => ({ cents: 0 }), { version: 3 }),
+  );
+  for (const key of ["other", "born"]) await shards.call(key, "set", ["cents", 1]);
+  await deploy(shards, accountOf(initial, { version: 3 }));
+  assert.deepEqual(await shards.call("other", "all"), { cents: 1, fee: 1 });
+  assert.deepEqual(await shards.call("born", "all"), { cents: 1, limit: 100, fee: 1 });
+});
+
+test("a migration that calculates with a field that is not stored yet fails", async () => {
+  const shards = await released(Limited);
+  const migrate = { 2: (old: { limit: number }) => ({ limitCents: old.limit * 100 }) };
+  await deploy(
+    shards,
+    accountOf(() => ({ limitCents: 0 }), { version: 2, migrate }),
+  );
+  await assert.rejects(shards.call("old", "all"), /the migrated state\.limitCents is NaN/);
+});
+
+test("a filled id is stored by the command that reveals it, and until then only its readers fail", async () => {
+  let ids = 0;
+  const indexes = { id: (state: State) => String(state["id"]) };
+  const shards = await released(accountOf(() => ({ balance: 0, id: ++ids }), { indexes }));
+  assert.equal(await shards.call("old", "get", ["balance"]), 5);
+  await assert.rejects(shards.call("old", "get", ["id"]), /state\.id is not stored in this object yet/);
+  await assert.rejects(shards.call("old", "all"), /state\.id is not stored in this object yet/);
+
+  const peeked = await shards.call("old", "peek", ["id"]);
+  const refused = await shards.call("other", "refuse", ["id"]).catch((refusal: Refusal) => Object(refusal.data).value);
+  for (const [key, id] of [["old", peeked] as const, ["other", refused] as const]) {
+    assert.equal(await shards.call(key, "get", ["id"]), id);
+    assert.deepEqual((await shards.operate(1, "inspect", { type: "account", key })).indexes, { id: String(id) });
+  }
+});
+
+test("a time counts as made up, even if all calls after the start agree", async () => {
+  let now = 1;
+  const shards = await released(accountOf(() => ({ balance: 0, since: now })));
+  now = 2;
+  await assert.rejects(shards.call("old", "get", ["since"]), /state\.since is not stored/);
+});
+
+test("the checksum of initial changes with its fields and defaults, but not with their order or made-up values", () => {
+  const of = (initial: () => State): number => initialChecksumOf(accountOf(initial));
+  const checksum = of(() => ({ a: 1, id: Math.random() }));
+  assert.equal(
+    of(() => ({ id: crypto.randomUUID(), a: 1 })),
+    checksum,
+  );
+  for (const other of [{ a: 2 }, { a: 1, b: 1 }])
+    assert.notEqual(
+      of(() => ({ ...other, id: Math.random() })),
+      checksum,
+    );
+});
+
+test("the children of a split, and a new keyspace that imports an export or a backup, give the same answers", async () => {
+  const shards = new SplitShards([Plain]);
+  await released(Limited, shards);
+  await shards.call("other", "drop", ["limit"]);
+  const answersOf = async (of: ObjectShards) => [await of.call("old", "all"), await of.call("other", "all")];
+  const expected = [{ balance: 5, limit: 100 }, { balance: 5 }];
+
+  const exported = (await shards.operate(1, "export", { type: "account", after: undefined })).map(
+    ({ type, key, version, state }) => {
+      return { type, key, version, state: decodeValue(state) } as ObjectRecord;
+    },
+  );
+  const chunks = await shards.snapshot();
+  const inventory = await readSnapshotInventory(streamOf(chunks));
+  const backedUp: ObjectRecord[] = [];
+  for await (const batch of readSnapshotObjects(() => streamOf(chunks), inventory)) backedUp.push(...batch);
+  for (const records of [exported, backedUp]) {
+    const fresh = new ObjectShards([Limited]);
+    await importRecords(records, importTargetOf(fresh.operate.bind(fresh)));
+    assert.deepEqual(await answersOf(fresh), expected);
+  }
+  await shards.split(1);
+  assert.deepEqual(await answersOf(shards), expected);
+});
