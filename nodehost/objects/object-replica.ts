@@ -167,6 +167,7 @@ export class ObjectReplica {
 
   /** Must be called after the object definitions were replaced. Tasks that were waiting for new code run now. */
   redefine(): void {
+    this.#parts.election.redefine();
     this.#parts.crashGuard.redefine();
     this.#parts.effects.redefine();
     this.#readAgain();

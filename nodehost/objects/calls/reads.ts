@@ -26,7 +26,7 @@ import { isSlowCall } from "../../../shared/scheduling/slow-calls.js";
 import { WATCH_ANSWER_UNCHANGED, type WatchedValue, type WatchTrigger } from "../../../shared/types/watched-value.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { watchChangeLogEnd } from "../admin/feed.js";
-import { type AppInvoker, initialOrMigratedStateOf } from "../run/app-invoker.js";
+import type { AppInvoker } from "../run/app-invoker.js";
 import { objectRemovedError } from "../run/command-executor.js";
 import {
   type ActivityKind,
@@ -40,6 +40,7 @@ import {
 import type { MethodCounters } from "../run/method-counters.js";
 import { jobDeadlineOf, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { RowsDraft } from "../run/rows-draft.js";
+import { visibleStateOf } from "../run/visible-state.js";
 import type { ObjectName } from "../state/expiry.js";
 import type { BaseObjectMachine } from "../state/machine.js";
 import { AnswerKind, callResultOfAnswer } from "../state/outcome.js";
@@ -136,7 +137,7 @@ export class ObjectReads {
     if (call.origin !== undefined && call.origin.incarnation !== stored?.refs?.incarnation)
       throw objectRemovedError(call);
     let made: PlainObjectOrArray | undefined;
-    const state = (): PlainObjectOrArray => (made ??= initialOrMigratedStateOf(stored, method.definition));
+    const state = (): PlainObjectOrArray => (made ??= visibleStateOf(stored, method.definition, machine.shapes));
     const subject = {
       machine,
       now: shardTime(this.#replica),

@@ -2,6 +2,7 @@
  * Collects consecutive commands and tasks of one object into one outcome. Each command or task runs on the state that
  * its predecessor left.
  */
+
 import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
@@ -33,14 +34,7 @@ import {
   type TaskResult,
   taskSizeBytes,
 } from "../state/task-store.js";
-import {
-  type AppInvoker,
-  EMPTY_ANSWER,
-  failedAnswer,
-  initialOrMigratedStateOf,
-  mustStoreState,
-  unchangedRunResult,
-} from "./app-invoker.js";
+import { type AppInvoker, EMPTY_ANSWER, failedAnswer, mustStoreState, unchangedRunResult } from "./app-invoker.js";
 import { type BackpressureCheck, MessageSenderKind, messageSenderKindOf } from "./backpressure.js";
 import { outcomeTooLargeMessage } from "./collections.js";
 import type { CrashGuard } from "./crash-guard.js";
@@ -51,6 +45,7 @@ import { FIXED_SHARD_MEMORY_BUDGETS, heapLimitErrorSuffixOf, type ShardMemoryBud
 import type { MethodRunResult, MethodTarget } from "./method.js";
 import { taskRetryDelayMs } from "./retry-delays.js";
 import { RowsDraft } from "./rows-draft.js";
+import { VisibleStates } from "./visible-state.js";
 
 /** Approximate size of a call in a log entry, excluding its answer. */
 const CALL_BYTES = 100;
@@ -77,6 +72,7 @@ export class OutcomeBuilder implements MethodTarget {
   /** The state on which the last command ran. */
   #state: PlainObjectOrArray = NO_STATE;
   #hasState = false;
+  #states: VisibleStates | undefined;
   /**
    * The last command's changes, not yet applied to `#state`. They are applied lazily, because most objects get only one
    * command per entry.
@@ -161,10 +157,8 @@ export class OutcomeBuilder implements MethodTarget {
 
   state(definition: ObjectDefinition): PlainObjectOrArray {
     if (!this.#hasState) {
-      this.#state = initialOrMigratedStateOf(
-        this.#stateChange === StateChangeKind.Removed ? undefined : this.stored,
-        definition,
-      );
+      this.#states = VisibleStates.of(definition, this.machine.shapes);
+      this.#state = this.#states.show(this.#before(), "command");
       this.#hasState = true;
       this.#version = definition.version;
     }
@@ -229,8 +223,7 @@ export class OutcomeBuilder implements MethodTarget {
 
   outcome(): Outcome {
     const stateChange = this.#stateChange;
-    const whole =
-      stateChange === StateChangeKind.Whole ? encodeWith(this.#current(), "state", EXACT_ENCODING) : undefined;
+    const whole = stateChange === StateChangeKind.Whole ? this.#encodeWhole(this.#current()) : undefined;
     return {
       type: this.#type,
       key: this.#key,
@@ -259,6 +252,15 @@ export class OutcomeBuilder implements MethodTarget {
     return { isReset, collections, indexed };
   }
 
+  /** The stored object from which the current state derives. */
+  #before(): StoredObject | undefined {
+    return this.#wasRemoved ? undefined : this.stored;
+  }
+
+  #encodeWhole(state: PlainObjectOrArray): Uint8Array {
+    return encodeWith(this.#states?.toStored(state, this.#before()) ?? state, "state", EXACT_ENCODING);
+  }
+
   #current(): PlainObjectOrArray {
     if (this.#unapplied !== undefined) this.#state = applyChanges(this.#state, this.#unapplied);
     this.#unapplied = undefined;
@@ -268,14 +270,15 @@ export class OutcomeBuilder implements MethodTarget {
   #change({ changes, rowBytes, indexed, sentBytes, answer }: MethodRunResult): Answer | undefined {
     // The other replicas cannot compute an initial or migrated state, so such a state is written whole, not as changes.
     const isNew =
-      this.#stateChange === StateChangeKind.None
+      (this.#stateChange === StateChangeKind.None
         ? this.#state !== this.stored?.state
-        : this.#stateChange === StateChangeKind.Removed;
+        : this.#stateChange === StateChangeKind.Removed) ||
+      this.#states?.needsList(this.#state, changes, this.#before()) === true;
     let size = this.#size + (changes?.length ?? 0);
     // `size` is an upper bound that only grows, so measure the real size when it exceeds the limit.
     if (isNew || size > LIMITS.objectStateBytesMax) {
       const next = changes === undefined ? this.#state : applyChanges(this.#state, changes);
-      size = encodeWith(next, "state", EXACT_ENCODING).length;
+      size = this.#encodeWhole(next).length;
     }
     const tooLarge = stateTooLargeReason(this.#type, size);
     if (tooLarge !== undefined) return failedAnswer(tooLarge);

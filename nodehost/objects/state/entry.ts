@@ -38,6 +38,7 @@
  *   progress   (34) notes how far an import has come
  *   indexCode  (38) as declare, and starts a scan that compares the stored values: data-changes.ts, as is the next one
  *   indexScan  (39) advances that scan, with the values that differ
+ *   shapes     (40) replaces the record of the application's releases: shapes.ts
  *   message    text type, text key, text command, bytes of the arguments
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
@@ -87,6 +88,7 @@ export const EntryKind = {
   ImportProgress: 34,
   IndexCode: 38,
   IndexScan: 39,
+  Shapes: 40,
 } as const;
 
 /** The kinds of entries that consist of the outcomes of commands (outcome.ts). */

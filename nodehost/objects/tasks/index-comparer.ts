@@ -8,9 +8,10 @@
  */
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import { type AppInvoker, initialOrMigratedStateOf } from "../run/app-invoker.js";
+import type { AppInvoker } from "../run/app-invoker.js";
 import { indexCodeOf, indexDeclarationOf, indexSourceChecksumsOf } from "../run/declarations.js";
 import { objectTooNewReason } from "../run/gate.js";
+import { visibleStateOf } from "../run/visible-state.js";
 import { INDEX_BLOCKER_MARKER, isIndexFailure } from "../state/data-changes.js";
 import { type IndexSet, indexValueIn, isSameIndex, type StoredIndex, scanReasonOf } from "../state/index-sets.js";
 import type { BaseObjectMachine } from "../state/machine.js";
@@ -48,7 +49,7 @@ export class IndexComparer {
     indexes: readonly StoredIndex[],
     reports: boolean,
   ): string[] {
-    const state = () => initialOrMigratedStateOf(stored, definition);
+    const state = () => visibleStateOf(stored, definition, this.#machine.shapes);
     const names = indexes.map(({ name }) => name);
     return this.#application.indexValues(definition, { key: stored.key, state, reports }, names);
   }
