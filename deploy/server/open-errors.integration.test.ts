@@ -132,7 +132,7 @@ test("an effect that was given up is listed after a restart, until it is cleared
   assert.deepEqual((await drumline.inspect("job", "a")).givenUp, givenUp);
   const admin = new MasterClient([drumline.addresses.admin], {}, { timeoutMs: HANG_MS });
   t.after(() => admin.close());
-  const problem = "1 effect was given up: job.lost.run (1)";
+  const problem = "1 task was given up: job.lost.run (1)";
   await eventually("status has it", async () => JSON.stringify(await admin.detailed.status()).includes(problem));
   assert.equal(await drumline.drop({ type: "job" }, { givenUp: true }), 1);
   assert.equal((await drumline.errors({})).givenUp, undefined);

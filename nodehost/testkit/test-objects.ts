@@ -197,7 +197,7 @@ export class TestObjects extends Administration implements FeedClient {
 
   /**
    * Alarms, messages, timers and effects that have thrown. They run again when time passes. At the end of the list are
-   * the effects that have failed permanently and have no `failed` handler. Those effects have the field `givenUp`.
+   * refused tasks, and effects that have failed permanently without a `failed` handler. Those have the field `givenUp`.
    */
   get failing(): readonly FailingTask[] {
     const { failing, givenUp = [] } = objectShardStatusOf({

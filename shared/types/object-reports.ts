@@ -94,11 +94,15 @@ export interface KeyspaceReport {
   readonly effects: number;
   readonly failing: readonly (MethodName & FailingCounts)[];
   /**
-   * For each method, the number of effects that were given up, and that the shards still keep for operators to inspect.
-   * An effect is given up, and never runs again, if it fails permanently without a `failed` handler, or if an import
-   * replaces its object. Absent if there are none.
+   * For each method, the number of tasks that were given up, and that the shards still keep for operators to inspect.
+   * A task is given up if its command refuses it. An effect is given up if it fails permanently without a `failed`
+   * handler, or if an import replaces its object. Absent if there are none.
    */
   readonly givenUp?: readonly (MethodName & { readonly count: number })[];
+  /** Number of given-up tasks that were discarded because their shard's list was full. Absent if there are none. */
+  readonly givenUpOverflow?: number;
+  /** The shortest period for which a shard remembers every idempotency key. Absent if no period is shortened. */
+  readonly keyPeriodMs?: number;
   /** How long the most overdue alarm or message has been overdue. 0 if none is overdue. */
   readonly waitingMs: number;
   /** The shard of the most overdue alarm or message. 0 if none is overdue. */

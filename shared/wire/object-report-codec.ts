@@ -48,6 +48,8 @@ export function keyspaceReportFromWire(m: OnWire): KeyspaceReport {
   }));
   const ahead = { shardId: checkUintField(m.aheadShardId, "aheadShardId"), ms: checkUintField(m.aheadMs, "aheadMs") };
   const newer = checkUintField(m.newer, "newer");
+  const givenUpOverflow = checkUintField(m.givenUpOverflow, "givenUpOverflow");
+  const keyPeriodMs = checkUintField(m.keyPeriodMs, "keyPeriodMs");
   return {
     keyspace: checkNameField(m.keyspace, "keyspace"),
     shards: checkUintField(m.shards, "shards"),
@@ -66,6 +68,8 @@ export function keyspaceReportFromWire(m: OnWire): KeyspaceReport {
       stopped: checkUintField(row.stopped, "stopped"),
     })),
     ...(givenUp.length > 0 && { givenUp }),
+    ...(givenUpOverflow > 0 && { givenUpOverflow }),
+    ...(keyPeriodMs > 0 && { keyPeriodMs }),
     waitingMs: checkUintField(m.waitingMs, "waitingMs"),
     waitingShardId: checkUintField(m.waitingShardId, "waitingShardId"),
     ...(ahead.ms > 0 && { ahead }),

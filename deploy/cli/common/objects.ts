@@ -4,6 +4,7 @@
  */
 import { connect, type FailingTask, type FeedClient, type ObjectShardStatus } from "../../../nodehost/objects.js";
 import { pluralize } from "../../../shared/text/count.js";
+import { roundedDurationText } from "../../../shared/text/duration.js";
 import { byteSizeText } from "../../../shared/text/size-text.js";
 import { readCredentialSettings } from "./access.js";
 import type { CliContext } from "./call.js";
@@ -104,7 +105,14 @@ export function formatObjectDataStatus(shards: readonly ObjectShardStatus[]): st
     );
   }
   const givenUp = sum(shards.map((shard) => shard.givenUpCount ?? 0));
-  if (givenUp > 0) lines.push(`effects given up: ${givenUp}`);
+  if (givenUp > 0) lines.push(`tasks given up: ${givenUp}`);
+  const overflow = sum(shards.map((shard) => shard.givenUpOverflow ?? 0));
+  if (overflow > 0) lines.push(`given-up tasks that were discarded because their list was full: ${overflow}`);
+  for (const { shardId, keyPeriodMs } of shards) {
+    if (keyPeriodMs === undefined) continue;
+    const period = roundedDurationText(keyPeriodMs);
+    lines.push(`shard ${shardId} remembers idempotency keys for only ${period}, because their memory is used up`);
+  }
   for (const type of new Set(shards.flatMap(({ newer = {} }) => Object.keys(newer)))) {
     const count = sum(shards.map(({ newer = {} }) => (Object.hasOwn(newer, type) ? (newer[type] ?? 0) : 0)));
     lines.push(`objects of ${type} that a newer version has changed, and the hosts refuse: ${count}`);

@@ -43,7 +43,7 @@ export function showErrors(
     const ask = (): Promise<FailureReport> =>
       client.errors(omitUndefinedProperties({ type, key, name: flags.command }));
     const report = await ask();
-    const { failing, failingCount, givenUp = [], givenUpCount = 0, calls, unanswered } = report;
+    const { failing, failingCount, givenUp = [], givenUpCount = 0, givenUpOverflow = 0, calls, unanswered } = report;
     if (type !== undefined && failingCount + givenUpCount + calls.length + unanswered.length === 0)
       await checkObjectTypeIsKnown(client, type);
     const named = await fetchHostNameOrShortIdReplacer(call.admin);
@@ -54,8 +54,11 @@ export function showErrors(
         output.line(`${formatFailureLines(failure, named).join("\n")}\n`);
       const count = (all: number, { length }: readonly unknown[]): string =>
         all > length ? `${all} (${length} shown: name a type and a key for others)` : `${all}`;
-      const lost = givenUpCount === 0 ? "" : `; effects given up: ${count(givenUpCount, givenUp)}`;
-      output.line(`failing tasks: ${count(failingCount, failing)}${lost}; recent failed calls: ${calls.length}`);
+      const lost = givenUpCount === 0 ? "" : `; tasks given up: ${count(givenUpCount, givenUp)}`;
+      const discarded = givenUpOverflow === 0 ? "" : `; discarded because that list was full: ${givenUpOverflow}`;
+      output.line(
+        `failing tasks: ${count(failingCount, failing)}${lost}${discarded}; recent failed calls: ${calls.length}`,
+      );
       for (const reason of unanswered) output.note(escapeControlChars(`no answer from ${reason}`));
     }
     return unanswered.length === 0 ? EXIT_CODES.ok : EXIT_CODES.failed;

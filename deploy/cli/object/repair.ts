@@ -52,11 +52,11 @@ export async function listObjects(call: CliContext, keyspace: string, type: stri
 export async function retryTasks(
   call: CliContext,
   named: ObjectSelector,
-  { command, dryRun = false }: RetryDropRemoveFlags,
+  { command, givenUp = false, dryRun = false }: RetryDropRemoveFlags,
 ): Promise<void> {
-  const tasks = await withType(call, named, (client) => client.retry(selectionOf(named, command), { dryRun }));
+  const tasks = await withType(call, named, (client) => client.retry(selectionOf(named, command), { givenUp, dryRun }));
   if (call.output.json) call.output.object({ ...named, retried: tasks, dryRun });
-  else call.output.line(`${tasks} failing tasks ${dryRun ? "would run" : "run"} again`);
+  else call.output.line(`${tasks} ${givenUp ? "refused" : "failing"} tasks ${dryRun ? "would run" : "run"} again`);
 }
 
 export async function dropTasks(
@@ -74,7 +74,7 @@ export async function dropTasks(
   if (call.output.json) call.output.object({ ...named, dropped: tasks, dryRun: options.dryRun });
   else
     call.output.line(
-      `${options.dryRun ? "would drop" : "dropped"} ${tasks} ${options.givenUp ? "given-up effects" : "tasks"}`,
+      `${options.dryRun ? "would drop" : "dropped"} ${tasks} ${options.givenUp ? "given-up tasks" : "tasks"}`,
     );
   return finish(call, flags);
 }

@@ -123,6 +123,7 @@ function addRepairVerbs(object: Command, run: CliActionWrapper): void {
     .command("retry <keyspace> [type] [key]")
     .description("retry failing alarms, messages, timers and effects now, including those stopped for crashing a host")
     .option("--command <name>", 'only this command or effect, or "alarm"')
+    .option("--given-up", "run the messages and other tasks that were refused instead")
     .option("--dry-run", "count the matches, and change nothing")
     .action((keyspace: string, type: string | undefined, key: string | undefined, flags: RetryDropRemoveFlags) =>
       run(async (call) => (await load()).retryTasks(call, { keyspace, type, key }, flags))(),
@@ -132,7 +133,7 @@ function addRepairVerbs(object: Command, run: CliActionWrapper): void {
     .description("discard failing alarms, messages, timers and effects permanently")
     .option("--command <name>", 'only this command or effect, or "alarm"')
     .option("--waiting", "also discard delivered messages that have not run yet, and pending or running effects")
-    .option("--given-up", "clear the list of permanently failed effects instead")
+    .option("--given-up", "clear the list of refused tasks and permanently failed effects instead")
     .option("--dry-run", "count the matches, and change nothing (the default without --yes)")
     .option("--yes", "confirm the change")
     .action((keyspace: string, type: string, key: string | undefined, flags: RetryDropRemoveFlags) =>

@@ -7,6 +7,7 @@ import { test } from "node:test";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { hashKeyBytesToSlot, hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../../shared/codec/slots.js";
 import { isOpError } from "../../../shared/errors.js";
+import { LIMITS } from "../../../shared/limits.js";
 import { decodeIndexValue, encodeSortableNumber, readSortableNumber } from "../../../shared/objects/order.js";
 import { SPLIT_COST_FACTORS_METHOD } from "../../../shared/objects/port.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
@@ -15,7 +16,7 @@ import { ESTIMATE_STATE_BYTES } from "../../../shared/types/storage.js";
 import { mode } from "../../../test/kit/import-target.js";
 import { childOf, SplitShards, streamOf } from "../../../test/kit/split-shards.js";
 import { tempDir } from "../../../test/kit/temp.js";
-import { collection, defineObject, encodeValue, type ObjectDefinition } from "../../objects.js";
+import { collection, defineObject, encodeValue, type ObjectDefinition, Refusal } from "../../objects.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { DiskObjectMachine } from "../state/disk-machine.js";
 import {
@@ -172,6 +173,42 @@ for (const [level, copies] of [
     assert.ok(load.items > 2 * KEYS.length, "objects and index entries count");
   });
 }
+
+test("the children divide the remembered keys, the refused messages and the count of discarded ones", async () => {
+  const Box: ObjectDefinition = defineObject("box", {
+    initial: () => ({ count: 0 }),
+    commands: {
+      add({ state, send, key }) {
+        for (let n = 0; n < 60; n++) send(Box, key, "refuse");
+        return ++state.count;
+      },
+      refuse() {
+        throw new Refusal("no");
+      },
+    },
+  });
+  const shards = new SplitShards([Box]);
+  const addToAll = async (): Promise<void> => {
+    for (const key of KEYS) {
+      const id = { client: key, number: 1, latestMs: shards.now + 300_000, confirmed: 0 };
+      assert.equal(await shards.call(key, "add", [], { id }), 1);
+    }
+    await shards.world.run(360_000);
+    for (const key of KEYS) await assert.rejects(shards.call(key, "refuse"));
+  };
+  await addToAll();
+  const keyBytes = shards.machine().data.keys.bytes;
+  await shards.split(1);
+  await addToAll();
+  const sum = (count: (machine: ObjectMachine) => number) => count(shards.machine(2)) + count(shards.machine(3));
+  const counts = [
+    sum(({ data }) => data.keys.bytes),
+    sum(({ data }) => data.tables.rows.counts().get("keys") ?? 0),
+    sum(({ givenUp }) => givenUp.stored.length),
+    sum(({ data }) => data.overflow.all[0]?.count ?? 0),
+  ];
+  assert.deepEqual(counts, [keyBytes, KEYS.length, LIMITS.shardGivenUpMax, 60 * KEYS.length - LIMITS.shardGivenUpMax]);
+});
 
 test("a message that the parent has taken does not run again when its sender repeats it to a child", async () => {
   const shards = new SplitShards([boxOf(1)]);

@@ -10,8 +10,10 @@ import type {
   TaskSelection,
 } from "../../../shared/objects/operations.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { canRunAgain } from "../state/apply-tasks.js";
 import { encodeTaskRepairEntry } from "../state/entry.js";
-import { encodeForgetGivenUpEffectsEntry, type GivenUpEffect } from "../state/given-up-effects.js";
+import { encodeForgetGivenUpEffectsEntry, encodeReviveEntry, type GivenUpEffect } from "../state/given-up-effects.js";
+import type { OverflowCount } from "../state/overflow-counts.js";
 import { effectNameOfTask, isEffect, isEffectOrResult, taskDisplayName } from "../state/task.js";
 import { isMessageAskOrReply, type Task } from "../state/task-store.js";
 
@@ -32,6 +34,8 @@ export async function repairTasks(
   const { machine } = replica;
   if (request.action === "dropGivenUp")
     return { tasks: await forget(replica, request, timeoutMs), objects: 0, next: undefined };
+  if (request.action === "retryGivenUp")
+    return { tasks: await revive(replica, request, timeoutMs), objects: 0, next: undefined };
   const { action, type = "", key, from = { afterId: 0, lastId: machine.tasks.lastId, afterKey: undefined } } = request;
   const tasks = pageOf(replica, request, ({ id }) => id > from.afterId && id <= from.lastId);
   let keys: readonly string[] = [];
@@ -52,27 +56,49 @@ export async function repairTasks(
 }
 
 /**
- * Returns the given-up effects that match the selection, oldest first. A given-up effect never runs again
- * (state/given-up-effects.ts).
+ * Returns the given-up effects and refused tasks that match the selection, oldest first (state/given-up-effects.ts).
  */
 export function selectGivenUpEffects(
   shard: Pick<ReplicaPort, "machine" | "time">,
-  { type, key, name }: TaskSelection,
+  selection: TaskSelection,
 ): GivenUpEffect[] {
-  return shard.machine.givenUp.at(shard.time()).filter((effect) => {
-    const isNamed = name === undefined || name === effect.name || name === effectNameOfTask(effect);
-    return isNamed && (type ?? effect.type) === effect.type && (key ?? effect.key) === effect.key;
-  });
+  const all = shard.machine.givenUp.at(shard.time());
+  return all.filter((effect) => matchesMethod(effect, selection) && (selection.key ?? effect.key) === effect.key);
+}
+
+/** Returns the matching counts of given-up work that the full list has discarded. They belong to no single key. */
+export function selectOverflow({ machine }: Pick<ReplicaPort, "machine">, selection: TaskSelection): OverflowCount[] {
+  return selection.key === undefined ? machine.data.overflow.all.filter((one) => matchesMethod(one, selection)) : [];
+}
+
+function matchesMethod(work: Pick<Task, "type" | "name">, { type = work.type, name }: TaskSelection): boolean {
+  const isOfEffect = work.name.includes(".") && name === effectNameOfTask(work);
+  return type === work.type && (name === undefined || name === taskDisplayName(work.name) || isOfEffect);
+}
+
+/** Runs the selected refused tasks again, in the order of their refusal, and returns their number. */
+async function revive(replica: ReplicaPort, request: RetryDropOrRemoveRequest, timeoutMs?: number): Promise<number> {
+  const { machine } = replica;
+  const tasks = selectGivenUpEffects(replica, request).filter(
+    ({ refused }) => refused && canRunAgain(machine, refused),
+  );
+  if (tasks.length === 0 || request.dryRun) return tasks.length;
+  await commitEntry(replica, encodeReviveEntry(tasks, []), timeoutMs);
+  // Of several timers with one name, only the first has left the list.
+  const left = new Set(machine.givenUp.stored.map(({ id }) => id));
+  return tasks.filter(({ id }) => !left.has(id)).length;
 }
 
 /**
- * Removes the selected effects from the list of effects that were given up, and returns their number. No paging is
- * needed, because a shard's whole list fits into one log entry.
+ * Removes the selected work from the list of work that was given up, and returns its number. It also resets the
+ * selected counts of discarded work. No paging is needed, because a shard's whole list fits into one log entry.
  */
 async function forget(replica: ReplicaPort, request: RetryDropOrRemoveRequest, timeoutMs?: number): Promise<number> {
   const effects = selectGivenUpEffects(replica, request);
   if (effects.length > 0 && !request.dryRun)
     await commitEntry(replica, encodeForgetGivenUpEffectsEntry(effects), timeoutMs);
+  const counts = selectOverflow(replica, request);
+  if (counts.length > 0 && !request.dryRun) await commitEntry(replica, encodeReviveEntry([], counts), timeoutMs);
   return effects.length;
 }
 

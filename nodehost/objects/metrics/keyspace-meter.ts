@@ -5,6 +5,7 @@
  * Invariant: whatever the application does, each table of counts has at most `OBJECT_STATS_ROWS_MAX` rows for
  * individual methods. The counts of all further methods go into one extra row per keyspace.
  */
+import { LIMITS } from "../../../shared/limits.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import {
   addRunCounts,
@@ -61,6 +62,9 @@ export interface LeaderShardTotals {
   timers: number;
   effects: number;
   runningEffects: number;
+  givenUpOverflow: number;
+  /** The shortest period for which a shard remembers every idempotency key. */
+  keyPeriodMs: number;
   waitingMs: Peak;
   aheadMs: Peak;
   frozen: number;
@@ -161,7 +165,10 @@ export class KeyspaceMeter {
     const windowMs = Math.ceil(this.#measuredMs - (this.#slices[0]?.fromMs ?? this.#measuredMs));
     const named = [...keyspaces].filter(([keyspace]) => keyspace !== "").slice(0, REPORTED_KEYSPACES_MAX);
     return named.map(
-      ([keyspace, { shards, alarms, messages, timers, effects, waitingMs, aheadMs, newer, budgets }]) => {
+      ([
+        keyspace,
+        { shards, alarms, messages, timers, effects, waitingMs, aheadMs, newer, budgets, givenUpOverflow, keyPeriodMs },
+      ]) => {
         const isOwn = (row: { readonly keyspace: string }): boolean => row.keyspace === keyspace;
         const [budget, fullest] = Object.entries(budgets).reduce((a, b) => (b[1].value > a[1].value ? b : a));
         return {
@@ -176,6 +183,8 @@ export class KeyspaceMeter {
           ...(givenUp.some(isOwn) && {
             givenUp: givenUp.filter(isOwn).map(({ type, method, count }) => ({ type, method, count })),
           }),
+          ...(givenUpOverflow > 0 && { givenUpOverflow }),
+          ...(keyPeriodMs < LIMITS.objectKeyMs && { keyPeriodMs }),
           waitingMs: waitingMs.value,
           waitingShardId: waitingMs.shardId,
           ...(aheadMs.value > SHARD_CLOCK_AHEAD_OF_HOST_WARN_MS && {
@@ -252,6 +261,8 @@ function noShards(): LeaderShardTotals {
     timers: 0,
     effects: 0,
     runningEffects: 0,
+    givenUpOverflow: 0,
+    keyPeriodMs: LIMITS.objectKeyMs,
     waitingMs: NO_PEAK,
     aheadMs: NO_PEAK,
     frozen: 0,
@@ -273,6 +284,8 @@ function addShard(led: LeaderShardTotals, shardId: ShardId, figures: ObjectShard
   led.timers += figures.timers;
   led.effects += figures.effects;
   led.runningEffects += figures.runningEffects;
+  led.givenUpOverflow += figures.givenUpOverflow;
+  led.keyPeriodMs = Math.min(led.keyPeriodMs, figures.keyPeriodMs);
   led.waitingMs = higher(led.waitingMs, figures.waitingMs);
   led.aheadMs = higher(led.aheadMs, figures.aheadMs);
   if (figures.frozenMs !== undefined) led.frozen += 1;

@@ -26,6 +26,11 @@ const DATA_GAUGES = [
     "Effects that are pending, running, or waiting for their done or failed handler, by keyspace",
   ],
   ["object_effects_running", "runningEffects", "Effect attempts in flight, by keyspace"],
+  [
+    "object_given_up_overflow",
+    "givenUpOverflow",
+    "Refused tasks and failed effects that were discarded because their list was full, by keyspace",
+  ],
   ["object_frozen_shards", "frozen", "Shards whose calls wait for a split, by keyspace"],
 ] as const;
 
@@ -75,13 +80,18 @@ export function objectMetrics({ keyspaces, objects, failing, givenUp, runs }: Ho
     ),
     gauge(
       "object_given_up",
-      "Recorded effects that failed permanently and have no failed handler, by keyspace, type and method",
+      "Refused messages and other tasks, and effects that failed permanently and have no failed handler, by keyspace, type and method",
       givenUp.map((row) => ({ labels: labelsOf(row), value: row.count })),
     ),
     gauge(
       "object_waiting_seconds",
       "Longest time for which an alarm, message, timer or effect has been overdue, by keyspace",
       ofKeyspaces(({ waitingMs }) => waitingMs.value / MS_PER_SECOND),
+    ),
+    gauge(
+      "object_idempotency_key_seconds",
+      "Shortest period for which a shard remembers every idempotency key, by keyspace",
+      ofKeyspaces(({ keyPeriodMs }) => keyPeriodMs / MS_PER_SECOND),
     ),
     gauge(
       "object_frozen_seconds",
@@ -96,6 +106,12 @@ export function objectMetrics({ keyspaces, objects, failing, givenUp, runs }: Ho
       ),
     ),
     ...changeLogMetrics(keyspaces),
+    ...runMetrics(runs),
+  ];
+}
+
+function runMetrics(runs: HostObjectStats["runs"]): MetricFamily[] {
+  return [
     {
       name: "drumline_object_runs_total",
       help: "Runs of commands, queries, alarms and effects, by keyspace, type, method and outcome: returned, refused, failed or rejected",

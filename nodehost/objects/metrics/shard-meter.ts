@@ -38,10 +38,13 @@ export interface ObjectShardStats {
   readonly runningEffects: number;
   readonly failing: readonly (MethodName & FailingCounts)[];
   /**
-   * One item for each effect in the shard's list of given-up effects (given-up-effects.ts). An effect is given up if it fails
-   * permanently without a `failed` handler, or if an import replaces its object.
+   * One item for each effect and each refused task in the shard's list of given-up work (given-up-effects.ts).
    */
   readonly givenUp: readonly MethodName[];
+  /** The number of items that this list has discarded because it was full. */
+  readonly givenUpOverflow: number;
+  /** How far back the shard remembers every idempotency key. */
+  readonly keyPeriodMs: number;
   /** How long the oldest task has been overdue. A failing task is not due until its next retry. */
   readonly waitingMs: number;
   /**
@@ -121,8 +124,13 @@ export class ObjectShardMeter {
         },
       ),
       givenUp: (isPausedAfterRestore(machine) ? [] : machine.givenUp.at(this.#replica.time())).map(({ type, name }) => {
-        return { type, method: name };
+        return { type, method: taskDisplayName(name) };
       }),
+      givenUpOverflow: (isPausedAfterRestore(machine) ? [] : machine.data.overflow.all).reduce(
+        (sum, { count }) => sum + count,
+        0,
+      ),
+      keyPeriodMs: machine.data.keys.shortenedPeriodMs(shardTime(this.#replica)) ?? LIMITS.objectKeyMs,
       waitingMs: this.#waitingMs(),
       aheadMs: shardClockAheadOfHostMs(this.#replica),
       frozenMs: this.#workers.splitCalls.frozenMs,

@@ -7,6 +7,8 @@
  * shard already uses. For example, on a host that is at 120% of its budget, the shards are at 120% of theirs (but see
  * `slope`). A shard that is above its budget refuses its largest users first, such as the object with the most effects.
  *
+ * Remembered idempotency keys are different: they never cause a refusal, and the oldest are removed instead.
+ *
  * Invariant: these budgets affect only decisions that a replica makes before it proposes an entry, such as whether to
  * accept new commands, messages and effects. Applying an entry never depends on them, because replicas have different
  * heaps.
@@ -14,14 +16,19 @@
 
 import type { Heap, TimerHandle, Timers } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { HEAP_USE_THRESHOLDS, type MemoryReportingStateMachine, objectCacheOf } from "../../../shared/types/heap.js";
+import {
+  HEAP_USE_THRESHOLDS,
+  MEMORY_USE,
+  type MemoryReportingStateMachine,
+  objectCacheOf,
+} from "../../../shared/types/heap.js";
 import type { ShardBudgetName } from "../../../shared/types/object-reports.js";
 import type { BaseObjectMachine } from "../state/machine.js";
 
 /** A shard's whole outbox may be this many times as large as its budget for one destination shard. */
 export const OUTBOX_TO_DESTINATION_BUDGET_RATIO = 4;
 
-type Holder = Pick<BaseObjectMachine, "tasks" | "outbox" | "answers"> & MemoryReportingStateMachine;
+type Holder = Pick<BaseObjectMachine, "tasks" | "outbox" | "answers" | "data"> & MemoryReportingStateMachine;
 
 interface Kind {
   /** The budget of a shard whose host has enough free heap. */
@@ -100,6 +107,8 @@ const EVEN_SHARE_MIN = 1 / 4;
  * multiplies the size of proposed effects, which are not applied yet, by this factor.
  */
 const PROPOSED_FACTOR = 3;
+/** Remembered idempotency keys get at most this fraction of the heap that other data leaves free. */
+const KEYS_SHARE = 1 / 16;
 /** How long the sums are cached, because adding up all shards for each command would cost too much. */
 const SUMS_MS = 20;
 
@@ -114,6 +123,8 @@ export interface ShardMemoryBudgets {
   bytesMax(kind: ShardBudgetName): number;
   /** The fraction of the host's budget for this kind that is in use; 0 if this shard uses none of it. */
   hostFullness(kind: ShardBudgetName): number;
+  /** The size of remembered idempotency keys above which the shard removes its oldest keys. */
+  keyBytesMax(): number;
   /** Size of the effects that commands have started, and that are not applied yet. */
   readonly proposedBytes: number;
   /** Adds to `proposedBytes`. A negative `bytes` releases that many bytes. */
@@ -124,6 +135,7 @@ export interface ShardMemoryBudgets {
 export const FIXED_SHARD_MEMORY_BUDGETS: ShardMemoryBudgets = {
   bytesMax: (kind) => KINDS[kind].bytesMax,
   hostFullness: () => 0,
+  keyBytesMax: () => LIMITS.hostKeyBytesMax,
   proposedBytes: 0,
   propose() {},
 };
@@ -149,7 +161,10 @@ export class HeapBudgets {
    * that this kind was already using then.
    */
   readonly #availableBytes: Sums;
+  /** Like `#availableBytes`, for remembered idempotency keys. */
+  #availableKeyBytes: number;
   #sums: Sums | undefined;
+  #keyBytesMax: number | undefined;
   #proposedBytes = 0;
 
   constructor(heap: Heap, timers: Pick<Timers, "after">) {
@@ -157,9 +172,11 @@ export class HeapBudgets {
     this.#limitBytes = heap.limitBytes();
     const usable = HEAP_USE_THRESHOLDS.full * this.#limitBytes;
     this.#availableBytes = byKind(() => usable);
+    this.#availableKeyBytes = usable;
     this.#collections = heap.onCollected((liveBytes) => {
-      // Do not count the cache of decoded objects, because it shrinks when the memory is needed.
-      const neededBytes = liveBytes - this.#cacheBytes();
+      // Do not count the cache of decoded objects or remembered keys, because they shrink when the memory is needed.
+      const neededBytes = liveBytes - this.#cacheBytes() - this.#keyHeapBytes();
+      this.#availableKeyBytes = Math.max(0, usable - Math.max(0, neededBytes));
       // A kind may use the heap that all other data leaves free. The size of the other data is `neededBytes` minus the
       // kind's own bytes. That difference can be negative, because some of the kind's bytes, such as large arguments,
       // may lie outside the heap. So clamp it at 0.
@@ -175,6 +192,7 @@ export class HeapBudgets {
       bytesMax: (kind: ShardBudgetName) => this.#bytesMax(kind, KINDS[kind].bytes(machine) + proposed(kind)),
       hostFullness: (kind: ShardBudgetName) =>
         KINDS[kind].bytes(machine) + proposed(kind) === 0 ? 0 : this.#used(kind) / this.#hostBytesMax(kind),
+      keyBytesMax: () => this.#shardKeyBytesMax(),
       proposedBytes: 0,
       propose: (bytes: number) => {
         budgets.proposedBytes += bytes;
@@ -217,6 +235,32 @@ export class HeapBudgets {
       });
     }
     return this.#sums[kind] + (kind === "effects" ? PROPOSED_FACTOR * this.#proposedBytes : 0);
+  }
+
+  /**
+   * Divides the host's budget for keys so that the largest shards are cut to one size, and smaller shards keep all
+   * their keys. For example, with a budget of 64 MiB, shards with 4, 40 and 50 MiB may have 30 MiB each.
+   */
+  #shardKeyBytesMax(): number {
+    if (this.#keyBytesMax !== undefined) return this.#keyBytesMax;
+    const sizes = Array.from(this.#machines, ({ data }) => data.keys.bytes).sort((a, b) => a - b);
+    let leftBytes = Math.min(LIMITS.hostKeyBytesMax, KEYS_SHARE * this.#availableKeyBytes);
+    let shards = sizes.length;
+    for (const bytes of sizes) {
+      if (shards === 1 || bytes > leftBytes / shards) break;
+      leftBytes -= bytes;
+      shards -= 1;
+    }
+    this.#keyBytesMax = leftBytes / Math.max(1, shards);
+    this.#timers.after(SUMS_MS, () => {
+      this.#keyBytesMax = undefined;
+    });
+    return this.#keyBytesMax;
+  }
+
+  /** The size of the remembered keys of the shards that keep their tables in memory. */
+  #keyHeapBytes(): number {
+    return [...this.#machines].reduce((sum, machine) => sum + (MEMORY_USE in machine ? machine.data.keys.bytes : 0), 0);
   }
 
   #cacheBytes(): number {

@@ -10,7 +10,7 @@
  *   whose host has died. Attempts that a planned stop has requeued keep their numbers, and are counted separately.
  */
 import type { Message } from "../../../shared/objects/message.js";
-import { encodeValue } from "../../../shared/objects/value.js";
+import { encodeValue, type ValueReader } from "../../../shared/objects/value.js";
 import type { ChangeLog } from "./change-log.js";
 import type { TypeVersions } from "./entry.js";
 import type { GivenUpEffects } from "./given-up-effects.js";
@@ -206,6 +206,41 @@ export function applyTaskRepair(
     tasks.setAlarm(type, key, null);
   }
   return missed;
+}
+
+/**
+ * True if a refused task can run again. A message always can. Other tasks belong to their object as it was: they cannot
+ * run if the object has been removed, or if a newer timer or alarm has taken their place.
+ */
+export function canRunAgain(
+  {
+    data,
+    tasks,
+  }: { readonly data: Pick<ShardData, "tables" | "timers">; readonly tasks: Pick<TaskStore, "alarmOf" | "timerOf"> },
+  task: NewTask,
+): boolean {
+  const stored = data.tables.objects.get(task.type, task.key);
+  if (task.name === ALARM_TASK_NAME) return stored !== undefined && tasks.alarmOf(task.type, task.key) === undefined;
+  if (task.kind === TaskKind.Message || task.kind === TaskKind.Alarm) return true;
+  const { incarnation, label } = task;
+  if (stored?.refs?.incarnation !== incarnation) return false;
+  return (
+    task.kind !== TaskKind.Timer ||
+    (data.timers.get(incarnation, label) ?? tasks.timerOf(incarnation, label)) === undefined
+  );
+}
+
+/** Applies the entry `revive` (given-up-effects.ts). A task that cannot run again stays in the list. */
+export function applyRevive(parts: TaskApplyContext, r: ValueReader): void {
+  const [ids, counts] = [r.items(() => r.varint()), r.items(() => ({ type: r.text(), name: r.text() }))];
+  for (const id of ids) {
+    const task = parts.givenUp.get(id)?.refused;
+    if (task === undefined || !canRunAgain(parts, task)) continue;
+    parts.givenUp.remove(id);
+    parts.tasks.add(task, parts.timeMs);
+    parts.changeLog?.addTask(parts.tasks.all.get(parts.tasks.lastId));
+  }
+  for (const { type, name } of counts) parts.data.overflow.reset(type, name);
 }
 
 /**

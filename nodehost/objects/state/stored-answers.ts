@@ -5,6 +5,9 @@
  * that the call is refused, so no retry, however late, runs a command a second time. A "bound" answer is stored under
  * the name of its caller, and only that caller finds it. Answers that were stored at feature level 2 are unbound, and
  * every caller finds them until they expire.
+ *
+ * The answer to a command with an idempotency key is also copied to remembered-keys.ts, where it outlives the deadline.
+ * Those copies do not count against the budget of this file, so they never cause a refusal.
  */
 
 import { crc32 as zlibCrc32 } from "node:zlib";
@@ -18,6 +21,7 @@ import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js"
 import { isSafeUint } from "../../../shared/types/ids.js";
 import type { AnsweredCall } from "./outcome.js";
 import { type AnswerCallerBinding, answerOfCall, callResultOfAnswer } from "./outcome.js";
+import type { RememberedKeys } from "./remembered-keys.js";
 
 /** The interval at which expired answers are removed, measured on the shard's replicated clock. */
 export const ANSWER_SWEEP_INTERVAL_MS = 10_000;
@@ -107,6 +111,12 @@ export class StoredAnswers {
   #bytes = 0;
   #keyedBytes = 0;
   #clients = 0;
+  readonly #keys: () => RememberedKeys | undefined;
+
+  /** `keys` returns undefined below feature level 11. */
+  constructor(keys: () => RememberedKeys | undefined = () => undefined) {
+    this.#keys = keys;
+  }
 
   /** Time of the shard in milliseconds since 1970. It never goes back. */
   get timeMs(): number {
@@ -132,7 +142,9 @@ export class StoredAnswers {
   find(id: Omit<CallId, "confirmed">, caller?: string): AnsweredCall | "late" | undefined {
     if (id.latestMs < this.#timeMs) return "late";
     const bound = caller === undefined ? undefined : this.#accounts.get(caller)?.find(id);
-    return bound ?? this.#accounts.get(undefined)?.find(id);
+    const stored = bound ?? this.#accounts.get(undefined)?.find(id);
+    // A command with an idempotency key always has the number 1.
+    return stored ?? (id.number === 1 && caller !== undefined ? this.#keys()?.find(id.client, caller) : undefined);
   }
 
   /**
@@ -154,7 +166,7 @@ export class StoredAnswers {
     if (binding?.isKeyed === true) {
       const isLarge = (account.keyedByObject.get(`${type} ${key}`) ?? 0) > SHARE * budget;
       if (!isLarge && !(isTight && account.keyedBytes > CALLER_SHARE * budget)) return undefined;
-      return "too many answers are kept for this caller's idempotency keys, each for five minutes";
+      return "this caller's idempotency keys of the last five minutes have too many answers";
     }
     const isLarge = (account.clients.get(id.client)?.bytes ?? 0) > SHARE * budget;
     if (!isLarge && !(isTight && account.unconfirmedBytes > CALLER_SHARE * budget)) return undefined;
@@ -189,6 +201,7 @@ export class StoredAnswers {
    * answers are dropped. `type` and `key` name the object that answered.
    */
   store(call: AnsweredCall, { type, key }: Pick<ObjectCall, "type" | "key">): void {
+    if (call.isKeyed && call.number === 1) this.#keys()?.add(call, key, this.#timeMs);
     const account = this.#account(call.caller);
     let client = account.clients.get(call.client);
     if (client === undefined) {

@@ -76,11 +76,13 @@ export async function collectFailureReport(
   const failing = answered.flatMap((page) => page.failing);
   const givenUp = answered.flatMap((page) => page.givenUp ?? []);
   const givenUpCount = answered.reduce((sum, page) => sum + (page.givenUpCount ?? 0), 0);
+  const givenUpOverflow = answered.reduce((sum, page) => sum + (page.givenUpOverflow ?? 0), 0);
   const byTime = (a: ObjectFailure, b: ObjectFailure): number => (a.timeMs ?? 0) - (b.timeMs ?? 0);
   return {
     failing: failing.map(decoded).sort(byTime),
     failingCount: answered.reduce((sum, { count }) => sum + count, 0),
     ...(givenUpCount > 0 && { givenUp: givenUp.map(decoded).sort(byTime), givenUpCount }),
+    ...(givenUpOverflow > 0 && { givenUpOverflow }),
     calls: recent.map(decoded).sort(byTime),
     unanswered: [
       ...reasonsOf(pages, (at) => `shard ${shardIds[at]}`),

@@ -197,14 +197,21 @@ export interface ObjectClient {
    */
   import(objects: AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>, options?: ImportOptions): Promise<ImportCounts>;
 
-  /** Runs failing alarms and messages again now, and resolves to their number. Needs role admin. */
-  retry(selection?: TaskSelection, options?: { readonly dryRun?: boolean }): Promise<number>;
+  /**
+   * Runs failing alarms and messages again now, and resolves to their number. Needs role admin.
+   *
+   * With `givenUp` it instead runs the messages and other tasks that were refused, which `errors` reports as `givenUp`.
+   */
+  retry(
+    selection?: TaskSelection,
+    options?: { readonly givenUp?: boolean; readonly dryRun?: boolean },
+  ): Promise<number>;
 
   /**
    * Discards failing alarms and messages permanently, and resolves to their number. Needs role admin.
    *
    * With `waiting` it also discards messages that have arrived and not run yet. With `givenUp` it only clears the list
-   * of effects that were given up, which `errors` reports as `givenUp`.
+   * of work that was given up, which `errors` reports as `givenUp`.
    */
   drop(
     selection: TaskSelection & { readonly type: string },

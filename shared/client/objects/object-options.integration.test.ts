@@ -83,14 +83,14 @@ test("an idempotency key belongs to the name in the caller's token or certificat
   assert.equal(await add({ tls: ca.issue("ann", { usage: "clientAuth" }) }), 1);
 });
 
-test("TestObjects keeps an idempotency key for five minutes of its virtual time", async () => {
+test("TestObjects keeps an idempotency key for 24 hours of its virtual time", async () => {
   const objects = new TestObjects([Counter]);
   const as = (caller: string) => objects.object(Counter, "a", { caller, idempotencyKey: "k" });
   assert.deepEqual([await as("ann").add(1), await as("ann").add(1), await as("bob").add(1)], [1, 1, 2]);
   await assert.rejects(as("ann").add(2), { code: "DL_ERR_CALL_ID_REUSED" });
-  await objects.advance(299_000);
+  await objects.advance(86_400_000);
   assert.equal(await as("ann").add(1), 1);
-  await objects.advance(20_000);
+  await objects.advance(120_000);
   await objects.object(Counter, "other").add(1);
   assert.equal(await as("ann").add(1), 3);
 
