@@ -265,6 +265,10 @@ export const LIMITS = {
    * refuses all callers.
    */
   objectAnswersBytesMax: 64 * 1024 * 1024,
+  /** Time for which a shard remembers an idempotency key, unless `hostKeyBytesMax` is used up. */
+  objectKeyMs: 86_400_000,
+  /** Memory for the remembered idempotency keys of all replicas on a host. A host with a small heap uses less. */
+  hostKeyBytesMax: 64 * 1024 * 1024,
   /** Total size of the messages that one command sends. Each message counts as 300 bytes plus its key and arguments. */
   objectSentBytesMax: 512 * 1024,
   /**

@@ -141,8 +141,13 @@ function* problemsOf(figures: Omit<KeyspaceObjectStats, "problems">, clockStepMs
   const givenUp = givenUpOf(figures.reports);
   if (givenUp.length > 0) {
     const count = sumOf(givenUp, (row) => row.count);
-    yield `${count === 1 ? "1 effect was" : `${count} effects were`} given up: ${namesOf(givenUp)}`;
+    yield `${count === 1 ? "1 task was" : `${count} tasks were`} given up: ${namesOf(givenUp)}`;
   }
+  const overflow = sumOf(figures.reports, (report) => report.givenUpOverflow ?? 0);
+  if (overflow > 0) yield `the list of given-up tasks was full, and has discarded ${overflow}`;
+  const keyPeriods = figures.reports.flatMap((report) => report.keyPeriodMs ?? []);
+  if (keyPeriods.length > 0)
+    yield `idempotency keys are remembered for only ${roundedDurationText(Math.min(...keyPeriods))}, because their memory is used up`;
   const thrown = methods
     .map(({ type, method, outcomes }) => ({ type, method, count: outcomes[FAILED] ?? 0 }))
     .filter((row) => row.count > 0 && !failingMethods.some((one) => one.type === row.type && one.method === row.method))
@@ -178,7 +183,7 @@ export function describeShardTimeAheadOfHosts(
   return `${what}: check their clocks, then ${wait}, or export the objects and import them into a new keyspace`;
 }
 
-/** Adds up the effects that were given up on all hosts, by method, the highest count first. */
+/** Adds up the tasks that were given up on all hosts, by method, the highest count first. */
 function givenUpOf(reports: readonly KeyspaceReport[]): (MethodName & { readonly count: number })[] {
   const sums = new Map<string, MethodName & { readonly count: number }>();
   for (const { type, method, count } of reports.flatMap(({ givenUp = [] }) => givenUp)) {

@@ -29,6 +29,7 @@ import { ObjectExpirer } from "./tasks/expirer.js";
 import { ExpiryWaits } from "./tasks/expiry-waits.js";
 import { Inbox } from "./tasks/inbox.js";
 import { IndexComparer } from "./tasks/index-comparer.js";
+import { KeyEvictor } from "./tasks/key-evictor.js";
 import { MaintenanceJob } from "./tasks/maintenance-job.js";
 import { OutboxSender } from "./tasks/outbox-sender.js";
 import { TaskScheduler } from "./tasks/scheduler.js";
@@ -64,6 +65,7 @@ function partsOf(replica: ReplicaPort, application: AppInvoker, marker: CrashMar
   const scheduler = new TaskScheduler(running, { election, executor, crashGuard, waiting, expirer });
   const indexes = new IndexComparer(replica.machine, application);
   const maintenance = new MaintenanceJob(replica, election, application, indexes);
+  const keys = new KeyEvictor(replica, election);
 
   // Calls and operations.
   const splitCalls = new SplitCalls(replica);
@@ -88,8 +90,8 @@ function partsOf(replica: ReplicaPort, application: AppInvoker, marker: CrashMar
   const effects = new EffectRunner(running, { election, application, crashGuard, inside, counters, called, slices });
 
   const gauge = new ObjectShardMeter(replica, { scheduler, courier, effects, waiting, splitCalls });
-  election.drive([scheduler.job, courier.job, clock.job, maintenance.job, effects.job]);
-  const ofTasks = { courier, expirer, expiry, executor, scheduler, maintenance, effects };
+  election.drive([scheduler.job, courier.job, clock.job, maintenance.job, effects.job, keys.job]);
+  const ofTasks = { courier, expirer, expiry, executor, scheduler, maintenance, effects, keys };
   return { election, crashGuard, counters, gauge, splitCalls, admission, reads, calls, ...ofTasks };
 }
 
@@ -115,7 +117,7 @@ export class ObjectReplica {
 
   #listen(onClosed: () => void): void {
     const replica = this.#replica;
-    const { courier, expirer, expiry, scheduler, maintenance, effects } = this.#parts;
+    const { courier, expirer, expiry, scheduler, maintenance, effects, keys } = this.#parts;
     expirer.listener = {
       onWork: () => scheduler.job.wake(),
       onEnded: (object, tasks) => {
@@ -136,7 +138,10 @@ export class ObjectReplica {
       onStall: (stall) => effects.stalls.onAnnounced(stall),
       onTimer: (dueMs) => scheduler.onTimer(dueMs),
       onSent: (message) => courier.onSent(message),
-      onMaintenanceDue: () => maintenance.job.wake(),
+      onMaintenanceDue: () => {
+        maintenance.job.wake();
+        keys.job.wake();
+      },
       onVersions: () => this.review(),
       onShardState: () => {
         effects.onShardState();

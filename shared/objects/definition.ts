@@ -418,7 +418,7 @@ export type HandleWith<Definition extends ObjectDefinition, Commands> = Remote<D
 /** Options for all calls of the handle that `object` returns. */
 export interface ObjectOptions {
   /**
-   * If any process repeats a command with the same idempotency key within five minutes, the command does not run again
+   * If any process repeats a command with the same idempotency key within 24 hours, the command does not run again
    * and returns the first answer. An idempotency key applies to one caller, object and command. This option and the
    * HTTP header `Idempotency-Key` are interchangeable.
    */

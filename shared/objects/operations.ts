@@ -241,9 +241,9 @@ export interface FailingTask {
    */
   readonly awaitsVersion?: true;
   /**
-   * Set for an effect that has failed permanently and has no `failed` handler, so it never runs again. The value is
-   * "replaced" if an import has replaced the object. Otherwise it is "refused", or the code that `failed` would have
-   * received, such as "attempts".
+   * Set for work that was given up: a message or other task that its command has refused, or an effect that has failed
+   * permanently and has no `failed` handler. The value is "refused", "replaced" if an import has replaced the effect's
+   * object, or the code that `failed` would have received, such as "attempts".
    */
   readonly givenUp?: string;
 }
@@ -334,16 +334,17 @@ export interface ObjectShardStatus {
   readonly failingCount: number;
   /** The first 100 failing tasks. Stopped tasks are listed first. */
   readonly failing: readonly FailingTask[];
-  /**
-   * Up to 100 of the effects that have failed permanently without a `failed` handler, newest first. Absent if there are
-   * none.
-   */
+  /** Up to 100 of the refused tasks and permanently failed effects, newest first. Absent if there are none. */
   readonly givenUp?: readonly FailingTask[];
-  /**
-   * Total number of effects that have failed permanently without a `failed` handler. The shard remembers only a limited
-   * number of such effects, and those that it has forgotten are not counted. Absent if there are none.
-   */
+  /** Total number of given-up tasks that the shard keeps. Absent if there are none. */
   readonly givenUpCount?: number;
+  /** Number of given-up tasks that were discarded because the shard's list was full. Absent if there are none. */
+  readonly givenUpOverflow?: number;
+  /**
+   * How far back the shard remembers every idempotency key, in milliseconds. Present only while a lack of memory makes
+   * this period shorter than 24 hours.
+   */
+  readonly keyPeriodMs?: number;
   /** The first 100 groups of blocked messages that the answering replica knows of. */
   readonly delays?: readonly Delay[];
   /**
@@ -407,9 +408,9 @@ export interface ObjectFailure extends Partial<FailureDetails> {
   /** Set if the task has crashed a host. It runs again only after `retry`, or when the code changes. */
   readonly isStopped?: true;
   /**
-   * Set for an effect that has failed permanently and has no `failed` handler, so it never runs again. The value is
-   * "replaced" if an import has replaced the object. Otherwise it is "refused", or the code that `failed` would have
-   * received, such as "attempts".
+   * Set for work that was given up: a message or other task that its command has refused, or an effect that has failed
+   * permanently and has no `failed` handler. The value is "refused", "replaced" if an import has replaced the effect's
+   * object, or the code that `failed` would have received, such as "attempts".
    */
   readonly givenUp?: string;
 }
@@ -424,9 +425,10 @@ export type EncodedFailure = Omit<ObjectFailure, "args" | "caller"> & {
 export interface FailingTasksPage {
   readonly count: number;
   readonly failing: readonly EncodedFailure[];
-  /** Effects that have failed permanently without a `failed` handler. */
+  /** Refused tasks, and effects that have failed permanently without a `failed` handler. */
   readonly givenUp?: readonly EncodedFailure[];
   readonly givenUpCount?: number;
+  readonly givenUpOverflow?: number;
 }
 
 /** The failures in a keyspace. Each list begins with the oldest failure. */
@@ -436,14 +438,14 @@ export interface FailureReport {
   /** Number of all failing tasks. */
   readonly failingCount: number;
   /**
-   * Effects that have failed permanently without a `failed` handler, up to 100 of each shard. Absent if there are none.
+   * Messages and other tasks that their command has refused, and effects that have failed permanently without a `failed`
+   * handler, up to 100 of each shard. Absent if there are none.
    */
   readonly givenUp?: readonly ObjectFailure[];
-  /**
-   * Total number of effects that have failed permanently without a `failed` handler. Each shard remembers only a
-   * limited number of such effects, and those that it has forgotten are not counted. Absent if there are none.
-   */
+  /** Total number of given-up tasks that the shards keep. Absent if there are none. */
   readonly givenUpCount?: number;
+  /** Number of given-up tasks that were discarded because their shard's list was full. Absent if there are none. */
+  readonly givenUpOverflow?: number;
   /**
    * Calls that have failed, and effects that have blocked a host. Each host remembers the last 100 of these failures
    * until the host stops.
@@ -509,15 +511,9 @@ export interface ObjectInspection {
   readonly failing: readonly ObjectFailure[];
   /** Total number of the object's tasks whose last run has thrown. */
   readonly failingCount: number;
-  /**
-   * The object's last 100 effects that have failed permanently without a `failed` handler, newest first. Absent if
-   * there are none.
-   */
+  /** The object's last 100 refused tasks and permanently failed effects, newest first. Absent if there are none. */
   readonly givenUp?: readonly ObjectFailure[];
-  /**
-   * Total number of the object's effects that have failed permanently without a `failed` handler. The shard remembers
-   * only a limited number of such effects, and those that it has forgotten are not counted. Absent if there are none.
-   */
+  /** Total number of the object's given-up tasks that the shard keeps. Absent if there are none. */
   readonly givenUpCount?: number;
 }
 
@@ -557,9 +553,9 @@ export interface TaskSelection {
 export interface RetryDropOrRemoveRequest extends TaskSelection {
   /**
    * `drop` removes failing tasks. `dropAll` also removes unfinished messages and effects. `dropGivenUp` removes only
-   * effects that were given up. `remove` removes objects together with their tasks.
+   * work that was given up, and `retryGivenUp` runs the refused tasks among it. `remove` removes objects together with their tasks.
    */
-  readonly action: "retry" | "drop" | "dropAll" | "dropGivenUp" | "remove";
+  readonly action: "retry" | "retryGivenUp" | "drop" | "dropAll" | "dropGivenUp" | "remove";
   readonly dryRun: boolean;
   /** Where to continue: the `next` value of the previous page. */
   readonly from?: Cursor | undefined;
@@ -1020,9 +1016,11 @@ function progressOf(given: unknown): string {
 
 function repairOf(given: PlainObject): RetryDropOrRemoveRequest {
   const { action, type, key, name } = given;
-  const isAction = ["retry", "drop", "dropAll", "dropGivenUp", "remove"].some((known) => known === action);
+  const isAction = ["retry", "retryGivenUp", "drop", "dropAll", "dropGivenUp", "remove"].some(
+    (known) => known === action,
+  );
   const isNamed = [type, key, name].every((part) => part === undefined || typeof part === "string");
-  if (isAction && isNamed && (action === "retry" || type !== undefined))
+  if (isAction && isNamed && (action === "retry" || action === "retryGivenUp" || type !== undefined))
     return given as PlainObject & RetryDropOrRemoveRequest;
   throw invalidArgument("drop and remove need a type of objects, and type, key and name must be strings");
 }

@@ -5,7 +5,7 @@
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { hashKeyBytesToSlot, hashKeyToSlot } from "../../../shared/codec/slots.js";
 import { decodeIndexValue, readSortableNumber, SORTABLE_NUMBER_CHARS } from "../../../shared/objects/order.js";
-import { decodeValue, encodeValue, isPlain, ValueReader, type ValueWriter } from "../../../shared/objects/value.js";
+import { decodeValue, encodeValue, isPlain, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { CHANGE_LOG_PREFIX } from "../state/change-log.js";
 import { INDEX_FAILURE_MARKER, isIndexFailure } from "../state/data-changes.js";
 import {
@@ -15,6 +15,16 @@ import {
   objectKeyOfRowKey,
 } from "../state/import-rows.js";
 import type { IndexSet } from "../state/index-sets.js";
+import { OVERFLOW_ROW_PREFIX } from "../state/overflow-counts.js";
+import {
+  KEY_ORDER_ROW_PREFIX,
+  KEY_ROW_PREFIX,
+  KEY_TOTALS_ROW_PREFIX,
+  type KeyTotals,
+  readKeyAge,
+  readKeyTotals,
+  writeKeyTotals,
+} from "../state/remembered-keys.js";
 import { readObjectRowRefs } from "../state/stored-object.js";
 import { IMPORT_HELD_TIMER_ROW_PREFIX, TIMER_ROW_PREFIX } from "../state/timer-rows.js";
 
@@ -60,6 +70,9 @@ export class ChildRows {
    * instead of being decoded.
    */
   #prefix = "";
+  /** The parent's totals of remembered idempotency keys, and the size of the keys that the child gets. */
+  #keyTotals: KeyTotals | undefined;
+  #keyBytes = 0;
 
   constructor(has: (slot: number) => boolean) {
     this.#has = has;
@@ -121,6 +134,17 @@ export class ChildRows {
       // Both children get the whole change log, so a reader's position in the parent is also valid in each child.
       case CHANGE_LOG_PREFIX:
         return true;
+      case KEY_ROW_PREFIX:
+      case OVERFLOW_ROW_PREFIX:
+        return this.#has(new ValueReader(r.blob()).varint());
+      case KEY_ORDER_ROW_PREFIX: {
+        const { slot, bytes } = readKeyAge(new ValueReader(r.blob()));
+        if (this.#has(slot)) this.#keyBytes += bytes;
+        return this.#has(slot);
+      }
+      case KEY_TOTALS_ROW_PREFIX:
+        this.#keyTotals = readKeyTotals(new ValueReader(r.blob()));
+        return false;
       case "indexSets":
         this.#indexSets.set(key, indexSetOf(decodeValue(r.blob())));
         return false;
@@ -138,6 +162,10 @@ export class ChildRows {
    * recounting its objects (state/version-counts.ts).
    */
   *totals(): Iterable<WriteRow> {
+    if (this.#keyTotals !== undefined) {
+      const totals = { ...this.#keyTotals, bytes: this.#keyBytes };
+      yield row(KEY_TOTALS_ROW_PREFIX, "", writeKeyTotals(new ValueWriter(), totals).finish());
+    }
     for (const [type, { versions }] of this.#types) {
       for (const [version, count] of versions) {
         yield row("versions", `${type} ${version}`, Buffer.from(String(count)));

@@ -12,7 +12,14 @@ import { EXACT_ENCODING, encodeWith } from "../../../shared/objects/value.js";
 import { failureOfGivenUpEffect, parseStoredTaskError } from "../run/failures.js";
 import type { ReplicaPort } from "../run/replica-port.js";
 import type { GivenUpEffect } from "../state/given-up-effects.js";
-import { effectNameOfTask, isEffectOrResult, TaskKind } from "../state/task.js";
+import {
+  ALARM_TASK_NAME,
+  effectNameOfTask,
+  isEffectOrResult,
+  type NewTask,
+  TaskKind,
+  taskDisplayName,
+} from "../state/task.js";
 import {
   isAwaitingTypeVersion,
   isMessageAskOrReply,
@@ -21,7 +28,7 @@ import {
   STOPPED_TASK_DUE_MS,
   type Task,
 } from "../state/task-store.js";
-import { matchesTaskName, selectGivenUpEffects } from "./task-repair.js";
+import { matchesTaskName, selectGivenUpEffects, selectOverflow } from "./task-repair.js";
 import { exportedDueTimeOf, readTimerPage } from "./timer-transfer.js";
 
 type Shard = Pick<ReplicaPort, "shardId" | "machine" | "time">;
@@ -89,14 +96,16 @@ export function listFailingTasks(shard: Shard, { type, key, name }: TaskSelectio
   }
   const tasks = ranked.sort((a, b) => a.rank - b.rank).map(({ task }) => task);
   const failing = pageOf(tasks).map((task) => failureOf(shard, task));
-  return { count, failing, ...givenUpPage(shard, { type, key, name }) };
+  return { count, failing, ...givenUpPage(shard, { type, key, name }), ...overflowOf(shard, { type, key, name }) };
 }
 
 /**
- * Lists the effects that were given up (state/given-up-effects.ts), for `status`. The list omits details such as the effects'
+ * Lists the work that was given up (state/given-up-effects.ts), for `status`. The list omits details such as
  * arguments, because the status is open to callers that have only the role `operate`.
  */
-export function givenUpEffectsStatus(shard: Shard): Pick<ObjectShardStatus, "givenUp" | "givenUpCount"> {
+export function givenUpEffectsStatus(
+  shard: Shard,
+): Pick<ObjectShardStatus, "givenUp" | "givenUpCount" | "givenUpOverflow"> {
   const all = selectGivenUpEffects(shard, {});
   const givenUp = inTurn(all)
     .slice(0, TASKS_MAX)
@@ -104,19 +113,30 @@ export function givenUpEffectsStatus(shard: Shard): Pick<ObjectShardStatus, "giv
       return {
         type,
         key,
-        name,
+        name: taskDisplayName(name),
         failures,
         error: parseStoredTaskError(error).error,
         dueMs: STOPPED_TASK_DUE_MS,
         givenUp: reason,
       };
     });
-  return all.length === 0 ? {} : { givenUp, givenUpCount: all.length };
+  return { ...(all.length > 0 && { givenUp, givenUpCount: all.length }), ...overflowOf(shard, {}) };
+}
+
+function overflowOf(shard: Shard, selection: TaskSelection): Pick<FailingTasksPage, "givenUpOverflow"> {
+  const givenUpOverflow = selectOverflow(shard, selection).reduce((sum, { count }) => sum + count, 0);
+  return givenUpOverflow === 0 ? {} : { givenUpOverflow };
+}
+
+function failureOfGivenUp({ shardId }: Shard, work: GivenUpEffect): EncodedFailure {
+  const { type, key, refused, attempts: failures, reason, error } = work;
+  if (refused === undefined) return failureOfGivenUpEffect(shardId, work);
+  return { shardId, type, key, ...identityOf(refused), ...parseStoredTaskError(error), failures, givenUp: reason };
 }
 
 function givenUpPage(shard: Shard, selection: TaskSelection): Pick<FailingTasksPage, "givenUp" | "givenUpCount"> {
   const all = selectGivenUpEffects(shard, selection);
-  const givenUp = pageOf(inTurn(all)).map((effect) => failureOfGivenUpEffect(shard.shardId, effect));
+  const givenUp = pageOf(inTurn(all)).map((work) => failureOfGivenUp(shard, work));
   return all.length === 0 ? {} : { givenUp, givenUpCount: all.length };
 }
 
@@ -163,11 +183,11 @@ function failureOf({ shardId }: Shard, task: Task): EncodedFailure {
   };
 }
 
-function identityOf(task: Task): Pick<EncodedFailure, "kind" | "name" | "args" | "id"> {
+function identityOf(task: NewTask): Pick<EncodedFailure, "kind" | "name" | "args" | "id"> {
   const { name, args } = task;
+  // A refused alarm that was read from a snapshot has the kind of a message, because both have the same encoding.
+  if (task.kind === TaskKind.Alarm || name === ALARM_TASK_NAME) return { kind: "alarm", name: "alarm" };
   switch (task.kind) {
-    case TaskKind.Alarm:
-      return { kind: "alarm", name: "alarm" };
     case TaskKind.Message:
     case TaskKind.Ask:
     case TaskKind.Reply:

@@ -320,6 +320,7 @@ export function objectShardStatusOf(shard: Pick<ReplicaPort, "shardId" | "machin
   const { shardId, machine } = shard;
   const { tasks, outbox, announced, written, changeLog: log } = machine;
   const timers = machine.data.timers.count + tasks.timers;
+  const keyPeriodMs = machine.data.keys.shortenedPeriodMs(shard.time());
   const failing = [
     ...tasks.stopped,
     ...[...tasks.all.values()].filter((task) => task.failures > 0 && !isTaskStoppedAfterCrash(task)),
@@ -346,6 +347,7 @@ export function objectShardStatusOf(shard: Pick<ReplicaPort, "shardId" | "machin
     failingCount: failing.length,
     failing: failing.slice(0, FAILING_MAX).map(failingOf),
     ...givenUpEffectsStatus(shard),
+    ...(keyPeriodMs !== undefined && { keyPeriodMs }),
   };
 }
 

@@ -7,6 +7,7 @@ import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { EXACT_ENCODING, encodeWith, type PlainObjectOrArray } from "../../../shared/objects/value.js";
+import { shardSupports } from "../../../shared/types/features.js";
 import type { CollectionAndIndexChanges, ObjectIndexValues } from "../state/data-changes.js";
 import { applyChanges } from "../state/draft.js";
 import { dueExpiryOf } from "../state/expiry.js";
@@ -359,7 +360,13 @@ export function runTask(
     const retryMs =
       newer === undefined ? now + taskRetryDelayMs(key, failures, application.random) : AWAITS_TYPE_VERSION_DUE_MS;
     batch.addTask({ id, retryMs, error: application.failures.textOfTask(answer, now) });
-  } else batch.addTask({ id, retryMs: 0, error: "" });
+  } else {
+    // The refusal of an ask goes to its sender. Nobody would learn of any other refusal, so the shard keeps the task.
+    const isKept =
+      answer.kind === AnswerKind.Refused && reply === undefined && shardSupports(batch.machine.level, "refusedTasks");
+    const error = isKept ? application.failures.textOfTask({ ...answer, code: `refused: ${answer.code}` }, now) : "";
+    batch.addTask({ id, retryMs: 0, error });
+  }
   return answer;
 }
 

@@ -39,6 +39,8 @@
  *   indexCode  (38) as declare, and starts a scan that compares the stored values: data-changes.ts, as is the next one
  *   indexScan  (39) advances that scan, with the values that differ
  *   shapes     (40) replaces the record of the application's releases: shapes.ts
+ *   revive     (44) runs refused tasks again: given-up-effects.ts
+ *   forgetKeys (45) removes the oldest idempotency keys: remembered-keys.ts
  *   message    text type, text key, text command, bytes of the arguments
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
@@ -89,6 +91,8 @@ export const EntryKind = {
   IndexCode: 38,
   IndexScan: 39,
   Shapes: 40,
+  Revive: 44,
+  ForgetKeys: 45,
 } as const;
 
 /** The kinds of entries that consist of the outcomes of commands (outcome.ts). */

@@ -40,6 +40,7 @@ import { applyImport, applyReleaseTimers } from "./apply-import.js";
 import {
   addToOutbox,
   applyEffectAttemptBatch,
+  applyRevive,
   applyTaskChanges,
   applyTaskRepair,
   deriveLegacyProvenance,
@@ -216,10 +217,10 @@ export abstract class BaseObjectMachine {
   /** The tables that an in-memory state machine uses. In an on-disk state machine, these tables stay empty. */
   #memory: MemoryTables;
   #data: ShardData;
-  #answers = new StoredAnswers();
+  #answers = this.#newAnswers();
   #tasks = this.#newTasks();
   #outbox = new Outbox();
-  #givenUp = new GivenUpEffects();
+  #givenUp = this.#newGivenUp();
   #received = new Map<number, number>();
   #written = new Map<string, number>();
   #announced = new Map<number, VersionAnnouncement>();
@@ -443,6 +444,8 @@ export abstract class BaseObjectMachine {
     Suspect: { needs: "crashReports", isUpkeep: true, apply: (m, r) => m.#tasks.suspect(r.varint(), r.varint()) },
     Repair: { needs: "crashReports", isUpkeep: true, apply: (m, r) => m.#repair(r) },
     Forget: { needs: "givenUpEffects", isUpkeep: true, apply: (m, r) => m.#forget(r) },
+    Revive: { needs: "refusedTasks", isUpkeep: true, apply: (m, r) => applyRevive(m.#taskState(), r) },
+    ForgetKeys: { needs: "rememberedKeys", isUpkeep: true, apply: (m, r) => m.#data.keys.forget(r.varint()) },
 
     Stage: { needs: "collections", apply: (m, r) => m.#data.stage(readStagedRowsPart(r)) },
     Sweep: { needs: "collections", isUpkeep: true, apply: (m, r) => m.#data.sweep(readStringList(r)) },
@@ -686,6 +689,8 @@ export abstract class BaseObjectMachine {
       const task = this.#tasks.remove(id);
       this.#changeLog?.addTask(task);
       if (task !== undefined && retryMs > 0) this.#tasks.add(task, retryMs, task.failures + 1, error);
+      else if (task !== undefined && error !== "" && shardSupports(this.#level, "refusedTasks"))
+        this.#givenUp.addRefused(task, this.#answers.timeMs, error);
     }
     if (alarmMs !== undefined) this.#tasks.setAlarm(type, key, alarmMs, outcome.alarmProvenance);
     if (taskChanges !== undefined && taskChanges.length > 0) applyTaskChanges(this.#taskState(), outcome, taskChanges);
@@ -832,11 +837,21 @@ export abstract class BaseObjectMachine {
     this.#memory.objects.release();
     this.#memory = createMemoryTables(this.#cache);
     this.#data = this.#dataIn(this.#memory);
-    this.#answers = new StoredAnswers();
+    this.#answers = this.#newAnswers();
     this.#tasks = this.#newTasks();
     this.#outbox = new Outbox();
-    this.#givenUp = new GivenUpEffects();
+    this.#givenUp = this.#newGivenUp();
     this.#changeLog = undefined;
+  }
+
+  #newAnswers(): StoredAnswers {
+    return new StoredAnswers(() => (shardSupports(this.#level, "rememberedKeys") ? this.#data.keys : undefined));
+  }
+
+  #newGivenUp(): GivenUpEffects {
+    return new GivenUpEffects((discarded) => {
+      if (shardSupports(this.#level, "refusedTasks")) this.#data.overflow.add(discarded);
+    });
   }
 
   #newTasks(): TaskStore {

@@ -14,7 +14,8 @@
  *            from `TaskOutcomes` on: changes of tasks (task-changes.ts)
  *            in `AlarmOutcomes`: u8 1 and the provenance of the alarm (provenance.ts), or u8 0
  *            state
- *   task     varint id, varint time of the next run (0: done), text of the failure
+ *   task     varint id, varint time of the next run (0: done), text of the failure; from feature level 11 on, a
+ *            task that is done and has such a text was refused (given-up-effects.ts)
  *   call     text client ("": the client of the previous call)
  *            from `BoundOutcomes` on, unless the client is "": text caller, u8 (1 if the call has an idempotency key)
  *            from `BoundOutcomes` on: varint fingerprint (stored-answers.ts)

@@ -13,6 +13,8 @@
  *   timers, due, held: timer-rows.ts
  *   heldObjects, imports, asks: import-rows.ts
  *   changes: change-log.ts
+ *   keys, keyOrder, keyTotals: remembered-keys.ts
+ *   overflow: overflow-counts.ts
  *   versions, census: version-counts.ts
  *   counters "ids" → the last id given out
  *
@@ -51,6 +53,8 @@ import { ImportRows } from "./import-rows.js";
 import { IndexSets, type IndexSetsDeps, type StoredIndex } from "./index-sets.js";
 import { LegacyIndexes } from "./legacy-indexes.js";
 import { ObjectObservers } from "./object-observers.js";
+import { OverflowCounts } from "./overflow-counts.js";
+import { RememberedKeys } from "./remembered-keys.js";
 import {
   bytesOfRow,
   type CollectionMetadata,
@@ -134,6 +138,8 @@ export class ShardData {
   readonly tables: ShardTables;
   readonly timers: TimerRows;
   readonly imports: ImportRows;
+  readonly keys: RememberedKeys;
+  readonly overflow: OverflowCounts;
   readonly indexSets: IndexSets;
   readonly legacyIndexes: LegacyIndexes;
   readonly versionCounts: VersionCounts;
@@ -154,6 +160,8 @@ export class ShardData {
     this.#rows = tables.rows;
     this.timers = new TimerRows(tables.rows);
     this.imports = new ImportRows(tables.rows);
+    this.keys = new RememberedKeys(tables.rows, () => listener.onMaintenanceDue());
+    this.overflow = new OverflowCounts(tables.rows);
     this.#listener = listener;
     this.versionCounts = new VersionCounts(tables.objects, tables.rows);
     const owner: IndexSetsDeps = {

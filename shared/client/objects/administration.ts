@@ -51,6 +51,7 @@ const TARGET = new OptionTable(
   { hint: "dryRun belongs in the second argument" },
 );
 const AMEND_OPTIONS = new OptionTable({ dryRun: DRY_RUN }, { selects: true });
+const RETRY_OPTIONS = new OptionTable({ ...AMEND_OPTIONS.rules, givenUp: BOOLEAN }, { selects: true });
 const DROP_OPTIONS = new OptionTable({ ...AMEND_OPTIONS.rules, waiting: BOOLEAN, givenUp: BOOLEAN }, { selects: true });
 const EXPORT_OPTIONS = new OptionTable({ revisions: BOOLEAN }, { selects: true });
 export const IMPORT_OPTIONS = new OptionTable<ImportOptions>({
@@ -166,11 +167,14 @@ export class Administration {
     return Math.min(...(await askEachShard(this.#parts.successors, await this.#parts.shardIds(), set)));
   }
 
-  /** Runs failing tasks again now, and resolves to their number. */
-  async retry(selection: TaskSelection = {}, options?: { readonly dryRun?: boolean }): Promise<number> {
+  /** Runs failing tasks again now, or with `givenUp` refused tasks, and resolves to their number. */
+  async retry(
+    selection: TaskSelection = {},
+    options?: { readonly givenUp?: boolean; readonly dryRun?: boolean },
+  ): Promise<number> {
     SELECTION.check("retry", selection);
-    AMEND_OPTIONS.check("retry", options);
-    return (await this.#amend(selection, "retry", options)).tasks;
+    RETRY_OPTIONS.check("retry", options);
+    return (await this.#amend(selection, options?.givenUp ? "retryGivenUp" : "retry", options)).tasks;
   }
 
   /** Discards failing tasks, and resolves to their number. */
