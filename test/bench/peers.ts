@@ -62,6 +62,14 @@ export function buildPeers(only: (name: string) => boolean, note: (text: string)
   return { programs, skipped };
 }
 
+/** Builds the program in a folder of `peers`, and returns its path. Throws if that is impossible. */
+export function buildGoProgram(folder: string): string {
+  const go = findGo();
+  const why = go.path === undefined ? go.why : build(go.path, folder);
+  if (why !== "") throw new Error(`${folder}: ${why}`);
+  return binary(folder);
+}
+
 type FoundGo = { readonly path: string } | { readonly path: undefined; readonly why: string };
 
 function findGo(): FoundGo {
@@ -86,7 +94,7 @@ export function newEnough([major, minor]: readonly [number, number]): boolean {
 }
 
 function binary(folder: string): string {
-  return path.join(ROOT, ".build", "bench", folder);
+  return path.join(ROOT, ".build", "bench", folder.replace("/", "-"));
 }
 
 /** Returns "" if the build succeeded, otherwise the reason. */

@@ -75,9 +75,8 @@ function variablesOf(home: string, logBytesPerSecond: number | undefined): Recor
   return { ...variables, NODE_OPTIONS: `${variables["NODE_OPTIONS"] ?? ""} --import ${slowLog}` };
 }
 
-/** The servers run until this process exits. */
-export async function deploy({ home, directory }: Site, options: DeployOptions = {}): Promise<Deployment> {
-  const { roundTripMs = 0, logBytesPerSecond, hasCounter = false, hasHttp = false } = options;
+/** Writes the module of app.ts for a build, and returns its path. */
+export async function writeAppModule({ home, directory }: Site): Promise<string> {
   const objectsUrl = exportOf(home, "drumline/objects");
   const module = join(directory, "accounts.mjs");
   await writeFile(
@@ -86,6 +85,13 @@ export async function deploy({ home, directory }: Site, options: DeployOptions =
 import { defineApp } from "${new URL("app.js", import.meta.url)}";
 export const { Account } = defineApp(objects);`,
   );
+  return module;
+}
+
+/** The servers run until this process exits. */
+export async function deploy({ home, directory }: Site, options: DeployOptions = {}): Promise<Deployment> {
+  const { roundTripMs = 0, logBytesPerSecond, hasCounter = false, hasHttp = false } = options;
+  const module = await writeAppModule({ home, directory });
   const ports = { masters: await freePortTriples(1), hosts: await freePortTriples(HOSTS) };
   const flags = ["--app-module", module];
   if (hasCounter) flags.push("--app-module", fileURLToPath(new URL("counter-app.js", import.meta.url)));
