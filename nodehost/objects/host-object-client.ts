@@ -4,7 +4,8 @@
  */
 
 import { Access } from "../../shared/access/index.js";
-import { type ClientCallOptions, ShardClient, ShardRegistry } from "../../shared/client/index.js";
+import { type ClientCallOptions, type ShardClient, ShardRegistry } from "../../shared/client/index.js";
+import { ObjectShardClient } from "../../shared/client/objects/object-shard-client.js";
 import { SlotMap } from "../../shared/client/shards/slot-map.js";
 import { hashKeyToSlot } from "../../shared/codec/slots.js";
 import { OpError } from "../../shared/errors.js";
@@ -88,9 +89,8 @@ export class HostObjectClient implements ObjectPeers {
     const access = new Access({ tls: options.mutualTls }, undefined, options.factories?.api?.());
     const registry = await ShardRegistry.open([apiAddress], access, { signal });
     const slots = new SlotMap(registry, undefined);
-    const shards = new ShardClient(registry);
-    shards.locate = slots.locate;
-    shards.isRetired = slots.isRetired;
+    const shards = new ObjectShardClient(registry);
+    shards.routeBy(slots);
     this.#connection = { registry, slots, shards };
     if (signal.aborted) this.close();
     return this.#connection;

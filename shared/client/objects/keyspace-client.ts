@@ -34,7 +34,7 @@ import type { WatchedValue } from "../../types/watched-value.js";
 import { type Attachment, attachGateway, type WebServer } from "../../web/gateway/attach.js";
 import type { AttachOptions } from "../../web/gateway/options.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
-import { ShardClient } from "../shards/shard-client.js";
+import type { ShardClient } from "../shards/shard-client.js";
 import { ShardRegistry } from "../shards/shard-registry.js";
 import { SlotMap } from "../shards/slot-map.js";
 import { Administration } from "./administration.js";
@@ -55,6 +55,7 @@ import {
   KEYS_OPTIONS,
   type ObjectOptions,
 } from "./object-options.js";
+import { ObjectShardClient } from "./object-shard-client.js";
 import { InFlightPageWindow } from "./page-window.js";
 import { createBrowserUserRoute, createServerRouteForUser, Route } from "./route.js";
 import { askEachShard, readShardPagesWithPrefetch, type SplitSuccessorFinder } from "./successors.js";
@@ -104,7 +105,7 @@ export async function connectWithAccess(
 ): Promise<FeedClient> {
   const { keyspace, timeoutMs = DEFAULT_TIMEOUT_MS, tls } = options;
   const registry = ShardRegistry.create(addresses, access);
-  const shards = new ShardClient(registry);
+  const shards = new ObjectShardClient(registry);
   await shards.connectDuring(registry.start({ timeoutMs }), addresses);
   // Create the map from keys to shards only after the registry has started. With an incomplete registry, the map could
   // mistake one of several keyspaces for the only keyspace.
@@ -176,7 +177,7 @@ export class KeyspaceClient extends Administration implements FeedClient {
     registry: ShardRegistry,
     slots: SlotMap,
     timeoutMs: number,
-    { isNamed = false, shards = new ShardClient(registry) },
+    { isNamed = false, shards = new ObjectShardClient(registry) },
   ) {
     const successors = slots.successorsWithin(timeoutMs);
     super({
@@ -205,11 +206,10 @@ export class KeyspaceClient extends Administration implements FeedClient {
     this.#registry = registry;
     this.#slots = slots;
     this.#shards = shards;
-    this.#shards.locate = slots.locate;
-    this.#shards.isRetired = slots.isRetired;
+    shards.routeBy(slots);
     this.#shards.deletionOf = slots.deletionOf;
-    // When a restored keyspace takes over the name of this keyspace, reopen the watches that serve browser clients.
-    // They would otherwise stay on the shards of the former keyspace.
+    // When a restored keyspace takes over the name of this keyspace, let each browser client read again. Its `follow`
+    // then continues from its own position, instead of failing with the read that it shares with others.
     slots.onPromotion = () => {
       for (const attachment of this.#attachments) void attachment.recheck();
     };
