@@ -31,6 +31,7 @@ import { MonitoredHostConnection } from "../hosts/monitored-connection.js";
 import type { RepeatableCall, Settler } from "../hosts/open-calls.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
 import { DEFAULT_TIMEOUT_MS, HOST_SILENCE_TIMEOUT_MS } from "../hosts/timing.js";
+import { WatchQueue } from "../hosts/watch-queue.js";
 import { ObjectAttempt, type ObjectShardLocator } from "./object-attempt.js";
 import { OverloadedShards } from "./overloaded-shards.js";
 import { type MethodName, QuickMethods } from "./quick-methods.js";
@@ -90,6 +91,7 @@ export class ShardClient {
   /** The application may have the shard ids up to this one from a former deployment. */
   #highestFormerShardId: ShardId = 0;
   readonly #hosts: ClientViewOfHosts;
+  readonly #watchQueue: WatchQueue;
   readonly #objectShards: ObjectShardLocator = {
     locate: (shardId, key) => this.locate?.(shardId, key) ?? shardId,
     learnLeader: (shardId, leader) => this.#learnLeader(shardId, leader),
@@ -117,6 +119,7 @@ export class ShardClient {
     const known = access ?? (isRegistry(route) ? route.access : {});
     this.#access = Access.of(known);
     this.#hosts = this.#createHosts(clientEnvOf(this.#access));
+    this.#watchQueue = new WatchQueue(this.#hosts.env, canRetryRead);
     this.#ranking = new HostRanking(this.#hosts.env);
     this.#unfollow = isRegistry(route)
       ? route.followDeployment((id, isMove) => this.#onDeployment(id, isMove))
@@ -230,23 +233,33 @@ export class ShardClient {
         watched = this.locate?.(watched, decodeWatchQuery(query).key) ?? watched;
       return watched;
     };
-    const open = (after: Index): Promise<EstablishedWatch> => {
+    const openNow = (after: Index, leftMs: number): Promise<EstablishedWatch> => {
       if (epoch !== this.#epoch) return Promise.reject(deploymentChangedError());
       const refusal = isByName ? undefined : this.#refusalOf(shardId);
       if (refusal !== undefined) return refusal;
-      return this.#try(this.isRetired?.(watched) === true ? locate(after) : watched, options, {
-        method: this.locate === undefined ? this.#lookupOf(shardId) : decodeWatchQuery(query),
-        call: async (host, timeoutMs, { parent }) => {
-          const values = host.openWatch(watched, query, { ...attemptOptions(timeoutMs, options, parent), after }, true);
-          return { values, first: await values.next() };
+      return this.#try(
+        this.isRetired?.(watched) === true ? locate(after) : watched,
+        { ...options, timeoutMs: leftMs },
+        {
+          method: this.locate === undefined ? this.#lookupOf(shardId) : decodeWatchQuery(query),
+          call: async (host, timeoutMs, { parent }) => {
+            const values = host.openWatch(
+              watched,
+              query,
+              { ...attemptOptions(timeoutMs, options, parent), after },
+              true,
+            );
+            return { values, first: await values.next() };
+          },
+          locate: () => locate(after),
+          again: canRetryRead,
+          from: options?.from ?? this.#readFrom(),
+          share: 0.5,
+          firstMs: HOST_SILENCE_TIMEOUT_MS,
         },
-        locate: () => locate(after),
-        again: canRetryRead,
-        from: options?.from ?? this.#readFrom(),
-        share: 0.5,
-        firstMs: HOST_SILENCE_TIMEOUT_MS,
-      });
+      );
     };
+    const open = (after: Index) => this.#watchQueue.run(watched, options, (leftMs) => openNow(after, leftMs));
     return watchShard({ env: this.#hosts.env, open, again: canRetryRead }, options?.signal);
   }
 
