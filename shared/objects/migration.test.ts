@@ -45,3 +45,43 @@ test("one function for all versions keeps its types, and is stored as it is", ()
   });
   assert.deepEqual(migrate?.({ name: "n" }, 1, { key: "k" }), ["n", "1", "k"]);
 });
+
+test("from version 3 on, one function that ignores from is refused, for states and for rows", () => {
+  const define = (source: string, version = 3): void => {
+    const migrate = new Function(`return ${source}`)();
+    const rows = { collections: { rows: collection({ migrate }) } };
+    const messages = [{ migrate }, rows].map((parts) => {
+      try {
+        return void defineObject("a", { ...BASE, version, ...parts });
+      } catch (error) {
+        return String(error);
+      }
+    });
+    assert.equal(typeof messages[0], typeof messages[1], source);
+    if (messages[0] !== undefined) throw new Error(messages[0]);
+  };
+  for (const source of [
+    "(old) => old",
+    "o=>({a:f(o,1)})",
+    "() => []",
+    "({ a, b = [1, 2] }) => [a, b]",
+    "function (old,) { return old; }",
+    "({ migrate(old, _from, { key }) { return [old, key]; } }).migrate",
+    "(old, from) => old.fromage",
+    "((old) => old).bind(null)",
+  ]) {
+    assert.throws(() => define(source), /ignores "from".*\{ 2: \(old\) => … \}/, source);
+    define(source, 2);
+  }
+  for (const source of [
+    "(old, from) => (from < 2 ? [old] : old)",
+    "({ a, b }, $) => [a, b, $]",
+    "(old, from = 1) => [old, from]",
+    "(...args) => args",
+    "(old, ...rest) => rest",
+    "function (old) { return arguments[1]; }",
+    "(old /* ) */, from) => from",
+    "((old, from) => from).bind(null)",
+  ])
+    define(source);
+});

@@ -48,9 +48,59 @@ export function parseMigration(what: string, given: unknown): Migrate {
   return Object.assign(migrate, { [VERSIONS]: steps.map(({ version }) => version), toString: () => text });
 }
 
-/** Throws if a migration step converts to a version that is higher than `version`, the version of the object type. */
+/**
+ * Throws if `migrate` does not fit `version`, the version of the object type: if a step converts to a higher version,
+ * or if one function would treat the values of several older versions alike.
+ */
 export function checkMigrationSteps(what: string, migrate: unknown, version: number): void {
-  const last: number = Object(migrate)[VERSIONS]?.at(-1) ?? 0;
+  const steps: readonly number[] | undefined = Object(migrate)[VERSIONS];
+  if (
+    steps === undefined &&
+    version > 2 &&
+    typeof migrate === "function" &&
+    ignoresFrom(String(migrate), migrate.length)
+  ) {
+    const problem = `is one function that ignores "from", so at version ${version} it converts values that it has converted`;
+    throw invalidArgument(
+      `${what} ${problem}: write it as the step of the version that introduced it, as in { 2: (old) => … }`,
+    );
+  }
+  const last = steps?.at(-1) ?? 0;
   if (last > version)
     throw invalidArgument(`${what} has a step ${last}, but "version" is ${version}: raise it to ${last}`);
+}
+
+/**
+ * True if a function with this source text and `length` certainly does not use its second parameter. Minifiers rename
+ * and remove parameters, but keep those that are used. Any form that this does not understand counts as a use.
+ */
+function ignoresFrom(source: string, length: number): boolean {
+  if (source.includes("[native code]")) return length === 1;
+  if (/\barguments\b/.test(source)) return false;
+  if (/^[\w$]+\s*=>/.test(source)) return true;
+  const parameters = parametersOf(source);
+  if (parameters === undefined) return false;
+  if (parameters.slice(0, 2).some((one) => one.startsWith("..."))) return false;
+  const [, second = ""] = parameters;
+  if (second === "") return true;
+  const [name] = /^[\w$]+(?=\s*(=|$))/.exec(second) ?? [];
+  return name !== undefined && source.split(/[^\w$]+/).filter((word) => word === name).length === 1;
+}
+
+/** Splits the first list in parentheses at its commas. Returns undefined if strings or comments could mislead it. */
+function parametersOf(text: string): string[] | undefined {
+  const parameters: string[] = [];
+  let depth = 0;
+  let start = text.indexOf("(") + 1;
+  for (let at = start; start > 0 && at < text.length; at++) {
+    const char = text.charAt(at);
+    if ("\"'`/".includes(char)) return undefined;
+    if (depth === 0 && (char === "," || char === ")")) {
+      parameters.push(text.slice(start, at).trim());
+      if (char === ")") return parameters;
+      start = at + 1;
+    } else if ("([{".includes(char)) depth += 1;
+    else if (")]}".includes(char)) depth -= 1;
+  }
+  return undefined;
 }
