@@ -106,6 +106,8 @@ function keyspacesFor(app: string, { keyspaces }: MasterStateView): string[] {
 
 const CAUSES: Readonly<Record<StoredDataFinding["cause"], string>> = {
   missing: "the module lacks the name",
+  renamed: "the release looks like a rename",
+  unfilled: "queries would not get a field of initial",
   newer: "stored by a newer version",
   migrate: "migrate fails",
   index: "the index function fails",
@@ -114,7 +116,6 @@ const CAUSES: Readonly<Record<StoredDataFinding["cause"], string>> = {
   unstable: "migrate gives another result each time",
   repeated: "migrate would convert them again in the next version",
   drops: "migrate erases stored values",
-  stale: "the index would keep outdated values",
   unconverted: "the states have a migrate, and these rows have none",
 };
 

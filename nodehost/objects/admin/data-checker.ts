@@ -1,8 +1,8 @@
 /**
  * Checks one stored object, row or task against the definitions of a module. No command and no effect runs.
  *
- * Invariant: every reported failure is one that a host would hit too, because it comes from the same function that a
- * host calls for that item. Mistakes that a host would not notice are reported as warnings.
+ * Invariant: the checks call the same functions as a host. A failure is something that a host would refuse, or would
+ * answer wrongly. What may be harmless is a warning.
  */
 
 import { isDeepStrictEqual } from "node:util";
@@ -21,16 +21,16 @@ import {
   type PlainObjectOrArray,
 } from "../../../shared/objects/value.js";
 import { indexValueOf } from "../run/app-invoker.js";
-import { indexDeclarationOf } from "../run/declarations.js";
 import { drumlineErrorMessageOf, thrownTextAndStack } from "../run/failures.js";
 import { objectTooNewReason, taskTooNewReason } from "../run/gate.js";
+import { InitialFields } from "../run/initial-fields.js";
 import { decodeAndCheckArguments, type Methods, methodsOf } from "../run/method.js";
 import { isDiscardableEffectResult, stateTooLargeReason } from "../run/outcome-builder.js";
+import { renamedCollectionReason, renamedTypeReason, suspectCollectionsOf } from "../run/release.js";
 import { hasCollectionMigration, migrateAndEncodeRow } from "../run/row-migration.js";
-import { migratedStateOf } from "../run/visible-state.js";
-import { INDEX_FAILURE_MARKER } from "../state/data-changes.js";
+import { migratedStateOf, VisibleStates } from "../run/visible-state.js";
 import { Mistake } from "../state/draft-node.js";
-import { type IndexSet, isSameIndex, type StoredIndex } from "../state/index-sets.js";
+import { NO_SHAPES } from "../state/shapes.js";
 import { bytesOfRow, type StoredObject, valueOfRow, versionOfRow } from "../state/stored-object.js";
 import { type Ask, effectNameOfTask, isEffectOrResult, TaskKind } from "../state/task.js";
 import { type EffectTask, qualifiedMethodName, type Task } from "../state/task-store.js";
@@ -62,7 +62,7 @@ const REMEDIES = {
   unstable: "each read migrates anew, so make random values and times in a command",
   repeated: "it changes a value that it has converted: give migrate one step for each version, as in { 2: (old) => … }",
   drops: "it ignores the version that wrote the value: give migrate one step for each version, as in { 2: (old) => … }",
-  stale: "the stored value differs from the new one: raise the version of the index",
+  unfilled: "initial makes up its value, so queries fail to read it until a command has stored it: use a constant",
   unconverted: "several older versions wrote rows: give the collection a migrate, which is {} if all have one form",
 } as const;
 /** How long to wait between two runs of a `migrate`, so that `Date.now()` returns a different value. */
@@ -79,13 +79,10 @@ export class DataChecker {
   readonly migrated = { objects: 0, rows: 0 };
   /** The stored item for which application code was last called. If that code hangs, this item is reported. */
   current: StoredItemRef | undefined;
+  /** The record of releases of the shard being checked. */
+  shapes = NO_SHAPES;
   readonly #definitions: ReadonlyMap<string, ObjectDefinition>;
   readonly #methods: ReadonlyMap<string, Methods>;
-  /**
-   * The stored indexes of the shard being checked that the new release would keep instead of rebuilding, by type.
-   * Indexes that are not completely built yet are left out.
-   */
-  readonly keptIndexes = new Map<string, readonly StoredIndex[]>();
   /**
    * The stored version of the first outdated value that the checks have met. There is one entry for the states of each
    * type, and one for the rows of each collection. A value is outdated if its version is lower than the module's
@@ -100,49 +97,78 @@ export class DataChecker {
     this.#methods = new Map([...definitions].map(([type, definition]) => [type, methodsOf(definition)]));
   }
 
-  indexes(type: string, { indexes }: IndexSet): void {
-    const definition = this.#definitions.get(type);
-    if (definition === undefined) return;
-    const declared = indexDeclarationOf(definition);
-    const isKept = (index: StoredIndex): boolean => isSameIndex(declared, declared.names.indexOf(index.name), index);
-    this.keptIndexes.set(
-      type,
-      indexes.filter((index) => index.next === undefined && isKept(index)),
-    );
-  }
-
   object(stored: StoredObject): void {
     const { type, key } = stored;
     const place: StoredItemRef = { kind: "object", type, key, name: "" };
     this.checked.objects += 1;
     const definition = this.#definitions.get(type);
     const state = definition && this.#state(place, stored, definition);
-    if (definition === undefined) this.#missing(place, `type ${type}`);
+    if (definition === undefined) this.#missingType(place);
     if (definition === undefined || state === undefined) return;
     for (const name of Object.keys(definition.indexes ?? {})) {
-      const value = this.#try({ ...place, name }, "index", () => indexValueOf(definition, name, state));
-      const start = this.keptIndexes.get(type)?.find((index) => index.name === name)?.start;
-      if (value === undefined || start === undefined) continue;
-      const kept = stored.refs?.entries.find((entry) => entry.startsWith(start))?.slice(start.length) ?? "";
-      if (kept !== value && kept !== INDEX_FAILURE_MARKER) this.#warn({ ...place, name }, "stale");
+      this.#try({ ...place, name }, "index", () => indexValueOf(definition, name, state));
     }
   }
 
   #state(place: StoredItemRef, stored: StoredObject, definition: ObjectDefinition): PlainObjectOrArray | undefined {
     const newer = objectTooNewReason("command", stored, definition);
     if (newer !== undefined) return void this.findings.add(place, { cause: "newer", error: newer });
-    if (stored.version === definition.version || definition.migrate === undefined) return stored.state;
+    const migrates = stored.version !== definition.version && definition.migrate !== undefined;
+    if (migrates && this.#migrateState(place, stored, definition) === undefined) return undefined;
+    const states = VisibleStates.of(definition, this.shapes);
+    return this.#try(place, "migrate", () => {
+      const state = states.show(stored, "command");
+      if (state !== stored.state) checkSize(stored.type, state);
+      if (this.shapes.number === 0) this.#checkUnrecorded(place, state, definition);
+      if (!states.hasMadeUpValue(state)) return state;
+      this.#warn(place, "unfilled");
+      return states.show(stored, "read");
+    });
+  }
+
+  /** Without a record of releases, a field that this release adds looks like one that a command has deleted. */
+  #checkUnrecorded(place: StoredItemRef, state: PlainObjectOrArray, definition: ObjectDefinition): void {
+    const field = InitialFields.of(definition).names.find((name) => !Object.hasOwn(state, name));
+    if (field === undefined) return;
+    const problem = `it lacks the field "${field}", which is not filled in because the backup is from below feature level 11`;
+    const error = `${problem}: if this release adds the field, finish the upgrade of Drumline first`;
+    this.findings.add(place, { cause: "unfilled", isWarning: true, error });
+  }
+
+  #missingType(place: StoredItemRef): void {
+    const { type } = place;
+    const all = [...this.#definitions.values()];
+    if (all.some(({ dropped }) => dropped?.types?.includes(type))) return;
+    const shard = { definitions: this.#definitions, shapes: this.shapes, counts: () => new Map([[type, 1]]) };
+    const renamed = all.map(({ name }) => renamedTypeReason(shard, name)).find(Boolean);
+    if (renamed !== undefined) this.findings.add(place, { cause: "renamed", error: renamed });
+    else this.#missing(place, `type ${type}: define it, or add dropped: { types: ["${type}"] } to another definition`);
+  }
+
+  #missingCollection(place: StoredItemRef, definition: ObjectDefinition): void {
+    const { type, name } = place;
+    if (definition.dropped?.collections?.includes(name) === true) return;
+    const renamed = suspectCollectionsOf(definition, this.shapes)
+      .map((suspect) => renamedCollectionReason(type, suspect, (old) => old === name))
+      .find(Boolean);
+    const error = `the module has no collection ${type}.${name}, so its rows stay stored but cannot be read`;
+    this.findings.add(
+      place,
+      renamed ? { cause: "renamed", error: renamed } : { cause: "missing", isWarning: true, error },
+    );
+  }
+
+  #migrateState(place: StoredItemRef, stored: StoredObject, definition: ObjectDefinition) {
     this.migrated.objects += 1;
     return this.#migrate(place, stored.state, [stored.version, definition.version], (old, from, to) => {
       const state = migratedStateOf({ ...stored, state: old, version: from }, { ...definition, version: to });
-      const error = stateTooLargeReason(stored.type, encodeWith(state, "state", EXACT_ENCODING).length);
-      if (error !== undefined) throw new Mistake(error);
+      checkSize(stored.type, state);
       return state;
     });
   }
 
   /**
-   * Migrates `old` from version `from` to version `to`, and warns unless the migration has these properties:
+   * Migrates `old` from version `from` to version `to`, and reports it unless the migration has these properties:
    * - A second run gives the same result.
    * - Migrating the result from `to` to `to + 1` leaves it unchanged. Otherwise the next release would convert the
    *   already converted value again.
@@ -157,12 +183,12 @@ export class DataChecker {
     if (value === undefined) return undefined;
     if (this.#firstVersion(place, from) === undefined) for (const endMs = this.#now() + TICK_MS; this.#now() < endMs; );
     try {
-      if (!isDeepStrictEqual(convert(old, from, to), value)) this.#warn(place, "unstable");
+      if (!isDeepStrictEqual(convert(old, from, to), value)) this.#fail(place, "unstable");
       else if (!isDeepStrictEqual(convert(value, to, to + 1), value)) this.#warn(place, "repeated");
       // If the migration has dropped data, that may be intended. To find out, migrate `old` again as if it already had
       // version `to`. A correct `migrate` (one step per version, or one that checks `from`) then leaves `old` as it is.
-      // If the data is dropped again, `migrate` ignores the version, and gets a warning.
-      else if (drops(old, value) && isDeepStrictEqual(convert(old, to, to + 1), value)) this.#warn(place, "drops");
+      // If the data is dropped again, `migrate` ignores the version.
+      else if (drops(old, value) && isDeepStrictEqual(convert(old, to, to + 1), value)) this.#fail(place, "drops");
     } catch {
       // Ignore an error in these extra runs. A `migrate` that throws corrupts nothing, and the error is reported when
       // the stored data is checked against the next version.
@@ -180,6 +206,10 @@ export class DataChecker {
     return first;
   }
 
+  #fail(place: StoredItemRef, cause: keyof typeof REMEDIES): void {
+    this.findings.add(place, { cause, error: REMEDIES[cause] });
+  }
+
   #warn(place: StoredItemRef, cause: keyof typeof REMEDIES): void {
     this.findings.add(place, { cause, isWarning: true, error: REMEDIES[cause] });
   }
@@ -191,8 +221,7 @@ export class DataChecker {
     // The missing type has already been reported for the row's object.
     if (definition === undefined) return;
     if (!Object.hasOwn(definition.collections ?? {}, name)) {
-      const error = `the module has no collection ${type}.${name}, so its rows stay stored but cannot be read`;
-      this.findings.add(place, { cause: "missing", isWarning: true, error });
+      this.#missingCollection(place, definition);
       return;
     }
     const from = versionOfRow(row, baseVersion);
@@ -273,6 +302,11 @@ export class DataChecker {
       return void this.findings.add(place, problemOf(cause, error));
     }
   }
+}
+
+function checkSize(type: string, state: PlainObjectOrArray): void {
+  const error = stateTooLargeReason(type, encodeWith(state, "state", EXACT_ENCODING).length);
+  if (error !== undefined) throw new Mistake(error);
 }
 
 /**

@@ -16,13 +16,17 @@ export type StoredItemKind = "object" | "row" | "alarm" | "timer" | "message" | 
 /**
  * Why a stored item has a problem:
  * - `missing`: the application's module lacks the name that the item refers to.
+ * - `renamed`: the module also has a new name, so hosts would refuse calls to that name.
  * - `newer`: a newer version has stored the item.
  * - `hangs`: a function did not return.
- * - `unstable`, `repeated`, `drops`, `stale`, `unconverted`: mistakes that no host would detect (see data-checker.ts).
+ * - `unfilled`: a field of `initial` cannot be filled in for a query.
+ * - `unstable`, `repeated`, `drops`, `unconverted`: mistakes that no host would detect (see data-checker.ts).
  */
 export type StoredItemProblemCause =
   | "missing"
+  | "renamed"
   | "newer"
+  | "unfilled"
   | "migrate"
   | "index"
   | "arguments"
@@ -30,7 +34,6 @@ export type StoredItemProblemCause =
   | "unstable"
   | "repeated"
   | "drops"
-  | "stale"
   | "unconverted";
 
 /** Identifies one stored item. */
@@ -51,7 +54,7 @@ export interface StoredItemRef {
  */
 export interface StoredItemProblem {
   readonly cause: StoredItemProblemCause;
-  /** Set if the problem would not cause a failure on a host. */
+  /** Set if the problem may be harmless. */
   readonly isWarning?: true;
   readonly error: string;
   /** The application's stack frame that threw. */

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { LIMITS } from "../../../shared/limits.js";
 import { collection } from "../../../shared/objects/collection.js";
 import { defineObject, type ObjectDefinition } from "../../../shared/objects/define.js";
-import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX, PEER_FEATURE_LEVEL_MIN } from "../../../shared/types/features.js";
 import { EPOCH_MS, ObjectShards } from "../../../test/kit/object-shards.js";
 import { StoredDataFindings } from "./findings.js";
 import { ReleaseCheck, type ReleaseCheckOptions, type ReleaseDataCheckReport } from "./release-check.js";
@@ -156,7 +156,8 @@ test("migrations and each index run on everything, with the versions that wrote 
   const Next = defineObject("order", {
     version: 3,
     initial: () => ({ cents: 0, pad: "" }),
-    migrate(old, _from, { key }) {
+    migrate(old, from, { key }) {
+      if (from > 2) return old;
       if (key === "o1") throw new TypeError("no price");
       if (key === "o2") return { cents: () => 0 } as never;
       return { cents: old.euros * 100, pad: key === "o3" ? "x".repeat(LIMITS.objectStateBytesMax) : "" };
@@ -185,7 +186,7 @@ test("migrations and each index run on everything, with the versions that wrote 
   ]);
   assert.deepEqual(
     [passes, report.checked, report.migrated],
-    [2, { objects: 10, rows: 11, work: 10 }, { objects: 10, rows: 11 }],
+    [1, { objects: 10, rows: 11, work: 10 }, { objects: 10, rows: 11 }],
   );
   assert.deepEqual([...new Set(seen)].filter((one) => /^(0|100) of [12]/.test(one)).sort(), ["0 of 1", "100 of 2"]);
   const examples = new Map(report.findings[0]?.examples.map((one) => [one.key, one]));
@@ -199,11 +200,11 @@ test("migrations and each index run on everything, with the versions that wrote 
   const comparable = (one: ReleaseDataCheckReport) => ({ ...one, findings: [summary(one), one.findings.slice(0, 3)] });
   assert.deepEqual(comparable(await rehearse(chunks, [Next], { ownersBytes: 1 })), {
     ...comparable(report),
-    passes: 11,
+    passes: 10,
   });
 });
 
-test("mistakes that no host would notice are warnings, and their remedies end them", async () => {
+test("mistakes that no host would notice are found, and their remedies end them", async () => {
   const indexOf = (version: number) => ({ euros: { version, value: ({ euros }: { euros: number }) => euros } });
   const moduleOf = (version: number, parts: object = {}): ObjectDefinition => {
     const { name, ...old } = orderOf(version);
@@ -224,19 +225,58 @@ test("mistakes that no host would notice are warnings, and their remedies end th
     [{}],
     [{ migrate: (old: never, from: number) => (from < 3 ? inCents(old) : old) }],
     [{ migrate: {}, indexes: indexOf(1) }],
-    [{ migrate: inCents }, "warning 1 object order. repeated"],
-    [{ migrate: (old: { price?: number }) => ({ euros: old.price }) }, "warning 1 object order. drops"],
-    [{ migrate: (old: { price?: number }) => ({ euros: old.price ?? 0 }) }, "warning 1 object order. drops"],
-    [{ migrate: () => ({}) }, "warning 1 object order. drops"],
-    [{ collections: { lines: collection({ migrate: () => null }) } }, "warning 2 row order.lines drops"],
     [{ migrate: { 3: () => ({}) } }],
-    [{ migrate: (old: { euros?: number }) => (old.euros === undefined ? old : { price: old.euros }) }],
-    [{ migrate: { 3: () => ({ euros: Date.now() }) } }, "warning 1 object order. unstable"],
-    [{ collections: { lines: collection({ migrate: { 3: Math.random } }) } }, "warning 2 row order.lines unstable"],
-    [{ indexes: indexOf(1) }, "warning 1 object order.euros stale"],
+    [{ migrate: { 3: () => ({ euros: Date.now() }) } }, "failure 1 object order. unstable"],
+    [{ collections: { lines: collection({ migrate: { 3: Math.random } }) } }, "failure 2 row order.lines unstable"],
+    [{ indexes: indexOf(1) }],
     [{ collections: { lines: collection() } }, "warning 1 row order.lines unconverted"],
   ] as const)
     assert.deepEqual(summary(await rehearse(chunks, [moduleOf(3, { ...right, ...mistake })])), expected);
+});
+
+test("at version 2, one migrate function fails if it erases values, and gets a warning if it converts again", async () => {
+  const shards = shardsOf();
+  for (const name of ["book", "line"]) await shards.call("a", name, [5]);
+  const chunks = await shards.snapshot();
+  for (const [mistake, ...expected] of [
+    [{ migrate: ({ euros }: { euros: number }) => ({ euros: euros * 100 }) }, "warning 1 object order. repeated"],
+    [{ migrate: (old: { price?: number }) => ({ euros: old.price }) }, "failure 1 object order. drops"],
+    [{ migrate: (old: { price?: number }) => ({ euros: old.price ?? 0 }) }, "failure 1 object order. drops"],
+    [{ migrate: () => ({}) }, "failure 1 object order. drops"],
+    [{ collections: { lines: collection({ migrate: () => null }) } }, "failure 1 row order.lines drops"],
+    [{ migrate: (old: { euros?: number }) => (old.euros === undefined ? old : { price: old.euros }) }],
+  ] as const)
+    assert.deepEqual(summary(await rehearse(chunks, [{ ...orderOf(2), ...mistake } as ObjectDefinition])), expected);
+});
+
+test("the check predicts what a shard does with added fields and with renames", async () => {
+  const shards = shardsOf();
+  for (const name of ["book", "line"]) await shards.call("a", name, [5]);
+  const chunks = await shards.snapshot();
+  const Order: ObjectDefinition = orderOf(1);
+  const indexes = { fee: ({ fee }: { fee: number }) => fee.toFixed() };
+  const renamedRows = { collections: { items: collection(), notes: collection() } };
+  for (const [change, ...expected] of [
+    [{ initial: () => ({ euros: 0, fee: 1 }), indexes }],
+    [{ initial: () => ({ euros: 0, fee: Math.random() }) }, "warning 1 object order. unfilled"],
+    [
+      { initial: () => ({ euros: 0, fee: Math.random() }), indexes },
+      "failure 1 object order.fee index",
+      "warning 1 object order. unfilled",
+    ],
+    [{ name: "purchase" }, "failure 1 object order. renamed"],
+    [{ name: "purchase", dropped: { types: ["order"] } }],
+    [renamedRows, "failure 1 row order.lines renamed"],
+    [{ ...renamedRows, dropped: { collections: ["lines"] } }],
+    [{ collections: { notes: collection() } }, "warning 1 row order.lines missing"],
+  ] as const)
+    assert.deepEqual(summary(await rehearse(chunks, [{ ...Order, ...change } as ObjectDefinition, Till])), expected);
+
+  const old = shardsOf();
+  old.level = PEER_FEATURE_LEVEL_MIN;
+  await old.call("a", "book", [5]);
+  const report = await rehearse(await old.snapshot(), [{ ...Order, initial: () => ({ euros: 0, fee: 1 }) }]);
+  assert.deepEqual(summary(report), ["warning 1 object order. unfilled"]);
 });
 
 test("the rows and timers of a removed object do not count while they wait to be freed", async () => {

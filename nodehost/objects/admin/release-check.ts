@@ -10,7 +10,6 @@ import { createContext, Script } from "node:vm";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { decodeRowKey, decodeSortableNumber, SORTABLE_NUMBER_CHARS } from "../../../shared/objects/order.js";
-import { INDEX_SET_ROW_PREFIX, readIndexSet } from "../state/index-sets.js";
 import { readSentMessageFrame } from "../state/outbox.js";
 import { readRow } from "../state/snapshot.js";
 import { fallbackTypeVersionOf, readObject, type StoredObject } from "../state/stored-object.js";
@@ -99,7 +98,6 @@ class Owners {
 export class ReleaseCheck {
   readonly #checks: DataChecker;
   readonly #options: ReleaseCheckOptions;
-  readonly #hasIndexes: boolean;
   readonly #guard = { script: new Script("slice()"), context: createContext({}) };
   /** The pending checks of the chunk that was read last. */
   #waiting: (() => void)[] = [];
@@ -107,7 +105,6 @@ export class ReleaseCheck {
 
   constructor(definitions: ReadonlyMap<string, ObjectDefinition>, options: ReleaseCheckOptions) {
     this.#checks = new DataChecker(definitions, options.now);
-    this.#hasIndexes = [...definitions.values()].some(({ indexes }) => indexes !== undefined);
     this.#options = options;
   }
 
@@ -122,7 +119,6 @@ export class ReleaseCheck {
    * shard's snapshot from the start, because the check may need several passes. Throws MalformedError.
    */
   async shard(payload: () => AsyncIterable<Uint8Array>): Promise<void> {
-    if (this.#hasIndexes) await this.#readIndexes(payload());
     for (let first: number | undefined = 0; first !== undefined && !this.#hangs; ) {
       const owners: Owners = new Owners(first, this.#options.ownersBytes ?? OWNERS_BYTES);
       try {
@@ -134,23 +130,12 @@ export class ReleaseCheck {
     }
   }
 
-  /**
-   * Reads the stored indexes in a pass of their own. The checks of the objects need them, but a snapshot stores them
-   * after the objects.
-   */
-  async #readIndexes(payload: AsyncIterable<Uint8Array>): Promise<void> {
-    this.#checks.keptIndexes.clear();
-    await readSnapshotSections(payload, {
-      row: (r) => {
-        const { prefix, key, value } = readRow(r);
-        if (prefix === INDEX_SET_ROW_PREFIX) this.#checks.indexes(key, readIndexSet(value));
-      },
-    });
-  }
-
   async #pass(payload: AsyncIterable<Uint8Array>, owners: Owners, isFirst: boolean): Promise<void> {
     const checks = this.#checks;
     await readSnapshotSections(this.#paced(payload), {
+      head: ({ shapes }) => {
+        checks.shapes = shapes;
+      },
       object: (r) => {
         const stored = readObject(r, String);
         owners.offer(stored);

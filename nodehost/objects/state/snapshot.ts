@@ -222,7 +222,7 @@ type ReadPart = (r: ValueReader, version: number, content: Uint8Array) => void;
 /** The callbacks that read snapshot frames, one for each kind of frame. */
 export type SnapshotFrameReaders = Readonly<
   Record<"object" | "client" | "task" | "sent" | "row" | "givenUp", ReadPart>
->;
+> & { readonly head?: (head: SnapshotHead) => void };
 
 /**
  * Reads the content of a snapshot frame. The arguments have the same meaning as in `SnapshotFrameListener.onFrame`. The
@@ -265,6 +265,7 @@ export async function readSnapshot(
   const frames = new SnapshotFrameParser({
     onHead: (head) => {
       version = snapshotFormatVersionOf(head);
+      parts.head?.(head);
     },
     onFrame: (section, bytes, start, end) => readers[section](bytes, start, end),
   });
