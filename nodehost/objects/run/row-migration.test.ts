@@ -80,7 +80,7 @@ test("a migrate that fails is named, and older code does not follow newer rows",
     [() => Promise.resolve(1), /migrate returned a promise for row 1/],
     [() => new URL("file:///"), /the migrated row 1 of user.tickets/],
   ] as const) {
-    await release(shards, 4, migrate);
+    await release(shards, 4, (row, from) => (from < 4 ? migrate() : row));
     await assert.rejects(shards.call("ann", "all"), { code: "DL_ERR_COMMAND_FAILED", message });
     await assert.rejects(followed(shards), { code: "DL_ERR_COMMAND_FAILED", message });
   }
