@@ -2,6 +2,7 @@
 import { isMap } from "../../../shared/objects/value-kinds.js";
 import { type Collection, MapView, SetView } from "./collection-views.js";
 import { DraftPart, type DraftPartOwner } from "./draft-part.js";
+import { entriesOfCollection } from "./layered.js";
 import { type Entries, Overlay } from "./overlay.js";
 
 /** The entries behind the view of one Map or Set. It hands out stand-ins for the objects among its keys and values. */
@@ -17,7 +18,7 @@ export class CollectionNode extends DraftPart implements Entries {
     super(parent, key);
     this.#owner = owner;
     this.original = original;
-    this.overlay = new Overlay(original);
+    this.overlay = new Overlay(entriesOfCollection(original));
     this.standIn = this.#viewOf(this);
   }
 

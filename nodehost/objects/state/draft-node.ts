@@ -12,8 +12,8 @@ import {
   type PlainObjectOrArray,
 } from "../../../shared/objects/value-kinds.js";
 import { DraftPart, type DraftPartOwner } from "./draft-part.js";
-import { entriesIfLarge, shallowCopy } from "./layered.js";
-import { LayeredRecord } from "./layered-record.js";
+import { entriesOfRecord, isLarge, shallowCopy } from "./layered.js";
+import { LayeredRecord, type RecordEntries } from "./layered-record.js";
 import { Overlay } from "./overlay.js";
 
 /**
@@ -58,9 +58,12 @@ export class DraftNode extends DraftPart implements ProxyHandler<PlainObjectOrAr
   overlay: Overlay | undefined;
   /** The keys that the command has deleted from an object, including keys that it has since set again. */
   deleted: Set<unknown> | undefined;
+  /** True if an object was given a key that it did not have at that moment. */
+  hasAddedKey = false;
   /** True if an array was given a property that is not an element, even if that property was later deleted. */
   hasNamedProperty = false;
   readonly #owner: DraftPartOwner;
+  #entries: RecordEntries | undefined;
 
   constructor(owner: DraftPartOwner, original: PlainObjectOrArray, parent: DraftPart | undefined, key: unknown) {
     super(parent, key);
@@ -73,6 +76,12 @@ export class DraftNode extends DraftPart implements ProxyHandler<PlainObjectOrAr
     return this.copy ?? this.original;
   }
 
+  /** The entries of `original`, which must not be an array. */
+  entries(): RecordEntries {
+    this.#entries ??= entriesOfRecord(this.original as PlainObject);
+    return this.#entries;
+  }
+
   #changed(key: string | symbol | undefined): PlainObjectOrArray {
     this.#owner.checkWrite(this, key);
     this.copy ??= this.#copyOriginal();
@@ -83,8 +92,8 @@ export class DraftNode extends DraftPart implements ProxyHandler<PlainObjectOrAr
     const { original } = this;
     this.touch();
     if (Array.isArray(original)) return original.slice();
-    const entries = entriesIfLarge(original);
-    if (entries === undefined) return shallowCopy(original);
+    const entries = this.entries();
+    if (!isLarge(entries)) return shallowCopy(original, entries.keys());
     this.overlay = new Overlay(entries);
     return new LayeredRecord(this.overlay, original).proxy;
   }
@@ -135,7 +144,7 @@ export class DraftNode extends DraftPart implements ProxyHandler<PlainObjectOrAr
         const what = `would have ${length} elements, but a state has at most ${LENGTH_MAX} bytes`;
         throw new Mistake(`${this.placeOf()} ${what}: for large ids use an object or a Map`);
       }
-    }
+    } else if (!Object.hasOwn(copy, key)) this.hasAddedKey = true;
     this.#owner.put(value);
     (copy as PlainObject)[key] = value;
     return true;

@@ -31,8 +31,8 @@
  * - The command never gets one of the state's own objects, only stand-ins: proxies (draft-node.ts), views
  *   (collection-node.ts) and copies (copied-leaf.ts).
  */
+import { types } from "node:util";
 import { MalformedError } from "../../../shared/codec/bytes.js";
-import { isBytes } from "../../../shared/kinds.js";
 import {
   isPlain,
   type PlainObject,
@@ -47,7 +47,7 @@ import type { Collection } from "./collection-views.js";
 import { CopiedLeaf } from "./copied-leaf.js";
 import { DraftNode, Mistake } from "./draft-node.js";
 import type { DraftPart, DraftPartOwner } from "./draft-part.js";
-import { beginChange, endChange, entriesIfLarge, shallowCopy } from "./layered.js";
+import { beginChange, endChange, isLarge, shallowCopy } from "./layered.js";
 import { Overlay } from "./overlay.js";
 
 /** The operation codes in the encoded changes of a state. The top of this file describes them. */
@@ -71,6 +71,11 @@ export class Draft implements DraftPartOwner {
   hasWrites = false;
   /** All parts that the command has accessed, except the root. Each is keyed by its original and by its stand-in. */
   #parts: Map<unknown, Part> | undefined;
+  /**
+   * The nodes that `#parts` does not have under their proxies yet. A search through a long array makes a node for each
+   * element, but hands few of them back to the draft.
+   */
+  #unindexed: DraftNode[] | undefined;
   /** The parts that can change without a call of `checkWrite`. */
   #unguarded: (CollectionNode | CopiedLeaf)[] | undefined;
   /** Objects that the command made and put into the state. */
@@ -140,7 +145,10 @@ export class Draft implements DraftPartOwner {
     let part = this.#parts.get(value);
     if (part === undefined) {
       part = this.#newPart(value, parent, key);
-      this.#parts.set(value, part).set(part.standIn, part);
+      this.#parts.set(value, part);
+      if (!(part instanceof DraftNode)) this.#parts.set(part.standIn, part);
+      else if (this.#unindexed === undefined) this.#unindexed = [part];
+      else this.#unindexed.push(part);
     }
     return part.standIn;
   }
@@ -148,23 +156,35 @@ export class Draft implements DraftPartOwner {
   #newPart(value: object, parent: DraftPart, key: unknown): Part {
     if (Array.isArray(value) || isPlain(value)) return new DraftNode(this, value, parent, key);
     const part =
-      value instanceof Map || value instanceof Set || !(isBytes(value) || isDate(value))
-        ? new CollectionNode(this, value as Collection, parent, key)
-        : new CopiedLeaf(value, parent, key);
+      isMap(value) || isSet(value)
+        ? new CollectionNode(this, value, parent, key)
+        : new CopiedLeaf(value as Date | Uint8Array, parent, key);
     this.#unguarded ??= [];
     this.#unguarded.push(part);
     if (this.#closed === undefined) part.touch();
     return part;
   }
 
+  /** Returns the part of an original or a stand-in. `put` calls this, so `#parts` has every stand-in in a `copy`. */
+  #partOf(value: object): Part | undefined {
+    const known = this.#parts?.get(value);
+    const nodes = this.#unindexed;
+    if (known !== undefined || nodes === undefined || nodes.length === 0 || !types.isProxy(value)) return known;
+    for (let node = nodes.pop(); node !== undefined; node = nodes.pop()) {
+      this.#parts?.set(node.standIn, node);
+      if (node.standIn === value) return node;
+    }
+    return undefined;
+  }
+
   put(value: unknown): void {
-    if (!isObject(value) || this.#parts?.has(value) === true) return;
+    if (!isObject(value) || this.#partOf(value) !== undefined) return;
     this.#fresh ??= new Set();
     this.#fresh.add(value);
   }
 
   originalOf(value: unknown): unknown {
-    return isObject(value) ? (this.#parts?.get(value)?.original ?? value) : value;
+    return isObject(value) ? (this.#partOf(value)?.original ?? value) : value;
   }
 
   /**
@@ -172,7 +192,7 @@ export class Draft implements DraftPartOwner {
    * Each nested part of the result may also be a stand-in or an original.
    */
   contentOf(value: object): object {
-    const part = value === this.#root.standIn ? this.#root : this.#parts?.get(value);
+    const part = value === this.#root.standIn ? this.#root : this.#partOf(value);
     return part?.content ?? value;
   }
 
@@ -212,11 +232,11 @@ export class Draft implements DraftPartOwner {
       else for (const key of touched ?? []) this.#into(writer.at(Number(key)), Number(key), original[Number(key)]);
       return;
     }
-    const entries = this.#writesKeys ? entriesIfLarge(original) : undefined;
-    if (entries !== undefined) this.#writeEntries(writer, part, part.overlay ?? new Overlay(entries));
-    else if (copy !== undefined) this.#writeObject(writer, original, copy as PlainObject, part.deleted);
+    const entries = part.entries();
+    if (this.#writesKeys && isLarge(entries)) this.#writeEntries(writer, part, part.overlay ?? new Overlay(entries));
+    else if (copy !== undefined) this.#writeObject(writer, part, original, copy as PlainObject);
     else {
-      const keys = keysOf(original);
+      const keys = entries.keys();
       for (let position = 0; position < keys.length; position++) {
         const key = keys[position] ?? "";
         if (touched?.has(key) === true) this.#into(writer.at(key), position, original[key]);
@@ -265,29 +285,22 @@ export class Draft implements DraftPartOwner {
    * Writes the changes of a plain object. A key that was deleted and set again is written as a deletion and an
    * addition, which moves it to the end of the key order.
    */
-  #writeObject(
-    writer: ValueWriter,
-    original: PlainObject,
-    copy: PlainObject,
-    deleted: ReadonlySet<unknown> | undefined,
-  ): void {
-    const keys = keysOf(original);
-    let kept = 0;
+  #writeObject(writer: ValueWriter, part: DraftNode, original: PlainObject, copy: PlainObject): void {
+    const { deleted } = part;
+    const keys = part.entries().keys();
     for (let position = 0; position < keys.length; position++) {
       const key = keys[position] ?? "";
       if (deleted?.has(key) === true) {
         writer.u8(Op.Delete).varint(position);
         continue;
       }
-      kept += 1;
       const value = copy[key];
       writer.at(key);
       if (this.#same(value, original[key])) this.#into(writer, position, original[key]);
       else writer.u8(Op.Set).varint(position).value(value);
     }
-    const now = keysOf(copy);
-    if (now.length === kept) return;
-    for (const key of now) {
+    if (!part.hasAddedKey) return;
+    for (const key of keysOf(copy)) {
       if (deleted?.has(key) === true || !Object.hasOwn(original, key))
         writer.at(key).u8(Op.Add).key(key).value(copy[key]);
     }

@@ -15,9 +15,11 @@ export class RecordEntries implements ReadonlyEntries {
   /** V8 sorts the keys of a large object each time that it lists them. */
   #keys: readonly string[] | undefined;
 
-  constructor(record: PlainObject, size: number) {
+  /** `keys` is the list of the object's keys, or only their number. */
+  constructor(record: PlainObject, keys: readonly string[] | number) {
     this.#record = record;
-    this.size = size;
+    this.size = typeof keys === "number" ? keys : keys.length;
+    if (typeof keys !== "number") this.#keys = keys;
   }
 
   has(key: unknown): boolean {

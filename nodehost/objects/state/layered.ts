@@ -17,21 +17,28 @@ export const SMALL_ENTRIES_MAX = 256;
 /** The overlays of the layered values in states. */
 const OVERLAYS = new WeakMap<object, Overlay>();
 /** The entries of the large objects in states. Without this cache, learning an object's size would list its keys. */
-const LARGE_RECORDS = new WeakMap<object, ReadonlyEntries>();
+const LARGE_RECORDS = new WeakMap<object, RecordEntries>();
 
-/** Returns the entries of an object in a state, or undefined if the object is small. */
-export function entriesIfLarge(record: PlainObject): ReadonlyEntries | undefined {
+/** Returns the entries of an object in a state. */
+export function entriesOfRecord(record: PlainObject): RecordEntries {
   const known = LARGE_RECORDS.get(record);
   if (known !== undefined) return known;
-  const { length } = Object.keys(record);
-  if (length <= SMALL_ENTRIES_MAX) return undefined;
-  const entries = new RecordEntries(record, length);
-  LARGE_RECORDS.set(record, entries);
+  const entries = new RecordEntries(record, keysOf(record));
+  if (isLarge(entries)) LARGE_RECORDS.set(record, entries);
   return entries;
 }
 
+/** Returns the entries of a Map or Set in a state. Reading an overlay directly is faster than through its view. */
+export function entriesOfCollection(collection: Collection): ReadonlyEntries {
+  return OVERLAYS.get(collection) ?? collection;
+}
+
+export function isLarge({ size }: ReadonlyEntries): boolean {
+  return size > SMALL_ENTRIES_MAX;
+}
+
 /** Returns a plain shallow copy of an object. */
-export function shallowCopy(record: PlainObject, keys = keysOf(record)): PlainObject {
+export function shallowCopy(record: PlainObject, keys: readonly string[] = keysOf(record)): PlainObject {
   if (keys.length <= SMALL_ENTRIES_MAX && !hasNullPrototype(record)) return { ...record };
   // An object without a prototype begins as a hash table, which is several times faster to fill than a spread.
   const copy: PlainObject = Object.create(null);
@@ -43,8 +50,7 @@ export function shallowCopy(record: PlainObject, keys = keysOf(record)): PlainOb
 export function beginChange(value: Collection | PlainObject): Overlay {
   const earlier = OVERLAYS.get(value);
   if (earlier !== undefined) return new Overlay(earlier.base, earlier);
-  if (isMap(value) || isSet(value)) return new Overlay(value);
-  return new Overlay(entriesIfLarge(value) ?? new RecordEntries(value, Object.keys(value).length));
+  return new Overlay(isMap(value) || isSet(value) ? value : entriesOfRecord(value));
 }
 
 /** Returns the value that follows `old` in the next state. `overlay` is from `beginChange`, and must not change again. */
@@ -52,7 +58,7 @@ export function endChange(old: Collection | PlainObject, overlay: Overlay): Coll
   const { size, changeCount } = overlay;
   // This bound balances the copies of the overlay against those of the base. For example, a Map of 10,000 entries is
   // copied after 200 changes, so that a change copies 150 entries on average.
-  const isLayered = size > SMALL_ENTRIES_MAX && changeCount ** 2 <= 4 * size;
+  const isLayered = isLarge(overlay) && changeCount ** 2 <= 4 * size;
   if (isMap(old) || isSet(old)) {
     if (!isLayered) return plainCollectionOf(overlay, isMap(old));
     const view = isMap(old) ? new MapView(overlay) : new SetView(overlay);
@@ -62,7 +68,7 @@ export function endChange(old: Collection | PlainObject, overlay: Overlay): Coll
   const { proxy } = new LayeredRecord(overlay, old);
   const next = isLayered ? proxy : shallowCopy(proxy);
   if (isLayered) OVERLAYS.set(next, overlay);
-  if (size > SMALL_ENTRIES_MAX) LARGE_RECORDS.set(next, new RecordEntries(next, size));
+  if (isLarge(overlay)) LARGE_RECORDS.set(next, new RecordEntries(next, size));
   return next;
 }
 
