@@ -315,6 +315,15 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     tests: ["nodehost/objects/state/draft-programs.test.ts"],
   },
   {
+    id: "object-changes-by-key-below-level",
+    file: "nodehost/objects/state/draft.ts",
+    find: 'shardSupports(level, "changesByKey")',
+    replace: 'shardSupports(level + 1, "changesByKey")',
+    invariant: "a host of the previous release gets an entry that it cannot apply",
+    quick: true,
+    tests: ["nodehost/objects/state/patch-state.integration.test.ts"],
+  },
+  {
     id: "backup-ignores-broken-hold",
     file: "master/backup/keyspace-cut.ts",
     find: "([, lasted]) => !lasted",

@@ -406,13 +406,14 @@ export function readChanges(tree: unknown, reader: ValueReader): PlainObjectOrAr
     if (key === undefined) throw new MalformedError("a change of a part that does not exist");
     if (op === Op.Set || op === Op.Add) next[key] = reader.value();
     else if (op === Op.Delete) delete next[key];
-    else if (op === Op.Into) next[key] = changedPart(next[key], reader);
+    else if (op === Op.Into) next[key] = readPartChanges(next[key], reader);
     else throw new MalformedError(`unknown change ${op} of property ${key}`);
   }
   return next;
 }
 
-function changedPart(tree: unknown, reader: ValueReader): unknown {
+/** Like `readChanges`, for a part of a state, which may also be a Map or Set. */
+export function readPartChanges(tree: unknown, reader: ValueReader): unknown {
   const isCollection = !Array.isArray(tree) && !isPlain(tree) && (isMap(tree) || isSet(tree));
   return isCollection ? changedEntries(tree, reader.u8(), reader) : readChanges(tree, reader);
 }
@@ -424,7 +425,7 @@ function changedEntries(old: Collection | PlainObject, firstOp: number, reader: 
     if (op < Op.Put || op > Op.Enter) throw new MalformedError(`unknown change ${op} of an entry`);
     const key = isRecord ? reader.key() : reader.value();
     if (op === Op.Put) overlay.set(key, reader.value());
-    else if (op === Op.Enter) overlay.set(key, changedPart(overlay.get(key), reader));
+    else if (op === Op.Enter) overlay.set(key, readPartChanges(overlay.get(key), reader));
     else if (!overlay.delete(key)) throw new MalformedError("a removal of an entry that does not exist");
   }
   return endChange(old, overlay);
@@ -438,7 +439,7 @@ function changedArray(list: readonly unknown[], reader: ValueReader): unknown[] 
     const index = reader.varint();
     if (index >= next.length) throw new MalformedError(`a change of element ${index} in an array of ${next.length}`);
     if (op === Op.Set) next[index] = reader.value();
-    else if (op === Op.Into) next[index] = changedPart(next[index], reader);
+    else if (op === Op.Into) next[index] = readPartChanges(next[index], reader);
     else throw new MalformedError(`unknown change ${op} of an array`);
   }
   return next;

@@ -4,7 +4,8 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import * as valueModule from "../../../shared/objects/value.js";
-import { oldBuild } from "../../../test/compat/old-build.js";
+import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
+import { oldBuild, PREVIOUS_LEVEL } from "../../../test/compat/old-build.js";
 import { Differential } from "../../../test/kit/drafts/differential.js";
 import { Command } from "../../../test/kit/drafts/program.js";
 import { fc } from "../../../test/kit/fast-check.js";
@@ -30,10 +31,11 @@ const codecs = [CURRENT, PREVIOUS];
 function changesOf(
   state: valueModule.PlainObjectOrArray,
   command: (state: Record<string, unknown>) => void,
+  level: number,
 ): Uint8Array {
   const draft = new Draft(state, true);
   command(Object(draft.state));
-  return draft.changes(new ValueWriter()) ?? Uint8Array.of(0);
+  return draft.changes(new ValueWriter(), "state", level) ?? Uint8Array.of(0);
 }
 
 /** Returns true if the changes could be patched. */
@@ -64,19 +66,27 @@ test("random changes give identical bytes on both paths, with the encoders of bo
       const key = pick<string | number>(Array.isArray(part) ? [...part.keys()] : Object.keys(part)) ?? 0;
       const child = part[key];
       if ((isPlain(child) || Array.isArray(child)) && random.int(3) > 0) change(Object(child));
+      else if (child instanceof Map && random.int(3) > 0) child.set(pick([...child.keys(), 1]), randomTree());
+      else if (child instanceof Set && random.int(3) > 0) child.add(random.int(3)).delete(pick([...child]));
       else if (random.int(20) === 0) delete part[key];
       else part[key] = pick([...Object.values(randomTree()), -0, 2 ** random.int(60), "é\ud800", undefined]);
     };
     const state = randomTree();
+    const codec = pick(codecs);
+    const level = codec === CURRENT ? FEATURE_LEVEL_MAX : PREVIOUS_LEVEL;
     let next = state;
     const commands = Array.from({ length: 1 + random.int(3) }, () => {
-      const changes = changesOf(next, (root) => {
-        for (let left = 1 + random.int(3); left > 0; left--) change(root);
-      });
+      const changes = changesOf(
+        next,
+        (root) => {
+          for (let left = 1 + random.int(3); left > 0; left--) change(root);
+        },
+        level,
+      );
       next = CURRENT.applyChanges(next, changes);
       return changes;
     });
-    if (compare(pick(codecs), state, commands)) patched += 1;
+    if (compare(codec, state, commands)) patched += 1;
   }
   assert.ok(patched > runs / 4 && patched < runs, `${patched} of ${runs} were patched`);
 });
@@ -97,6 +107,12 @@ test("holes, dictionaries, and keys in an order that no plain object has", () =>
   assert.ok(compare(CURRENT, state, [changes]));
 });
 
+test("changes of the entries of a Map and a Set are patched", () => {
+  const state = { map: new Map([["a", { n: 1 }]]), set: new Set([1]) };
+  const change = ({ map, set }: Record<string, unknown>) => [Object(map).get("a").n++, Object(set).add(2).delete(1)];
+  assert.ok(compare(CURRENT, state, [changesOf(state, change, FEATURE_LEVEL_MAX)]));
+});
+
 test("arbitrary bytes are patched only if decoding accepts them too", () => {
   const state = { a: [1, { b: 2 }], c: "text", d: new Map([[1, 2]]) };
   const encode = (tree: unknown) => latin1Of(CURRENT.encodeWith(tree, "state", CURRENT.EXACT_ENCODING));
@@ -107,7 +123,7 @@ test("arbitrary bytes are patched only if decoding accepts them too", () => {
       return String(error);
     }
   };
-  const property = fc.property(fc.uint8Array({ max: 5, minLength: 1, maxLength: 12 }), (bytes) => {
+  const property = fc.property(fc.uint8Array({ max: 8, minLength: 1, maxLength: 12 }), (bytes) => {
     const patched = outcomeOf(() => patchState(encode(state), new ValueReader(bytes), 1));
     const decoded = outcomeOf(() => encode(CURRENT.readChanges(state, new ValueReader(bytes))));
     assert.equal(patched ?? decoded, decoded);

@@ -1,14 +1,15 @@
 /**
  * Applies the changes of draft.ts directly to an encoded state, so that a follower neither decodes nor encodes a cold
  * object (one whose decoded state is not cached). Patching handles only changes that replace existing fields and
- * elements. An encoded state is a string with one character per byte.
+ * elements. Of a Map or Set that changes, it decodes only that value. An encoded state is a string with one character
+ * per byte.
  *
  * Invariant: the result equals the encoding of what `readChanges` returns, byte for byte. Each replica chooses between
  * patching and `readChanges` by the content of its own cache, so any difference would make replicas diverge.
  */
 import { EXACT_ENCODING, encodeWith, ValueReader, ValueTag } from "../../../shared/objects/value.js";
 import { latin1Of } from "../table/port.js";
-import { Op } from "./draft.js";
+import { Op, readPartChanges } from "./draft.js";
 
 /**
  * Patching takes one pass over the encoded state for each command of an outcome. For more commands than this, decoding
@@ -70,17 +71,23 @@ class Patch {
   /** Patches one value, and returns false if it cannot. Leaves `#old` just after that value. */
   #patchValue(op: number): boolean {
     const start = this.#old.offset;
-    if (op === Op.Into && !this.#patchContainer()) return false;
-    this.#old.seek(start);
-    this.#skipValue();
+    const tag = this.#encoded.charCodeAt(start);
+    let value: unknown;
     if (op === Op.Set) {
-      // Decode the new value and encode it again, instead of copying its bytes. The result must match, byte for byte,
-      // what a replica gets by decoding the state, and a copy may not: a decoded object lists its integer keys in
-      // ascending order, but a `Proxy` within the original value may have listed them in another order.
-      const value = encodeWith(this.#changes.value(), "state", EXACT_ENCODING);
-      this.#result += this.#encoded.slice(this.#copied, start) + latin1Of(value);
-      this.#copied = this.#old.offset;
+      this.#skipValue();
+      value = this.#changes.value();
+    } else if (tag === ValueTag.Map || tag === ValueTag.Set) value = readPartChanges(this.#old.value(), this.#changes);
+    else {
+      if (!this.#patchContainer()) return false;
+      this.#old.seek(start);
+      this.#skipValue();
+      return true;
     }
+    // Decode a new value and encode it again, instead of copying its bytes. The result must match, byte for byte, what a
+    // replica gets by decoding the state, and a copy may not: a decoded object lists its integer keys in ascending
+    // order, but a `Proxy` within the original value may have listed them in another order.
+    this.#result += this.#encoded.slice(this.#copied, start) + latin1Of(encodeWith(value, "state", EXACT_ENCODING));
+    this.#copied = this.#old.offset;
     return true;
   }
 
