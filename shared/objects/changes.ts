@@ -55,9 +55,9 @@ export interface ChangedObject<State = unknown, Collections = unknown> {
    */
   readonly revision: number;
   readonly removed: false;
-  /** Version of the definition that wrote the state. */
+  /** The version of the type whose format `state` has. */
   readonly version: number;
-  /** The whole state as it is stored. `migrate` has not been applied to it. */
+  /** The whole state as a query sees it: migrated, and with the fields that were added to `initial`. */
   readonly state: State;
   /** The collections that have changed, by name. */
   readonly collections: unknown extends Collections
@@ -73,7 +73,7 @@ export interface ChangedObject<State = unknown, Collections = unknown> {
 export interface ChangedRows<Value = unknown> {
   /** If true, delete all rows from your copy of this collection. */
   readonly cleared: boolean;
-  /** Rows as they are stored, each with the version of the definition that wrote it. */
+  /** Rows as a query sees them, each with the version of the type whose format it has. */
   readonly set: readonly { readonly key: RowKey; readonly value: Value; readonly version: number }[];
   readonly deleted: readonly RowKey[];
 }
@@ -106,6 +106,8 @@ export interface ChangesRequest extends FeedBacklogRequestFields {
   readonly types: readonly string[] | undefined;
   /** If true, each change also has the other fields of an exported object, such as its timers and alarm. */
   readonly asRecords: boolean;
+  /** If true, even records have their states and rows as a query sees them, and not as they are stored. */
+  readonly migrates?: boolean | undefined;
 }
 
 /** A shard's answer to a `ChangesRequest`: the next changes, and the position from which to continue. */

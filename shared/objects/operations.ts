@@ -862,13 +862,14 @@ export const SHARD_OPERATIONS = {
    */
   changes: operation<ChangesRequest, ChangesPage<EncodedChange>>({
     role: "admin",
-    parse: fields(({ position, firstSlot, lastSlot, types, asRecords, ...others }) => ({
+    parse: fields(({ position, firstSlot, lastSlot, types, asRecords, migrates, ...others }) => ({
       ...parseFeedBacklogRequestFields(others),
       position: position instanceof Uint8Array ? position : undefined,
       firstSlot: checkWholeNumber(firstSlot, "firstSlot"),
       lastSlot: checkWholeNumber(lastSlot, "lastSlot"),
       types: types === undefined ? undefined : list(types, "types").map(nameOf),
       asRecords: asRecords === true,
+      migrates: migrates === true,
     })),
   }),
 

@@ -37,6 +37,8 @@ export interface ChangesFlags {
 }
 
 interface Sink {
+  /** If true, the sink gets states and rows as a query sees them. An archive needs them as they are stored. */
+  readonly migrates?: true;
   readonly idleMs?: number;
   /** Returns the cursor at which the change feed starts. Called at every start, including the first. */
   cursor(): string | undefined;
@@ -81,6 +83,7 @@ export async function followChanges(call: CliContext, keyspace: string, flags: C
 function printer(after: string | undefined): Sink {
   let cursor = after;
   return {
+    migrates: true,
     cursor: () => cursor,
     async add(batch) {
       const text = `${batch.changes.map(formatChangeLine).join("")}${JSON.stringify(checkpointOf(batch))}\n`;
@@ -147,6 +150,7 @@ async function archive(run: Run, directory: string, keepMs: number, httpAddress:
  * and certificates.
  */
 async function follow({ call, keyspace, stop: { signal } }: Run, sink: Sink): Promise<void> {
+  const { idleMs, migrates } = sink;
   let hasAnswered = false;
   let outage: string | undefined;
   let logOffSinceMs: number | undefined;
@@ -154,7 +158,7 @@ async function follow({ call, keyspace, stop: { signal } }: Run, sink: Sink): Pr
     try {
       await withKeyspace(call, keyspace, async (client) => {
         hasAnswered = true;
-        for await (const batch of client.recordChanges({ after: sink.cursor(), idleMs: sink.idleMs, signal })) {
+        for await (const batch of client.recordChanges({ after: sink.cursor(), idleMs, migrates, signal })) {
           logOffSinceMs = undefined;
           if (outage !== undefined && batch.caughtUp) {
             call.output.note("the feed has caught up again");

@@ -1,7 +1,8 @@
 /**
  * Collects one page of the change feed, from two sources:
  * - The change log. Its items only say what has changed, so the page looks up the current values for each item.
- * - Then the initial listing, which gives a new reader all existing objects over a series of pages.
+ * - Then the initial listing, which gives a new reader all existing objects over a series of pages. A release
+ *   may start another listing, of the types whose format has changed (feed-formats.ts).
  *
  * Invariants:
  * - A page is built in one synchronous step, so all its values belong to one log index.
@@ -11,6 +12,7 @@
  */
 import { hashKeyToSlot } from "../../../shared/codec/slots.js";
 import type { ChangesRequest } from "../../../shared/objects/changes.js";
+import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import {
   type BacklogPart,
   FEED_PAGE_BYTES,
@@ -24,9 +26,14 @@ import {
   maxEncodedTimerBytes,
 } from "../../../shared/objects/operations.js";
 import { decodeRowKey, successorKey } from "../../../shared/objects/order.js";
-import { EXACT_ENCODING, encodeWith } from "../../../shared/objects/value.js";
+import { decodeValue, EXACT_ENCODING, encodeWith } from "../../../shared/objects/value.js";
+import type { AppInvoker } from "../run/app-invoker.js";
+import { checkObjectNotTooNew } from "../run/gate.js";
+import { hasCollectionMigration } from "../run/row-migration.js";
+import type { RunnerElection } from "../run/runner-election.js";
 import { type ChangeLog, type ChangeLogItem, ChangeLogItemKind } from "../state/change-log.js";
 import type { BaseObjectMachine } from "../state/machine.js";
+import { exportedStateOf } from "../state/shapes.js";
 import {
   bytesOfRow,
   collectionMetadataOf,
@@ -37,7 +44,7 @@ import {
 } from "../state/stored-object.js";
 import { EXPIRY_TIMER_LABEL } from "../state/task.js";
 import { objectIdOf } from "../state/task-store.js";
-import type { FeedProgress, InitialListingPosition } from "./feed-position.js";
+import type { FeedFormat, FeedProgress, InitialListingPosition } from "./feed-position.js";
 import {
   exportedDueTimeOf,
   readTimerPage,
@@ -64,16 +71,30 @@ type Item = Omit<ChangeLogItem, "end">;
  */
 interface Draft {
   readonly stored: StoredObject;
+  /** The definition that converts the object's state and rows. Undefined if they are delivered as stored. */
+  readonly definition: ObjectDefinition | undefined;
   readonly state: Uint8Array;
   reset: boolean;
   readonly collections: Map<string, { readonly cleared: boolean; readonly rows: Map<string, EncodedRow | undefined> }>;
   readonly timers: Map<string, EncodedTimer | undefined>;
 }
 
+/** The parts of a replica that `FeedPageBuilder` uses. */
+interface FeedPageDeps {
+  readonly application: Pick<AppInvoker, "feedStateOf" | "migratedRow">;
+  readonly election: Pick<RunnerElection, "isRunner">;
+}
+
+/** True if the reader wants states and rows as they are stored, as an archive does. */
+export function isRawFeed({ asRecords, migrates }: ChangesRequest): boolean {
+  return asRecords && migrates !== true;
+}
+
 /** Collects one page of a shard's change feed: changed objects, and then objects of the initial listing. */
 export class FeedPageBuilder {
   readonly #machine: BaseObjectMachine;
   readonly #request: ChangesRequest;
+  readonly #deps: FeedPageDeps;
   readonly #drafts = new Map<string, Draft>();
   readonly #removed = new Map<string, ObjectName>();
   #bytesMax: number;
@@ -82,7 +103,8 @@ export class FeedPageBuilder {
   #rowBytes = 0;
   #keys = 0;
 
-  constructor(machine: BaseObjectMachine, request: ChangesRequest) {
+  constructor(machine: BaseObjectMachine, request: ChangesRequest, deps: FeedPageDeps) {
+    this.#deps = deps;
     this.#machine = machine;
     this.#request = request;
     this.#bytesMax = FEED_PAGE_LIMITS.bytes * (request.scale ?? 1);
@@ -125,7 +147,7 @@ export class FeedPageBuilder {
     // Reset the byte counts, so that the listing has a budget of its own. Otherwise objects that change constantly
     // could fill every page, and the listing would never advance.
     [this.#bytesMax, this.#stateBytes, this.#rowBytes] = [FEED_PAGE_LIMITS.bytes, 0, 0];
-    return { offset, afterKey, listing: listing && this.#list(listing) };
+    return { offset, afterKey, listing: listing && this.#list(listing, from.formats) };
   }
 
   wants({ kind, type, key }: Item): boolean {
@@ -188,10 +210,11 @@ export class FeedPageBuilder {
   }
 
   /** Adds the next objects of the initial listing. Returns where the listing continues, or undefined at its end. */
-  #list(from: InitialListingPosition): InitialListingPosition | undefined {
+  #list(from: InitialListingPosition, formats: readonly FeedFormat[] | undefined): InitialListingPosition | undefined {
     if (this.#isFull) return from;
     let last = from.part === undefined ? from : this.#addObject(from);
-    const types = [...this.#machine.counts().keys()].filter((type) => type >= from.type && this.#wantsType(type));
+    const listed = formats?.flatMap(({ type, isListed }) => (isListed ? type : [])) ?? this.#machine.counts().keys();
+    const types = [...listed].filter((type) => type >= from.type && this.#wantsType(type));
     for (const type of types.sort()) {
       // Ask for one more key than a page can hold. If the type has more objects than fit, the loop then returns early.
       // So a loop that runs to its end has seen all objects of the type.
@@ -225,11 +248,29 @@ export class FeedPageBuilder {
     const known = this.#drafts.get(objectIdOf(object));
     const stored = known === undefined ? this.#machine.find(object.type, object.key) : undefined;
     if (stored === undefined) return known;
-    const state = encodeWith(stored.state, "state", EXACT_ENCODING);
+    const { shapes } = this.#machine;
+    const definition = this.#definitionFor(stored);
+    const shown =
+      definition === undefined
+        ? exportedStateOf(stored, shapes)
+        : this.#deps.application.feedStateOf(definition, stored, shapes);
+    const state = encodeWith(shown, "state", EXACT_ENCODING);
     this.#stateBytes += state.length + stored.key.length;
-    const draft = { stored, state, reset: false, collections: new Map(), timers: new Map() };
+    const draft = { stored, definition, state, reset: false, collections: new Map(), timers: new Map() };
     this.#drafts.set(objectIdOf(object), draft);
     return draft;
+  }
+
+  /**
+   * Returns the definition that converts an object. An object that is too new is left to another replica. If it is too
+   * new for the runner, as after a rollback, the reader gets it as stored, with its higher version.
+   */
+  #definitionFor(stored: StoredObject): ObjectDefinition | undefined {
+    const definition = isRawFeed(this.#request) ? undefined : this.#machine.definitions.get(stored.type);
+    if (definition === undefined || stored.version <= definition.version) return definition;
+    if (this.#machine.highestVersion(stored.type) >= stored.version && !this.#deps.election.isRunner)
+      checkObjectNotTooNew("query", stored, definition);
+    return undefined;
   }
 
   /**
@@ -266,7 +307,8 @@ export class FeedPageBuilder {
    * Adds the rows or timers with these keys. The first key is added even to a full page. If the page fills up before
    * the keys end, returns the last added key. Returns undefined if all keys fit.
    */
-  #addKeys({ stored, collections, timers }: Draft, part: string, keys: Iterable<string>): string | undefined {
+  #addKeys(draft: Draft, part: string, keys: Iterable<string>): string | undefined {
+    const { stored, collections, timers } = draft;
     if (part !== TIMERS && !collections.has(part)) collections.set(part, { cleared: false, rows: new Map() });
     const rows = collections.get(part)?.rows;
     let last: string | undefined;
@@ -276,21 +318,24 @@ export class FeedPageBuilder {
       if ((rows ?? timers).has(key)) continue;
       this.#keys += 1;
       this.#rowBytes += 3 * key.length;
-      if (rows !== undefined) rows.set(key, this.#readRow(stored, part, key));
+      if (rows !== undefined) rows.set(key, this.#readRow(draft, part, key));
       else if (key !== EXPIRY_TIMER_LABEL) timers.set(key, this.#readTimer(stored, key));
     }
     return undefined;
   }
 
-  #readRow(stored: StoredObject, name: string, key: string): EncodedRow | undefined {
+  #readRow({ stored, definition }: Draft, name: string, key: string): EncodedRow | undefined {
     const head = collectionMetadataOf(stored, name);
     const text = head && this.#machine.data.row(head.id, key);
     if (text === undefined) return undefined;
-    const row = [
-      decodeRowKey(key),
-      bytesOfRow(valueOfRow(text)),
-      versionOfRow(text, fallbackTypeVersionOf(stored)),
-    ] as const;
+    const [rowKey, bytes] = [decodeRowKey(key), bytesOfRow(valueOfRow(text))];
+    const from = versionOfRow(text, fallbackTypeVersionOf(stored));
+    let row: EncodedRow = [rowKey, bytes, from];
+    if (definition !== undefined && from < definition.version && hasCollectionMigration(definition, name)) {
+      const owner = { type: stored.type, key: stored.key, collection: name };
+      const old = { key: rowKey, value: decodeValue(bytes), from };
+      row = [rowKey, this.#deps.application.migratedRow(definition, owner, old), definition.version];
+    }
     this.#rowBytes += maxEncodedRowBytes(row);
     return row;
   }
@@ -305,8 +350,9 @@ export class FeedPageBuilder {
     return timer;
   }
 
-  #changeOf({ stored, state, reset, timers, collections: changed }: Draft): EncodedChange {
-    const { type, key, revision, version } = stored;
+  #changeOf({ stored, definition, state, reset, timers, collections: changed }: Draft): EncodedChange {
+    const { type, key, revision } = stored;
+    const { version } = definition?.migrate === undefined ? stored : definition;
     const { asRecords } = this.#request;
     const collections = [...changed].flatMap(([name, { cleared, rows }]) => {
       const { set, deleted } = setAndDeleted(rows);

@@ -8,6 +8,8 @@
  *
  * After a 1 come the fields of `listing`: the strings `type` and `key`, and the optional strings `part` and `afterKey`.
  * An optional string is a u8 1 followed by the string, or a u8 0 if it is absent.
+ *
+ * From feature level 11 on, `formats` may follow: a varint count, each a string, a varint and a u8.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { OpError } from "../../../shared/errors.js";
@@ -30,6 +32,14 @@ export interface InitialListingPosition {
   readonly afterKey?: string | undefined;
 }
 
+/** The format in which a reader has got the objects of one type (feed-formats.ts). */
+export interface FeedFormat {
+  readonly type: string;
+  readonly checksum: number;
+  /** True if the listing that is in progress includes the type. */
+  readonly isListed: boolean;
+}
+
 /**
  * How far a reader of the change feed has got, in the change log and in the initial listing of all existing objects.
  */
@@ -40,6 +50,8 @@ export interface FeedProgress {
   readonly afterKey: string | undefined;
   /** Undefined once the listing is complete. */
   readonly listing: InitialListingPosition | undefined;
+  /** Undefined for an archive, and below feature level 11. A listing then includes all types. */
+  readonly formats?: readonly FeedFormat[] | undefined;
 }
 
 /** The shard that serves a page of the change feed. `slots` is the number of its hash slots. */
@@ -67,12 +79,17 @@ type Log = Pick<ChangeLog, "id" | "start" | "end" | "sinceMs" | "checksum" | "ch
 export function encodeFeedPosition(
   log: Log,
   source: FeedSourceShard,
-  { offset, afterKey, listing }: FeedProgress,
+  { offset, afterKey, listing, formats }: FeedProgress,
 ): Uint8Array {
   const w = new ValueWriter().varint(log.id).varint(source.shardId).varint(source.lineage).varint(source.slots);
   w.varint(offset).varint(log.end - offset);
   writeKey(w.varint(log.checksum), afterKey).u8(Number(listing !== undefined));
   if (listing !== undefined) writeKey(writeKey(w.text(listing.type).text(listing.key), listing.part), listing.afterKey);
+  if (formats !== undefined) w.varint(formats.length);
+  for (const { type, checksum, isListed } of formats ?? [])
+    w.text(type)
+      .varint(checksum)
+      .u8(Number(isListed && listing !== undefined));
   return w.finish();
 }
 
@@ -84,8 +101,11 @@ export function decodeFeedPosition(bytes: Uint8Array): FeedPosition {
     const [seen, checksum, afterKey] = [offset + r.varint(), r.varint(), readKey(r)];
     const listing =
       r.u8() === 1 ? { type: r.text(), key: r.text(), part: readKey(r), afterKey: readKey(r) } : undefined;
+    const formats = r.isAtEnd
+      ? undefined
+      : r.items(() => ({ type: r.text(), checksum: r.varint(), isListed: r.u8() === 1 }));
     r.end();
-    return { logId, shardId, lineage, slots, offset, seen, checksum, afterKey, listing };
+    return { logId, shardId, lineage, slots, offset, seen, checksum, afterKey, listing, ...(formats && { formats }) };
   } catch (error) {
     throw error instanceof MalformedError ? invalidArgument("the position in the change log cannot be read") : error;
   }

@@ -11,13 +11,16 @@ import {
 } from "../../../shared/objects/feed-backlog.js";
 import type { EncodedChange } from "../../../shared/objects/operations.js";
 import type { ObjectWatchOptions } from "../../../shared/objects/port.js";
+import { shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { AppInvoker } from "../run/app-invoker.js";
 import { canRunInShardState, checkCanStillRunInShardState } from "../run/gate.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import type { RunnerElection } from "../run/runner-election.js";
 import { encodeChangeLogSizeEntry } from "../state/change-log.js";
 import type { BaseObjectMachine } from "../state/machine.js";
-import { FEED_PAGE_LIMITS, FeedPageBuilder } from "./feed-page-builder.js";
+import { compareFeedFormats, feedFormatOf } from "./feed-formats.js";
+import { FEED_PAGE_LIMITS, FeedPageBuilder, isRawFeed } from "./feed-page-builder.js";
 import {
   checkFeedPosition,
   decodeFeedPosition,
@@ -29,9 +32,12 @@ import {
 type ChangeLog = NonNullable<BaseObjectMachine["changeLog"]>;
 type ObjectName = Pick<BacklogItem, "type" | "key">;
 
+const LISTING_START = { type: "", key: "" };
+
 interface Request {
   readonly replica: ReplicaPort;
-  readonly application: Pick<AppInvoker, "random">;
+  readonly application: Pick<AppInvoker, "random" | "feedStateOf" | "migratedRow">;
+  readonly election: Pick<RunnerElection, "isRunner">;
   readonly options: CallOptions;
 }
 
@@ -57,18 +63,24 @@ export async function setChangeLogSize(
 /** Answers a request for one page of the shard's change feed. */
 export async function readChangeFeedPage(
   request: ChangesRequest,
-  { replica }: Request,
+  { replica, application, election }: Request,
 ): Promise<ChangesPage<EncodedChange>> {
   const { machine, shardId } = replica;
   const source = { shardId, lineage: replica.lineage(), slots: request.lastSlot - request.firstSlot + 1 };
+  // A host of an earlier level cannot read a position with formats.
+  const compare = (progress: FeedProgress) =>
+    isRawFeed(request) || !shardSupports(machine.level, "feedFormats")
+      ? { formats: undefined, changed: [] }
+      : compareFeedFormats(machine, progress, request.types);
   if (request.position === undefined) {
     const log = logOf(replica);
     checkTypes(machine, request.types);
-    const start = { offset: log.end, afterKey: undefined, listing: { type: "", key: "" } };
-    return { changes: [], position: encodeFeedPosition(log, source, start), isAtEnd: false };
+    const start = { offset: log.end, afterKey: undefined, listing: LISTING_START };
+    const position = encodeFeedPosition(log, source, { ...start, formats: compare(start).formats });
+    return { changes: [], position, isAtEnd: false };
   }
   const from = decodeFeedPosition(request.position);
-  const page = new FeedPageBuilder(machine, request);
+  const page = new FeedPageBuilder(machine, request, { application, election });
   const { scanFrom, backlog } = request;
   const inLog = positionInLog(from, scanFrom ?? backlog?.end);
   checkFeedPosition(inLog, logOf(replica), source);
@@ -92,12 +104,24 @@ export async function readChangeFeedPage(
   checkCanStillRunInShardState("shardOperation", machine);
   const log = logOf(replica);
   checkFeedPosition(inLog, log, source);
+  const { formats, changed } = compare(from);
+  if (changed.length > 0) {
+    // Only the runner changes a reader's format. Otherwise the replicas of a rolling release would restart the listing
+    // in turn. The client asks the other replicas after this error.
+    if (!election.isRunner)
+      throw new OpError(
+        "DL_ERR_SHARD_NOT_READY",
+        `the reader has ${changed.join(", ")} from other code than this host's`,
+      );
+    const position = encodeFeedPosition(log, source, { ...from, listing: LISTING_START, formats });
+    return { changes: [], position, isAtEnd: false };
+  }
   const delivered = backlog && page.addBacklog(backlog);
   if (backlog !== undefined && delivered !== undefined) {
-    const position = encodeFeedPosition(log, source, { ...from, ...oldestUndelivered(backlog, delivered) });
+    const position = encodeFeedPosition(log, source, { ...from, formats, ...oldestUndelivered(backlog, delivered) });
     return { changes: page.changes(), position, isAtEnd: false, delivered };
   }
-  const next = page.fill(log, inLog);
+  const next = { ...page.fill(log, { ...inLog, formats }), formats };
   const isAtEnd = next.offset === log.end && next.listing === undefined;
   const unread = next.offset < log.end && { unread: { from: next.offset, to: log.end } };
   return { changes: page.changes(), position: encodeFeedPosition(log, source, next), isAtEnd, ...unread };
@@ -148,17 +172,18 @@ function oldestUndelivered(
 
 /**
  * Tells an idle reader when to ask for the next page: yields the byte 0 while the change log has no changes after
- * `position`, and then the byte 1.
+ * `position`, and then the byte 1. It also yields 1 if this replica's code has another format than the position.
  *
  * The caller needs no access role, because the watch reveals nothing to an outsider. It yields 0 only if `position`
  * contains the log's current checksum, so a caller that does not know that checksum always gets 1.
  */
 export function watchChangeLogEnd(replica: ReplicaPort, position: Uint8Array, options: ObjectWatchOptions) {
-  const { shardId, offset, checksum } = decodeFeedPosition(position);
+  const { shardId, offset, checksum, formats = [] } = decodeFeedPosition(position);
   return replica.watch((machine) => {
     const log =
       shardId === replica.shardId && canRunInShardState("shardOperation", machine) ? machine.changeLog : undefined;
-    return Uint8Array.of(Number(log?.end !== offset || log.checksum !== checksum));
+    const hasChanged = formats.some((format) => format.checksum !== feedFormatOf(machine, format.type));
+    return Uint8Array.of(Number(log?.end !== offset || log.checksum !== checksum || hasChanged));
   }, options);
 }
 

@@ -10,6 +10,7 @@ import type { IndexDeclaration, ObjectIndexValues } from "../state/data-changes.
 import type { TypeVersions } from "../state/entry.js";
 import type { StoredIndex } from "../state/index-sets.js";
 import type { BaseObjectMachine } from "../state/machine.js";
+import { initialChecksumOf } from "./initial-fields.js";
 
 /** Separates a type name from an index name. No type name contains this character. */
 const SEPARATOR = "/";
@@ -30,6 +31,15 @@ export function indexSourceChecksumsOf({ indexes = {} }: ObjectDefinition, { nam
   return names.map((name) => crc32(texts.get(name)?.replace(/\s+/g, "") ?? "") || 1);
 }
 
+/** Like `initialChecksumOf`, but 0 if `initial` throws. The calls that need an initial value report that exception. */
+export function defaultsChecksumOf(definition: ObjectDefinition): number {
+  try {
+    return initialChecksumOf(definition);
+  } catch {
+    return 0;
+  }
+}
+
 const INDEX_CODES = new WeakMap<ObjectDefinition, number>();
 
 /**
@@ -41,7 +51,7 @@ export function indexCodeOf(definition: ObjectDefinition): number {
   if (code === undefined) {
     const { version, indexes = {}, migrate } = definition;
     const texts = Object.entries(indexes).map(([name, index]) => `${name} ${unwrapIndexDefinition(index).value}`);
-    code = crc32([version, migrate, definition.initial, ...texts.sort()].join("\n")) >>> 4;
+    code = crc32([version, migrate, ...texts.sort()].join("\n"), defaultsChecksumOf(definition)) >>> 4;
     INDEX_CODES.set(definition, code);
   }
   return code;

@@ -44,6 +44,7 @@ export class IndexBuilder {
    * value is the next object key to retry, or null if the retry is done.
    */
   readonly #retries = new Map<string, string | null>();
+  #isNewRunner = false;
 
   constructor(replica: ReplicaPort, application: AppInvoker, comparer: IndexComparer) {
     this.#replica = replica;
@@ -57,6 +58,7 @@ export class IndexBuilder {
    */
   reset(): void {
     this.#retries.clear();
+    this.#isNewRunner = true;
   }
 
   /**
@@ -65,6 +67,9 @@ export class IndexBuilder {
    */
   next(isFull: boolean): IndexBuildStep | undefined {
     const { definitions, level } = this.#replica.machine;
+    // The last runner may have computed other values with the same text, in a function that an index calls.
+    if (this.#isNewRunner) this.#comparer.forget();
+    this.#isNewRunner = false;
     const first = (step: (definition: ObjectDefinition) => IndexBuildStep | undefined): IndexBuildStep | undefined => {
       for (const definition of definitions.values()) {
         const found = step(definition);

@@ -42,6 +42,11 @@ export class IndexComparer {
     this.#application = application;
   }
 
+  /** Makes the next `differing` take new samples. */
+  forget(): void {
+    this.#samples.clear();
+  }
+
   /** Computes an object's values for these indexes. With `reports`, failures are logged. */
   valuesOf(
     definition: ObjectDefinition,

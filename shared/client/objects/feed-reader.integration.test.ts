@@ -165,6 +165,8 @@ test("the format of a cursor does not change", () => {
   const numbers = { logId: 1, shardId: 2, lineage: 3, slots: 4, offset: 5, seen: 11, checksum: 7 };
   assert.deepEqual(decodeFeedPosition(position), { ...numbers, afterKey: undefined, listing });
   for (const at of position.keys()) assert.throws(() => decodeFeedPosition(position.subarray(0, at)), INVALID);
+  const formats = [{ type: "a", checksum: 9, isListed: true }];
+  assert.deepEqual(decodeFeedPosition(Uint8Array.of(...position, 1, 1, 97, 9, 1)).formats, formats);
 });
 
 for (const code of ["DL_ERR_SHARD_NOT_FOUND", "DL_ERR_DEPLOYMENT_MISMATCH"] as const) {

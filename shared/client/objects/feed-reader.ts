@@ -87,6 +87,8 @@ export interface FeedOptions {
    * `FullRecordChangeBatch`). Default: never.
    */
   readonly idleMs?: number | undefined;
+  /** See `ChangesRequest.migrates`. */
+  readonly migrates?: boolean | undefined;
 }
 
 /**
@@ -249,7 +251,8 @@ export class FeedReader {
 
   #openShard({ shardId, firstSlot, lastSlot }: FeedShard): ShardChangeLogReader {
     const feed = new ShardChangeLogReader(async (fields) => {
-      const request = { ...fields, firstSlot, lastSlot, types: this.#options.types, asRecords: this.#asRecords };
+      const { types, migrates } = this.#options;
+      const request = { ...fields, firstSlot, lastSlot, types, asRecords: this.#asRecords, migrates };
       const { value } = await this.#port.route.call(
         encodeShardOperationCall(shardId, "changes", request),
         this.#ended.signal,
