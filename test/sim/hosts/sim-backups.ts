@@ -53,8 +53,8 @@ export async function backUp(objects: SimObjects, registry: SimRegistry): Promis
   return cut.kind === "pinned" && ranges === registry.ranges ? { ranges, pins: cut.pins } : undefined;
 }
 
-/** Runs all work of the copy, which is overdue there. Resolves to a function that calls a query. */
-export async function restore({ ranges, pins }: Backup, moduleOf: (env: Env) => readonly ObjectDefinition[]) {
+/** Runs all work of the copy, which is overdue there. Resolves to the copy and its ranges. */
+export async function restoreShards({ ranges, pins }: Backup, moduleOf: (env: Env) => readonly ObjectDefinition[]) {
   const copy = new ObjectShards([]);
   const shardIds = new Map(ranges.map(({ shardId }) => [shardId, shardId + COPY_OFFSET]));
   copy.definitions = moduleOf(copy.env);
@@ -65,5 +65,11 @@ export async function restore({ ranges, pins }: Backup, moduleOf: (env: Env) => 
   }
   for (const shardId of shardIds.values()) await copy.operate(shardId, "resume", undefined);
   await copy.world.run(30_000);
+  return { copy, ranges: ranges.map((range) => ({ ...range, shardId: range.shardId + COPY_OFFSET })) };
+}
+
+/** Like `restoreShards`, but resolves to a function that calls a query. */
+export async function restore(backup: Backup, moduleOf: (env: Env) => readonly ObjectDefinition[]) {
+  const { copy } = await restoreShards(backup, moduleOf);
   return (type: string, key: string, name: string) => copy.call(key, name, [], { type, caller: CALLER });
 }
