@@ -24,6 +24,8 @@ import { INDEX_FAILURE_MARKER, type IndexDeclaration, type ObjectIndexValues } f
 import { applyChanges, Draft, Op } from "../state/draft.js";
 import { Mistake } from "../state/draft-node.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
+import type { ShardShapes } from "../state/shapes.js";
+import type { StoredObject } from "../state/stored-object.js";
 import { openCollectionsForRun } from "./collections.js";
 import {
   createMethodContext,
@@ -55,7 +57,7 @@ import { renamedCollectionReason, renamedTypeReason, suspectCollectionsOf } from
 import { requireSync } from "./require-sync.js";
 import { migrateAndEncodeRow, type RowToMigrate } from "./row-migration.js";
 import type { RowsDraft } from "./rows-draft.js";
-import { VisibleStates } from "./visible-state.js";
+import { VisibleStates, visibleStateOf } from "./visible-state.js";
 import { CollectionWarnings, MethodWarnings } from "./warnings.js";
 import type { Watchdog } from "./watchdog.js";
 
@@ -286,9 +288,23 @@ export class AppInvoker {
     }
   }
 
+  /** Returns the state that readers of the change feed get. Throws DL_ERR_COMMAND_FAILED. */
+  feedStateOf(definition: ObjectDefinition, stored: StoredObject, shapes: ShardShapes): PlainObjectOrArray {
+    const what = `${definition.name}.migrate`;
+    this.#options.watchdog?.begin(what);
+    try {
+      return visibleStateOf(stored, definition, shapes, "feed");
+    } catch (error) {
+      const { code } = this.failed(error, what, stored.key, { logs: this.#logsCalls });
+      throw new OpError("DL_ERR_COMMAND_FAILED", `${definition.name} ${JSON.stringify(stored.key)}: ${code}`);
+    } finally {
+      this.#options.watchdog?.end();
+    }
+  }
+
   /**
-   * Converts a row of an older version, using its collection's `migrate`. This is for `follow`. Throws
-   * DL_ERR_COMMAND_FAILED.
+   * Converts a row of an older version, using its collection's `migrate`. This is for `follow` and the change feed.
+   * Throws DL_ERR_COMMAND_FAILED.
    */
   migratedRow(definition: ObjectDefinition, { key, collection }: FollowedCollection, row: RowToMigrate): Uint8Array {
     const what = `${definition.name}.${collection}.migrate`;
