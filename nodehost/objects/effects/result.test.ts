@@ -156,6 +156,39 @@ test("a result with a socket, stream, promise or cycle fails once, and names the
   }
 });
 
+test("a result that hides its data in private fields fails, and one that only computes values does not", async () => {
+  class Receipt {
+    status = "paid";
+    readonly #id = "r-17";
+    get id(): string {
+      return this.#id;
+    }
+  }
+  class Money {
+    readonly #cents = 5;
+    format(): string {
+      return `${this.#cents}`;
+    }
+  }
+  const faults: [unknown, RegExp][] = [
+    [new Receipt(), /\.x keeps its "id" in private fields \(Receipt\)/],
+    [instance({ total: new Money() }), /\.x\.total keeps all its data in private fields \(Money\)/],
+    [new URLSearchParams("a=1"), /\.x keeps .* \(URLSearchParams\)/],
+    [new Headers({ a: "1" }), /\.x keeps .* \(Headers\)/],
+    [new Response(null, { status: 204 }), /\.x keeps .* \(Response\)/],
+    [/a/, /\.x keeps .* \(RegExp\)/],
+  ];
+  for (const [x, reason] of faults) assert.match(String(await endOf(() => ({ x }))), reason);
+  class Name {
+    first = "Ann";
+    get initial(): string {
+      return this.first.charAt(0);
+    }
+  }
+  const fromSdk = instance({ name: new Name(), headers: new Headers(), _cache: new WeakMap() });
+  assert.deepEqual(await endOf(() => fromSdk), { name: { first: "Ann" }, headers: {}, _cache: {} });
+});
+
 test("a refusal of an effect is not retried, whatever its code and data", async () => {
   const refusing = (code: unknown, data?: unknown) =>
     endOf(() => {

@@ -5,7 +5,7 @@
  * Invariants:
  * - A value that a state can hold is stored unchanged.
  * - A value that cannot be data, such as a stream, causes an error that names its path, and never becomes an empty
- *   object.
+ *   object. So does an instance that hides its data, for example in private fields.
  * - If an instance refers to an API client or a request, those are not stored, because they hold credentials.
  */
 import { types } from "node:util";
@@ -14,6 +14,7 @@ import { invalidArgument } from "../../../shared/input/arguments.js";
 import { isBytes, isError } from "../../../shared/kinds.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { extractRefusalCodeAndData } from "../../../shared/objects/refusal.js";
+import { detectThenableAndIgnoreRejection } from "../../../shared/objects/schemas.js";
 import { PORTABLE_ENCODING, VALUE_DEPTH_MAX, ValueWriter } from "../../../shared/objects/value.js";
 import {
   epochMsOfDate,
@@ -31,6 +32,9 @@ import { type Answer, AnswerKind } from "../state/outcome.js";
 
 /** Methods of Node's streams and sockets, of web streams, and of the streams of generated API clients. */
 const STREAM_METHODS = ["pipe", "getReader", "getWriter", "toReadableStream"];
+/** Objects from an SDK often refer to these parts of the HTTP exchange that produced them, which are not their data. */
+const TRANSPORT_TAGS: readonly unknown[] = ["Response", "Headers", "AbortController", "AbortSignal"];
+const PRIVATE_FIELD = /#[\w$]+\s*[;=]/;
 const CREDENTIAL = /api_?key|token|secret|password|credentials|^_?auth$/i;
 
 /**
@@ -118,14 +122,14 @@ class DataCopier {
     if (Array.isArray(value)) return this.#items(value, inInstance);
     if (isMap(value)) return new Map(Array.from(value, ([key, item]) => [part(key, key), part(item, key)]));
     if (isSet(value)) return new Set(Array.from(value, part));
-    if (!isPlain(value)) return this.#instance(value);
+    if (!isPlain(value)) return this.#instance(value, inInstance);
     // Treat a plain object with its own `toJSON` like a class instance. Libraries without classes give each object such
     // a method.
     const hasToJson = Object.prototype.propertyIsEnumerable.call(value, "toJSON") && has(value, "toJSON");
-    return hasToJson ? this.#instance(value) : this.#record(Object.entries(value), inInstance);
+    return hasToJson ? this.#instance(value, inInstance) : this.#record(Object.entries(value), inInstance);
   }
 
-  #instance(value: object): unknown {
+  #instance(value: object, inInstance: boolean): unknown {
     const kind = liveKindOf(value);
     if (kind !== undefined) throw this.#refusal(`is ${kind} (${value.constructor?.name ?? "without a class"})`);
     if (isClient("", value)) throw this.#refusal(`is a client with credentials (${value.constructor?.name})`);
@@ -136,6 +140,10 @@ class DataCopier {
     const json = has(value, "toJSON") ? this.#jsonOf(value) : value;
     if (json !== value && !isPlain(json)) return this.copy(json, true);
     const entries = json === value ? dataOf(value) : Object.entries(json as PlainObject);
+    const isInternal = inInstance && (this.#path.some(isPrivateKey) || TRANSPORT_TAGS.includes(tagOf(value)));
+    const hidden = json === value && !isInternal ? hiddenDataOf(value, entries.length === 0) : undefined;
+    if (hidden !== undefined)
+      throw this.#refusal(`keeps ${hidden} in private fields (${value.constructor?.name}), which cannot be stored`);
     return this.#record(
       entries.filter(([key, item]) => !isClient(key, item) && !isRequest(key, item)),
       true,
@@ -194,6 +202,50 @@ function dataOf(instance: object): (readonly [string, unknown])[] {
   return isError(instance) ? [["name", instance.name], ["message", instance.message], ...entries] : entries;
 }
 
+function tagOf(value: object): unknown {
+  return Reflect.get(value, Symbol.toStringTag);
+}
+
+/** True for a name such as `_cache`, under which a library keeps its internals. */
+function isPrivateKey(key: unknown): boolean {
+  return typeof key === "string" && key.startsWith("_");
+}
+
+/**
+ * Names the data that a copy of the instance's properties would lack. Undefined if there is no sign of such data.
+ * `isEmpty` is true if the copy has no properties.
+ *
+ * Private fields cannot be listed. But a getter that reads one fails on a stand-in with the same class and properties,
+ * whereas a getter that only computes its value works there.
+ */
+function hiddenDataOf(instance: object, isEmpty: boolean): string | undefined {
+  if (isError(instance)) return undefined;
+  const standIn = Object.create(Object.getPrototypeOf(instance), Object.getOwnPropertyDescriptors(instance));
+  let hasMembers = Reflect.ownKeys(instance).length > 0;
+  // The walk ends before `Object.prototype`, of whichever realm.
+  for (
+    let type = Object.getPrototypeOf(instance);
+    type && Object.getPrototypeOf(type);
+    type = Object.getPrototypeOf(type)
+  ) {
+    for (const key of Reflect.ownKeys(type)) {
+      const get = Object.getOwnPropertyDescriptor(type, key)?.get;
+      if (get !== undefined && throwsOn(standIn, get) && !throwsOn(instance, get)) return `its "${String(key)}"`;
+      hasMembers ||= key !== "constructor" || PRIVATE_FIELD.test(String(type.constructor));
+    }
+  }
+  return isEmpty && hasMembers ? "all its data" : undefined;
+}
+
+function throwsOn(receiver: object, get: () => unknown): boolean {
+  try {
+    detectThenableAndIgnoreRejection(get.call(receiver));
+    return false;
+  } catch {
+    return true;
+  }
+}
+
 /** Names the kind of an instance whose content has not arrived yet, such as a stream. Undefined for all others. */
 function liveKindOf(value: object): string | undefined {
   if (has(value, "then")) return "a promise that was not awaited";
@@ -202,7 +254,7 @@ function liveKindOf(value: object): string | undefined {
   if (has(value, "next") && (has(value, Symbol.iterator) || has(value, Symbol.asyncIterator))) return "an iterator";
   // A page of an API listing is async-iterable too, but already contains its items.
   if (has(value, Symbol.asyncIterator) && !dataOf(value).some(([, item]) => Array.isArray(item))) return "a stream";
-  const tag = Reflect.get(value, Symbol.toStringTag);
+  const tag = tagOf(value);
   // A `Request` counts as a stream, and also holds credentials. A `Response` counts as a stream only while it has an
   // unread body. Otherwise no page of results from OpenAI's SDK could be stored, because each page contains the
   // `Response` from which it was read.
