@@ -15,6 +15,7 @@ import {
   rowWithCursor,
 } from "./cursor.js";
 import { checkObjectKey, type ObjectDefinition, type ObjectWatch } from "./define.js";
+import type { FollowPositions } from "./follow-positions.js";
 import { toAbortableWatch, unwrapAnswer } from "./handle.js";
 import type { Message } from "./message.js";
 import { SHARD_OPERATION_TYPE } from "./port.js";
@@ -120,8 +121,10 @@ export function parseFollowOptions(options: unknown = {}, table = FOLLOW_OPTIONS
   return { ...followStartPosition(given), signal: given.signal };
 }
 
-/** Optional callbacks of `followCollection`. */
+/** Optional callbacks and helpers of `followCollection`. */
 export interface FollowHooks {
+  /** Where the earlier loops of the same client have stopped. */
+  readonly positions?: FollowPositions;
   /** Called when a host has accepted the `follow` request, and again whenever the end of the collection changes. */
   readonly onTail?: () => void;
   /** Called before the loop ends because of `untilRemoved`. */
@@ -140,15 +143,21 @@ export function followCollection(
   transport: FollowTransport,
   followed: FollowedCollection,
   position: FollowPositionWithSignal,
-  { onTail, onRemoved, hasEnded }: FollowHooks = {},
+  { positions, onTail, onRemoved, hasEnded }: FollowHooks = {},
 ): ObjectWatch<CursorRow> {
   checkObjectKey(followed.key);
+  const id = JSON.stringify([followed.type, followed.key, followed.collection]);
+  const onAccepted = (): void => {
+    positions?.remember(id, position);
+    onTail?.();
+  };
   /** Yields the rows. Its return value is true if it stopped because the object was removed. */
   async function* read(signal: AbortSignal): AsyncGenerator<CursorRow, boolean> {
+    positions?.complete(id, position);
     if (position.last !== undefined) {
       const page = await fetchFollowPage(transport, followed, position, signal);
       if (page === undefined) return true;
-      onTail?.();
+      onAccepted();
       yield* rowsOf(page, position, signal);
     }
     // Only the first value of a watch is a linearizable read. Later values may be older than the last page that was
@@ -158,7 +167,7 @@ export function followCollection(
       let tail = unwrapAnswer(decodeWatchAnswer(value, index)) as CollectionTail;
       if (!adopt(tail, position, followed, isFirst)) return true;
       isFirst = false;
-      onTail?.();
+      onAccepted();
       while (position.after < tail.last && !signal.aborted) {
         const page = await fetchFollowPage(transport, followed, position, signal);
         if (page === undefined) return true;
@@ -183,7 +192,11 @@ function* rowsOf(
   position: FollowPosition,
   signal: AbortSignal,
 ): Generator<CursorRow> {
-  for (const [key, bytes] of rows) if (!signal.aborted) yield rowWithCursor(born, key, decodeValue(bytes));
+  for (const [key, bytes] of rows) {
+    if (signal.aborted) return;
+    position.after = key;
+    yield rowWithCursor(born, key, decodeValue(bytes));
+  }
   position.after = Math.max(position.after, upTo);
 }
 

@@ -11,6 +11,7 @@
 import type { OpError } from "../../errors.js";
 import { type FollowPosition, formatFollowCursor, rowWithCursor } from "../../objects/cursor.js";
 import type { ObjectWatch } from "../../objects/definition.js";
+import { FollowPositions } from "../../objects/follow-positions.js";
 import { type GatewayLink, jittered } from "./gateway-link.js";
 import { type FollowPositionEmitter, ON_FOLLOW_POSITION } from "./internals.js";
 import {
@@ -51,6 +52,7 @@ export class BrowserSubscriptions {
   readonly #nextId: () => number;
   readonly #all = new Set<Subscription>();
   readonly #byId = new Map<number, Subscription>();
+  readonly #positions = new FollowPositions();
   #toOpen = new Set<Subscription>();
   #toStop: number[] = [];
   #end: Subscription["end"];
@@ -92,6 +94,9 @@ export class BrowserSubscriptions {
   ): AsyncGenerator<unknown> {
     const leave = (): void => this.#finish(subscription, "left");
     const hasLeft = (): boolean => subscription.end === "left";
+    const { wanted } = subscription;
+    const id = JSON.stringify([wanted.type, wanted.key, wanted.name]);
+    if (wanted.kind === "follow") this.#positions.complete(id, wanted);
     subscription.end = signal?.aborted === true ? "left" : this.#end;
     signal?.addEventListener("abort", leave);
     if (subscription.end === undefined) {
@@ -103,8 +108,12 @@ export class BrowserSubscriptions {
       for (let last: Answer | undefined; !hasLeft(); ) {
         const reply = subscription.inbox.shift();
         if (reply?.kind === "rows") {
+          const position = { born: reply.born, after: reply.upTo };
+          if (reply.object !== "removed") this.#positions.remember(id, position);
           for (const [key, value] of decodeBrowserValueZeroCopy(reply.value) as [number, Uint8Array][]) {
-            if (!hasLeft()) yield rowWithCursor(reply.born, key, decodeBrowserValue(value));
+            if (hasLeft()) break;
+            position.after = key;
+            yield rowWithCursor(reply.born, key, decodeBrowserValue(value));
           }
           if (!hasLeft()) onPosition(formatFollowCursor(reply.born, reply.upTo));
           this.#take(subscription, reply);

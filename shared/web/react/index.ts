@@ -10,7 +10,7 @@ import { useCallback, useMemo, useSyncExternalStore } from "react";
 import { invalidArgument } from "../../input/arguments.js";
 import { either, NUMBER, OptionTable, STRING } from "../../input/option-table.js";
 import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../../objects/definition.js";
-import type { CollectionName, FollowedRow } from "../../objects/follow.js";
+import type { CollectionName, FollowedRow, FollowOptions } from "../../objects/follow.js";
 import type { BrowserClient, ConnectionState } from "../browser/index.js";
 import { HANDLE_IDENTITY, type HandleIdentity } from "../browser/internals.js";
 import { encodeBrowserValue } from "../browser/values.js";
@@ -121,7 +121,7 @@ interface Watchable {
 
 /**
  * Follows a collection of an object, and renders the component again when rows have arrived. Each row is in the list
- * once, even after a lost connection. If the object is removed and recreated, the list starts over. While the handle is
+ * once, even after a lost connection. If the object is removed, the list starts over. While the handle is
  * `undefined`, the hook follows nothing and has no rows.
  *
  * @example
@@ -151,7 +151,7 @@ function followOf(handle: object, collection: string, options: UseFollowOptions)
   const { client, type, key } = originOf(handle, "useFollow");
   const { after, last } = options;
   const id = JSON.stringify(["follow", type, key, collection, { after, last }]);
-  const follow = (start: UseFollowOptions) => client.follow(type, key, String(collection), start);
+  const follow = (start: FollowOptions<number | string>) => client.follow(type, key, String(collection), start);
   return { client, id, sourceOf: () => createFollowSource(follow, { after, last }) };
 }
 

@@ -1,4 +1,5 @@
 /** The data that a store of the React hooks (stores.ts) keeps for a watch, and for `follow`. */
+import { OpError } from "../../errors.js";
 import type { ObjectWatch } from "../../objects/definition.js";
 import type { CursorRow, FollowOptions } from "../../objects/follow.js";
 import { type FollowPositionEmitter, ON_FOLLOW_POSITION } from "../browser/internals.js";
@@ -21,6 +22,11 @@ export interface HookDataSource {
    */
   open(onAccepted: () => void): ObjectWatch<unknown>;
   add(value: unknown): void;
+  /**
+   * Called when an iterator has ended although the client is open, which means that its object was removed. Discards
+   * the data, and returns the error that describes this.
+   */
+  discard?(): Error;
   /**
    * True if the error means that the data so far is outdated. The store then discards the data and starts over, without
    * reporting the error.
@@ -47,7 +53,10 @@ export function createWatchSource(open: () => ObjectWatch<unknown>): HookDataSou
 }
 
 /** Returns the `HookDataSource` for `useFollow`, which keeps all rows so far and the position at which to resume. */
-export function createFollowSource(follow: (start: Start) => ObjectWatch<unknown>, start: Start): HookDataSource {
+export function createFollowSource(
+  follow: (options: FollowOptions<number | string>) => ObjectWatch<unknown>,
+  start: Start,
+): HookDataSource {
   const rows: CursorRow[] = [];
   // The position is tracked separately from the rows, because with the option `last` it is known before any row has
   // arrived.
@@ -55,7 +64,7 @@ export function createFollowSource(follow: (start: Start) => ObjectWatch<unknown
   return {
     empty: EMPTY_FOLLOW_RESULT,
     open(onAccepted) {
-      const loop: ObjectWatch<unknown> & FollowPositionEmitter = follow(position);
+      const loop: ObjectWatch<unknown> & FollowPositionEmitter = follow({ ...position, untilRemoved: true });
       loop[ON_FOLLOW_POSITION] = (after) => {
         position = { after };
         onAccepted();
@@ -66,7 +75,11 @@ export function createFollowSource(follow: (start: Start) => ObjectWatch<unknown
       rows.push(row);
       position = { after: row.cursor };
     },
-    // If the object was replaced, start over without reporting an error, but only if the application gave no `after`.
+    discard() {
+      rows.length = 0;
+      return new OpError("DL_ERR_OBJECT_REPLACED", "the object was removed: follow it from its first row");
+    },
+    // If the object was removed, start over without reporting an error, but only if the application gave no `after`.
     // With `after`, the application keeps earlier rows itself, and must learn that they are outdated.
     isOutdatedBy: (error) => start.after === undefined && Object(error).code === "DL_ERR_OBJECT_REPLACED",
     content: () => ({ rows: [...rows] }),

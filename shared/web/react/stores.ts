@@ -237,6 +237,8 @@ class Store {
         this.#source.add(value);
         this.#onAnswer();
       }
+      const removal = loop === this.#loop && this.#client.state !== "closed" ? this.#source.discard?.() : undefined;
+      if (removal !== undefined) this.#onFailure(removal);
     } catch (error) {
       if (loop === this.#loop) this.#onFailure(error as Error);
     }
