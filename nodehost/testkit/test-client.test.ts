@@ -1,6 +1,5 @@
 /** `TestObjects` in the place of a client: the same program runs on it and on a deployment, and sees the same. */
 import assert from "node:assert/strict";
-import { once } from "node:events";
 import { type TestContext, test } from "node:test";
 import { open } from "../../deploy/server/index.js";
 import { silentLogger } from "../../shared/env/env.js";
@@ -108,13 +107,11 @@ test("the same program runs on TestObjects, without a cast", async (t) => {
   await administer(objects);
 });
 
-test("keys is still an array and import still has no result, and a loop warns where a client would be refused", async () => {
+test("keys is still an array and import still has no result, and a loop fails where a client would", async () => {
   const objects = new TestObjects([Closed]);
   const imported: Promise<void> = objects.import([{ type: "closed", key: "a", state: {} }]);
   await imported;
   const keys: readonly string[] = objects.keys(Closed);
   assert.deepEqual(keys, ["a"]);
-  const warned = once(process, "warning");
-  assert.deepEqual(await all(objects.keys("closed")), ["a"]);
-  assert.match(String((await warned)[0]), /a client without a name would fail.*closed\.authorize refuses keys/);
+  await assert.rejects(all(objects.keys("closed")), { code: "DL_ERR_NOT_AUTHORIZED" });
 });

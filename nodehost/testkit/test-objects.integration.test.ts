@@ -7,8 +7,8 @@ import { TestObjects } from "./test-objects.js";
 test("an alarm that is always due makes the call reject instead of blocking the process", async () => {
   const Poller = defineObject("poller", {
     initial: () => ({}),
-    commands: { start: ({ wakeAt }) => wakeAt(1), stop: ({ remove }) => remove() },
-    alarm: ({ wakeAt }) => wakeAt(1),
+    commands: { start: ({ wakeAt }) => wakeAt(0), stop: ({ remove }) => remove() },
+    alarm: ({ wakeAt }) => wakeAt(0),
   });
   const objects = new TestObjects([Poller]);
   const poller = objects.object(Poller, "p");

@@ -1,6 +1,6 @@
-/** Conditions that would select the wrong objects or rows are refused. Doubtful ones warn once, with their place. */
+/** Conditions that would select the wrong objects or rows are refused. */
 import assert from "node:assert/strict";
-import { type TestContext, test } from "node:test";
+import { test } from "node:test";
 import { open } from "../../deploy/server/index.js";
 import { collection, defineObject, type FindOptions, type ListOptions } from "../../nodehost/objects.js";
 import { TestObjects } from "../../nodehost/testkit/test-objects.js";
@@ -32,24 +32,10 @@ const Order = defineObject("order", {
   },
 });
 
-const HERE = /\(called at .*conditions\.test\.[jt]s:\d+:\d+\)?\)$/;
-
-function warningsOf(t: TestContext): string[] {
-  const warnings: string[] = [];
-  t.mock.method(process, "emitWarning", (text: string) => warnings.push(text));
-  return warnings;
-}
-
 async function filled(): Promise<TestObjects> {
   const objects = new TestObjects([Order]);
   for (const [at, name] of ["ann", "bob", "cy"].entries()) await objects.object(Order, name).place(name, at + 1);
   return objects;
-}
-
-function assertWarned(warnings: string[], expected: RegExp | undefined, what: unknown): void {
-  const given = warnings.splice(0);
-  assert.equal(given.length, expected === undefined ? 0 : 1, JSON.stringify([what, given]));
-  for (const text of given) for (const pattern of [expected ?? HERE, HERE]) assert.match(text, pattern);
 }
 
 const REFUSED = { code: "DL_ERR_INVALID_ARGUMENT" };
@@ -99,35 +85,27 @@ test("list refuses an undefined prefix, a number in a string on numeric keys, an
   assert.equal(await order.list("names", { after: "2" }), 1);
 });
 
-test("list warns about options that are probably mistakes", async (t) => {
-  const warnings = warningsOf(t);
-  const cases: ["log" | "names", Omit<ListOptions, "limit">, number, RegExp?][] = [
-    ["log", { after: "" }, 0, /after is a string/],
-    ["log", { reverse: true, after: 1 }, 2, /give the last key as before/],
-    ["log", { reverse: true, after: 3, before: 1 }, 0, /after is greater than before/],
+test("list refuses a word on numeric keys, and bounds that follow the direction of reverse", async () => {
+  const cases: ["log" | "names", Omit<ListOptions, "limit">, number | RegExp][] = [
+    ["log", { after: "" }, /after of log.list is a string/],
+    ["log", { before: "2030-01-01" }, /before of log.list is a string/],
+    ["log", { reverse: true, after: 1 }, /give the last key as before/],
+    ["log", { reverse: true, after: 3, before: 1 }, /after of log.list is greater than before/],
     ["log", { reverse: true, after: 1, before: undefined }, 2],
     ["log", { reverse: true, before: 3 }, 2],
     ["log", { after: undefined }, 3],
-    ["log", { after: 3 }, 0],
+    ["log", { after: 3, before: 1 }, 0],
+    ["log", { after: 0, before: "" }, 3],
+    ["log", { prefix: "", after: "a" }, 0],
     ["names", { prefix: "z" }, 0],
   ];
-  for (const [name, options, count, warning] of cases) {
-    const objects = await filled();
-    for (const _ of [1, 2]) assert.equal(await objects.object(Order, "ann").list(name, options), count);
-    assert.equal(await objects.object(Order, "without rows").list(name, { before: "2" }), 0);
-    assertWarned(warnings, warning, options);
+  const objects = await filled();
+  for (const [name, options, expected] of cases) {
+    const count = objects.object(Order, "ann").list(name, options);
+    if (typeof expected === "number") assert.equal(await count, expected, JSON.stringify(options));
+    else await assert.rejects(count, expected);
   }
-});
-
-test("TestObjects warns of a new row that a running follow would miss", async (t) => {
-  const warnings = warningsOf(t);
-  const objects = new TestObjects([Order]);
-  const order = objects.object(Order, "a");
-  for (const keys of [[5, 4], [5], [6], [0]]) await order.put("log", ...keys);
-  for (const key of [2, 1]) await order.put("names", key);
-  assertWarned(warnings, undefined, "rows that follow gets, or never would");
-  for (const key of [2, 1]) await order.put("log", key);
-  assertWarned(warnings, /^order.put: log.set adds a row below the last key/, "late rows");
+  assert.equal(await objects.object(Order, "without rows").list("log", { before: "2" }), 0);
 });
 
 test("a client and TestObjects refuse what would widen a call, before it has any effect", async (t) => {
@@ -153,7 +131,4 @@ test("a client and TestObjects refuse what would widen a call, before it has any
     assert.equal(await client.exists(Order, "a"), true);
   }
   assert.throws(() => drumline.object(Order, "a", "bob" as never), REFUSED);
-  const warnings = warningsOf(t);
-  await drumline.object(Order, "a").list("log", { after: "" });
-  assertWarned(warnings, /after is a string/, "a host without a logger emits a process warning");
 });

@@ -2,7 +2,13 @@
 import assert from "node:assert/strict";
 import { after, type TestContext, test } from "node:test";
 import { open } from "../../deploy/server/index.js";
-import { collection, defineObject, type ObjectHandle, type ObjectWatch } from "../../nodehost/objects.js";
+import {
+  collection,
+  defineObject,
+  type ObjectHandle,
+  type ObjectRecord,
+  type ObjectWatch,
+} from "../../nodehost/objects.js";
 import { TestObjects } from "../../nodehost/testkit/test-objects.js";
 import { all } from "../../test/kit/data-model.js";
 import { pageOf, userOf, webServer } from "../../test/kit/pages.js";
@@ -16,14 +22,19 @@ const Room = defineObject("room", {
   commands: {
     open: ({ state }) => void Object.assign(state, { isOpen: true }),
     say: ({ collections }, ...texts: string[]) => texts.map((text) => collections.messages.append(text)),
-    put: ({ collections }, key: number | string) => collections.messages.set(key, "put"),
-    unsay: ({ collections }, key: number) => collections.messages.delete(key),
     close: ({ remove }) => remove(),
   },
   authorize: () => true,
 });
 
+type Collections = NonNullable<ObjectRecord["collections"]>;
+
+function recordsOf(key: string, collections: Collections): ObjectRecord[] {
+  return [{ type: "room", key, state: { isOpen: false }, collections }];
+}
+
 interface Client {
+  load(key: string, collections: Collections): Promise<unknown>;
   room(key: string): ObjectHandle<typeof Room>;
   follow(key: string, options?: FollowOptions<number | string>): ObjectWatch<CursorRow<string>>;
 }
@@ -41,14 +52,23 @@ async function openPage(t: TestContext) {
 const CLIENTS: Record<string, (t: TestContext) => Promise<Client>> = {
   async TestObjects() {
     const objects = new TestObjects([Room]);
-    return { room: (key) => objects.object(Room, key), follow: (key, o) => objects.follow(Room, key, "messages", o) };
+    return {
+      load: (key, rows) => objects.import(recordsOf(key, rows)),
+      room: (key) => objects.object(Room, key),
+      follow: (key, o) => objects.follow(Room, key, "messages", o),
+    };
   },
   async Node() {
-    return { room: (key) => drumline.object(Room, key), follow: (key, o) => drumline.follow(Room, key, "messages", o) };
+    return {
+      load: (key, rows) => drumline.import(recordsOf(key, rows)),
+      room: (key) => drumline.object(Room, key),
+      follow: (key, o) => drumline.follow(Room, key, "messages", o),
+    };
   },
   async page(t) {
     const { page } = await openPage(t);
     return {
+      load: (key, rows) => drumline.import(recordsOf(`page ${key}`, rows)),
       room: (key) => drumline.object(Room, `page ${key}`),
       follow: (key, o) => page.follow(Room, `page ${key}`, "messages", o),
     };
@@ -74,10 +94,10 @@ async function cursors({ room, follow }: Client): Promise<void> {
   assert.deepEqual(await all(follow("a", { after: row.cursor, untilRemoved: true })), []);
 }
 
-async function lastRows({ room, follow }: Client): Promise<void> {
-  await room("b").say("1", "2", "3", "4", "5");
-  await room("b").unsay(4);
-  for (const key of [5.5, "text", -1]) await room("b").put(key);
+async function lastRows({ room, follow, load }: Client): Promise<void> {
+  // Only an import, or a definition without `follow`, can store rows under such keys.
+  const rows = [-1, 1, 2, 3, 5, 5.5, "text"].map((key) => ({ key, value: "row" }));
+  await load("b", { messages: { last: 5, rows } });
   const keys = [1, 2, 4, 5, 10_000].map(async (last) => (await first(follow("b", { last }))).key);
   assert.deepEqual(await Promise.all(keys), [5, 3, 1, 1, 1]);
   let row: CursorRow | undefined;

@@ -47,12 +47,22 @@ export function definePurse(payOut: () => Promise<unknown>, onDue: (key: string)
  * Purses with a balance of 100, whose overdue timer and alarm each pay the next one. The last purse has expired after
  * that. So the others end with 111, and the last begins again from 0 and ends with 11.
  */
-export function overdueRing(keys: readonly string[]): { records: ObjectRecord[]; balances: number[] } {
+export function overdueRing(
+  keys: readonly string[],
+  pastMs = Date.UTC(2000, 0),
+): { records: ObjectRecord[]; balances: number[] } {
   const records = keys.map((key, at): ObjectRecord => {
     const payee = keys[(at + 1) % keys.length] ?? "";
-    const timers = [{ name: "rent", time: 1, command: "pay", args: [payee] }];
+    const timers = [{ name: "rent", time: pastMs + 1, command: "pay", args: [payee] }];
     const state = { ...EMPTY_PURSE, balance: 100, payee };
-    return { type: "purse", key, state, wakeAt: 2, timers, ...(key === keys.at(-1) && { expireAt: 3 }) };
+    return {
+      type: "purse",
+      key,
+      state,
+      wakeAt: pastMs + 2,
+      timers,
+      ...(key === keys.at(-1) && { expireAt: pastMs + 3 }),
+    };
   });
   return { records, balances: records.map(({ expireAt }) => (expireAt === undefined ? 111 : 11)) };
 }

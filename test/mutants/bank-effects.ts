@@ -59,8 +59,8 @@ const BUGS: readonly Mutant[] = [
   {
     id: "timer-early",
     file: "nodehost/objects/run/context.ts",
-    find: 'const dueMs = checkTimestamp(timeMs, "schedule");',
-    replace: 'const dueMs = checkTimestamp(timeMs, "schedule") - 20;',
+    find: 'const dueMs = checkDueTime(timeMs, "schedule", running.subject.now, what);',
+    replace: 'const dueMs = checkDueTime(timeMs, "schedule", running.subject.now, what) - 20;',
     invariant: "a timer runs early",
   },
   {

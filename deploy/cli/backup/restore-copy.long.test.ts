@@ -107,7 +107,7 @@ test("a restored keyspace is paused, and a message that was delivered but is sti
 
   await b.ok("restore", "--from", from, "--keyspace", "main", "--as", "copy");
   const copy = await b.connect("copy");
-  for (const client of [copy, await b.connect()]) await account(client, payer).remind(1);
+  for (const client of [copy, await b.connect()]) await account(client, payer).remind(0);
   await eventually("a client that names no keyspace gets the original, whose alarm runs", async () => {
     return (await account(main, payer).state()).rings === 1 && (await messagesOf(main)) === 0;
   });

@@ -90,7 +90,7 @@ test("an interrupted import says that it holds work back, and live work runs mea
   assert.equal((await bank.operate(1, "status", undefined)).heldObjects, 2);
   assert.deepEqual(
     (await bank.export()).map(({ timers, wakeAt }) => [timers?.[0]?.time, wakeAt]),
-    KEYS.map(() => [1, 2]),
+    RING.records.map(({ timers, wakeAt }) => [timers?.[0]?.time, wakeAt]),
   );
   await bank.call("1a", "payOut");
   await bank.call("1a", "payLater", ["live", 10, "1z"]);
@@ -125,7 +125,7 @@ test("timers that fall due later are held only if the first run found the keyspa
 test("a repeated import adds the pages of timers that an object lacks", async () => {
   const bank = new Bank();
   const records = [
-    purse("1a", { timers: Array.from({ length: 2_100 }, (_, at) => payment(at, "1b", `${at}`.padStart(80))) }),
+    purse("1a", { timers: Array.from({ length: 2_100 }, (_, at) => payment(1e12 + at, "1b", `${at}`.padStart(80))) }),
   ];
   await assert.rejects(bank.import(records, {}, 3), /lacks some of its timers/);
   await bank.call("1a", "cancel", ["1000".padStart(80)]);

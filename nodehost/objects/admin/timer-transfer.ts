@@ -15,7 +15,8 @@ import {
   type TimerPage,
 } from "../../../shared/objects/operations.js";
 import { isPlain, type PlainObject } from "../../../shared/objects/value.js";
-import { checkTimerName, checkTimestamp } from "../run/context.js";
+import { checkTimerName } from "../run/context.js";
+import { checkDueTime } from "../run/due-time.js";
 import { parseStoredTaskError } from "../run/failures.js";
 import type { BaseObjectMachine } from "../state/machine.js";
 import { legacyTimerSeed, type TaskProvenance } from "../state/provenance.js";
@@ -129,14 +130,17 @@ function importedProvenance(object: Imported, given: PlainObject, oldSeed: strin
   return { version, seed };
 }
 
-/** Validates the timers of an imported record, and converts them to task changes. Throws DL_ERR_INVALID_ARGUMENT. */
-export function parseImportedTimers(object: Imported, given: unknown): TaskChange[] {
+/**
+ * Validates the timers of an imported record, and converts them to task changes. `nowMs` is the shard's time, and `what`
+ * names the object. Throws DL_ERR_INVALID_ARGUMENT.
+ */
+export function parseImportedTimers(object: Imported, given: unknown, nowMs: number, what: string): TaskChange[] {
   const { definition } = object;
   const { name: type, commands } = definition;
   if (!Array.isArray(given)) throw invalidArgument(`the timers of ${type} must be an array`);
   return given.map((timer) => {
     const { name, time, command, args, version, seed } = isPlain(timer) ? timer : {};
-    const dueMs = checkTimestamp(time, name === EXPIRY_TIMER_LABEL ? EXPIRY_TASK_NAME : "a timer");
+    const dueMs = checkDueTime(time, name === EXPIRY_TIMER_LABEL ? "expireAt" : "schedule", nowMs, what);
     if (name === EXPIRY_TIMER_LABEL)
       return { kind: TaskKind.Expiry, label: name, dueMs, name: EXPIRY_TASK_NAME, args: new Uint8Array(0) };
     const label = checkTimerName(name);

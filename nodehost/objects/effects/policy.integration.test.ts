@@ -204,35 +204,3 @@ test("cancel aborts an attempt on a former leader, whose late result counts for 
   assert.equal(await jobs.end("a"), "unknown canceled: a command has canceled the effect");
   assert.deepEqual(jobs.numbers("a"), [1]);
 });
-
-test("a delay passed instead of a time is due immediately, with one warning for each method and function", async (t) => {
-  const warn = t.mock.method(process, "emitWarning", () => {});
-  const Clock = defineObject("clock", {
-    initial: () => ({ rings: 0 }),
-    commands: {
-      set({ schedule, wakeAt }, timeMs: number) {
-        schedule("x", timeMs, "ring");
-        wakeAt(timeMs);
-      },
-      end({ expireAt }, timeMs: number) {
-        expireAt(timeMs);
-      },
-      ring: ({ state }) => ++state.rings,
-    },
-    alarm() {},
-  });
-  const objects = new TestObjects([Clock]);
-  const clock = objects.object(Clock, "a");
-  for (const timeMs of [0, objects.now - 5]) await clock.set(timeMs);
-  await new TestObjects([Clock], 0).object(Clock, "a").set(60_000);
-  assert.equal(warn.mock.callCount(), 0);
-  for (const timeMs of [60_000, 5]) await clock.set(timeMs);
-  assert.equal(await clock.ring(), 5);
-  await clock.end(Math.floor(objects.now / 1000));
-  const texts = warn.mock.calls.map((call) => /^(\S+) gives (\w+) the time (\d+)/.exec(`${call.arguments[0]}`)?.[0]);
-  assert.deepEqual(texts, [
-    "clock.set gives schedule the time 60000",
-    "clock.set gives wakeAt the time 60000",
-    "clock.end gives expireAt the time 1893456000",
-  ]);
-});

@@ -199,3 +199,29 @@ test("an import with wrong rows names the record, and writes nothing", async () 
   }
   assert.deepEqual(objects.keys(Room), []);
 });
+
+test("in a collection with follow, set refuses a new row that a reader would miss", async () => {
+  const Chat = defineObject("chat", {
+    initial: () => ({}),
+    collections: { followed: collection({ follow: true }), plain: collection() },
+    commands: {
+      put({ collections }, name: "followed" | "plain", ...keys: (number | string)[]) {
+        for (const key of keys) collections[name].set(key, 0);
+      },
+      drop: ({ collections }, key: number) => collections.followed.delete(key),
+      renew({ collections }, key: number) {
+        collections.followed.delete(key);
+        collections.followed.set(key, 1);
+      },
+    },
+  });
+  const chat = new TestObjects([Chat]).object(Chat, "a");
+  for (const keys of [[5, 4], [4], [9]]) await chat.put("followed", ...keys);
+  await chat.renew(5);
+  await chat.drop(9);
+  const missed = [8, 9, 0, -1, 10.5, 2 ** 53, "10"];
+  for (const key of missed)
+    await assert.rejects(chat.put("followed", key), /followed.set adds a row that follow would miss/);
+  await assert.rejects(chat.renew(3), /follow would miss/);
+  await chat.put("plain", ...missed);
+});

@@ -12,15 +12,15 @@ import { decodeValue, type ValueEncoding, ValueWriter } from "../../../shared/ob
 import { Mistake } from "../state/draft-node.js";
 import { bytesOfRow, latin1Of } from "../state/stored-object.js";
 import { listRangeOf } from "./list-range.js";
-import type { Method } from "./method.js";
+import type { Method, MethodRunResult } from "./method.js";
+import { isRepeatable } from "./repeatable.js";
 import { hasCollectionMigration, migrateAndEncodeRow } from "./row-migration.js";
 import type { RowsDraft } from "./rows-draft.js";
-import type { CollectionWarningContext, CollectionWarnings } from "./warnings.js";
 
 /** What a collection needs from the run of the command or query that uses it. */
 export interface CollectionRunContext {
   readonly method: Method;
-  readonly warnings: CollectionWarnings;
+  readonly result: Pick<MethodRunResult, "removed">;
   readonly rows: RowsDraft;
   readonly draft: ValueEncoding["draft"];
   /**
@@ -43,16 +43,14 @@ export function openCollectionsForRun(
 class OpenCollection implements Collection {
   readonly #name: string;
   readonly #owner: CollectionRunContext;
-  /**
-   * The collection's last key before the current command or query began. Set only if `warnings` checks for rows that
-   * are inserted below that key. `follow` would miss such rows.
-   */
-  readonly #last: number | undefined;
+  /** The collection's last key before the command. Undefined until the command changes a row. */
+  #lastBefore: number | undefined;
+  /** The rows of a followed collection that the command has deleted. Setting one of them again only changes it. */
+  #deleted: Set<string> | undefined;
 
   constructor(name: string, owner: CollectionRunContext) {
     this.#name = name;
     this.#owner = owner;
-    this.#last = owner.warnings.checksLateRows ? owner.rows.head(name).last : undefined;
   }
 
   get size(): number {
@@ -72,7 +70,6 @@ class OpenCollection implements Collection {
     const range = listRangeOf(rows, this.#name, options, what);
     const count = checkWholeNumber(options.limit, `limit of ${what}`, LIMITS.objectListRowsMax);
     const keys = rows.keys(this.#name, range, count);
-    this.#owner.warnings.list(this.#used(), options, keys, this.list);
     let bytes = 0;
     return keys.map((key) => {
       const row = rows.get(this.#name, key) ?? "";
@@ -84,8 +81,9 @@ class OpenCollection implements Collection {
 
   set(key: unknown, value: unknown): void {
     const what = this.#begin("set", true);
-    if (this.#last !== undefined) this.#owner.warnings.set(this.#used(), key, this.#last, this.set);
-    this.#put(encodeRowKey(key, `the key of ${what}`), this.#encoded(value, what));
+    const encoded = encodeRowKey(key, `the key of ${what}`);
+    if (this.#isFollowed()) this.#checkReachesReaders(key, encoded, what);
+    this.#put(encoded, this.#encoded(value, what));
   }
 
   append(value: unknown): number {
@@ -100,7 +98,13 @@ class OpenCollection implements Collection {
   }
 
   delete(key: unknown): boolean {
-    return this.#put(encodeRowKey(key, `the key of ${this.#begin("delete", true)}`), "");
+    const encoded = encodeRowKey(key, `the key of ${this.#begin("delete", true)}`);
+    const existed = this.#put(encoded, "");
+    if (existed && this.#isFollowed()) {
+      this.#deleted ??= new Set();
+      this.#deleted.add(encoded);
+    }
+    return existed;
   }
 
   clear(): void {
@@ -109,16 +113,38 @@ class OpenCollection implements Collection {
   }
 
   #decoded(key: string, row: string): unknown {
-    const { method, rows } = this.#owner;
+    const { method, result, rows } = this.#owner;
     const { definition } = method;
     const value = decodeValue(bytesOfRow(row));
     const from = hasCollectionMigration(definition, this.#name) ? rows.versionOf(this.#name, key) : undefined;
     if (from === undefined || from === definition.version) return value;
-    return decodeValue(migrateAndEncodeRow(definition, this.#name, { key: decodeRowKey(key), value, from }));
+    const migrate = (old: unknown) =>
+      migrateAndEncodeRow(definition, this.#name, { key: decodeRowKey(key), value: old, from });
+    const bytes = migrate(value);
+    const migrated = decodeValue(bytes);
+    if (method.kind === "query" || result.removed) return migrated;
+    // The command may pass on an id or a time that `migrate` has made, so the next call must find the same row.
+    const stored = decodeValue(bytesOfRow(row));
+    if (!isRepeatable(migrated, () => decodeValue(migrate(stored)), stored))
+      this.#put(key, this.#encoded(migrated, `${this.#name}.migrate`));
+    return migrated;
   }
 
-  #used(): CollectionWarningContext {
-    return { method: this.#owner.method, rows: this.#owner.rows, name: this.#name };
+  #isFollowed(): boolean {
+    return this.#owner.method.definition.collections?.[this.#name]?.follow === true;
+  }
+
+  /**
+   * Throws if `set` would add a row that `follow` does not deliver. A reader only moves forward over whole numbers, and
+   * may already be at the last key. The rows of one command appear together, so their order does not matter.
+   */
+  #checkReachesReaders(key: unknown, encoded: string, what: string): void {
+    const { rows } = this.#owner;
+    const last = this.#lastBefore ?? rows.head(this.#name).last;
+    if (typeof key === "number" && Number.isSafeInteger(key) && key > last) return;
+    if (this.#deleted?.has(encoded) === true || rows.get(this.#name, encoded) !== undefined) return;
+    const problem = `adds a row that follow would miss, because its key is not a whole number above ${last}`;
+    throw new Mistake(`${what} ${problem}: use append, or a collection without follow`);
   }
 
   /** Checks that the collection's method may be called now, and returns its full name for error messages. */
@@ -134,6 +160,7 @@ class OpenCollection implements Collection {
    */
   #put(key: string, row: string): boolean {
     const { rows } = this.#owner;
+    this.#lastBefore ??= rows.head(this.#name).last;
     if (rows.bytes <= LIMITS.objectOutcomeBytesMax) return rows.set(this.#name, key, row);
     throw new Mistake(outcomeTooLargeMessage(`the command that changes ${this.#name}`));
   }

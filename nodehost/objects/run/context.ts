@@ -7,21 +7,17 @@
 import type { Random } from "../../../shared/env/env.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
-import {
-  checkObjectKey,
-  DATE_MAX_MS,
-  isObjectDefinition,
-  type ObjectDefinition,
-} from "../../../shared/objects/define.js";
+import { checkObjectKey, isObjectDefinition, type ObjectDefinition } from "../../../shared/objects/define.js";
 import { describeWithoutContent } from "../../../shared/objects/order.js";
 import { checkArguments } from "../../../shared/objects/schemas.js";
-import { ValueWriter } from "../../../shared/objects/value.js";
-import type { Draft } from "../state/draft.js";
+import { encodeValue, ValueWriter } from "../../../shared/objects/value.js";
+import { type Draft, Op } from "../state/draft.js";
 import { Mistake } from "../state/draft-node.js";
 import type { TaskProvenance } from "../state/provenance.js";
 import { type Envelope, EXPIRY_TASK_NAME, EXPIRY_TIMER_LABEL, TaskKind } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
 import { taskSizeBytes } from "../state/task-store.js";
+import { checkDueTime } from "./due-time.js";
 import { thrownValueText } from "./failures.js";
 import {
   type Method,
@@ -32,15 +28,11 @@ import {
 } from "./method.js";
 import type { RowsDraft } from "./rows-draft.js";
 import { TaskIds } from "./task-ids.js";
-import type { MethodWarnings } from "./warnings.js";
 
 const NOTHING = new Uint8Array(0);
-/**
- * Thresholds for a common mistake: passing a delay, or a time in seconds, instead of a timestamp in milliseconds. Any
- * time before 1973 (`belowMs`) counts as that mistake. The check is off while the clock is before 2001 (`fromNowMs`),
- * as in tests, where such a time may be intended.
- */
-const DELAY = { belowMs: 1e11, fromNowMs: 1e12 };
+/** Encoded changes that change nothing. They make the outcome store the state as it is. */
+const NO_CHANGES = Uint8Array.of(Op.End);
+const NO_ANSWER = encodeValue(undefined, "an answer");
 /**
  * Encoding stops at this size, so that an oversized value cannot use much memory. A state within its size limit is
  * never affected, because its encoded changes stay below this size.
@@ -57,7 +49,6 @@ export interface MethodRun {
   readonly rows: RowsDraft | undefined;
   readonly result: MethodRunResult;
   readonly random: Pick<Random, "uuid">;
-  readonly warnings: Pick<MethodWarnings, "once">;
   readonly sendBlockReason: ((message: Envelope) => string | undefined) | undefined;
   /** The id generator for new tasks. Created when the command first needs an id. */
   ids: TaskIds | undefined;
@@ -136,10 +127,24 @@ export function encodeFinalStateChanges(
     throw new Mistake(`${method.what} replaces context.state: change the state in place, as Object.assign does`);
   }
   const changes = changesOf(running, writer);
+  if (changes === undefined && !result.removed && reliesOnUnstoredState(running)) return NO_CHANGES;
   // The draft refuses changes after `remove`, but cannot guard Dates, byte arrays and new objects. So compare the
   // changes with those at the time of `remove`.
   if (!result.removed || Buffer.compare(changes ?? NOTHING, atRemoval ?? NOTHING) === 0) return changes;
   throw new Mistake(`${method.what} changes the state after remove(): call remove() last`);
+}
+
+/**
+ * True if a command that has changed nothing must still store the state, because that state comes from `initial` or
+ * `migrate`, and may be different the next time:
+ * - The command has assigned the value that the state already had. A release may change that default.
+ * - The command has passed something on, and the state holds a new id or the current time.
+ */
+function reliesOnUnstoredState({ subject, draft, result }: MethodRun): boolean {
+  if (subject.isStateUnstored?.() !== true) return false;
+  if (draft.hasWrites) return true;
+  const passesOn = result.sent !== undefined || Buffer.compare(result.answer.value, NO_ANSWER) !== 0;
+  return passesOn && subject.isStateRepeatable?.() === false;
 }
 
 function remove(running: MethodRun): void {
@@ -156,44 +161,29 @@ function remove(running: MethodRun): void {
 }
 
 function wakeAt(running: MethodRun, timeMs: unknown): void {
-  const { method, draft, result } = running;
+  const { method, subject, draft, result } = running;
   draft.checkOpen();
-  const alarmMs = checkAlarmTime(timeMs, method.definition);
+  const alarmMs = checkAlarmTime(timeMs, method.definition, subject.now, method.what);
   if (result.removed && alarmMs !== null) {
     throw new Mistake(`${method.what} calls wakeAt after remove(), but a removed object has no alarm`);
   }
-  if (alarmMs !== null) warnOfDelay(running, "wakeAt", alarmMs);
   result.alarmMs = alarmMs;
   result.alarmProvenance = alarmMs === null ? undefined : provenanceOf(running, method.type, "wakeAt");
-}
-
-/** Warns if a time looks like a delay instead of a timestamp. The time 0 is accepted, and means "immediately". */
-function warnOfDelay({ method, subject, warnings }: MethodRun, what: string, timeMs: number): void {
-  if (timeMs === 0 || timeMs >= DELAY.belowMs || subject.now < DELAY.fromNowMs) return;
-  const problem = `${method.what} gives ${what} the time ${timeMs}, which is decades ago and so is due at once`;
-  warnings.once(
-    method.what,
-    what,
-    `${problem}: times are milliseconds since 1970, so for a delay write now + ${timeMs}`,
-  );
 }
 
 /**
  * Checks the time of an alarm, and returns it rounded up. If the time is undefined, returns null, which means no alarm.
  * Throws DL_ERR_INVALID_ARGUMENT.
  */
-export function checkAlarmTime(timeMs: unknown, { name, alarm }: ObjectDefinition): number | null {
+export function checkAlarmTime(
+  timeMs: unknown,
+  { name, alarm }: ObjectDefinition,
+  nowMs: number,
+  owner: string,
+): number | null {
   if (timeMs === undefined) return null;
   if (alarm === undefined) throw invalidArgument(`wakeAt needs a function alarm in the definition of ${name}`);
-  return checkTimestamp(timeMs, "wakeAt", ", or undefined");
-}
-
-/** Checks a time, and rounds it up. Throws DL_ERR_INVALID_ARGUMENT. */
-export function checkTimestamp(timeMs: unknown, what: string, otherwise = ""): number {
-  if (typeof timeMs === "number" && timeMs <= DATE_MAX_MS) return Math.max(0, Math.ceil(timeMs));
-  throw invalidArgument(
-    `the time of ${what} is ${thrownValueText(timeMs)}, expected a number of milliseconds since 1970${otherwise}`,
-  );
+  return checkDueTime(timeMs, "wakeAt", nowMs, owner);
 }
 
 function send(running: MethodRun, message: Envelope): void {
@@ -276,14 +266,13 @@ function ownEffect({ name: type, effects = {} }: ObjectDefinition, name: unknown
 }
 
 function schedule(running: MethodRun, [timer, timeMs, command, ...args]: readonly unknown[]): void {
-  const { definition } = running.method;
+  const { definition, what } = running.method;
   checkAwaits(running, "schedule");
   const label = checkTimerName(timer);
-  const dueMs = checkTimestamp(timeMs, "schedule");
+  const dueMs = checkDueTime(timeMs, "schedule", running.subject.now, what);
   const name = commandOf(definition, command, "schedule");
   checkSchemas(definition, name, args, "schedule of");
   const bytes = encodeCallValue(args, `the arguments of ${definition.name}.${name}`);
-  warnOfDelay(running, "schedule", dueMs);
   const provenance = provenanceOf(running, definition.name, "schedule", label);
   addTaskChange(running, { kind: TaskKind.Timer, label, name, args: bytes, provenance }, dueMs);
 }
@@ -294,8 +283,7 @@ function expireAt(running: MethodRun, timeMs: unknown): void {
     return;
   }
   checkAwaits(running, "expireAt");
-  const dueMs = checkTimestamp(timeMs, "expireAt", ", or undefined");
-  warnOfDelay(running, "expireAt", dueMs);
+  const dueMs = checkDueTime(timeMs, "expireAt", running.subject.now, running.method.what);
   addTaskChange(
     running,
     { kind: TaskKind.Expiry, label: EXPIRY_TIMER_LABEL, name: EXPIRY_TASK_NAME, args: NOTHING },

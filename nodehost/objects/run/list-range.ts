@@ -31,10 +31,17 @@ export function listRangeOf(rows: RowsDraft, name: string, options: ListOptions,
     to: before === undefined ? undefined : encodeRowKey(before, `before of ${what}`),
     reverse,
   };
+  if (reverse) checkReverseBounds(options, what);
   for (const bound of BOUNDS) {
-    if (!isNumberAsString(options[bound]) || !hasOnlyNumberKeys(rows, name)) continue;
     // Numbers sort before all strings, so such a bound would select every row, or none.
-    throw invalidArgument(`${bound} of ${what} is a string, but the keys are numbers: convert it with Number()`);
+    if (isNumberAsString(options[bound]) && hasOnlyNumberKeys(rows, name))
+      throw invalidArgument(`${bound} of ${what} is a string, but the keys are numbers: convert it with Number()`);
+  }
+  // A prefix asks for string keys, and `before: ""` for numbers, so both are meant for a collection that mixes types.
+  const word = typeof after === "string" ? "after" : typeof before === "string" && before !== "" ? "before" : undefined;
+  if (word !== undefined && prefix === undefined && hasOnlyNumberKeys(rows, name)) {
+    const remedy = 'pass a key or undefined, or add prefix: "" to list only string keys';
+    throw invalidArgument(`${word} of ${what} is a string, but the keys are numbers: ${remedy}`);
   }
   const numeric = typeof after === "number" ? "after" : typeof before === "number" ? "before" : undefined;
   // A range from a number to a string, such as { after: 0, before: "" }, is meant for a collection that mixes types.
@@ -43,6 +50,18 @@ export function listRangeOf(rows: RowsDraft, name: string, options: ListOptions,
   }
   if (prefix === undefined) return range;
   return intersectRanges(range, rangeWithPrefix(encodeRowKey(prefix, `prefix of ${what}`)));
+}
+
+/** Refuses bounds that follow the direction of a reverse list, as the `after` of `find` does. */
+function checkReverseBounds(options: ListOptions, what: string): void {
+  const { after, before } = options;
+  if (after === undefined) return;
+  if (!Object.hasOwn(options, "before")) {
+    const remedy = "give the last key as before for the next page, or add before: undefined if after is meant";
+    throw invalidArgument(`after of ${what} selects greater keys, even with reverse: ${remedy}`);
+  }
+  if (before !== undefined && typeof after === typeof before && after > before)
+    throw invalidArgument(`after of ${what} is greater than before: after is the lower bound, even with reverse`);
 }
 
 /** False for a collection that has had appended rows, because a cursor into them stays valid after they are deleted. */

@@ -69,6 +69,10 @@ export interface MethodTarget {
   readonly expiredMs?: number | undefined;
   /** Returns the object's state. May throw, because it can run the application's `initial` or `migrate`. */
   state(definition: ObjectDefinition): PlainObjectOrArray;
+  /** True if the result of `state` comes from `initial` or `migrate`, and no command has stored it yet. */
+  isStateUnstored?(): boolean;
+  /** True if `initial` or `migrate` would return the same state again (repeatable.ts). May throw, like `state`. */
+  isStateRepeatable?(): boolean;
   /** Returns the object's rows, after discarding the uncommitted changes of an earlier run. */
   rows(): RowsDraft;
   /**

@@ -44,6 +44,7 @@ import { isDeleteOnlyRun } from "./deletions.js";
 import { activityOfTask, conditionBlocks, taskTooNewReason } from "./gate.js";
 import { FIXED_SHARD_MEMORY_BUDGETS, heapLimitErrorSuffixOf, type ShardMemoryBudgets } from "./heap-budgets.js";
 import type { MethodRunResult, MethodTarget } from "./method.js";
+import { isRepeatable } from "./repeatable.js";
 import { taskRetryDelayMs } from "./retry-delays.js";
 import { RowsDraft } from "./rows-draft.js";
 import { VisibleStates } from "./visible-state.js";
@@ -166,6 +167,17 @@ export class OutcomeBuilder implements MethodTarget {
     return this.#current();
   }
 
+  isStateUnstored(): boolean {
+    return this.#stateChange === StateChangeKind.None
+      ? this.#state !== this.stored?.state
+      : this.#stateChange === StateChangeKind.Removed;
+  }
+
+  isStateRepeatable(): boolean {
+    const stored = this.#before();
+    return isRepeatable(this.#state, () => this.#states?.show(stored, "command"), stored?.state);
+  }
+
   rows(): RowsDraft {
     this.#rows ??= new RowsDraft(this.machine.data, this.#wasRemoved ? undefined : this.stored);
     this.#rows.rollBack();
@@ -270,11 +282,7 @@ export class OutcomeBuilder implements MethodTarget {
 
   #change({ changes, rowBytes, indexed, sentBytes, answer }: MethodRunResult): Answer | undefined {
     // The other replicas cannot compute an initial or migrated state, so such a state is written whole, not as changes.
-    const isNew =
-      (this.#stateChange === StateChangeKind.None
-        ? this.#state !== this.stored?.state
-        : this.#stateChange === StateChangeKind.Removed) ||
-      this.#states?.needsList(this.#state, changes, this.#before()) === true;
+    const isNew = this.isStateUnstored() || this.#states?.needsList(this.#state, changes, this.#before()) === true;
     let size = this.#size + (changes?.length ?? 0);
     // `size` is an upper bound that only grows, so measure the real size when it exceeds the limit.
     if (isNew || size > LIMITS.objectStateBytesMax) {

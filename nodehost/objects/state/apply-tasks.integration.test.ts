@@ -191,7 +191,7 @@ test("exports of a shard and of its backup have all timers, which run after an i
     [await load(exported.filter(({ key }) => key === "a")), target.machine().data.timers.count],
     [{ imported: 0, skipped: 1 }, 2],
   );
-  const timer = { name: "t", time: 1, command: "run", args: [] };
+  const timer = { name: "t", time: 0, command: "run", args: [] };
   const record = { type: "box", key: "c", state: {} };
   await assert.rejects(
     load([{ ...record, timers: [{ ...timer, command: "rnu" }] }]),

@@ -149,9 +149,9 @@ test("a wrong timer or reply changes nothing, and says why", async () => {
     await assert.rejects(shards.call("a", "any", [name, 1, "nothing"]), /the name of a timer is/);
   for (const time of [null, "1", undefined, 8.64e15 + 1])
     await assert.rejects(shards.call("a", "any", ["t", time, "nothing"]), /the time of schedule is/);
-  await assert.rejects(shards.call("a", "any", ["t", 1, "log"]), /schedule: "box" has no command "log"/);
+  await assert.rejects(shards.call("a", "any", ["t", 0, "log"]), /schedule: "box" has no command "log"/);
   await assert.rejects(
-    shards.call("a", "any", ["t", 1, "note", 5]),
+    shards.call("a", "any", ["t", 0, "note", 5]),
     /schedule of box\.note, argument 1: expected string/,
   );
   await assert.rejects(shards.call("a", "misfit", ["repleid"]), /ask, for the reply: "box" has no command "repleid"/);

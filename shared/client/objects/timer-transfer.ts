@@ -66,7 +66,7 @@ export class ImportTimerCollector {
   readonly #ahead = new Map<string, { readonly place: string; readonly timers: EncodedTimer[] }>();
   /**
    * The kinds of timers that a shard has already checked and accepted. A kind consists of the shard, type, version and
-   * command, and of whether the arguments contain a Date.
+   * command, and of the number of digits in the time, which tells its unit.
    */
   readonly #accepted = new Set<string>();
 
@@ -106,7 +106,7 @@ export class ImportTimerCollector {
         throw invalidArgument(`timer "${timer.name}" of ${what} occurs twice`);
       // Have the shard check one timer of each kind now, so that an unacceptable timer is found before its object is
       // written.
-      const kind = `${shardId} ${record.type} ${timer.version} ${timer.command}`;
+      const kind = `${shardId} ${record.type} ${timer.version} ${timer.command} ${String(timer.time).length}`;
       const check = { type: record.type, timers: [timer] };
       if (!this.#accepted.has(kind)) await this.#operate(shardId, "setTimers", check);
       this.#accepted.add(kind);
@@ -197,6 +197,6 @@ export function checkTimerVersionAndSeed(
 }
 
 function timeOf(time: unknown, what: string): number {
-  if (typeof time === "number" && time <= DATE_MAX_MS) return Math.max(0, Math.ceil(time));
+  if (typeof time === "number" && time <= DATE_MAX_MS) return Math.max(-DATE_MAX_MS, Math.ceil(time));
   throw invalidArgument(`${what} is ${describeWithoutContent(time)}, expected a number of milliseconds since 1970`);
 }

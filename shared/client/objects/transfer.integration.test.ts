@@ -241,7 +241,7 @@ test("an import warns once of objects that have expired already", async () => {
   const { load, warnings } = open();
   await load([room("a"), room("b", { expireAt: null }), room("c", { expireAt: Date.now() + 3_600_000 })]);
   assert.deepEqual(warnings, []);
-  await load([room("a"), room("b", { expireAt: 1 }), room("c", { expireAt: 2 })]);
+  await load([room("a"), room("b", { expireAt: 1e12 }), room("c", { expireAt: 1e12 })]);
   assert.match(warnings.join("\n"), /^record 2: expireAt has passed[^\n]*$/);
 });
 

@@ -5,6 +5,7 @@ import { createElement } from "react";
 import { renderToString } from "react-dom/server";
 import { open } from "../../../deploy/server/index.js";
 import { collection, defineObject } from "../../../nodehost/objects.js";
+import { TestObjects } from "../../../nodehost/testkit/test-objects.js";
 import { pageOf, socketsOf, userOf, webServer } from "../../../test/kit/pages.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
@@ -124,5 +125,40 @@ test("a store starts over when its object is replaced, unless the application ha
   await Promise.all([all.shows("a,b"), rest.shows("b")]);
   await all.room.clear();
   await all.room.say("new");
-  await Promise.all([all.shows("new"), rest.shows("b,DL_ERR_OBJECT_REPLACED")]);
+  await Promise.all([all.shows("new"), rest.shows("DL_ERR_OBJECT_REPLACED")]);
+});
+
+test("a store drops the rows of a removed object, and shows those of its successor", async (t) => {
+  for (const text of ["a", "b"]) await drumline.object(Room, "removed").say(text);
+  const [all, rest] = [await follow(t, "removed", { last: 5 }), await follow(t, "removed", { after: 1 })];
+  await Promise.all([all.shows("a,b"), rest.shows("b")]);
+  await all.room.clear();
+  await Promise.all([all.shows(""), rest.shows("DL_ERR_OBJECT_REPLACED")]);
+  await all.room.say("new");
+  await all.shows("new");
+});
+
+test("a client that resumes after a key detects that the object was recreated", async (t) => {
+  const { server, url } = await webServer(t);
+  const attachment = drumline.attach(server, { path: "/objects", types: [Room], authenticate: userOf });
+  t.after(() => attachment.close());
+  const objects = new TestObjects([Room]);
+  const clients = [
+    [drumline, drumline],
+    [pageOf(t, url, "ann"), drumline],
+    [objects, objects],
+  ] as const;
+  for (const [at, [reader, writer]] of clients.entries()) {
+    const room = writer.object(Room, `resumed ${at}`);
+    const firstAfter = async (after: number): Promise<unknown> => {
+      for await (const { value } of reader.follow(Room, `resumed ${at}`, "messages", { after })) return value;
+      return undefined;
+    };
+    for (const text of ["a", "b", "c"]) await room.say(text);
+    assert.deepEqual([await firstAfter(0), await firstAfter(1)], ["a", "b"]);
+    await room.clear();
+    for (const text of ["x", "y", "z"]) await room.say(text);
+    await assert.rejects(firstAfter(2), { code: "DL_ERR_OBJECT_REPLACED" });
+    assert.equal(await firstAfter(2), "z", "the key may also come from the new object");
+  }
 });

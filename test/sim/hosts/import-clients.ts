@@ -66,7 +66,7 @@ export class ImportClients {
     const { unplaced } = this.#purses;
     if (this.#ring === undefined) {
       for (let at = 0; at < RING_PURSES; at++) unplaced.add(`recovered ${++this.#numbers}`);
-      this.#ring = overdueRing([...unplaced]);
+      this.#ring = overdueRing([...unplaced], 0);
     }
     const { records, balances } = this.#ring;
     const port = this.#port((name) => name === "heldObjects" && unplaced.clear());
