@@ -3,6 +3,7 @@
  * disks. Commands go through the same executor, log entries and state machine as on a host, and the test controls the
  * clock.
  */
+
 import { once } from "node:events";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { ClientCallOptions } from "../../shared/client/index.js";
@@ -27,11 +28,10 @@ import { NEVER_SPLIT_SUCCESSOR_FINDER } from "../../shared/client/objects/succes
 import type { ImportCounts, ImportOptions } from "../../shared/client/objects/transfer.js";
 import { KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";
 import { silentLogger, type TimerHandle } from "../../shared/env/env.js";
-import { errorText, OpError } from "../../shared/errors.js";
+import { OpError } from "../../shared/errors.js";
 import { describeMismatch, invalidArgument } from "../../shared/input/arguments.js";
 import { OptionTable } from "../../shared/input/option-table.js";
 import { LIMITS } from "../../shared/limits.js";
-import { CallWarningDeduplicator, emitProcessWarning } from "../../shared/objects/call-warnings.js";
 import {
   checkObjectKey,
   type ObjectDefinition,
@@ -53,6 +53,7 @@ import {
   followCollection,
   parseFollowOptions,
 } from "../../shared/objects/follow.js";
+import { FollowPositions } from "../../shared/objects/follow-positions.js";
 import { createObjectHandle } from "../../shared/objects/handle.js";
 import {
   createShardOperationCaller,
@@ -126,8 +127,8 @@ export class TestObjects extends Administration implements FeedClient {
   /** The timeouts of running effects. */
   readonly #timeouts = new Set<{ readonly dueMs: number; readonly call: () => void }>();
   readonly #causes = new ErrorCauses();
-  readonly #warnings = new CallWarningDeduplicator();
   readonly #attachments = new Set<Attachment>();
+  readonly #followPositions = new FollowPositions();
   readonly #closing = new AbortController();
   readonly #changes = new EventTarget();
   /**
@@ -180,7 +181,7 @@ export class TestObjects extends Administration implements FeedClient {
     const effects = { replaced: this.#replaced, timers: { after: this.#after } };
     const application = new AppInvoker(
       { random, logger: silentLogger },
-      { showErrors: true, checksLateRows: true, effects, onError: this.#causes.add },
+      { showErrors: true, effects, onError: this.#causes.add },
     );
     this.#application = application;
     this.#effects = application.effects;
@@ -347,8 +348,8 @@ export class TestObjects extends Administration implements FeedClient {
   /** Keys of all existing objects of a type, sorted. This overload does not call `authorize`. */
   keys(definition: ObjectDefinition): readonly string[];
   /**
-   * Yields the sorted keys of all existing objects of a type for use with `for await`, as a real client does. Warns if
-   * `authorize` would refuse a real client.
+   * Yields the sorted keys of all existing objects of a type for use with `for await`, as a real client does. Fails if
+   * `authorize` refuses a client without a name.
    */
   keys(definition: string | ObjectDefinition, options?: ClientCallOptions): AsyncGenerator<string>;
   keys(definition: string | ObjectDefinition, options?: ClientCallOptions): readonly string[] | AsyncGenerator<string> {
@@ -358,12 +359,7 @@ export class TestObjects extends Administration implements FeedClient {
     const keys = this.#machine.keys(type, undefined, Number.MAX_SAFE_INTEGER).filter((key) => !hasExpired?.(key));
     return keysAsArrayAndGenerator(keys, async () => {
       await this.#ready(options?.signal);
-      try {
-        this.#replica.admission.admitListing(type, undefined);
-      } catch (error) {
-        const text = `TestObjects yields the keys of ${type}, but a client without a name would fail: ${errorText(error)}`;
-        if (this.#warnings.isNew(text)) emitProcessWarning(text);
-      }
+      this.#replica.admission.admitListing(type, undefined);
     });
   }
 
@@ -422,6 +418,7 @@ export class TestObjects extends Administration implements FeedClient {
     const position = parseFollowOptions(options, CLIENT_FOLLOW_OPTIONS);
     const transport = createFollowTransport(this.#route(options.caller), async () => SHARD);
     const rows = followCollection(transport, { type: nameOf(definition), key, collection }, position, {
+      positions: this.#followPositions,
       hasEnded: () => this.#closing.signal.aborted,
     });
     return rows as ObjectWatch<FollowedRow<Definition, Name>>;

@@ -176,6 +176,11 @@ class ModelCollection implements Collection {
       this.last === 0 && this.size > 0 && [...this.rows.keys()].every((key) => typeof key === "string");
     if (hasOnlyStrings && typeof before !== "string" && (typeof after === "number" || before !== undefined))
       throw invalidArgument("the keys are strings");
+    const hasOnlyNumbers = this.size > 0 && [...this.rows.keys()].every((key) => typeof key === "number");
+    if (hasOnlyNumbers && prefix === undefined && (typeof after === "string" || (typeof before === "string" && before)))
+      throw invalidArgument("the keys are numbers");
+    if (reverse && after !== undefined && (before === undefined || (typeof after === typeof before && after > before)))
+      throw invalidArgument("after is not the lower bound");
     const keys = [...this.rows.keys()]
       .filter((key) => after === undefined || compare(key, after) > 0)
       .filter((key) => before === undefined || compare(key, before) < 0)
@@ -375,8 +380,8 @@ export class DataModel {
       { op: "get", in: name, key: this.#key() },
       { op: "delete", in: name, key: this.#key() },
       { op: "delete", in: name, key: this.#key() },
-      { op: "set", in: name, key: this.#key(), value },
-      { op: "set", in: name, key: this.#key(), value },
+      { op: "set", in: "map", key: this.#key(), value },
+      { op: "set", in: "map", key: this.#key(), value },
       { op: "append", in: name, value, times: this.random.int(40) === 0 ? 600 : 1 + this.random.int(3) },
       { op: "list", in: name, options },
       { op: "list", in: name, options },

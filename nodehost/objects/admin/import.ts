@@ -255,10 +255,13 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
   }
   const revision = replacedRevision(parts.replica, { type: definition.name, key }, rest["ifRevision"], replace);
   const whole = { stateChange: StateChangeKind.Whole, size: bytes.length, bytes: [bytes] };
-  const alarmMs = checkAlarmTime(wakeAt, definition);
+  const nowMs = shardTime(parts.replica);
+  // An alarm with a version comes from an export, and whatever a shard has stored must be accepted again.
+  const alarmMs = checkAlarmTime(wakeAt, definition, rest["wakeVersion"] === undefined ? nowMs : 0, what);
   const stored = new StoredObject({ type: definition.name, key, revision, version, size: 0 }, content);
   const imported = { definition, version };
-  const taskChanges = rest["timers"] === undefined ? undefined : parseImportedTimers(imported, rest["timers"]);
+  const taskChanges =
+    rest["timers"] === undefined ? undefined : parseImportedTimers(imported, rest["timers"], nowMs, what);
   const data = dataOf(parts, definition, stored, rest);
   return {
     type: definition.name,
@@ -329,7 +332,7 @@ export async function importTimerPage(
   const { replica, machine, options } = request;
   const definition = importedDefinitionOf(machine, type);
   const { version } = (typeof key === "string" && machine.find(definition.name, key)) || definition;
-  const taskChanges = parseImportedTimers({ definition, version }, timers);
+  const taskChanges = parseImportedTimers({ definition, version }, timers, shardTime(replica), definition.name);
   if (typeof key !== "string") return;
   const nothing = { version: 0, calls: [], tasks: [], sent: [], alarmMs: undefined, size: 0, bytes: [] };
   for (let tries = 0; tries < TRIES_MAX; tries++) {

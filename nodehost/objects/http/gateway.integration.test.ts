@@ -178,6 +178,10 @@ async function findAndFollow(t: TestContext, { call, send, ca, hosts }: Opened):
   assert.match(await find({ limit: 1 }, "eve"), /^403 /);
   assert.match(await call("/main/room/indexes/other/find", '[{"limit":1}]'), /^404 .*no index/);
   assert.match(await call("/main/room/a/lines/follow"), /^406 /);
+  assert.match(
+    await call("/main/room/a/lines/follow?after=1", undefined, WATCH),
+    /^400 .*"after." of the URL is unknown/,
+  );
   assert.match(await call("/main/room/a/lines/follow", undefined, { ...WATCH, as: "eve" }), /^403 /);
   assert.equal((await send("/main/room/a/lines/follow", undefined, { ...WATCH, method: "HEAD" })).statusCode, 200);
   const open = async (name: string) => {

@@ -36,6 +36,9 @@ export interface HttpCall extends Message {
   readonly ignored: readonly string[];
 }
 
+/** The options of `find` and `follow`. As parameters of a URL they are no cache busters, but belong into `args`. */
+const OPTION_NAME = /^(after|last|untilRemoved|equals|from|to|prefix|reverse|limit|query)$/i;
+
 /** The parts of a request's URL. */
 export interface Target {
   /** The host name that the client asked for, with its port. */
@@ -88,7 +91,7 @@ export async function readHttpCall(
   if (method !== "POST" && !isNothing(body))
     throw invalidArgument(`a ${method} has a body, expected the arguments in ?args=`);
   const isBare = method === "POST" && isNothing(body);
-  const meant = ignored.find((other) => isBare || /^arg/i.test(other));
+  const meant = ignored.find((other) => isBare || /^arg/i.test(other) || (action && OPTION_NAME.test(other)));
   if (meant !== undefined) {
     const expected = method === "POST" ? "the arguments in the body" : "args=[…]";
     throw invalidArgument(`the parameter ${JSON.stringify(meant)} of the URL is unknown, expected ${expected}`);

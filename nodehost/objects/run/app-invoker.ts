@@ -58,7 +58,7 @@ import { requireSync } from "./require-sync.js";
 import { migrateAndEncodeRow, type RowToMigrate } from "./row-migration.js";
 import type { RowsDraft } from "./rows-draft.js";
 import { VisibleStates, visibleStateOf } from "./visible-state.js";
-import { CollectionWarnings, MethodWarnings } from "./warnings.js";
+import { MethodWarnings } from "./warnings.js";
 import type { Watchdog } from "./watchdog.js";
 
 const NOTHING = new Uint8Array(0);
@@ -77,8 +77,6 @@ export interface ApplicationOptions {
   /** Whether replicas count runs per object key. Default false. */
   readonly countsKeys?: boolean;
   readonly effects?: EffectLimiterOptions;
-  /** Warns when a command inserts a row that a running `follow` would miss. Meant for tests. Default false. */
-  readonly checksLateRows?: boolean;
   /** Receives the application's errors. It must not throw. */
   readonly onError?: ErrorHandler | undefined;
 }
@@ -113,7 +111,6 @@ export class AppInvoker {
   readonly slowCalls: SlowCallLogger;
   readonly #env: Pick<Env, "random" | "logger">;
   readonly #options: ApplicationOptions;
-  readonly #rowWarnings: CollectionWarnings;
   readonly #writer = new ValueWriter(ENCODER_BYTES_MAX);
   readonly #methods = new Map<ObjectDefinition, Methods>();
   readonly #declarations = new Map<ObjectDefinition, IndexDeclaration>();
@@ -121,7 +118,6 @@ export class AppInvoker {
   constructor(env: Pick<Env, "random" | "logger">, options: ApplicationOptions) {
     this.#env = env;
     this.#options = options;
-    this.#rowWarnings = new CollectionWarnings(env.logger, options.checksLateRows === true);
     this.random = env.random;
     this.warnings = new MethodWarnings(env.logger);
     this.slowCalls = new SlowCallLogger(env.logger);
@@ -200,16 +196,12 @@ export class AppInvoker {
         rows,
         result,
         random,
-        warnings: this.warnings,
         sendBlockReason,
         ids: undefined,
         atRemoval: undefined,
         hasEnded: false,
       };
-      const context = createMethodContext(
-        running,
-        rows === undefined ? NO_COLLECTIONS : collectionsIn(running, rows, this.#rowWarnings),
-      );
+      const context = createMethodContext(running, rows === undefined ? NO_COLLECTIONS : collectionsIn(running, rows));
       const value = requireSync(Reflect.apply(method.run, undefined, [context, ...given]), what);
       const writer = this.#writer.begin(method.ofAnswer, { exact: false, strict: false, draft });
       const bytesMax = kind === "query" ? LIMITS.objectQueryBytesMax : LIMITS.objectCallBytesMax;
@@ -442,7 +434,7 @@ function hasMadeUpValue({ kind, definition }: Method, { machine }: MethodTarget,
   return kind !== "query" && VisibleStates.of(definition, machine.shapes).hasMadeUpValue(state);
 }
 
-function collectionsIn(running: MethodRun, rows: RowsDraft, warnings: CollectionWarnings): object {
+function collectionsIn(running: MethodRun, rows: RowsDraft): object {
   const { method, draft, result } = running;
   const check = (what: string, writes: boolean): void => {
     if (running.hasEnded) throw new Mistake(`${method.what} has ended, so it cannot use ${what}`);
@@ -450,13 +442,7 @@ function collectionsIn(running: MethodRun, rows: RowsDraft, warnings: Collection
     if (method.kind === "query") throw new Mistake(`${method.what} calls ${what}, but a query cannot change rows`);
     if (result.removed) throw new Mistake(`${method.what} calls ${what} after remove(): call remove() last`);
   };
-  const collections = openCollectionsForRun(method.definition, {
-    method,
-    warnings,
-    rows,
-    draft,
-    check,
-  });
+  const collections = openCollectionsForRun(method.definition, { method, result, rows, draft, check });
   const suspects = suspectCollectionsOf(method.definition, running.subject.machine.shapes);
   if (suspects.length === 0) return collections;
   const guarded = { ...collections };

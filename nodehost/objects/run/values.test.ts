@@ -59,7 +59,7 @@ const FAILURES: readonly (readonly [RegExp, Code])[] = [
   ],
   [/state\.map is changed through Map\.prototype/, ({ state }) => Map.prototype.set.call(state.map, "b", {})],
   [/copy it with copyValue/, ({ state }) => structuredClone(state.map)],
-  [/t\.c calls wakeAt after remove\(\)/, ({ remove, wakeAt }) => [remove(), wakeAt(1)]],
+  [/t\.c calls wakeAt after remove\(\)/, ({ remove, wakeAt }) => [remove(), wakeAt(0)]],
   [/copy it with copyValue/, ({ state }) => structuredClone(state)],
   [/t\.c returned a promise/, () => runInNewContext("Promise.reject(new Error('late'))")],
 ];

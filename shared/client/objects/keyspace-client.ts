@@ -20,6 +20,7 @@ import {
 } from "../../objects/define.js";
 import { type FindOptions, findAcrossShards, type Hit, type IndexName } from "../../objects/find.js";
 import { type CollectionName, type FollowedRow, followCollection, parseFollowOptions } from "../../objects/follow.js";
+import { FollowPositions } from "../../objects/follow-positions.js";
 import { createObjectHandle, type HandleTransport } from "../../objects/handle.js";
 import type { Message } from "../../objects/message.js";
 import {
@@ -156,6 +157,7 @@ export class KeyspaceClient extends Administration implements FeedClient {
   readonly #shards: ShardClient;
   readonly #timeoutMs: number;
   readonly #ids: CallIds;
+  readonly #followPositions = new FollowPositions();
   readonly #route: Route;
   readonly #keyspace = (): string | undefined => this.#slots.keyspace;
   readonly #transport: HandleTransport = {
@@ -335,6 +337,7 @@ export class KeyspaceClient extends Administration implements FeedClient {
     const route = caller === undefined ? this.#route : createServerRouteForUser(caller, this.#shards, this.#timeoutMs);
     const transport = withRowPagePrefetch(createFollowTransport(route, shardOf));
     const rows = followCollection(transport, followed, position, {
+      positions: this.#followPositions,
       hasEnded: () => this.#isClosed(),
     });
     return rows as ObjectWatch<FollowedRow<Definition, Name>>;
