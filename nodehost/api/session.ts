@@ -67,6 +67,11 @@ export class Session implements SessionState {
 
   /** Continues an open session that was used elsewhere before. Throws DL_ERR_INVALID_SESSION. */
   static resume(state: SessionState): Session {
+    return Session.resumeWithin(state, 1);
+  }
+
+  /** @internal Like `resume`, for one proposal of a remote client that may have `inFlightMax` proposals in flight. */
+  static resumeWithin(state: SessionState, inFlightMax: number): Session {
     const { shardId, clientId, seriesId, respondedTo } = state;
     if (!isClientId(clientId))
       throw invalidSession(`client id ${JSON.stringify(clientId)}, expected 16 hexadecimal digits`);
@@ -74,10 +79,13 @@ export class Session implements SessionState {
       !isSafeUint(seriesId) ||
       seriesId <= SERIES_ID_NO_SESSION ||
       seriesId > SERIES_ID_MAX ||
-      respondedTo !== seriesId - 1
+      !isSafeUint(respondedTo) ||
+      respondedTo >= seriesId ||
+      respondedTo < seriesId - inFlightMax
     ) {
+      const expected = inFlightMax === 1 ? "= seriesId - 1" : `1 to ${inFlightMax} below it`;
       throw invalidSession(
-        `seriesId is ${seriesId} and respondedTo is ${respondedTo}, expected a valid seriesId and respondedTo = seriesId - 1`,
+        `seriesId is ${seriesId} and respondedTo is ${respondedTo}, expected a valid seriesId and respondedTo ${expected}`,
       );
     }
     const session = new Session(shardId, clientId, "propose");

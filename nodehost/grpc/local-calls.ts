@@ -4,12 +4,15 @@
  */
 
 import type { Metadata } from "@grpc/grpc-js";
+import { APPLIES_COMMAND_BATCHES } from "../../shared/codec/command-batch.js";
 import type { Env } from "../../shared/env/env.js";
 import { createOncePerMinuteLogLimiter } from "../../shared/env/log-rate-limiter.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import { inputToBytes } from "../../shared/input/input-bytes.js";
 import { isBytes, isError } from "../../shared/kinds.js";
+import { LIMITS } from "../../shared/limits.js";
 import type { MemoryLimitedQueryExecutor } from "../../shared/objects/port.js";
+import { REQUIRED_FEATURE_LEVELS } from "../../shared/types/features.js";
 import type { SessionState } from "../../shared/types/session.js";
 import type { CallMemoryAccount } from "../../shared/wire/call-memory.js";
 import type { CallOptions } from "../api/call-options.js";
@@ -39,7 +42,7 @@ export interface GrpcCallContext {
 /** A message as its sender may write it: every field may be absent or null. */
 export type NullableFields<T> = { readonly [K in keyof T]?: T[K] | null };
 /** A client's session, as a gRPC request carries it. */
-export type SessionOnWire = NullableFields<SessionState>;
+export type SessionOnWire = NullableFields<SessionState & { appliesBatches: boolean }>;
 /** The request that proposes one command. */
 export type ProposeRequestOnWire = NullableFields<{
   shardId: number;
@@ -71,7 +74,7 @@ export type WatchRequestOnWire = NullableFields<{
   timeoutMs: number;
 }>;
 /** The request that opens a session. */
-export type OpenSessionRequestOnWire = NullableFields<{ shardId: number; timeoutMs: number }>;
+export type OpenSessionRequestOnWire = NullableFields<{ shardId: number; timeoutMs: number; forBatches: boolean }>;
 /** The request that closes a session. */
 export type CloseSessionRequestOnWire = NullableFields<{ session: SessionOnWire; timeoutMs: number }>;
 
@@ -214,11 +217,19 @@ export class LocalCalls {
     return { next, return: leave };
   }
 
-  async openSession(request: OpenSessionRequestOnWire, limit: GrpcCallContext): Promise<SessionState> {
+  async openSession(request: OpenSessionRequestOnWire, limit: GrpcCallContext): Promise<SessionOnWire> {
     const shardId = request.shardId ?? 0;
+    const forBatches = request.forBatches === true;
+    if (forBatches && this.#host.machineOf(shardId) !== undefined && !this.#appliesBatches(shardId)) return {};
     const session = await this.#host.syncGetSession(shardId, toRemoteCallOptions(request.timeoutMs, limit));
     const { clientId, seriesId, respondedTo } = session;
-    return { shardId, clientId, seriesId, respondedTo };
+    return { shardId, clientId, seriesId, respondedTo, appliesBatches: forBatches && this.#appliesBatches(shardId) };
+  }
+
+  /** Below feature level 11, a replica of 0.10 would take a command batch for a malformed command, and diverge. */
+  #appliesBatches(shardId: number): boolean {
+    const hasLevel = this.#host.featureLevelOf(shardId) >= REQUIRED_FEATURE_LEVELS.commandsOf11;
+    return hasLevel && APPLIES_COMMAND_BATCHES in (this.#host.machineOf(shardId) ?? {});
   }
 
   async closeSession(request: CloseSessionRequestOnWire, limit: GrpcCallContext): Promise<Record<string, never>> {
@@ -275,5 +286,6 @@ function resultToWire(result: Result, index: number): { value: number; data: Uin
 function sessionFromWire(wire: SessionOnWire | null | undefined): Session | undefined {
   const { clientId, shardId, seriesId, respondedTo } = wire ?? {};
   if (typeof clientId !== "string" || clientId === "") return undefined;
-  return Session.resume({ clientId, shardId: shardId ?? 0, seriesId: seriesId ?? 0, respondedTo: respondedTo ?? 0 });
+  const state = { clientId, shardId: shardId ?? 0, seriesId: seriesId ?? 0, respondedTo: respondedTo ?? 0 };
+  return Session.resumeWithin(state, LIMITS.sessionResultsMax);
 }

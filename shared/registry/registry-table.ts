@@ -30,6 +30,8 @@ export class RegistryTable {
   #defaultKeyspace: string | undefined;
   #isComplete = false;
   #isClosed = false;
+  /** Called when a shard has got another leader. `former` is the host of the previous leader, if that is known. */
+  onNewLeader: ((shardId: ShardId, former: RegistryHost | undefined) => void) | undefined;
 
   get revision(): number {
     return this.#revision;
@@ -195,6 +197,9 @@ export class RegistryTable {
     this.#shards.set(shardId, { ...shard, replicas: placed });
     this.#changes += 1;
     for (const watch of this.#watches) watch.onShard(shardId);
+    if (known === undefined || leader === NOBODY || leader.replicaId === known.leaderReplicaId) return;
+    const former = known.replicas.find(({ replicaId }) => replicaId === known.leaderReplicaId);
+    this.onNewLeader?.(shardId, former && this.#hosts.get(former.hostId));
   }
 
   /**

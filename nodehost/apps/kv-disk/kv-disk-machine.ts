@@ -8,13 +8,14 @@
  * (pair-table.ts); the state hash equals that of `kv` with the same pairs.
  */
 import { ByteReader, ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
+import { APPLIES_COMMAND_BATCHES } from "../../../shared/codec/command-batch.js";
 import { asBytes } from "../../../shared/input/input-bytes.js";
 import { estimateBytesCopiedForSnapshotRecord } from "../../../shared/types/change-budget.js";
 import { ESTIMATE_STATE_BYTES, REPLAY_COST_BYTES, VERIFY_CHECKSUMS } from "../../../shared/types/storage.js";
 import type { App, OnDiskStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/index.js";
 import type { OnDiskStateMachineEnv, PartialBatchUpdater } from "../../rsm/state-machine.js";
-import { decodeKvCommand, decodeKvQuery } from "../kv/kv-codec.js";
-import { answerKvQuery, applyKvCommand, bytesToLatin1 } from "../kv/kv-commands.js";
+import { decodeKvQuery } from "../kv/kv-codec.js";
+import { answerKvQuery, applyKvCommand, bytesToLatin1, kvCommandsOf } from "../kv/kv-commands.js";
 import type { KvOptions } from "../kv/kv-machine.js";
 import { KV_OPTIONS } from "../kv/kv-machine.js";
 import { checkKvSnapshot, KvSnapshotDecoder, writeKvSnapshot } from "../kv/kv-snapshot.js";
@@ -48,6 +49,8 @@ export class KvDiskMachine implements OnDiskStateMachine {
     replaces: ORIGINAL_UPDATE,
     apply: (entries) => this.#apply(entries, true),
   };
+  /** @internal */
+  readonly [APPLIES_COMMAND_BATCHES] = true;
   readonly #directory: string;
   readonly #options: KvOptions;
   #env: OnDiskStateMachineEnv | undefined;
@@ -105,8 +108,7 @@ export class KvDiskMachine implements OnDiskStateMachine {
   prefetchEntries(entries: readonly SmEntry[]): Promise<void> | undefined {
     let last: Promise<void> | undefined;
     for (const { cmd } of entries) {
-      const key = decodeKvCommand(cmd)?.key;
-      last = (key && this.#table?.prefetch(bytesToLatin1(key))) ?? last;
+      for (const { key } of kvCommandsOf(cmd)) last = this.#table?.prefetch(bytesToLatin1(key)) ?? last;
     }
     return last;
   }

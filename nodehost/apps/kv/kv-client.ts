@@ -1,5 +1,6 @@
 /** A client for the keys of one shard of the apps `kv` or `kv-disk`. Strings are encoded as UTF-8. */
 
+import { BATCHING_PROPOSER, type BatchingProposer } from "../../../shared/codec/command-batch.js";
 import { OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { type BytesInput, inputToBytes } from "../../../shared/input/input-bytes.js";
@@ -75,6 +76,8 @@ const WRITE_OPTIONS = new OptionTable<CallOptions>(CALL_RULES, {
 });
 
 const LIMIT = 1_000;
+/** An append counts as this many commands in a batch, because `kv-disk` holds its whole value until the batch ends. */
+const APPEND_WEIGHT = 4;
 const text = new TextDecoder("utf-8", { ignoreBOM: true });
 
 /**
@@ -97,10 +100,12 @@ export class KvClient {
   readonly #shards: KvShards;
   readonly #shardId: ShardId;
   readonly #writer: KvWriter;
+  /** Carries the writes instead of `#writer`, if the client is a ShardClient and no session was given. */
+  readonly #batching: BatchingProposer | undefined;
 
   /**
-   * Without `session`, a write that is retried after an unknown outcome may be applied twice, which matters for
-   * `append`. With `await shards.withSession(shardId)` each write is applied once.
+   * Over a ShardClient, a write is retried through a failover until its timeout, and is applied once. Over any other
+   * client, a write is sent once, and may fail with the outcome `unknown`. With `session`, all writes go through it.
    */
   constructor(shards: KvShards, shardId: ShardId, session?: KvWriter) {
     if (typeof shards?.propose !== "function" || typeof shards.read !== "function")
@@ -114,6 +119,8 @@ export class KvClient {
     this.#shards = shards;
     this.#shardId = shardId;
     this.#writer = session ?? { propose: (command, options) => shards.propose(shardId, command, options) };
+    const batching = (shards as { readonly [BATCHING_PROPOSER]?: BatchingProposer })[BATCHING_PROPOSER];
+    this.#batching = session == null && batching?.replaces === shards.propose ? batching : undefined;
   }
 
   /** Returns the value; undefined if the key does not exist. */
@@ -212,7 +219,10 @@ export class KvClient {
 
   async #write(command: KvCommand, options: CallOptions | undefined): Promise<Answer> {
     WRITE_OPTIONS.check(command.op, options);
-    const answer = await this.#writer.propose(encodeKvCommand(command), options);
+    const bytes = encodeKvCommand(command);
+    const weight = command.op === "append" ? APPEND_WEIGHT : 1;
+    const answer = await (this.#batching?.propose(this.#shardId, { bytes, weight }, options) ??
+      this.#writer.propose(bytes, options));
     if (answer.value === KvStatus.TooBig) {
       throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", "the key or the value is too big for the app", {
         outcome: "rejected",

@@ -4,6 +4,7 @@
  *
  * Invariants: no command or query throws, whatever its bytes; no value exceeds KV_VALUE_BYTES_MAX.
  */
+import { decodeCommandBatch, encodeBatchedResults } from "../../../shared/codec/command-batch.js";
 import { asBytes } from "../../../shared/input/input-bytes.js";
 import type { Result } from "../../rsm/index.js";
 import {
@@ -16,6 +17,7 @@ import {
   KV_PAGE_BYTES_MAX,
   KV_PAGE_KEYS_MAX,
   KV_VALUE_BYTES_MAX,
+  type KvCommand,
   type KvList,
   type KvPage,
   type KvQuery,
@@ -52,8 +54,26 @@ export interface KvReadWriter extends KvReader {
   delete(key: string): boolean;
 }
 
-/** Applies one encoded command to the pairs. Keys longer than `keyBytesMax` are answered with TooBig. */
+/**
+ * Applies one encoded command, or a command batch, to the pairs. Keys longer than `keyBytesMax` are answered with
+ * TooBig. In a batch, a failed compareAndSet does not return the current value, because sessions store the results.
+ */
 export function applyKvCommand(pairs: KvReadWriter, cmd: Uint8Array, keyBytesMax = Number.POSITIVE_INFINITY): Result {
+  const batch = decodeCommandBatch(cmd);
+  if (batch === undefined) return applySingle(pairs, cmd, keyBytesMax);
+  const results = batch.map((single) => {
+    const result = applySingle(pairs, single, keyBytesMax);
+    return result.value === KvStatus.CompareFailed ? COMPARE_FAILED : result;
+  });
+  return { value: KvStatus.Ok, data: encodeBatchedResults(results) };
+}
+
+/** Returns the valid commands in a log entry, which holds one command or a command batch. */
+export function kvCommandsOf(cmd: Uint8Array): KvCommand[] {
+  return (decodeCommandBatch(cmd) ?? [cmd]).flatMap((single) => decodeKvCommand(single) ?? []);
+}
+
+function applySingle(pairs: KvReadWriter, cmd: Uint8Array, keyBytesMax: number): Result {
   const command = decodeKvCommand(cmd);
   if (command === undefined) return MALFORMED;
   if (command.key.length > keyBytesMax) return TOO_BIG;

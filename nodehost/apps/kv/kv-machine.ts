@@ -6,13 +6,13 @@
  * command.
  */
 
+import { APPLIES_COMMAND_BATCHES } from "../../../shared/codec/command-batch.js";
 import { FUNCTION, OptionTable } from "../../../shared/input/option-table.js";
 import { IS_DELETE_ONLY_COMMAND } from "../../../shared/types/capacity.js";
 import { MEMORY_USE, type MemoryUse } from "../../../shared/types/heap.js";
 import { REPLAY_COST_BYTES } from "../../../shared/types/storage.js";
 import type { App, ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/index.js";
-import { decodeKvCommand } from "./kv-codec.js";
-import { answerKvQuery, applyKvCommand, bytesToLatin1 } from "./kv-commands.js";
+import { answerKvQuery, applyKvCommand, bytesToLatin1, kvCommandsOf } from "./kv-commands.js";
 import { KV_SNAPSHOT_BATCH_BYTES, readKvSnapshot, writeKvSnapshot } from "./kv-snapshot.js";
 import { KvStore, KvStoreView } from "./kv-store.js";
 
@@ -38,6 +38,8 @@ export function kvApp(options: KvOptions = {}): App {
 export class KvMachine implements ConcurrentStateMachine {
   /** @internal */
   readonly pieceBytes = KV_SNAPSHOT_BATCH_BYTES;
+  /** @internal */
+  readonly [APPLIES_COMMAND_BATCHES] = true;
   readonly #options: KvOptions;
   #store = new KvStore();
   #replayBytes = 0;
@@ -91,10 +93,11 @@ export class KvMachine implements ConcurrentStateMachine {
    * with one of the same or a smaller size.
    */
   [IS_DELETE_ONLY_COMMAND](cmd: Uint8Array): boolean {
-    const command = decodeKvCommand(cmd);
-    if (command === undefined || command.op === "delete") return true;
-    const old = command.op === "append" ? undefined : this.#store.get(bytesToLatin1(command.key));
-    return old !== undefined && command.value.length <= old.value.length;
+    return kvCommandsOf(cmd).every((command) => {
+      if (command.op === "delete") return true;
+      const old = command.op === "append" ? undefined : this.#store.get(bytesToLatin1(command.key));
+      return old !== undefined && command.value.length <= old.value.length;
+    });
   }
 
   close(): void {

@@ -32,13 +32,7 @@ import {
   type StreamCallRequest,
   settleWith,
 } from "./open-calls.js";
-import {
-  ANSWER_GRACE_MS,
-  DEFAULT_TIMEOUT_MS,
-  HOST_CONNECT_TIMEOUT_MS,
-  HOST_SILENCE_TIMEOUT_MS,
-  OPEN_CALL_POLL_MS,
-} from "./timing.js";
+import { ANSWER_GRACE_MS, DEFAULT_TIMEOUT_MS, HOST_CONNECT_TIMEOUT_MS, OPEN_CALL_POLL_MS } from "./timing.js";
 
 /**
  * Proposals and reads above this size are sent as separate gRPC calls, because they would delay the calls behind them
@@ -107,6 +101,11 @@ export class HostCallSender {
    */
   rejection(shardId: ShardId, timeoutMs: number): Promise<never> | undefined {
     return this.connection.liveness.isSilent() ? undefined : this.#stream?.rejection(shardId, timeoutMs);
+  }
+
+  /** See `CallStream.noteShed`. */
+  noteShed(shardId: ShardId, count: number): void {
+    this.#stream?.noteShed(shardId, count);
   }
 
   /**
@@ -218,10 +217,7 @@ export class HostCallSender {
     };
     // If the caller can use other hosts, check as soon as this host could be silent, so that the call can move early.
     // Otherwise there is nothing to decide before the time limit.
-    let timer = env.timers.after(
-      this.connection.leavesSilent ? Math.min(limitMs, HOST_SILENCE_TIMEOUT_MS) : limitMs,
-      check,
-    );
+    let timer = env.timers.after(this.connection.leavesSilent ? Math.min(limitMs, ANSWER_GRACE_MS) : limitMs, check);
     return () => timer.cancel();
   }
 
@@ -273,6 +269,7 @@ export class HostCallSender {
     const clearLimit = this.#supervise(limit, true, giveUp);
     let isAnswered = false;
     const release = connection.liveness.add({
+      isPatient: true,
       isWaiting: () => leavesSilent && !stop.signal.aborted,
       onSilent: () => {
         if (leavesSilent && isAnswered) replies.end(connection.silence());

@@ -247,6 +247,11 @@ export class CallStream {
     return new Promise((_resolve, reject) => this.#rejectSoon({ shardId, reject }));
   }
 
+  /** Counts calls that this client has rejected for overload, for the host's metrics. */
+  noteShed(shardId: ShardId, count: number): void {
+    this.#shed.set(shardId, (this.#shed.get(shardId) ?? 0) + count);
+  }
+
   #add(call: Call, signal: AbortSignal | undefined): void {
     if (this.#isEnded) call.reject(notSent("the connection ended"));
     else if (signal?.aborted === true) call.reject(new OpError("DL_ERR_ABORTED"));
@@ -317,7 +322,7 @@ export class CallStream {
    * a tight loop would keep the process from reading any answers.
    */
   #rejectSoon(call: Pick<Call, "shardId" | "reject">): void {
-    this.#shed.set(call.shardId, (this.#shed.get(call.shardId) ?? 0) + 1);
+    this.noteShed(call.shardId, 1);
     this.#rejected.push(call);
     this.#schedule();
   }

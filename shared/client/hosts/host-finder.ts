@@ -73,19 +73,21 @@ export class HostFinder {
 
   /**
    * Asks each host once for its deployment, and yields the address of each host that answers with the client's
-   * deployment. The configured addresses (seeds) come first.
+   * deployment. The configured addresses (seeds) come first. `suspect` is a host that may be frozen. It does not count
+   * as a seed, so that the other hosts need not wait for its answer.
    *
    * Two special cases apply while the client has no deployment yet:
    * - If the client knows only one seed and no other host, that seed is yielded without being asked.
    * - If the seeds report different deployments, the client takes the deployment that has a majority. Only seeds that
    *   report a deployment count. Without a majority, this method throws DL_ERR_DEPLOYMENT_MISMATCH.
    */
-  async *candidates(): AsyncGenerator<string> {
-    const seeds = this.#seeds;
+  async *candidates(suspect?: string): AsyncGenerator<string> {
+    const seeds = this.#seeds.filter((address) => address !== suspect);
     const others = shuffled(
       this.#options.known().filter((address) => !seeds.includes(address)),
       this.#options.env.random,
     );
+    if (suspect !== undefined && !others.includes(suspect)) others.unshift(suspect);
     if (this.#deploymentId === 0 && seeds.length === 1 && others.length === 0) return yield* seeds;
     const ofSeeds = this.#survey(seeds);
     if (this.#deploymentId === 0) await this.#choose(ofSeeds);
@@ -98,7 +100,7 @@ export class HostFinder {
       }
       if (others.length === 0) break;
     }
-    const next = majorityOf(ofSeeds.answers, seeds.length);
+    const next = majorityOf(ofSeeds.answers, this.#seeds.length);
     if (isAnswered || next === undefined) return;
     const why = `no host of deployment ${this.#deploymentId} answers, and most seeds belong to deployment ${next}`;
     this.#options.warn(`The client moves to another deployment, as after a restore: ${why}`);

@@ -3,6 +3,10 @@
  * itself reveals the failure only after 10 to 20 s. So the client pings a host if it expects an answer and the host
  * sends nothing. On a slow link the ping waits behind large messages, so traffic also counts as a sign of life.
  *
+ * A host is silent after two seconds without a message. It is silent earlier if a ping is overdue and one of its leaders
+ * has been replaced since its last message, because its peers have then given it up too. Neither sign is enough alone: a
+ * busy host answers late, and the masters move the leaders of healthy hosts.
+ *
  * A host is called "blocked" if it misses a ping while its kernel still accepts connections. This file only observes,
  * and fate.ts decides what happens to the calls.
  *
@@ -22,9 +26,18 @@ import {
 const TICK_MS = 250;
 /** A host is pinged after this many ticks without a message. */
 const PING_TICKS = 3;
+/** Like `PING_TICKS`, while a call waits that could move to another host. */
+const EARLY_PING_TICKS = 2;
+/** A ping is overdue when it takes this much longer than the previous one, and after `OVERDUE_MAX_MS` at the latest. */
+const OVERDUE_MS = 150;
+const OVERDUE_MAX_MS = 500;
+/** How long the replacement of a leader counts against a host that has sent nothing since. */
+const REPLACED_MS = 5_000;
 
 /** Something that depends on the host, such as a stream of calls or a watch. */
 export interface LivenessListener {
+  /** True for a watch, which waits permanently, so that its host is pinged less often. */
+  readonly isPatient?: boolean;
   isWaiting(): boolean;
   onSilent(): void;
 }
@@ -38,6 +51,14 @@ interface Probes {
   /** Called when the host becomes silent. This callback is set only if the caller can use other hosts. */
   readonly onSilent?: (() => void) | undefined;
   readonly acceptsConnection?: (() => Promise<boolean>) | undefined;
+}
+
+/** The source of the calls of `onLeaderReplaced`. It may get its news from the very host that is frozen. */
+interface LeaderNews {
+  /** Called when the host is pinged because a call waits. */
+  onQuiet(): void;
+  /** Called when the answer to a ping is overdue. */
+  onOverdue(): void;
 }
 
 /** Detects that one host has stopped responding, by pinging it when it sends nothing while an answer is expected. */
@@ -66,6 +87,15 @@ export class HostLivenessMonitor {
   #pausedMs = NEVER_TIMESTAMP_MS;
   #isPinging = false;
   #pingedMs = NEVER_TIMESTAMP_MS;
+  #pingTimer: TimerHandle | undefined;
+  #isOverdue = false;
+  /** When a leader of the host was replaced, if that happened after the host's last message. */
+  #replacedMs = NEVER_TIMESTAMP_MS;
+  #succeededMs = NEVER_TIMESTAMP_MS;
+  /** How long the last answered ping took. */
+  #roundTripMs = 0;
+  /** Without it, a host is never silent early. */
+  leaderNews: LeaderNews | undefined;
 
   constructor(env: ClientEnv, { ping, hadTraffic, onSilent, acceptsConnection }: Probes) {
     this.#env = env;
@@ -84,6 +114,15 @@ export class HostLivenessMonitor {
   isSilent(): boolean {
     if (this.#isSilent && this.#env.now() - this.#pingedMs >= OPEN_CALL_POLL_MS) this.#startPing();
     return this.#isSilent;
+  }
+
+  /** True for a short time after the host was found silent with the evidence that its peers have given it up. */
+  get isSucceeded(): boolean {
+    return this.#isSilent && this.#env.now() - this.#succeededMs < HOST_SILENCE_TIMEOUT_MS;
+  }
+
+  get isPinging(): boolean {
+    return this.#isPinging;
   }
 
   /** The beginning of the last tick in which data was transferred. */
@@ -123,6 +162,15 @@ export class HostLivenessMonitor {
     this.#isBlocked = false;
     this.#quietTicks = 0;
     this.#isSilent = false;
+    this.#isOverdue = false;
+    this.#replacedMs = NEVER_TIMESTAMP_MS;
+  }
+
+  /** Records that a shard which this host led has another leader now. */
+  onLeaderReplaced(): void {
+    this.#replacedMs = this.#env.now();
+    // Decide at the next poll, because an answer of the host may have arrived together with this news.
+    if (this.#isOverdue) this.#pollPing(1);
   }
 
   /**
@@ -184,9 +232,34 @@ export class HostLivenessMonitor {
       return;
     }
     this.#quietTicks += 1;
-    if (this.#quietTicks >= PING_TICKS) this.#startPing();
+    const isEarly = this.#quietTicks === EARLY_PING_TICKS && this.leaderNews !== undefined && this.#isAwaited(true);
+    if (isEarly) this.leaderNews?.onQuiet();
+    if (isEarly || this.#quietTicks >= PING_TICKS) this.#startPing();
     if (this.#quietTicks === PING_TICKS + 1) this.#probe();
-    if (this.#quietTicks * TICK_MS < HOST_SILENCE_TIMEOUT_MS || this.#isSilent) return;
+    if (this.#quietTicks * TICK_MS >= HOST_SILENCE_TIMEOUT_MS && !this.#isSilent) this.#fallSilent();
+  }
+
+  /** Marks the ping as overdue if the host sends nothing for this many polls. A pause of this process is one poll. */
+  #pollPing(polls: number, heard = this.#heard): void {
+    if (this.#isSilent) return;
+    this.#pingTimer ??= this.#env.timers.after(OPEN_CALL_POLL_MS, () => {
+      this.#pingTimer = undefined;
+      if (heard !== this.#heard || this.#isSilent) return;
+      if (polls > 1) this.#pollPing(polls - 1, heard);
+      else this.#onPingOverdue();
+    });
+  }
+
+  #onPingOverdue(): void {
+    const nowMs = this.#env.now();
+    this.#isOverdue = true;
+    this.leaderNews?.onOverdue();
+    if (nowMs - this.#replacedMs > REPLACED_MS) return;
+    this.#succeededMs = nowMs;
+    this.#fallSilent();
+  }
+
+  #fallSilent(): void {
     this.#isSilent = true;
     for (const dependant of [...this.#dependants]) dependant.onSilent();
     this.#endChecks();
@@ -202,17 +275,24 @@ export class HostLivenessMonitor {
     });
   }
 
-  #isAwaited(): boolean {
-    for (const dependant of this.#dependants) if (dependant.isWaiting()) return true;
+  #isAwaited(byCall = false): boolean {
+    for (const dependant of this.#dependants)
+      if (!(byCall && dependant.isPatient === true) && dependant.isWaiting()) return true;
     return this.#checks.size > 0;
   }
 
   #startPing(): void {
+    if (this.leaderNews !== undefined && !this.#isOverdue)
+      this.#pollPing(Math.round(Math.min(OVERDUE_MS + this.#roundTripMs, OVERDUE_MAX_MS) / OPEN_CALL_POLL_MS));
     if (this.#isPinging) return;
     this.#isPinging = true;
     this.#pingedMs = this.#env.now();
     void this.#ping().then((isAnswered) => {
       this.#isPinging = false;
+      this.#isOverdue = false;
+      this.#pingTimer?.cancel();
+      this.#pingTimer = undefined;
+      if (isAnswered) this.#roundTripMs = this.#env.now() - this.#pingedMs;
       if (isAnswered) this.onHeard();
       this.#endChecks();
     });

@@ -7,6 +7,7 @@
  * although the hosts are idle.
  */
 import type { ClientEnv } from "../../env/plain-env.js";
+import type { ShardId, TimeMs } from "../../types/ids.js";
 import { OPEN_CALL_POLL_MS } from "../hosts/timing.js";
 
 /** The maximum number of retries that start in one event loop iteration. Starting them takes a few milliseconds. */
@@ -24,6 +25,10 @@ export class RetryScheduler {
   /** The retries whose pause has ended. `#run` is scheduled whenever this list is not empty. */
   #due: Retry[] = [];
   #sweptMs = 0;
+  /** The functions that end the pauses of the calls that wait for a shard's next leader. */
+  readonly #leaderless = new Map<ShardId, Set<() => void>>();
+  /** When the client last learned of a new leader of each shard. */
+  readonly #newLeaderMs = new Map<ShardId, TimeMs>();
   readonly #env: ClientEnv;
 
   constructor(env: ClientEnv) {
@@ -32,6 +37,25 @@ export class RetryScheduler {
 
   after(pauseMs: number, retry: Retry): void {
     this.#env.timers.after(pauseMs, () => this.#enqueue(retry));
+  }
+
+  /** Like `after`, but the pause ends as soon as the shard has a leader that the client did not know at `sinceMs`. */
+  afterNewLeader(shardId: ShardId, sinceMs: TimeMs, pauseMs: number, retry: Retry): void {
+    const isKnown = (this.#newLeaderMs.get(shardId) ?? sinceMs) > sinceMs;
+    const paused = this.#leaderless.get(shardId) ?? new Set();
+    const end = (): void => {
+      timer.cancel();
+      paused.delete(end);
+      if (paused.size === 0) this.#leaderless.delete(shardId);
+      this.#enqueue(retry);
+    };
+    const timer = this.#env.timers.after(isKnown ? 0 : pauseMs, end);
+    this.#leaderless.set(shardId, paused.add(end));
+  }
+
+  onNewLeader(shardId: ShardId): void {
+    this.#newLeaderMs.set(shardId, this.#env.now());
+    for (const end of this.#leaderless.get(shardId) ?? []) end();
   }
 
   readonly #enqueue = (retry: Retry): void => {

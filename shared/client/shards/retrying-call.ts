@@ -1,7 +1,7 @@
 /**
  * Retries one call of a ShardClient. An attempt is one try on one host, and a round is one pass over the hosts of the
- * shard. There is a pause after each round. A silent host is skipped. If this client cannot reach a host, another host
- * forwards the attempt to it.
+ * shard. There is a pause after each round, which ends early when the shard gets a new leader. A silent host is
+ * skipped. If this client cannot reach a host, another host forwards the attempt to it.
  *
  * Every call passes through here, and under overload most calls are rejected. So the code uses callbacks instead of
  * exceptions: creating or throwing an error costs more than a whole call.
@@ -18,7 +18,7 @@ import type { HostClient } from "../hosts/host-client.js";
 import type { ReadFrom } from "../hosts/host-ranking.js";
 import { type RepeatableCall, type Settler, settleWith } from "../hosts/open-calls.js";
 import { isErrorFromReplica } from "../hosts/retry.js";
-import { ANSWER_GRACE_MS, HEALTHY_RESPONSE_MAX_MS, retryPauseMs } from "../hosts/timing.js";
+import { ANSWER_GRACE_MS, HEALTHY_RESPONSE_MAX_MS, OPEN_CALL_POLL_MS, retryPauseMs } from "../hosts/timing.js";
 import type { OverloadedShards } from "./overloaded-shards.js";
 import type { MethodName, QuickMethods } from "./quick-methods.js";
 import type { RetryScheduler } from "./retry-scheduler.js";
@@ -33,6 +33,11 @@ const BUSY_PAUSE_MS = 50;
  * round of retries also tries the other hosts, in case only the first host is busy.
  */
 const BUSY_ROUNDS = 4;
+/**
+ * The first pauses of a call that has met an unreachable host. The client may notice a crash a moment before the other
+ * hosts do. Once they have noticed it, they hold the call until the successor is elected.
+ */
+const FAILOVER_PAUSES_MS = [2, 5, 10];
 
 /** Tells a `RetryingCall` how to make one attempt of its call, and when and where to retry. */
 export interface AttemptPolicy<T> {
@@ -138,6 +143,8 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
   #endMs = 0;
   #last: OpError | undefined;
   #rounds = 0;
+  #roundStartMs = 0;
+  #failoverRounds = 0;
   #busyRounds = 0;
   #timeoutMs = 0;
   /**
@@ -269,6 +276,7 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
 
   #beginRound(leftMs: number): void {
     if (this.#endIfOver(leftMs)) return;
+    this.#roundStartMs = this.#endMs - leftMs;
     this.#isBusy = false;
     this.#isDenied = true;
     this.#unreached = 0;
@@ -362,7 +370,8 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
    */
   #forward(hosts: readonly HostClient[], i: number, target: HostClient): boolean {
     const attempt = this.#attempt;
-    if (attempt.forward === undefined) return false;
+    // A host that its peers have just given up would not answer the forwarder either.
+    if (attempt.forward === undefined || target.connection.liveness.isSucceeded) return false;
     const forwarders = this.#hosts.forwarders(hosts).filter((host) => host !== target);
     const forwarder = forwarders[(this.#shardId + this.#rounds) % forwarders.length];
     const leftMs = this.#leftMs();
@@ -443,17 +452,24 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
   }
 
   #pause(): void {
+    const failoverMs = this.#unreached > 0 && this.#mayBeServed ? FAILOVER_PAUSES_MS[this.#failoverRounds] : undefined;
     const pauseMs = this.#isBusy
       ? backoffMs(BUSY_PAUSE_MS, HEALTHY_RESPONSE_MAX_MS, this.#busyRounds) * (1 + this.#hosts.env.random.next())
-      : retryPauseMs(this.#rounds);
+      : (failoverMs ?? retryPauseMs(this.#rounds - this.#failoverRounds));
+    if (failoverMs !== undefined) this.#failoverRounds += 1;
     this.#rounds += 1;
     this.#busyRounds = this.#isBusy ? this.#busyRounds + 1 : 0;
     if (!this.#isBusy) this.#hosts.forget(this.#shardId);
     const leftMs = this.#leftMs();
     // If the pause lasts until the deadline, treat the time as used up. A timer may fire slightly early, and an attempt
     // in that moment could only end with an unknown outcome.
-    const begin = (): void => this.#beginRound(pauseMs < leftMs ? this.#leftMs() : 0);
-    this.#hosts.retries.after(Math.min(pauseMs, Math.max(0, leftMs)), { endMs: this.#endMs, begin });
+    const begin = (): void => {
+      const nowLeftMs = this.#leftMs();
+      this.#beginRound(pauseMs < leftMs || nowLeftMs > OPEN_CALL_POLL_MS ? nowLeftMs : 0);
+    };
+    const [retry, waitMs] = [{ endMs: this.#endMs, begin }, Math.min(pauseMs, Math.max(0, leftMs))];
+    if (this.#isBusy || leftMs <= OPEN_CALL_POLL_MS) this.#hosts.retries.after(waitMs, retry);
+    else this.#hosts.retries.afterNewLeader(this.#shardId, this.#roundStartMs, waitMs, retry);
   }
 
   /**

@@ -4,7 +4,7 @@
  *
  * Invariant: a write is retried only if it was certainly not proposed (outcome `rejected`) and if another host may
  * accept it. After an unknown outcome, the caller decides whether to retry. Within a session (`withSession`,
- * `keyspace`) writes are retried after unknown outcomes, too, because the shard recognizes a retry by its series id
+ * `keyspace`, `KvClient`) writes are retried after unknown outcomes, too, because the shard recognizes a retry by its series id
  * (its number in the session), and applies it only once. Reads are retried after every failure, unless another host
  * would fail in the same way.
  *
@@ -14,6 +14,7 @@
 
 import { Metadata } from "@grpc/grpc-js";
 import { Access, type ClientAccess, clientEnvOf } from "../../access/index.js";
+import { BATCHING_PROPOSER, type BatchingProposer } from "../../codec/command-batch.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
 import { type BytesInput, copyInputBytes, inputToBytes } from "../../input/input-bytes.js";
@@ -23,8 +24,13 @@ import { decodeWatchQuery } from "../../objects/watch-codec.js";
 import type { Index, ShardId } from "../../types/ids.js";
 import type { SessionState } from "../../types/session.js";
 import type { WatchedValue } from "../../types/watched-value.js";
-import { DEPLOYMENT_METADATA_KEY } from "../../wire/index.js";
-import { type AttemptOptions, HostCallSender, PARENT_CALL_OPTION_KEY } from "../hosts/call-sender.js";
+import { DEPLOYMENT_METADATA_KEY, NODE_HOST_SERVICE } from "../../wire/index.js";
+import {
+  type AttemptOptions,
+  createAttemptTimeLimits,
+  HostCallSender,
+  PARENT_CALL_OPTION_KEY,
+} from "../hosts/call-sender.js";
 import { type ClientCallOptions, type CommitAnswer, HostClient, type ProposeAnswer } from "../hosts/host-client.js";
 import { HostRanking, type ReadFrom } from "../hosts/host-ranking.js";
 import { MonitoredHostConnection } from "../hosts/monitored-connection.js";
@@ -32,6 +38,7 @@ import type { RepeatableCall, Settler } from "../hosts/open-calls.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
 import { DEFAULT_TIMEOUT_MS, HOST_SILENCE_TIMEOUT_MS } from "../hosts/timing.js";
 import { WatchQueue } from "../hosts/watch-queue.js";
+import { type BatchingCalls, BatchingSession } from "./batching-session.js";
 import { ObjectAttempt, type ObjectShardLocator } from "./object-attempt.js";
 import { OverloadedShards } from "./overloaded-shards.js";
 import { type MethodName, QuickMethods } from "./quick-methods.js";
@@ -54,6 +61,8 @@ import { type EstablishedWatch, watchShard } from "./shard-watch.js";
  * client calls the function again when an answer shows that the addresses are outdated.
  */
 export type Route = (shardId: ShardId) => Promise<readonly string[]>;
+
+type OpenedSession = SessionState & { readonly appliesBatches: boolean };
 
 const CLOSE_SESSIONS_MS = 2_000;
 
@@ -85,7 +94,7 @@ export class ShardClient {
    * refuse the call.
    */
   readonly #metadata = new Metadata();
-  readonly #unfollow: (() => void) | undefined;
+  readonly #unfollow: readonly (() => void)[];
   #ranking: HostRanking;
   #epoch = 0;
   /** The application may have the shard ids up to this one from a former deployment. */
@@ -101,6 +110,16 @@ export class ShardClient {
   #knownAt = -1;
   #isClosed = false;
   #keyspaces: OpenedKeyspaces | undefined;
+  readonly #batchingSessions = new Map<ShardId, BatchingSession>();
+  /** Carries the writes of all `KvClient`s on this client. @internal */
+  readonly [BATCHING_PROPOSER]: BatchingProposer = {
+    replaces: ORIGINAL_PROPOSE,
+    propose: (shardId, command, options) => {
+      const isOver = this.#isClosed || options?.signal?.aborted === true || !((options?.timeoutMs ?? 1) > 0);
+      if (isOver) return this.propose(shardId, command.bytes, options);
+      return this.#refusalOf(shardId) ?? this.#batchingSessionOf(shardId).propose(command, options);
+    },
+  };
   /**
    * Returns the current shard of a key, in the keyspace that `shardId` belonged to. Set by object clients. @internal
    */
@@ -122,8 +141,11 @@ export class ShardClient {
     this.#watchQueue = new WatchQueue(this.#hosts.env, canRetryRead);
     this.#ranking = new HostRanking(this.#hosts.env);
     this.#unfollow = isRegistry(route)
-      ? route.followDeployment((id, isMove) => this.#onDeployment(id, isMove))
-      : undefined;
+      ? [
+          route.followDeployment((id, isMove) => this.#onDeployment(id, isMove)),
+          route.followLeaders((shardId, formerAddress) => this.#onNewLeader(shardId, formerAddress)),
+        ]
+      : [];
   }
 
   /**
@@ -294,6 +316,9 @@ export class ShardClient {
     let client = this.#clients.get(address);
     if (client === undefined) {
       const connection = new MonitoredHostConnection(address, this.#access, () => this.#checkHosts());
+      const route = this.#route;
+      if (isRegistry(route))
+        connection.liveness.leaderNews = { onQuiet: () => route.checkHost(), onOverdue: () => route.leaveQuietHost() };
       client = new HostClient(address, this.#access, new HostCallSender(connection, this.#metadata));
       this.#clients.set(address, client);
     }
@@ -321,14 +346,14 @@ export class ShardClient {
   }
 
   /**
-   * Closes the connections to all hosts. The sessions of keyspaces are closed in the background, which keeps the process
-   * alive for up to 2 s.
+   * Closes the connections to all hosts. The sessions of keyspaces and of `KvClient` are closed in the background, which
+   * keeps the process alive for up to 2 s.
    */
   close(): void {
     this.#isClosed = true;
-    this.#unfollow?.();
+    for (const unfollow of this.#unfollow) unfollow();
     this.#keyspaces?.close();
-    const sessions = this.#keyspaces?.closePools(clientClosedError()) ?? [];
+    const sessions = this.#dropSessions(clientClosedError());
     this.#disconnect();
     if (sessions.length > 0) void this.#closeSessions(sessions);
   }
@@ -350,20 +375,26 @@ export class ShardClient {
   }
 
   /** A session belongs to the deployment in which it was opened. */
-  #sessionCalls(shardId: ShardId): SessionCalls {
+  #sessionSender(shardId: ShardId): <T>(limit: ClientCallOptions | undefined, attempt: AttemptPolicy<T>) => Promise<T> {
     const epoch = this.#epoch;
-    const send = <T>(limit: ClientCallOptions | undefined, attempt: AttemptPolicy<T>): Promise<T> =>
+    return (limit, attempt) =>
       epoch === this.#epoch ? this.#try(shardId, limit, attempt) : Promise.reject(deploymentChangedError());
+  }
+
+  #sessionCalls(shardId: ShardId): SessionCalls {
+    const send = this.#sessionSender(shardId);
     return {
       open: (limit, again) =>
         send(limit, {
           call: (host, ms, { parent }) => host.openSession(shardId, attemptOptions(ms, limit, parent)),
           again,
         }),
-      propose: ({ session, command }, limit, again) =>
+      propose: ({ session, command, onAttempt }, limit, again) =>
         send(limit, {
-          call: (host, ms, { parent }) =>
-            host.sendProposal(shardId, command, { session, ...attemptOptions(ms, limit, parent) }),
+          call: (host, ms, { parent }) => {
+            onAttempt?.(host.address);
+            return host.sendProposal(shardId, command, { session, ...attemptOptions(ms, limit, parent) });
+          },
           onAnswer: ({ leader }) => this.#learnLeader(shardId, leader),
           limitMs: HOST_SILENCE_TIMEOUT_MS,
           again,
@@ -374,6 +405,49 @@ export class ShardClient {
           again,
         }),
     };
+  }
+
+  #batchingSessionOf(shardId: ShardId): BatchingSession {
+    let session = this.#batchingSessions.get(shardId);
+    if (session === undefined) {
+      session = new BatchingSession(shardId, this.#batchingCalls(shardId), this.#hosts.env);
+      this.#batchingSessions.set(shardId, session);
+    }
+    return session;
+  }
+
+  #batchingCalls(shardId: ShardId): BatchingCalls {
+    const send = this.#sessionSender(shardId);
+    const { propose, close } = this.#sessionCalls(shardId);
+    const firstHost = (): HostClient | undefined =>
+      this.#knownHostsOf(shardId, "leader").find(({ connection }) => !connection.liveness.isSilent());
+    return {
+      open: async (limit, again) => {
+        const { clientId, seriesId, respondedTo, appliesBatches } = await send<OpenedSession>(limit, {
+          call: ({ link }, timeoutMs, { parent }) => {
+            const limits = createAttemptTimeLimits(timeoutMs, attemptOptions(timeoutMs, limit, parent));
+            return link.call(NODE_HOST_SERVICE.openSession, { shardId, timeoutMs, forBatches: true }, limits);
+          },
+          again,
+        });
+        const session = { shardId, clientId, seriesId, respondedTo };
+        if (appliesBatches) return session;
+        // A host of 0.10 opens a session anyway. If it cannot be closed, it stays until it is evicted.
+        if (clientId) close(session, { timeoutMs: CLOSE_SESSIONS_MS }, mayRetryInSession).catch(() => {});
+        return undefined;
+      },
+      propose,
+      proposeWithoutSession: (command, limit) => this.propose(shardId, command, limit),
+      firstAddress: () => firstHost()?.address,
+      onShed: (count) => this.#isClosed || firstHost()?.link.noteShed(shardId, count),
+    };
+  }
+
+  /** Rejects with `error` all proposals that wait for a session. Returns the sessions that are still open. */
+  #dropSessions(error: OpError): SessionState[] {
+    const batching = [...this.#batchingSessions.values()].flatMap((session) => session.close(error));
+    this.#batchingSessions.clear();
+    return [...batching, ...(this.#keyspaces?.closePools(error) ?? [])];
   }
 
   /**
@@ -432,9 +506,14 @@ export class ShardClient {
     }
     this.#epoch += 1;
     // Drop the sessions, because in the new deployment the same shard ids may belong to other keyspaces.
-    this.#keyspaces?.closePools(deploymentChangedError());
+    this.#dropSessions(deploymentChangedError());
     this.#ranking = new HostRanking(this.#hosts.env);
     this.#disconnect();
+  }
+
+  #onNewLeader(shardId: ShardId, formerAddress: string | undefined): void {
+    this.#hosts.retries.onNewLeader(shardId);
+    if (formerAddress !== undefined) this.#clients.get(formerAddress)?.connection.liveness.onLeaderReplaced();
   }
 
   /**
@@ -565,6 +644,9 @@ export class ShardClient {
     this.#addresses.set(shardId, [address, ...known.filter((other) => other !== address)]);
   }
 }
+
+/** Captured when the module loads, because an application may also replace the method on the prototype. */
+const ORIGINAL_PROPOSE = ShardClient.prototype.propose;
 
 function canRetryRead(error: OpError): boolean {
   return error.retryable || canRetryOnAnotherHost(error);

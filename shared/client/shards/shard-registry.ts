@@ -42,6 +42,9 @@ export type WatchedChange = RegistryChange & {
 /** Called when the deployment is known. `isMove` is true if the client has switched from another deployment. */
 type DeploymentListener = (deploymentId: number, isMove: boolean) => void;
 
+/** Called when a shard has got another leader. `formerAddress` is the API address of the previous leader's host. */
+type LeaderListener = (shardId: ShardId, formerAddress: string | undefined) => void;
+
 /** Hosts, shards, replicas and leaders of a deployment, kept up to date until `close`. */
 export class ShardRegistry {
   /** How the registry connects to hosts. A ShardClient that uses the registry connects in the same way. */
@@ -49,7 +52,13 @@ export class ShardRegistry {
   readonly #env: ClientEnv;
   readonly #finder: HostFinder;
   readonly #listeners = new Set<DeploymentListener>();
+  readonly #leaderListeners = new Set<LeaderListener>();
   #followed: MonitoredHostConnection | undefined;
+  /** Ends the stream from the followed host. */
+  #leaveFollowed: (() => void) | undefined;
+  /** The host that `leaveQuietHost` has left, until the next search begins. */
+  #suspect: string | undefined;
+  #leftMs = Number.NEGATIVE_INFINITY;
   /**
    * The connection to the host that answered first in the current search. This connection is reused to stream the
    * registry from that host.
@@ -84,6 +93,9 @@ export class ShardRegistry {
       onDeployment: (deploymentId, isMove) => this.#onDeployment(deploymentId, isMove),
       warn: (text) => process.emitWarning(text, "DrumlineWarning"),
     });
+    this.#table.onNewLeader = (shardId, former) => {
+      for (const listener of this.#leaderListeners) listener(shardId, former?.apiAddress);
+    };
     this.#lastError = new OpError("DL_ERR_UNREACHABLE", addresses.join(", "), { outcome: "rejected" });
   }
 
@@ -229,6 +241,24 @@ export class ShardRegistry {
     void this.#followed?.liveness.check();
   }
 
+  /**
+   * Switches to another host if the ping of `checkHost` is still unanswered: a frozen host cannot report that its
+   * leaders were replaced. Each switch transfers the whole registry, so the rate is limited. @internal
+   */
+  leaveQuietHost(): void {
+    const nowMs = this.#env.now();
+    if (this.#followed?.liveness.isPinging !== true || this.#table.hosts.size < 2) return;
+    if (nowMs - this.#leftMs < UNREACHABLE_RETRY_MAX_MS) return;
+    this.#leftMs = nowMs;
+    this.#leaveFollowed?.();
+  }
+
+  /** Calls the listener whenever a shard gets another leader. Returns the function that unsubscribes. @internal */
+  followLeaders(listener: LeaderListener): () => void {
+    this.#leaderListeners.add(listener);
+    return () => void this.#leaderListeners.delete(listener);
+  }
+
   /** Shortens the pause before the next search for a host, if the registry is not connected to any host. @internal */
   hurry(): void {
     this.#endPause?.abort();
@@ -302,8 +332,10 @@ export class ShardRegistry {
   async #follow(onCurrent: () => void, onConflict: (error: unknown) => void): Promise<void> {
     const { signal } = this.#stop;
     for (let rounds = 0; !signal.aborted; rounds++) {
+      const suspect = this.#suspect;
+      this.#suspect = undefined;
       try {
-        for await (const address of this.#finder.candidates()) {
+        for await (const address of this.#finder.candidates(suspect)) {
           if (signal.aborted) return;
           if (!(await this.#followOne(address, onCurrent))) continue;
           // The stream worked, and has now ended. Start a new search instead of trying the remaining candidates: they
@@ -348,6 +380,11 @@ export class ShardRegistry {
       // timeout for connecting applies.
       release = connection.liveness.add({ isWaiting: () => false, onSilent: () => hasAnswered && leave() });
       this.#followed = connection;
+      this.#leaveFollowed = () => {
+        if (!state.isCurrent) return;
+        this.#suspect = address;
+        leave();
+      };
       for await (const sent of new HostCallSender(connection).follow(
         NODE_HOST_SERVICE.watchRegistry,
         {},

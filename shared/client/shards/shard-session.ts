@@ -32,7 +32,17 @@ export interface SessionCalls {
 export interface SessionProposal {
   readonly session: SessionState;
   readonly command: Uint8Array;
+  /** Called with the host of each attempt. */
+  onAttempt?(address: string): void;
+  /** Called before each retry. If it returns false, the proposal fails with this error instead. */
+  mayRetry?(error: OpError): boolean;
 }
+
+/**
+ * A replica of an on-disk state machine loses results when its host restarts. The other replicas may still have them, so
+ * a proposal whose result is lost is retried this often.
+ */
+const LOST_RESULT_RETRIES = 4;
 
 /**
  * A session on a shard. Each proposal has a series id, a sequence number by which the shard recognizes a retry. The
@@ -161,17 +171,22 @@ export class ShardSession {
  * `wasUncertain` is true if the caller has sent this same proposal before, and it may have been applied then.
  */
 export function proposeWithSessionRetries(
-  calls: SessionCalls,
+  calls: Pick<SessionCalls, "propose">,
   proposal: SessionProposal,
   options: Limit,
   wasUncertain: boolean,
 ): Promise<ProposeAnswer> {
   let isUncertain = wasUncertain;
+  let lost: OpError | undefined;
+  let lostRetries = 0;
   const again = (error: OpError): boolean => {
     if (error.outcome === "unknown") isUncertain = true;
-    return mayRetryInSession(error);
+    if (error.code === "DL_ERR_SESSION_RESULT_LOST") lost = error;
+    const isUseful = error === lost ? lostRetries++ < LOST_RESULT_RETRIES : mayRetryInSession(error);
+    return isUseful && proposal.mayRetry?.(error) !== false;
   };
   return calls.propose(proposal, options, again).catch((error: unknown) => {
+    if (lost !== undefined) throw lost;
     if (!isUncertain || !isOpError(error) || error.outcome !== "rejected") throw error;
     if (error.code === "DL_ERR_ABORTED") throw new OpError("DL_ERR_CANCELED");
     const what = `an earlier attempt may have been applied; the last attempt failed: ${error.message}`;

@@ -1,0 +1,267 @@
+/** BatchingSession in virtual time, against the real session table and the real `kv` state machine. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { decodeKvNumber, encodeKvCommand, encodeKvText } from "../../../nodehost/apps/index.js";
+import { kvCommandsOf } from "../../../nodehost/apps/kv/kv-commands.js";
+import { KvMachine } from "../../../nodehost/apps/kv/kv-machine.js";
+import { SessionTable } from "../../../nodehost/rsm/session-table.js";
+import { kvAppend, kvGet, kvText } from "../../../test/kit/kv-keyspace.js";
+import { VirtualWorld } from "../../../test/kit/virtual-world.js";
+import { seedsOf } from "../../../test/kit/volume.js";
+import { type Env, pause, silentLogger } from "../../env/env.js";
+import { isOpError, OpError } from "../../errors.js";
+import { IS_DELETE_ONLY_COMMAND } from "../../types/capacity.js";
+import { SERIES_ID_CLOSE_SESSION, SERIES_ID_OPEN_SESSION, type SessionState } from "../../types/session.js";
+import type { ClientCallOptions, ProposeAnswer } from "../hosts/host-client.js";
+import { type BatchingCalls, BatchingSession } from "./batching-session.js";
+import type { SessionProposal } from "./shard-session.js";
+
+const ROUND_TRIP_MS = 100;
+
+class Shard implements BatchingCalls {
+  readonly world: VirtualWorld;
+  readonly env: Env;
+  readonly session: BatchingSession;
+  readonly table = new SessionTable({ resultsMayBeLost: true });
+  readonly machine = new KvMachine();
+  /** The probability of each kind of fault. */
+  faultRate = 0;
+  appliesBatches = true;
+  isHeapFull = false;
+  leader = "a";
+  /** A host that takes proposals and never answers. */
+  frozen = "";
+  index = 0;
+  shed = 0;
+  withoutSession = 0;
+
+  constructor(seed = 1) {
+    this.world = new VirtualWorld(seed);
+    this.env = this.world.hostEnv(silentLogger).env;
+    this.session = new BatchingSession(1, this, this.env);
+  }
+
+  /** The numbers that were appended, in order. */
+  get applied(): number[] {
+    return (kvText(this.machine.lookup(kvGet("k"))).match(/.{6}/g) ?? []).map(Number);
+  }
+
+  /** Resolves to the position of the number in `applied`, or to the code and outcome of the error. */
+  append(number: number, options?: ClientCallOptions): Promise<number | string> {
+    return this.session.propose({ bytes: kvAppend("k", `${number}`.padStart(6)), weight: 1 }, options).then(
+      ({ data }) => decodeKvNumber(data) / 6 - 1,
+      (error: unknown) => (isOpError(error) ? `${error.code} ${error.outcome}` : Promise.reject(error)),
+    );
+  }
+
+  /** Appends the numbers from 0, without waiting for the answers. */
+  async stream(count: number, onNumber: (number: number) => void = () => {}): Promise<(number | string)[]> {
+    const results: Promise<number | string>[] = [];
+    for (const number of numbers(count)) {
+      onNumber(number);
+      results.push(this.append(number));
+      await this.world.run(2);
+    }
+    return await this.world.until(Promise.all(results));
+  }
+
+  evict(): void {
+    for (const { clientId } of [...this.table.list()])
+      this.table.begin({ clientId, seriesId: SERIES_ID_CLOSE_SESSION, respondedTo: 0 }, ++this.index);
+  }
+
+  async open(): Promise<SessionState | undefined> {
+    await pause(this.env.timers, ROUND_TRIP_MS);
+    if (!this.appliesBatches) return undefined;
+    const index = ++this.index;
+    const clientId = index.toString(16).padStart(16, "0");
+    this.table.begin({ clientId, seriesId: SERIES_ID_OPEN_SESSION, respondedTo: 0 }, index);
+    return { shardId: 1, clientId, seriesId: index + 1, respondedTo: index };
+  }
+
+  async propose(...[proposal, limit, again]: Parameters<BatchingCalls["propose"]>): Promise<ProposeAnswer> {
+    const endMs = this.env.now() + (limit?.timeoutMs ?? 0);
+    for (;;) {
+      const isLost = this.leader === this.frozen;
+      proposal.onAttempt?.(this.leader);
+      await pause(this.env.timers, isLost ? 5 * ROUND_TRIP_MS : ROUND_TRIP_MS);
+      if (limit?.signal?.aborted === true) throw new OpError("DL_ERR_CANCELED");
+      const answer = isLost ? new OpError("DL_ERR_TIMEOUT") : this.#attempt(proposal);
+      if (!(answer instanceof OpError)) return answer;
+      if (!again(answer) || this.env.now() >= endMs) throw answer;
+    }
+  }
+
+  async proposeWithoutSession(command: Uint8Array): Promise<ProposeAnswer> {
+    this.withoutSession += 1;
+    await pause(this.env.timers, ROUND_TRIP_MS);
+    if (this.#refuses(command)) throw new OpError("DL_ERR_HEAP_FULL");
+    assert.equal(kvCommandsOf(command).length, 1);
+    return this.#update(command);
+  }
+
+  firstAddress(): string {
+    return this.leader;
+  }
+
+  onShed(count: number): void {
+    this.shed += count;
+  }
+
+  #attempt(proposal: SessionProposal): ProposeAnswer | OpError {
+    if (this.#refuses(proposal.command)) return new OpError("DL_ERR_HEAP_FULL");
+    if (this.#isFault(0.2)) this.evict();
+    if (this.#isFault()) return new OpError("DL_ERR_NOT_LEADER");
+    if (this.#isFault()) {
+      // The entry arrives after the client has given up on this attempt.
+      this.env.timers.after(this.env.random.int(10 * ROUND_TRIP_MS), () => this.#apply(proposal));
+      return new OpError("DL_ERR_TIMEOUT");
+    }
+    const answer = this.#apply(proposal);
+    return this.#isFault() ? new OpError("DL_ERR_TIMEOUT") : answer;
+  }
+
+  #apply({ session, command }: SessionProposal): ProposeAnswer | OpError {
+    assert.ok(session.seriesId > session.respondedTo && session.seriesId - session.respondedTo <= 16);
+    const verdict = this.table.begin(session, ++this.index);
+    if (verdict.kind === "refused") return new OpError(verdict.code);
+    if (verdict.kind === "answered") return { data: new Uint8Array(0), ...verdict.result, index: this.index };
+    const answer = this.#update(command);
+    this.table.record(session, this.#isFault() ? undefined : answer);
+    return answer;
+  }
+
+  #update(cmd: Uint8Array): ProposeAnswer {
+    const [result] = this.machine.update([{ index: this.index, cmd }]);
+    return { value: 0, data: new Uint8Array(0), ...result, index: this.index };
+  }
+
+  #refuses(command: Uint8Array): boolean {
+    return this.isHeapFull && !this.machine[IS_DELETE_ONLY_COMMAND](command);
+  }
+
+  #isFault(share = 1): boolean {
+    return this.env.random.next() < share * this.faultRate;
+  }
+}
+
+const numbers = (count: number): number[] => Array.from({ length: count }, (_, at) => at);
+
+test("with faults and mixed timeouts, each write is applied as often as its outcome says, and gets its own result", async () => {
+  const outcomes = new Set<string>();
+  for (const seed of seedsOf(8, 200)) {
+    const shard = new Shard(seed);
+    shard.faultRate = 0.1;
+    const results = new Map<number, number | string>();
+    const caller = async (first: number): Promise<void> => {
+      for (let number = first; number < 1_000; number += 64) {
+        await pause(shard.env.timers, shard.env.random.int(ROUND_TRIP_MS));
+        results.set(number, await shard.append(number, { timeoutMs: 200 + shard.env.random.int(2_000) }));
+      }
+    };
+    await shard.world.until(Promise.all(numbers(64).map(caller)));
+    await shard.world.run(40 * ROUND_TRIP_MS);
+    const { applied } = shard;
+    assert.equal(new Set(applied).size, applied.length, `seed ${seed}: a write was applied twice`);
+    for (const [number, result] of results) {
+      const what = `seed ${seed}: write ${number} ended with ${result}`;
+      if (typeof result === "number") assert.equal(applied[result], number, what);
+      else outcomes.add(result.split(" ")[1] ?? "");
+      if (String(result).endsWith("unknown")) continue;
+      assert.equal(applied.includes(number), !String(result).endsWith("rejected"), what);
+    }
+  }
+  assert.deepEqual([...outcomes].sort(), ["applied", "rejected", "unknown"]);
+});
+
+test("a burst of 20,000 writes takes one session and a few round trips, and keeps its order", async () => {
+  const shard = new Shard();
+  const results = await shard.world.until(Promise.all(numbers(20_000).map((number) => shard.append(number))));
+  assert.deepEqual(results, numbers(20_000));
+  assert.equal(shard.table.size, 1);
+  assert.ok(shard.world.nowMs < 7 * ROUND_TRIP_MS, `${shard.world.nowMs} ms`);
+});
+
+test("a steady stream of writes hardly waits for the window", async () => {
+  const shard = new Shard();
+  await shard.stream(200);
+  const tookMs: number[] = [];
+  for (const number of numbers(300)) {
+    const startMs = shard.env.now();
+    void shard.append(number).then(() => tookMs.push(shard.env.now() - startMs));
+    await shard.world.run(1);
+  }
+  await shard.world.run(3 * ROUND_TRIP_MS);
+  assert.ok(Math.max(...tookMs) < 1.2 * ROUND_TRIP_MS, `${Math.max(...tookMs)} ms`);
+});
+
+test("later writes do not overtake those that wait on a frozen host, or whose session was evicted", async () => {
+  const shard = new Shard();
+  const results = await shard.stream(1_500, (number) => {
+    if (number === 200) shard.frozen = "a";
+    if (number === 220) shard.leader = "b";
+    if (number === 1_000) shard.evict();
+  });
+  assert.deepEqual(results, numbers(1_500));
+});
+
+test("writes go without a session while the shard cannot apply batches, and in one soon after it can", async () => {
+  const shard = new Shard();
+  shard.appliesBatches = false;
+  assert.deepEqual(await shard.stream(100), numbers(100));
+  assert.equal(shard.withoutSession, 100);
+  shard.appliesBatches = true;
+  await shard.stream(300);
+  const before = shard.withoutSession;
+  await shard.stream(100);
+  assert.equal(shard.withoutSession, before);
+});
+
+test("a deletion succeeds on a full heap, although it shares a batch with a write that is refused", async () => {
+  const shard = new Shard();
+  await shard.world.until(shard.append(0));
+  shard.isHeapFull = true;
+  const bytes = encodeKvCommand({ op: "delete", key: encodeKvText("k") });
+  const both = Promise.all([shard.append(1), shard.session.propose({ bytes, weight: 1 }, undefined)]);
+  assert.equal((await shard.world.until(both))[0], "DL_ERR_HEAP_FULL rejected");
+  assert.deepEqual(shard.applied, []);
+});
+
+test("each write of a batch ends by its own timeout or signal, and closing rejects the unsent ones", async () => {
+  const shard = new Shard();
+  const [early, late] = [new AbortController(), new AbortController()];
+  shard.frozen = "a";
+  const limits = [{ timeoutMs: 30 }, { signal: early.signal }, { signal: late.signal }, { timeoutMs: 300 }, {}];
+  const results = Promise.all(limits.map((limit, number) => shard.append(number, limit)));
+  early.abort();
+  await shard.world.run(2 * ROUND_TRIP_MS);
+  late.abort();
+  shard.leader = "b";
+  const ends = ["TIMEOUT rejected", "ABORTED rejected", "CANCELED unknown", "TIMEOUT unknown"];
+  assert.deepEqual(await shard.world.until(results), [...ends.map((end) => `DL_ERR_${end}`), 2]);
+  const unsent = shard.append(5);
+  assert.equal(shard.session.close(new OpError("DL_ERR_CLOSED")).length, 1);
+  assert.equal(await unsent, "DL_ERR_CLOSED rejected");
+  await shard.world.run(5 * ROUND_TRIP_MS);
+  assert.deepEqual(shard.applied, [2, 3, 4]);
+});
+
+test("in a lasting overload the excess is rejected early, and the shard keeps its throughput", async () => {
+  const shard = new Shard();
+  const ends: { result: string; tookMs: number }[] = [];
+  // With this weight the window holds 16 writes, so the shard serves 160 per second. It gets 500.
+  for (const number of numbers(4_000)) {
+    const startMs = shard.env.now();
+    const note = (result: string) => number >= 2_000 && ends.push({ result, tookMs: shard.env.now() - startMs });
+    shard.session.propose({ bytes: kvAppend("k", "x"), weight: 256 }, { timeoutMs: 2_000 }).then(
+      () => note("ok"),
+      ({ code, outcome }: OpError) => note(`${code} ${outcome}`),
+    );
+    await shard.world.run(2);
+  }
+  await shard.world.run(2_000);
+  assert.deepEqual(new Set(ends.map(({ result }) => result)), new Set(["ok", "DL_ERR_SYSTEM_BUSY rejected"]));
+  assert.ok(ends.filter(({ result }) => result === "ok").length > 0.9 * 4 * 160);
+  assert.ok(ends.every(({ tookMs }) => tookMs < 500));
+  assert.ok(shard.shed > 2_000);
+});
