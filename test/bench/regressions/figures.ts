@@ -12,6 +12,9 @@ interface FigureRule {
 
 export const FIGURES = {
   perSecond: { title: "calls/s", tolerance: 1.1, higherIsBetter: true },
+  // Applying each write once may cost 30 % of the throughput of writes without a session.
+  kvPerSecond: { title: "KvClient puts/s", tolerance: 1 / 0.7, higherIsBetter: true },
+  kvCpuUs: { title: "all CPU µs/put", tolerance: 1 / 0.7, offset: 1 },
   serverUs: { title: "server CPU µs/call", tolerance: 1.1, offset: 1 },
   memoryMiB: { title: "private MiB", tolerance: 1.1, offset: 1 },
   tookMs: { title: "duration ms", tolerance: 1.2, offset: 2 },

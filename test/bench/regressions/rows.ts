@@ -13,6 +13,7 @@ import {
 } from "./cluster-workloads.js";
 import { coldRows, embeddedBurst, risingLatency, watchLatency } from "./embedded-workloads.js";
 import type { Turn } from "./figures.js";
+import { kvBurst, kvDistantWrites, kvWrites } from "./kv-workloads.js";
 
 export interface RegressionRow {
   readonly id: string;
@@ -38,6 +39,9 @@ export const REGRESSION_ROWS: readonly RegressionRow[] = [
   { id: "burst-small", setUp: smallBurst, starts: 2, warmups: 1, turns: 5 },
   { id: "burst-large", setUp: largeBurst, starts: 1, warmups: 1, turns: 6 },
   { id: "burst-embedded", setUp: embeddedBurst, starts: 3, warmups: 0, turns: 3, execArgv: SMALL_HEAP },
+  { id: "kv-writes", setUp: kvWrites, starts: 1, warmups: 8, turns: 15 },
+  { id: "kv-burst", setUp: kvBurst, starts: 1, warmups: 1, turns: 6 },
+  { id: "kv-distant", setUp: kvDistantWrites, starts: 1, warmups: 2, turns: 5, needsLinux: true },
   { id: "worker-pool", setUp: workerPool, starts: 1, warmups: 0, turns: 2 },
   { id: "rising-latency", setUp: risingLatency, starts: 1, warmups: 0, turns: 2 },
   { id: "mixed-sizes", setUp: mixedSizes, starts: 1, warmups: 0, turns: 3 },
