@@ -38,7 +38,7 @@ import { ANSWER_GRACE_MS, DEFAULT_TIMEOUT_MS, HOST_CONNECT_TIMEOUT_MS, OPEN_CALL
  * Proposals and reads above this size are sent as separate gRPC calls, because they would delay the calls behind them
  * in the call stream. Calls to objects have no separate gRPC method, so they use the stream at any size.
  */
-const STREAMED_BYTES_MAX = 256 * 1024;
+export const STREAMED_BYTES_MAX = 256 * 1024;
 
 /** Sends one caller's calls to one host, on a call stream or as separate gRPC calls. It never retries. */
 export class HostCallSender {

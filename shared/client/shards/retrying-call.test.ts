@@ -3,7 +3,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
+import { VirtualWorld } from "../../../test/kit/virtual-world.js";
 import { HANG_MS } from "../../../test/kit/wait.js";
+import { silentLogger } from "../../env/env.js";
 import { REAL_CLIENT_ENV } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
 import { BacklogError, SilenceError } from "../hosts/call-stream.js";
@@ -21,6 +23,7 @@ const HOSTS: ClientViewOfHosts = {
   epoch: () => 0,
   forwarders: () => [],
   silenceOf: () => undefined,
+  isSucceeded: () => false,
   onTimeout() {},
   of: () => [{ address: "a" } as HostClient],
   onAnswer() {},
@@ -46,6 +49,24 @@ test("a rejection by the client's own queue is final, unless the queue is only s
   await assert.rejects(limitsOf([new BacklogError()], 2_000), BacklogError);
   const errors = [new BacklogError(true), new OpError("DL_ERR_SYSTEM_BUSY")];
   assert.deepEqual(await limitsOf(errors, 2_000), [2_000, 2_000, 2_000]);
+});
+
+test("a call that meets a failed host retries quickly, and then as soon as the shard has a new leader", async () => {
+  const world = new VirtualWorld(1);
+  const env = { ...REAL_CLIENT_ENV, ...world.hostEnv(silentLogger).env };
+  const both = ["failed", "follower"].map((address) => ({ address }) as HostClient);
+  const retries = new RetryScheduler(env);
+  const hosts = { ...HOSTS, env, retries, of: () => both, forwarders: () => both, isSucceeded: () => true };
+  const triedMs: number[] = [];
+  const call = async ({ address }: HostClient): Promise<void> => {
+    if (address === "failed") throw new OpError("DL_ERR_UNREACHABLE", address, { outcome: "rejected" });
+    triedMs.push(Math.round(world.nowMs));
+    if (world.nowMs < 200) throw new OpError("DL_ERR_NOT_LEADER");
+  };
+  const forward = (): Promise<void> => Promise.reject(new Error("forwarded to a host that has a successor"));
+  env.timers.after(200, () => retries.onNewLeader(1));
+  await world.until(new RetryingCall(hosts, 1, undefined, { call, forward, again: () => true }).run(10_000));
+  assert.deepEqual(triedMs, [0, 2, 7, 17, 37, 77, 157, 200]);
 });
 
 test("a read that the client's own queue rejects tries each other replica once", async () => {

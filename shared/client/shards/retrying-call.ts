@@ -104,6 +104,8 @@ export interface ClientViewOfHosts {
   forwarders(hosts: readonly HostClient[]): readonly HostClient[];
   /** Returns the error with which to skip a host that does not even answer pings, or undefined for any other host. */
   silenceOf(host: HostClient): OpError | undefined;
+  /** See `HostLivenessMonitor.isSucceeded`. */
+  isSucceeded(host: HostClient): boolean;
   onAnswer(shardId: ShardId, address: string, from: ReadFrom): void;
   onUnreachable(address: string): void;
   onTimeout(shardId: ShardId, address: string): void;
@@ -371,7 +373,7 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
   #forward(hosts: readonly HostClient[], i: number, target: HostClient): boolean {
     const attempt = this.#attempt;
     // A host that its peers have just given up would not answer the forwarder either.
-    if (attempt.forward === undefined || target.connection.liveness.isSucceeded) return false;
+    if (attempt.forward === undefined || this.#hosts.isSucceeded(target)) return false;
     const forwarders = this.#hosts.forwarders(hosts).filter((host) => host !== target);
     const forwarder = forwarders[(this.#shardId + this.#rounds) % forwarders.length];
     const leftMs = this.#leftMs();

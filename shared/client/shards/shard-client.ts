@@ -30,6 +30,7 @@ import {
   createAttemptTimeLimits,
   HostCallSender,
   PARENT_CALL_OPTION_KEY,
+  STREAMED_BYTES_MAX,
 } from "../hosts/call-sender.js";
 import { type ClientCallOptions, type CommitAnswer, HostClient, type ProposeAnswer } from "../hosts/host-client.js";
 import { HostRanking, type ReadFrom } from "../hosts/host-ranking.js";
@@ -110,14 +111,18 @@ export class ShardClient {
   #knownAt = -1;
   #isClosed = false;
   #keyspaces: OpenedKeyspaces | undefined;
-  readonly #batchingSessions = new Map<ShardId, BatchingSession>();
+  /** Large writes have a session of their own, so that small writes do not wait behind an upload. */
+  readonly #batchingSessions = {
+    small: new Map<ShardId, BatchingSession>(),
+    large: new Map<ShardId, BatchingSession>(),
+  };
   /** Carries the writes of all `KvClient`s on this client. @internal */
   readonly [BATCHING_PROPOSER]: BatchingProposer = {
     replaces: ORIGINAL_PROPOSE,
     propose: (shardId, command, options) => {
       const isOver = this.#isClosed || options?.signal?.aborted === true || !((options?.timeoutMs ?? 1) > 0);
       if (isOver) return this.propose(shardId, command.bytes, options);
-      return this.#refusalOf(shardId) ?? this.#batchingSessionOf(shardId).propose(command, options);
+      return this.#refusalOf(shardId) ?? this.#batchingSessionOf(shardId, command.bytes).propose(command, options);
     },
   };
   /**
@@ -396,7 +401,9 @@ export class ShardClient {
             return host.sendProposal(shardId, command, { session, ...attemptOptions(ms, limit, parent) });
           },
           onAnswer: ({ leader }) => this.#learnLeader(shardId, leader),
-          limitMs: HOST_SILENCE_TIMEOUT_MS,
+          // The client cannot see whether a separate gRPC call advances in its host's queue, so a large proposal stays
+          // until its host is silent. Repeating it would add its bytes to a log that may already be the bottleneck.
+          limitMs: command.length > STREAMED_BYTES_MAX ? Number.POSITIVE_INFINITY : HOST_SILENCE_TIMEOUT_MS,
           again,
         }),
       close: (session, limit, again) =>
@@ -407,11 +414,12 @@ export class ShardClient {
     };
   }
 
-  #batchingSessionOf(shardId: ShardId): BatchingSession {
-    let session = this.#batchingSessions.get(shardId);
+  #batchingSessionOf(shardId: ShardId, command: Uint8Array): BatchingSession {
+    const sessions = command.length > STREAMED_BYTES_MAX ? this.#batchingSessions.large : this.#batchingSessions.small;
+    let session = sessions.get(shardId);
     if (session === undefined) {
       session = new BatchingSession(shardId, this.#batchingCalls(shardId), this.#hosts.env);
-      this.#batchingSessions.set(shardId, session);
+      sessions.set(shardId, session);
     }
     return session;
   }
@@ -445,8 +453,10 @@ export class ShardClient {
 
   /** Rejects with `error` all proposals that wait for a session. Returns the sessions that are still open. */
   #dropSessions(error: OpError): SessionState[] {
-    const batching = [...this.#batchingSessions.values()].flatMap((session) => session.close(error));
-    this.#batchingSessions.clear();
+    const { small, large } = this.#batchingSessions;
+    const batching = [...small.values(), ...large.values()].flatMap((session) => session.close(error));
+    small.clear();
+    large.clear();
     return [...batching, ...(this.#keyspaces?.closePools(error) ?? [])];
   }
 
@@ -471,6 +481,7 @@ export class ShardClient {
       of: (shardId, from) => this.#hostsOf(shardId, from),
       forwarders: (hosts) => this.#forwarders(hosts),
       silenceOf: (host) => host.connection.silence(),
+      isSucceeded: (host) => host.connection.liveness.isSucceeded,
       onAnswer: (shardId, address, from) => {
         this.#ranking.onAnswer(address, shardId);
         if (from === "leader") this.#preferHost(shardId, address);

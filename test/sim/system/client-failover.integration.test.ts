@@ -87,6 +87,16 @@ for (const fault of ["crash", "freeze"] as const) {
   });
 }
 
+test("a small write of KvClient does not wait behind an upload", async () => {
+  const run = await LoadRun.open(1, { hosts: 3 });
+  const kv = new KvClient((await openClient(run, 0)).client, run.shardOf("propose"));
+  let uploaded = 0;
+  const upload = Array.from({ length: 20 }, () => kv.put("large", new Uint8Array(300_000)).then(() => uploaded++));
+  const before = kv.put("small", "v").then(() => uploaded);
+  const [uploadedBefore] = await run.system.world.until(Promise.all([before, ...upload]));
+  assert.ok(uploadedBefore < 16, `${uploadedBefore}`);
+});
+
 test("KvClient uses the `propose` that an application has put on a ShardClient", async (t) => {
   const run = await LoadRun.open(1, { hosts: 3 });
   const { client } = await openClient(run, 0);
