@@ -161,6 +161,29 @@ test("find answers while a changed function is compared, and waits from the firs
   assert.equal(await count(shards, "name", { equals: "Bo" }), 1);
 });
 
+test("a corrected migration step and a new default each start a scan, without a new version", async () => {
+  const definitionOf = (convert: (old: State) => State, added = {}) =>
+    defineObject("user", {
+      version: 2,
+      migrate: { 2: convert },
+      initial: (): State => ({ name: "", ...added }),
+      indexes: { name: { version: 1, value: (state) => (state.name === "Bo" && state.team) || state.name } },
+      commands: {},
+    });
+  const shards = await shardsWith(userOf(1, {}), 300);
+  await shards.call("z", "put", [{ name: " Bo" }]);
+  const trim = (old: State): State => ({ name: old.name.trim() });
+  for (const [definition, equals] of [
+    [definitionOf((old) => old), " Bo"],
+    [definitionOf(trim), "Bo"],
+    [definitionOf(trim, { team: "red" }), "red"],
+    [definitionOf(trim, { team: "blue" }), "blue"],
+  ] as const) {
+    await release(shards, definition);
+    assert.equal(await count(shards, "name", { equals }), 1, equals);
+  }
+});
+
 test("a change in a function that the index calls is noticed too", async () => {
   const through = (helper: (state: State) => string) => (state: State) => helper(state);
   const shards = await shardsWith(userOf(1, { name: { version: 1, value: through(name) } }), 1_500);
