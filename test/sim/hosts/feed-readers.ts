@@ -13,6 +13,7 @@
  */
 
 import assert from "node:assert/strict";
+import { Readable } from "node:stream";
 import { FEED_PAGE_LIMITS } from "../../../nodehost/objects/admin/feed-page-builder.js";
 import { decodeFeedPosition } from "../../../nodehost/objects/admin/feed-position.js";
 import { decodeFeedCursor } from "../../../shared/client/objects/feed-cursor.js";
@@ -23,6 +24,7 @@ import { pause } from "../../../shared/env/env.js";
 import { isOpError } from "../../../shared/errors.js";
 import { ImportRecordResult } from "../../../shared/objects/imports.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
+import { all } from "../../kit/data-model.js";
 import { mode } from "../../kit/import-target.js";
 import { Mirror } from "../../kit/mirror.js";
 import type { SimObjects } from "./sim-objects.js";
@@ -104,8 +106,12 @@ export class FeedReaders {
     assert.equal(this.#requests, requests, "an idle reader polls");
     for (const failure of this.#failures) throw failure;
     const shardIds = this.#registry.ranges.map(({ shardId }) => shardId);
-    for (const mirror of this.#mirrors)
-      await mirror.checkEquals(exportShards(this.#objects.operate, shardIds, undefined));
+    const [mirror = assert.fail(), archive = assert.fail()] = this.#mirrors;
+    const records = await all(exportShards(this.#objects.operate, shardIds, undefined));
+    await archive.checkEquals(Readable.from(records));
+    // A user's mirror has the tills migrated, unlike the export. release-run.ts checks such mirrors.
+    for (const name of mirror.objects.keys()) if (name.startsWith("till ")) mirror.objects.delete(name);
+    await mirror.checkEquals(Readable.from(records.filter(({ type }) => type !== "till")));
     for (const { changeLog: log } of this.#objects.machines(shardIds)) {
       assert.ok(
         log !== undefined && log.end - log.start <= 1.125 * this.#bound + OVERSHOOT_BYTES,
