@@ -5,7 +5,6 @@ import type { LocalCluster } from "../../../deploy/cli/local/local-cluster.js";
 import { KvClient } from "../../../nodehost/kv.js";
 import { connect } from "../../../nodehost/objects.js";
 import { ShardClient, ShardRegistry } from "../../../shared/client/index.js";
-import { isOpError } from "../../../shared/errors.js";
 import { eventually } from "../../kit/wait.js";
 import { exportOf } from "../accounts/drumline-driver.js";
 import type { Defer } from "../accounts/servers.js";
@@ -66,13 +65,7 @@ export async function openPairs({ control, hosts }: LocalCluster, defer: Defer):
   defer(() => registry.close());
   defer(() => client.close());
   const at = (number: number): KvClient => new KvClient(client, shardIds[number % KV_SHARDS] ?? assert.fail());
-  const put = (number: number, count: number) => at(number).put(`a${number}`, `${count}:${textOf(number)}`);
-  // Without a session, the death of a leader leaves the outcome unknown. The caller may repeat a put, and does so once.
-  const raise: LargeStore["raise"] = (number, count) =>
-    put(number, count).catch((error: unknown) => {
-      if (!isOpError(error) || error.outcome !== "unknown" || error.code === "DL_ERR_TIMEOUT") throw error;
-      return put(number, count);
-    });
+  const raise: LargeStore["raise"] = (number, count) => at(number).put(`a${number}`, `${count}:${textOf(number)}`);
   return {
     create: (number) => raise(number, 0),
     raise,
