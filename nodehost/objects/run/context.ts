@@ -31,7 +31,7 @@ import { TaskIds } from "./task-ids.js";
 
 const NOTHING = new Uint8Array(0);
 /** Encoded changes that change nothing. They make the outcome store the state as it is. */
-const NO_CHANGES = Uint8Array.of(Op.End);
+export const NO_CHANGES = Uint8Array.of(Op.End);
 const NO_ANSWER = encodeValue(undefined, "an answer");
 /**
  * Encoding stops at this size, so that an oversized value cannot use much memory. A state within its size limit is

@@ -73,6 +73,8 @@ export interface MethodTarget {
   isStateUnstored?(): boolean;
   /** True if `initial` or `migrate` would return the same state again (repeatable.ts). May throw, like `state`. */
   isStateRepeatable?(): boolean;
+  /** True if the object exists, and its state is neither stored nor repeatable. May throw, like `state`. */
+  isMigrationUnrepeatable?(): boolean;
   /** Returns the object's rows, after discarding the uncommitted changes of an earlier run. */
   rows(): RowsDraft;
   /**

@@ -178,6 +178,10 @@ export class OutcomeBuilder implements MethodTarget {
     return isRepeatable(this.#state, () => this.#states?.show(stored, "command"), stored?.state);
   }
 
+  isMigrationUnrepeatable(): boolean {
+    return this.#before() !== undefined && this.isStateUnstored() && !this.isStateRepeatable();
+  }
+
   rows(): RowsDraft {
     this.#rows ??= new RowsDraft(this.machine.data, this.#wasRemoved ? undefined : this.stored);
     this.#rows.rollBack();

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { test } from "node:test";
 import { all } from "../../../test/kit/data-model.js";
-import { collection, defineObject } from "../../objects.js";
+import { collection, defineObject, Refusal } from "../../objects.js";
 import { TestObjects } from "../../testkit/test-objects.js";
 
 test("an assignment creates the object, even if it assigns the initial value", async () => {
@@ -48,6 +48,9 @@ function teamOf(make: () => unknown) {
       code: ({ state }) => state.code,
       seat: ({ collections }) => collections.seats.get(1),
       nothing() {},
+      refuse({ state }) {
+        throw new Refusal("taken", { code: state.code });
+      },
     },
   });
 }
@@ -70,6 +73,19 @@ for (const [name, make] of Object.entries(MAKERS)) {
     assert.deepEqual(objects.keys(Team), ["new", "old", "rows"]);
   });
 }
+
+test("a refusal stores a migrated state with an id, but never creates an object", async () => {
+  const Team = teamOf(randomUUID);
+  const objects = new TestObjects([Team]);
+  await objects.import([OLD]);
+  const refusal: Refusal = await objects
+    .object(Team, "old")
+    .refuse()
+    .catch((error) => error);
+  assert.equal(await objects.object(Team, "old").code(), refusal.data["code"]);
+  await assert.rejects(objects.object(Team, "new").refuse(), Refusal);
+  assert.deepEqual(objects.keys(Team), ["old"]);
+});
 
 test("a command that only reads a repeatable state stores nothing, so a rollback stays possible", async () => {
   const Team = teamOf(() => "constant");
