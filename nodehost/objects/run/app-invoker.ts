@@ -21,7 +21,7 @@ import { formatPropertyPath } from "../../../shared/objects/value-kinds.js";
 import { SlowCallLogger } from "../../../shared/scheduling/slow-calls.js";
 import { errorLogFields } from "../../../shared/text/thrown.js";
 import { INDEX_FAILURE_MARKER, type IndexDeclaration, type ObjectIndexValues } from "../state/data-changes.js";
-import { applyChanges, Draft, Op } from "../state/draft.js";
+import { applyChanges, Draft } from "../state/draft.js";
 import { Mistake } from "../state/draft-node.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
 import type { ShardShapes } from "../state/shapes.js";
@@ -33,6 +33,7 @@ import {
   encodeCallValue,
   encodeFinalStateChanges,
   type MethodRun,
+  NO_CHANGES,
   takeBytesWithinLimit,
 } from "./context.js";
 import { indexDeclarationOf } from "./declarations.js";
@@ -62,8 +63,6 @@ import { MethodWarnings } from "./warnings.js";
 import type { Watchdog } from "./watchdog.js";
 
 const NOTHING = new Uint8Array(0);
-/** The encoded changes of a state that is stored although it has not changed. */
-const NO_CHANGES = Uint8Array.of(Op.End);
 const EMPTY = {};
 const NO_COLLECTIONS = Object.freeze({});
 
@@ -229,10 +228,11 @@ export class AppInvoker {
       restorePrototype(inherited);
       const options = { logs: invocation.kind !== undefined || this.#logsCalls };
       const answer = this.failed(error, what, key, options);
-      if (answer.kind !== AnswerKind.Refused || state === undefined || !hasMadeUpValue(method, subject, state))
-        return unchangedRunResult(answer);
-      // A refusal may reveal the made-up value, so the state is stored as the command has found it.
+      if (answer.kind !== AnswerKind.Refused || state === undefined) return unchangedRunResult(answer);
       try {
+        if (!hasMadeUpValue(method, subject, state) && subject.isMigrationUnrepeatable?.() !== true)
+          return unchangedRunResult(answer);
+        // A refusal may reveal the made-up value, so the state is stored as the command has found it.
         const indexed = indexes && this.#indexedOf(method.definition, state);
         return { ...unchangedRunResult(answer), changes: NO_CHANGES, indexed };
       } catch (cause) {
