@@ -1,6 +1,11 @@
 /** Planted bugs of releases and rollbacks. */
 import type { Mutant } from "./mutant.js";
 
+const BY_RELEASES = {
+  unseen: "the simulator of objects changes no index function, and compares no migrated mirror",
+  tests: ["test/sim/hosts/releases.integration.test.ts"],
+};
+
 const BUGS: readonly Mutant[] = [
   {
     id: "old-work-counts-as-new",
@@ -36,6 +41,30 @@ const BUGS: readonly Mutant[] = [
     find: "index.version === (own || version)",
     replace: "index.version > 0 && version > 0",
     invariant: "an index has the values of two versions",
+  },
+  {
+    id: "scan-corrects-nothing",
+    file: "nodehost/objects/tasks/index-comparer.ts",
+    find: "return values.every(isEqual) ? undefined : values;",
+    replace: 'return values.every(isEqual) || !old.includes("") ? undefined : values;',
+    invariant: "an index keeps the values of the code before a release",
+    ...BY_RELEASES,
+  },
+  {
+    id: "failing-object-is-omitted",
+    file: "nodehost/objects/state/index-sets.ts",
+    find: "isExcused ? INDEX_FAILURE_MARKER",
+    replace: 'isExcused || key !== "" ? INDEX_FAILURE_MARKER',
+    invariant: "find misses an object for which the index throws",
+    ...BY_RELEASES,
+  },
+  {
+    id: "mirror-keeps-old-format",
+    file: "nodehost/objects/admin/feed.ts",
+    find: "if (changed.length > 0) {",
+    replace: "if (changed.length > 9) {",
+    invariant: "a mirror differs from the queries after a release",
+    ...BY_RELEASES,
   },
   {
     id: "refused-object-expires",

@@ -6,8 +6,10 @@ import { NEVER_SPLIT_SUCCESSOR_FINDER } from "../../../shared/client/objects/suc
 import { KEYSPACE_SLOT_COUNT } from "../../../shared/codec/slots.js";
 import type { ChangedObject } from "../../../shared/objects/changes.js";
 import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
+import { mode } from "../../../test/kit/import-target.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
-import { collection, defineObject, type ObjectDefinition } from "../../objects.js";
+import { collection, defineObject, encodeValue, type ObjectDefinition } from "../../objects.js";
+import { DELETED_FIELDS_KEY } from "../state/shapes.js";
 
 interface State {
   balance: number;
@@ -142,6 +144,20 @@ test("an object that a rollback refuses arrives as stored, with its higher versi
   await shards.call("ann", "deposit", [1]);
   await release(shards, Euros);
   assert.deepEqual(await new Reader(shards).read(), ['ann v2 {"balance":501}, v1 5,v2 1', "x"]);
+});
+
+test("the list of deleted fields of a refused object reaches only an archive", async () => {
+  const shards = await open();
+  const state = encodeValue({ balance: 1, [DELETED_FIELDS_KEY]: ["limit"] }, "state");
+  await release(shards, Cents);
+  await shards.operate(1, "import", {
+    records: [{ type: "account", key: "bo", version: 2, state }],
+    replace: false,
+    mode,
+  });
+  await release(shards, Euros);
+  assert.equal((await new Reader(shards).read())[1], 'bo v2 {"balance":1}, undefined');
+  assert.match((await new Reader(shards, { asRecords: true }).read())[1] ?? "", /\["limit"\]/);
 });
 
 test("a migration that throws fails the feed and names the object, until it is corrected", async () => {

@@ -26,14 +26,14 @@ import {
   maxEncodedTimerBytes,
 } from "../../../shared/objects/operations.js";
 import { decodeRowKey, successorKey } from "../../../shared/objects/order.js";
-import { decodeValue, EXACT_ENCODING, encodeWith } from "../../../shared/objects/value.js";
+import { decodeValue, EXACT_ENCODING, encodeWith, type PlainObjectOrArray } from "../../../shared/objects/value.js";
 import type { AppInvoker } from "../run/app-invoker.js";
 import { checkObjectNotTooNew } from "../run/gate.js";
 import { hasCollectionMigration } from "../run/row-migration.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import { type ChangeLog, type ChangeLogItem, ChangeLogItemKind } from "../state/change-log.js";
 import type { BaseObjectMachine } from "../state/machine.js";
-import { exportedStateOf } from "../state/shapes.js";
+import { DELETED_FIELDS_KEY, exportedStateOf } from "../state/shapes.js";
 import {
   bytesOfRow,
   collectionMetadataOf,
@@ -248,17 +248,22 @@ export class FeedPageBuilder {
     const known = this.#drafts.get(objectIdOf(object));
     const stored = known === undefined ? this.#machine.find(object.type, object.key) : undefined;
     if (stored === undefined) return known;
-    const { shapes } = this.#machine;
     const definition = this.#definitionFor(stored);
-    const shown =
-      definition === undefined
-        ? exportedStateOf(stored, shapes)
-        : this.#deps.application.feedStateOf(definition, stored, shapes);
-    const state = encodeWith(shown, "state", EXACT_ENCODING);
+    const state = encodeWith(this.#stateOf(stored, definition), "state", EXACT_ENCODING);
     this.#stateBytes += state.length + stored.key.length;
     const draft = { stored, definition, state, reset: false, collections: new Map(), timers: new Map() };
     this.#drafts.set(objectIdOf(object), draft);
     return draft;
+  }
+
+  #stateOf(stored: StoredObject, definition: ObjectDefinition | undefined): PlainObjectOrArray {
+    const { shapes } = this.#machine;
+    if (definition !== undefined) return this.#deps.application.feedStateOf(definition, stored, shapes);
+    if (isRawFeed(this.#request)) return exportedStateOf(stored, shapes);
+    // Only an archive needs the list of deleted fields.
+    if (Array.isArray(stored.state)) return stored.state;
+    const { [DELETED_FIELDS_KEY]: _, ...state } = stored.state;
+    return state;
   }
 
   /**
