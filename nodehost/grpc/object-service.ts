@@ -12,6 +12,7 @@ import { invalidArgument } from "../../shared/input/arguments.js";
 import { unpackCalls } from "../../shared/objects/call-block.js";
 import { findShardOperationSpec, SHARD_OPERATIONS, type ShardOperationSpec } from "../../shared/objects/operations.js";
 import {
+  ANONYMOUS_CALLER,
   HOLDS_OBJECTS_MARKER,
   isShardOperationCall,
   type ObjectCall,
@@ -227,11 +228,23 @@ function demandRoleFor(request: ObjectCallRequestOnWire, metadata: Metadata): vo
 function asUserCall<Call extends Omit<ObjectCall, "shardId">>(call: Call, metadata: Metadata): Call {
   demandRole(metadata, "web", BROWSER_CALL);
   const type = stripOnBehalfTypePrefix(call.type) ?? call.type;
-  if (!call.caller || (isShardOperationCall({ type }) && !findShardOperationSpec(call.name)?.isOpenToBrowsers)) {
+  const isAnonymous = call.caller === ANONYMOUS_CALLER;
+  // HTTP offers `find`, which browser clients lack.
+  const isOpen =
+    !isShardOperationCall({ type }) ||
+    findShardOperationSpec(call.name)?.isOpenToBrowsers ||
+    (isAnonymous && call.name === "find");
+  if (!call.caller || !isOpen) {
     throw invalidArgument("a browser client's call needs a caller, and an object or a collection");
   }
   const isFromBrowser = call.isFromServer !== true;
-  return { ...call, type, needsSchema: isFromBrowser || call.needsSchema, needsAuthorize: isFromBrowser };
+  return {
+    ...call,
+    type,
+    caller: isAnonymous ? undefined : call.caller,
+    needsSchema: isFromBrowser || call.needsSchema,
+    needsAuthorize: isFromBrowser,
+  };
 }
 
 /** True if this host runs a replica of the shard, and that replica's state machine holds replicated objects. */

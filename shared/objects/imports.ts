@@ -24,10 +24,7 @@ export interface ImportPageOptions {
    * overdue timer or alarm, or whose timers arrive in several pages.
    */
   readonly holdsAll: boolean;
-  /**
-   * If true, an object keeps its unfinished effects and awaited replies when it is replaced by a record that has
-   * `ifRevision` (a conditional write).
-   */
+  /** If true, a replaced object keeps its unfinished effects and awaited replies. Hosts of 0.10 need `ifRevision` for that. */
   readonly keepWork: boolean;
 }
 

@@ -178,6 +178,12 @@ export const SHARD_OPERATION_TYPE = "";
  */
 export const ON_BEHALF_TYPE_PREFIX = "@";
 
+/**
+ * The caller that a call with `ON_BEHALF_TYPE_PREFIX` states for an anonymous request to a public HTTP port. The call is
+ * checked like that of a browser client, but the application sees no caller. Hosts of 0.10 would take it for a name.
+ */
+export const ANONYMOUS_CALLER = "\0";
+
 /** Maximum length of the name of a user. */
 export const CALLER_CHARS_MAX = 256;
 

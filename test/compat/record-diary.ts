@@ -72,7 +72,9 @@ export class DiaryRecorder {
       }
       const exported = join(DIARY, `${keyspace}.jsonl`);
       await build.command("object", "export", keyspace, join(top, exported), "--force");
-      const records = Buffer.from(objects.encodeValue(await all(drumline.export()), "records")).toString("base64");
+      const records = Buffer.from(
+        objects.encodeValue(await all(drumline.export(undefined, { force: true })), "records"),
+      ).toString("base64");
       const effectIds: Record<string, string[]> = {};
       for (const key of await all(drumline.keys(DIARY))) {
         effectIds[key] = (await drumline.inspect(DIARY, key)).effects?.map(({ id }) => id) ?? [];

@@ -142,7 +142,7 @@ export class ObjectsRecorder {
     const { objects, clients } = this.#place;
     const [sender = 0, receiver = 0] = this.#shardIds;
     const records: ObjectRecord[] = [];
-    for await (const record of this.#drumline.export()) records.push(record);
+    for await (const record of this.#drumline.export(undefined, { force: true })) records.push(record);
     for (const client of clients) {
       const replica = (await client.info()).clusterInfo.find(({ shardId }) => shardId === receiver);
       await client.stopReplica(receiver, replica?.replicaId ?? 0, LONG_TIMEOUT);

@@ -91,7 +91,9 @@ export class OfficeRecorder {
   }
 
   async #recordsOf(drumline: ObjectClient): Promise<string> {
-    return Buffer.from(this.#place.objects.encodeValue(await all(drumline.export()), "records")).toString("base64");
+    return Buffer.from(
+      this.#place.objects.encodeValue(await all(drumline.export(undefined, { force: true })), "records"),
+    ).toString("base64");
   }
 
   async #round(round: number): Promise<void> {

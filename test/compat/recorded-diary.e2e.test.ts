@@ -34,7 +34,7 @@ function sorted(records: readonly ObjectRecord[]): ObjectRecord[] {
 
 async function checkData(drumline: ObjectClient, { records, replaced }: RecordedDiary): Promise<void> {
   const recorded = decodeValue(Buffer.from(records, "base64")) as ObjectRecord[];
-  assert.deepEqual(sorted(await all(drumline.export())), sorted(recorded));
+  assert.deepEqual(sorted(await all(drumline.export(undefined, { force: true }))), sorted(recorded));
   const valuesOf = async (index: "last" | "total") =>
     new Map((await all(drumline.find<Diary>(DIARY, index))).map(({ key, value }) => [key, value]));
   const [last, total] = [await valuesOf("last"), await valuesOf("total")];

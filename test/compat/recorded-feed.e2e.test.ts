@@ -72,7 +72,10 @@ async function continueRecording(t: TestContext, directory: string): Promise<voi
     const bases = listBases();
     await commands.archive(drumline.addresses.admin, "SIGTERM");
     assert.deepEqual(listBases(), bases);
-    assert.deepEqual(byKey(await commands.exportArchive()), byKey(await all(drumline.export())));
+    assert.deepEqual(
+      byKey(await commands.exportArchive()),
+      byKey(await all(drumline.export(undefined, { force: true }))),
+    );
   });
 }
 

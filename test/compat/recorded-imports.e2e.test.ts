@@ -57,7 +57,7 @@ async function finishRecording(t: TestContext, directory: string): Promise<void>
     const counts = await drumline.import(RING_INPUT, { onWarning() {}, onSkipped() {} });
     assert.deepEqual(counts, { imported: RING_KEYS.length - skipped, skipped });
     await eventually("the balances", async () => {
-      const ring = ringOf(await all(drumline.export()));
+      const ring = ringOf(await all(drumline.export(undefined, { force: true })));
       const balances = RING_KEYS.map((key) => Object(ring.get(key)?.state).balance);
       assert.deepEqual(balances, RING.balances);
       return true;

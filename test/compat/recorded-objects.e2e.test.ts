@@ -42,7 +42,7 @@ function byName(records: Iterable<ObjectRecord>): Map<string, ObjectRecord> {
 }
 
 async function exportOf(drumline: ObjectClient, release: string): Promise<Map<string, ObjectRecord>> {
-  return byName((await all(drumline.export())).map(asExportedBy(release)));
+  return byName((await all(drumline.export(undefined, { force: true }))).map(asExportedBy(release)));
 }
 
 /** Changes the expected states as these payments do. */

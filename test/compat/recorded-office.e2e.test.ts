@@ -34,7 +34,10 @@ async function checkRecords(
   release: string,
 ): Promise<void> {
   const recorded = decodeValue(Buffer.from(records, "base64")) as ObjectRecord[];
-  assert.deepEqual(byName((await all(drumline.export())).map(asExportedBy(release))), byName(recorded));
+  assert.deepEqual(
+    byName((await all(drumline.export(undefined, { force: true }))).map(asExportedBy(release))),
+    byName(recorded),
+  );
 }
 
 async function checkData(drumline: ObjectClient, recorded: RecordedOffice, release: string): Promise<void> {

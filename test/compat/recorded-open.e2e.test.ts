@@ -36,7 +36,7 @@ function contentOf(records: readonly objects.ObjectRecord[]): Map<string, unknow
 }
 
 async function checkAndWrite(drumline: objects.ObjectClient, expected: Map<string, unknown>): Promise<void> {
-  assert.deepEqual(contentOf(await all(drumline.export())), expected);
+  assert.deepEqual(contentOf(await all(drumline.export(undefined, { force: true }))), expected);
   const desk = drumline.object(Desk, "kept");
   assert.equal(await desk.note("after"), 2);
   await desk.file("new date", RECORDED_DATE);

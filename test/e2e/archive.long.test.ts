@@ -51,7 +51,7 @@ test("the 100 of 5,000 accounts that a release has corrupted are corrected, and 
   }
   await depositors.stop();
   assert.deepEqual(corrected.sort(), spoiled.sort());
-  const objects = joined(await all(client.export()));
+  const objects = joined(await all(client.export(undefined, { force: true })));
   depositors.check(objects);
   for (const { key, state } of accounts(5_000))
     assert.equal(Object(objects.get(key)?.state).limit, Object(state).limit);
@@ -131,7 +131,7 @@ for (const place of ["its directory", "a bucket"]) {
     await bank.nextMark(bank.archiver());
     if (place === "a bucket") await bank.type(crontab);
     assert.ok((await bank.type(rescue)).includes(`before ${mark?.from}`));
-    depositors.check(joined(await all((await bank.connect()).export())), mark);
+    depositors.check(joined(await all((await bank.connect()).export(undefined, { force: true }))), mark);
   });
 }
 
@@ -172,7 +172,9 @@ test("the guide's mirror and the printed lines continue after a kill", {
   await bank.serve();
   await depositors.stop();
   await bank.type("npx drumline object remove main account a1 --yes");
-  const expected = new Map((await all(client.export())).map(({ key, state }) => [key, Object(state).balance]));
+  const expected = new Map(
+    (await all(client.export(undefined, { force: true }))).map(({ key, state }) => [key, Object(state).balance]),
+  );
   bank.start("exec node mirror.mjs");
   await pipe(`--after ${cursor}`);
   assert.deepEqual(piped, expected);

@@ -90,7 +90,9 @@ for (const storage of ["memory", "disk"]) {
     const reader = new Reader(t, addresses);
     const check = async (what: string, trouble: () => Promise<unknown>): Promise<void> => {
       const writes = await underWrites(drumline, what.length, trouble);
-      await pollUntil(`the mirror after ${what}`, () => reader.mirror.checkEquals(drumline.export()).then(() => true));
+      await pollUntil(`the mirror after ${what}`, () =>
+        reader.mirror.checkEquals(drumline.export(undefined, { force: true })).then(() => true),
+      );
       t.diagnostic(`${what}: ${writes} writes, ${reader.cursors.length} batches so far`);
     };
 

@@ -67,7 +67,7 @@ test("a correction under live payouts and replies leaves none stuck, and applies
   assert.ok(withOpenWork > 0, "no account was corrected during a payout");
   saveFiles(bank.dir, { "provider-is-fast": "" });
   await awaitIdle(client);
-  const states = new Map((await all(client.export())).map(({ key, state }) => [key, state]));
+  const states = new Map((await all(client.export(undefined, { force: true }))).map(({ key, state }) => [key, state]));
   for (const [key, count] of payouts) {
     assert.deepEqual(states.get(key), { balance: 1, limit: 500, payee: "", started: count, finished: count }, key);
   }

@@ -48,7 +48,7 @@ export async function checkRecovery(t: TestContext, bank: Bank, site: Site): Pro
   killed.signal("SIGKILL");
   await killed.exited;
   assert.match(await bank.type("npx drumline object status main"), /an import holds back .* run it again/);
-  const repeated = await bank.type(importing);
+  const repeated = await bank.type(`${importing.trim()} --skip-existing`);
   assert.match(repeated, /^skipped: account "a\d+"$/m);
   t.diagnostic(`after the kill: ${/^imported.*/m.exec(repeated)}`);
   assert.deepEqual(await settledBalances(main), expected);
@@ -87,7 +87,7 @@ export async function awaitIdle(client: ObjectClient): Promise<void> {
 /** The balance and the number of ledger rows of each account. */
 async function settledBalances(client: ObjectClient): Promise<Map<string, readonly unknown[]>> {
   await awaitIdle(client);
-  const records = await all(client.export());
+  const records = await all(client.export(undefined, { force: true }));
   assert.equal(records.length, ACCOUNTS - ORDERS / 3);
   return new Map(
     records.map(({ key, state, collections }) => [key, [Object(state).balance, collections?.["ledger"]?.rows?.length]]),

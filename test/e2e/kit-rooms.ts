@@ -120,7 +120,7 @@ export class Rooms {
     await this.#writers;
     await this.#until("all rows", () => KEYS.every((key) => this.#seen.get(key) === this.#said.get(key)));
     const client = this.#client ?? assert.fail();
-    const records = await all(client.export());
+    const records = await all(client.export(undefined, { force: true }));
     const scanned = records.flatMap(({ key, state }) => {
       const value = state === undefined ? undefined : Room.indexes?.said(state as { said: number });
       return value === undefined ? [] : { key, value };

@@ -63,7 +63,7 @@ async function counts(key: string, count: number, keyspace: Keyspace = "main"): 
 
 async function exported(prefix: string, keyspace: Keyspace = "main"): Promise<ObjectRecord[]> {
   const records: ObjectRecord[] = [];
-  for await (const record of deployment.client(keyspace).export()) records.push(record);
+  for await (const record of deployment.client(keyspace).export(undefined, { force: true })) records.push(record);
   return records.filter(({ key }) => key.startsWith(prefix)).sort((a, b) => (a.key < b.key ? -1 : 1));
 }
 

@@ -19,7 +19,8 @@ const KILLS = 1;
 /** Transfers of each client between two kills. */
 const TRANSFERS = 10;
 
-const WITHDRAW = `commands: {
+const WITHDRAW = `authorize: () => true,
+commands: {
   withdraw({ state }, amount) {
     if (amount > state.balance) throw new Refusal("insufficient");
     return (state.balance -= amount);
@@ -138,7 +139,8 @@ async function moveToAnotherKeyspace(ready: DevEvent | undefined, cwd: string): 
   assert.equal(await run("object import second all.jsonl"), "imported 9 objects into keyspace second");
   const post = { method: "POST", headers: { "content-type": "application/json", origin: ORIGIN }, body: "[1]" };
   assert.equal(await (await fetch(`${http.replace(/main$/, "second")}/account/alice/deposit`, post)).json(), 101);
-  assert.match(await run("object import second all.jsonl"), /^imported 0 objects.*9 exist already/);
+  await assert.rejects(run("object import second all.jsonl"), { actual: 1 });
+  assert.match(await run("object import second all.jsonl --skip-existing"), /^imported 0 objects.*9 exist already/);
   assert.match(
     await run("object export second"),
     /^{"type":"account","key":"alice","version":1,"state":{"balance":101}}$/m,

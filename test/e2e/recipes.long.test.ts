@@ -178,7 +178,7 @@ test("a machine that comes back empty leaves the bucket alone until it is restor
   // Both deployments have the same id, as if it were in the configuration.
   const first = await project.open(t, 77);
   await trade(t, first);
-  const before = await all(first.export());
+  const before = await all(first.export(undefined, { force: true }));
   await project.type(copy);
   const [good = ""] = stored();
   await age(good, 31);
@@ -192,7 +192,11 @@ test("a machine that comes back empty leaves the bucket alone until it is restor
   await project.type(`tar xzf "${join(directory, good)}"`);
   writeFileSync(join(directory, "9999.tgz"), "not an archive");
   await assert.rejects(project.type(restore), /tar:/);
-  assert.deepEqual(await all(second.export()), [], "./backup is not restored in the place of a damaged copy");
+  assert.deepEqual(
+    await all(second.export(undefined, { force: true })),
+    [],
+    "./backup is not restored in the place of a damaged copy",
+  );
   await assert.rejects(project.type(copy), /belongs to another deployment/);
   rmSync(join(directory, "9999.tgz"));
 
@@ -202,7 +206,7 @@ test("a machine that comes back empty leaves the bucket alone until it is restor
   await assert.rejects(project.type(restore), /nothing is lost|exists/);
   await checkChecklist(project);
   await second.close();
-  assert.deepEqual(await all((await project.open(t)).export()), before);
+  assert.deepEqual(await all((await project.open(t)).export(undefined, { force: true })), before);
 });
 
 test("the recipes that undo a mistake change nothing once their restored keyspace is gone", async (t) => {
@@ -215,7 +219,7 @@ test("the recipes that undo a mistake change nothing once their restored keyspac
   const before = await exported();
   for (const recipe of [printed(RECOVERY, "object import"), printed(RECOVERY, "keyspace promote")]) {
     await project.type(`echo '{"type":"order","key":"o-1","state":{}}' > wrong.jsonl`);
-    await project.type("npx drumline object import main wrong.jsonl --replace");
+    await project.type("npx drumline object import main wrong.jsonl --replace --drop-rows --drop-work");
     assert.notEqual(await exported(), before);
     await project.type(printed(RECOVERY, "--as yesterday"));
     await project.type(recipe);

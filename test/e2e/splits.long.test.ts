@@ -40,7 +40,7 @@ function account(client: ObjectClient, key: string) {
 }
 
 async function recordsOf(client: ObjectClient): Promise<ObjectRecord[]> {
-  return (await all(client.export())).sort((a, b) => (a.key < b.key ? -1 : 1));
+  return (await all(client.export(undefined, { force: true }))).sort((a, b) => (a.key < b.key ? -1 : 1));
 }
 
 /** Four machines on 127.0.0.1 to 127.0.0.4. `serve` starts a child again that was killed. */
@@ -221,7 +221,8 @@ async function listAcross(present: ObjectClient, old: ObjectClient, split: () =>
     return async () =>
       [value, ...(await all(items))].map((item) => (typeof item === "string" ? item : item.key)).sort();
   };
-  const beginAll = (client: ObjectClient) => Promise.all([begin(client.keys("account")), begin(client.export())]);
+  const beginAll = (client: ObjectClient) =>
+    Promise.all([begin(client.keys("account")), begin(client.export(undefined, { force: true }))]);
   const [ours, theirs] = [await beginAll(present), await beginAll(old)];
   await split();
   for (const end of [...ours, ...theirs]) assert.deepEqual(await end(), KEYS);

@@ -144,7 +144,8 @@ export function account(client: ObjectClient, key: string) {
 /** All objects, by type and key. */
 export async function objectsOf(client: ObjectClient): Promise<Map<string, unknown>> {
   const objects = new Map<string, unknown>();
-  for await (const record of client.export()) objects.set(`${record.type} ${record.key}`, record);
+  for await (const record of client.export(undefined, { force: true }))
+    objects.set(`${record.type} ${record.key}`, record);
   return objects;
 }
 

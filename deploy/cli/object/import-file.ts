@@ -41,7 +41,7 @@ export class ImportFile {
 
   async importWith(
     client: Pick<ObjectClient, "import">,
-    { replace = false, keepWork = false, dryRun = false }: Pick<ImportOptions, "replace" | "keepWork" | "dryRun">,
+    { dryRun = false, ...given }: Pick<ImportOptions, "replace" | "keepWork" | "dropRows" | "dryRun">,
     warn: (text: string) => void,
     onSkipped: NonNullable<ImportOptions["onSkipped"]>,
   ): Promise<ImportCounts> {
@@ -52,7 +52,7 @@ export class ImportFile {
       if (!warned.has(text)) warn(text);
       warned.add(text);
     };
-    const options = { replace, keepWork, placeOf, onWarning, onSkipped };
+    const options = { ...given, placeOf, onWarning, onSkipped };
     try {
       const counts = await client.import(this.#firstPass(), { ...options, dryRun: true });
       if (dryRun) return counts;

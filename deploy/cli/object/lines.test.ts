@@ -50,7 +50,10 @@ test("counts are passed on, and a line with rows and a null state does not count
 test("a wrong line is named", async () => {
   const second = (line: string) => keysOf(`${lineOf("a")}\r\n${line}`);
   await assert.rejects(second('{"type"'), /objects\.jsonl, line 2 is not valid JSON/);
-  await assert.rejects(second("null"), /line 2 lacks a type, key or state/);
+  for (const csv of ["type,key,balance", '"type";"key"', "7\talice"])
+    await assert.rejects(second(csv), /line 2 looks like CSV, expected JSON Lines/);
+  await assert.rejects(second("null"), /line 2 is not a JSON object/);
+  await assert.rejects(second("{}"), /line 2 lacks a type, key or state/);
   await assert.rejects(second('{"type":"a","key":"b","state":{},"wakeat":1}'), /line 2: wakeat is unknown/);
   await assert.rejects(
     second('{"type":"a","key":"b","state":{},"wakeAt":"noon"}'),

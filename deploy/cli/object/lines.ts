@@ -95,6 +95,10 @@ function recordOf(line: string, place: string): ObjectRecord {
   if (/^\s*(\[|\{\s*$)/.test(line)) {
     throw invalidArgument(`${place} begins a list or an object of several lines, ${ONE_PER_LINE}`);
   }
+  if (!/^\s*\{/.test(line)) {
+    const format = /[,;\t]/.test(line) ? "looks like CSV" : "is not a JSON object";
+    throw invalidArgument(`${place} ${format}, expected JSON Lines, with one object such as ${EXAMPLE} on each line`);
+  }
   // A line may begin with a byte-order mark, even in the middle of a file if several files were concatenated. JSON does
   // not allow that character, but `\s` matches it. Replace it and other leading whitespace by as many spaces, so that
   // the column numbers in error messages stay right.

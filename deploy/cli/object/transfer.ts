@@ -6,7 +6,8 @@ import { tmpdir } from "node:os";
 import { basename, dirname, resolve } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { type ObjectRecord, type ObjectShardStatus, valueToJson } from "../../../nodehost/objects.js";
-import { errorText, isOpError, OpError } from "../../../shared/errors.js";
+import { checkNoPendingWork } from "../../../shared/client/objects/transfer.js";
+import { errorText, isOpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { splitCommaList } from "../../../shared/input/host-port.js";
 import { pluralize } from "../../../shared/text/count.js";
@@ -32,6 +33,9 @@ export interface ExportImportFlags {
   readonly force?: boolean;
   readonly replace?: boolean;
   readonly keepWork?: boolean;
+  readonly dropWork?: boolean;
+  readonly dropRows?: boolean;
+  readonly skipExisting?: boolean;
   readonly dryRun?: boolean;
 }
 
@@ -72,25 +76,15 @@ export async function exportObjects(
       if (type !== undefined && !listObjectTypeNames(shards).includes(type)) {
         throw invalidArgument(`--type is "${type}", expected ${listObjectTypeNames(shards).join(" or ")}`);
       }
-      const messages = shards.reduce((sum, shard) => sum + shard.messages, 0);
-      if (messages > 0 && !force) {
-        throw new OpError(
-          "DL_ERR_UNSAFE",
-          `${pluralize(messages, "message has", "messages have")} not run yet, and the export would lack them`,
-        );
-      }
-      const effects = shards.reduce((sum, shard) => sum + (shard.effects ?? 0), 0);
-      if (effects > 0 && !force) {
-        throw new OpError(
-          "DL_ERR_UNSAFE",
-          `${pluralize(effects, "effect has", "effects have")} not finished, and the export would lack them`,
-        );
-      }
+      if (!force) checkNoPendingWork(shards, "--force");
+      const givenUp = shards.reduce((sum, shard) => sum + (shard.givenUpCount ?? 0), 0);
+      if (givenUp > 0)
+        call.output.note(`warning: the export lacks ${pluralize(givenUp, "given-up task")}: see object errors`);
       for (const note of orphanNotes(shards, type)) call.output.note(escapeControlChars(note));
       // By default, export revisions only if the keyspace has a change log. They are not always exported, because older
       // versions of Drumline reject the field `revision`, and because it would disturb scripts that compare exports.
       const revisions = flags.revisions ?? shards.some(({ changeLog }) => changeLog !== undefined);
-      await write(client.export(type, { revisions }));
+      await write(client.export(type, { revisions, force: true }));
     });
   }
   if (file === undefined) return;
@@ -174,8 +168,8 @@ async function writeLines(file: string | undefined, lines: AsyncIterable<string>
 
 /**
  * Imports a file of objects. A line with `ifRevision` replaces its object only if the object still has that revision.
- * The exit code is 1 if such an object was not replaced. A script that corrects exported objects can then export the
- * object again and repeat its correction.
+ * The exit code is 1 if an object was not written or has lost work, unless the flags ask for that. A script that corrects
+ * exported objects can then export the object again and repeat its correction.
  */
 export async function importObjects(
   call: CliContext,
@@ -183,7 +177,9 @@ export async function importObjects(
   file: string,
   flags: ExportImportFlags,
 ): Promise<number> {
-  const { replace = false, dryRun = false } = flags;
+  const { replace = false, dropWork = false, dropRows = false, skipExisting = false, dryRun = false } = flags;
+  if (dropWork && flags.keepWork === true) throw invalidArgument("give either --keep-work or --drop-work");
+  if (skipExisting && replace) throw invalidArgument("give either --replace or --skip-existing");
   const source = new ImportFile(
     file,
     flags.type === undefined ? undefined : splitCommaList(flags.type),
@@ -199,10 +195,13 @@ export async function importObjects(
     conflicts = [],
     droppedWork = [],
   } = await withKeyspace(call, keyspace, (client) =>
-    source.importWith(client, flags, warn, (object) => note("skipped", object)),
+    source.importWith(client, { replace, keepWork: !dropWork, dropRows, dryRun }, warn, (object) =>
+      note("skipped", object),
+    ),
   );
   const { checked, leftOut } = source;
-  const exitCode = conflicts.length > 0 ? EXIT_CODES.failed : EXIT_CODES.ok;
+  const isAsAsked = (skipExisting ? conflicts.length : skipped) === 0 && (dropWork || droppedWork.length === 0);
+  const exitCode = isAsAsked ? EXIT_CODES.ok : EXIT_CODES.failed;
   if (output.json) {
     const counts = dryRun
       ? { dryRun, checked }
@@ -220,7 +219,7 @@ export async function importObjects(
   for (const object of droppedWork) note("dropped unfinished effects or awaited replies", object);
   const why = replace
     ? "were changed meanwhile, or occur twice in the file, or were written by an interrupted run"
-    : "exist already and were left unchanged (a repeated import needs no --replace; use it only to overwrite them)";
+    : `exist already and were left unchanged${skipExisting ? "" : " (--skip-existing accepts that, and --replace overwrites them)"}`;
   const parts = [
     dryRun
       ? `${pluralize(checked, "object")} can be imported into keyspace ${keyspace}`
@@ -228,8 +227,7 @@ export async function importObjects(
     conflicts.length > 0 &&
       `${conflicts.length} no longer have the revision in ifRevision: export and correct them again`,
     skipped > conflicts.length && `${skipped - conflicts.length} ${why}`,
-    droppedWork.length > 0 &&
-      `${droppedWork.length} have lost unfinished work (--keep-work keeps it in lines with ifRevision)`,
+    droppedWork.length > 0 && `${droppedWork.length} have lost unfinished work`,
     leftOut > 0 && `${leftOut} of other types are left out`,
   ];
   output.line(parts.filter(Boolean).join("; "));

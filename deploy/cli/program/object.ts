@@ -74,9 +74,12 @@ function addTransferVerbs(object: Command, run: CliActionWrapper): void {
     );
   object
     .command("import <keyspace> <file>")
-    .description("import objects from an export; existing objects are skipped, so an import is safe to repeat")
+    .description("import objects from an export; existing objects are skipped, which makes the exit code 1")
     .option("--replace", "overwrite existing objects")
-    .option("--keep-work", "for lines with ifRevision, keep the object's unfinished effects and awaited replies")
+    .option("--skip-existing", "exit with 0 although existing objects were skipped, as when an import is repeated")
+    .option("--keep-work", "replaced objects keep their unfinished effects and awaited replies (the default)")
+    .option("--drop-work", "replaced objects lose their unfinished effects, awaited replies and unmentioned timers")
+    .option("--drop-rows", "replaced objects lose the collections for which the file has no rows")
     .option("--type <names>", "only the objects of these types, separated by commas")
     .option("--dry-run", "check every line, and write nothing")
     .action((name: string, file: string, flags: ExportImportFlags) =>

@@ -11,6 +11,7 @@
 import { type ErrorCode, isOpError, OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import {
+  ANONYMOUS_CALLER,
   isShardOperationCall,
   type ObjectAnswer,
   type ObjectCall,
@@ -133,7 +134,7 @@ export class SplitCalls {
     // trust a caller without a name.
     if (caller === "") throw shardWasSplitError(this.#replica.shardId);
     const plain = { type, key, name, args, id, caller, needsSchema };
-    if (needsAuthorize) return { ...plain, type: ON_BEHALF_TYPE_PREFIX + type };
+    if (needsAuthorize) return { ...plain, type: ON_BEHALF_TYPE_PREFIX + type, caller: caller ?? ANONYMOUS_CALLER };
     // Without TLS, the child's host trusts the caller's name only in a call with `ON_BEHALF_TYPE_PREFIX`. So a call
     // that has a caller gets that prefix where possible, and `isFromServer` to avoid the checks for browser clients.
     //

@@ -357,7 +357,7 @@ async function overGrpc(t: TestContext, { hosts, ca }: Opened): Promise<void> {
   const drumline = await connect(hosts[0]?.apiAddress ?? "", { ...access, ...LONG_TIMEOUT });
   t.after(() => drumline.close());
   await assert.rejects(drumline.keys("account").next(), { code: "DL_ERR_NOT_AUTHORIZED" });
-  await assert.rejects(drumline.export("account").next(), /export of objects needs role admin/);
+  await assert.rejects(drumline.export("account", { force: true }).next(), /export of objects needs role admin/);
   await assert.rejects(drumline.import([{ type: "account", key: "a", state: {} }]), /needs role admin/);
   const asAlice = {
     shardId: 1,

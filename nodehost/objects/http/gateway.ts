@@ -20,8 +20,14 @@ import { NUMBER, OptionTable, STRING, STRINGS } from "../../../shared/input/opti
 import { isRefusal } from "../../../shared/objects/define.js";
 import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import { valueToJson } from "../../../shared/objects/json.js";
-import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
+import {
+  ANONYMOUS_CALLER,
+  type ObjectAnswer,
+  type ObjectCall,
+  ON_BEHALF_TYPE_PREFIX,
+} from "../../../shared/objects/port.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
+import { REQUIRED_FEATURE_LEVELS } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { checkHostMayListen } from "../../api/host-exposure.js";
 import { hostEnvOrDefault } from "../host.js";
@@ -48,7 +54,10 @@ export interface ServeObjectsOptions {
   readonly address: string;
   /** Timeout of a call, in milliseconds. Default 10,000. */
   readonly timeoutMs?: number;
-  /** Further host names that are accepted in the `Host` header of a request, such as the public name of a proxy. */
+  /**
+   * Further host names that are accepted in the `Host` header of a request, such as the public name of a proxy.
+   * With `hosts` or `origins`, anonymous callers reach only types that have `authorize`.
+   */
   readonly hosts?: readonly string[] | undefined;
   /**
    * Origins whose web pages may call objects, such as `https://shop.example`. Their host names are accepted as if they
@@ -73,6 +82,8 @@ const WAITING_MAX = { connections: 4_096, bytes: 64 * 1024 * 1024 };
  * their memory.
  */
 const SMALL_BYTES = 4_096;
+/** The sender of an anonymous request to a public port. It reaches only types that have `authorize`. */
+const STRANGER = { caller: ANONYMOUS_CALLER, mark: ON_BEHALF_TYPE_PREFIX } as const;
 const HEADERS = Object.entries({
   "content-type": "application/json",
   "cache-control": "no-store",
@@ -192,9 +203,14 @@ class Gateway {
     this.#waiting.beginCall(socket);
     try {
       const { shards, slots } = await this.#peers.connection();
-      const routeOf = (timeoutMs: number): Route =>
-        new Route(shards, timeoutMs, action === undefined ? { caller, needsSchema: true } : { caller });
       const shardId = await this.#shardOf(slots, keyspace, key);
+      const isStranger = caller === undefined && this.#checksStrangers(shardId);
+      const routeOf = (timeoutMs: number): Route =>
+        new Route(
+          shards,
+          timeoutMs,
+          isStranger ? STRANGER : action === undefined ? { caller, needsSchema: true } : { caller },
+        );
       const call = { shardId, type, key, name, args, id: undefined, caller, needsSchema: true };
       if (watch === undefined) endCall = this.#addCall(call);
       if (action !== undefined) await this.#serveData(read, { route: routeOf(this.#timeoutMs), slots, call }, exchange);
@@ -211,6 +227,11 @@ class Gateway {
       endRequest?.();
       this.#waiting.endCall(socket);
     }
+  }
+
+  /** True if anonymous callers get the rule for browser clients, which hosts know from feature level 11 on. */
+  #checksStrangers(shardId: ShardId): boolean {
+    return this.#policy.isPublic && this.#host.featureLevelOf(shardId) >= REQUIRED_FEATURE_LEVELS.commandsOf11;
   }
 
   #addCall(call: Pick<ObjectCall, "shardId" | "type" | "key">): () => void {

@@ -25,6 +25,8 @@ interface Allowed {
 
 /** Checks the `Origin` and `Host` headers of HTTP requests, so that foreign web pages cannot call objects. */
 export class OriginPolicy {
+  /** True if the port was opened to web pages or to further host names, so that strangers may reach it. */
+  readonly isPublic: boolean;
   readonly #origins: readonly string[];
   readonly #names: readonly string[];
   /** The last `Host` header that was accepted. It is cached, because nearly all requests have the same one. */
@@ -32,6 +34,7 @@ export class OriginPolicy {
 
   /** `own` are the addresses of this host. Throws DL_ERR_INVALID_CONFIG. */
   constructor({ hosts = [], origins = [] }: Allowed, own: readonly string[]) {
+    this.isPublic = hosts.length + origins.length > 0;
     this.#origins = origins.map((origin) => parseOrigin(origin) ?? refuse("origins", origin, ORIGIN_FORMAT_HINT));
     const names = hosts.map((host) => parseHostName(host) ?? refuse("hosts", host, HOST_NAME_FORMAT_HINT));
     this.#names = [...own, ...names, ...this.#origins.map((origin) => new URL(origin).hostname)];

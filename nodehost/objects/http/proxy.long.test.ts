@@ -11,7 +11,14 @@ import { silentLogger } from "../../../shared/env/env.js";
 import { Deployment } from "../../../test/kit/deployment.js";
 import { fc } from "../../../test/kit/fast-check.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
-import { defineObject, objectApp, objectCalls, type ServeObjectsOptions, serveObjects } from "../../objects.js";
+import {
+  collection,
+  defineObject,
+  objectApp,
+  objectCalls,
+  type ServeObjectsOptions,
+  serveObjects,
+} from "../../objects.js";
 import { parseRequestTarget } from "./request.js";
 import { WaitingConnections } from "./waiting-connections.js";
 
@@ -22,10 +29,21 @@ const JSON_POST = { method: "POST", headers: { "content-type": "application/json
 const Page = defineObject("page", {
   initial: () => ({ edits: 0 }),
   args: { edit: [] },
+  authorize: (caller) => caller === undefined,
+  collections: { log: collection<number>({ follow: true }) },
+  indexes: { edits: ({ edits }) => edits },
   commands: { edit: ({ state }) => ++state.edits },
   queries: { key: ({ key }) => key, large: ({ state }) => `${state.edits} `.padEnd(60_000, "\0") },
 });
-const APP = objectApp("wiki", [Page]);
+const Draft = defineObject("draft", {
+  initial: () => ({ edits: 0 }),
+  args: { edit: [] },
+  collections: { log: collection<number>({ follow: true }) },
+  indexes: { edits: ({ edits }) => edits },
+  commands: { edit: ({ state }) => ++state.edits },
+  queries: { key: ({ key }) => key },
+});
+const APP = objectApp("wiki", [Page, Draft]);
 
 async function open(t: TestContext) {
   const deployment = await Deployment.open(t, 0);
@@ -64,6 +82,7 @@ type Opened = Awaited<ReturnType<typeof open>>;
 test("objects over plain HTTP", async (t) => {
   const opened = await open(t);
   await t.test("only listed hosts and origins are served", () => origins(opened));
+  await t.test("on a public port, anonymous callers reach only types with authorize", () => strangers(opened));
   await t.test("stalled uploads keep nobody out", (inner) => stalled(inner, opened));
   await t.test("a reader that pauses skips answers, which are not kept for it", () => paused(opened));
   await t.test("watches that nobody reads share a limit", (inner) => unread(inner, opened));
@@ -92,6 +111,27 @@ async function origins({ serve, call: unlisted }: Opened): Promise<void> {
     await assert.rejects(serve({ origins: [wrong] }), { code: "DL_ERR_INVALID_CONFIG", message: /expected an origin/ });
   }
   await assert.rejects(serve({ hosts: [origin] }), /expected a host name/);
+}
+
+async function strangers({ serve }: Opened): Promise<void> {
+  const events = { headers: { accept: "text/event-stream" } };
+  const requests = [
+    ["s/edit", JSON_POST],
+    ["s/key", {}],
+    ["s/key", events],
+    ["s/log/follow", events],
+    [`indexes/edits/find?args=${encodeURIComponent('[{"limit":1,"query":"key"}]')}`, {}],
+  ] as const;
+  for (const options of [{}, { hosts: ["api.example"] }, { origins: ["https://shop.example"] }]) {
+    const { send } = await serve(options);
+    for (const type of ["page", "draft"]) {
+      const expected = type === "draft" && Object.keys(options).length > 0 ? 400 : 200;
+      for (const [path, given] of requests) {
+        const { statusCode } = (await send("", { ...given, path: `/main/${type}/${path}` })).destroy();
+        assert.equal(statusCode, expected, `${type}/${path} with ${JSON.stringify(options)}`);
+      }
+    }
+  }
 }
 
 async function stalled(t: TestContext, { port, call }: Opened): Promise<void> {

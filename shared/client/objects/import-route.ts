@@ -92,17 +92,18 @@ export function withRetryAfterSplit(shards: KeyspaceShardLookup, operate: CallSh
       return await operate(shardId, name, argument);
     } catch (error) {
       const [first = shardId] = await shards.successors(shardId, error);
-      const { key, objects } = Object(argument);
-      if (name === "sizes") return (await sizesOf(objects)) as ShardOperationSignatures[typeof name][1];
+      const { key, objects, withTimers } = Object(argument);
+      if (name === "sizes") return (await sizesOf({ objects, withTimers })) as ShardOperationSignatures[typeof name][1];
       return await across(typeof key === "string" ? await shards.shardOf(key) : first, name, argument);
     }
   };
-  const sizesOf = async (
-    objects: ShardOperationSignatures["sizes"][0]["objects"],
-  ): Promise<ShardOperationSignatures["sizes"][1]> => {
+  const sizesOf = async ({
+    objects,
+    withTimers,
+  }: ShardOperationSignatures["sizes"][0]): Promise<ShardOperationSignatures["sizes"][1]> => {
     const found = new Map<unknown, ShardOperationSignatures["sizes"][1][number] | undefined>();
     for (const [shardId, own] of await byShard(shards, objects)) {
-      const sizes = await across(shardId, "sizes", { objects: own, withEffects: true, withReplies: true });
+      const sizes = await across(shardId, "sizes", { objects: own, withTimers });
       for (const [at, object] of own.entries()) found.set(object, sizes[at]);
     }
     return objects.map((object) => found.get(object) ?? []);

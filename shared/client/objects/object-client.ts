@@ -182,8 +182,14 @@ export interface ObjectClient {
    * Yields all objects, or those of one type. They are read page by page, not as a consistent snapshot. With
    * `revisions`, the record with each object's state has a `revision`. An import that gets this value as `ifRevision`
    * replaces the object only if it still has that revision. Needs role admin.
+   *
+   * An export has no pending messages or unfinished effects. While there are any, it fails with `DL_ERR_UNSAFE`, unless
+   * `force` or `revisions` is set.
    */
-  export(type?: string, options?: { readonly revisions?: boolean }): AsyncGenerator<ObjectRecord>;
+  export(
+    type?: string,
+    options?: { readonly revisions?: boolean; readonly force?: boolean },
+  ): AsyncGenerator<ObjectRecord>;
 
   /**
    * Creates objects with these states, rows and alarms. Existing objects are kept, unless `replace` is set. Needs role

@@ -1,55 +1,51 @@
-/** Finds the rows, effects and awaited replies that an import with `replace` would delete. */
+/** Finds the rows and timers that an import would delete without having been asked to. */
+import { OpError } from "../../errors.js";
 import {
   type CallShardOperation,
   EFFECT_COUNT_KEY,
   type EncodedRecord,
   REPLY_COUNT_KEY,
+  TIMER_COUNT_KEY,
 } from "../../objects/operations.js";
-import { hasIfRevision } from "../../objects/revision.js";
+import { pluralize } from "../../text/count.js";
 import type { ShardId } from "../../types/ids.js";
 import { formatObjectName } from "./record-kinds.js";
 
-/**
- * An imported record that may replace an existing object. `covered` names the collections that may be replaced without
- * a warning. A collection is covered if the import has rows for it, or if the record states how many of its rows come
- * in separate records.
- */
+/** An imported record that may replace an existing object. */
 export interface ReplacingRecord {
   readonly record: EncodedRecord;
+  readonly place: string;
+  /**
+   * What the record replaces on purpose. A collection is covered if the import has rows for it, or if the record states
+   * how many of its rows come in separate records. `TIMER_COUNT_KEY` is included if the record says which timers the
+   * object has.
+   */
   readonly covered: readonly string[];
 }
 
-/**
- * Resolves to one item for each record. The item is a warning if the record would drop unfinished effects, drop awaited
- * replies, or empty a collection. Otherwise the item is undefined.
- */
-export async function findDataLossWarnings(
-  operators: {
-    readonly operate: CallShardOperation;
-    readonly keepWork: boolean;
-  },
+/** Throws DL_ERR_UNSAFE at the first record that would empty a collection, or delete timers that it does not mention. */
+export async function checkNothingIsLost(
+  {
+    operate,
+    keepWork,
+    dropRows,
+  }: { readonly operate: CallShardOperation; readonly keepWork: boolean; readonly dropRows: boolean },
   shardId: ShardId,
   replacements: readonly ReplacingRecord[],
-): Promise<(string | undefined)[]> {
-  const objects = replacements.map(({ record: { type, key } }) => ({ type, key }));
-  const sizes = await operators.operate(shardId, "sizes", { objects, withEffects: true, withReplies: true });
-  return replacements.map(({ record, covered }, at) => {
-    const kept =
-      operators.keepWork && hasIfRevision(record) ? [...covered, EFFECT_COUNT_KEY, REPLY_COUNT_KEY] : covered;
-    const lost = (sizes[at] ?? []).filter(([name, size]) => size > 0 && !kept.includes(name));
-    if (lost.length === 0) return undefined;
-    const rows = lost
-      .flatMap(([name, size]) =>
-        name === EFFECT_COUNT_KEY || name === REPLY_COUNT_KEY ? [] : `${size} rows of ${name}`,
-      )
-      .join(" and ");
-    const effects = new Map(lost).get(EFFECT_COUNT_KEY);
-    const replies = new Map(lost).get(REPLY_COUNT_KEY);
-    const losses = [
-      rows && `deletes its ${rows}, because the import has none for them`,
-      effects && `gives up its ${effects} unfinished effects, which may have happened: neither done nor failed runs`,
-      replies && `drops the ${replies} replies that it awaits`,
-    ];
-    return `replacing ${formatObjectName(record)} ${losses.filter(Boolean).join(", and ")}`;
-  });
+): Promise<void> {
+  const objects = replacements.map(({ record: { type, key, ifRevision } }) => ({ type, key, ifRevision }));
+  const withTimers = keepWork && replacements.some(({ covered }) => !covered.includes(TIMER_COUNT_KEY));
+  const sizes = await operate(shardId, "sizes", { objects, withTimers });
+  for (const [at, { record, place, covered }] of replacements.entries()) {
+    for (const [name, size] of sizes[at] ?? []) {
+      if (size === 0 || name === EFFECT_COUNT_KEY || name === REPLY_COUNT_KEY || covered.includes(name)) continue;
+      if (dropRows && name !== TIMER_COUNT_KEY) continue;
+      const [lost, option] =
+        name === TIMER_COUNT_KEY
+          ? [pluralize(size, "timer, alarm or expiry", "timers, alarms or expiries"), "--drop-work (keepWork: false)"]
+          : [`${pluralize(size, "row")} of ${name}`, "--drop-rows (dropRows: true)"];
+      const what = `replacing ${formatObjectName(record)} would delete its ${lost}, because the import has none for it up to here`;
+      throw new OpError("DL_ERR_UNSAFE", `${place}: ${what}: add them, or accept the loss with ${option}`);
+    }
+  }
 }

@@ -15,10 +15,13 @@ import {
   maxEncodedRowsAndTimersBytes,
   type ObjectRecord,
   type ObjectShardStatus,
+  TIMER_COUNT_KEY,
 } from "../../objects/operations.js";
 import { describeWithoutContent } from "../../objects/order.js";
 import { checkRevision, hasIfRevision } from "../../objects/revision.js";
+import { hasSpelledValue } from "../../objects/spelled-values.js";
 import { checkStateRoot, EXACT_ENCODING, encodeWith } from "../../objects/value.js";
+import { pluralize } from "../../text/count.js";
 import type { ShardId } from "../../types/ids.js";
 import { errorWithOutcome } from "../../wire/grpc-status.js";
 import { checksumOf, DuplicateDetector } from "./duplicate-detector.js";
@@ -29,10 +32,11 @@ import {
   classifyImportRecord,
   formatObjectName,
   ignoredFieldWarnings,
+  isNonNullish,
   type RecordWarningHandler,
   withRecordLocation,
 } from "./record-kinds.js";
-import { findDataLossWarnings, type ReplacingRecord } from "./replaced-rows.js";
+import { checkNothingIsLost, type ReplacingRecord } from "./replaced-rows.js";
 import { exportObjectRecords, RowCollector } from "./row-collector.js";
 import { NEVER_SPLIT_SUCCESSOR_FINDER, PREFETCHED_SHARDS_MAX, readShardPagesWithPrefetch } from "./successors.js";
 import { checkTimerVersionAndSeed, ImportTimerCollector } from "./timer-transfer.js";
@@ -43,10 +47,6 @@ export type { CallShardOperation };
 const RECORD_BYTES = 64;
 /** The maximum number of warnings about records that an import reports. Further ones are only counted. */
 const WARNINGS_MAX = 20;
-/** The memory limit for the records that an import postpones to its end (`#postponed`). */
-const POSTPONED_BYTES_MAX = 64 * 1024 * 1024;
-/** The memory overhead of one postponed record besides its content. */
-const ENTRY_BYTES = 600;
 const HELD_BACK = "imported timers, alarms and expiries may be held back until you repeat the import and it finishes";
 const ONLY_RELEASED =
   "an interrupted run of this import had written all its objects, so this run skipped them and only released their timers. " +
@@ -59,10 +59,15 @@ export interface ImportOptions {
   /** Overwrites objects that exist. Default false. */
   readonly replace?: boolean;
   /**
-   * If true, a record with `ifRevision` updates its object, and the object keeps its unfinished effects and the replies
-   * that it awaits. Default false: these effects and replies are dropped.
+   * If false, a replaced object loses its unfinished effects and the replies that it awaits, and a record without a
+   * `version` may delete timers that it does not mention. Default true.
    */
   readonly keepWork?: boolean;
+  /**
+   * Lets a record that has no rows for a collection delete the rows of the object that it replaces. Default false: the
+   * import fails with `DL_ERR_UNSAFE`.
+   */
+  readonly dropRows?: boolean;
   /** Makes all checks and writes nothing, so `imported` and `skipped` are 0 in the result. Default false. */
   readonly dryRun?: boolean;
   /**
@@ -71,7 +76,7 @@ export interface ImportOptions {
    */
   readonly placeOf?: (position: number) => string;
   /**
-   * Is called with warnings about what the import ignores or deletes, even in a dry run. Default: a process warning.
+   * Is called with warnings about what the import ignores, even in a dry run. Default: a process warning.
    */
   readonly onWarning?: (text: string) => void;
   /** Is called for each skipped object that is not among the `conflicts`. Default: one warning names the first 20. */
@@ -127,6 +132,21 @@ export async function* exportShards(
     // requests for the rows and timers of a single object.
     for (const record of records) yield* exportObjectRecords(operate, shardId, record);
   }
+}
+
+/** Throws DL_ERR_UNSAFE if these shards have pending messages or unfinished effects, which an export leaves out. */
+export function checkNoPendingWork(shards: readonly ObjectShardStatus[], forceOption: string): void {
+  const messages = shards.reduce((sum, shard) => sum + shard.messages, 0);
+  const effects = shards.reduce((sum, shard) => sum + (shard.effects ?? 0), 0);
+  if (messages + effects === 0) return;
+  const what =
+    messages > 0
+      ? `${pluralize(messages, "message has", "messages have")} not run yet`
+      : `${pluralize(effects, "effect has", "effects have")} not finished`;
+  throw new OpError(
+    "DL_ERR_UNSAFE",
+    `${what}, and the export would lack them: wait, or accept that with ${forceOption}`,
+  );
 }
 
 /** Wraps `operate` so that each exported record has its object's `revision`, for a later import with `ifRevision`. */
@@ -193,7 +213,6 @@ type WritePage = (
 /** One object that has passed the checks of its record. */
 interface Entry extends ReplacingRecord {
   readonly shardId: ShardId;
-  readonly place: string;
   readonly bytes: number;
   /** The pages of timers that do not fit into its record. */
   readonly later: readonly EncodedTimer[][];
@@ -217,7 +236,7 @@ export async function importRecords(
   const { dryRun = false, placeOf = (position) => `record ${position}`, onWarning = emitProcessWarning } = options;
   if (typeof onWarning !== "function")
     throw invalidArgument(`onWarning of import is ${describeWithoutContent(onWarning)}, expected a function`);
-  const { keepWork = false, onSkipped } = options;
+  const { keepWork = true, onSkipped } = options;
   if (typeof keepWork !== "boolean")
     throw invalidArgument(`keepWork of import is ${describeWithoutContent(keepWork)}, expected true or false`);
   if (onSkipped !== undefined && typeof onSkipped !== "function") {
@@ -228,6 +247,7 @@ export async function importRecords(
     placeOf,
     replace: options.replace === true,
     keepWork,
+    dropRows: options.dropRows === true,
     onSkipped,
     onResultWarning: onWarning,
   };
@@ -252,6 +272,7 @@ interface PassParts extends ImportTarget {
   readonly placeOf: (position: number) => string;
   readonly replace: boolean;
   readonly keepWork: boolean;
+  readonly dropRows: boolean;
   readonly writes: boolean;
   readonly onSkipped: ImportOptions["onSkipped"];
   /** Receives the warnings that only the writing pass can give. */
@@ -278,16 +299,6 @@ class Pass {
   /** The kinds of records that a shard has accepted. */
   readonly #accepted = new Set<string>();
   readonly #statuses = new Map<ShardId, ObjectShardStatus>();
-  /**
-   * The objects that are written last, because replacing them would delete existing data: rows, unfinished effects or
-   * awaited replies.
-   *
-   * For example, an existing object has rows, but the input has had none for it so far. The rows may just be misplaced
-   * later in the input, which makes the import fail. Because the object is postponed, that failure comes before the
-   * existing rows are deleted.
-   */
-  readonly #postponed: Page = { entries: [], bytes: 0 };
-  #checksForLosses: boolean;
   readonly #warned = new Set<string>();
   #untold = 0;
   #total = 0;
@@ -325,7 +336,6 @@ class Pass {
     this.#report = new ImportReport(parts.onSkipped);
     this.#rows = new RowCollector(parts.operate, parts.writes, this.#warn);
     this.#timers = new ImportTimerCollector(parts.operate);
-    this.#checksForLosses = parts.onWarning !== undefined;
   }
 
   async run(records: Records): Promise<ImportCounts> {
@@ -336,13 +346,11 @@ class Pass {
         position += 1;
         const place = this.#parts.placeOf(position);
         const entry = await this.#read(given, place).catch((error) => Promise.reject(withRecordLocation(error, place)));
-        if (entry !== undefined && (this.#parts.writes || (await this.#needsHost(entry)))) await this.#add(entry);
+        if (entry !== undefined && (this.#parts.writes || (await this.#needsHost(entry, given))))
+          await this.#add(entry);
       }
       this.#rows.end((what) => this.#objects.has(what));
       this.#timers.end((what) => this.#objects.has(what));
-      await this.#flushAll();
-      this.#checksForLosses = false;
-      for (const entry of this.#postponed.entries) await this.#add(entry);
       await this.#flushAll();
       await this.#release();
     } catch (error) {
@@ -363,8 +371,8 @@ class Pass {
   }
 
   /** Sets up the suspension of imported timers (import-hold.ts) at the first object, and notes what to release. */
-  async #prepareHold({ shardId, record, place }: Entry): Promise<void> {
-    const { keyspace, operate, writes, keepWork, replace } = this.#parts;
+  async #prepareHold({ shardId, record }: Entry): Promise<void> {
+    const { keyspace, operate, writes } = this.#parts;
     const isCorrection = hasIfRevision(record);
     if (writes && this.#hold === undefined) {
       this.#hold = new ImportHold(keyspace, operate, shardId, { key: record.key, checksum: this.#checksum });
@@ -373,8 +381,6 @@ class Pass {
     this.#hasTimers ||= !isCorrection && (record.wakeAt ?? record.timers) !== undefined;
     if (isCorrection) this.#corrected.add(formatObjectName(record), [0, 0]);
     else this.#shardIds.add(shardId);
-    if (keepWork && replace && !isCorrection)
-      this.#warn(place, "only a record with ifRevision keeps its unfinished work");
   }
 
   async #release(): Promise<void> {
@@ -422,7 +428,8 @@ class Pass {
   async #entryOf(shardId: ShardId, given: ObjectRecord, place: string): Promise<Entry> {
     const own = encodeRecord(given);
     const { type, key, version, wakeAt, state } = own;
-    const kind = `${shardId} ${version} ${wakeAt === undefined} ${hasIfRevision(own)} ${type}`;
+    // The number of digits in a time tells its unit, which the host checks.
+    const kind = `${shardId} ${version} ${wakeAt?.toFixed().length} ${own.wakeVersion} ${hasIfRevision(own)} ${type}`;
     if (!this.#accepted.has(kind)) await this.#askShard(shardId, [own]);
     this.#accepted.add(kind);
     const rows = await this.#rows.collectionsOf({ shardId, type, key }, given, place);
@@ -433,7 +440,13 @@ class Pass {
     this.#checkRepeat(formatObjectName(own), place, checksum, parts);
     this.#total += 1;
     this.#checksum = (this.#checksum + checksumOf(type, key, `${checksum} ${parts}`)) >>> 0;
-    const { collections, covered } = rows;
+    const { collections } = rows;
+    // A record from an export has a version, and lists all timers of its object.
+    const hasTimers =
+      isNonNullish(version) ||
+      timers.hasSeparate ||
+      [given.timers, given.wakeAt, given.expireAt].some((one) => one !== undefined);
+    const covered = hasTimers ? [...rows.covered, TIMER_COUNT_KEY] : rows.covered;
     const [first, ...later] = timers.pages;
     const record = {
       ...own,
@@ -460,21 +473,25 @@ class Pass {
   }
 
   /**
-   * True if a pass that only checks must still send this record to a host. There are two such cases: the record's type
-   * has an index, whose index function may throw for any state; or the record may delete existing data.
+   * True if a pass that only checks must still send this record to a host. There are three such cases: the record's type
+   * has an index, whose index function may throw for any state; its state may have a string in the place of a number;
+   * or the record may delete existing data.
    */
-  async #needsHost({ shardId, record }: Entry): Promise<boolean> {
+  async #needsHost(entry: Entry, given: ObjectRecord): Promise<boolean> {
+    const { shardId, record } = entry;
     const { indexes = [] } = await this.#statusOf(shardId);
-    return indexes.some(({ type }) => type === record.type) || (await this.#mayHaveLosses(shardId, record));
+    if (indexes.some(({ type }) => type === record.type)) return true;
+    if ((record.version === undefined || hasIfRevision(record)) && hasSpelledValue(given.state)) return true;
+    return await this.#mayHaveLosses(shardId, [entry]);
   }
 
-  async #mayHaveLosses(shardId: ShardId, record: EncodedRecord | undefined): Promise<boolean> {
-    if (!this.#checksForLosses || !(this.#parts.replace || hasIfRevision(record))) return false;
-    // Consult the shard's cached status first, because asking what each page would delete costs a round trip. Without
-    // rows, effects or awaited replies, nothing can be lost. `messages` is checked too, because that count includes the
-    // replies that have arrived.
-    const { rows, effects, awaitingReplies, messages } = await this.#statusOf(shardId);
-    return (rows ?? effects ?? awaitingReplies) !== undefined || messages > 0;
+  async #mayHaveLosses(shardId: ShardId, entries: readonly Entry[]): Promise<boolean> {
+    const { replace, keepWork, dropRows } = this.#parts;
+    if (entries.length === 0 || !(replace || hasIfRevision(entries[0]?.record))) return false;
+    // Consult the shard's cached status first, because asking what each page would delete costs a round trip.
+    const { rows, timers = 0, alarms } = await this.#statusOf(shardId);
+    if (rows !== undefined && !dropRows) return true;
+    return keepWork && timers + alarms > 0 && entries.some(({ covered }) => !covered.includes(TIMER_COUNT_KEY));
   }
 
   async #statusOf(shardId: ShardId): Promise<ObjectShardStatus> {
@@ -535,18 +552,11 @@ class Pass {
    * answer.
    */
   async #flush(shardId: ShardId): Promise<void> {
-    const { entries: all = [] } = this.#pages.get(shardId) ?? {};
+    const { entries = [] } = this.#pages.get(shardId) ?? {};
     this.#pages.delete(shardId);
     await this.#writing.get(shardId);
-    while (this.#writing.size > 0 && this.#window.free < pagesOf(all)) await Promise.race(this.#writing.values());
-    const losses = (await this.#mayHaveLosses(shardId, all[0]?.record))
-      ? await findDataLossWarnings(this.#parts, shardId, all)
-      : [];
-    const entries = all.filter((entry, at) => {
-      const loss = losses[at];
-      if (loss !== undefined) this.#warn(entry.place, loss);
-      return loss === undefined || !this.#postpone(entry);
-    });
+    while (this.#writing.size > 0 && this.#window.free < pagesOf(entries)) await Promise.race(this.#writing.values());
+    if (await this.#mayHaveLosses(shardId, entries)) await checkNothingIsLost(this.#parts, shardId, entries);
     const [first] = entries;
     if (first === undefined) return;
     if (this.#hasFailed) await this.#awaitPages();
@@ -586,17 +596,6 @@ class Pass {
     } finally {
       this.#writing.delete(shardId);
     }
-  }
-
-  /**
-   * Keeps the object, to write it at the end of the import. Returns false if this pass writes nothing, or if the memory
-   * for postponed objects is used up.
-   */
-  #postpone(entry: Entry): boolean {
-    if (!this.#parts.writes || this.#postponed.bytes > POSTPONED_BYTES_MAX) return false;
-    this.#postponed.entries.push(entry);
-    this.#postponed.bytes += entry.bytes + ENTRY_BYTES + entry.later.length * EXPORT_PAGE_LIMITS.bytes;
-    return true;
   }
 
   async #write({ shardId, place }: Entry, entries: readonly Entry[]): Promise<ImportPageResult> {
