@@ -154,6 +154,8 @@ export const EFFECT_COUNT_KEY = "";
  * this name.
  */
 export const REPLY_COUNT_KEY = "\0";
+/** The name under which `CollectionRowCounts` lists the number of timers, with the alarm and the expiry. */
+export const TIMER_COUNT_KEY = "\0timers";
 
 /** One record of an export or import, in the form that is sent to or from a shard. It describes one object. */
 export type EncodedRecord = Omit<
@@ -791,15 +793,19 @@ export const SHARD_OPERATIONS = {
   /** Validates a page as `import` does, but writes no object. Clients of 0.10 need the result true. */
   checkImport: operation<Omit<ImportPage, "mode">, true>({ role: "admin", parse: fields(importPageOf) }),
   /**
-   * Returns the collection sizes, effects and awaited replies of the given objects, which shows what an import would
-   * replace. Hosts of 0.10 count effects and replies only with the two flags.
+   * Returns what an import would replace in the given objects: the sizes of their collections, and with `withTimers`
+   * their number of timers. An object that does not have its `ifRevision` has nothing to replace. Hosts of 0.10 ignore
+   * both fields, and clients of 0.10 need the numbers of effects and awaited replies.
    */
   sizes: operation<
-    { readonly objects: readonly ObjectName[]; readonly withEffects?: true; readonly withReplies?: true },
+    { readonly objects: readonly (ObjectName & { readonly ifRevision?: unknown })[]; readonly withTimers: boolean },
     readonly CollectionRowCounts[]
   >({
     role: "admin",
-    parse: fields(({ objects }) => ({ objects: pageOf(objects).map((one) => objectNameOf(Object(one))) })),
+    parse: fields(({ objects, withTimers }) => ({
+      objects: pageOf(objects).map((one) => ({ ...objectNameOf(Object(one)), ifRevision: Object(one).ifRevision })),
+      withTimers: withTimers === true,
+    })),
   }),
   /**
    * Stores one part of a collection's rows in advance, before the import writes their object. `part` counts from 0.

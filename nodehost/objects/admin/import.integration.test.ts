@@ -170,25 +170,31 @@ test("skipped objects are named, even if a command overtakes the page and the fi
   );
 });
 
-test("a correction keeps effects and awaited replies with keepWork, and otherwise names who lost them", async () => {
-  for (const keepWork of [true, false]) {
+test("a replaced object keeps its effects and awaited replies by default, and otherwise is named", async () => {
+  for (const [keepWork, replace] of [
+    [true, false],
+    [true, true],
+    [false, false],
+    [false, true],
+  ] as const) {
     const bank = new Bank();
     await bank.call("1idle", "askOther", ["3a"]);
-    await bank.world.run(1_000);
+    await bank.settled([]);
     bank.away.add(2);
     await bank.call("1asks", "askOther", ["2a"]);
     assert.equal((await bank.operate(1, "status", undefined)).awaitingReplies, 1);
     await bank.call("1pays", "payOut");
-    const { imported, droppedWork } = await bank.import((await bank.export()).map(corrected), { keepWork });
+    const records = (await bank.export()).map(corrected).map(({ ifRevision, ...record }) =>
+      // The overdue timer makes the import hold the object.
+      replace ? { ...record, timers: [payment(bank.now, "3payee")] } : { ...record, ifRevision: String(ifRevision) },
+    );
+    const { imported, droppedWork } = await bank.import(records, { replace, ...(!keepWork && { keepWork }) });
     bank.away.clear();
     const keys = ["1asks", "1pays"];
     assert.deepEqual([imported, droppedWork?.map(({ key }) => key)], [3, keepWork ? undefined : keys]);
-    assert.match(
-      bank.warnings.join(),
-      keepWork ? /^$/ : /"1asks" drops the 1 replies.*"1pays" gives up its 1 unfinished/,
-    );
     assert.deepEqual([await bank.settled(keys, "finished"), bank.leftovers], [keepWork ? [1, 1] : [0, 0], []]);
     assert.deepEqual(await bank.settled(keys, "corrections"), [1, 1]);
+    assert.deepEqual(await bank.settled(["3payee"]), [replace ? 30 : undefined]);
   }
 });
 

@@ -41,6 +41,7 @@ import { checkCanStillRunInShardState } from "../run/gate.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { visibleStateOf } from "../run/visible-state.js";
 import {
+  countAwaitedReplies,
   countTimers,
   encodeImportEntry,
   encodeImportProgressEntry,
@@ -53,6 +54,7 @@ import { encodeOutcomesEntry, type Outcome, StateChangeKind } from "../state/out
 import { answerBindingOf, checkCallId, storedAnswerOrError } from "../state/stored-answers.js";
 import { encodedContentOf, StoredObject } from "../state/stored-object.js";
 import { TaskKind } from "../state/task.js";
+import { checkImportedKinds } from "./import-checks.js";
 import { exportedRevisionOf } from "./revision.js";
 import { importedDefinitionOf, parseImportedCollections } from "./row-transfer.js";
 import { parseImportedAlarmProvenance, parseImportedTimers } from "./timer-transfer.js";
@@ -156,7 +158,14 @@ function ruleOf(
   // An overdue timer or alarm suspends all of the object's timers. An overdue expiry alone does not: an expiry sends no
   // message, so it cannot harm other objects. So ignore the expiry, unless `mode.holdsAll` asks to suspend everything.
   const timers = taskChanges.filter(({ kind }) => mode.holdsAll || kind === TaskKind.Timer);
-  return missingPages > 0 || isHeld(alarmMs) || timers.some(({ dueMs }) => isHeld(dueMs)) ? { missingPages } : {};
+  // An object that gains work after this check also gets a new revision, so that the record is skipped.
+  const { machine } = replica;
+  const keepsWork =
+    mode.keepWork &&
+    outcome.revision > 0 &&
+    machine.effectsOf(outcome).length + countAwaitedReplies(machine, outcome) > 0;
+  const holds = missingPages > 0 || isHeld(alarmMs) || timers.some(({ dueMs }) => isHeld(dueMs));
+  return holds ? { keepsWork, missingPages } : { keepsWork };
 }
 
 /**
@@ -262,6 +271,7 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
   const imported = { definition, version };
   const taskChanges =
     rest["timers"] === undefined ? undefined : parseImportedTimers(imported, rest["timers"], nowMs, what);
+  checkImportedKinds(machine, definition, stored, rest);
   const data = dataOf(parts, definition, stored, rest);
   return {
     type: definition.name,

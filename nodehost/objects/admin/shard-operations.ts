@@ -1,16 +1,13 @@
 import { invalidArgumentWithReason } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import {
-  type CollectionRowCounts,
   type Delay,
-  EFFECT_COUNT_KEY,
   type EncodedRecord,
   EXPORT_PAGE_LIMITS,
   type ExportPageRequest,
   type FailingTask,
   maxEncodedRowsAndTimersBytes,
   type ObjectShardStatus,
-  REPLY_COUNT_KEY,
   SHARD_OPERATIONS,
   type ShardOperationName,
   type ShardOperationSignatures,
@@ -24,7 +21,6 @@ import { withoutIndexVersions } from "../run/declarations.js";
 import { parseStoredTaskError } from "../run/failures.js";
 import { type ActivityKind, canRunInShardState, checkCanStillRunInShardState } from "../run/gate.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { countAwaitedReplies } from "../state/apply-import.js";
 import { encodeBackupHoldEntry } from "../state/entry.js";
 import { type BackupHold, BackupHoldState } from "../state/holds.js";
 import { indexStatusOf } from "../state/index-status.js";
@@ -46,14 +42,10 @@ import {
   recordImportProgress,
   releaseImportedTimers,
 } from "./import.js";
+import { countReplaceable } from "./import-checks.js";
 import { givenUpEffectsStatus, inspectStoredObject, listFailingTasks } from "./inspection.js";
 import { exportedRevisionOf } from "./revision.js";
-import {
-  collectionSizesOf,
-  readCollectionsForExport,
-  readRowPageForExport,
-  stageImportedRows,
-} from "./row-transfer.js";
+import { readCollectionsForExport, readRowPageForExport, stageImportedRows } from "./row-transfer.js";
 import { freezeForSplit, retireSplitParent, unfreezeShard } from "./split-requests.js";
 import { repairTasks } from "./task-repair.js";
 import { exportedDueTimeOf, readTimerPage, toExportedAlarmFields } from "./timer-transfer.js";
@@ -186,17 +178,7 @@ const HANDLERS: {
     run: ({ after }, { machine }) => machine.data.imports.listHeld(after, EXPORT_PAGE_LIMITS.records),
   },
   releaseObjects: { work: "shardOperation", run: releaseImportedTimers },
-  sizes: {
-    work: "shardOperation",
-    run: ({ objects }, { machine }) =>
-      objects.map(
-        (object): CollectionRowCounts => [
-          ...collectionSizesOf(machine.find(object.type, object.key)),
-          [EFFECT_COUNT_KEY, machine.effectsOf(object).length],
-          [REPLY_COUNT_KEY, countAwaitedReplies(machine, object)],
-        ],
-      ),
-  },
+  sizes: { work: "shardOperation", run: (request, { replica }) => countReplaceable(replica, request) },
   stage: {
     work: "shardOperation",
     run: (rows, { replica, options }) => stageImportedRows(replica, rows, options.timeoutMs),

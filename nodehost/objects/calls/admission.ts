@@ -91,8 +91,9 @@ export class CallAdmission {
   }
 
   /** Throws unless the caller may learn the keys of a type. */
-  admitListing(type: string, caller: string | undefined): void {
+  admitListing(type: string, caller: string | undefined, needsAuthorize = false): void {
     const definition = this.definition(type);
+    if (needsAuthorize) demandAuthorize(definition);
     const initial = lazyAuthorizeContext(() => initialStateOf(definition));
     this.#rights.demand(definition, { caller, key: "", name: "keys" }, initial);
   }
@@ -198,5 +199,7 @@ export class CallAdmission {
  */
 function demandAuthorize({ name, authorize }: ObjectDefinition): void {
   if (authorize === undefined)
-    throw invalidArgument(`${name} is not open to browser clients: its definition on the hosts has no authorize`);
+    throw invalidArgument(
+      `${name} is not open to browser clients or on a public HTTP port: its definition on the hosts has no authorize`,
+    );
 }

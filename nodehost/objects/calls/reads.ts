@@ -206,11 +206,11 @@ export class ObjectReads {
     }
   }
 
-  async find(first: FindRequest, { caller }: Call, options: CallOptions): Promise<ObjectAnswer> {
+  async find(first: FindRequest, { caller, needsAuthorize }: Call, options: CallOptions): Promise<ObjectAnswer> {
     const { admission } = this.#deps;
     const { type, query: name } = first;
     const definition = admission.definition(type);
-    admission.admitListing(type, caller);
+    admission.admitListing(type, caller, needsAuthorize);
     if (name !== undefined && !Object.hasOwn(definition.queries, name)) {
       throw unknownDefinitionMemberError(type, "query", name, definition.queries);
     }

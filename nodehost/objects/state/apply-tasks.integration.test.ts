@@ -175,7 +175,7 @@ test("exports of a shard and of its backup have all timers, which run after an i
   const stored = (await all(readSnapshotObjects(() => Readable.from(chunks), taskChanges))).flat();
   const first = new TestObjects([Box]);
   await first.import(stored);
-  const exported = await all(first.export());
+  const exported = await all(first.export(undefined, { force: true }));
   const second = new TestObjects([Box]);
   await second.import(exported);
   await second.advance(119_000);

@@ -32,6 +32,7 @@ import { type ClientConnections, collectFailureReport, inspectObject } from "./i
 import { askEachShard, readShardPages } from "./successors.js";
 import {
   type CallShardOperation,
+  checkNoPendingWork,
   exportShards,
   type ImportCounts,
   type ImportOptions,
@@ -53,10 +54,11 @@ const TARGET = new OptionTable(
 const AMEND_OPTIONS = new OptionTable({ dryRun: DRY_RUN }, { selects: true });
 const RETRY_OPTIONS = new OptionTable({ ...AMEND_OPTIONS.rules, givenUp: BOOLEAN }, { selects: true });
 const DROP_OPTIONS = new OptionTable({ ...AMEND_OPTIONS.rules, waiting: BOOLEAN, givenUp: BOOLEAN }, { selects: true });
-const EXPORT_OPTIONS = new OptionTable({ revisions: BOOLEAN }, { selects: true });
+const EXPORT_OPTIONS = new OptionTable({ revisions: BOOLEAN, force: BOOLEAN }, { selects: true });
 export const IMPORT_OPTIONS = new OptionTable<ImportOptions>({
   replace: BOOLEAN,
   keepWork: BOOLEAN,
+  dropRows: BOOLEAN,
   dryRun: DRY_RUN,
   placeOf: FUNCTION,
   onWarning: FUNCTION,
@@ -110,13 +112,22 @@ export class Administration {
   }
 
   /** Yields all objects, or those of one type. */
-  async *export(type?: string, options?: { readonly revisions?: boolean }): AsyncGenerator<ObjectRecord> {
+  async *export(
+    type?: string,
+    options?: { readonly revisions?: boolean; readonly force?: boolean },
+  ): AsyncGenerator<ObjectRecord> {
     EXPORT_OPTIONS.check("export", options);
     if (type !== undefined && typeof type !== "string") {
       throw invalidArgument(`the type of export is ${describeWithoutContent(type)}, expected its name`);
     }
     const operate = options?.revisions === true ? withRevisionsInExports(this.#operate) : this.#operate;
-    yield* exportShards(operate, await this.#parts.shardIds(), type, this.#parts.successors);
+    const shardIds = await this.#parts.shardIds();
+    // Revisions serve to correct objects in place, where they keep their work.
+    if (options?.force !== true && options?.revisions !== true) {
+      const statusOf = (shardId: ShardId) => this.#operate(shardId, "status", undefined);
+      checkNoPendingWork(await askEachShard(this.#parts.successors, shardIds, statusOf), "force: true");
+    }
+    yield* exportShards(operate, shardIds, type, this.#parts.successors);
   }
 
   async import(

@@ -95,28 +95,31 @@ test("an export that has lost, gained or moved a line is refused, and the object
   }
 });
 
-test("replacing an object with a record without rows warns, even in a dry run", async () => {
-  const { shards, load, warnings } = open();
-  await load([rowsOf("a", [1, 1], [2, 2]), room("a"), room("b")]);
+test("a record without rows deletes those of its object only on request, and nothing is written otherwise", async () => {
+  const { shards, load, dump } = open();
+  await load([rowsOf("a", [1, 1], [2, 2]), room("a")]);
+  const before = await dump();
   await load([room("a")], {});
-  await load([room("b"), room("a", { separateRows: { messages: 0 } })], { replace: true, dryRun: true });
-  assert.deepEqual(warnings, []);
-  await load([room("b"), room("a")], { replace: true, dryRun: true });
-  assert.equal(await shards.call("a", "size"), 2);
-  await load([room("b"), room("a")]);
-  const text = 'record 2: replacing room "a" deletes its 2 rows of messages, because the import has none for them';
-  assert.deepEqual([warnings, await shards.call("a", "size")], [[text, text], 0]);
+  await load([room("a", { separateRows: { messages: 0 } })], { replace: true, dryRun: true });
+  const records = [...Array.from({ length: 300 }, (_, i) => room(`k${i}`)), room("a")];
+  const refusal = {
+    code: "DL_ERR_UNSAFE",
+    message: /record 301: replacing room "a" would delete its 2 rows of messages/,
+  };
+  for (const dryRun of [true, false]) await assert.rejects(load(records, { replace: true, dryRun }), refusal);
+  assert.deepEqual(await dump(), before);
+  await load(records, { replace: true, dropRows: true });
+  assert.equal(await shards.call("a", "size"), 0);
 });
 
 test("rows after their object are named, and a source that is read once has not emptied it by then", async () => {
   const { shards, load } = open();
   await load([rowsOf("a", [1, 1]), room("a")]);
   const others = Array.from({ length: 300 }, (_, i) => room(`k${i}`));
-  const late = /record 302: there are rows of room "a", but no record .*: move them before/;
-  await assert.rejects(load([room("a"), ...others, rowsOf("a", [1, 2])].values()), late);
+  const late = /record 2: there are rows of room "a", but no record .*: move them before/;
+  await assert.rejects(load([room("a"), rowsOf("a", [1, 2])].values()), late);
+  await assert.rejects(load([room("a"), ...others, rowsOf("a", [1, 2])].values()), { code: "DL_ERR_UNSAFE" });
   assert.equal(await shards.call("a", "size"), 1);
-  assert.deepEqual(await load([room("a"), ...others].values()), { imported: 301, skipped: 0 });
-  assert.equal(await shards.call("a", "size"), 0);
 });
 
 test("contradicting rows are refused, and repeated ones are not", async () => {
@@ -276,7 +279,7 @@ test("transfers send what the hosts and clients of 0.10 read, although this vers
   await inspectObject(operate, 1, { type: "room", key: "a" });
   await importRecords(records, importTargetOf(operate), { replace: true, dryRun: true, onWarning() {} });
   assert.deepEqual(seen, {
-    ...{ export: "exact,withStamps", timers: "withStamps", inspect: "withGivenUp", sizes: "withEffects,withReplies" },
+    ...{ export: "exact,withStamps", timers: "withStamps", inspect: "withGivenUp", sizes: "" },
     ...{ checkImport: true, stage: true, status: "", setTimers: "" },
   });
 });
