@@ -12,6 +12,7 @@ import { createGunzip, createInflate } from "node:zlib";
 import type { Metadata, Server, ServerInterceptingCall, ServerInterceptor, ServerOptions } from "@grpc/grpc-js";
 import { MalformedError } from "../codec/bytes.js";
 import type { Env, TimerHandle } from "../env/env.js";
+import { closeBeforeProcessEnds } from "../env/process-end.js";
 import { errorText, OpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
 import { type CallMemoryAccount, CallMemoryBudget } from "../wire/call-memory.js";
@@ -81,12 +82,13 @@ export class CallLimits {
   }
 
   /**
-   * Sets the HTTP/2 flow-control window of each connection, and limits the number of idle connections. The server must
-   * already be bound to its port.
+   * Sets the HTTP/2 flow-control window of each connection, and limits the number of idle connections. If the process
+   * crashes, the connections close first. The server must already be bound to its port.
    */
   limitConnections(server: Server): void {
     const { http2Servers } = server as unknown as { readonly http2Servers: ReadonlyMap<Http2Server, unknown> };
     for (const http2Server of http2Servers.keys()) {
+      closeBeforeProcessEnds(http2Server);
       http2Server.on("session", (session) => {
         keepPingsWorkingWhileClosing(session);
         session.settings({ initialWindowSize: LIMITS.flowWindowBytes });

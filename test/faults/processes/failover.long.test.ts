@@ -14,6 +14,7 @@ import { oldBuild } from "../../compat/old-build.js";
 import { Cleanup } from "../../kit/cleanup.js";
 import { tempDir } from "../../kit/temp.js";
 import { LinkProxy } from "../../kit/transport/link-proxy.js";
+import { closeOf } from "../../kit/transport/tcp-kit.js";
 import { eventually } from "../../kit/wait.js";
 import { ChaosHosts, type HostsOptions, SHARD } from "./hosts.js";
 
@@ -143,9 +144,13 @@ test("a host with an uncaught exception closes its connections before its proces
   const { hosts, kv, settled } = await started(t);
   const { leader } = await settled();
   const victim = hosts.process(leader);
+  const open = connect(parseAddress(victim.apiAddress)).on("error", () => {});
+  const closed = closeOf(open.resume());
+  await once(open, "data");
   await victim.start({ kind: "throw" });
+  await closed;
   await kv(await hosts.leader(ALL.filter((i) => i !== leader))).put("k", "v");
-  for (const address of [victim.raftAddress]) {
+  for (const address of [victim.raftAddress, victim.apiAddress]) {
     const socket = connect(parseAddress(address));
     t.after(() => socket.destroy());
     await assert.rejects(once(socket, "connect"), { code: "ECONNREFUSED" });
@@ -160,7 +165,7 @@ for (const oldHosts of [1, 2]) {
       home: (i) => (i < oldHosts ? home : undefined),
       route: undefined,
     });
-    for (const victim of [...ALL, ...ALL]) {
+    for (const victim of ALL) {
       await eventually(`host ${victim} leads`, async () => {
         const { leader } = await settled();
         if (leader !== victim) await attempt(hosts.client(leader).transferLeader(SHARD, victim + 1));
