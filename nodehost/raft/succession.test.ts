@@ -98,6 +98,16 @@ test("a succession that elects nobody ends, and calls wait for at most an electi
   assert.ok(raft.deadlineMs >= net.nowMs + T - STEP);
 });
 
+test("time in which the process was stalled does not count towards a succession", () => {
+  const { net, first, second } = led();
+  for (const id of [1, second]) net.crash(id);
+  tell(net, first);
+  net.nowMs += 3 * T;
+  net.lostMs += 3 * T;
+  net.elapse(STEP);
+  assert.equal(net.node(first).raft.deadlineMs, net.nowMs + STEP);
+});
+
 test("evidence does nothing without pre-vote or check-quorum, or if it concerns another follower", () => {
   for (const config of [{ preVote: false }, { checkQuorum: false }, {}]) {
     const { net, first, second } = led({ config });

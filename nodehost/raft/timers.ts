@@ -97,6 +97,7 @@ export function extendTimeoutsAfterStall(s: RaftState): void {
   if (s.quiesced) return;
   if (s.role !== "leader") {
     s.electionDeadlineMs += byMs;
+    s.successionStartMs += byMs;
     s.leaderContactMs = Math.min(s.nowMs, s.leaderContactMs + byMs);
     return;
   }
