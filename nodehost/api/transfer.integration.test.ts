@@ -107,8 +107,8 @@ test("P19: a dead target: the second request is busy, the first is aborted, then
   const [cluster, first] = await started(t);
   const leader = cluster.host(first);
   const dead = (first + 1) % 3;
-  await cluster.host(dead).close();
-  cluster.hosts[dead] = undefined;
+  // Its host keeps running, because the end of that process would abort the transfer immediately.
+  await cluster.host(dead).stopReplica(SHARD, dead + 1);
   const state = leader.requestLeaderTransfer(SHARD, dead + 1, LONG);
   const second = leader.requestLeaderTransfer(SHARD, ((first + 2) % 3) + 1, LONG);
   assert.equal((await second.completed).error?.code, "DL_ERR_SYSTEM_BUSY");

@@ -480,7 +480,7 @@ export class Engine {
     this.reachability.onUnreachable(target, error);
     this.#peers.onUnreachable(target);
     for (const replica of this.#replicas.values()) {
-      if (replica.raft.quiesced) continue;
+      if (replica.raft.quiesced || replica.raft.role !== "leader") continue;
       for (const [id, at] of membersOf(replica.raft.membership)) if (at === target) replica.raft.unreachable(id);
     }
   }

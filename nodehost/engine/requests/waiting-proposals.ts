@@ -7,9 +7,9 @@
  *   cannot apply them twice.
  * - Proposals leave in the order in which they were made.
  */
-import type { OpError } from "../../../shared/errors.js";
+import { OpError } from "../../../shared/errors.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
-import { droppedRequestError, type QueuedProposal, type RequestState } from "./requests.js";
+import type { QueuedProposal, RequestState } from "./requests.js";
 
 /** A proposal, or the rest of a batch, that waits for the end of a leadership transfer. */
 export interface ProposalAwaitingLeaderTransfer {
@@ -104,7 +104,7 @@ export class WaitingProposals {
       this.#waiting.delete(request);
       this.#count -= count;
       this.#bytes -= sizeOf(proposal);
-      error ??= droppedRequestError("transferring");
+      error ??= new OpError("DL_ERR_SHARD_NOT_READY", "the timeout ended before the next leader was known");
       request.drop(count, error);
     }
     if (this.#count === 0) this.takeAll();

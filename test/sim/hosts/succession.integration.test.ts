@@ -2,6 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { noOpSession, type ReplicaConfig } from "../../../nodehost/index.js";
+import { defineObject, objectApp, objectCalls } from "../../../nodehost/objects.js";
+import { isOpError } from "../../../shared/errors.js";
+import { encodeValue } from "../../../shared/objects/value.js";
 import { kvPut, SHARD, SimCluster } from "./sim-cluster.js";
 
 const RTT_MS = 50;
@@ -68,6 +71,36 @@ for (const quiesce of [false, true]) {
     await cluster.close();
   });
 }
+
+test("object calls wait for the successor, which then runs the commands", async () => {
+  const counter = defineObject("counter", {
+    initial: () => ({ n: 0 }),
+    commands: { add: ({ state }) => ++state.n },
+    queries: { get: ({ state }) => state.n },
+  });
+  const cluster = await SimCluster.open({ rttMs: RTT_MS });
+  const { world } = cluster;
+  const objects = [0, 1, 2].map((number) => objectCalls(cluster.host(number), { commandLimitMs: 0 }));
+  await cluster.startKv(3, {}, SHARD, objectApp("counters", [counter]));
+  const leader = await cluster.leader();
+  await world.run(10 * ELECTION_MS);
+  cluster.crash(leader);
+  const calls: Promise<string>[] = [];
+  for (const number of [(leader + 1) % 3, (leader + 2) % 3]) {
+    while (!cluster.host(number).awaitsSuccessor(SHARD)) await world.run(0.05);
+    for (const name of ["add", "get"]) {
+      const id = { client: `${number}`, number: 1, latestMs: cluster.env.wallClockMs() + 60_000, confirmed: 0 };
+      const call = { id, shardId: SHARD, type: "counter", key: "a", name, args: encodeValue([], "") };
+      const answer = objects[number]?.call(call, {}) ?? assert.fail();
+      calls.push(
+        answer.then(() => `${name} ok`).catch((error) => (isOpError(error) ? `${name} ${error.code}` : error)),
+      );
+    }
+  }
+  const outcomes = await world.until(Promise.all(calls));
+  assert.deepEqual(outcomes.sort(), ["add DL_ERR_NOT_LEADER", "add ok", "get ok", "get ok"]);
+  await cluster.close();
+});
 
 test("an active shard replaces a frozen leader as soon as its host counts as silent", async () => {
   for (let seed = 1; seed <= 5; seed++) {
