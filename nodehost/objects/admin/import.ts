@@ -38,6 +38,7 @@ import { type AppInvoker, EMPTY_ANSWER, failedAnswer } from "../run/app-invoker.
 import { checkAlarmTime } from "../run/context.js";
 import { indexDeclarationOf, withIndexCode } from "../run/declarations.js";
 import { checkCanStillRunInShardState } from "../run/gate.js";
+import { InitialFields } from "../run/initial-fields.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { visibleStateOf } from "../run/visible-state.js";
 import {
@@ -51,6 +52,7 @@ import {
 import { type CollectionAndIndexChanges, encodeSweepRowsEntry, INDEX_FAILURE_MARKER } from "../state/data-changes.js";
 import type { BaseObjectMachine } from "../state/machine.js";
 import { encodeOutcomesEntry, type Outcome, StateChangeKind } from "../state/outcome.js";
+import { listedDeletionsOf } from "../state/shapes.js";
 import { answerBindingOf, checkCallId, storedAnswerOrError } from "../state/stored-answers.js";
 import { encodedContentOf, StoredObject } from "../state/stored-object.js";
 import { TaskKind } from "../state/task.js";
@@ -255,7 +257,9 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
       `${what} has version ${describeWithoutContent(version)}, expected 1 to ${definition.version}, which the hosts have`,
     );
   }
-  const { content, bytes } = importedStateOf(rest["exact"] ?? state, what);
+  const given = importedStateOf(rest["exact"] ?? state, what);
+  // Every export names its version. Any other record was written by a person, who has deleted nothing.
+  const { content, bytes } = rest["version"] === undefined ? withInitialFields(given, definition, what) : given;
   if (bytes.length > LIMITS.objectStateBytesMax) {
     throw new OpError(
       "DL_ERR_PAYLOAD_TOO_BIG",
@@ -289,11 +293,26 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
   };
 }
 
-/** Validates the state of a record. Returns it as the content of an object, and in its canonical encoding. */
-function importedStateOf(
-  given: unknown,
-  what: string,
-): { readonly content: StoredObject["content"]; readonly bytes: Uint8Array } {
+/** The state of a record, as the content of an object and in its canonical encoding. */
+interface ImportedState {
+  readonly content: StoredObject["content"];
+  readonly bytes: Uint8Array;
+}
+
+/** Adds the top-level fields of `initial` that the state lacks, unless it lists them as deleted. */
+function withInitialFields(given: ImportedState, definition: ObjectDefinition, what: string): ImportedState {
+  const fields = InitialFields.of(definition);
+  const content = fields.areAllIn(given.bytes) ? undefined : decodeValue(given.bytes);
+  if (!isPlain(content)) return given;
+  const { values } = fields.sample();
+  const deleted = listedDeletionsOf(content) ?? [];
+  for (const name of fields.names)
+    if (!Object.hasOwn(content, name) && !deleted.includes(name)) content[name] = values[name];
+  return { content, bytes: encodeWith(content, `${what}: state`, EXACT_ENCODING) };
+}
+
+/** Validates the state of a record. */
+function importedStateOf(given: unknown, what: string): ImportedState {
   if (given instanceof Uint8Array) {
     const content = encodedContentOf(given);
     if (content !== undefined) return { content, bytes: given };

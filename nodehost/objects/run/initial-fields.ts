@@ -7,6 +7,8 @@ import {
   encodeWith,
   type PlainObject,
   type PlainObjectOrArray,
+  ValueReader,
+  ValueTag,
 } from "../../../shared/objects/value.js";
 
 /** A field that picks one of two values at random passes as constant once in 2^32 processes. */
@@ -24,6 +26,7 @@ export function initialStateOf({ name, initial }: ObjectDefinition): PlainObject
 /** The top-level fields of one definition's `initial`. A state that is an array has none. */
 export class InitialFields {
   readonly names: readonly string[];
+  readonly #nameSet: ReadonlySet<string>;
   readonly #definition: ObjectDefinition;
   /** The result of `initial` when the module was loaded. A time differs from it, even if two later calls agree. */
   readonly #first: PlainObject;
@@ -44,6 +47,7 @@ export class InitialFields {
     const { state, fields } = initialStateAtLoadOf(definition);
     this.#first = Array.isArray(state) ? {} : state;
     this.names = fields;
+    this.#nameSet = new Set(fields);
   }
 
   /** Runs `initial`. `varying` names the fields whose values are made up, such as ids and times. */
@@ -51,6 +55,18 @@ export class InitialFields {
     for (let left = this.#isSampled ? 0 : SAMPLES; left > 0; left--) this.#run();
     this.#isSampled = true;
     return { values: this.#run(), varying: this.#varying };
+  }
+
+  /** True if the encoded state has all fields, or is an array. It decodes no value, because imports call it. */
+  areAllIn(state: Uint8Array): boolean {
+    const r = new ValueReader(state);
+    if (r.u8() === ValueTag.Array) return true;
+    let missing = this.names.length;
+    for (let left = r.count(); left > 0 && missing > 0; left--) {
+      if (this.#nameSet.has(r.key())) missing -= 1;
+      r.skipValue();
+    }
+    return missing === 0;
   }
 
   /** A checksum of the fields and their constant values. */

@@ -202,3 +202,14 @@ test("the children of a split, and a new keyspace that imports an export or a ba
   await shards.split(1);
   assert.deepEqual(await answersOf(shards), expected);
 });
+
+test("an import completes a state from initial, unless a version shows that it comes from an export", async () => {
+  const shards = new ObjectShards([Limited]);
+  const records = [
+    { type: "account", key: "typed", state: { balance: 5, nested: { limit: 1 } } },
+    { type: "account", key: "exported", version: 1, state: { balance: 5 } },
+  ];
+  await importRecords(records, importTargetOf(shards.operate.bind(shards)));
+  assert.deepEqual(await shards.call("typed", "all"), { balance: 5, nested: { limit: 1 }, limit: 100 });
+  assert.deepEqual(await shards.call("exported", "all"), { balance: 5 });
+});
