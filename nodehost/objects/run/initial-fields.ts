@@ -1,4 +1,5 @@
 /** Finds out which top-level fields a type's `initial` has, and which of them get another value in each call. */
+
 import { isDeepStrictEqual } from "node:util";
 import { crc32 } from "node:zlib";
 import { copyStateAsStored, initialStateAtLoadOf, type ObjectDefinition } from "../../../shared/objects/define.js";
@@ -10,9 +11,13 @@ import {
   ValueReader,
   ValueTag,
 } from "../../../shared/objects/value.js";
+import { isRepeatable } from "./repeatable.js";
 
 /** A field that picks one of two values at random passes as constant once in 2^32 processes. */
 const SAMPLES = 32;
+
+/** Source text that reads the clock. */
+const READS_CLOCK = /\bDate\s*\.\s*now\b|\bnew\s+Date\b(?!\s*\(\s*[^\s)])|\bTemporal\s*\.\s*Now\b/;
 
 const CACHE = new WeakMap<ObjectDefinition, InitialFields>();
 
@@ -48,6 +53,9 @@ export class InitialFields {
     this.#first = Array.isArray(state) ? {} : state;
     this.names = fields;
     this.#nameSet = new Set(fields);
+    // A coarse time, such as today's date, stays the same for so long that no comparison of two calls reveals it.
+    if (!READS_CLOCK.test(String(definition.initial))) return;
+    for (const name of fields) if (!isRepeatable(this.#first[name], () => this.#first[name])) this.#varying.add(name);
   }
 
   /** Runs `initial`. `varying` names the fields whose values are made up, such as ids and times. */

@@ -164,6 +164,14 @@ test("a time counts as made up, even if all calls after the start agree", async 
   await assert.rejects(shards.call("old", "get", ["since"]), /state\.since is not stored/);
 });
 
+test("today's date counts as made up, and a fixed date does not", async () => {
+  const today = await released(accountOf(() => ({ balance: 0, limit: 1, since: new Date().toDateString() })));
+  await assert.rejects(today.call("old", "get", ["since"]), /state\.since is not stored/);
+  assert.equal(await today.call("old", "get", ["limit"]), 1);
+  const fixed = await released(accountOf(() => ({ balance: 0, since: new Date("2030-01-01") })));
+  assert.deepEqual(await fixed.call("old", "get", ["since"]), new Date("2030-01-01"));
+});
+
 test("the checksum of initial changes with its fields and defaults, but not with their order or made-up values", () => {
   const of = (initial: () => State): number => initialChecksumOf(accountOf(initial));
   const checksum = of(() => ({ a: 1, id: Math.random() }));
