@@ -24,6 +24,7 @@ import { encodeVersionAnnouncementEntry, type TypeVersions } from "../state/entr
 import { isInheritedReplicaId } from "../state/split.js";
 import { BackgroundJob } from "./background-job.js";
 import { typeAndIndexVersionsOf } from "./declarations.js";
+import { canRunInShardState } from "./gate.js";
 import { encodeReleaseEntry } from "./release.js";
 import {
   canRaiseFeatureLevel,
@@ -152,7 +153,9 @@ export class RunnerElection {
 
   #mustRecord(term: number): boolean {
     const { machine } = this.#replica;
-    return term !== this.#recordedTerm && shardSupports(machine.level, "shapes") && !machine.isFrozen;
+    return (
+      term !== this.#recordedTerm && shardSupports(machine.level, "shapes") && canRunInShardState("upkeep", machine)
+    );
   }
 
   /** True if this replica is the runner, or will be once it has caught up. */
