@@ -23,10 +23,9 @@ import {
 import type { ObjectCall } from "../../../shared/objects/port.js";
 import type { AppInvoker } from "../run/app-invoker.js";
 import { checkObjectNotTooNew } from "../run/gate.js";
-import { renamedCollectionReason, renamedTypeReason, suspectCollectionsOf } from "../run/release.js";
+import { hasDroppedRows, renamedCollectionReason, renamedTypeReason, suspectCollectionsOf } from "../run/release.js";
 import { visibleStateOf } from "../run/visible-state.js";
 import type { BaseObjectMachine } from "../state/machine.js";
-import { collectionMetadataOf } from "../state/stored-object.js";
 import { type AuthorizeArgs, lazyAuthorizeContext, type ObjectAuthorizer } from "./authorizer.js";
 import { checkFollowable, collectionTailOf, readFollowPage } from "./data-reads.js";
 
@@ -85,7 +84,7 @@ export class FollowReads {
   #checkNotRenamed(machine: BaseObjectMachine): void {
     const { type, key, collection } = this.#request;
     const suspect = suspectCollectionsOf(this.#definition, machine.shapes).find(({ name }) => name === collection);
-    const hasRows = (name: string): boolean => (collectionMetadataOf(machine.find(type, key), name)?.size ?? 0) > 0;
+    const hasRows = (name: string): boolean => hasDroppedRows(machine, { type, key }, name);
     const reason = renamedTypeReason(machine, type) ?? (suspect && renamedCollectionReason(type, suspect, hasRows));
     if (reason !== undefined) throw new OpError("DL_ERR_INVALID_OPERATION", reason);
   }

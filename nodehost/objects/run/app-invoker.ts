@@ -54,7 +54,7 @@ import {
   type MethodTrigger,
   methodsOf,
 } from "./method.js";
-import { renamedCollectionReason, renamedTypeReason, suspectCollectionsOf } from "./release.js";
+import { hasDroppedRows, renamedCollectionReason, renamedTypeReason, suspectCollectionsOf } from "./release.js";
 import { requireSync } from "./require-sync.js";
 import { migrateAndEncodeRow, type RowToMigrate } from "./row-migration.js";
 import type { RowsDraft } from "./rows-draft.js";
@@ -443,11 +443,13 @@ function collectionsIn(running: MethodRun, rows: RowsDraft): object {
     if (result.removed) throw new Mistake(`${method.what} calls ${what} after remove(): call remove() last`);
   };
   const collections = openCollectionsForRun(method.definition, { method, result, rows, draft, check });
-  const suspects = suspectCollectionsOf(method.definition, running.subject.machine.shapes);
+  const { machine } = running.subject;
+  const suspects = suspectCollectionsOf(method.definition, machine.shapes);
   if (suspects.length === 0) return collections;
   const guarded = { ...collections };
+  const object = { type: method.type, key: running.invocation.key };
   for (const suspect of suspects) {
-    const reason = renamedCollectionReason(method.type, suspect, (name) => rows.head(name).size > 0);
+    const reason = renamedCollectionReason(method.type, suspect, (name) => hasDroppedRows(machine, object, name));
     if (reason === undefined) continue;
     Object.defineProperty(guarded, suspect.name, {
       get() {

@@ -112,11 +112,12 @@ test("names without a definition at the first run of level 11 are a baseline", a
   assert.equal(await shards.call("a", "balance"), 100);
 });
 
-test("a renamed collection fails in the objects that have the old rows, until the drop is declared", async () => {
+test("a renamed collection fails, also in new objects, until the drop is declared", async () => {
   const shards = await withAccount();
   await deploy(shards, typeOf("account", "ledger"));
   const remedy = /account\.ledger is new.*dropped: \{ collections: \["log"\] \}/;
   for (const name of ["rows", "note"]) await assert.rejects(shards.call("a", name), remedy);
+  await assert.rejects(shards.call("new", "note"), remedy);
   const followed = { type: "account", key: "a", collection: "ledger", after: 0 };
   await assert.rejects(shards.operate(1, "follow", followed), remedy);
   assert.equal(await shards.call("a", "deposit", [1]), 101);
@@ -126,6 +127,18 @@ test("a renamed collection fails in the objects that have the old rows, until th
   await shards.call("a", "note");
   await deploy(shards, Account);
   assert.equal(await shards.call("a", "rows"), 1);
+});
+
+test("a collection without rows may be renamed, unless old code still adds some", async () => {
+  const shards = new ObjectShards([Account]);
+  await shards.call("a", "deposit", [1]);
+  await deploy(shards, typeOf("account", "ledger"));
+  assert.equal(await shards.call("a", "note"), 1);
+  await deploy(shards, Account);
+  await shards.call("z", "note");
+  for (let i = 0; i < 256; i++) await shards.call(`b${i}`, "deposit", [1]);
+  await deploy(shards, typeOf("account", "ledger"));
+  await assert.rejects(shards.call("z", "rows"), /account\.ledger is new/);
 });
 
 test("a restart with the same code records nothing, and a record that missed another one is ignored", async () => {

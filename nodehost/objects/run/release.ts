@@ -7,9 +7,13 @@
  * rolling release. A call to the new name fails while the old name has data, until a release defines the old name again
  * or lists it as `dropped`. A rollback only brings back recorded names, so it never looks like a rename.
  */
+
 import { EMPTY_LIST } from "../../../shared/lazy-list.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
+import type { ObjectName } from "../state/expiry.js";
+import type { BaseObjectMachine } from "../state/machine.js";
 import { encodeShapesEntry, type RecordedName, type ShardShapes, type TypeShape } from "../state/shapes.js";
+import { collectionMetadataOf } from "../state/stored-object.js";
 import { InitialFields } from "./initial-fields.js";
 
 type Definitions = ReadonlyMap<string, ObjectDefinition>;
@@ -21,6 +25,14 @@ export interface ComparedShard {
   /** The number of objects of each type that has any. */
   counts(): ReadonlyMap<string, number>;
 }
+
+/** A shard, as far as the search for rows of a dropped collection needs it. */
+export type SearchedShard = Pick<BaseObjectMachine, "shapes" | "keys" | "find">;
+
+/** The search for rows of a dropped collection reads at most this many objects, because it blocks the event loop. */
+const SEARCHED_OBJECTS = 256;
+/** The results of those searches, by type and collection. */
+const SEARCHES = new WeakMap<ShardShapes, Map<string, boolean>>();
 
 const NO_TYPE = { fields: [], baselines: [], collections: [] } as const;
 
@@ -88,9 +100,11 @@ function compareNames(
 /** Returns why the shard refuses calls to a type that looks renamed, or undefined if it serves them. */
 export function renamedTypeReason(shard: ComparedShard, type: string): string | undefined {
   const { definitions, shapes } = shard;
-  if (shapes.number === 0 || shapes.types.get(type)?.replaces.length === 0) return undefined;
-  const names = compareNames([...shapes.types.values()], [...definitions.keys()], droppedTypesOf(definitions));
+  const recorded = shapes.types.get(type);
+  if (shapes.number === 0 || recorded?.replaces.length === 0) return undefined;
   const counts = shard.counts();
+  if (recorded?.replaces.some((name) => counts.has(name)) === false) return undefined;
+  const names = compareNames([...shapes.types.values()], [...definitions.keys()], droppedTypesOf(definitions));
   const old = names.find(({ name }) => name === type)?.replaces.find((name) => counts.has(name));
   if (old === undefined) return undefined;
   const what = `the type "${type}" is new, and "${old}" has objects but no definition anymore`;
@@ -113,8 +127,22 @@ function isSettled(recorded: readonly RecordedName[], { collections }: ObjectDef
 }
 
 /**
- * Returns why one object refuses the use of a collection from `suspectCollectionsOf`, or undefined if it does not.
- * `hasRows` says whether the object has rows under a name.
+ * True if the object with this key has rows in a dropped collection, or one of the first objects of its type has.
+ * Asking other objects keeps new objects from storing rows under a name that will soon be changed back.
+ */
+export function hasDroppedRows(shard: SearchedShard, { type, key }: ObjectName, collection: string): boolean {
+  const hasRows = (owner: string): boolean =>
+    (collectionMetadataOf(shard.find(type, owner), collection)?.size ?? 0) > 0;
+  const searches = SEARCHES.get(shard.shapes) ?? new Map<string, boolean>();
+  const id = `${type} ${collection}`;
+  const found = searches.get(id) ?? shard.keys(type, undefined, SEARCHED_OBJECTS).some(hasRows);
+  SEARCHES.set(shard.shapes, searches.set(id, found));
+  return found || hasRows(key);
+}
+
+/**
+ * Returns why the use of a collection from `suspectCollectionsOf` is refused, or undefined if it is not. `hasRows` says
+ * whether there are rows under a name.
  */
 export function renamedCollectionReason(
   type: string,
