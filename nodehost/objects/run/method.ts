@@ -58,7 +58,7 @@ export type MethodTrigger =
 
 /** The object on which a method runs, and its shard. */
 export interface MethodTarget {
-  readonly machine: Pick<BaseObjectMachine, "level" | "definitions" | "shapes" | "counts">;
+  readonly machine: Pick<BaseObjectMachine, "level" | "definitions" | "shapes" | "counts" | "keys" | "find">;
   readonly now: number;
   /**
    * The object as it is stored. Consecutive commands on one object can share one outcome, and `stored` is the object
