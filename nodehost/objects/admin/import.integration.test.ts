@@ -179,12 +179,9 @@ test("a replaced object keeps its effects and awaited replies by default, and ot
   ] as const) {
     const bank = new Bank();
     await bank.call("1idle", "askOther", ["3a"]);
-<<<<<<< Updated upstream
     await bank.settled([]);
-=======
     // Shard 3 starts with the ask already waiting, so its scheduler pauses first.
     await bank.world.run(2_000);
->>>>>>> Stashed changes
     bank.away.add(2);
     await bank.call("1asks", "askOther", ["2a"]);
     assert.equal((await bank.operate(1, "status", undefined)).awaitingReplies, 1);
