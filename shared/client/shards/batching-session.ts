@@ -28,6 +28,7 @@ import type { ClientCallOptions } from "../hosts/host-client.js";
 import { SilentHostError } from "../hosts/monitored-connection.js";
 import { settleWith } from "../hosts/open-calls.js";
 import { ANSWER_GRACE_MS, DEFAULT_TIMEOUT_MS, OPEN_CALL_POLL_MS } from "../hosts/timing.js";
+import { noHostError } from "./retrying-call.js";
 import { isSessionGone, mayRetryInSession, proposeWithSessionRetries, type SessionCalls } from "./shard-session.js";
 import { Write, WriteQueue } from "./write-queue.js";
 
@@ -265,7 +266,9 @@ export class BatchingSession {
       return isNeeded && mayRetryInSession(error);
     };
     this.#queue.obstacle ??= () =>
-      new OpError("DL_ERR_TIMEOUT", `waiting for a session on shard ${this.#shardId}`, REJECTED);
+      this.#calls.firstAddress() === undefined
+        ? noHostError(this.#shardId)
+        : new OpError("DL_ERR_TIMEOUT", `waiting for a session on shard ${this.#shardId}`, REJECTED);
     try {
       this.#onOpened(await this.#calls.open({ timeoutMs: DEFAULT_TIMEOUT_MS }, again));
     } catch (error) {

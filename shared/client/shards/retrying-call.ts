@@ -486,11 +486,7 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
     else if (leftMs <= 0 && leftMs > -ANSWER_GRACE_MS && this.#attempt.awaitsLateAnswers?.() === true)
       this.#hosts.env.timers.after(ANSWER_GRACE_MS + leftMs, () => this.#endIfOver(-ANSWER_GRACE_MS));
     else if (leftMs <= 0) {
-      this.#reject(
-        this.#hosts.deletionOf?.(this.#shardId, false) ??
-          this.#last ??
-          new OpError("DL_ERR_UNREACHABLE", `no host known for shard ${this.#shardId}`, REJECTED),
-      );
+      this.#reject(this.#hosts.deletionOf?.(this.#shardId, false) ?? this.#last ?? noHostError(this.#shardId));
     } else return false;
     return true;
   }
@@ -507,6 +503,10 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
 }
 
 const REJECTED = { outcome: "rejected" } as const;
+
+export function noHostError(shardId: ShardId): OpError {
+  return new OpError("DL_ERR_UNREACHABLE", `no host known for shard ${shardId}`, REJECTED);
+}
 
 export function clientClosedError(): OpError {
   return new OpError("DL_ERR_CLOSED", "the client is closed", REJECTED);

@@ -97,6 +97,13 @@ test("a small write of KvClient does not wait behind an upload", async () => {
   assert.ok(uploadedBefore < 16, `${uploadedBefore}`);
 });
 
+test("a write of KvClient to an unknown shard is rejected, and names the shard", async () => {
+  const run = await LoadRun.open(1, { hosts: 3 });
+  const put = new KvClient((await openClient(run, 0)).client, 999).put("key", "value");
+  const expected = { code: "DL_ERR_UNREACHABLE", outcome: "rejected", message: /shard 999/ };
+  await assert.rejects(run.system.world.until(put), expected);
+});
+
 test("KvClient uses the `propose` that an application has put on a ShardClient", async (t) => {
   const run = await LoadRun.open(1, { hosts: 3 });
   const { client } = await openClient(run, 0);
