@@ -171,9 +171,16 @@ test("P51: hosts do not depend on the wall clock; masters use it for maintenance
   none(places.filter((path) => !may.test(path)).map((path) => `${path}: asks for the wall clock`));
 });
 
+/** Files with a cache on whose state no result depends, with what it saves. */
+const CACHES = new Map([
+  ["nodehost/objects/state/layered.ts", "saves listing and copying the entries of a large value, which never changes"],
+  ["shared/objects/value-kinds.ts", "saves calling a trap for each key of a proxy"],
+]);
+
 test("modules have no mutable state", () => {
   const banned = /^(export )?((let|var) |const \w+ = new (Map|Set|WeakMap|WeakSet)\b|const \w+(: \w+\[\])? = \[\];)/;
-  none(product.flatMap((path) => findLines(path, read(path), banned, "mutable state of a module")));
+  const checked = product.filter((path) => !CACHES.has(path));
+  none(checked.flatMap((path) => findLines(path, read(path), banned, "mutable state of a module")));
 });
 
 test("no source silences the compiler or uses EventEmitter", () => {
