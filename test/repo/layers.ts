@@ -162,7 +162,7 @@ export const LAYERS: readonly Layer[] = [
       "shared/backoff.ts",
       "shared/overload-period.ts",
       "shared/overload-thresholds.ts",
-      ...["refusal", "cursor", "definition", "follow"].map((name) => `shared/objects/${name}.ts`),
+      ...["refusal", "cursor", "definition", "follow", "follow-positions"].map((name) => `shared/objects/${name}.ts`),
     ],
     packages: [],
   },
@@ -237,7 +237,7 @@ export const LAYERS: readonly Layer[] = [
     // Every replica must compute the same from the log, so this is without the application, clients, and the network.
     folder: "nodehost/objects/state/",
     may: [...PURE, ...PORTS, ...RSM_TYPES, "shared/objects/", ...objects("table")],
-    packages: ["node:util", "node:zlib"],
+    packages: ["node:crypto", "node:util", "node:zlib"],
   },
   {
     folder: "nodehost/objects/run/",

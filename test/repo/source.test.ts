@@ -134,6 +134,7 @@ const REAL_TIME = new Map([
   ["master/loop/cron.ts", "converts given times to the local time zone"],
   ["shared/objects/json.ts", "makes the Dates of values, from given times"],
   ["shared/objects/value.ts", "makes the Dates of values, from given times"],
+  ["nodehost/objects/state/copied-leaf.ts", "copies the Dates of a state"],
   ["nodehost/lmdb/check-process.ts", "waits for a real child process"],
   ["nodehost/lmdb/page-cache-warmer.ts", "samples the page faults of a real process"],
   ["nodehost/lmdb/live-reader.ts", "is a child process that reads a real disk"],
@@ -174,6 +175,11 @@ test("P51: hosts do not depend on the wall clock; masters use it for maintenance
 /** Files with a cache on whose state no result depends, with what it saves. */
 const CACHES = new Map([
   ["nodehost/objects/state/layered.ts", "saves listing and copying the entries of a large value, which never changes"],
+  ["nodehost/objects/admin/feed-formats.ts", "saves computing the checksum of a definition"],
+  ["nodehost/objects/run/declarations.ts", "saves computing the checksum of a definition's indexes"],
+  ["nodehost/objects/run/initial-fields.ts", "saves sampling a definition's initial"],
+  ["nodehost/objects/run/release.ts", "saves searching a shard for the rows of a dropped collection"],
+  ["nodehost/objects/run/visible-state.ts", "saves comparing a definition with a shard's record of releases"],
   ["shared/objects/value-kinds.ts", "saves calling a trap for each key of a proxy"],
 ]);
 
