@@ -1,5 +1,6 @@
 /** One Date or Uint8Array within a draft (draft.ts). The command gets a copy, because a proxy is not a valid one. */
 import { isBytes } from "../../../shared/kinds.js";
+import { copyValue } from "../../../shared/objects/value.js";
 import { epochMsOfDate } from "../../../shared/objects/value-kinds.js";
 import { DraftPart } from "./draft-part.js";
 
@@ -11,7 +12,7 @@ export class CopiedLeaf extends DraftPart {
   constructor(original: Date | Uint8Array, parent: DraftPart, key: unknown) {
     super(parent, key);
     this.original = original;
-    this.standIn = isBytes(original) ? new Uint8Array(original) : new Date(epochMsOfDate(original));
+    this.standIn = isBytes(original) ? new Uint8Array(original) : copyValue(original);
   }
 
   get content(): object {
