@@ -170,10 +170,13 @@ test("an expired certificate ends the connections of its host, in both direction
     aheadMs = DAY_MS + 15_000;
     clock.advance(5_000);
     await eventually("both connections end", () => lost().every((times) => times > 0));
-    clock.advance(5_000);
-    c.send(a, b.address, numberedMessage(4));
     const ended = /the certificate of short expired on /;
-    await a.recorder.until(() => a.recorder.reasons.some((reason) => ended.test(reason)));
+    await eventually("a new connection is refused", () => {
+      // Small steps end a backoff, and leave a handshake its time.
+      clock.advance(50);
+      c.send(a, b.address, numberedMessage(4));
+      return a.recorder.reasons.some((reason) => ended.test(reason));
+    });
   };
   await pair([short, TLS], exchange, ending);
 });
