@@ -64,8 +64,9 @@ export function drawProtocol(seed: number, T: number): ProtocolOptions {
 
 function drawEvidence(seed: number, T: number) {
   const r = new Prng(seed, 60);
-  // Some runs have none, because the ordinary election timer must be enough.
-  if (r.chance(0.4)) return { evidenceChance: 0, falseEvidenceEveryMs: 0 };
+  // Nearly half of the runs have none, because the ordinary election timer must be enough. Every tenth seed is among
+  // them, so that a planted bug can name a seed whose run depends on that timer.
+  if (seed % 10 === 0 || r.chance(0.4)) return { evidenceChance: 0, falseEvidenceEveryMs: 0 };
   return {
     evidenceChance: r.chance(0.5) ? 1 : r.float(),
     falseEvidenceEveryMs: r.chance(0.7) ? r.logRange(T, 20 * T) : 0,
