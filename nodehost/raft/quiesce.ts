@@ -12,15 +12,13 @@
 import { type Message, MessageType, type QuiesceMessage } from "../../shared/raft/message.js";
 import type { ReplicaId, TimeMs } from "../../shared/types/ids.js";
 import { isQuorum } from "../../shared/types/quorum.js";
-import { startElection } from "./election.js";
 import { acceptLeader } from "./follower.js";
 import type { Progress } from "./progress.js";
 import { isPromoting } from "./promotion.js";
 import { sendHeartbeats } from "./replication.js";
-import { canCampaign, resetElectionTimer, setLeader } from "./roles.js";
+import { resetElectionTimer } from "./roles.js";
 import { send } from "./send.js";
 import type { RaftState } from "./state.js";
-import { beginSuccession, successionRank } from "./succession.js";
 import type { MemberHostLiveness } from "./types.js";
 
 /** True if a leader has been idle for long enough and nothing is in progress. */
@@ -128,18 +126,6 @@ export function wakeWithoutHeartbeats(s: RaftState): void {
   // `lastSentMs`, so that the next heartbeat is not skipped on account of messages sent earlier.
   for (const peer of s.peers.values()) peer.lastSentMs = Number.NEGATIVE_INFINITY;
   s.heartbeatDueMs = s.nowMs + s.config.heartbeatIntervalMs;
-}
-
-/**
- * Wakes a quiesced replica because its leader's host is silent or has restarted. If the shard's settings allow no
- * succession, the first successor still campaigns immediately, and the other members wait for an election timeout.
- */
-export function handleLeaderHostFailure(s: RaftState): void {
-  if (!s.quiesced || s.role === "leader" || beginSuccession(s, s.leaderId)) return;
-  const isFirst = successionRank(s) === 0;
-  wake(s);
-  setLeader(s, 0);
-  if (isFirst && canCampaign(s) && !s.avoidsLeadership) startElection(s);
 }
 
 /**

@@ -10,6 +10,7 @@ import { leaderlessStatusOf } from "./blocked-reason.js";
 import { receive } from "./dispatch.js";
 import { handleUpdatesPersisted } from "./durability.js";
 import { startElection } from "./election.js";
+import { beginSuccession, handleLeaderHostFailure } from "./leader-failure.js";
 import { leaseUntilMs } from "./lease.js";
 import { isRemovingSelf } from "./leaving.js";
 import { handleConfigChangeApplied, handleSnapshotRestored, updateMembershipDependentState } from "./membership.js";
@@ -17,13 +18,7 @@ import { isOverLogMemoryLimit } from "./memory-limit.js";
 import { hasOutput, takeMessages, takeOutput } from "./output.js";
 import { beginPromotion, listPromotionStatuses } from "./promotion.js";
 import { propose } from "./proposals.js";
-import {
-  handleLeaderHostFailure,
-  quiesceIfPossible,
-  recordHostContactWhileQuiesced,
-  wake,
-  wakeWithoutHeartbeats,
-} from "./quiesce.js";
+import { quiesceIfPossible, recordHostContactWhileQuiesced, wake, wakeWithoutHeartbeats } from "./quiesce.js";
 import { requestReadIndex } from "./readindex.js";
 import { evictAppliedEntries, isDeferrableAck } from "./replication.js";
 import { canCampaign, resetElectionTimer } from "./roles.js";
@@ -36,7 +31,7 @@ import {
 } from "./row.js";
 import { handleSnapshotCreated, handleSnapshotSendEnded } from "./snapshots.js";
 import { createInitialLog, RaftState } from "./state.js";
-import { beginSuccession, successorExpectedMs } from "./succession.js";
+import { successorExpectedMs } from "./succession.js";
 import {
   applyTunableConfig,
   extendTimeoutsAfterStall,

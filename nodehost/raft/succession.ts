@@ -1,6 +1,7 @@
 /**
  * Succession: elects a leader without waiting for the election timeout, when this replica's host has evidence that the
  * leader's host has failed. The evidence may be false, so it only changes when this replica campaigns or answers.
+ * leader-failure.ts begins a succession.
  *
  * Invariants (R24 and R36 in test/sim/raft/invariants):
  * - Evidence changes no term, no vote and no lease promise.
@@ -9,12 +10,9 @@
  * - Evidence starts nothing without pre-vote and check-quorum. One follower could otherwise depose a working leader.
  */
 import type { PreVoteMessage } from "../../shared/raft/message.js";
-import type { ReplicaId, TimeMs } from "../../shared/types/ids.js";
-import { receive } from "./dispatch.js";
-import { wake } from "./quiesce.js";
-import { becomeFollower, setLeader } from "./roles.js";
+import type { TimeMs } from "../../shared/types/ids.js";
+import { becomeFollower } from "./roles.js";
 import type { RaftState } from "./state.js";
-import { tick } from "./timers.js";
 
 /** A step is the time between the campaigns of two successors, and between two pre-votes of one successor. */
 const STEP_HEARTBEATS = 2;
@@ -26,7 +24,7 @@ const STAND_BACK_STEPS = 3;
  */
 const SUCCESSION_TIMEOUTS = 2;
 
-function stepMs(s: RaftState): number {
+export function successionStepMs(s: RaftState): number {
   return STEP_HEARTBEATS * s.config.heartbeatIntervalMs;
 }
 
@@ -51,25 +49,6 @@ export function successionRank(s: RaftState): number | undefined {
   return (position + others.length - ((s.shardId + s.term) % others.length)) % others.length;
 }
 
-/** Begins a succession if this replica follows `member`, whose host seems to have failed. Returns whether it did. */
-export function beginSuccession(s: RaftState, member: ReplicaId): boolean {
-  if (s.role !== "follower" || s.leaderId === 0 || s.leaderId !== member) return false;
-  if (!s.config.preVote || !s.config.checkQuorum) return false;
-  const rank = successionRank(s);
-  wake(s);
-  setLeader(s, 0);
-  // The leader may be alive and answer reads from its lease, so the succession waits for the end of the promise.
-  s.successionStartMs = Math.max(s.nowMs, s.promisedUntilMs);
-  if (rank !== undefined && !s.avoidsLeadership)
-    s.electionDeadlineMs = Math.min(s.electionDeadlineMs, s.successionStartMs + rank * stepMs(s));
-  // A candidate whose host had its evidence earlier goes first, whatever its rank.
-  const ignored = s.ignoredPreVote;
-  s.ignoredPreVote = undefined;
-  if (ignored !== undefined && s.nowMs - ignored.atMs <= stepMs(s)) receive(s, ignored.message);
-  tick(s);
-  return true;
-}
-
 /** Keeps a pre-vote request that a follower ignores for its leader's sake, because its own evidence may follow. */
 export function keepIgnoredPreVote(s: RaftState, message: PreVoteMessage): void {
   if (s.role === "follower") s.ignoredPreVote = { message, atMs: s.nowMs };
@@ -77,7 +56,7 @@ export function keepIgnoredPreVote(s: RaftState, message: PreVoteMessage): void 
 
 /** Repeats a successor's pre-vote early, which raises no term. A voter may still be sticky, or bound by a promise. */
 export function schedulePreVoteRepeat(s: RaftState): void {
-  if (isSucceeding(s) && !s.avoidsLeadership) s.electionDeadlineMs = s.nowMs + stepMs(s);
+  if (isSucceeding(s) && !s.avoidsLeadership) s.electionDeadlineMs = s.nowMs + successionStepMs(s);
 }
 
 /**
@@ -94,7 +73,7 @@ export function reorderSuccessors(s: RaftState, m: PreVoteMessage): void {
   // Of two pre-candidates with equal logs, the one with the lower id continues.
   const isEqual = m.lastTerm === s.log.lastTerm && m.lastIndex === s.log.last;
   if (s.role === "preCandidate" && isEqual && s.id < m.from) return;
-  const deadlineMs = Math.max(s.electionDeadlineMs, s.nowMs + STAND_BACK_STEPS * stepMs(s));
+  const deadlineMs = Math.max(s.electionDeadlineMs, s.nowMs + STAND_BACK_STEPS * successionStepMs(s));
   becomeFollower(s, s.term, 0);
   s.electionDeadlineMs = deadlineMs;
 }

@@ -587,7 +587,7 @@ export const RAFT: readonly Mutant[] = [
   },
   {
     id: "evidence-ends-lease-promise",
-    file: "nodehost/raft/succession.ts",
+    file: "nodehost/raft/leader-failure.ts",
     find: "  s.successionStartMs = Math.max(s.nowMs, s.promisedUntilMs);\n",
     replace: "  s.successionStartMs = s.promisedUntilMs = s.nowMs;\n",
     invariant: "false evidence lets a voter elect another leader while its lease promise runs (R24, R36)",
@@ -597,13 +597,14 @@ export const RAFT: readonly Mutant[] = [
     id: "evidence-passed-on",
     file: "nodehost/raft/succession.ts",
     find: '  if (s.role === "follower") s.ignoredPreVote = { message, atMs: s.nowMs };\n',
-    replace: "  s.ignoredPreVote = { message, atMs: s.nowMs };\n  beginSuccession(s, s.leaderId);\n",
+    replace:
+      "  s.ignoredPreVote = { message, atMs: s.nowMs };\n  becomeFollower(s, s.term, 0);\n  s.successionStartMs = s.nowMs;\n",
     invariant: "a follower takes another's pre-vote as evidence, so one broken link deposes the leader (R36)",
     quick: true,
   },
   {
     id: "succession-without-pre-vote",
-    file: "nodehost/raft/succession.ts",
+    file: "nodehost/raft/leader-failure.ts",
     find: "  if (!s.config.preVote || !s.config.checkQuorum) return false;\n",
     replace: "",
     invariant: "one follower with false evidence raises the term (R36)",

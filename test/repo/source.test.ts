@@ -134,7 +134,6 @@ const REAL_TIME = new Map([
   ["master/loop/cron.ts", "converts given times to the local time zone"],
   ["shared/objects/json.ts", "makes the Dates of values, from given times"],
   ["shared/objects/value.ts", "makes the Dates of values, from given times"],
-  ["nodehost/objects/state/copied-leaf.ts", "copies the Dates of a state"],
   ["nodehost/lmdb/check-process.ts", "waits for a real child process"],
   ["nodehost/lmdb/page-cache-warmer.ts", "samples the page faults of a real process"],
   ["nodehost/lmdb/live-reader.ts", "is a child process that reads a real disk"],

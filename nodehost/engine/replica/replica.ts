@@ -31,7 +31,6 @@ import { ApplyDelay } from "../applying/apply-delay.js";
 import { ApplyLoop, type ApplyLoopListener } from "../applying/apply-loop.js";
 import { type CapacityGuard, writerKindOf } from "../capacity/capacity-guard.js";
 import { FENCE_CODES, RemovalGrace } from "../identity/removal-grace.js";
-import type { SucceedingReplica, Successions } from "../leadership/successions.js";
 import type { FullReplicaConfig } from "../ports/config.js";
 import type { ReplicaEvent } from "../ports/events.js";
 import { formatDirectoryRefusal } from "../ports/peer-memory.js";
@@ -51,6 +50,7 @@ import { type SnapshotRestoreListener, SnapshotRestorer } from "../snapshots/sna
 import { Snapshotter } from "../snapshots/snapshotter.js";
 import { type ItemWithDeadline, NO_DEADLINE_SLOT } from "./deadline-wheel.js";
 import type { Handovers } from "./handovers.js";
+import type { SucceedingReplica, Successions } from "./successions.js";
 
 /** The parts of a replica. start.ts creates them before the replica first runs. */
 export interface ReplicaParts {
