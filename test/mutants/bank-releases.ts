@@ -90,6 +90,22 @@ const BUGS: readonly Mutant[] = [
     faults: "import",
   },
   {
+    id: "refused-message-vanishes",
+    file: "nodehost/objects/state/given-up-effects.ts",
+    find: "timeMs: number, error: string): void {",
+    replace: "timeMs: number, error: string): void {\n    if (timeMs > 0) return;",
+    invariant: "a refused message is lost",
+    faults: "webhook,transfer",
+  },
+  {
+    id: "key-ends-with-deadline",
+    file: "nodehost/objects/state/stored-answers.ts",
+    find: "if (call.isKeyed && call.number === 1)",
+    replace: "if (call.isKeyed && call.number === 0)",
+    invariant: "a payment is applied again after its deadline",
+    faults: "webhook,transfer",
+  },
+  {
     id: "answers-stay-for-ever",
     file: "nodehost/objects/state/stored-answers.ts",
     find: "if (due) this.#sweep();",

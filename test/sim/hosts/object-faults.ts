@@ -14,7 +14,7 @@ export const HOST_FAULTS = [
   "release",
   "rollback",
 ] as const;
-/** object-run.ts carries out the last six. With `feed` the change log is on, and has readers. */
+/** object-run.ts carries out the last seven. With `feed` the change log is on, and has readers. */
 export const OBJECT_FAULTS = [
   ...HOST_FAULTS,
   "clock",
@@ -26,6 +26,7 @@ export const OBJECT_FAULTS = [
   "feed",
   "recovery",
   "correction",
+  "webhook",
 ] as const;
 export type ObjectFault = (typeof OBJECT_FAULTS)[number];
 
@@ -36,7 +37,8 @@ const BRIEF: readonly ObjectFault[] = ["crash", "isolate", "transfer", "killedSt
 /** Faults that count as another one in pairs. */
 const ALIKE: Partial<Record<ObjectFault, ObjectFault>> = { crashAll: "crash", killedStop: "crash", cutOff: "isolate" };
 const FEATURES = OBJECT_FAULTS.filter(
-  (one) => !(one in ALIKE) && !["transfer", "rollingRestart", "feed", "recovery", "correction"].includes(one),
+  (one) =>
+    !(one in ALIKE) && !["transfer", "rollingRestart", "feed", "recovery", "correction", "webhook"].includes(one),
 );
 export const PAIRS: readonly string[] = FEATURES.flatMap((a, at) => FEATURES.slice(at + 1).map((b) => `${a} + ${b}`));
 

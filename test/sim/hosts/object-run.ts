@@ -4,7 +4,7 @@
  * clients call while the seed's faults strike. Then comes a phase without faults, and then the checks.
  *
  * With the fault `feed`, feed-readers.ts adds a fourth type and the readers of the change feed. With `recovery` or
- * `correction`, import-clients.ts adds a fifth type and those imports.
+ * `correction`, import-clients.ts adds a fifth type and those imports. With `webhook`, webhooks.ts adds a sixth.
  *
  * Odd seeds keep their objects on disk. Besides the invariants of the types: when all objects are removed and all times of
  * retention have passed, no shard holds more than `EMPTY_BYTES`.
@@ -33,15 +33,18 @@ import { Tally } from "./tallies.js";
 import { checkMessages, TallyClients } from "./tally-clients.js";
 import { TillClients } from "./till-clients.js";
 import { Tills } from "./tills.js";
+import { Hook, Webhooks } from "./webhooks.js";
 
 export const STRIKES = 4;
 /** Short enough that a stop finds attempts still running. */
 const FINISH_MS = [0, 100, 30, 300, 100];
 /** The head of a snapshot, the declarations of indexes, and the last answer. */
 const EMPTY_BYTES = 1_500;
+/** What webhooks.ts adds to that: its type in the head, and the totals of the idempotency keys. */
+const EMPTY_WEBHOOK_BYTES = 200;
 /** Tests and planted bugs rely on what the seeds up to this one do, so these draw none of `LATER_FAULTS`. */
 const FIXED_SEEDS = 100;
-const LATER_FAULTS: readonly ObjectFault[] = ["feed", "recovery", "correction"];
+const LATER_FAULTS: readonly ObjectFault[] = ["feed", "recovery", "correction", "webhook"];
 
 export interface ObjectRunOptions {
   readonly seed: number;
@@ -83,6 +86,7 @@ export async function objectRun(options: ObjectRunOptions): Promise<ObjectRunRes
       Tally,
       parts.tills.definitionOf(process.version, process.env),
       ...(faults.includes("feed") ? [Shelf] : []),
+      ...(faults.includes("webhook") ? [Hook] : []),
       ...(hasPurses(faults) ? [parts.purses.definitionOn(process.env)] : []),
     ],
     { storage, effectsFinishMs: FINISH_MS[(seed >> 1) % FINISH_MS.length] ?? 0, keyspace: parts.splits.attach },
@@ -134,6 +138,7 @@ class Run {
   readonly #tallies: TallyClients;
   readonly #tills: TillClients;
   #imports: ImportClients | undefined;
+  #webhooks: Webhooks | undefined;
   readonly #count = (one: Situation | FeedSituation | ImportSituation): void => void this.situations.push(one);
   /** The calls whose outcome must be known. None is open during a downtime, in which it would expire. */
   readonly #open = new Set<Promise<unknown>>();
@@ -169,6 +174,7 @@ class Run {
     // The first recovery finds the keyspace empty, and is killed after its first page.
     if (this.#imports !== undefined && faults.includes("recovery")) await world.until(this.#imports.recover(2));
     await world.until(this.#tills.begin());
+    if (faults.includes("webhook")) this.#webhooks = new Webhooks(objects, splits.registry);
     if (faults.includes("feed")) this.feed = new FeedReaders(objects, splits.registry, this.#count);
     if (this.feed !== undefined) await world.until(this.feed.begin());
     await world.until(this.#trouble(faults, strikes), 300_000);
@@ -191,6 +197,7 @@ class Run {
     if (this.feed !== undefined) await world.until(this.feed.check());
     await world.until(Promise.all([this.#tallies.check(), this.#tills.check()]));
     if (this.#imports !== undefined) await world.until(this.#imports.check());
+    if (this.#webhooks !== undefined) await world.until(this.#webhooks.check());
     await this.#checkRestore();
     await world.until(this.#checkEmptied());
     await objects.cluster.close();
@@ -205,6 +212,7 @@ class Run {
     const beside = (fault: ObjectFault): Promise<unknown> => {
       if (fault === "split") return splits.splitWhile(running, nemesis.incidents);
       if (fault === "feed") return this.#repeat(300, () => this.#certain(async () => await this.feed?.call()));
+      if (fault === "webhook") return this.#repeat(800, () => this.#certain(async () => await this.#webhooks?.call()));
       if (fault === "recovery")
         return this.#repeat(1_500, () => this.#certain(async () => await this.#imports?.recover()));
       if (fault === "correction") {
@@ -269,6 +277,7 @@ class Run {
       Shelf,
       new Purses().definitionOn(env),
       tills.definitionOf(version, env),
+      Hook,
     ]);
     await checkMessages((key) => read("tally", key, "all"));
     await this.#tills.checkRestored(payments, (key) => read("till", key, "books"));
@@ -284,13 +293,24 @@ class Run {
       let key = 0;
       while (shardIn(ranges, `${key}`) !== shardId) key += 1;
       await objects.send({ ...objects.callOf(`${key}`, "echo", [0]), type: "till" });
-      for (const type of ["errand", "tally", "till", ...(this.#imports === undefined ? [] : ["purse"])])
+      for (const type of [
+        "errand",
+        "tally",
+        "till",
+        ...(this.#imports === undefined ? [] : ["purse"]),
+        ...(this.#webhooks === undefined ? [] : [Hook.name]),
+      ])
         await objects.operate(shardId, "amend", { action: "remove", type, dryRun: false });
     }
+    // Expired idempotency keys are removed by a job that polls.
+    if (objects.machines().some(({ data }) => data.keys.bytes > 0)) await objects.pause(12_000);
     await objects.pause(500);
     for (const machine of objects.machines()) {
       const { length } = Buffer.concat(await snapshotOf(machine));
-      assert.ok(length <= EMPTY_BYTES, `a shard without objects keeps ${length} bytes`);
+      assert.ok(
+        length <= EMPTY_BYTES + (this.#webhooks === undefined ? 0 : EMPTY_WEBHOOK_BYTES),
+        `a shard without objects keeps ${length} bytes`,
+      );
     }
   }
 }
