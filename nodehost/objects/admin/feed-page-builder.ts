@@ -10,7 +10,9 @@
  * - A change is delivered even if the listing has not reached its object yet. The reader may have that object already:
  *   it may have listed further, and then gone back to an older cursor.
  */
+
 import { hashKeyToSlot } from "../../../shared/codec/slots.js";
+import { OpError } from "../../../shared/errors.js";
 import type { ChangesRequest } from "../../../shared/objects/changes.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import {
@@ -28,7 +30,6 @@ import {
 import { decodeRowKey, successorKey } from "../../../shared/objects/order.js";
 import { decodeValue, EXACT_ENCODING, encodeWith, type PlainObjectOrArray } from "../../../shared/objects/value.js";
 import type { AppInvoker } from "../run/app-invoker.js";
-import { checkObjectNotTooNew } from "../run/gate.js";
 import { hasCollectionMigration } from "../run/row-migration.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import { type ChangeLog, type ChangeLogItem, ChangeLogItemKind } from "../state/change-log.js";
@@ -273,8 +274,13 @@ export class FeedPageBuilder {
   #definitionFor(stored: StoredObject): ObjectDefinition | undefined {
     const definition = isRawFeed(this.#request) ? undefined : this.#machine.definitions.get(stored.type);
     if (definition === undefined || stored.version <= definition.version) return definition;
-    if (this.#machine.highestVersion(stored.type) >= stored.version && !this.#deps.election.isRunner)
-      checkObjectNotTooNew("query", stored, definition);
+    if (this.#machine.highestVersion(stored.type) >= stored.version && !this.#deps.election.isRunner) {
+      // The client keeps asking after this error, so the reader also outlasts a moment in which the shard has no runner.
+      throw new OpError(
+        "DL_ERR_SHARD_NOT_READY",
+        `this host's code cannot read version ${stored.version} of ${stored.type}`,
+      );
+    }
     return undefined;
   }
 
