@@ -13,7 +13,16 @@ import { isPlain } from "./value.js";
  */
 const VERSIONS = Symbol.for("drumline.migrationSteps");
 
-type Migrate = (value: unknown, from: number, owner: unknown) => unknown;
+/** Runs `step`, which converts `value` to `version`, and returns its result. */
+export type StepRunner = (value: unknown, version: number, step: (value: unknown) => unknown) => unknown;
+
+/** Only a function that was given as steps takes `runStep`. */
+type Migrate = (value: unknown, from: number, owner: unknown, runStep?: StepRunner) => unknown;
+
+/** Returns the versions of the steps, or undefined if `migrate` was not given as steps. */
+export function migrationStepsOf(migrate: unknown): readonly number[] | undefined {
+  return Object(migrate)[VERSIONS];
+}
 
 /**
  * Returns `migrate` as one function, whether it was given as a function or as steps. Throws DL_ERR_INVALID_ARGUMENT.
@@ -32,11 +41,11 @@ export function parseMigration(what: string, given: unknown): Migrate {
     return { version, run };
   });
   steps.sort((a, b) => a.version - b.version);
-  const migrate: Migrate = (old, from, owner) => {
+  const migrate: Migrate = (old, from, owner, runStep) => {
     let value = old;
     for (const { version, run } of steps) {
       if (version <= from) continue;
-      value = run(value, owner);
+      value = runStep === undefined ? run(value, owner) : runStep(value, version, (given) => run(given, owner));
       if (value === undefined || detectThenableAndIgnoreRejection(value))
         throw invalidArgument(`step ${version} of ${what} must be synchronous, and return the converted value`);
     }
@@ -53,7 +62,7 @@ export function parseMigration(what: string, given: unknown): Migrate {
  * or if one function would treat the values of several older versions alike.
  */
 export function checkMigrationSteps(what: string, migrate: unknown, version: number): void {
-  const steps: readonly number[] | undefined = Object(migrate)[VERSIONS];
+  const steps = migrationStepsOf(migrate);
   if (
     steps === undefined &&
     version > 2 &&

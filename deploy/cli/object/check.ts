@@ -107,6 +107,7 @@ function keyspacesFor(app: string, { keyspaces }: MasterStateView): string[] {
 const CAUSES: Readonly<Record<StoredDataFinding["cause"], string>> = {
   missing: "the module lacks the name",
   renamed: "the release looks like a rename",
+  moved: "a field looks renamed, and nothing converts it",
   unfilled: "queries would not get a field of initial",
   newer: "stored by a newer version",
   migrate: "migrate fails",

@@ -28,7 +28,8 @@ import { decodeAndCheckArguments, type Methods, methodsOf } from "../run/method.
 import { isDiscardableEffectResult, stateTooLargeReason } from "../run/outcome-builder.js";
 import { renamedCollectionReason, renamedTypeReason, suspectCollectionsOf } from "../run/release.js";
 import { hasCollectionMigration, migrateAndEncodeRow } from "../run/row-migration.js";
-import { migratedStateOf, VisibleStates } from "../run/visible-state.js";
+import { migratedStateOf } from "../run/state-migration.js";
+import { VisibleStates } from "../run/visible-state.js";
 import { Mistake } from "../state/draft-node.js";
 import { NO_SHAPES } from "../state/shapes.js";
 import { bytesOfRow, type StoredObject, valueOfRow, versionOfRow } from "../state/stored-object.js";
@@ -120,10 +121,34 @@ export class DataChecker {
       const state = states.show(stored, "command");
       if (state !== stored.state) checkSize(stored.type, state);
       if (this.shapes.number === 0) this.#checkUnrecorded(place, state, definition);
+      else this.#checkFields(place, stored.state, state, definition);
       if (!states.hasMadeUpValue(state)) return state;
       this.#warn(place, "unfilled");
       return states.show(stored, "read");
     });
+  }
+
+  /** Reports a stored field whose value this release no longer finds. `state` is what the release sees of `old`. */
+  #checkFields(place: StoredItemRef, old: PlainObjectOrArray, state: PlainObjectOrArray, definition: ObjectDefinition) {
+    if (old === state || Array.isArray(old) || Array.isArray(state)) return;
+    const { names, defaults } = InitialFields.of(definition);
+    const omitted = names.find((name) => old[name] !== undefined && !Object.hasOwn(state, name));
+    if (omitted !== undefined) {
+      const problem = `migrate leaves out the stored field "${omitted}", which initial still has`;
+      const error = `${problem}: copy it, as in { ...old }, or set it to undefined if that is meant`;
+      this.findings.add(place, { cause: "drops", error });
+    }
+    const { fields = [], baselines = [] } = this.shapes.types.get(place.type) ?? {};
+    const left = fields.find((name) => !names.includes(name) && isFilled(state[name]));
+    // A field that an earlier release has had comes back in a rollback.
+    const isNew = (name: string): boolean => ![{ fields }, ...baselines].some((one) => one.fields.includes(name));
+    const isDefault = (name: string): boolean =>
+      !Object.hasOwn(old, name) && isDeepStrictEqual(state[name], defaults[name]);
+    const added = left === undefined ? undefined : names.find((name) => isNew(name) && isDefault(name));
+    if (added === undefined) return;
+    const problem = `initial loses the stored field "${left}" and gains "${added}", which looks like a rename`;
+    const ways = `convert or delete "${left}" in a migrate step, or remove it from initial in a later release`;
+    this.findings.add(place, { cause: "moved", error: `${problem}: ${ways}` });
   }
 
   /** Without a record of releases, a field that this release adds looks like one that a command has deleted. */
@@ -142,7 +167,11 @@ export class DataChecker {
     const shard = { definitions: this.#definitions, shapes: this.shapes, counts: () => new Map([[type, 1]]) };
     const renamed = all.map(({ name }) => renamedTypeReason(shard, name)).find(Boolean);
     if (renamed !== undefined) this.findings.add(place, { cause: "renamed", error: renamed });
-    else this.#missing(place, `type ${type}: define it, or add dropped: { types: ["${type}"] } to another definition`);
+    else if (this.shapes.types.get(type)?.isDefined === false) {
+      const error = `the module has no type ${type}, like the release before it, so its objects stay stored but cannot be read`;
+      this.findings.add(place, { cause: "missing", isWarning: true, error });
+    } else
+      this.#missing(place, `type ${type}: define it, or add dropped: { types: ["${type}"] } to another definition`);
   }
 
   #missingCollection(place: StoredItemRef, definition: ObjectDefinition): void {
@@ -160,8 +189,13 @@ export class DataChecker {
 
   #migrateState(place: StoredItemRef, stored: StoredObject, definition: ObjectDefinition) {
     this.migrated.objects += 1;
+    const baselines = this.shapes.types.get(stored.type)?.baselines ?? [];
     return this.#migrate(place, stored.state, [stored.version, definition.version], (old, from, to) => {
-      const state = migratedStateOf({ ...stored, state: old, version: from }, { ...definition, version: to });
+      const state = migratedStateOf(
+        { ...stored, state: old, version: from },
+        { ...definition, version: to },
+        baselines,
+      );
       checkSize(stored.type, state);
       return state;
     });

@@ -17,6 +17,7 @@ export type StoredItemKind = "object" | "row" | "alarm" | "timer" | "message" | 
  * Why a stored item has a problem:
  * - `missing`: the application's module lacks the name that the item refers to.
  * - `renamed`: the module also has a new name, so hosts would refuse calls to that name.
+ * - `moved`: `initial` has a new field in the place of a stored one, and no `migrate` converts it.
  * - `newer`: a newer version has stored the item.
  * - `hangs`: a function did not return.
  * - `unfilled`: a field of `initial` cannot be filled in for a query.
@@ -25,6 +26,7 @@ export type StoredItemKind = "object" | "row" | "alarm" | "timer" | "message" | 
 export type StoredItemProblemCause =
   | "missing"
   | "renamed"
+  | "moved"
   | "newer"
   | "unfilled"
   | "migrate"

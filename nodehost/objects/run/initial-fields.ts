@@ -34,7 +34,7 @@ export class InitialFields {
   readonly #nameSet: ReadonlySet<string>;
   readonly #definition: ObjectDefinition;
   /** The result of `initial` when the module was loaded. A time differs from it, even if two later calls agree. */
-  readonly #first: PlainObject;
+  readonly defaults: PlainObject;
   readonly #varying = new Set<string>();
   #isSampled = false;
 
@@ -50,12 +50,13 @@ export class InitialFields {
   private constructor(definition: ObjectDefinition) {
     this.#definition = definition;
     const { state, fields } = initialStateAtLoadOf(definition);
-    this.#first = Array.isArray(state) ? {} : state;
+    this.defaults = Array.isArray(state) ? {} : state;
     this.names = fields;
     this.#nameSet = new Set(fields);
     // A coarse time, such as today's date, stays the same for so long that no comparison of two calls reveals it.
     if (!READS_CLOCK.test(String(definition.initial))) return;
-    for (const name of fields) if (!isRepeatable(this.#first[name], () => this.#first[name])) this.#varying.add(name);
+    for (const name of fields)
+      if (!isRepeatable(this.defaults[name], () => this.defaults[name])) this.#varying.add(name);
   }
 
   /** Runs `initial`. `varying` names the fields whose values are made up, such as ids and times. */
@@ -77,6 +78,19 @@ export class InitialFields {
     return missing === 0;
   }
 
+  /** Encodes those of these fields whose values are constant. Returns undefined if there are none. */
+  encodeDefaults(names: readonly string[]): Uint8Array | undefined {
+    try {
+      if (names.length > 0 && !this.#isSampled) this.sample();
+    } catch {
+      // The calls that need an initial value report the exception.
+      return undefined;
+    }
+    const constant = names.filter((name) => !this.#varying.has(name)).map((name) => [name, this.defaults[name]]);
+    if (constant.length === 0) return undefined;
+    return encodeWith(Object.fromEntries(constant), "the initial state", EXACT_ENCODING);
+  }
+
   /** A checksum of the fields and their constant values. */
   checksum(): number {
     const { values, varying } = this.sample();
@@ -87,7 +101,7 @@ export class InitialFields {
   #run(): PlainObject {
     const state = initialStateOf(this.#definition);
     const values = Array.isArray(state) ? {} : state;
-    for (const name of this.names) if (!isDeepStrictEqual(values[name], this.#first[name])) this.#varying.add(name);
+    for (const name of this.names) if (!isDeepStrictEqual(values[name], this.defaults[name])) this.#varying.add(name);
     return values;
   }
 }

@@ -10,9 +10,16 @@
 
 import { EMPTY_LIST } from "../../../shared/lazy-list.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
+import { migrationStepsOf } from "../../../shared/objects/migration.js";
 import type { ObjectName } from "../state/expiry.js";
 import type { BaseObjectMachine } from "../state/machine.js";
-import { encodeShapesEntry, type RecordedName, type ShardShapes, type TypeShape } from "../state/shapes.js";
+import {
+  type Baseline,
+  encodeShapesEntry,
+  type RecordedName,
+  type ShardShapes,
+  type TypeShape,
+} from "../state/shapes.js";
 import { collectionMetadataOf } from "../state/stored-object.js";
 import { InitialFields } from "./initial-fields.js";
 
@@ -62,9 +69,16 @@ function typeShapesOf(shard: ComparedShard): Map<string, TypeShape> {
 function partsOf(definition: ObjectDefinition, old: Omit<TypeShape, keyof RecordedName>): typeof old {
   const { version } = definition;
   const fields = InitialFields.of(definition).names.toSorted();
-  const baselines = old.baselines.some((baseline) => baseline.version === version)
+  const steps = migrationStepsOf(definition.migrate) ?? [];
+  const all: readonly Baseline[] = old.baselines.some((baseline) => baseline.version === version)
     ? old.baselines
     : [...old.baselines, { version, fields }].sort((a, b) => a.version - b.version);
+  const added = fields.filter((name) => all.some((one) => one.version <= version && !one.fields.includes(name)));
+  const baselines = all.map((baseline) => ({
+    ...baseline,
+    hasStep: baseline.hasStep === true || steps.includes(baseline.version),
+    ...(baseline.version === version && { defaults: InitialFields.of(definition).encodeDefaults(added) }),
+  }));
   return { fields, baselines, collections: compareCollections(old.collections, definition) };
 }
 

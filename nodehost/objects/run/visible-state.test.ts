@@ -10,6 +10,7 @@ import { importTargetOf } from "../../../test/kit/import-target.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { SplitShards, streamOf } from "../../../test/kit/split-shards.js";
 import { readSnapshotInventory, readSnapshotObjects } from "../admin/backup.js";
+import { ReleaseCheck } from "../admin/release-check.js";
 import { initialChecksumOf } from "./initial-fields.js";
 
 type State = Record<string, unknown>;
@@ -131,14 +132,84 @@ test("fields are filled in after migrate, and a new version keeps what was delet
   assert.deepEqual(await shards.call("born", "all"), { cents: 1, limit: 100, fee: 1 });
 });
 
-test("a migration that calculates with a field that is not stored yet fails", async () => {
+test("a step sees an added field that is not stored yet, with the default that queries saw", async () => {
+  const renames = ({ limit, ...rest }: State) => ({ ...rest, max: limit ?? "none" });
+  const inPlace = (old: State) => {
+    old["max"] = old["limit"] ?? "none";
+    delete old["limit"];
+    return old;
+  };
+  for (const migrate of [{ 2: renames }, { 2: inPlace }, renames]) {
+    const shards = await released(Limited);
+    await shards.call("other", "drop", ["limit"]);
+    await deploy(
+      shards,
+      accountOf(() => ({ balance: 0, max: 7 }), { version: 2, migrate }),
+    );
+    assert.deepEqual(await shards.call("old", "all"), { balance: 5, max: 100 });
+    assert.deepEqual(await shards.call("other", "all"), { balance: 5, max: "none" });
+  }
+});
+
+test("a later step sees the fields of the version before it, and a field that no step names follows initial", async () => {
   const shards = await released(Limited);
-  const migrate = { 2: (old: { limit: number }) => ({ limitCents: old.limit * 100 }) };
+  const first = { 2: (old: State) => old };
+  const migrate = { ...first, 3: (old: State) => ({ ...old, fee: Number(old["fee"]) * 100 }) };
   await deploy(
     shards,
-    accountOf(() => ({ limitCents: 0 }), { version: 2, migrate }),
+    accountOf(() => ({ balance: 0, limit: 100, fee: 2 }), { version: 2, migrate: first }),
   );
-  await assert.rejects(shards.call("old", "all"), /the migrated state\.limitCents is NaN/);
+  await shards.call("other", "set", ["balance", 6]);
+  await deploy(
+    shards,
+    accountOf(() => ({ balance: 0, limit: 300, fee: 900 }), { version: 3, migrate }),
+  );
+  assert.deepEqual(await shards.call("old", "all"), { balance: 5, limit: 300, fee: 200 });
+});
+
+test("a misspelled name in a step fails instead of giving the default, but an optional field does not", async () => {
+  const initial = () => ({ credit: 0, nick: "" });
+  const from = (name: string) =>
+    accountOf(initial, { version: 2, migrate: { 2: (old: State) => ({ credit: old[name], nick: old["alias"] }) } });
+  const shards = await released(from("balnce"));
+  await assert.rejects(shards.call("old", "set", ["nick", "x"]), /drops balance, and sets state\.credit to undefined/);
+  await deploy(shards, from("balance"));
+  assert.deepEqual(await shards.call("old", "all"), { credit: 5, nick: "" });
+});
+
+test("an object that needs a deleted step fails, and converted objects keep working", async () => {
+  const initial = () => ({ cents: 0 });
+  const migrate = { 2: (old: State) => ({ cents: Number(old["balance"]) * 100 }) };
+  const shards = await released(accountOf(initial, { version: 2, migrate }));
+  await shards.call("other", "set", ["cents", 1]);
+  for (const parts of [{ version: 2 }, { version: 3, migrate: { 3: (old: State) => old } }]) {
+    await deploy(shards, accountOf(initial, parts));
+    await assert.rejects(shards.call("old", "all"), /account\.migrate has lost its step 2/);
+    assert.deepEqual(await shards.call("other", "all"), { cents: 1 });
+  }
+});
+
+test("object check fails for a stored field that a release no longer finds", async () => {
+  const shards = await released(Limited);
+  await shards.call("other", "set", ["limit", 5]);
+  const check = async (definition: ObjectDefinition): Promise<string[]> => {
+    const chunks = await shards.snapshot();
+    const release = new ReleaseCheck(new Map([[definition.name, definition]]), { now: () => performance.now() });
+    await release.shard(() => streamOf(chunks));
+    return release.report.findings.map(({ severity, cause, count }) => `${severity} ${cause} ${count}`);
+  };
+  const cents = () => ({ cents: 0, limit: 100 });
+  const withStep = (step: (old: State) => State) => accountOf(cents, { version: 2, migrate: { 2: step } });
+  assert.deepEqual(await check(accountOf(cents)), ["failure moved 2"]);
+  assert.deepEqual(await check(withStep((old) => ({ cents: old["balance"] }))), ["failure drops 1"]);
+  assert.deepEqual(await check(withStep((old) => ({ ...old, cents: old["balance"] }))), []);
+  assert.deepEqual(await check(Plain), []);
+
+  const cart = { initial: () => ({}), commands: { touch() {} } };
+  assert.deepEqual(await check(defineObject("cart", cart)), ["failure renamed 2"]);
+  await deploy(shards, defineObject("cart", { ...cart, dropped: { types: ["account"] } }));
+  await shards.world.run(5_000);
+  assert.deepEqual(await check(defineObject("cart", cart)), ["warning missing 2"]);
 });
 
 test("a filled id is stored by the command that reveals it, and until then only its readers fail", async () => {

@@ -9,8 +9,8 @@
  * - If nothing differs, the visible state is the stored state itself, and not a copy.
  */
 
-import { copyStateAsStored, type ObjectDefinition } from "../../../shared/objects/define.js";
-import { copyValue, type PlainObject, type PlainObjectOrArray } from "../../../shared/objects/value.js";
+import type { ObjectDefinition } from "../../../shared/objects/define.js";
+import type { PlainObject, PlainObjectOrArray } from "../../../shared/objects/value.js";
 import { formatPropertyPath } from "../../../shared/objects/value-kinds.js";
 import { applyChanges, Op } from "../state/draft.js";
 import { Mistake } from "../state/draft-node.js";
@@ -18,7 +18,7 @@ import { shallowCopy } from "../state/layered.js";
 import { type Baseline, baselineOf, DELETED_FIELDS_KEY, listedDeletionsOf, type ShardShapes } from "../state/shapes.js";
 import type { StoredObject } from "../state/stored-object.js";
 import { InitialFields, initialStateOf } from "./initial-fields.js";
-import { requireSync } from "./require-sync.js";
+import { checkNoValueLost, migratedStateOf } from "./state-migration.js";
 
 /**
  * Who gets a state, which decides what becomes of a filled value that is made up. A command gets the value, and stores
@@ -38,17 +38,6 @@ export function visibleStateOf(
   use: StateUse = "read",
 ): PlainObjectOrArray {
   return VisibleStates.of(definition, shapes).show(stored, use);
-}
-
-/** The first step of `visibleStateOf`, which `object check` also runs by itself. */
-export function migratedStateOf(
-  { key, version: from, state: stored }: Stored,
-  { name, version, migrate }: Pick<ObjectDefinition, "name" | "version" | "migrate">,
-): PlainObjectOrArray {
-  const state = Array.isArray(stored) || listedDeletionsOf(stored) === undefined ? stored : withoutList(stored);
-  if (from === version || migrate === undefined) return state;
-  const migrated = requireSync(Reflect.apply(migrate, undefined, [copyValue(state), from, { key }]), `${name}.migrate`);
-  return copyStateAsStored(migrated, `${name}: the migrated state`, { strict: true });
 }
 
 /** Converts the states of one type between their stored form and the form that one definition sees. */
@@ -90,17 +79,19 @@ export class VisibleStates {
   show(stored: Stored | undefined, use: StateUse): PlainObjectOrArray {
     if (stored === undefined) return initialStateOf(this.#definition);
     const { state, version } = stored;
-    if (Array.isArray(state)) return migratedStateOf(stored, this.#definition);
+    if (Array.isArray(state)) return migratedStateOf(stored, this.#definition, this.#baselines);
     const listed = listedDeletionsOf(state);
     if (listed === undefined && version === this.#definition.version && hasAll(state, this.#added)) return state;
-    const migrated = migratedStateOf(stored, this.#definition);
+    const migrated = migratedStateOf(stored, this.#definition, this.#baselines);
     if (Array.isArray(migrated)) return migrated;
     const deleted = listed ?? this.#baselineOf(version);
-    // `migrate` runs before the fields are filled in, so it yields `undefined` where it copies such a field.
+    // `migrate` yields `undefined` where it copies an optional field, or an added one whose default is not recorded.
     const missing = this.#initial.names.filter(
       (name) => ownValueOf(migrated, name) === undefined && !Object.hasOwn(state, name) && !deleted.includes(name),
     );
-    return missing.length === 0 ? migrated : this.#filled(migrated, missing, use);
+    if (missing.length === 0) return migrated;
+    if (version !== this.#definition.version) checkNoValueLost(this.#definition.name, state, migrated, missing);
+    return this.#filled(migrated, missing, use);
   }
 
   /** True if `show` has made up a value of this state, so that a command must store the state before it answers. */
@@ -178,10 +169,4 @@ function hasAll(state: PlainObject, names: readonly string[]): boolean {
 
 function ownValueOf(state: PlainObject, name: string): unknown {
   return Object.hasOwn(state, name) ? state[name] : undefined;
-}
-
-function withoutList(state: PlainObject): PlainObject {
-  const copy = shallowCopy(state);
-  delete copy[DELETED_FIELDS_KEY];
-  return copy;
 }

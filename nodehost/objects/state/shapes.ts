@@ -1,16 +1,17 @@
 /**
  * What a shard records about the releases of the application that it has run, from feature level 11 on: the top-level
  * fields of each type's `initial`, and the names of types and collections. The record is part of the replicated state.
- * run/release.ts compares the running code with it, and run/type-fields.ts fills in fields by it.
+ * run/release.ts compares the running code with it, and run/visible-state.ts fills in fields by it.
  *
  *   shapes  varint number; varint count, types
- *   type    name; texts `fields`; varint count, each a varint version and texts; varint count, a name for each collection
+ *   type    name; texts `fields`; varint count, a base for each version; varint count, a name for each collection
+ *   base    varint version, texts `fields`, u8 flags (1: `hasStep`, 2: `defaults` follow), bytes `defaults`
  *   name    text, u8 1 if `isDefined`, texts `replaces`
  *   texts   varint count, each a text
  *
  * The log entry `shapes` holds a whole record, and applies only if its number follows that of the shard's record.
  *
- * Invariant: a baseline never changes once it is recorded.
+ * Invariant: the fields of a baseline never change once they are recorded.
  */
 import type { PlainObject, PlainObjectOrArray, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { beginEntry, EntryKind } from "./entry.js";
@@ -30,6 +31,10 @@ export interface RecordedName {
 export interface Baseline {
   readonly version: number;
   readonly fields: readonly string[];
+  /** True if some release has had a `migrate` step that converts to this version. */
+  readonly hasStep?: boolean;
+  /** An encoded object with the constant defaults that the version's latest release fills in, if there are any. */
+  readonly defaults?: Uint8Array | undefined;
 }
 
 /** What a shard has recorded about one type. */
@@ -47,6 +52,9 @@ export interface ShardShapes {
   readonly number: number;
   readonly types: ReadonlyMap<string, TypeShape>;
 }
+
+const HAS_STEP = 1;
+const HAS_DEFAULTS = 2;
 
 export const NO_SHAPES: ShardShapes = { number: 0, types: new Map() };
 
@@ -93,7 +101,7 @@ export function writeShapes(w: ValueWriter, { number, types }: ShardShapes): Val
   w.varint(number).varint(types.size);
   for (const type of types.values()) {
     writeTexts(writeName(w, type), type.fields).varint(type.baselines.length);
-    for (const { version, fields } of type.baselines) writeTexts(w.varint(version), fields);
+    for (const baseline of type.baselines) writeBaseline(w, baseline);
     w.varint(type.collections.length);
     for (const collection of type.collections) writeName(w, collection);
   }
@@ -105,10 +113,22 @@ export function readShapes(r: ValueReader): ShardShapes {
   const types = r.items(() => ({
     ...readName(r),
     fields: readTexts(r),
-    baselines: r.items(() => ({ version: r.varint(), fields: readTexts(r) })),
+    baselines: r.items(readBaseline),
     collections: r.items(readName),
   }));
   return { number, types: new Map(types.map((type) => [type.name, type])) };
+}
+
+function writeBaseline(w: ValueWriter, { version, fields, hasStep, defaults }: Baseline): void {
+  writeTexts(w.varint(version), fields).u8((hasStep ? HAS_STEP : 0) | (defaults ? HAS_DEFAULTS : 0));
+  if (defaults !== undefined) w.blob(defaults);
+}
+
+function readBaseline(r: ValueReader): Baseline {
+  const [version, fields, flags] = [r.varint(), readTexts(r), r.u8()];
+  // The bytes are copied, because the record outlives the buffer of its log entry.
+  const defaults = flags & HAS_DEFAULTS ? Uint8Array.from(r.blob()) : undefined;
+  return { version, fields, hasStep: (flags & HAS_STEP) !== 0, defaults };
 }
 
 function writeName(w: ValueWriter, { name, isDefined, replaces }: RecordedName): ValueWriter {

@@ -39,7 +39,7 @@ export const STRIKES = 4;
 /** Short enough that a stop finds attempts still running. */
 const FINISH_MS = [0, 100, 30, 300, 100];
 /** The head of a snapshot, the declarations of indexes, and the last answer. */
-const EMPTY_BYTES = 1_500;
+const EMPTY_BYTES = 1_520;
 /** What webhooks.ts adds to that: its type in the head, and the totals of the idempotency keys. */
 const EMPTY_WEBHOOK_BYTES = 200;
 /** Tests and planted bugs rely on what the seeds up to this one do, so these draw none of `LATER_FAULTS`. */
