@@ -220,7 +220,7 @@ test("the expiry of a refused object waits for the version, and then for the wor
   assert.deepEqual(shards.machine().keys("plan", undefined, 9), [...renewed, "younger"]);
 });
 
-test("an import that replaces objects warns of their effects and waiting results, and lists them as given up", async () => {
+test("an import that drops work lists the effects and waiting results of replaced objects as given up", async () => {
   const { shards, deploy } = plans();
   await shards.call("result", "begin", ["effect"]);
   await deploy(2);
@@ -228,16 +228,14 @@ test("an import that replaces objects warns of their effects and waiting results
   for (const key of ["effect", "other"]) await shards.call(key, "begin", ["effect"]);
   await deploy(1, 30_000);
   const records = ["effect", "result"].map((key) => ({ type: "plan", key, state: { marks: [] } }));
-  const warnings: string[] = [];
   const run = async (replace: boolean, dryRun: boolean) => {
     const target = importTargetOf(shards.operate.bind(shards), replace);
-    await importRecords(records, target, { replace, dryRun, onWarning: (text) => warnings.push(text) });
+    await importRecords(records, target, { replace, dryRun, keepWork: false });
     await deploy(1);
     const { givenUp = [] } = await shards.operate(1, "status", undefined);
     return givenUp.map(({ key, name, givenUp: reason }) => `${key} ${name} ${reason}`).sort();
   };
   assert.deepEqual([await run(false, false), await run(true, true)], [[], []]);
-  assert.equal(warnings.filter((text) => /gives up its 1 unfinished effects/.test(text)).length, 2);
   assert.deepEqual(await run(true, false), ["effect charge.run replaced", "result charge.done replaced"]);
 });
 

@@ -90,14 +90,15 @@ test("messages run in their order, and only if their command counts", async () =
   assert.deepEqual(await note("b").lines(), lines);
 });
 
-test("a refused message is done; one that throws waits for corrected code and holds up no other", async () => {
+test("a refused message is given up; one that throws waits for corrected code and holds up no other", async () => {
   const { code, objects, note } = open();
   code.isBroken = true;
   await note("a").tell("a", ["no", "bug", "fine"]);
-  assert.deepEqual([await note("a").lines(), objects.failing.length], [["fine"], 1]);
+  const listed = () => objects.failing.map(({ givenUp }) => givenUp ?? "failing");
+  assert.deepEqual([await note("a").lines(), listed()], [["fine"], ["failing", "refused"]]);
   code.isBroken = false;
   await objects.advance(60_000);
-  assert.deepEqual([await note("a").lines(), objects.failing.length], [["fine", "bug"], 0]);
+  assert.deepEqual([await note("a").lines(), listed()], [["fine", "bug"], ["refused"]]);
 });
 
 test("a wrong alarm or message fails the command that makes it", async () => {
