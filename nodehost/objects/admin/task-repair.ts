@@ -79,12 +79,10 @@ function matchesMethod(work: Pick<Task, "type" | "name">, { type = work.type, na
 /** Runs the selected refused tasks again, in the order of their refusal, and returns their number. */
 async function revive(replica: ReplicaPort, request: RetryDropOrRemoveRequest, timeoutMs?: number): Promise<number> {
   const { machine } = replica;
-  const tasks = selectGivenUpEffects(replica, request).filter(
-    ({ refused }) => refused && canRunAgain(machine, refused),
-  );
+  const tasks = selectGivenUpEffects(replica, request).filter((work) => canRunAgain(machine, work));
   if (tasks.length === 0 || request.dryRun) return tasks.length;
   await commitEntry(replica, encodeReviveEntry(tasks, []), timeoutMs);
-  // Of several timers with one name, only the first has left the list.
+  // A task stays in the list if a command has replaced it meanwhile.
   const left = new Set(machine.givenUp.stored.map(({ id }) => id));
   return tasks.filter(({ id }) => !left.has(id)).length;
 }

@@ -13,7 +13,7 @@ import type { Message } from "../../../shared/objects/message.js";
 import { encodeValue, type ValueReader } from "../../../shared/objects/value.js";
 import type { ChangeLog } from "./change-log.js";
 import type { TypeVersions } from "./entry.js";
-import type { GivenUpEffects } from "./given-up-effects.js";
+import type { GivenUpEffect, GivenUpEffects } from "./given-up-effects.js";
 import type { Outbox, SentMessage } from "./outbox.js";
 import { legacyTimerSeed, type TaskProvenance } from "./provenance.js";
 import type { ShardData } from "./shard-data.js";
@@ -119,6 +119,7 @@ export function applyTaskChanges(
       continue;
     }
     tasks.remove(tasks.timerOf(incarnation, label)?.id ?? 0);
+    parts.givenUp.replaceTimer(type, key, label);
     if (dueMs === null) data.timers.delete(incarnation, label);
     else {
       data.timers.set({ type, key, name, args, provenance, incarnation, label, dueMs });
@@ -210,15 +211,16 @@ export function applyTaskRepair(
 
 /**
  * True if a refused task can run again. A message always can. Other tasks belong to their object as it was: they cannot
- * run if the object has been removed, or if a newer timer or alarm has taken their place.
+ * run if the object has been removed, or if a command has replaced or canceled their timer or alarm.
  */
 export function canRunAgain(
   {
     data,
     tasks,
   }: { readonly data: Pick<ShardData, "tables" | "timers">; readonly tasks: Pick<TaskStore, "alarmOf" | "timerOf"> },
-  task: NewTask,
+  { refused: task, reason }: GivenUpEffect,
 ): boolean {
+  if (task === undefined || reason !== "refused") return false;
   const stored = data.tables.objects.get(task.type, task.key);
   if (task.name === ALARM_TASK_NAME) return stored !== undefined && tasks.alarmOf(task.type, task.key) === undefined;
   if (task.kind === TaskKind.Message || task.kind === TaskKind.Alarm) return true;
@@ -234,10 +236,10 @@ export function canRunAgain(
 export function applyRevive(parts: TaskApplyContext, r: ValueReader): void {
   const [ids, counts] = [r.items(() => r.varint()), r.items(() => ({ type: r.text(), name: r.text() }))];
   for (const id of ids) {
-    const task = parts.givenUp.get(id)?.refused;
-    if (task === undefined || !canRunAgain(parts, task)) continue;
+    const work = parts.givenUp.get(id);
+    if (work?.refused === undefined || !canRunAgain(parts, work)) continue;
     parts.givenUp.remove(id);
-    parts.tasks.add(task, parts.timeMs);
+    parts.tasks.add(work.refused, parts.timeMs);
     parts.changeLog?.addTask(parts.tasks.all.get(parts.tasks.lastId));
   }
   for (const { type, name } of counts) parts.data.overflow.reset(type, name);

@@ -21,7 +21,14 @@ import { LIMITS } from "../../../shared/limits.js";
 import { type Message, readObjectMessage, writeObjectMessage } from "../../../shared/objects/message.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { beginEntry, EntryKind } from "./entry.js";
-import { createPlainMessage, type NewTask, readTaskKindFields, writeTaskKindFields } from "./task.js";
+import {
+  ALARM_TASK_NAME,
+  createPlainMessage,
+  type NewTask,
+  readTaskKindFields,
+  TaskKind,
+  writeTaskKindFields,
+} from "./task.js";
 import { qualifiedEffectName, type Task, taskSizeBytes } from "./task-store.js";
 
 /** Why and when an effect was given up. */
@@ -52,7 +59,9 @@ export class GivenUpEffects {
   /** The effects by task id, oldest first. */
   readonly #all = new Map<number, GivenUpEffect>();
   /** The effects grouped by object type and effect name. */
-  readonly #groups = new Map<string, { readonly all: Set<GivenUpEffect>; bytes: number }>();
+  readonly #groups = new Map<string, { all: Set<GivenUpEffect>; bytes: number }>();
+  /** The refused timers and alarms that no command has replaced or canceled since, by `timerIdOf`. */
+  readonly #timers = new Map<string, GivenUpEffect>();
   #bytes = 0;
   /** A lower bound for the time at which the next effect expires from this list. */
   #expiryMs = Number.POSITIVE_INFINITY;
@@ -88,6 +97,8 @@ export class GivenUpEffects {
 
   add({ id, type, key, name, args, label, attempts = 0, refused }: Unfinished, failure: GiveUpCause): void {
     this.expire(failure.timeMs);
+    if (refused?.kind === TaskKind.Timer) this.replaceTimer(type, key, refused.label);
+    else if (refused?.name === ALARM_TASK_NAME) this.replaceTimer(type, key, undefined);
     // Derive the number from the stored effects, and not from a counter. A snapshot contains only the effects, and a
     // replica that has restored the snapshot must choose the same number.
     const number = ((this.#last ?? this.stored.at(-1))?.number ?? 0) + 1;
@@ -96,12 +107,32 @@ export class GivenUpEffects {
     while (this.#bytes > LIMITS.shardGivenUpBytesMax) this.#evict(({ bytes }) => bytes);
   }
 
+  /**
+   * Notes that a command has set or canceled the timer `label` of an object, or its alarm if `label` is undefined. A
+   * refused one stays in the list with the reason "replaced", and never runs again.
+   */
+  replaceTimer(type: string, key: string, label: string | undefined): void {
+    if (this.#timers.size === 0) return;
+    const timerId = timerIdOf(type, key, label);
+    const old = this.#timers.get(timerId);
+    const group = old && this.#groups.get(groupOf(old));
+    if (old === undefined || group === undefined) return;
+    // Do not change `old` in place, because a snapshot that is being written may refer to it.
+    const replaced = { ...old, reason: "replaced" };
+    this.#timers.delete(timerId);
+    this.#all.set(old.id, replaced);
+    group.all = new Set([...group.all].map((one) => (one === old ? replaced : one)));
+    if (this.#last === old) this.#last = replaced;
+  }
+
   /** Removes the effect with this task id. Returns false if it is not listed. */
   remove(id: number): boolean {
     const effect = this.#all.get(id);
     const group = effect && this.#groups.get(groupOf(effect));
     if (effect === undefined || group === undefined) return false;
     this.#all.delete(id);
+    const timerId = timerIdOfRefused(effect);
+    if (timerId !== undefined && this.#timers.get(timerId) === effect) this.#timers.delete(timerId);
     group.all.delete(effect);
     group.bytes -= sizeOf(effect);
     this.#bytes -= sizeOf(effect);
@@ -131,6 +162,8 @@ export class GivenUpEffects {
     const group = this.#groups.get(groupOf(effect)) ?? { all: new Set(), bytes: 0 };
     this.#groups.set(groupOf(effect), group);
     this.#all.set(effect.id, effect);
+    const timerId = timerIdOfRefused(effect);
+    if (timerId !== undefined) this.#timers.set(timerId, effect);
     group.all.add(effect);
     group.bytes += sizeOf(effect);
     this.#bytes += sizeOf(effect);
@@ -163,6 +196,16 @@ export class GivenUpEffects {
 
 function groupOf(effect: GivenUpEffect): string {
   return effect.refused === undefined ? qualifiedEffectName(effect) : ` ${effect.type} ${effect.name}`;
+}
+
+function timerIdOf(type: string, key: string, label: string | undefined): string {
+  return JSON.stringify([type, key, label]);
+}
+
+function timerIdOfRefused({ type, key, refused, reason }: GivenUpEffect): string | undefined {
+  if (refused === undefined || reason !== "refused") return undefined;
+  if (refused.kind === TaskKind.Timer) return timerIdOf(type, key, refused.label);
+  return refused.name === ALARM_TASK_NAME ? timerIdOf(type, key, undefined) : undefined;
 }
 
 function readRefusedTask(r: ValueReader, message: Message): NewTask {

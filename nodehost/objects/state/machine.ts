@@ -692,7 +692,10 @@ export abstract class BaseObjectMachine {
       else if (task !== undefined && error !== "" && shardSupports(this.#level, "refusedTasks"))
         this.#givenUp.addRefused(task, this.#answers.timeMs, error);
     }
-    if (alarmMs !== undefined) this.#tasks.setAlarm(type, key, alarmMs, outcome.alarmProvenance);
+    if (alarmMs !== undefined) {
+      this.#tasks.setAlarm(type, key, alarmMs, outcome.alarmProvenance);
+      this.#givenUp.replaceTimer(type, key, undefined);
+    }
     if (taskChanges !== undefined && taskChanges.length > 0) applyTaskChanges(this.#taskState(), outcome, taskChanges);
     for (const message of sent) addToOutbox(this.#taskState(), message);
     return true;

@@ -29,6 +29,14 @@ const Account = defineObject("account", {
       start("charge");
     },
     plan: ({ schedule, now }) => schedule("later", now + 60_000, "deposit", 1),
+    cancel({ unschedule, wakeAt }) {
+      unschedule("later");
+      wakeAt(undefined);
+    },
+    soon({ schedule, wakeAt, now }) {
+      schedule("later", now, "deposit", 1);
+      wakeAt(now);
+    },
     end: ({ remove }) => remove(),
   },
   alarm: ({ state }) => credit(state, 1_000),
@@ -91,6 +99,31 @@ test("a retry neither replaces a newer timer nor gives the work of a removed obj
   await bob.end();
   assert.equal(await objects.retry({}, { givenUp: true }), 0);
   assert.equal(await objects.drop({ type: "account" }, { givenUp: true }), 4);
+});
+
+test("a refused timer or alarm never runs again once a command has canceled or replaced it", async () => {
+  for (const [command, balance] of [
+    ["cancel", 10_010],
+    ["soon", 11_011],
+  ] as const) {
+    const shards = new ObjectShards([Account]);
+    await shards.call("bob", "freeze", [true]);
+    await shards.call("bob", "startAll");
+    await shards.world.run(5_000);
+    await shards.restart();
+    await shards.call("bob", "freeze", [false]);
+    await shards.call("bob", command);
+    await shards.world.run(5_000);
+    await shards.restart();
+    await shards.operate(1, "amend", { action: "retryGivenUp", dryRun: false });
+    await shards.world.run(5_000);
+    assert.equal(await shards.call("bob", "balance"), balance);
+    const { givenUp = [] } = await shards.operate(1, "failing", {});
+    assert.deepEqual(
+      givenUp.map((work) => work.givenUp),
+      ["replaced", "replaced"],
+    );
+  }
 });
 
 test("a full list counts what it discards, until an operator clears it", async () => {
