@@ -44,6 +44,11 @@ export function findSpelledValue(value: unknown, models: readonly unknown[], pat
   return undefined;
 }
 
+/** True for an array or a plain object, which JSON may have in the place of a Set or a Map. */
+export function isPlainContainer(value: unknown): boolean {
+  return Array.isArray(value) || isPlain(value);
+}
+
 function spelledKindOf(text: string, model: unknown): string | undefined {
   if (typeof model === "number" || typeof model === "bigint")
     return NUMBER.test(text) ? `a ${typeof model}` : undefined;

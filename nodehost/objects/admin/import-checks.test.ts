@@ -61,6 +61,22 @@ test("a string in the place of a number, a boolean or a date is refused before a
   assert.equal((await objects.import(records, {})).imported, 3);
 });
 
+test("an array or object in the place of a Set, a Map or the state is refused before anything is written", async () => {
+  const initial = () => ({ tags: new Set<string>(), prices: new Map<string, number>(), list: [] });
+  const objects = new TestObjects([defineObject("account", { initial, commands: { touch() {} } })]);
+  for (const [state, message] of [
+    [{ tags: ["x"] }, /record 601: .* an array in tags, but initial has a Set/],
+    [{ prices: { a: 1 } }, /an object in prices, but initial has a Map/],
+    [[], /is an array, but initial is an object/],
+  ] as const) {
+    await assert.rejects(objects.import([...others(), account("a", { state })]), message);
+  }
+  assert.equal((await objects.export("account").next()).done, true);
+  const state = { tags: new Set(["x"]), prices: null, list: [1] };
+  const valid = [account("a", { state }), account("b", { version: 1, state: { tags: [] } })];
+  assert.equal((await objects.import(valid, {})).imported, 2);
+});
+
 test("a duration as the time of an alarm or an expiry is refused before anything is written", async () => {
   const objects = new TestObjects([Account]);
   for (const name of ["wakeAt", "expireAt"]) {

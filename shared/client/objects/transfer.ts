@@ -19,8 +19,8 @@ import {
 } from "../../objects/operations.js";
 import { describeWithoutContent } from "../../objects/order.js";
 import { checkRevision, hasIfRevision } from "../../objects/revision.js";
-import { hasSpelledValue } from "../../objects/spelled-values.js";
-import { checkStateRoot, EXACT_ENCODING, encodeWith } from "../../objects/value.js";
+import { hasSpelledValue, isPlainContainer } from "../../objects/spelled-values.js";
+import { checkStateRoot, EXACT_ENCODING, encodeWith, isPlain } from "../../objects/value.js";
 import { pluralize } from "../../text/count.js";
 import type { ShardId } from "../../types/ids.js";
 import { errorWithOutcome } from "../../wire/grpc-status.js";
@@ -204,6 +204,9 @@ export function exportShard(
   return exportShards(operate, [shardId], only);
 }
 
+/** States may use data as the names of their fields. Beyond this many names, only the write checks a container's kind. */
+const CONTAINERS_MAX = 200;
+
 type WritePage = (
   shardId: ShardId,
   page: readonly EncodedRecord[],
@@ -296,6 +299,7 @@ class Pass {
   readonly #timers: ImportTimerCollector;
   readonly #pages = new Map<ShardId, Page>();
   readonly #objects = new DuplicateDetector();
+  readonly #containers = new Set<string>();
   /** The kinds of records that a shard has accepted. */
   readonly #accepted = new Set<string>();
   readonly #statuses = new Map<ShardId, ObjectShardStatus>();
@@ -430,7 +434,8 @@ class Pass {
     const { type, key, version, wakeAt, state } = own;
     // The number of digits in a time tells its unit, which the host checks.
     const kind = `${shardId} ${version} ${wakeAt?.toFixed().length} ${own.wakeVersion} ${hasIfRevision(own)} ${type}`;
-    if (!this.#accepted.has(kind)) await this.#askShard(shardId, [own]);
+    const hasNewContainer = version === undefined && this.#hasNewContainer(type, given.state);
+    if (hasNewContainer || !this.#accepted.has(kind)) await this.#askShard(shardId, [own]);
     this.#accepted.add(kind);
     const rows = await this.#rows.collectionsOf({ shardId, type, key }, given, place);
     const timers = await this.#timers.timersOf(shardId, given);
@@ -483,6 +488,17 @@ class Pass {
     if (indexes.some(({ type }) => type === record.type)) return true;
     if ((record.version === undefined || hasIfRevision(record)) && hasSpelledValue(given.state)) return true;
     return await this.#mayHaveLosses(shardId, [entry]);
+  }
+
+  /** True if the state, or one of its fields, is the first array or plain object in its place. The host checks those. */
+  #hasNewContainer(type: string, state: unknown): boolean {
+    const seen = this.#containers;
+    const before = seen.size;
+    if (before >= CONTAINERS_MAX) return false;
+    seen.add(`${type} ${Array.isArray(state)}`);
+    if (!isPlain(state)) return seen.size > before;
+    for (const name in state) if (isPlainContainer(state[name])) seen.add(`${type}.${name}`);
+    return seen.size > before;
   }
 
   async #mayHaveLosses(shardId: ShardId, entries: readonly Entry[]): Promise<boolean> {
