@@ -164,7 +164,9 @@ export class HostCallSender {
     limit: CallTimeLimits,
   ): Promise<Reply> {
     const { connection } = this;
-    await connection.ready(limit.timeoutMs);
+    const ready = connection.ready(limit.timeoutMs);
+    // A frozen host never completes the handshake, so a repeatable call moves on as soon as the host is silent.
+    await (limit.parent === undefined || connection.isConnected ? ready : this.#awaitUnsent(ready, limit));
     const metadata = this.#metadata.clone();
     const send = (given: CallTimeLimits) => connection.channel.call(method, request, { ...given, metadata });
     const answer = limit.parent === undefined ? send(limit) : this.#attempt(limit, send);
@@ -322,8 +324,12 @@ export class HostCallSender {
     this.#opening ??= this.#newStream().finally(() => {
       this.#opening = undefined;
     });
+    return this.#awaitUnsent(this.#opening, limit);
+  }
+
+  /** Waits for a step that precedes the sending of a call. Rejects without an effect if the call must move or fail. */
+  #awaitUnsent<T>(opening: Promise<T>, limit: CallTimeLimits): Promise<T> {
     const { signal } = limit;
-    const opening = this.#opening;
     return new Promise((resolve, reject) => {
       const release = (): void => {
         clearLimit();

@@ -123,3 +123,15 @@ test("below feature level 11, KvClient proposes neither a session nor a batch", 
   const lengths = await run.system.world.until(Promise.all([1, 2, 3, 4, 5].map(() => kv.append("key", "x"))));
   assert.deepEqual([lengths, applied() - before], [[1, 2, 3, 4, 5], 5]);
 });
+
+test("a client's first write does not wait for its connection to a frozen leader", async () => {
+  const run = await LoadRun.open(1, { hosts: 3 });
+  const { world } = run.system;
+  const shardId = run.shardOf("propose");
+  const leader = defined(run.ledger.leaderOf(shardId), "a leader");
+  const { client } = await openClient(run, (leader + 1) % 3);
+  run.system.freeze(leader, 60_000);
+  const startMs = world.nowMs;
+  await world.until(new KvClient(client, shardId).put("key", "value"));
+  assert.ok(world.nowMs - startMs < 2_000, `${world.nowMs - startMs} ms`);
+});
