@@ -249,7 +249,7 @@ export const ERROR_CODES = {
   ),
   DL_ERR_OPERATION_NOT_FOUND: rejected("no open operation of this id", "see drumline op list"),
   DL_ERR_OPERATION_OPEN: busy("the shard has an open operation", "wait for it, or cancel it"),
-  DL_ERR_SHARD_EXISTS: rejected("a shard of this id or key exists with other settings", "use another id"),
+  DL_ERR_SHARD_EXISTS: rejected("another shard has this id, key or name", "use another one"),
   DL_ERR_KEYSPACE_NOT_FOUND: rejected("there is no keyspace of this name", "see drumline keyspace list"),
   DL_ERR_KEYSPACE_EXISTS: rejected(
     "a keyspace of this name exists",

@@ -224,9 +224,8 @@ export class KvClient {
     const answer = await (this.#batching?.propose(this.#shardId, { bytes, weight }, options) ??
       this.#writer.propose(bytes, options));
     if (answer.value === KvStatus.TooBig) {
-      throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", "the key or the value is too big for the app", {
-        outcome: "rejected",
-      });
+      const what = `the key or the value is too big for the app: the key has ${command.key.length} bytes`;
+      throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", `${what}, and kv-disk allows 1,024`, { outcome: "rejected" });
     }
     if (answer.value < 0 || answer.value >= KvStatus.Malformed) notKv(this.#shardId);
     return answer;
