@@ -48,6 +48,11 @@ export interface ObjectRecord {
    */
   readonly version?: number;
   readonly state?: unknown;
+  /**
+   * The top-level fields of `initial` that the object has deleted. Any other field that the state lacks was added after
+   * the export, and is filled in.
+   */
+  readonly deleted?: readonly string[];
   /** In an export with `revisions`: an opaque string that changes whenever the object does. An import ignores it. */
   readonly revision?: string;
   /**
@@ -189,6 +194,8 @@ export interface ExportPageRequest {
   /** Without `exact` and `withStamps`, hosts of 0.10 omit parts of a record, such as the versions of its timers. */
   readonly exact?: true;
   readonly withStamps?: true;
+  /** Asks for the field `deleted`, which the import of 0.10 refuses. */
+  readonly withDeleted?: boolean;
   /** Asks for the `revision` of each object. */
   readonly withRevisions?: boolean;
   /**
@@ -733,10 +740,18 @@ export const SHARD_OPERATIONS = {
   export: operation<ExportPageRequest, readonly EncodedRecord[]>({
     role: "admin",
     parse: fields(
-      ({ type, after, withRevisions, records = EXPORT_PAGE_LIMITS.records, bytes = EXPORT_PAGE_LIMITS.bytes }) => ({
+      ({
+        type,
+        after,
+        withRevisions,
+        withDeleted,
+        records = EXPORT_PAGE_LIMITS.records,
+        bytes = EXPORT_PAGE_LIMITS.bytes,
+      }) => ({
         type: nameOf(type),
         after: text(after),
         withRevisions: withRevisions === true,
+        withDeleted: withDeleted === true,
         records: checkWholeNumber(records, "the records of a page", EXPORT_PAGE_SCALE_MAX * EXPORT_PAGE_LIMITS.records),
         bytes: checkWholeNumber(bytes, "the bytes of a page", EXPORT_PAGE_SCALE_MAX * EXPORT_PAGE_LIMITS.bytes),
       }),

@@ -16,7 +16,7 @@ import { GATE_RECORDING, readRecording, recordings } from "./pack.js";
 import { apiOf, HOSTS, MASTERS, NEEDS_PLACES } from "./places.js";
 import { dayOf, diariesOf } from "./record-diary.js";
 import type { RecordedDiary } from "./recording.js";
-import { DIRECTORIES, open } from "./reopened.js";
+import { DIRECTORIES, open, withoutDeleted } from "./reopened.js";
 
 const TWO_HOURS_MS = 2 * 3_600_000;
 const KEYS = [...new Set([...diariesOf(1), ...diariesOf(2)])].sort();
@@ -29,7 +29,7 @@ function versionsOf(key: string): DiaryVersion[] {
 /** The order of an export depends on the shards. */
 function sorted(records: readonly ObjectRecord[]): ObjectRecord[] {
   const nameOf = ({ key, collection = "" }: ObjectRecord): string => `${key} ${collection}`;
-  return records.toSorted((a, b) => nameOf(a).localeCompare(nameOf(b)));
+  return records.map(withoutDeleted).toSorted((a, b) => nameOf(a).localeCompare(nameOf(b)));
 }
 
 async function checkData(drumline: ObjectClient, { records, replaced }: RecordedDiary): Promise<void> {

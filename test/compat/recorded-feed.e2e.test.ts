@@ -15,11 +15,13 @@ import { ROOT } from "../repo/scan.js";
 import { defineCart, type FeedAnswers, FeedCommands, feedFolder, STORAGES } from "./feed-recording.js";
 import { formsBelow } from "./forms.js";
 import { releasesWith } from "./pack.js";
+import { withoutDeleted } from "./reopened.js";
 
 const Cart = defineCart(objects);
 const RECORDED = releasesWith("feed");
 
-const byKey = (records: readonly objects.ObjectRecord[]) => records.toSorted((a, b) => a.key.localeCompare(b.key));
+const byKey = (records: readonly objects.ObjectRecord[]) =>
+  records.map(withoutDeleted).toSorted((a, b) => a.key.localeCompare(b.key));
 
 async function unpackFeed(release: string, storage: string): Promise<string> {
   const top = await tempDir();

@@ -22,6 +22,7 @@ import {
   RING_KEYS,
 } from "./import-recording.js";
 import { releasesWith } from "./pack.js";
+import { withoutDeleted } from "./reopened.js";
 
 const RECORDED = releasesWith("imports");
 
@@ -32,7 +33,9 @@ async function unpackImports(release: string, storage: string): Promise<string> 
 }
 
 function ringOf(records: readonly ObjectRecord[]): Map<string, ObjectRecord> {
-  return new Map(records.filter(({ key }) => key.startsWith("ring-")).map((record) => [record.key, record]));
+  return new Map(
+    records.filter(({ key }) => key.startsWith("ring-")).map((record) => [record.key, withoutDeleted(record)]),
+  );
 }
 
 async function finishRecording(t: TestContext, directory: string): Promise<void> {

@@ -188,7 +188,13 @@ export async function importAll(
 
 /** Gives a record of today's export the form that the release exported. */
 export function asExportedBy(release: string): (record: objects.ObjectRecord) => objects.ObjectRecord {
-  return readRecording(release).diaries === undefined ? withoutVersions : (record) => record;
+  const hasVersions = readRecording(release).diaries !== undefined;
+  return (record) => withoutDeleted(hasVersions ? record : withoutVersions(record));
+}
+
+/** A record without the field `deleted`, which archives and releases before 0.11 do not export. */
+export function withoutDeleted({ deleted: _, ...record }: objects.ObjectRecord): objects.ObjectRecord {
+  return record;
 }
 
 /**

@@ -237,7 +237,7 @@ test("import and export carry the largest states and keys, in a program and in t
   // As JSON this one has 6 MiB.
   states.push("\u0001".repeat(STATE));
   const records = [...states, ...states].map((value, i) => {
-    return { type: "box", key: `moved ${i}`.padEnd(1_024, "€"), version: 1, state: { value } };
+    return { type: "box", key: `moved ${i}`.padEnd(1_024, "€"), version: 1, state: { value }, deleted: [] };
   });
   same(await deployment.client().import(records), { imported: records.length, skipped: 0 }, "import");
   same(await exported("moved"), records, "export");

@@ -143,7 +143,7 @@ async function moveToAnotherKeyspace(ready: DevEvent | undefined, cwd: string): 
   assert.match(await run("object import second all.jsonl --skip-existing"), /^imported 0 objects.*9 exist already/);
   assert.match(
     await run("object export second"),
-    /^{"type":"account","key":"alice","version":1,"state":{"balance":101}}$/m,
+    /^{"type":"account","key":"alice","version":1,"state":{"balance":101},"deleted":\[\]}$/m,
   );
   assert.match(await run("object status second"), /^ *5 +9 +0 +0 +0 +account: code 1, states up to 1$/m);
 }

@@ -36,7 +36,7 @@ export function exportOf(directory: string, selection: ArchiveSelection, memoryC
 export function joined(records: Iterable<ObjectRecord>): Map<string, ObjectRecord> {
   const objects = new Map<string, ObjectRecord>();
   let parts: ObjectRecord[] = [];
-  for (const { separateRows = {}, separateTimers = 0, revision: _, ...record } of records) {
+  for (const { separateRows = {}, separateTimers = 0, revision: _, deleted: __, ...record } of records) {
     parts.push(record);
     if (record.state === undefined) continue;
     const timers = parts.flatMap((part) => part.timers ?? []).sort((a, b) => (a.name < b.name ? -1 : 1));

@@ -105,7 +105,7 @@ function recordOf(line: string, place: string): ObjectRecord {
   const json = line.trimEnd().replace(/^\s+/, ({ length }) => " ".repeat(length));
   const fields = Object(valueFromJson(json, place));
   const { type, key, version, wakeAt, expireAt, timers, collection, rows } = fields;
-  const { collections, separateRows, separateTimers, wakeVersion, wakeSeed } = fields;
+  const { collections, separateRows, separateTimers, wakeVersion, wakeSeed, deleted } = fields;
   const state = fields.state ?? undefined;
   if (type === undefined || key === undefined || (state === undefined && rows === undefined && timers === undefined)) {
     throw invalidArgument(`${place} lacks a type, key or state, expected ${EXAMPLE}`);
@@ -125,6 +125,7 @@ function recordOf(line: string, place: string): ObjectRecord {
   const data = {
     // Keep `ifRevision` even if it is null, so that the import rejects it instead of importing without a condition.
     ...("ifRevision" in fields && { ifRevision: fields.ifRevision }),
+    ...(deleted !== undefined && { deleted }),
     ...(wakeVersion !== undefined && { wakeVersion }),
     ...(wakeSeed !== undefined && { wakeSeed }),
     ...(expireAt !== undefined && { expireAt }),

@@ -19,7 +19,7 @@ import type { ShardId } from "../../../shared/types/ids.js";
 import { GivenUpEffects } from "../state/given-up-effects.js";
 import { readSentMessageFrame } from "../state/outbox.js";
 import type { TaskProvenance } from "../state/provenance.js";
-import { exportedStateOf, type ShardShapes } from "../state/shapes.js";
+import { exportedDeletionsOf, exportedStateOf, type ShardShapes } from "../state/shapes.js";
 import { RESTORE_PAUSE_MARKER } from "../state/shard-state.js";
 import {
   readRow,
@@ -221,7 +221,8 @@ export async function* readSnapshotObjectsWithSpool(
         );
         const own = (timers.get(object.refs?.incarnation ?? 0) ?? []).map((timer) => toEncodedTimer(timer, object));
         const exported = new StoredObject(object, exportedStateOf(object, work.shapes), object.refs);
-        for (const record of recordsOf(exported, alarm, own, spool)) {
+        const fields = { ...exportedDeletionsOf(object, exported.state, work.shapes), ...alarm };
+        for (const record of recordsOf(exported, fields, own, spool)) {
           yield [record];
         }
       }
@@ -237,7 +238,7 @@ export async function* readSnapshotObjectsWithSpool(
  */
 function* recordsOf(
   stored: StoredObject,
-  alarm: ExportedAlarmFields,
+  fields: ExportedAlarmFields & Pick<ObjectRecord, "deleted">,
   timers: EncodedTimer[],
   spool: RowSpool,
 ): Iterable<ObjectRecord> {
@@ -262,7 +263,7 @@ function* recordsOf(
     key,
     version,
     state: decodeValue(encodeWith(state, "state", EXACT_ENCODING)),
-    ...alarm,
+    ...fields,
     ...decodeTimerFields(first),
     ...(collections.length > 0 && { collections: Object.fromEntries(collections) }),
     ...(separateRows.length > 0 && { separateRows: Object.fromEntries(separateRows) }),

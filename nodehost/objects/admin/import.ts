@@ -33,6 +33,7 @@ import {
   isPlain,
   type PlainObject,
 } from "../../../shared/objects/value.js";
+import { shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { type AppInvoker, EMPTY_ANSWER, failedAnswer } from "../run/app-invoker.js";
 import { checkAlarmTime } from "../run/context.js";
@@ -40,7 +41,7 @@ import { indexDeclarationOf, withIndexCode } from "../run/declarations.js";
 import { checkCanStillRunInShardState } from "../run/gate.js";
 import { InitialFields } from "../run/initial-fields.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { visibleStateOf } from "../run/visible-state.js";
+import { VisibleStates, visibleStateOf } from "../run/visible-state.js";
 import {
   countAwaitedReplies,
   countTimers,
@@ -259,7 +260,8 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
   }
   const given = importedStateOf(rest["exact"] ?? state, what);
   // Every export names its version. Any other record was written by a person, who has deleted nothing.
-  const { content, bytes } = rest["version"] === undefined ? withInitialFields(given, definition, what) : given;
+  const complete = rest["version"] === undefined ? withInitialFields(given, definition, rest, what) : given;
+  const { content, bytes } = withDeletedFields(complete, machine, { definition, version, what }, rest);
   if (bytes.length > LIMITS.objectStateBytesMax) {
     throw new OpError(
       "DL_ERR_PAYLOAD_TOO_BIG",
@@ -300,15 +302,45 @@ interface ImportedState {
 }
 
 /** Adds the top-level fields of `initial` that the state lacks, unless it lists them as deleted. */
-function withInitialFields(given: ImportedState, definition: ObjectDefinition, what: string): ImportedState {
+function withInitialFields(
+  given: ImportedState,
+  definition: ObjectDefinition,
+  record: PlainObject,
+  what: string,
+): ImportedState {
   const fields = InitialFields.of(definition);
   const content = fields.areAllIn(given.bytes) ? undefined : decodeValue(given.bytes);
   if (!isPlain(content)) return given;
   const { values } = fields.sample();
-  const deleted = listedDeletionsOf(content) ?? [];
+  const deleted = listedDeletionsOf(content) ?? deletedFieldsOf(record) ?? [];
   for (const name of fields.names)
     if (!Object.hasOwn(content, name) && !deleted.includes(name)) content[name] = values[name];
   return { content, bytes: encodeWith(content, `${what}: state`, EXACT_ENCODING) };
+}
+
+function deletedFieldsOf({ deleted }: PlainObject): string[] | undefined {
+  return Array.isArray(deleted) ? deleted.filter((name) => typeof name === "string") : undefined;
+}
+
+/**
+ * Makes the shard fill in exactly those missing fields that the record does not list as `deleted`. A correction stays
+ * in its keyspace, and may delete a field by leaving it out, so its list is ignored.
+ */
+function withDeletedFields(
+  given: ImportedState,
+  machine: BaseObjectMachine,
+  { definition, version, what }: { definition: ObjectDefinition; version: number; what: string },
+  record: PlainObject,
+): ImportedState {
+  const deleted = deletedFieldsOf(record);
+  if (deleted === undefined || hasIfRevision(record) || !shardSupports(machine.level, "shapes")) return given;
+  // Most states lack nothing, which shows without decoding them.
+  if (deleted.length === 0 && version === definition.version && InitialFields.of(definition).areAllIn(given.bytes))
+    return given;
+  const state = decodeValue(given.bytes);
+  if (!isPlain(state)) return given;
+  const content = VisibleStates.of(definition, machine.shapes).toImported(state, version, deleted);
+  return content === state ? given : { content, bytes: encodeWith(content, `${what}: state`, EXACT_ENCODING) };
 }
 
 /** Validates the state of a record. */

@@ -25,7 +25,7 @@ import { encodeBackupHoldEntry } from "../state/entry.js";
 import { type BackupHold, BackupHoldState } from "../state/holds.js";
 import { indexStatusOf } from "../state/index-status.js";
 import type { BaseObjectMachine } from "../state/machine.js";
-import { exportedStateOf } from "../state/shapes.js";
+import { exportedDeletionsOf, exportedStateOf } from "../state/shapes.js";
 import { encodeResumeShardEntry, isPausedAfterRestore } from "../state/shard-state.js";
 import { isInheritedReplicaId } from "../state/split.js";
 import { isAwaitingTypeVersion, isTaskStoppedAfterCrash, type Task } from "../state/task-store.js";
@@ -390,7 +390,8 @@ async function pageOf(page: ExportPageRequest, { machine, replica }: Request): P
     const stored = machine.find(type, key);
     if (stored === undefined) continue;
     const alarm = machine.tasks.alarmOf(type, key);
-    const state = encodeWith(exportedStateOf(stored, machine.shapes), "state", EXACT_ENCODING);
+    const exported = exportedStateOf(stored, machine.shapes);
+    const state = encodeWith(exported, "state", EXACT_ENCODING);
     const collections = readCollectionsForExport(machine, stored);
     const { timers, hasMore } = readTimerPage(machine, stored, { withStamps: true });
     const more = {
@@ -402,6 +403,7 @@ async function pageOf(page: ExportPageRequest, { machine, replica }: Request): P
       key,
       version: stored.version,
       state,
+      ...(page.withDeleted === true && exportedDeletionsOf(stored, exported, machine.shapes)),
       ...more,
       ...(timers.length > 0 && { timers }),
       ...(hasMore && { hasMoreTimers: true as const }),

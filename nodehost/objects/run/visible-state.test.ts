@@ -1,11 +1,12 @@
 /** A release adds a field to `initial`: which stored objects get it, and which do not. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { importRecords } from "../../../shared/client/objects/transfer.js";
+import { exportShard, importRecords } from "../../../shared/client/objects/transfer.js";
 import { defineObject, type ObjectDefinition, Refusal } from "../../../shared/objects/define.js";
 import type { ObjectRecord } from "../../../shared/objects/operations.js";
 import { decodeValue } from "../../../shared/objects/value.js";
 import { FEATURE_LEVEL_MAX, PEER_FEATURE_LEVEL_MIN } from "../../../shared/types/features.js";
+import { all } from "../../../test/kit/data-model.js";
 import { importTargetOf } from "../../../test/kit/import-target.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { SplitShards, streamOf } from "../../../test/kit/split-shards.js";
@@ -280,6 +281,41 @@ test("the children of a split, and a new keyspace that imports an export or a ba
   }
   await shards.split(1);
   assert.deepEqual(await answersOf(shards), expected);
+});
+
+test("a new keyspace with newer code fills in the fields that were added after an export or a backup", async () => {
+  const source = new ObjectShards([Plain]);
+  await source.call("old", "set", ["balance", 5]);
+  await source.call("other", "drop", ["balance"]);
+  const chunks = await source.snapshot();
+  const inventory = await readSnapshotInventory(streamOf(chunks));
+  const backedUp = (await all(readSnapshotObjects(() => streamOf(chunks), inventory))).flat();
+  const exported = await all(exportShard(source.operate.bind(source), 1, undefined));
+  assert.deepEqual(backedUp, exported);
+  const Migrated = accountOf(() => ({ balance: 0, limit: 100 }), { version: 2, migrate: { 2: (old: State) => old } });
+  for (const definition of [Limited, Migrated]) {
+    const fresh = new ObjectShards([definition]);
+    await importRecords(exported, importTargetOf(fresh.operate.bind(fresh)));
+    assert.deepEqual(await fresh.call("old", "all"), { balance: 5, limit: 100 });
+    assert.deepEqual(await fresh.call("other", "all"), { limit: 100 });
+  }
+
+  const older = new ObjectShards([Plain]);
+  older.level = PEER_FEATURE_LEVEL_MIN;
+  await importRecords(exported, importTargetOf(older.operate.bind(older)));
+  assert.deepEqual(
+    await all(exportShard(older.operate.bind(older), 1, undefined)),
+    exported.map(({ deleted: _, ...record }) => record),
+  );
+});
+
+test("a field stays deleted when its object is imported into a keyspace that has added the field later", async () => {
+  const source = new ObjectShards([Limited]);
+  await source.call("moved", "drop", ["limit"]);
+  const target = await released(Limited);
+  const records = await all(exportShard(source.operate.bind(source), 1, undefined));
+  await importRecords(records, importTargetOf(target.operate.bind(target)));
+  assert.deepEqual(await target.call("moved", "all"), { balance: 0 });
 });
 
 test("an import completes a state from initial, unless a version shows that it comes from an export", async () => {

@@ -107,9 +107,7 @@ export class VisibleStates {
     if (Array.isArray(state) || (before === undefined && this.#isBaseline)) return state;
     const lacks = (name: string): boolean => !Object.hasOwn(state, name);
     const deleted = new Set([...this.#initial.names, ...this.#deletedIn(before)].filter(lacks));
-    const assumed = this.#baseline.filter(lacks);
-    if (assumed.length === deleted.size && assumed.every((name) => deleted.has(name))) return state;
-    return Object.assign(shallowCopy(state), { [DELETED_FIELDS_KEY]: [...deleted] });
+    return withDeletions(state, deleted, this.#baseline.filter(lacks));
   }
 
   /**
@@ -123,6 +121,16 @@ export class VisibleStates {
     if (before === undefined || (!mayDelete && before.version === this.#definition.version)) return false;
     const next = changes === undefined ? state : applyChanges(state, changes);
     return this.toStored(next, before) !== next;
+  }
+
+  /**
+   * Returns what to store for an imported state of this version, which has deleted only the fields `deleted`. That is
+   * `state` itself, unless this shard's baseline would tell otherwise.
+   */
+  toImported(state: PlainObject, version: number, deleted: readonly string[]): PlainObject {
+    if (listedDeletionsOf(state) !== undefined) return state;
+    const lacks = (name: string): boolean => !Object.hasOwn(state, name);
+    return withDeletions(state, new Set(deleted.filter(lacks)), this.#baselineOf(version).filter(lacks));
   }
 
   #deletedIn(stored: Stored | undefined): readonly string[] {
@@ -160,6 +168,12 @@ export class VisibleStates {
     const why = "and initial gives it another value each time";
     throw new Mistake(`${what}, ${why}: call any command of the object first, or give the field a constant default`);
   }
+}
+
+/** Gives a state its own list of deleted fields, unless they are those that the shard assumes anyway. */
+function withDeletions(state: PlainObject, deleted: ReadonlySet<string>, assumed: readonly string[]): PlainObject {
+  if (assumed.length === deleted.size && assumed.every((name) => deleted.has(name))) return state;
+  return Object.assign(shallowCopy(state), { [DELETED_FIELDS_KEY]: [...deleted] });
 }
 
 function hasAll(state: PlainObject, names: readonly string[]): boolean {

@@ -93,6 +93,20 @@ export function exportedStateOf({ type, version, state }: StoredObject, shapes: 
   return Object.assign(shallowCopy(state), { [DELETED_FIELDS_KEY]: baseline.filter(lacks) });
 }
 
+/**
+ * Returns the field `deleted` for the export of `state`, which `exportedStateOf` has returned. It tells an import that
+ * all other missing fields were added later. There is none if the state has its own list, or the shard has no record.
+ */
+export function exportedDeletionsOf(
+  { type, version }: StoredObject,
+  state: PlainObjectOrArray,
+  shapes: ShardShapes,
+): { readonly deleted?: readonly string[] } {
+  const baseline = baselineOf(shapes.types.get(type)?.baselines ?? [], version);
+  if (baseline === undefined || Array.isArray(state) || listedDeletionsOf(state) !== undefined) return {};
+  return { deleted: baseline.filter((field) => !Object.hasOwn(state, field)) };
+}
+
 export function encodeShapesEntry(shapes: ShardShapes): Uint8Array {
   return writeShapes(beginEntry(EntryKind.Shapes), shapes).finish();
 }

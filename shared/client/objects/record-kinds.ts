@@ -24,6 +24,7 @@ export const IMPORT_RECORD_FIELDS: Readonly<Record<ImportRecordKind, readonly st
     "key",
     "state",
     "version",
+    "deleted",
     "wakeAt",
     "wakeVersion",
     "wakeSeed",

@@ -190,7 +190,7 @@ function recordReader(operate: CallShardOperation, window: InFlightPageWindow) {
       records: Math.floor(pages * EXPORT_PAGE_LIMITS.records),
       bytes: Math.floor(weight * EXPORT_PAGE_LIMITS.bytes),
     };
-    const page = { type, after, exact: true, withStamps: true, ...limits } as const;
+    const page = { type, after, exact: true, withStamps: true, withDeleted: true, ...limits } as const;
     const answer = byBytes.carry(weight, operate(shardId, "export", page), weightOf);
     return window.carry(pages, answer, pagesIn);
   };
@@ -666,7 +666,7 @@ class Pass {
  * counts as missing, because that is how databases return a missing value.
  */
 function encodeRecord(given: ObjectRecord): EncodedRecord {
-  const { type, key, state: value, version = null, wakeAt = null, ifRevision } = Object(given);
+  const { type, key, state: value, version = null, wakeAt = null, deleted = null, ifRevision } = Object(given);
   const what = formatObjectName(given);
   const stateName = `the state of ${what}`;
   const state = encodeWith(checkStateRoot(value, stateName), stateName, EXACT_ENCODING);
@@ -682,6 +682,8 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
       `wakeAt of ${what} is ${describeWithoutContent(wakeAt)}, expected a number of milliseconds since 1970`,
     );
   }
+  if (deleted !== null && !(Array.isArray(deleted) && deleted.every((name) => typeof name === "string")))
+    throw invalidArgument(`deleted of ${what} is ${describeWithoutContent(deleted)}, expected an array of field names`);
   // For `ifRevision`, null is an error. A jq script produces null if it sets `ifRevision` from an export without
   // revisions. If null counted as missing, `replace` would overwrite the object unconditionally.
   if (Object.hasOwn(given, "ifRevision")) checkRevision(ifRevision, what);
@@ -696,6 +698,7 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
     key,
     state,
     ...(version !== null && { version }),
+    ...(deleted !== null && { deleted }),
     ...alarm,
     ...(ifRevision !== undefined && { ifRevision }),
   };
