@@ -29,7 +29,7 @@ import { isDiscardableEffectResult, stateTooLargeReason } from "../run/outcome-b
 import { renamedCollectionReason, renamedTypeReason, suspectCollectionsOf } from "../run/release.js";
 import { hasCollectionMigration, migrateAndEncodeRow } from "../run/row-migration.js";
 import { migratedStateOf } from "../run/state-migration.js";
-import { VisibleStates } from "../run/visible-state.js";
+import { omittedFieldReason, VisibleStates } from "../run/visible-state.js";
 import { Mistake } from "../state/draft-node.js";
 import { NO_SHAPES } from "../state/shapes.js";
 import { bytesOfRow, type StoredObject, valueOfRow, versionOfRow } from "../state/stored-object.js";
@@ -133,11 +133,7 @@ export class DataChecker {
     if (old === state || Array.isArray(old) || Array.isArray(state)) return;
     const { names, defaults } = InitialFields.of(definition);
     const omitted = names.find((name) => old[name] !== undefined && !Object.hasOwn(state, name));
-    if (omitted !== undefined) {
-      const problem = `migrate leaves out the stored field "${omitted}", which initial still has`;
-      const error = `${problem}: copy it, as in { ...old }, or set it to undefined if that is meant`;
-      this.findings.add(place, { cause: "drops", error });
-    }
+    if (omitted !== undefined) this.findings.add(place, { cause: "drops", error: omittedFieldReason(omitted) });
     const { fields = [], baselines = [] } = this.shapes.types.get(place.type) ?? {};
     const left = fields.find((name) => !names.includes(name) && isFilled(state[name]));
     // A field that an earlier release has had comes back in a rollback.

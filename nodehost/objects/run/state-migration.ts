@@ -14,7 +14,6 @@ import {
   type PlainObject,
   type PlainObjectOrArray,
 } from "../../../shared/objects/value.js";
-import { formatPropertyPath } from "../../../shared/objects/value-kinds.js";
 import { Mistake } from "../state/draft-node.js";
 import { shallowCopy } from "../state/layered.js";
 import { type Baseline, baselineOf, DELETED_FIELDS_KEY, listedDeletionsOf } from "../state/shapes.js";
@@ -72,26 +71,6 @@ function runWithDefaults(step: (old: unknown) => unknown, old: PlainObject, defa
   for (const [field] of defaults)
     if (Object.getOwnPropertyDescriptor(old, field)?.enumerable === false) Reflect.deleteProperty(old, field);
   return migrated;
-}
-
-/**
- * Throws if `migrate` has set one of the fields `missing` to undefined, and a stored value has no new place. The step
- * has then misspelled a name, and filling in the field would hide the loss behind a default.
- */
-export function checkNoValueLost(
-  type: string,
-  old: PlainObject,
-  migrated: PlainObject,
-  missing: readonly string[],
-): void {
-  const empty = missing.find((field) => Object.hasOwn(migrated, field));
-  if (empty === undefined) return;
-  const onlyIn = (one: PlainObject, other: PlainObject): string[] =>
-    Object.keys(one).filter((field) => one[field] !== undefined && !Object.hasOwn(other, field));
-  const gone = onlyIn(old, migrated).filter((field) => field !== DELETED_FIELDS_KEY);
-  if (gone.length <= onlyIn(migrated, old).length) return;
-  const problem = `${type}.migrate drops ${gone.join(", ")}, and sets state${formatPropertyPath([empty])} to undefined`;
-  throw new Mistake(`${problem}: correct the name that it reads, or give the value a default with ??`);
 }
 
 function withoutList(state: PlainObject): PlainObject {

@@ -168,14 +168,40 @@ test("a later step sees the fields of the version before it, and a field that no
   assert.deepEqual(await shards.call("old", "all"), { balance: 5, limit: 300, fee: 200 });
 });
 
-test("a misspelled name in a step fails instead of giving the default, but an optional field does not", async () => {
-  const initial = () => ({ credit: 0, nick: "" });
-  const from = (name: string) =>
-    accountOf(initial, { version: 2, migrate: { 2: (old: State) => ({ credit: old[name], nick: old["alias"] }) } });
-  const shards = await released(from("balnce"));
-  await assert.rejects(shards.call("old", "set", ["nick", "x"]), /drops balance, and sets state\.credit to undefined/);
-  await deploy(shards, from("balance"));
-  assert.deepEqual(await shards.call("old", "all"), { credit: 5, nick: "" });
+test("a misspelled name in a step fails instead of giving the default", async () => {
+  const withStep = (step: (old: State) => State) =>
+    accountOf(() => ({ credit: 0, nick: undefined }), { version: 2, migrate: { 2: step } });
+  const shards = await released(Plain);
+  for (const step of [
+    (old: State) => ({ credit: old["balnce"] }),
+    (old: State) => ({ ...old, credit: old["balnce"] }),
+  ]) {
+    await deploy(shards, withStep(step));
+    await assert.rejects(shards.call("old", "set", ["nick", "x"]), /sets state\.credit to undefined/);
+  }
+  await deploy(
+    shards,
+    withStep((old) => ({ credit: old["balance"], nick: old["alias"] })),
+  );
+  assert.deepEqual(await shards.call("old", "all"), { credit: 5, nick: undefined });
+});
+
+test("a step that overlooks an added field fails, but a dropped field that returns to initial is filled in", async () => {
+  const parts = { version: 2, migrate: { 2: (old: State) => ({ cents: old["balance"] }) } };
+  const WithLimit = accountOf(() => ({ cents: 0, limit: 100 }), parts);
+  for (const isDroppedFirst of [false, true]) {
+    const shards = await released(Limited);
+    await shards.call("old", "set", ["limit", 1]);
+    if (isDroppedFirst)
+      await deploy(
+        shards,
+        accountOf(() => ({ cents: 0 }), parts),
+      );
+    await shards.call("new", "set", ["cents", 1]);
+    await deploy(shards, WithLimit);
+    if (isDroppedFirst) assert.deepEqual(await shards.call("old", "all"), { cents: 5, limit: 100 });
+    else await assert.rejects(shards.call("old", "all"), /migrate leaves out the stored field "limit"/);
+  }
 });
 
 test("an object that needs a deleted step fails, and converted objects keep working", async () => {
@@ -202,7 +228,9 @@ test("object check fails for a stored field that a release no longer finds", asy
   const cents = () => ({ cents: 0, limit: 100 });
   const withStep = (step: (old: State) => State) => accountOf(cents, { version: 2, migrate: { 2: step } });
   assert.deepEqual(await check(accountOf(cents)), ["failure moved 2"]);
-  assert.deepEqual(await check(withStep((old) => ({ cents: old["balance"] }))), ["failure drops 1"]);
+  assert.deepEqual(await check(withStep((old) => ({ cents: old["balance"] }))), ["failure migrate 1"]);
+  const onlyLimit = { version: 2, migrate: { 2: (old: State) => ({ limit: old["limit"] }) } };
+  assert.deepEqual(await check(accountOf(Limited.initial as () => State, onlyLimit)), ["failure drops 2"]);
   assert.deepEqual(await check(withStep((old) => ({ ...old, cents: old["balance"] }))), []);
   assert.deepEqual(await check(Plain), []);
 

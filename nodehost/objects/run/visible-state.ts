@@ -18,7 +18,7 @@ import { shallowCopy } from "../state/layered.js";
 import { type Baseline, baselineOf, DELETED_FIELDS_KEY, listedDeletionsOf, type ShardShapes } from "../state/shapes.js";
 import type { StoredObject } from "../state/stored-object.js";
 import { InitialFields, initialStateOf } from "./initial-fields.js";
-import { checkNoValueLost, migratedStateOf } from "./state-migration.js";
+import { migratedStateOf } from "./state-migration.js";
 
 /**
  * Who gets a state, which decides what becomes of a filled value that is made up. A command gets the value, and stores
@@ -38,6 +38,12 @@ export function visibleStateOf(
   use: StateUse = "read",
 ): PlainObjectOrArray {
   return VisibleStates.of(definition, shapes).show(stored, use);
+}
+
+/** Describes a `migrate` that has left out a stored field. */
+export function omittedFieldReason(field: string): string {
+  const problem = `migrate leaves out the stored field "${field}", which initial still has`;
+  return `${problem}: copy it, as in { ...old }, or set it to undefined if that is meant`;
 }
 
 /** Converts the states of one type between their stored form and the form that one definition sees. */
@@ -85,13 +91,38 @@ export class VisibleStates {
     const migrated = migratedStateOf(stored, this.#definition, this.#baselines);
     if (Array.isArray(migrated)) return migrated;
     const deleted = listed ?? this.#baselineOf(version);
-    // `migrate` yields `undefined` where it copies an optional field, or an added one whose default is not recorded.
-    const missing = this.#initial.names.filter(
-      (name) => ownValueOf(migrated, name) === undefined && !Object.hasOwn(state, name) && !deleted.includes(name),
-    );
-    if (missing.length === 0) return migrated;
-    if (version !== this.#definition.version) checkNoValueLost(this.#definition.name, state, migrated, missing);
-    return this.#filled(migrated, missing, use);
+    const missing = this.#initial.names.filter((name) => {
+      if (ownValueOf(migrated, name) !== undefined) return false;
+      if (Object.hasOwn(state, name)) return !Object.hasOwn(migrated, name) && this.#hasReturned(name, stored);
+      if (deleted.includes(name)) return false;
+      if (Object.hasOwn(migrated, name)) this.#checkIsCopied(name, stored);
+      return true;
+    });
+    return missing.length === 0 ? migrated : this.#filled(migrated, missing, use);
+  }
+
+  /**
+   * `migrate` has left out a stored field of `initial`. Returns true if that is because a later version lacked the
+   * field at first. Otherwise a field of the baseline stays deleted, and an added one was overlooked, so this throws.
+   */
+  #hasReturned(name: string, { version, state }: Stored): boolean {
+    const later = this.#baselines.filter((one) => one.version > version && one.version <= this.#definition.version);
+    if (later.some(({ fields }) => !fields.includes(name))) return true;
+    if (this.#baselineOf(version).includes(name) || Object(state)[name] === undefined) return false;
+    throw new Mistake(`${this.#definition.name}: ${omittedFieldReason(name)}`);
+  }
+
+  /**
+   * `migrate` has set a field that is due to be filled in to `undefined`. Throws unless it has only copied the missing
+   * field, because a default would hide a misspelled name.
+   */
+  #checkIsCopied(name: string, { key, version, state }: Stored): void {
+    const fallback = this.#initial.defaults[name];
+    if (fallback === undefined) return;
+    const probe = { key, version, state: { ...state, [name]: fallback } };
+    if (Object(migratedStateOf(probe, this.#definition, this.#baselines))[name] !== undefined) return;
+    const problem = `${this.#definition.name}.migrate sets state${formatPropertyPath([name])} to undefined`;
+    throw new Mistake(`${problem}: correct the name that it reads, or give the value a default with ??`);
   }
 
   /** True if `show` has made up a value of this state, so that a command must store the state before it answers. */
