@@ -55,8 +55,10 @@ export async function retryTasks(
   { command, givenUp = false, dryRun = false }: RetryDropRemoveFlags,
 ): Promise<void> {
   const tasks = await withType(call, named, (client) => client.retry(selectionOf(named, command), { givenUp, dryRun }));
+  const hint = tasks === 0 && !givenUp ? "; refused messages and timers need --given-up" : "";
   if (call.output.json) call.output.object({ ...named, retried: tasks, dryRun });
-  else call.output.line(`${tasks} ${givenUp ? "refused" : "failing"} tasks ${dryRun ? "would run" : "run"} again`);
+  else
+    call.output.line(`${tasks} ${givenUp ? "refused" : "failing"} tasks ${dryRun ? "would run" : "run"} again${hint}`);
 }
 
 export async function dropTasks(

@@ -372,7 +372,9 @@ export function storedAnswerOrError(
     (id.alias ? answers.find({ ...id, client: id.alias }, binding.caller) : undefined);
   if (known !== undefined && known !== "late") {
     const isOther = known.caller !== undefined && known.fingerprint !== binding.fingerprint;
-    return isOther ? new OpError("DL_ERR_CALL_ID_REUSED", what) : callResultOfAnswer(answerOfCall(known), known.index);
+    if (!isOther) return callResultOfAnswer(answerOfCall(known), known.index);
+    const difference = "the object, the command or the arguments differ, if only in the order of their properties";
+    return new OpError("DL_ERR_CALL_ID_REUSED", `${what}: ${difference}`);
   }
   if (id.latestMs < now) return deadlinePassedError(what, id, now);
   return known && new OpError("DL_ERR_CALL_EXPIRED", `${what}, call ${id.number}: its answer was confirmed`);

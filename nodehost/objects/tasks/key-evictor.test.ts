@@ -55,7 +55,7 @@ test("an answer and a refusal are remembered for 24 hours, but an exception only
   await objects.object(Account, "bob").deposit(1);
   assert.equal(await ann.deposit(100), 100);
   assert.equal(await objects.object(Account, "ann", { idempotencyKey: '"event-17"' }).deposit(100), 100);
-  await assert.rejects(ann.deposit(101), { code: "DL_ERR_CALL_ID_REUSED" });
+  await assert.rejects(ann.deposit(101), { code: "DL_ERR_CALL_ID_REUSED", message: /arguments differ/ });
   await assert.rejects(ann.withdraw(50), { code: "insufficient" });
   await ann.divide();
   await objects.advance(2 * MINUTE_MS);
