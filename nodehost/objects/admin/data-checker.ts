@@ -9,6 +9,7 @@ import { isDeepStrictEqual } from "node:util";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { isOpError } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
+import { migrationStepsOf } from "../../../shared/objects/migration.js";
 import type { RowKey } from "../../../shared/objects/order.js";
 import { checkArguments, WrongArguments } from "../../../shared/objects/schemas.js";
 import {
@@ -133,7 +134,9 @@ export class DataChecker {
     if (old === state || Array.isArray(old) || Array.isArray(state)) return;
     const { names, defaults } = InitialFields.of(definition);
     const omitted = names.find((name) => old[name] !== undefined && !Object.hasOwn(state, name));
-    if (omitted !== undefined) this.findings.add(place, { cause: "drops", error: omittedFieldReason(omitted) });
+    // `#migrate` has already judged what a single function drops.
+    if (omitted !== undefined && migrationStepsOf(definition.migrate) !== undefined)
+      this.findings.add(place, { cause: "drops", error: omittedFieldReason(omitted) });
     const { fields = [], baselines = [] } = this.shapes.types.get(place.type) ?? {};
     const left = fields.find((name) => !names.includes(name) && isFilled(state[name]));
     // A field that an earlier release has had comes back in a rollback.
