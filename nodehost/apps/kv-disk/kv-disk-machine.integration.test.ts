@@ -423,3 +423,50 @@ test("update applies a batch that exceeds the memory budget; only the host's par
   assert.deepEqual([has(199 + length), has(200 + length)], [true, false]);
   assert.equal(machine.partialUpdate.replaces, machine.update);
 });
+
+function list(machine: KvDiskMachine | KvMachine, first: string, limit: number): Uint8Array {
+  const range = { prefix: encodeKvText(""), first: encodeKvText(first) };
+  return machine.lookup(encodeKvQuery({ op: "list", ...range, limit, values: true }));
+}
+
+/** Counts the calls of a built-in method during `work`. A mock would record a stack for each call. */
+function countCalls(owner: object, name: string, work: () => void): number {
+  const original = Reflect.get(owner, name);
+  let calls = 0;
+  Reflect.set(owner, name, function (this: unknown, ...args: unknown[]) {
+    calls += 1;
+    return Reflect.apply(original, this, args);
+  });
+  try {
+    work();
+  } finally {
+    Reflect.set(owner, name, original);
+  }
+  return calls;
+}
+
+for (const valueBytes of [1_000, 5_000]) {
+  test(`a list verifies each stored value of ${valueBytes} bytes once`, async (t) => {
+    const { machine } = await opened(t);
+    await fill(machine, 1, 20, "v".repeat(valueBytes));
+    await machine.sync();
+    const products = countCalls(Math, "imul", () => list(machine, "", 20));
+    // The hash takes two products for each byte.
+    assert.equal(Math.round(products / (2 * 20 * valueBytes)), 1);
+  });
+}
+
+test("lists between changes answer like kv, and sort the changed keys only once after each flush", async (t) => {
+  const [{ machine }, model] = [await opened(t), new KvMachine()];
+  let sorts = 0;
+  for (let index = 1; index <= 300; index++) {
+    const key = `key${(index * 7) % 23}`;
+    const cmd = index % 3 === 0 ? encodeKvCommand({ op: "delete", key: encodeKvText(key) }) : put(key, `${index}`);
+    for (const each of [machine, model]) await apply(each, index, [cmd]);
+    if (index % 40 === 0) await machine.sync();
+    const first = `key${index % 11}`;
+    const expected = list(model, first, 9);
+    sorts += countCalls(Array.prototype, "sort", () => assert.deepEqual(list(machine, first, 9), expected));
+  }
+  assert.equal(sorts, 8);
+});

@@ -84,6 +84,10 @@ export class KvDiskTable implements KvReadWriter {
   /** `usedBytes` after the last commit. */
   #committedBytes: number;
   #layers: Layer[] = [newLayer()];
+  /** The keys of all layers in order, from the first listing until layers are dropped. */
+  #changedKeys: string[] | undefined;
+  /** While keys are listed, the pair that the verifier has read last. A list asks for its value next. */
+  #listing: { key?: string; pair?: HashedValue } | undefined;
   #index: number;
   #count: number;
   #hash: StateHash;
@@ -97,7 +101,7 @@ export class KvDiskTable implements KvReadWriter {
     this.#writer = new LmdbWriter(opened.directory, opened.mark);
     this.#prefetcher = new LmdbKeyPrefetcher(db);
     this.#verifier = new LmdbKeyVerifier(opened, {
-      verify: (key, value) => verifyKvRecord(key, value, file),
+      verify: (key, value) => this.#verify(key, value, file),
       damaged: (what) => corruptFileError(file, what),
     });
     this.#account = account;
@@ -186,15 +190,20 @@ export class KvDiskTable implements KvReadWriter {
   }
 
   *keysFrom(first: string): Generator<string> {
-    const newer = merged(this.#layers);
-    const added = [...newer].flatMap(([key, pair]) => (pair === null || key < first ? [] : [key])).sort();
-    let next = 0;
-    for (const bytes of this.#verifier.keys(toLmdbBound(first), false)) {
-      const key = fromLmdbKey(bytes);
-      for (; (added[next] ?? key) < key; next++) yield added[next] ?? "";
-      if (!newer.has(key)) yield key;
+    this.#changedKeys ??= [...merged(this.#layers).keys()].sort();
+    const changed = this.#changedKeys;
+    let next = lowerBound(changed, first);
+    this.#listing = {};
+    try {
+      for (const bytes of this.#verifier.keys(toLmdbBound(first), false)) {
+        const key = fromLmdbKey(bytes);
+        for (; (changed[next] ?? key) < key; next++) yield* this.#unlessDeleted(changed[next] ?? "");
+        if (changed[next] !== key) yield key;
+      }
+    } finally {
+      this.#listing = undefined;
     }
-    for (; next < added.length; next++) yield added[next] ?? "";
+    for (; next < changed.length; next++) yield* this.#unlessDeleted(changed[next] ?? "");
   }
 
   /**
@@ -271,6 +280,7 @@ export class KvDiskTable implements KvReadWriter {
     });
     this.#verifier.onDeleted();
     this.#layers = [newLayer()];
+    this.#changedKeys = undefined;
     this.#index = 0;
     this.#count = 0;
     this.#hash = new StateHash();
@@ -328,9 +338,24 @@ export class KvDiskTable implements KvReadWriter {
     const active = this.#activeLayer();
     active.pairs.set(key, pair);
     active.bytes += key.length + (pair?.value.length ?? 0);
+    if (this.#changedKeys === undefined) return;
+    const at = lowerBound(this.#changedKeys, key);
+    if (this.#changedKeys[at] !== key) this.#changedKeys.splice(at, 0, key);
+  }
+
+  #unlessDeleted(changedKey: string): string[] {
+    return this.get(changedKey) === undefined ? [] : [changedKey];
+  }
+
+  #verify(lmdbKey: Buffer, bytes: Buffer, file: string): void {
+    if (this.#listing !== undefined && lmdbKey[0] === KV_PAIR_RANGE_START_KEY[0]) {
+      const key = fromLmdbKey(lmdbKey);
+      this.#listing = { key, pair: decodeHashedValue(bytes, key, file) };
+    } else verifyKvRecord(lmdbKey, bytes, file);
   }
 
   #stored(key: string): HashedValue | undefined {
+    if (this.#listing?.key === key) return this.#listing.pair;
     try {
       const lmdbKey = toLmdbBound(key);
       const bytes = this.#opened.get === undefined ? this.#db.get(lmdbKey) : this.#opened.get(lmdbKey);
@@ -375,6 +400,7 @@ export class KvDiskTable implements KvReadWriter {
     // The written layers can be dropped from memory. From here on, reads find these pairs in LMDB: the `lmdb` package
     // ends its read transaction before it resolves a write, so no read sees the older state.
     this.#layers = this.#layers.slice(frozen.length);
+    this.#changedKeys = undefined;
     this.#flushedIndex = sums.index;
   }
 
@@ -460,6 +486,17 @@ export class KvDiskTableView {
  */
 function toLmdbBound(key: string): Buffer {
   return toLmdbKey(key.slice(0, KV_DISK_KEY_BYTES_MAX + 1));
+}
+
+/** The position of the first of the sorted keys that is not below `key`. */
+function lowerBound(keys: readonly string[], key: string): number {
+  let [low, high] = [0, keys.length];
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((keys[middle] ?? "") < key) low = middle + 1;
+    else high = middle;
+  }
+  return low;
 }
 
 function newLayer(): Layer {

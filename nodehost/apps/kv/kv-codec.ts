@@ -169,7 +169,9 @@ function decodeList(bytes: Uint8Array): KvList | undefined {
 
 export function encodeKvPage({ pairs, more }: KvPage): Uint8Array {
   const values = pairs[0]?.value !== undefined;
-  const w = new ByteWriter(256).u8(more ? 1 : 0).u8(values ? 1 : 0);
+  // A page can have a megabyte, so do not let the writer grow by copying.
+  const size = pairs.reduce((sum, { key, value }) => sum + 2 + key.length + (values ? 4 + (value?.length ?? 0) : 0), 2);
+  const w = new ByteWriter(size).u8(more ? 1 : 0).u8(values ? 1 : 0);
   for (const { key, value } of pairs) {
     w.u16(key.length).bytes(key);
     if (values) w.blob(value ?? NOTHING);
