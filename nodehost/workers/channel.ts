@@ -4,8 +4,13 @@
  * Invariants: calls are served in order. When a call's message arrives, the call's handler runs synchronously up to its
  * first `await`. Every call finishes, either with an answer, with an error, or because `end` is called. After `end`,
  * new calls fail.
+ *
+ * Posting costs much more than a cheap read, so the small lookups and answers of one turn are posted together.
  */
-import { type Answer, deserializeError, type SerializedError, serializeError } from "./protocol.js";
+import { defined } from "../../shared/assert.js";
+import { isBytes } from "../../shared/kinds.js";
+import { LIMITS } from "../../shared/limits.js";
+import { type Answer, copyToOwnBuffer, deserializeError, type SerializedError, serializeError } from "./protocol.js";
 
 /** A message between the two ends of a channel: a call, its cancellation, its answer, or its error. */
 export type Message<Request> =
@@ -18,6 +23,9 @@ export type Message<Request> =
   | { readonly answered: number; readonly answer: Answer }
   | { readonly failed: number; readonly error: SerializedError };
 
+/** Larger values cost more to copy than to post. */
+const SHARED_VALUE_LENGTH_MAX = 1024;
+
 type Transfer = { readonly bytes?: Uint8Array };
 
 interface OpenCall<Request> {
@@ -29,7 +37,7 @@ interface OpenCall<Request> {
 /** The functions with which a `Channel` posts messages to the other thread, and serves that thread's requests. */
 export interface ThreadChannelOptions<Out, In> {
   /** The port's postMessage. */
-  readonly post: (message: Message<Out>, transfer: readonly ArrayBuffer[]) => void;
+  readonly post: (messages: readonly Message<Out>[], transfer: readonly ArrayBuffer[]) => void;
   readonly serve: (request: In, signal: AbortSignal) => Promise<Answer>;
 }
 
@@ -42,6 +50,9 @@ export class Channel<Out extends Transfer, In> {
   readonly #open = new Map<number, OpenCall<Out>>();
   readonly #serving = new Map<number, AbortController>();
   readonly #never = new AbortController().signal;
+  readonly #unposted: Message<Out>[] = [];
+  /** True while `receiveCalls` collects answers. */
+  #isHolding = false;
   #calls = 0;
   #whyEnded: ((request: Out) => unknown) | undefined;
 
@@ -49,7 +60,11 @@ export class Channel<Out extends Transfer, In> {
     this.#parts = parts;
   }
 
-  async call(request: Out, signal?: AbortSignal): Promise<Answer> {
+  /**
+   * With `canWait`, the request is posted at the end of the turn if other calls are open. Its value must come from
+   * `copyIfSmall`.
+   */
+  async call(request: Out, signal?: AbortSignal, canWait = false): Promise<Answer> {
     if (this.#whyEnded !== undefined) throw this.#whyEnded(request);
     this.#calls += 1;
     const call = this.#calls;
@@ -58,7 +73,8 @@ export class Channel<Out extends Transfer, In> {
     try {
       return await new Promise((resolve, reject) => {
         this.#open.set(call, { request, resolve, reject });
-        this.#post({ call, request, signal: state }, request);
+        if (canWait && this.#open.size > 1) this.#postLater({ call, request, signal: state });
+        else this.#post({ call, request, signal: state }, request);
         signal?.addEventListener("abort", cancel, { once: true });
       });
     } finally {
@@ -80,6 +96,25 @@ export class Channel<Out extends Transfer, In> {
     else this.#serving.get(message.canceled)?.abort(deserializeError(message.reason));
   }
 
+  /**
+   * Handles messages that were posted together. Each one's microtasks run before the next, because a state machine may
+   * reuse the memory of an answer. Node delivers no other message until this has finished, as it awaits only ticks.
+   */
+  async receiveCalls(messages: readonly Message<In>[], now: () => number): Promise<void> {
+    if (messages.length === 1) return this.receive(defined(messages[0], "a message"));
+    this.#isHolding = true;
+    let postedMs = now();
+    for (const message of messages) {
+      this.receive(message);
+      await new Promise((resolve) => queueMicrotask(() => process.nextTick(resolve)));
+      if (now() - postedMs < LIMITS.workerAnswerMs) continue;
+      this.#flush();
+      postedMs = now();
+    }
+    this.#isHolding = false;
+    this.#flush();
+  }
+
   /** The other end is gone: all open and later calls fail with the error that `why` returns. */
   end(why: (request: Out) => unknown): void {
     this.#whyEnded ??= why;
@@ -92,7 +127,9 @@ export class Channel<Out extends Transfer, In> {
     if (typeof signal === "object") controller?.abort(deserializeError(signal));
     try {
       const answer = await this.#parts.serve(request, controller?.signal ?? this.#never);
-      this.#post({ answered: call, answer }, answer);
+      const small = this.#isHolding && "value" in answer ? copyIfSmall(answer.value) : undefined;
+      if (small === undefined) this.#post({ answered: call, answer }, answer);
+      else this.#postLater({ answered: call, answer: small });
     } catch (error) {
       this.#post({ failed: call, error: serializeError(error) });
     } finally {
@@ -101,6 +138,28 @@ export class Channel<Out extends Transfer, In> {
   }
 
   #post(message: Message<Out>, { bytes }: Transfer = {}): void {
-    this.#parts.post(message, bytes?.buffer instanceof ArrayBuffer ? [bytes.buffer] : []);
+    this.#flush();
+    this.#parts.post([message], bytes?.buffer instanceof ArrayBuffer ? [bytes.buffer] : []);
   }
+
+  #postLater(message: Message<Out>): void {
+    if (this.#unposted.push(message) === 1 && !this.#isHolding) process.nextTick(this.#flush);
+  }
+
+  readonly #flush = (): void => {
+    if (this.#unposted.length > 0) this.#parts.post(this.#unposted.splice(0), []);
+  };
+}
+
+/**
+ * Returns a copy of a small value that can wait for other messages: nobody can change it meanwhile, and it cannot make
+ * their posting fail. Returns undefined for any other value.
+ */
+export function copyIfSmall(value: unknown): { readonly value: unknown } | undefined {
+  if (typeof value === "string") return value.length <= SHARED_VALUE_LENGTH_MAX ? { value } : undefined;
+  if (isBytes(value)) {
+    const isSmall = value.length <= SHARED_VALUE_LENGTH_MAX && value.buffer instanceof ArrayBuffer;
+    return isSmall ? { value: copyToOwnBuffer(value) } : undefined;
+  }
+  return Object(value) === value || typeof value === "symbol" ? undefined : { value };
 }

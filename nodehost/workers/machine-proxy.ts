@@ -20,6 +20,7 @@ import {
   type StateMachine,
   type StateMachineWithKind,
 } from "../rsm/index.js";
+import { copyIfSmall } from "./channel.js";
 import { type Answer, copyIfPartialBufferView } from "./protocol.js";
 import { packEntries, unpackEntries, unpackResults } from "./records.js";
 import { SnapshotEndpoint } from "./snapshot-endpoint.js";
@@ -144,8 +145,10 @@ export class MachineProxy {
     if (this.#lookups >= LIMITS.workerLookupsMax) throw new OpError("DL_ERR_SYSTEM_BUSY", "too many reads wait");
     this.#lookups += 1;
     try {
-      const request = { machine: this.#machine, to: "lookup", query: copyIfPartialBufferView(query) } as const;
-      return (await this.#thread.call(request)).value;
+      const small = copyIfSmall(query);
+      const { value } = small ?? { value: copyIfPartialBufferView(query) };
+      const request = { machine: this.#machine, to: "lookup", query: value } as const;
+      return (await this.#thread.call(request, undefined, small !== undefined)).value;
     } finally {
       this.#lookups -= 1;
     }

@@ -76,10 +76,10 @@ function serveMachines(port: NonNullable<typeof parentPort>): void {
     return answer;
   };
   const channel = new Channel<SnapshotStreamRequest, StateMachineRequest>({
-    post: (message, transfer) => port.postMessage(message, transfer),
+    post: (messages, transfer) => port.postMessage(messages, transfer),
     serve,
   });
-  port.on("message", (message) => channel.receive(message));
+  port.on("message", (messages) => channel.receiveCalls(messages, now));
 }
 
 if (parentPort !== null) serveMachines(parentPort);

@@ -4,6 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Worker } from "node:worker_threads";
 import { LIMITS } from "../../shared/limits.js";
 import { block, drain, hasCode, rig, SHARD } from "../../test/kit/rsm/rsm-kit.js";
 import { eventually } from "../../test/kit/wait.js";
@@ -134,4 +135,48 @@ test("updateBatch returns one result per entry, although the thread answers a sl
   );
   const failing = ["a", "boom", "b"].map((text, n) => ({ index: 1_000 + n, cmd: COMMAND.encode(text) }));
   await assert.rejects(async () => machine.updateBatch?.(failing), { index: 1_001, message: "RangeError: boom" });
+});
+
+test("the lookups of one turn share a message, and keep their order, their bytes and their own errors", async (t) => {
+  const machine = await make(threadsOf(1));
+  const post = t.mock.method(Worker.prototype, "postMessage");
+  const emit = t.mock.method(Worker.prototype, "emit");
+  const query = new Uint8Array(1);
+  const echoes = Array.from({ length: 100 }, (_, number) => machine.lookup(query.fill(number)));
+  assert.deepEqual(
+    await Promise.all(echoes),
+    echoes.map((_, number) => Uint8Array.of(number)),
+  );
+  // The first lookup finds the thread idle, and goes alone.
+  assert.equal(post.mock.callCount(), 2);
+  // The thread begins a new message whenever it has been busy or descheduled for `workerAnswerMs`.
+  assert.ok(emit.mock.callCount() < 50);
+  assert.deepEqual(
+    await Promise.all([1, 2, 3].map((byte) => machine.lookup(byte))),
+    [1, 2, 3].map((byte) => new Uint8Array(4).fill(byte)),
+  );
+
+  const outcomes = await Promise.allSettled([
+    ...["", "throw", "function", () => 0, Symbol(), ""].map((each) => machine.lookup(each)),
+    Promise.resolve(machine.updateBatch?.([{ index: 1, cmd: COMMAND.encode("a") }])).then(() => "updated"),
+    machine.lookup(""),
+  ]);
+  assert.deepEqual(
+    outcomes.map((outcome) => outcome.status === "fulfilled" && outcome.value),
+    ["", false, false, false, false, "", "updated", "a"],
+  );
+  await machine.close();
+});
+
+test("the answers of slow lookups do not wait for the rest of their message", async () => {
+  const machine = await make(threadsOf(1));
+  const gate = new Int32Array(new SharedArrayBuffer(4));
+  await machine.lookup(gate);
+  const slow = Array.from({ length: LIMITS.workerAnswerMs }, () => machine.lookup("spin"));
+  const blocked = machine.lookup("wait");
+  await slow[1];
+  Atomics.store(gate, 0, 1);
+  Atomics.notify(gate, 0);
+  await Promise.all([...slow, blocked]);
+  await machine.close();
 });

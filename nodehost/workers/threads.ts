@@ -75,10 +75,12 @@ export class StateMachineThread {
       resourceLimits: heapMiB === undefined ? {} : { maxOldGenerationSizeMb: heapMiB },
     });
     this.#channel = new Channel({
-      post: (message, transfer) => this.#worker.postMessage(message, transfer),
+      post: (messages, transfer) => this.#worker.postMessage(messages, transfer),
       serve: (request) => this.#serve(request),
     });
-    this.#worker.on("message", (message) => this.#channel.receive(message));
+    this.#worker.on("message", (messages) => {
+      for (const message of messages) this.#channel.receive(message);
+    });
     this.#worker.on("error", (error) => this.#died(error));
     this.#worker.on("exit", (code) => this.#died(new Error(`the machine's thread ended with code ${code}`)));
   }
@@ -120,11 +122,11 @@ export class StateMachineThread {
   }
 
   /** Sends a request to the thread. The thread keeps the process alive only while a call is open. */
-  async call(request: StateMachineRequest, signal?: AbortSignal): Promise<Answer> {
+  async call(request: StateMachineRequest, signal?: AbortSignal, canWait = false): Promise<Answer> {
     if (this.#calls === 0) this.#worker.ref();
     this.#calls += 1;
     try {
-      return await this.#channel.call(request, signal);
+      return await this.#channel.call(request, signal, canWait);
     } finally {
       this.#calls -= 1;
       // Do not unref a thread that is being terminated: `leave` waits for its exit, and the process must stay alive

@@ -47,6 +47,8 @@ export class ListMachine implements StateMachine {
 
   lookup(query: unknown): unknown {
     if (query instanceof Int32Array) this.#gate = query;
+    if (query === "spin" || query === "wait") performCommand(query, this.#gate);
+    if (typeof query === "number") return this.#reused.fill(query);
     if (query === "thread") return threadId;
     if (query === "function") return () => 0;
     if (query === "refuse") throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", "a query of 6 letters");
