@@ -65,7 +65,7 @@ import type { IndexInput } from "../../shared/objects/order.js";
 import type { CallId, ObjectAnswer, ObjectCall, ObjectWatchOptions } from "../../shared/objects/port.js";
 import { UNLIMITED_WRITE_ADMISSION } from "../../shared/types/capacity.js";
 import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
-import { WATCH_ANSWER_UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
+import { WATCH_ANSWER_UNCHANGED, type WatchedValue, type WatchTrigger } from "../../shared/types/watched-value.js";
 import { type Attachment, attachGateway, type WebServer } from "../../shared/web/gateway/attach.js";
 import type { AttachOptions } from "../../shared/web/gateway/options.js";
 import { objectShardStatusOf, runHostOperation } from "../objects/admin/shard-operations.js";
@@ -548,19 +548,23 @@ export class TestObjects extends Administration implements FeedClient {
         if (result !== undefined) settled({ code: "completed", index, result });
         this.#changes.dispatchEvent(new Event("change"));
       },
-      watch: (query, { signal }) => this.#watch(query, signal),
+      watch: (query, { signal, trigger }) => this.#watch(query, signal, trigger),
     };
   }
 
   async *#watch(
     query: (machine: ObjectMachine) => Uint8Array,
-    signal?: AbortSignal,
+    signal: AbortSignal | undefined,
+    trigger: WatchTrigger | undefined,
   ): AsyncGenerator<WatchedValue<unknown>> {
+    const triggered = new EventTarget();
     for (let last: Uint8Array = new Uint8Array(0); signal?.aborted !== true; ) {
       const value = query(this.#machine);
       // Wait for the next change. The wait rejects when `signal` aborts, which ends the loop.
       if (value === WATCH_ANSWER_UNCHANGED || Buffer.compare(value, last) === 0) {
-        await once(this.#changes, "change", { signal }).catch(() => {});
+        const cancel = trigger?.(() => triggered.dispatchEvent(new Event("change")));
+        await once(cancel === undefined ? this.#changes : triggered, "change", { signal }).catch(() => {});
+        cancel?.();
         continue;
       }
       last = value;
