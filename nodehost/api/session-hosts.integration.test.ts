@@ -4,6 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { HostClient, ShardClient, type ShardSession } from "../../shared/client/index.js";
+import { LIMITS } from "../../shared/limits.js";
 import { APPS, Hosts, KV, SHARD } from "../../test/kit/hosts.js";
 import { eventually } from "../../test/kit/wait.js";
 import { decodeKvNumber, encodeKvCommand, encodeKvText } from "../apps/index.js";
@@ -162,7 +163,8 @@ test("over gRPC: a client with a session continues through a lost leader; a fore
   assert.equal(state.respondedTo, state.seriesId - 1);
   const foreign = one.propose(SHARD, append("k", "x"), { session: { ...state, shardId: 2 } });
   await assert.rejects(foreign, code("DL_ERR_INVALID_SESSION"));
-  const skipping = one.propose(SHARD, append("k", "x"), { session: { ...state, seriesId: state.seriesId + 2 } });
+  const seriesId = state.seriesId + LIMITS.sessionResultsMax;
+  const skipping = one.propose(SHARD, append("k", "x"), { session: { ...state, seriesId } });
   await assert.rejects(skipping, code("DL_ERR_INVALID_SESSION"));
   await one.closeSession(state);
   await assert.rejects(one.closeSession(state), code("DL_ERR_SESSION_NOT_FOUND"));

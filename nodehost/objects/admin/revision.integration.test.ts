@@ -77,13 +77,12 @@ test("the same log index in another history is another revision, and a bare inde
   }
 });
 
-test("a correction that would delete rows gets the warning of replace", async () => {
+test("a correction that would delete rows is refused, as replace is", async () => {
   const objects = new TestObjects([Account]);
   await objects.object(Account, "a").note("x");
-  const warnings: string[] = [];
   const records = (await corrections(objects)).map((record) => ({ ...record, collections: {} }));
-  await objects.import(records, { dryRun: true, onWarning: (text) => warnings.push(text) });
-  assert.match(warnings.join(), /deletes its 1 rows of notes/);
+  const refusal = { code: "DL_ERR_UNSAFE", message: /would delete its 1 row of notes/ };
+  for (const dryRun of [true, false]) await assert.rejects(objects.import(records, { dryRun }), refusal);
 });
 
 test("a page that is sent again says what became of its object, even if a command overtook it", async () => {

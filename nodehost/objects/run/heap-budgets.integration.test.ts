@@ -134,8 +134,9 @@ test("decoded objects do not shrink the budget, and a cache that shards share co
   }
   heap.collected(19 * MIB);
   assert.match(await flood(() => shards.call("1", "begin", ["hang", 100])), HINT);
-  // 45 % of what 9 MiB leave of 85 % of the heap are 8.2 MiB.
-  assert.ok(used("effects") > 7 * MIB && used("effects") < 9 * MIB, `${used("effects")}`);
+  // 45 % of what 9 MiB leave of 85 % of the heap are 8.2 MiB. The refusal comes earlier, because recent proposals count
+  // threefold. Counting the cache as needed would give 3.7 MiB, and subtracting it for each shard 12.2 MiB.
+  assert.ok(used("effects") > 6 * MIB && used("effects") < 9 * MIB, `${used("effects")}`);
 });
 
 longTest("undelivered messages, failed messages and stored answers are refused within the heap", async () => {

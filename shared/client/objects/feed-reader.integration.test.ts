@@ -90,7 +90,7 @@ test("a mirror equals the export after random steps, whatever cursor it goes bac
     for (let round = 1; round <= 60; round++) {
       await Promise.all([step(), step(), objects.advance(random.int(200))]);
       if (random.int(10) === 0)
-        await objects.import([shelfRecord(`${random.int(6)}`, random.int(9))], { onWarning() {} });
+        await objects.import([shelfRecord(`${random.int(6)}`, random.int(9))], { keepWork: false, dropRows: true });
       if (random.int(10) === 0) await objects.remove({ type: "shelf", key: `${random.int(6)}` });
       if (random.int(4) === 0) cursors.splice(Math.max(1, cursors.length - random.int(8)));
       for await (const { changes, cursor, caughtUp } of read()) {
