@@ -87,6 +87,10 @@ export const ERROR_CODES = {
     "the replica stopped before the result was known",
     "read the state to check whether the request took effect, then retry",
   ),
+  DL_ERR_SHARD_SEALED: rejected(
+    "the shard is sealed, because a restored shard replaces it",
+    "call the shard or keyspace by its name; if the name still leads here, repeat the interrupted drumline restore --replace",
+  ),
   DL_ERR_REPLICA_REMOVED: rejected("this replica id was removed from the shard", "use a new replica id"),
   DL_ERR_REPLICA_SUPERSEDED: rejected(
     "the shard's membership was rewritten without this replica",
