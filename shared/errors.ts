@@ -69,6 +69,7 @@ export const ERROR_CODES = {
     "there is no such shard here",
     "see drumline shard list, or ask a host that runs the shard",
   ),
+  DL_ERR_SHARD_DELETED: rejected("the shard was deleted", "create it again, or restore it from a backup"),
   DL_ERR_SHARD_ALREADY_EXISTS: rejected("the shard already runs here", "stop it first, or use the running one"),
   DL_ERR_SHARD_NOT_BOOTSTRAPPED: rejected(
     "the replica was never started here",

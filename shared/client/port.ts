@@ -6,7 +6,7 @@ export { SilenceError } from "./hosts/call-stream.js";
 export { HostRanking } from "./hosts/host-ranking.js";
 export { LatestValue } from "./hosts/latest-value.js";
 export { MonitoredHostConnection } from "./hosts/monitored-connection.js";
-export { canRetryOnAnotherHost, isErrorFromReplica } from "./hosts/retry.js";
+export { canRetryOnAnotherHost, isErrorFromReplica } from "../retry.js";
 // `ASK_MS` is the timeout of `fetchHostIdentity`, and `RELAY_MS` is added if the request goes through another host.
 export {
   ANSWER_GRACE_MS,

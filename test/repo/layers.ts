@@ -150,7 +150,8 @@ export const LAYERS: readonly Layer[] = [
     may: ["shared/"],
     packages: [...GRPC, ...PROTOBUF, "node:os", "node:perf_hooks", "node:crypto", "node:events", "node:zlib"],
   },
-  { folder: "shared/web/gateway/", may: ["shared/"], packages: [...NODE, "ws"] },
+  // The object client attaches the gateway, which reaches hosts only through the interfaces in its route.ts.
+  { folder: "shared/web/gateway/", may: ["shared/"], mayNot: ["shared/client/"], packages: [...NODE, "ws"] },
   {
     // Runs in browsers. Of the files of objects only refusal.ts and cursor.ts are loaded; the others give types.
     folder: "shared/web/browser/",

@@ -14,7 +14,7 @@ import { type AttemptOptions, PARENT_CALL_OPTION_KEY } from "../hosts/call-sende
 import { BacklogError } from "../hosts/call-stream.js";
 import type { HostClient } from "../hosts/host-client.js";
 import type { KnownLeader, ObjectAnswerWithLeader, RepeatableCall, Settler } from "../hosts/open-calls.js";
-import { canRetryOnAnotherHost } from "../hosts/retry.js";
+import { canRetryOnAnotherHost } from "../../retry.js";
 import { HOST_SILENCE_TIMEOUT_MS } from "../hosts/timing.js";
 import type { MethodName } from "./quick-methods.js";
 import type { AttemptPolicy } from "./retrying-call.js";

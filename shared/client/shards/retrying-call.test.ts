@@ -10,7 +10,7 @@ import { REAL_CLIENT_ENV } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
 import { BacklogError, SilenceError } from "../hosts/call-stream.js";
 import type { HostClient } from "../hosts/host-client.js";
-import { canRetryOnAnotherHost } from "../hosts/retry.js";
+import { canRetryOnAnotherHost } from "../../retry.js";
 import { OverloadedShards } from "./overloaded-shards.js";
 import { QuickMethods } from "./quick-methods.js";
 import { RetryScheduler } from "./retry-scheduler.js";

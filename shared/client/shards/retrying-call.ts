@@ -17,7 +17,7 @@ import { blockedHostWaitDeadlineMs, NEVER_TIMESTAMP_MS } from "../hosts/fate.js"
 import type { HostClient } from "../hosts/host-client.js";
 import type { ReadFrom } from "../hosts/host-ranking.js";
 import { type RepeatableCall, type Settler, settleWith } from "../hosts/open-calls.js";
-import { isErrorFromReplica } from "../hosts/retry.js";
+import { isErrorFromReplica } from "../../retry.js";
 import { ANSWER_GRACE_MS, HEALTHY_RESPONSE_MAX_MS, OPEN_CALL_POLL_MS, retryPauseMs } from "../hosts/timing.js";
 import type { OverloadedShards } from "./overloaded-shards.js";
 import type { MethodName, QuickMethods } from "./quick-methods.js";

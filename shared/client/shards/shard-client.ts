@@ -36,7 +36,7 @@ import { type ClientCallOptions, type CommitAnswer, HostClient, type ProposeAnsw
 import { HostRanking, type ReadFrom } from "../hosts/host-ranking.js";
 import { MonitoredHostConnection } from "../hosts/monitored-connection.js";
 import type { RepeatableCall, Settler } from "../hosts/open-calls.js";
-import { canRetryOnAnotherHost } from "../hosts/retry.js";
+import { canRetryOnAnotherHost } from "../../retry.js";
 import { DEFAULT_TIMEOUT_MS, HOST_SILENCE_TIMEOUT_MS } from "../hosts/timing.js";
 import { WatchQueue } from "../hosts/watch-queue.js";
 import { type BatchingCalls, BatchingSession } from "./batching-session.js";

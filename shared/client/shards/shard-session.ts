@@ -13,7 +13,7 @@ import { type BytesInput, copyInputBytes } from "../../input/input-bytes.js";
 import { CALL_OPTIONS } from "../../input/option-table.js";
 import type { SessionState } from "../../types/session.js";
 import type { ClientCallOptions, ProposeAnswer } from "../hosts/host-client.js";
-import { canRetryOnAnotherHost } from "../hosts/retry.js";
+import { canRetryOnAnotherHost } from "../../retry.js";
 
 type Again = (error: OpError) => boolean;
 type Limit = ClientCallOptions | undefined;

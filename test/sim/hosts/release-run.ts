@@ -14,7 +14,7 @@ import { isDeepStrictEqual } from "node:util";
 import { typeAndIndexVersionsOf } from "../../../nodehost/objects/run/declarations.js";
 import { encodeValue, type ObjectAnswer, type ObjectCall } from "../../../nodehost/objects.js";
 import { TestObjects } from "../../../nodehost/testkit/test-objects.js";
-import { canRetryOnAnotherHost } from "../../../shared/client/hosts/retry.js";
+import { canRetryOnAnotherHost } from "../../../shared/retry.js";
 import { type FeedKeyspaceAccess, FeedReader } from "../../../shared/client/objects/feed-reader.js";
 import { isShardSplitError } from "../../../shared/client/objects/successors.js";
 import { exportShards } from "../../../shared/client/objects/transfer.js";

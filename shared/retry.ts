@@ -1,5 +1,5 @@
 /** Classifies errors: can another replica of the shard serve the same request? */
-import type { ErrorCode, OpError } from "../../errors.js";
+import type { ErrorCode, OpError } from "./errors.js";
 
 /**
  * Errors that every replica would return, because they are about the request itself or about replicated state. All
@@ -25,6 +25,8 @@ const SAME_EVERYWHERE: readonly ErrorCode[] = [
   "DL_ERR_REJECTED",
   "DL_ERR_SESSION_NOT_FOUND",
   "DL_ERR_SESSION_STALE",
+  "DL_ERR_SHARD_DELETED",
+  "DL_ERR_SHARD_SEALED",
 ];
 
 /** True if the request certainly had no effect, and another host may accept it. */
