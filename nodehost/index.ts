@@ -15,17 +15,12 @@ export { LIMITS } from "../shared/limits.js";
 export { type Entry as LogEntry, type EntrySession, EntryType } from "../shared/raft/block.js";
 export type { CertificateFiles, MutualTls } from "../shared/tls/index.js";
 export type { WriteRefusal } from "../shared/types/capacity.js";
-export type {
-  ClusterInfo,
-  HostRequest,
-  HostResult,
-  LogEnd,
-  LogInfo,
-  NodeHostInfo,
-  RegistryView,
-} from "../shared/types/control.js";
+export type { NodeHostInfo } from "../shared/types/host-report.js";
+export type { HostRequest, HostResult } from "../shared/types/host-request.js";
 export type { HostId, Index, ReplicaId, ShardId, Target, Term } from "../shared/types/ids.js";
 export type { ConfigChangeKind, JointPair, Membership, Role } from "../shared/types/membership.js";
+export type { RegistryView } from "../shared/types/registry.js";
+export type { ClusterInfo, LogEnd, LogInfo } from "../shared/types/replica-report.js";
 export type { SessionState } from "../shared/types/session.js";
 export type { WatchedValue } from "../shared/types/watched-value.js";
 export { VERSION } from "../shared/version.js";

@@ -9,7 +9,7 @@ import { natsUrlWithoutCredentials } from "../../shared/bus/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import type { MutualTls } from "../../shared/tls/index.js";
-import type { ReplicaSettings } from "../../shared/types/control.js";
+import type { ReplicaSettings } from "../../shared/types/host-request.js";
 import {
   createGrpcHandlers,
   GRPC_MESSAGE_SIZE_OPTIONS,

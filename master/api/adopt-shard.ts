@@ -10,7 +10,7 @@
 
 import { OpError } from "../../shared/errors.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
-import type { ReplicaSettings } from "../../shared/types/control.js";
+import type { ReplicaSettings } from "../../shared/types/host-request.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
 import { votingAfter } from "../../shared/types/quorum.js";

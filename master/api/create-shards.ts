@@ -10,7 +10,7 @@ import type { Env } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { pluralize } from "../../shared/text/count.js";
-import type { ReplicaSettings } from "../../shared/types/control.js";
+import type { ReplicaSettings } from "../../shared/types/host-request.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { appNameForStorage } from "../../shared/types/storage.js";
 import {

@@ -10,7 +10,7 @@ import { errorText, hasErrorReason, isOpError, OpError } from "../../shared/erro
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { pluralize } from "../../shared/text/count.js";
 import { riskLines } from "../../shared/text/refusal.js";
-import type { ReplicaSettings } from "../../shared/types/control.js";
+import type { ReplicaSettings } from "../../shared/types/host-request.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import {
   describeDefaultKeyspaceOnCreate,

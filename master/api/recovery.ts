@@ -5,7 +5,7 @@
  */
 import { OpError } from "../../shared/errors.js";
 import { pluralize } from "../../shared/text/count.js";
-import type { ReplicaSettings } from "../../shared/types/control.js";
+import type { ReplicaSettings } from "../../shared/types/host-request.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { HostRecord, ShardToAdopt } from "../db/index.js";
 import type { PlanView } from "../plan/index.js";

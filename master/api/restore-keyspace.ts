@@ -10,7 +10,7 @@ import { invalidArgument } from "../../shared/input/arguments.js";
 import { REPEATED_EFFECT_IDS_WARNING } from "../../shared/objects/message.js";
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import { pluralize } from "../../shared/text/count.js";
-import type { ReplicaSettings } from "../../shared/types/control.js";
+import type { ReplicaSettings } from "../../shared/types/host-request.js";
 import {
   areValidRangeStarts,
   buildRestoreMarkerKey,

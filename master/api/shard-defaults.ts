@@ -2,7 +2,7 @@
 import { INITIAL_SHARD_DEFAULTS } from "../../shared/client/masters/index.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { pluralize } from "../../shared/text/count.js";
-import type { ReplicaSettings } from "../../shared/types/control.js";
+import type { ReplicaSettings } from "../../shared/types/host-request.js";
 import { type ShardDefaults, whyShardSpecIsInvalid } from "../db/index.js";
 import { type AuditFields, formatAuditReason } from "./audit.js";
 import { checkShardSpec, overrideShardDefaults } from "./create-shards.js";

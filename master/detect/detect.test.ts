@@ -1,7 +1,7 @@
 /** Tests each rule of failure detection on virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { NodeHostInfo } from "../../shared/types/control.js";
+import type { NodeHostInfo } from "../../shared/types/host-report.js";
 import {
   deriveDetectorTiming,
   detectorTimingProblems,

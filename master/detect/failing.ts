@@ -8,7 +8,7 @@
  *   network, and moving replicas would only spread the problem.
  * - Failures from such a period cannot mark a host as failing later.
  */
-import type { SilentPeer } from "../../shared/types/control.js";
+import type { SilentPeer } from "../../shared/types/host-report.js";
 import type { HostId } from "../../shared/types/ids.js";
 import { isWidespreadFailure } from "./outage-limiter.js";
 import { SilentMachines } from "./silent-machines.js";

@@ -18,7 +18,7 @@
  */
 
 import type { ErrorCode } from "../../shared/errors.js";
-import type { NodeHostInfo } from "../../shared/types/control.js";
+import type { NodeHostInfo } from "../../shared/types/host-report.js";
 import type { HostId } from "../../shared/types/ids.js";
 import { recordUnreachable, updateFailingHosts } from "./failing.js";
 import { explainHostState } from "./host-reason.js";

@@ -1,7 +1,7 @@
 /** Tests the detection of hosts that masters hear but their peers cannot reach. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { PeerContact } from "../../shared/types/control.js";
+import type { PeerContact } from "../../shared/types/host-report.js";
 import { info } from "../../test/kit/detect/detect-fixtures.js";
 import { deriveDetectorTiming, FailureDetector } from "./index.js";
 import { analyzePeerConnectivity, type PeerConnectionAttempt } from "./isolation.js";

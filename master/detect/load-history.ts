@@ -2,7 +2,7 @@
  * The load of every host during the last hour, for the dashboard's charts. Every master keeps its own history, so a new
  * leader has the data too. The history takes about 4 kB per host.
  */
-import type { HostLoad } from "../../shared/types/control.js";
+import type { HostLoad } from "../../shared/types/host-report.js";
 import type { HostId, TimeMs } from "../../shared/types/ids.js";
 
 const STEP_MS = 30_000;

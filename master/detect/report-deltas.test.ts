@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ReportDeltaBuilder } from "../../nodehost/agent/report-delta-builder.js";
-import type { ClusterInfo, LogInfo } from "../../shared/types/control.js";
+import type { ClusterInfo, LogInfo } from "../../shared/types/replica-report.js";
 import { reportBucketOf } from "../../shared/types/report-sums.js";
 import { info, replica } from "../../test/kit/detect/detect-fixtures.js";
 import { fc } from "../../test/kit/fast-check.js";

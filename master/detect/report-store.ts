@@ -5,9 +5,11 @@
  *
  * Performance: a report costs one pass over its entries, and nothing unchanged is copied.
  */
-import type { ClusterInfo, HostDelta, NodeHostInfo } from "../../shared/types/control.js";
+
+import type { HostDelta, NodeHostInfo } from "../../shared/types/host-report.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { isSameMembership, type Membership } from "../../shared/types/membership.js";
+import type { ClusterInfo } from "../../shared/types/replica-report.js";
 import { isEquivalentReplicaStatus } from "../../shared/types/report-rows.js";
 import { ReportChecksums, reportBucketOf, storedReplicasChecksum } from "../../shared/types/report-sums.js";
 import type { ShardRecord } from "../db/index.js";

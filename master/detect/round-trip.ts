@@ -2,7 +2,7 @@
  * The round-trip time between two hosts. Lost packets and busy event loops inflate a host's measurements, often for
  * many reports in a row. So the shortest measurement of a whole period is taken as the link's round-trip time.
  */
-import type { PeerContact } from "../../shared/types/control.js";
+import type { PeerContact } from "../../shared/types/host-report.js";
 
 /** The number of reports in one measurement period. With the default `downAfter`, a period lasts three minutes. */
 const PERIOD_REPORTS = 60;

@@ -5,7 +5,7 @@
 
 import { backoffMs } from "../../shared/backoff.js";
 import { roundedDurationText } from "../../shared/text/duration.js";
-import type { NodeHostInfo, PeerContact } from "../../shared/types/control.js";
+import type { NodeHostInfo, PeerContact } from "../../shared/types/host-report.js";
 import type { DataSetId, HostId, Incarnation, Target } from "../../shared/types/ids.js";
 import { FailureHistory } from "./failure-history.js";
 import { type RoundTripEstimate, updateRoundTripEstimate } from "./round-trip.js";

@@ -5,7 +5,7 @@ import { SimBroker } from "../../nodehost/testkit/bus/sim-broker.js";
 import { DISCOVER_DEPLOYMENT_SUBJECT, deltaReportSubject, fullReportSubject } from "../../shared/bus/index.js";
 import { silentLogger } from "../../shared/env/env.js";
 import { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
-import type { HostDelta, NodeHostInfo, ReportReply } from "../../shared/types/control.js";
+import type { HostDelta, NodeHostInfo, ReportReply } from "../../shared/types/host-report.js";
 import { ReportChecksums, storedReplicasChecksum } from "../../shared/types/report-sums.js";
 import {
   decodeDiscoverReply,

@@ -16,9 +16,10 @@ import { errorText } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import type { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
-import type { NodeHostInfo, RegistryView, ReportReply } from "../../shared/types/control.js";
 import { FEATURE_LEVEL_MAX, PEER_FEATURE_LEVEL_MIN } from "../../shared/types/features.js";
+import type { NodeHostInfo, ReportReply } from "../../shared/types/host-report.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
+import type { RegistryView } from "../../shared/types/registry.js";
 import {
   decodeDiscoverRequest,
   decodeHostDelta,

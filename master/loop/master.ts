@@ -13,7 +13,7 @@ import { createRealFiles } from "../../shared/files/real-files.js";
 import type { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
 import { pluralize } from "../../shared/text/count.js";
 import type { MutualTls } from "../../shared/tls/index.js";
-import type { RegistryView } from "../../shared/types/control.js";
+import type { RegistryView } from "../../shared/types/registry.js";
 import { encodeRegistryView } from "../../shared/wire/index.js";
 import {
   type BackupOptions,

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RegistryTable } from "../../shared/registry/index.js";
-import type { RegistryView } from "../../shared/types/control.js";
+import type { RegistryView } from "../../shared/types/registry.js";
 import { decodeRegistryView, encodeRegistryView } from "../../shared/wire/index.js";
 import { create, facts, fresh, THREE } from "../../test/kit/db/db-fixtures.js";
 import { applyMasterCommand, type MasterCommand, type MasterState } from "../db/index.js";

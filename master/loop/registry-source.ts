@@ -7,9 +7,10 @@
  * - Hosts that joined, moved or restarted are published immediately, and so are shards with open operations.
  * - Everything else is published in rotation, one part at a time. A small deployment fits into one part.
  */
-import type { RegistryShard, RegistryView } from "../../shared/types/control.js";
+
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import type { Role } from "../../shared/types/membership.js";
+import type { RegistryShard, RegistryView } from "../../shared/types/registry.js";
 import {
   defaultKeyspaceOf,
   findSplitThatRetiredShard,

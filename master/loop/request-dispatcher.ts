@@ -7,7 +7,7 @@ import type { Bus } from "../../shared/bus/port.js";
 import { hostRequestSubject } from "../../shared/bus/subjects.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
-import type { HostRequest, HostResult } from "../../shared/types/control.js";
+import type { HostRequest, HostResult } from "../../shared/types/host-request.js";
 import type { HostId } from "../../shared/types/ids.js";
 import { encodeHostRequest } from "../../shared/wire/index.js";
 import type { PlannedAction } from "../plan/index.js";

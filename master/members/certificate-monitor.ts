@@ -4,7 +4,7 @@
  */
 import { type Env, noMetrics } from "../../shared/env/env.js";
 import { ExpiryWatch, type MutualTls } from "../../shared/tls/index.js";
-import type { CertificateExpiry } from "../../shared/types/control.js";
+import type { CertificateExpiry } from "../../shared/types/host-report.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import type { MasterPeers } from "./master-peers.js";
 

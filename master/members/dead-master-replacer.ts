@@ -11,9 +11,9 @@
  */
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
-import type { ClusterInfo } from "../../shared/types/control.js";
 import type { ReplicaId, TimeMs } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
+import type { ClusterInfo } from "../../shared/types/replica-report.js";
 import {
   addMaster,
   isCaughtUp,

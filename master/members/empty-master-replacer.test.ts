@@ -1,7 +1,7 @@
 /** Tests the decision to replace a master that waits with an empty directory. test/sim/system runs the steps. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { ClusterInfo } from "../../shared/types/control.js";
+import type { ClusterInfo } from "../../shared/types/replica-report.js";
 import { MasterState } from "../db/index.js";
 import { nextEmptyMasterReplacementStep } from "./empty-master-replacer.js";
 import { whyMasterReplacementIsBlocked } from "./master-members.js";

@@ -14,8 +14,8 @@
  */
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
-import type { ClusterInfo } from "../../shared/types/control.js";
 import type { TimeMs } from "../../shared/types/ids.js";
+import type { ClusterInfo } from "../../shared/types/replica-report.js";
 import type { MasterReplacement } from "../db/index.js";
 import {
   addMaster,

@@ -7,11 +7,11 @@
 import { OpError } from "../../shared/errors.js";
 import { withPortOffset } from "../../shared/input/host-port.js";
 import { pluralize } from "../../shared/text/count.js";
-import type { ClusterInfo, MemberProgress } from "../../shared/types/control.js";
 import type { Build } from "../../shared/types/features.js";
 import { MASTER_SHARD_ID, type ReplicaId } from "../../shared/types/ids.js";
 import { isInJointPair, type Membership, membersOf, type Role, roleOf } from "../../shared/types/membership.js";
 import { countVotes, quorumSize, totalVotes, votingAfter } from "../../shared/types/quorum.js";
+import type { ClusterInfo, MemberProgress } from "../../shared/types/replica-report.js";
 import type { MasterMember } from "./identify.js";
 import type { MasterStore } from "./store.js";
 

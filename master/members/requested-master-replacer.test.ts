@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
-import type { ClusterInfo } from "../../shared/types/control.js";
+import type { ClusterInfo } from "../../shared/types/replica-report.js";
 import { planRemoveMaster } from "./master-members.js";
 import { nextRequestedReplacementStep, RequestedMasterReplacer } from "./requested-master-replacer.js";
 import type { MasterStore } from "./store.js";

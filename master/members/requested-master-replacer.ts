@@ -12,10 +12,10 @@
  */
 import type { Env } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
-import type { ClusterInfo } from "../../shared/types/control.js";
 import { MASTER_SHARD_ID, type ReplicaId } from "../../shared/types/ids.js";
 import { memberAddressOf } from "../../shared/types/membership.js";
 import { totalVotes } from "../../shared/types/quorum.js";
+import type { ClusterInfo } from "../../shared/types/replica-report.js";
 import type { MasterReplacement } from "../db/index.js";
 import {
   addMaster,

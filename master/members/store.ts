@@ -5,10 +5,10 @@
 
 import { type HostListeners, NodeHost, type NodeHostOptions, VERSION, withPeerRules } from "../../nodehost/index.js";
 import { isErrorCode, isOpError, OpError } from "../../shared/errors.js";
-import type { ClusterInfo } from "../../shared/types/control.js";
 import { type Build, FEATURE_LEVEL_MAX, PEER_FEATURE_LEVEL_MIN } from "../../shared/types/features.js";
 import { MASTER_SHARD_ID, type ReplicaId, type ShardId, type Term } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
+import type { ClusterInfo } from "../../shared/types/replica-report.js";
 import {
   checkCommandFeatureLevel,
   decodeMasterCommandResult,

@@ -1,7 +1,7 @@
 /** Tests typical failures that operators would try first, on virtual time, from the detection to the last action. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { HostRequest } from "../../shared/types/control.js";
+import type { HostRequest } from "../../shared/types/host-request.js";
 import { CONFIG } from "../../test/sim/planner/planner-data-plane.js";
 import { specOf, TIMING, World } from "../../test/sim/planner/planner-world.js";
 import { deriveDetectorTiming } from "../detect/index.js";

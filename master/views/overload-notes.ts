@@ -1,5 +1,5 @@
 /** Names the overloaded hosts and their hot shards, for `status` and the dashboard. */
-import type { HostOverload } from "../../shared/types/control.js";
+import type { HostOverload } from "../../shared/types/host-report.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";

@@ -6,7 +6,7 @@
 
 import { LIMITS } from "../../shared/limits.js";
 import { roundedDurationText } from "../../shared/text/duration.js";
-import type { CertificateExpiry } from "../../shared/types/control.js";
+import type { CertificateExpiry } from "../../shared/types/host-report.js";
 import type { BackupHistory, BackupRecord } from "../db/index.js";
 import type { Master } from "../loop/index.js";
 import { findReplacementHosts, type PlanView } from "../plan/index.js";

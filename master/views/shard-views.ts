@@ -3,9 +3,9 @@
 import { OpError } from "../../shared/errors.js";
 import { EMPTY_LIST } from "../../shared/lazy-list.js";
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
-import { applyTroubleText, type ShardLoad } from "../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type Role, roleOf } from "../../shared/types/membership.js";
+import { applyTroubleText, type ShardLoad } from "../../shared/types/replica-report.js";
 import { findSplitThatRetiredShard, membersOfShard, type ShardRecord } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import type { Crowding } from "../plan/index.js";

@@ -5,7 +5,7 @@
 
 import { pluralize } from "../../shared/text/count.js";
 import { roundedDurationText } from "../../shared/text/duration.js";
-import type { HostLoad } from "../../shared/types/control.js";
+import type { HostLoad } from "../../shared/types/host-report.js";
 import type { HostId } from "../../shared/types/ids.js";
 import { MASTER_SHARD_ID } from "../../shared/types/ids.js";
 import type { EventRecord, HostRecord, Operation } from "../db/index.js";

@@ -4,8 +4,9 @@
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText, isOpError } from "../../shared/errors.js";
-import type { ClusterInfo, NodeHostInfo } from "../../shared/types/control.js";
+import type { NodeHostInfo } from "../../shared/types/host-report.js";
 import type { ShardId } from "../../shared/types/ids.js";
+import type { ClusterInfo } from "../../shared/types/replica-report.js";
 import { hasJustBegunConnecting, isMemberNearlyCaughtUp } from "../../shared/types/report-rows.js";
 import type { IMasterClient } from "../api/imaster-client.js";
 

@@ -3,8 +3,9 @@
  * moving averages over some seconds. The masters use them to find slow hosts (master/plan/pass/slow-hosts.ts).
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
-import type { ClusterInfo, HostLoad } from "../../shared/types/control.js";
+import type { HostLoad } from "../../shared/types/host-report.js";
 import type { Index, ShardId } from "../../shared/types/ids.js";
+import type { ClusterInfo } from "../../shared/types/replica-report.js";
 import type { LogDb, LogDbMetrics } from "../logdb/port.js";
 
 /** The moving averages of a host's log write time, event loop delay, CPU use and proposal latency. */

@@ -2,8 +2,9 @@
  * Measures replication lag as a time, for the members of shards whose leaders are on this host. A lag in entries says
  * little: under heavy writes a thousand entries take a moment, and over a slow link ten large entries take an hour.
  */
-import type { ClusterInfo, MemberProgress } from "../../shared/types/control.js";
+
 import type { Index, TimeMs } from "../../shared/types/ids.js";
+import type { ClusterInfo, MemberProgress } from "../../shared/types/replica-report.js";
 
 /** A commit index that a member had not reached at the time `atMs`. The member's lag is counted from that time. */
 interface Mark {

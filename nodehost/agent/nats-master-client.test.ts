@@ -14,16 +14,10 @@ import {
 import { silentLogger } from "../../shared/env/env.js";
 import { TextMetrics } from "../../shared/env/text-metrics.js";
 import { OpError } from "../../shared/errors.js";
-import type {
-  ClusterInfo,
-  HostDelta,
-  HostRequest,
-  HostResult,
-  NodeHostInfo,
-  RegistryView,
-  ReportRefusal,
-  ReportReply,
-} from "../../shared/types/control.js";
+import type { HostDelta, NodeHostInfo, ReportRefusal, ReportReply } from "../../shared/types/host-report.js";
+import type { HostRequest, HostResult } from "../../shared/types/host-request.js";
+import type { RegistryView } from "../../shared/types/registry.js";
+import type { ClusterInfo } from "../../shared/types/replica-report.js";
 import { reportBucketOf } from "../../shared/types/report-sums.js";
 import {
   decodeDiscoverRequest,

@@ -19,8 +19,10 @@ import {
 import { type Env, pause } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { CALL_OPTIONS } from "../../shared/input/option-table.js";
-import type { HostRequest, NodeHostInfo, RegistryView, ReportReply } from "../../shared/types/control.js";
+import type { NodeHostInfo, ReportReply } from "../../shared/types/host-report.js";
+import type { HostRequest } from "../../shared/types/host-request.js";
 import type { ShardId } from "../../shared/types/ids.js";
+import type { RegistryView } from "../../shared/types/registry.js";
 import {
   decodeDiscoverReply,
   decodeHostRequest,

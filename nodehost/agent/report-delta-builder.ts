@@ -9,8 +9,10 @@
  * Skipped rows are refreshed in rotation: the shards are divided into 64 buckets, and each delta contains all rows of
  * one bucket. So the log indexes that the masters know are at most 64 reports old.
  */
-import type { ClusterInfo, HostDelta, LogInfo, NodeHostInfo } from "../../shared/types/control.js";
+
+import type { HostDelta, NodeHostInfo } from "../../shared/types/host-report.js";
 import type { ShardId } from "../../shared/types/ids.js";
+import type { ClusterInfo, LogInfo } from "../../shared/types/replica-report.js";
 import { hasSameUnchecksummedFields, isEquivalentReplicaStatus, isSameLoad } from "../../shared/types/report-rows.js";
 import {
   REPORT_BUCKET_COUNT,

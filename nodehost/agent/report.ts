@@ -2,15 +2,11 @@
 
 import type { Env } from "../../shared/env/env.js";
 import type { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
-import {
-  type ClusterInfo,
-  HOST_REQUEST_PROTOCOL_LEVEL,
-  type HostLoad,
-  type MemberProgress,
-  type NodeHostInfo,
-} from "../../shared/types/control.js";
 import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
+import type { HostLoad, NodeHostInfo } from "../../shared/types/host-report.js";
+import { HOST_REQUEST_PROTOCOL_LEVEL } from "../../shared/types/host-request.js";
 import type { TimeMs } from "../../shared/types/ids.js";
+import type { ClusterInfo, MemberProgress } from "../../shared/types/replica-report.js";
 import { VERSION } from "../../shared/version.js";
 import type { HostInfoOptions, NodeHostState } from "../api/info.js";
 import type { NodeHostOptions } from "../api/options.js";

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { HostAction, HostRequest, HostResult, RequestFence } from "../../shared/types/control.js";
+import type { HostAction, HostRequest, HostResult, RequestFence } from "../../shared/types/host-request.js";
 import { OLD_LINEAGE_FAULT } from "../../shared/types/report-rows.js";
 import { APPS, KV, SHARD, SimCluster } from "../../test/sim/hosts/sim-cluster.js";
 import { KvMachine } from "../apps/kv/kv-machine.js";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, type TestContext, test } from "node:test";
 import { hostRequestResultSubject, hostRequestSubject, withMessageSigning } from "../../shared/bus/index.js";
-import type { HostRequest } from "../../shared/types/control.js";
+import type { HostRequest } from "../../shared/types/host-request.js";
 import { decodeHostResult, encodeHostRequest } from "../../shared/wire/index.js";
 import { TestCa } from "../../test/kit/certificates.js";
 import { createSteadyEnv } from "../../test/kit/steady.js";

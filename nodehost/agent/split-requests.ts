@@ -7,8 +7,9 @@ import { backoffMs } from "../../shared/backoff.js";
 import { type Env, pause } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { encodeShardOperationCall } from "../../shared/objects/operations.js";
-import type { HostAction, NewChild } from "../../shared/types/control.js";
+import type { HostAction } from "../../shared/types/host-request.js";
 import type { ShardId } from "../../shared/types/ids.js";
+import type { NewChild } from "../../shared/types/split.js";
 import type { HostCalls } from "../api/host-calls.js";
 import type { App } from "../rsm/index.js";
 

@@ -20,11 +20,12 @@ import {
 } from "../../shared/input/option-table.js";
 import type { CallBatch, ObjectCalls } from "../../shared/objects/port.js";
 import type { JobDeadline, QueryMemoryLimiter } from "../../shared/scheduling/shard-queue.js";
-import type { ClusterInfo, RegistryHost } from "../../shared/types/control.js";
 import type { HostId, Index, ReplicaId, ShardId, Target } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import type { KeyspaceReport } from "../../shared/types/object-reports.js";
+import type { RegistryHost } from "../../shared/types/registry.js";
 import { AUTO_PROMOTE, REPLICA_CONFIG } from "../../shared/types/replica-options.js";
+import type { ClusterInfo } from "../../shared/types/replica-report.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { HostIdentity } from "../datadir/host-dir.js";
 import {

@@ -2,8 +2,11 @@
  * Interface between a NodeHost and its masters, with the methods of Dragonboat's IMasterClient. The default
  * implementation uses NATS. Masters are optional: a host without a reachable master continues to serve.
  */
-import type { HostRequest, HostResult, NodeHostInfo, RegistryView } from "../../shared/types/control.js";
+
+import type { NodeHostInfo } from "../../shared/types/host-report.js";
+import type { HostRequest, HostResult } from "../../shared/types/host-request.js";
 import type { ShardId } from "../../shared/types/ids.js";
+import type { RegistryView } from "../../shared/types/registry.js";
 import type { CallOptions } from "./call-options.js";
 
 /**

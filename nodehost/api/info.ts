@@ -1,7 +1,9 @@
 /** Information about a host and its replicas, for callers and for reports to masters. */
-import type { ClusterInfo, LogInfo, MemberProgress, SilentPeer } from "../../shared/types/control.js";
+
+import type { SilentPeer } from "../../shared/types/host-report.js";
 import type { Target, TimeMs } from "../../shared/types/ids.js";
 import { memberAddressOf, roleOf } from "../../shared/types/membership.js";
+import type { ClusterInfo, LogInfo, MemberProgress } from "../../shared/types/replica-report.js";
 import type { HostIdentity } from "../datadir/host-dir.js";
 import type { Engine, Replica, UnstartableReplica } from "../engine/index.js";
 import { chosenLeaderOf } from "../engine/index.js";

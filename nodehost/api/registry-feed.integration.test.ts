@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../shared/env/env.js";
-import type { RegistryShard, RegistryView } from "../../shared/types/control.js";
+import type { RegistryShard, RegistryView } from "../../shared/types/registry.js";
 import { RegistryFeed } from "./registry-feed.js";
 
 function shard(shardId: number, name = ""): RegistryShard {

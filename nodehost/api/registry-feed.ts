@@ -7,8 +7,8 @@ import { MalformedError } from "../../shared/codec/bytes.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import { type KnownLeader, RegistryTable } from "../../shared/registry/index.js";
-import type { RegistryChange, RegistryHost, RegistryView } from "../../shared/types/control.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
+import type { RegistryChange, RegistryHost, RegistryView } from "../../shared/types/registry.js";
 import type { LeaderUpdate } from "../engine/index.js";
 
 /** Asks the masters for one page of the registry. The page has the shards after `afterShardId`. */

@@ -8,9 +8,10 @@
  */
 import { defined } from "../../shared/assert.js";
 import { OpError } from "../../shared/errors.js";
-import type { NewChild, ReplicaSettings, SplitReport } from "../../shared/types/control.js";
+import type { ReplicaSettings } from "../../shared/types/host-request.js";
 import type { Index, ShardId } from "../../shared/types/ids.js";
 import { emptyMembership } from "../../shared/types/membership.js";
+import type { NewChild, SplitReport } from "../../shared/types/split.js";
 import { completeReplicaConfig, type StoppedShardStorage } from "../engine/index.js";
 import type { BootstrapRecord } from "../logdb/port.js";
 import { SnapshotReader, type SnapshotSink } from "../rsm/index.js";

@@ -10,7 +10,7 @@ import * as grpc from "@grpc/grpc-js";
 import * as loader from "@grpc/proto-loader";
 import { HostClient } from "../../shared/client/index.js";
 import { OpError } from "../../shared/errors.js";
-import type { RegistryHost, RegistryView } from "../../shared/types/control.js";
+import type { RegistryHost, RegistryView } from "../../shared/types/registry.js";
 import { TestCa } from "../../test/kit/certificates.js";
 import { Hosts, kvPut, SHARD } from "../../test/kit/hosts.js";
 import { createSteadyEnv } from "../../test/kit/steady.js";

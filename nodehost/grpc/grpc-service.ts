@@ -13,7 +13,8 @@ import { CallLimits, demandRole, type Guard } from "../../shared/access/index.js
 import type { Env } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { isUnixSocketAddress } from "../../shared/input/host-port.js";
-import type { NodeHostInfo, ReplicaSettings } from "../../shared/types/control.js";
+import type { NodeHostInfo } from "../../shared/types/host-report.js";
+import type { ReplicaSettings } from "../../shared/types/host-request.js";
 import {
   CALLS_STREAM_METHOD,
   createGrpcHandlers,

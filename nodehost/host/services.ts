@@ -10,7 +10,7 @@ import { errorText } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import { withPortOf } from "../../shared/input/host-port.js";
 import { ExpiryWatch } from "../../shared/tls/index.js";
-import type { NodeHostInfo } from "../../shared/types/control.js";
+import type { NodeHostInfo } from "../../shared/types/host-report.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { appNameForStorage, CREATE_DISK_STATE_MACHINE } from "../../shared/types/storage.js";
 import { DiskSpaceMeter } from "../agent/disk-space-meter.js";

@@ -8,8 +8,9 @@
  * masters connects to nobody.
  */
 import type { Env } from "../../shared/env/env.js";
-import type { PeerContact, RegistryView } from "../../shared/types/control.js";
+import type { PeerContact } from "../../shared/types/host-report.js";
 import type { HostId, Target, TimeMs } from "../../shared/types/ids.js";
+import type { RegistryView } from "../../shared/types/registry.js";
 import type { Transport } from "../transport/index.js";
 
 const CONTACTS = 3;

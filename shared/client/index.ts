@@ -1,7 +1,7 @@
 /** Public API of the client: `import { ShardClient } from "drumline/client"`. It uses gRPC only. */
 export type { ClientAccess, ClientTls } from "../access/index.js";
-export type { RegistryChange, RegistryHost, RegistryShard, ShardSlots } from "../types/control.js";
 export type { ShardPlacement } from "../types/placement.js";
+export type { RegistryChange, RegistryHost, RegistryShard, ShardSlots } from "../types/registry.js";
 export type { SessionState } from "../types/session.js";
 export type { WatchedValue } from "../types/watched-value.js";
 export {

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { RegistryHost, RegistryShard, RegistryView } from "../types/control.js";
+import type { RegistryHost, RegistryShard, RegistryView } from "../types/registry.js";
 import { RegistryTable } from "./index.js";
 
 function host(hostId: string, apiAddress = `${hostId}:1`): RegistryHost {

@@ -6,8 +6,9 @@
  * Invariants: the latest information wins, except for leaders, where the highest term wins. A report without a leader
  * does not remove a known leader. A shard's leader is always one of its replicas, or is unknown.
  */
-import type { RegistryChange, RegistryHost, RegistryShard, RegistryView } from "../types/control.js";
+
 import type { HostId, ReplicaId, ShardId, Term } from "../types/ids.js";
+import type { RegistryChange, RegistryHost, RegistryShard, RegistryView } from "../types/registry.js";
 import { RegistryWatch } from "./watch.js";
 
 export interface KnownLeader {

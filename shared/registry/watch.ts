@@ -5,8 +5,8 @@
  */
 
 import { PullIterator } from "../pull-iterator.js";
-import type { RegistryChange, RegistryHost, RegistryShard } from "../types/control.js";
 import type { HostId, ShardId } from "../types/ids.js";
+import type { RegistryChange, RegistryHost, RegistryShard } from "../types/registry.js";
 
 /** Maximum number of hosts, and of shards, in one change. */
 const ROWS_MAX = 1_000;

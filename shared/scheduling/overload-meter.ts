@@ -2,7 +2,7 @@
  * Records, for each shard of a host, the time spent in application code and the number of rejected calls, and
  * determines from them whether the host is overloaded.
  */
-import type { HostOverload } from "../types/control.js";
+import type { HostOverload } from "../types/host-report.js";
 import type { ShardId, TimeMs } from "../types/ids.js";
 
 const SECONDS = 10;

@@ -1,5 +1,5 @@
 /** Formats sizes and the progress of snapshot transfers for display. */
-import type { SnapshotTransferProgress } from "../types/control.js";
+import type { SnapshotTransferProgress } from "../types/replica-report.js";
 import { roundedDurationText } from "./duration.js";
 
 const UNITS = ["B", "kB", "MB", "GB", "TB", "PB"] as const;

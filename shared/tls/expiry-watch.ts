@@ -1,6 +1,6 @@
 /** Tracks when the certificate of this process and its CA expire, for reports and for a metric. */
 import { type Env, silentLogger } from "../env/env.js";
-import type { CertificateExpiry } from "../types/control.js";
+import type { CertificateExpiry } from "../types/host-report.js";
 import { type Certificates, openCertificates } from "./certificates.js";
 import type { CertificateFiles } from "./material.js";
 import type { FileWatchEnv } from "./watched-files.js";

@@ -1,5 +1,7 @@
 /** A host's answer on its API port, when the masters probe it because it is silent on NATS. */
-import type { ClusterInfo, NodeHostInfo } from "./control.js";
+
+import type { NodeHostInfo } from "./host-report.js";
+import type { ClusterInfo } from "./replica-report.js";
 
 export type RunningReplica = Pick<ClusterInfo, "shardId" | "replicaId" | "isLeader">;
 

@@ -2,7 +2,9 @@
  * Decides whether two reported statuses (rows) of a replica differ in a way that matters for planning. Hosts leave all
  * other changes out of their delta reports, and masters check a shard again only if its rows differ in this way.
  */
-import type { ClusterInfo, MemberProgress, PeerContact } from "./control.js";
+
+import type { PeerContact } from "./host-report.js";
+import type { ClusterInfo, MemberProgress } from "./replica-report.js";
 
 /**
  * The `fault` of a replica that the masters have stopped because a recovery or restore left it behind. Unlike a replica

@@ -3,8 +3,9 @@
  * and the rows are divided into 64 buckets by shard id. A bucket's checksum is the sum of its rows' hashes, so a
  * changed row costs one subtraction and one addition. The hashes are not cryptographic.
  */
-import type { ClusterInfo, LogInfo } from "./control.js";
+
 import type { ShardId } from "./ids.js";
+import type { ClusterInfo, LogInfo } from "./replica-report.js";
 
 /** The number of buckets into which a report's rows are divided by shard id. Each bucket has its own checksum. */
 export const REPORT_BUCKET_COUNT = 64;

@@ -7,9 +7,12 @@ import { withRun } from "../../test/kit/byte-runs.js";
 import { fc } from "../../test/kit/fast-check.js";
 import { MalformedError } from "../codec/bytes.js";
 import { WRITE_REFUSAL_CAUSES } from "../types/capacity.js";
-import type { ClusterInfo, HostAction, HostRequest, NodeHostInfo, RegistryView } from "../types/control.js";
+import type { NodeHostInfo } from "../types/host-report.js";
+import type { HostAction, HostRequest } from "../types/host-request.js";
 import type { Membership } from "../types/membership.js";
 import { emptyMembership } from "../types/membership.js";
+import type { RegistryView } from "../types/registry.js";
+import type { ClusterInfo } from "../types/replica-report.js";
 import {
   decodeHostDelta,
   decodeHostRequest,

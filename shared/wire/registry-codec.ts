@@ -4,8 +4,8 @@
  */
 import { drumline } from "#gen/drumline.js";
 import { LIMITS } from "../limits.js";
-import type { RegistryChange, RegistryHost, RegistryShard, RegistryView, ShardSlots } from "../types/control.js";
 import type { ShardId } from "../types/ids.js";
+import type { RegistryChange, RegistryHost, RegistryShard, RegistryView, ShardSlots } from "../types/registry.js";
 import { checkListField, checkNameField, checkOptionalNameField, checkPositiveField, checkUintField } from "./check.js";
 import { roleFromWire, roleToWire } from "./membership-codec.js";
 import { decodeProtobuf } from "./safe-reader.js";

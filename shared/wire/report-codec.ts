@@ -7,22 +7,19 @@ import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
 import { runAllSteps, type SteppedComputation } from "../scheduling/sliced.js";
 import { WRITE_REFUSAL_CAUSES, type WriteRefusal } from "../types/capacity.js";
+import type { HostDelta, HostLoad, HostOverload, NodeHostInfo } from "../types/host-report.js";
+import type { Incarnation } from "../types/ids.js";
 import type {
   ApplyTrouble,
-  ChildSlots,
   ClusterInfo,
-  HostDelta,
-  HostLoad,
-  HostOverload,
   LogInfo,
   MemberProgress,
-  NodeHostInfo,
   ShardLoad,
   SnapshotTransferProgress,
-} from "../types/control.js";
-import { SPLIT_PHASES, type SplitReport } from "../types/control.js";
-import type { Incarnation } from "../types/ids.js";
+} from "../types/replica-report.js";
 import { REPORT_BUCKET_COUNT } from "../types/report-sums.js";
+import type { ChildSlots } from "../types/split.js";
+import { SPLIT_PHASES, type SplitReport } from "../types/split.js";
 import {
   checkHex8BytesField,
   checkListField,

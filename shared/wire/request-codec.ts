@@ -7,15 +7,9 @@ import { drumline } from "#gen/drumline.js";
 import { assertNever } from "../assert.js";
 import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
-import type {
-  HostAction,
-  HostRequest,
-  HostResult,
-  NewChild,
-  ReplicaSettings,
-  ReportReply,
-  RequestFence,
-} from "../types/control.js";
+import type { ReportReply } from "../types/host-report.js";
+import type { HostAction, HostRequest, HostResult, ReplicaSettings, RequestFence } from "../types/host-request.js";
+import type { NewChild } from "../types/split.js";
 import {
   checkListField,
   checkNameField,

@@ -11,8 +11,9 @@ import {
   type PlanView,
   runPlanningPass,
 } from "../../master/plan/index.js";
-import type { ClusterInfo, NodeHostInfo, ShardLoad } from "../../shared/types/control.js";
+import type { NodeHostInfo } from "../../shared/types/host-report.js";
 import type { Membership } from "../../shared/types/membership.js";
+import type { ClusterInfo, ShardLoad } from "../../shared/types/replica-report.js";
 import { info, replica } from "./detect/detect-fixtures.js";
 
 export interface BigOptions {

@@ -15,7 +15,7 @@ import { SimBroker } from "../../nodehost/testkit/bus/sim-broker.js";
 import { Access, type ClientAccess } from "../../shared/access/index.js";
 import { ShardRegistry } from "../../shared/client/index.js";
 import { KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";
-import type { RegistryView } from "../../shared/types/control.js";
+import type { RegistryView } from "../../shared/types/registry.js";
 import { Hosts, reservedAddress, SHARD } from "./hosts.js";
 import { createSteadyEnv } from "./steady.js";
 import { tempDir } from "./temp.js";

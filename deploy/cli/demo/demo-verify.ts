@@ -6,7 +6,8 @@
 import { decodeKvAnswer, encodeKvQuery, encodeKvText } from "../../../nodehost/apps/index.js";
 import { HostClient } from "../../../shared/client/index.js";
 import { errorText } from "../../../shared/errors.js";
-import type { ClusterInfo, NodeHostInfo } from "../../../shared/types/control.js";
+import type { NodeHostInfo } from "../../../shared/types/host-report.js";
+import type { ClusterInfo } from "../../../shared/types/replica-report.js";
 import type { Deadline } from "../local/deadline.js";
 import { ClusterFailure } from "../local/deadline.js";
 import {

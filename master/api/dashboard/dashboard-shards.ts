@@ -5,8 +5,8 @@
 
 import { OpError } from "../../../shared/errors.js";
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
-import type { ShardLoad } from "../../../shared/types/control.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
+import type { ShardLoad } from "../../../shared/types/replica-report.js";
 import { membersOfShard, type ShardRecord } from "../../db/index.js";
 import type { Plan, ShardStatus } from "../../plan/index.js";
 import type { LeadingMasterState } from "../../views/leader-state.js";

@@ -8,8 +8,8 @@
  */
 import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
 import { firstSlotOfNthEqualRange, KEYSPACE_SLOT_COUNT } from "../../../shared/codec/slots.js";
-import type { ShardSlots } from "../../../shared/types/control.js";
 import type { ShardId } from "../../../shared/types/ids.js";
+import type { ShardSlots } from "../../../shared/types/registry.js";
 import {
   readList,
   readReplicaLocation,

@@ -3,7 +3,7 @@
  * thousand hosts and data sets, and to a few kinds of settings. But each decoded record has its own copies of these
  * values. Without interning, the copies would take most of a master's memory. Interning changes no value.
  */
-import type { ReplicaSettings } from "../../../shared/types/control.js";
+import type { ReplicaSettings } from "../../../shared/types/host-request.js";
 import { type Membership, NO_MEMBERS } from "../../../shared/types/membership.js";
 import type { ReplicaLocation, ShardRecord, ShardSpec } from "./types.js";
 

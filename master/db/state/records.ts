@@ -5,7 +5,7 @@
  */
 import { type ByteReader, type ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
 import { readMembership, writeMembership } from "../../../shared/raft/membership-codec.js";
-import type { ReplicaSettings } from "../../../shared/types/control.js";
+import type { ReplicaSettings } from "../../../shared/types/host-request.js";
 import type {
   EventRecord,
   EventSeverity,

@@ -12,9 +12,9 @@
  */
 import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
 import { readMembership, writeMembership } from "../../../shared/raft/membership-codec.js";
-import type { ChildSlots } from "../../../shared/types/control.js";
 import type { Index, ShardId } from "../../../shared/types/ids.js";
 import type { Membership } from "../../../shared/types/membership.js";
+import type { ChildSlots } from "../../../shared/types/split.js";
 import { readEnumValue, readList, readReplicaLocation, writeList, writeReplicaLocation } from "./records.js";
 import type { ReadonlyTable } from "./table.js";
 import type { ReplicaLocation, ShardRecord } from "./types.js";

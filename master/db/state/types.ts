@@ -5,7 +5,7 @@
  * Fields named `…AtMs` and `…UntilMs` are wall-clock times in milliseconds. The proposing master sets them, mostly for
  * display. Only `maintenanceUntilMs`, `holdUntilMs`, and the age of quarantines and finished moves affect decisions.
  */
-import type { ReplicaSettings } from "../../../shared/types/control.js";
+import type { ReplicaSettings } from "../../../shared/types/host-request.js";
 import type { DataSetId, HostId, Incarnation, Index, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import type { Membership } from "../../../shared/types/membership.js";
 

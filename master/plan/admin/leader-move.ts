@@ -6,8 +6,8 @@
  * the member's host is in use and not slow, and fits the shard's rule for leaders.
  */
 import { OpError } from "../../../shared/errors.js";
-import { applyTroubleText } from "../../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
+import { applyTroubleText } from "../../../shared/types/replica-report.js";
 import { formatHostFilters } from "../costs/placement-rules.js";
 import { findConcernBarringMemberAsLeader, isPreferredLeaderHost, type LeaderConcern } from "../facts/eligibility.js";
 import type { MemberFacts } from "../facts/member-facts.js";

@@ -4,8 +4,9 @@
  * checkShardAndPlanActions must report a healthy shard and no action (a test compares the two). A result of false only
  * means that the full check is needed.
  */
-import type { ClusterInfo } from "../../../shared/types/control.js";
+
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
+import type { ClusterInfo } from "../../../shared/types/replica-report.js";
 import type { ShardRecord } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
 import type { PlanContext } from "../pass/plan-context.js";

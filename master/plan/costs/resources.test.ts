@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { HostLoad } from "../../../shared/types/control.js";
+import type { HostLoad } from "../../../shared/types/host-report.js";
 import { capacityWarning } from "./resources.js";
 
 const GIB = 2 ** 30;

@@ -8,9 +8,11 @@
  * So an optional move never forces another move, and a replica that was moved off a nearly full host does not move
  * back.
  */
-import type { ClusterInfo, HostLoad } from "../../../shared/types/control.js";
+
 import { reservedFreeBytes } from "../../../shared/types/disk-state.js";
 import { HEAP_USE_THRESHOLDS, heapUseText } from "../../../shared/types/heap.js";
+import type { HostLoad } from "../../../shared/types/host-report.js";
+import type { ClusterInfo } from "../../../shared/types/replica-report.js";
 import { storageOfApp } from "../../../shared/types/storage.js";
 
 /**

@@ -1,6 +1,6 @@
 /** Estimates how long a split pauses its shard. `npm run bench -- split` measures the real pause. */
 import { byteSizeText } from "../../../shared/text/size-text.js";
-import type { ShardLoad } from "../../../shared/types/control.js";
+import type { ShardLoad } from "../../../shared/types/replica-report.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
 
 /** A split that is expected to pause its shard for longer than this needs the consent of an operator. */

@@ -10,9 +10,10 @@
  * that function's timer is reset. So the conditions around these calls are part of the rules. This code runs for every
  * member of every unhealthy shard, so the steps fill in one shared object instead of each allocating a result.
  */
-import type { ApplyTrouble, ClusterInfo, MemberProgress } from "../../../shared/types/control.js";
+
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import type { Role } from "../../../shared/types/membership.js";
+import type { ApplyTrouble, ClusterInfo, MemberProgress } from "../../../shared/types/replica-report.js";
 import { type Operation, type ShardRecord, stepTargetOf } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
 import { isNotApplyingOrServing, type MemberCondition } from "../pass/member-condition.js";

@@ -9,8 +9,8 @@
  * - The target host is not blamed if a transfer waits for its sender, or is slow because of the sender.
  */
 
-import type { MemberProgress } from "../../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
+import type { MemberProgress } from "../../../shared/types/replica-report.js";
 import { isMemberNearlyCaughtUp } from "../../../shared/types/report-rows.js";
 import type { ShardRecord } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";

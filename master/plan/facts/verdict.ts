@@ -11,11 +11,11 @@
  * shard is not shown as failed, and a replica that is presumed to run is not abandoned, for example by a recovery.
  */
 import type { WriteRefusal } from "../../../shared/types/capacity.js";
-import type { ClusterInfo } from "../../../shared/types/control.js";
 import type { RunningReplica } from "../../../shared/types/host-answer.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import type { Membership, Role } from "../../../shared/types/membership.js";
 import { isAmong, isQuorum } from "../../../shared/types/quorum.js";
+import type { ClusterInfo } from "../../../shared/types/replica-report.js";
 import type { ShardRecord } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
 import type { MemberCondition } from "../pass/member-condition.js";

@@ -14,8 +14,8 @@
  */
 
 import { pluralize } from "../../../shared/text/count.js";
-import type { ShardLoad } from "../../../shared/types/control.js";
 import type { ShardId } from "../../../shared/types/ids.js";
+import type { ShardLoad } from "../../../shared/types/replica-report.js";
 import { storageOfApp } from "../../../shared/types/storage.js";
 import {
   type HostRecord,

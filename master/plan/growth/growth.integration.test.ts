@@ -1,7 +1,9 @@
 /** Tests when a split begins and when it is given up, with the reports of a model. The system simulator runs whole splits. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { ClusterInfo, HostLoad, ShardLoad, SplitReport } from "../../../shared/types/control.js";
+import type { HostLoad } from "../../../shared/types/host-report.js";
+import type { ClusterInfo, ShardLoad } from "../../../shared/types/replica-report.js";
+import type { SplitReport } from "../../../shared/types/split.js";
 import { specOf, World } from "../../../test/sim/planner/planner-world.js";
 import type { MasterCommand } from "../../db/index.js";
 import type { ReportView } from "../../detect/index.js";

@@ -5,9 +5,9 @@
  */
 
 import { byteSizeText } from "../../../shared/text/size-text.js";
-import type { ShardLoad } from "../../../shared/types/control.js";
 import { HEAP_USE_THRESHOLDS } from "../../../shared/types/heap.js";
 import type { HostId } from "../../../shared/types/ids.js";
+import type { ShardLoad } from "../../../shared/types/replica-report.js";
 import { type ObjectStorage, storageOfApp } from "../../../shared/types/storage.js";
 import { listOpenSplits, type SplitRecord } from "../../db/index.js";
 import { DISK_RESOURCE, HEAP_RESOURCE } from "../costs/resources.js";

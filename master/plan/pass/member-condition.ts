@@ -1,5 +1,5 @@
 /** The condition of one member of a shard. member-facts.ts derives it. */
-import type { ApplyTrouble } from "../../../shared/types/control.js";
+import type { ApplyTrouble } from "../../../shared/types/replica-report.js";
 
 export type MemberCondition =
   /** The member runs, and the shard's leader hears from it. */

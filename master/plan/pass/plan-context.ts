@@ -4,7 +4,7 @@
  * context.
  */
 
-import type { HostLoad } from "../../../shared/types/control.js";
+import type { HostLoad } from "../../../shared/types/host-report.js";
 import type { DataSetId, HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { type HostRecord, type Operation, type ShardRecord, type ShardSpec, stepTargetOf } from "../../db/index.js";
 import { CurrentReports, type DetectorHostView, type LeaderClaim } from "../../detect/index.js";

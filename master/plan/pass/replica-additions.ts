@@ -2,8 +2,9 @@
  * Summarizes the recent and open operations that add a replica, and what they show about their target hosts. Operations
  * are replicated state, so a new leading master knows them, too. The summary is built at most once per planning pass.
  */
-import type { SnapshotTransferProgress } from "../../../shared/types/control.js";
+
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
+import type { SnapshotTransferProgress } from "../../../shared/types/replica-report.js";
 import { type Operation, stepTargetOf } from "../../db/index.js";
 import type { CurrentReports } from "../../detect/index.js";
 import type { PlanView } from "./types.js";

@@ -8,7 +8,7 @@
  * the limit does not flap between slow and normal. A new leading master starts without this memory.
  */
 
-import type { HostLoad } from "../../../shared/types/control.js";
+import type { HostLoad } from "../../../shared/types/host-report.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { CurrentReports, DetectorHostView } from "../../detect/index.js";
 import type { PlanMemoryBuilder } from "./memory.js";

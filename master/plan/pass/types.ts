@@ -1,7 +1,7 @@
 /** Input and output types of the planner. They are values only; the planner keeps no state between calls. */
 
 import { LIMITS } from "../../../shared/limits.js";
-import type { HostRequest, HostResult } from "../../../shared/types/control.js";
+import type { HostRequest, HostResult } from "../../../shared/types/host-request.js";
 import type { HostId, ReplicaId, ShardId, Term } from "../../../shared/types/ids.js";
 import type { ShardPlacement } from "../../../shared/types/placement.js";
 import type { MasterCommand, MasterStateView } from "../../db/index.js";

@@ -6,9 +6,10 @@
  * The planner's rules branch only on the kind of a wait. The strings in a wait are names, stored reasons, or evidence
  * for display.
  */
-import type { HostResult, MemberProgress } from "../../../shared/types/control.js";
+import type { HostResult } from "../../../shared/types/host-request.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import type { Role } from "../../../shared/types/membership.js";
+import type { MemberProgress } from "../../../shared/types/replica-report.js";
 import type { DetectorModeReason, HostState } from "../../detect/index.js";
 import type { HostResourceName } from "../costs/resources.js";
 import type { MemberCondition } from "./member-condition.js";

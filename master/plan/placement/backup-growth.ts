@@ -4,8 +4,8 @@
  * growth is counted for every voter.
  */
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
-import type { ShardLoad } from "../../../shared/types/control.js";
 import type { HostId } from "../../../shared/types/ids.js";
+import type { ShardLoad } from "../../../shared/types/replica-report.js";
 import { storageOfApp } from "../../../shared/types/storage.js";
 import type { PlanView } from "../pass/types.js";
 

@@ -6,9 +6,10 @@
  */
 
 import { backoffMs } from "../../../shared/backoff.js";
-import type { HostAction, HostRequest, RegistryHost } from "../../../shared/types/control.js";
+import type { HostAction, HostRequest } from "../../../shared/types/host-request.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { membersOf } from "../../../shared/types/membership.js";
+import type { RegistryHost } from "../../../shared/types/registry.js";
 import type { MasterCommand, Operation, ReplicaLocation } from "../../db/index.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import type { PlannedAction } from "../pass/types.js";

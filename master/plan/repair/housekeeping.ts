@@ -11,7 +11,7 @@
  * replicas can form a quorum and acknowledge writes that the shard never gets (simulator invariant M23). Its data may be
  * the last copy, so it is removed only like that of any other zombie.
  */
-import type { HostAction } from "../../../shared/types/control.js";
+import type { HostAction } from "../../../shared/types/host-request.js";
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import { roleOf } from "../../../shared/types/membership.js";
 import { OLD_LINEAGE_FAULT } from "../../../shared/types/report-rows.js";

@@ -5,9 +5,10 @@
  * in plan.test.ts).
  */
 
-import { applyTroubleText, type HostAction } from "../../../shared/types/control.js";
+import type { HostAction } from "../../../shared/types/host-request.js";
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import { isInJointPair, roleOf } from "../../../shared/types/membership.js";
+import { applyTroubleText } from "../../../shared/types/replica-report.js";
 import { type Operation, type OperationStep, type ReplicaLocation, stepTargetOf } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
 import {

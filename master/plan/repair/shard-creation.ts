@@ -8,7 +8,7 @@
  */
 
 import { pluralize } from "../../../shared/text/count.js";
-import type { HostAction } from "../../../shared/types/control.js";
+import type { HostAction } from "../../../shared/types/host-request.js";
 import { majorityOf } from "../../../shared/types/quorum.js";
 import type { Operation, ReplicaLocation, ShardRecord } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";

@@ -13,8 +13,9 @@
  * - A replica is removed only after its replacement has applied the entry at which the old replica's trouble began.
  * - A replica is restarted only while the other members form a quorum without it.
  */
-import { applyTroubleText } from "../../../shared/types/control.js";
+
 import { isAmong, isQuorum } from "../../../shared/types/quorum.js";
+import { applyTroubleText } from "../../../shared/types/replica-report.js";
 import type { MemberFacts } from "../facts/member-facts.js";
 import type { ShardFacts } from "../facts/shard-facts.js";
 import { isNotApplyingOrServing } from "../pass/member-condition.js";

@@ -15,10 +15,10 @@
  * and may acknowledge further writes.
  */
 import type { ErrorCode } from "../../../shared/errors.js";
-import type { LogEnd } from "../../../shared/types/control.js";
 import type { DataSetId, HostId, Index, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { type Membership, membersOf, type Role } from "../../../shared/types/membership.js";
 import { isAmong, isQuorum } from "../../../shared/types/quorum.js";
+import type { LogEnd } from "../../../shared/types/replica-report.js";
 import { compareMembershipVersions, isFeatureEnabled, type ShardRecord, stepTargetOf } from "../../db/index.js";
 import { CurrentReports } from "../../detect/index.js";
 import type { MemberFacts } from "../facts/member-facts.js";

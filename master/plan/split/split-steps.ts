@@ -10,8 +10,9 @@
  * split must not wait: it continues while a new leading master warms up, during an outage, while the shard is on hold,
  * and while the scheduler is paused.
  */
-import type { HostAction, NewChild, SplitPhase } from "../../../shared/types/control.js";
+import type { HostAction } from "../../../shared/types/host-request.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
+import type { NewChild, SplitPhase } from "../../../shared/types/split.js";
 import {
   findSplitThatRetiredShard,
   isSplitOpen,

@@ -6,8 +6,9 @@
  * Invariant: the parent of such a split is thawed (allowed to serve calls again) only if none of its children can have
  * applied a command.
  */
-import type { SplitReport } from "../../../shared/types/control.js";
+
 import type { ShardId } from "../../../shared/types/ids.js";
+import type { SplitReport } from "../../../shared/types/split.js";
 import { findSplitThatRetiredShard, membersOfShard, type ShardRecord, slotsByShard } from "../../db/index.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import type { PlanView } from "../pass/types.js";

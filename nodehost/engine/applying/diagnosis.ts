@@ -10,8 +10,9 @@
  * - The time of a stall counts from the moment at which another voter was known to be ahead. A long command ends at
  *   different moments on the replicas, and that alone is not a stall.
  */
-import type { ApplyTrouble } from "../../../shared/types/control.js";
+
 import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
+import type { ApplyTrouble } from "../../../shared/types/replica-report.js";
 import { APPLY_LATE_AFTER_MS } from "./apply-delay.js";
 
 /**

@@ -15,7 +15,6 @@
 import type { Gauge, Heap, TimerHandle } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import type { HeapPulse } from "../../../shared/raft/pulse.js";
-import type { HostLoad } from "../../../shared/types/control.js";
 import {
   type DecodedObjectCache,
   HEAP_USE_THRESHOLDS,
@@ -24,6 +23,7 @@ import {
   type MemoryReportingStateMachine,
   objectCacheOf,
 } from "../../../shared/types/heap.js";
+import type { HostLoad } from "../../../shared/types/host-report.js";
 import type { HostId, ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/ids.js";
 import { membersOf, roleOf } from "../../../shared/types/membership.js";
 import type { Hello } from "../../transport/port.js";

@@ -10,8 +10,8 @@
  */
 
 import { type ApplyQueryMessage, type ApplyRespMessage, HostMessageType } from "../../../shared/raft/message.js";
-import type { ApplyTrouble } from "../../../shared/types/control.js";
 import type { ShardId, TimeMs } from "../../../shared/types/ids.js";
+import type { ApplyTrouble } from "../../../shared/types/replica-report.js";
 import type { StateMachineCorruption } from "../../rsm/index.js";
 import type { Hello } from "../../transport/port.js";
 import { ApplyDiagnosis, type ApplyMeasurements } from "../applying/diagnosis.js";

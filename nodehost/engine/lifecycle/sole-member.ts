@@ -8,7 +8,6 @@ import type { Env } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { buildSingleEntryBlockBody, EntryType, sealBlock } from "../../../shared/raft/block.js";
 import { encodeConfigChange } from "../../../shared/raft/membership-codec.js";
-import type { LogEnd } from "../../../shared/types/control.js";
 import type { ReplicaId, Target } from "../../../shared/types/ids.js";
 import {
   type ConfigChangeKind,
@@ -16,6 +15,7 @@ import {
   type Membership,
   roleOf,
 } from "../../../shared/types/membership.js";
+import type { LogEnd } from "../../../shared/types/replica-report.js";
 import type { LogDb, LogUpdate, RecoveredReplica, ReplicaKey } from "../../logdb/port.js";
 import { applyConfigChange } from "../../rsm/index.js";
 import type { ReplicaDeps } from "../ports/ports.js";

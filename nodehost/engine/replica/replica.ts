@@ -12,7 +12,6 @@ import { type EntrySession, EntryType } from "../../../shared/raft/block.js";
 import { type Message, MessageType, type SnapshotMeta } from "../../../shared/raft/message.js";
 import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import type { WriteRefusal } from "../../../shared/types/capacity.js";
-import { type ApplyTrouble, applyTroubleText } from "../../../shared/types/control.js";
 import type { Index, ReplicaId, RequestKey, ShardId, Target, TimeMs } from "../../../shared/types/ids.js";
 import {
   type ConfigChange,
@@ -21,6 +20,7 @@ import {
   type Role,
   roleOf,
 } from "../../../shared/types/membership.js";
+import { type ApplyTrouble, applyTroubleText } from "../../../shared/types/replica-report.js";
 import type { SessionErrorCode } from "../../../shared/types/session.js";
 import type { RaftCore, RaftOutput, RaftStatus, RaftUpdate } from "../../raft/types.js";
 import type { Result } from "../../rsm/state-machine.js";

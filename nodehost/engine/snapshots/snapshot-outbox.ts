@@ -6,9 +6,9 @@
 import type { Env } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { type SnapshotMeta, toWitnessSnapshotMeta } from "../../../shared/raft/message.js";
-import type { SnapshotTransferProgress } from "../../../shared/types/control.js";
 import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
 import { memberAddressOf } from "../../../shared/types/membership.js";
+import type { SnapshotTransferProgress } from "../../../shared/types/replica-report.js";
 import type { ReplicaKey } from "../../logdb/port.js";
 import type { RaftCore, SnapshotSendRequest } from "../../raft/types.js";
 import { isCorruptionError } from "../../rsm/index.js";

@@ -5,8 +5,8 @@
  */
 import { OpError } from "../../../shared/errors.js";
 import type { SplitFreezeResult, SplitRetireRequest, SplitStepRequest } from "../../../shared/objects/split.js";
-import { SPLIT_PHASES } from "../../../shared/types/control.js";
 import type { ShardId } from "../../../shared/types/ids.js";
+import { SPLIT_PHASES } from "../../../shared/types/split.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { HostCalls, HostObjectRuntime } from "../../api/host-calls.js";
 import { commitEntry, type ReplicaPort } from "../run/replica-port.js";

@@ -23,9 +23,9 @@ import { HOLDS_OBJECTS_MARKER, SPLIT_COST_FACTORS_METHOD } from "../../../shared
 import { type PlainObjectOrArray, readStateRoot, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { HASH_IN_STEPS, type StepScheduler } from "../../../shared/scheduling/sliced.js";
 import { HAS_FREE_PAGES, IS_DELETE_ONLY_COMMAND } from "../../../shared/types/capacity.js";
-import type { SplitCostFactors } from "../../../shared/types/control.js";
 import { FEATURE_LEVEL_MAX, type ShardFeature, shardSupports, versionOfLevel } from "../../../shared/types/features.js";
 import { MEMORY_USE, type StateMachineMemory } from "../../../shared/types/heap.js";
+import type { SplitCostFactors } from "../../../shared/types/replica-report.js";
 import { ESTIMATE_STATE_BYTES, REPLAY_COST_BYTES } from "../../../shared/types/storage.js";
 import type {
   ConcurrentStateMachine,

@@ -19,9 +19,10 @@ import {
   SIGNAL_OPTIONS,
 } from "../../input/option-table.js";
 import type { ObjectCall, ObjectListing } from "../../objects/port.js";
-import type { NodeHostInfo, RegistryChange } from "../../types/control.js";
+import type { NodeHostInfo } from "../../types/host-report.js";
 import type { Index, ReplicaId, ShardId, Target, Term } from "../../types/ids.js";
 import type { Membership } from "../../types/membership.js";
+import type { RegistryChange } from "../../types/registry.js";
 import type { ReplicaConfig } from "../../types/replica-config.js";
 import { REPLICA_CONFIG } from "../../types/replica-options.js";
 import type { SessionState } from "../../types/session.js";

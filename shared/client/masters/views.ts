@@ -4,8 +4,8 @@
  */
 import type { drumline } from "#gen/drumline.js";
 import { transferTimeLeftMs } from "../../text/size-text.js";
-import type { SnapshotTransferProgress } from "../../types/control.js";
 import type { ShardPlacement } from "../../types/placement.js";
+import type { SnapshotTransferProgress } from "../../types/replica-report.js";
 
 /** A member of a shard, as the masters see it. */
 export interface ManagedReplica {

@@ -8,7 +8,7 @@ import { decodeKvAnswer, encodeKvQuery, encodeKvText } from "../../../nodehost/a
 import { Deployment } from "../../../test/kit/deployment.js";
 import { kvPut } from "../../../test/kit/hosts.js";
 import { eventually } from "../../../test/kit/wait.js";
-import type { RegistryShard } from "../../types/control.js";
+import type { RegistryShard } from "../../types/registry.js";
 import { MASTER_SERVICE } from "../../wire/index.js";
 import { type ReadFrom, ShardClient, ShardRegistry } from "../index.js";
 

@@ -9,7 +9,7 @@ import { codeIs } from "../../../test/kit/deployment.js";
 import { Hosts, kvPut, SHARD } from "../../../test/kit/hosts.js";
 import { eventually } from "../../../test/kit/wait.js";
 import { OpError } from "../../errors.js";
-import type { RegistryChange, RegistryHost } from "../../types/control.js";
+import type { RegistryChange, RegistryHost } from "../../types/registry.js";
 import { createGrpcHandlers, type GrpcHandlers, NODE_HOST_SERVICE, registryChangeToWire } from "../../wire/index.js";
 import { ShardClient, ShardRegistry } from "../index.js";
 

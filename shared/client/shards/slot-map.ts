@@ -9,8 +9,8 @@
 import { defined } from "../../assert.js";
 import { hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../codec/slots.js";
 import { hasErrorReason, OpError } from "../../errors.js";
-import type { RegistryShard, ShardSlots } from "../../types/control.js";
 import type { ShardId } from "../../types/ids.js";
+import type { RegistryShard, ShardSlots } from "../../types/registry.js";
 import type { ShardRegistry, WatchedChange } from "./shard-registry.js";
 
 /** The shard id for each slot of one keyspace. 0 means that the shard is unknown. */

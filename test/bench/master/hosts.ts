@@ -6,7 +6,7 @@
 import { createNatsBus } from "../../../shared/bus/index.js";
 import { deriveControlPlaneTiming } from "../../../shared/config/timing.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
-import type { HostRequest } from "../../../shared/types/control.js";
+import type { HostRequest } from "../../../shared/types/host-request.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { hostsOf, type Size } from "./layout.js";
 import { SimHost } from "./sim-host.js";

@@ -15,7 +15,7 @@ import {
 } from "../../../master/plan/index.js";
 import type { Bus } from "../../../shared/bus/port.js";
 import { silentLogger } from "../../../shared/env/env.js";
-import type { NodeHostInfo } from "../../../shared/types/control.js";
+import type { NodeHostInfo } from "../../../shared/types/host-report.js";
 import { VirtualWorld } from "../../kit/virtual-world.js";
 import { hostsOf, type Size } from "./layout.js";
 import { fillCommands } from "./prepare.js";

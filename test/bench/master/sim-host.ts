@@ -7,14 +7,11 @@ import { NatsMasterClient } from "../../../nodehost/agent/nats-master-client.js"
 import type { IMasterClient } from "../../../nodehost/api/imaster-client.js";
 import type { Bus } from "../../../shared/bus/port.js";
 import type { Env } from "../../../shared/env/env.js";
-import {
-  type ClusterInfo,
-  HOST_REQUEST_PROTOCOL_LEVEL,
-  type HostRequest,
-  type NodeHostInfo,
-} from "../../../shared/types/control.js";
 import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
+import type { NodeHostInfo } from "../../../shared/types/host-report.js";
+import { HOST_REQUEST_PROTOCOL_LEVEL, type HostRequest } from "../../../shared/types/host-request.js";
 import type { ShardId } from "../../../shared/types/ids.js";
+import type { ClusterInfo } from "../../../shared/types/replica-report.js";
 import { VERSION } from "../../../shared/version.js";
 import {
   APP,

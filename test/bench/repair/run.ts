@@ -9,7 +9,7 @@ import { Deadline } from "../../../deploy/cli/local/deadline.js";
 import { CREATE_SHARDS_TIMEOUT_MS, LocalCluster } from "../../../deploy/cli/local/local-cluster.js";
 import { ShardRegistry } from "../../../shared/client/index.js";
 import { sleep } from "../../../shared/env/real-env.js";
-import type { NodeHostInfo } from "../../../shared/types/control.js";
+import type { NodeHostInfo } from "../../../shared/types/host-report.js";
 import { Clients } from "./clients.js";
 import { type Filled, fill } from "./fill.js";
 

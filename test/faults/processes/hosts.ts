@@ -6,7 +6,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { HostClient } from "../../../shared/client/index.js";
-import type { ClusterInfo } from "../../../shared/types/control.js";
+import type { ClusterInfo } from "../../../shared/types/replica-report.js";
 import type { Cleanup } from "../../kit/cleanup.js";
 import { eventually } from "../../kit/wait.js";
 import type { FromHost, HostSettings, ToHost } from "./host-process.js";

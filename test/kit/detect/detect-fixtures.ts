@@ -1,7 +1,8 @@
 /** Test helpers: reports of hosts and replicas. */
 
-import type { ClusterInfo, NodeHostInfo } from "../../../shared/types/control.js";
 import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
+import type { NodeHostInfo } from "../../../shared/types/host-report.js";
+import type { ClusterInfo } from "../../../shared/types/replica-report.js";
 import { VERSION } from "../../../shared/version.js";
 
 export function info(hostId: string, sequence: number, change: Partial<NodeHostInfo> = {}): NodeHostInfo {

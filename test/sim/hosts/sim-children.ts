@@ -3,8 +3,8 @@ import { createSplitChildReplicas } from "../../../nodehost/agent/split-requests
 import { type App, isOpError, type NodeHost } from "../../../nodehost/index.js";
 import { hostEnvOrDefault } from "../../../nodehost/objects/host.js";
 import { defined } from "../../../shared/assert.js";
-import type { NewChild } from "../../../shared/types/control.js";
 import { emptyMembership } from "../../../shared/types/membership.js";
+import type { NewChild } from "../../../shared/types/split.js";
 import { replicaIdOf } from "./object-faults.js";
 import { CONFIG, type SimObjects } from "./sim-objects.js";
 import { mayRepeat, type Range, type SimRegistry } from "./sim-registry.js";

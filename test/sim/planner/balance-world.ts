@@ -5,7 +5,7 @@
 import type { ShardSpec } from "../../../master/db/index.js";
 import { deriveDetectorTiming } from "../../../master/detect/index.js";
 import { derivePlanConfig, type Plan } from "../../../master/plan/index.js";
-import type { HostRequest, HostResult } from "../../../shared/types/control.js";
+import type { HostRequest, HostResult } from "../../../shared/types/host-request.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { WorldHost, type WorldShard } from "./planner-data-plane.js";
 import { World } from "./planner-world.js";

@@ -9,20 +9,17 @@ import { deriveDetectorTiming } from "../../../master/detect/index.js";
 import { matchesHostFilters, parsePlacementRules } from "../../../master/plan/costs/placement-rules.js";
 import { derivePlanConfig, type PlanConfig } from "../../../master/plan/index.js";
 import type { WriteRefusal } from "../../../shared/types/capacity.js";
+import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
+import type { NodeHostInfo, PeerContact } from "../../../shared/types/host-report.js";
 import {
-  type ApplyTrouble,
-  type ClusterInfo,
   HOST_REQUEST_PROTOCOL_LEVEL,
   type HostAction,
   type HostRequest,
   type HostResult,
-  type NodeHostInfo,
-  type PeerContact,
-  type ShardLoad,
-} from "../../../shared/types/control.js";
-import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
+} from "../../../shared/types/host-request.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { type Membership, memberAddressOf, membersOf, roleOf } from "../../../shared/types/membership.js";
+import type { ApplyTrouble, ClusterInfo, ShardLoad } from "../../../shared/types/replica-report.js";
 import { VERSION } from "../../../shared/version.js";
 import { isTextbookQuorum } from "../../kit/majority.js";
 import { newlyFatal } from "../../kit/survival.js";

@@ -22,8 +22,8 @@ import {
   runPlanningPass,
 } from "../../../master/plan/index.js";
 import { assert } from "../../../shared/assert.js";
-import type { HostRequest, HostResult } from "../../../shared/types/control.js";
 import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
+import type { HostRequest, HostResult } from "../../../shared/types/host-request.js";
 import type { ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import type { ShardPlacement } from "../../../shared/types/placement.js";
 import { CONFIG, DEPLOYMENT, specOf, WorldHost, WorldModel } from "./planner-data-plane.js";

@@ -7,9 +7,9 @@
  */
 import { type ShardRecord, stepTargetOf } from "../../../master/db/index.js";
 import { describeWaitReasons } from "../../../master/plan/index.js";
-import type { LogEnd } from "../../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { membersOf } from "../../../shared/types/membership.js";
+import type { LogEnd } from "../../../shared/types/replica-report.js";
 import { survives } from "../../kit/survival.js";
 import { type CalmSight, records } from "./calm.js";
 import type { Lasting, LastingByMachine } from "./lasting-faults.js";

@@ -9,7 +9,7 @@ import {
   hostRequestSubject,
   rollCallSubject,
 } from "../../../shared/bus/subjects.js";
-import type { HostRequest, HostResult } from "../../../shared/types/control.js";
+import type { HostRequest, HostResult } from "../../../shared/types/host-request.js";
 import { decodeHostRequest, decodeHostResult, decodeReportReply } from "../../../shared/wire/index.js";
 import type { BusTap } from "./process-bus.js";
 import { DEPLOYMENT, type SimProcessName } from "./system.js";

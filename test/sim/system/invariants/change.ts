@@ -1,5 +1,5 @@
 /** Applies a master's request to a membership. */
-import type { HostAction } from "../../../../shared/types/control.js";
+import type { HostAction } from "../../../../shared/types/host-request.js";
 import type { Membership } from "../../../../shared/types/membership.js";
 
 /**

@@ -3,7 +3,7 @@
  * named after its code, such as m01-keep-quorum.ts.
  */
 import type { LeadingMasterState } from "../../../../master/views/leader-state.js";
-import type { HostRequest } from "../../../../shared/types/control.js";
+import type { HostRequest } from "../../../../shared/types/host-request.js";
 import type { Membership } from "../../../../shared/types/membership.js";
 import type { Ledger, MembershipSeen } from "../ledger.js";
 import type { SimSystem } from "../system.js";

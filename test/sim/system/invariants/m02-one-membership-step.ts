@@ -4,7 +4,7 @@
  * no master asks for a change of voters or witnesses other than the removal of one of the pair.
  */
 import { isDeepStrictEqual } from "node:util";
-import type { HostAction } from "../../../../shared/types/control.js";
+import type { HostAction } from "../../../../shared/types/host-request.js";
 import type { ShardId } from "../../../../shared/types/ids.js";
 import { type Membership, roleOf } from "../../../../shared/types/membership.js";
 import { textOf } from "../ledger.js";

@@ -2,8 +2,9 @@
  * M26: a recovery continues from the longest log among the members that the masters hear, whatever membership change
  * that log ends with. So its host never rejects the survivor, which would leave the recovery waiting forever.
  */
-import type { LogEnd } from "../../../../shared/types/control.js";
+
 import type { HostId, ReplicaId, ShardId } from "../../../../shared/types/ids.js";
+import type { LogEnd } from "../../../../shared/types/replica-report.js";
 import { textOfRequest } from "../tap.js";
 import type { Invariant, Sight } from "./invariant.js";
 
