@@ -25,14 +25,12 @@ export type { SessionState } from "../shared/types/session.js";
 export type { WatchedValue } from "../shared/types/watched-value.js";
 export { VERSION } from "../shared/version.js";
 export { discoverDeployment } from "./agent/nats-master-client.js";
-export type { CallOptions, ProposalOptions, ReadOptions } from "./api/call-options.js";
-export type { RequestTrace } from "./api/diagnostics.js";
-export type { EventObserver, EventStats, HostListeners, ObserveOptions } from "./api/event-hub.js";
-export type { IMasterClient, MasterClientFactory, MasterClientHost } from "./api/imaster-client.js";
-export type { ImportedReplica, ImportReport } from "./api/import-replica.js";
-export type { HostInfoOptions, NodeHostState, ShardInfoOptions } from "./api/info.js";
-export type { LogReader, LogState, SnapshotInfo } from "./api/log-reader.js";
-export type { NodeUser } from "./api/node-user.js";
+export type { RequestTrace } from "./api/events/diagnostics.js";
+export type { EventObserver, EventStats, HostListeners, ObserveOptions } from "./api/events/event-hub.js";
+export type { HostInfoOptions, NodeHostState, ShardInfoOptions } from "./api/observing/info.js";
+export type { PeerStats, PromotionStats, ShardStats } from "./api/observing/stats.js";
+export type { CallOptions, ProposalOptions, ReadOptions } from "./api/options/call-options.js";
+export type { IMasterClient, MasterClientFactory, MasterClientHost } from "./api/options/imaster-client.js";
 export {
   checkAddress,
   type HostLimits,
@@ -41,10 +39,12 @@ export {
   type NodeHostOptions,
   type PortFactories,
   type RegistryFactory,
-} from "./api/options.js";
-export { noOpSession, Session } from "./api/session.js";
-export type { WatchOptions } from "./api/state-watches.js";
-export type { PeerStats, PromotionStats, ShardStats } from "./api/stats.js";
+} from "./api/options/options.js";
+export type { LogReader, LogState, SnapshotInfo } from "./api/requests/log-reader.js";
+export type { NodeUser } from "./api/requests/node-user.js";
+export { noOpSession, Session } from "./api/requests/session.js";
+export type { WatchOptions } from "./api/requests/state-watches.js";
+export type { ImportedReplica, ImportReport } from "./api/transfers/import-replica.js";
 export { type HostIdentity, readIdentity } from "./datadir/host-dir.js";
 export type {
   AutoPromote,

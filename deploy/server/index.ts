@@ -1,5 +1,5 @@
 /** `import { open } from "drumline/server"`: a whole deployment inside the application's own process. */
-import { logOrEmitWarning } from "../../nodehost/api/warn.js";
+import { logOrEmitWarning } from "../../nodehost/api/options/warn.js";
 import { createObjectApp, definitionsByName } from "../../nodehost/objects/app.js";
 import { connect, type FeedClient, type ObjectClient } from "../../shared/client/objects/index.js";
 import type { ErrorHandler } from "../../shared/env/error-tracker.js";

@@ -9,7 +9,7 @@
 import { startAdminService } from "../../master/api/index.js";
 import { deriveDetectorTiming } from "../../master/detect/index.js";
 import { checkSchedules, Master, ScheduledJobRunner } from "../../master/loop/index.js";
-import { logOrEmitWarning } from "../../nodehost/api/warn.js";
+import { logOrEmitWarning } from "../../nodehost/api/options/warn.js";
 import { CleanupStack } from "../../nodehost/host/cleanup-stack.js";
 import { type App, type NodeHost, readIdentity, VERSION } from "../../nodehost/index.js";
 import { isObjectApp, type ObjectCallsOptions } from "../../nodehost/objects.js";

@@ -6,7 +6,7 @@
  * alerts the operators.
  *
  * A state machine may return a stored hash without reading its data, so every replica also verifies its data against
- * the checksums (nodehost/api/data-verifier.ts). A replica that finds damage reports it by itself, and the scrub only
+ * the checksums (nodehost/background/data-verifier.ts). A replica that finds damage reports it by itself, and the scrub only
  * lists that replica.
  *
  * The load is limited: the scrub checks two shards at a time, and after each comparison it pauses for as long as the

@@ -8,10 +8,10 @@ import { type Env, pause } from "../../shared/env/env.js";
 import { sleep } from "../../shared/env/plain-env.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import { type HostId, isSafeUint } from "../../shared/types/ids.js";
-import type { MasterClientHost } from "../api/imaster-client.js";
-import type { MasterLink } from "../api/options.js";
-import { sleepUnlessCanceled } from "../api/waiting.js";
-import { logOrEmitWarning } from "../api/warn.js";
+import type { MasterClientHost } from "../api/options/imaster-client.js";
+import type { MasterLink } from "../api/options/options.js";
+import { logOrEmitWarning } from "../api/options/warn.js";
+import { sleepUnlessCanceled } from "../api/requests/waiting.js";
 import { connectMasters, type MasterConnectionOptions } from "./master-bus.js";
 
 /** How long the host waits for the deployment id. Masters that start together with the host need a moment. */

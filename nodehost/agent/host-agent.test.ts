@@ -7,7 +7,7 @@ import type { NodeHostInfo } from "../../shared/types/host-report.js";
 import type { ClusterInfo } from "../../shared/types/replica-report.js";
 import { info, replica } from "../../test/kit/detect/detect-fixtures.js";
 import { VirtualWorld } from "../../test/kit/virtual-world.js";
-import type { IMasterClient } from "../api/imaster-client.js";
+import type { IMasterClient } from "../api/options/imaster-client.js";
 import { HostAgent } from "./host-agent.js";
 
 interface Rig {

@@ -8,7 +8,7 @@ import type { NodeHostInfo } from "../../shared/types/host-report.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { ClusterInfo } from "../../shared/types/replica-report.js";
 import { hasJustBegunConnecting, isMemberNearlyCaughtUp } from "../../shared/types/report-rows.js";
-import type { IMasterClient } from "../api/imaster-client.js";
+import type { IMasterClient } from "../api/options/imaster-client.js";
 
 /** The dependencies and the report interval of a `HostAgent`. */
 export interface HostAgentOptions {

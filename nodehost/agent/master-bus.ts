@@ -6,8 +6,8 @@ import { connectNats, withMessageSigning } from "../../shared/bus/index.js";
 import type { Bus } from "../../shared/bus/port.js";
 import type { Env } from "../../shared/env/env.js";
 import type { MutualTls } from "../../shared/tls/index.js";
-import type { IMasterClient, MasterClientHost } from "../api/imaster-client.js";
-import type { MasterLink } from "../api/options.js";
+import type { IMasterClient, MasterClientHost } from "../api/options/imaster-client.js";
+import type { MasterLink } from "../api/options/options.js";
 import { discoverDeployment, NatsMasterClient, type NatsMasterClientOptions } from "./nats-master-client.js";
 
 /** A host's connection to its masters, from which it creates master clients. */

@@ -34,9 +34,9 @@ import {
   encodeNodeHostInfo,
   encodeRegistryRequest,
 } from "../../shared/wire/index.js";
-import type { CallOptions } from "../api/call-options.js";
-import type { IMasterClient, MasterClientHost } from "../api/imaster-client.js";
-import { resolveCallTimeoutMs } from "../api/options.js";
+import type { CallOptions } from "../api/options/call-options.js";
+import type { IMasterClient, MasterClientHost } from "../api/options/imaster-client.js";
+import { resolveCallTimeoutMs } from "../api/options/options.js";
 import { omitFollowerMembership, ReportDeltaBuilder } from "./report-delta-builder.js";
 
 const QUEUED_REQUESTS_MAX = 10_000;

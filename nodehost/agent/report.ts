@@ -8,9 +8,9 @@ import { HOST_REQUEST_PROTOCOL_LEVEL } from "../../shared/types/host-request.js"
 import type { TimeMs } from "../../shared/types/ids.js";
 import type { ClusterInfo, MemberProgress } from "../../shared/types/replica-report.js";
 import { VERSION } from "../../shared/version.js";
-import type { HostInfoOptions, NodeHostState } from "../api/info.js";
-import type { NodeHostOptions } from "../api/options.js";
-import type { ObjectShardSplitter } from "../api/split-children.js";
+import type { HostInfoOptions, NodeHostState } from "../api/observing/info.js";
+import type { NodeHostOptions } from "../api/options/options.js";
+import type { ObjectShardSplitter } from "../api/transfers/split-children.js";
 import type { DiskSpaceMeter } from "./disk-space-meter.js";
 import type { LoadMeter } from "./load-meter.js";
 import type { ShardLoadMeter } from "./shard-loads.js";

@@ -27,6 +27,9 @@ import type { RegistryHost } from "../../shared/types/registry.js";
 import { AUTO_PROMOTE, REPLICA_CONFIG } from "../../shared/types/replica-options.js";
 import type { ClusterInfo } from "../../shared/types/replica-report.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
+import type { DataCheckResult } from "../background/data-verifier.js";
+import type { HostClock } from "../background/host-clock.js";
+import type { RegistryFeed } from "../background/registry-feed.js";
 import type { HostIdentity } from "../datadir/host-dir.js";
 import {
   type AutoPromote,
@@ -53,26 +56,7 @@ import type {
   StateMachineFactory,
 } from "../rsm/index.js";
 import { copyIfBytes } from "../rsm/index.js";
-import type { CallOptions, ProposalOptions, ReadOptions } from "./call-options.js";
-import { HOST_CALL_OPTIONS, PROPOSAL_OPTIONS, READ_OPTIONS } from "./call-options.js";
-import { awaitRequestCompletion, Calls, type MembershipChangeArgs, queryDeadlineOptions } from "./calls.js";
-import type { DataCheckResult } from "./data-verifier.js";
-import type { EventObserver, EventStats, ObserveOptions } from "./event-hub.js";
-import {
-  createSnapshotExporter,
-  type ExportPart,
-  type PinnedReplicaState,
-  pinReplicaStateForExport,
-  streamCurrentExport,
-} from "./exporter.js";
-import type { HostClock } from "./host-clock.js";
-import {
-  executeImportPlan,
-  IMPORTED_REPLICA,
-  type ImportedReplica,
-  type ImportReport,
-  planImport,
-} from "./import-replica.js";
+import type { EventObserver, EventStats, ObserveOptions } from "./events/event-hub.js";
 import {
   collectNodeHostState,
   collectReplicaInfo,
@@ -80,16 +64,13 @@ import {
   type HostInfoOptions,
   type NodeHostState,
   type ShardInfoOptions,
-} from "./info.js";
-import { LogReader } from "./log-reader.js";
-import { MetricsRenderer } from "./metrics-renderer.js";
-import { NodeUser } from "./node-user.js";
-import { type NodeHostOptions, resolveCallTimeoutMs } from "./options.js";
-import type { Parts } from "./parts.js";
-import type { RegistryFeed } from "./registry-feed.js";
-import { noOpSession, Session } from "./session.js";
-import { SnapshotUploads } from "./snapshot-uploads.js";
-import { type CreateChildReplicasRequest, type ObjectShardSplitter, storeChildReplicas } from "./split-children.js";
+} from "./observing/info.js";
+import { MetricsRenderer } from "./observing/metrics-renderer.js";
+import { collectShardStats, type ShardStats } from "./observing/stats.js";
+import type { CallOptions, ProposalOptions, ReadOptions } from "./options/call-options.js";
+import { HOST_CALL_OPTIONS, PROPOSAL_OPTIONS, READ_OPTIONS } from "./options/call-options.js";
+import { type NodeHostOptions, resolveCallTimeoutMs } from "./options/options.js";
+import type { Parts } from "./parts/parts.js";
 import {
   checkReplicaStartArgs,
   type ReplicaStartArgs,
@@ -100,11 +81,39 @@ import {
   toMemoryStateMachineSpec,
   toOnDiskStateMachineSpec,
   WITNESS_STATE_MACHINE_SPEC,
-} from "./starts.js";
-import { StateWatches, type WatchOptions } from "./state-watches.js";
-import { collectShardStats, type ShardStats } from "./stats.js";
-import { waitUntilReplicaReady } from "./wait-ready.js";
-import { awaitWithinTimeout, runCancellable } from "./waiting.js";
+} from "./replicas/starts.js";
+import { waitUntilReplicaReady } from "./replicas/wait-ready.js";
+import { LogReader } from "./requests/log-reader.js";
+import { NodeUser } from "./requests/node-user.js";
+import { noOpSession, Session } from "./requests/session.js";
+import {
+  awaitRequestCompletion,
+  type MembershipChangeArgs,
+  queryDeadlineOptions,
+  ShardCalls,
+} from "./requests/shard-calls.js";
+import { StateWatches, type WatchOptions } from "./requests/state-watches.js";
+import { awaitWithinTimeout, runCancellable } from "./requests/waiting.js";
+import {
+  createSnapshotExporter,
+  type ExportPart,
+  type PinnedReplicaState,
+  pinReplicaStateForExport,
+  streamCurrentExport,
+} from "./transfers/exporter.js";
+import {
+  executeImportPlan,
+  IMPORTED_REPLICA,
+  type ImportedReplica,
+  type ImportReport,
+  planImport,
+} from "./transfers/import-replica.js";
+import { SnapshotUploads } from "./transfers/snapshot-uploads.js";
+import {
+  type CreateChildReplicasRequest,
+  type ObjectShardSplitter,
+  storeChildReplicas,
+} from "./transfers/split-children.js";
 
 const NON_VOTING_OPTIONS = new OptionTable({
   ...HOST_CALL_OPTIONS.rules,
@@ -167,7 +176,7 @@ export abstract class HostCalls {
   protected readonly parts: Parts;
   readonly #options: NodeHostOptions;
   /** @internal */
-  protected readonly calls: Calls;
+  protected readonly calls: ShardCalls;
   readonly #health: MetricsRenderer;
   readonly #watches: StateWatches;
   /** @internal */
@@ -181,7 +190,7 @@ export abstract class HostCalls {
     this.#health = new MetricsRenderer(parts);
     this.uploads = new SnapshotUploads(parts.files, options.dataDir, () => parts.env.now());
     this.clock = parts.clock;
-    this.calls = new Calls(parts.engine, parts.env, createSnapshotExporter(parts));
+    this.calls = new ShardCalls(parts.engine, parts.env, createSnapshotExporter(parts));
     this.#watches = new StateWatches(this.calls, parts.env, parts.engine.slicer);
     parts.leaderRuns.watches = this.#watches;
   }
@@ -658,7 +667,7 @@ export abstract class HostCalls {
     return this.calls.lookupInTurn(shardId, query, queryDeadlineOptions(request, options));
   }
 
-  /** See `Calls.lookupInTurn`. @internal */
+  /** See `ShardCalls.lookupInTurn`. @internal */
   lookupInTurn(shardId: ShardId, query: unknown, limit: JobDeadline, gate?: QueryMemoryLimiter): unknown {
     return this.calls.lookupInTurn(shardId, query, limit, gate);
   }
@@ -668,7 +677,7 @@ export abstract class HostCalls {
     return this.calls.running(shardId).lookups.isFree;
   }
 
-  /** See `Calls.prefetch`. @internal */
+  /** See `ShardCalls.prefetch`. @internal */
   prefetchQuery(shardId: ShardId, query: unknown): Promise<unknown> | undefined {
     return this.calls.prefetch(shardId, query);
   }

@@ -10,6 +10,7 @@ export {
   writeExport,
 } from "../datadir/exported.js";
 export { type DirectoryLock, lockDirectory, openIdentity, readIdentity } from "../datadir/host-dir.js";
+export { checkMembers, checkMemberTarget, type NodeHostOptions } from "./options/options.js";
 export {
   buildPlannedImportReport,
   executeImportPlan,
@@ -17,6 +18,5 @@ export {
   type ImportReport,
   planImport,
   usedReplicaIds,
-} from "./import-replica.js";
-export { checkMembers, checkMemberTarget, type NodeHostOptions } from "./options.js";
-export { uploadPlaceholderPath } from "./snapshot-uploads.js";
+} from "./transfers/import-replica.js";
+export { uploadPlaceholderPath } from "./transfers/snapshot-uploads.js";

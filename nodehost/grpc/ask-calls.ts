@@ -12,7 +12,7 @@ import { buildHostProbeAnswer, type HostProbeAnswer } from "../../shared/types/h
 import type { HostId } from "../../shared/types/ids.js";
 import type { GrpcHandlers, NODE_HOST_SERVICE } from "../../shared/wire/index.js";
 import type { HostCalls } from "../api/host-calls.js";
-import type { RegistryFeed } from "../api/registry-feed.js";
+import type { RegistryFeed } from "../background/registry-feed.js";
 
 const SHOWN_CHARS = 128;
 

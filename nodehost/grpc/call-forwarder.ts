@@ -35,7 +35,7 @@ import { isOpError, OpError } from "../../shared/errors.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { DEPLOYMENT_METADATA_KEY, type OutgoingAnswer, type OutgoingForwardRequest } from "../../shared/wire/index.js";
-import type { RegistryFeed } from "../api/registry-feed.js";
+import type { RegistryFeed } from "../background/registry-feed.js";
 
 /** Metadata key of forwarded calls. */
 export const FORWARDED_METADATA_KEY = "drumline-forwarded";

@@ -29,8 +29,8 @@ import {
 } from "../../shared/wire/index.js";
 import { membersFromWire } from "../../shared/wire/membership-codec.js";
 import type { HostCalls } from "../api/host-calls.js";
-import { checkAddress } from "../api/options.js";
-import type { RegistryFeed } from "../api/registry-feed.js";
+import { checkAddress } from "../api/options/options.js";
+import type { RegistryFeed } from "../background/registry-feed.js";
 import { DEFAULT_DEPLOYMENT_ID } from "../datadir/host-dir.js";
 import type { App } from "../rsm/index.js";
 import { createAskHostHandlers } from "./ask-calls.js";

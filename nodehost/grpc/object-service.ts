@@ -26,7 +26,7 @@ import type { CallMemoryAccount } from "../../shared/wire/call-memory.js";
 import type { OutgoingCallBlock } from "../../shared/wire/calls.js";
 import type { OutgoingAnswer, OutgoingForwardRequest } from "../../shared/wire/index.js";
 import type { HostCalls, HostObjectRuntime } from "../api/host-calls.js";
-import type { RegistryFeed } from "../api/registry-feed.js";
+import type { RegistryFeed } from "../background/registry-feed.js";
 import { BlockAnswers, type ReceivedCallBlock } from "./block-answers.js";
 import type { CallForwarder } from "./call-forwarder.js";
 

@@ -9,8 +9,8 @@
 import { OpError } from "../../shared/errors.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { GrpcHandlers, NODE_HOST_SERVICE } from "../../shared/wire/index.js";
-import type { PinnedReplicaState } from "../api/exporter.js";
 import type { HostCalls } from "../api/host-calls.js";
+import type { PinnedReplicaState } from "../api/transfers/exporter.js";
 import { toRemoteCallOptions } from "./local-calls.js";
 import { throwUnlessObjectShard } from "./object-service.js";
 

@@ -14,22 +14,22 @@ import { LIMITS } from "../../shared/limits.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
 import { openCertificates } from "../../shared/tls/index.js";
 import { fetchDeploymentId } from "../agent/find-deployment.js";
-import { CrashCheck } from "../api/crash-check.js";
-import { DataVerifier } from "../api/data-verifier.js";
-import { EventHub } from "../api/event-hub.js";
-import { HostClock } from "../api/host-clock.js";
-import { boundAddressesOf, checkHostMayListen } from "../api/host-exposure.js";
-import { LeaderHub } from "../api/leader-hub.js";
-import { WhileLeaderRunners } from "../api/leader-runs.js";
+import { EventHub } from "../api/events/event-hub.js";
+import { LeaderHub } from "../api/events/leader-hub.js";
+import { boundAddressesOf, checkHostMayListen } from "../api/options/host-exposure.js";
 import {
   DEFAULT_CLOSE_TIMEOUT_MS,
   DEFAULT_RTT_MS,
   type NodeHostOptions,
   type RegistryFactory,
-} from "../api/options.js";
-import type { Parts } from "../api/parts.js";
-import { PeriodicDataCheck } from "../api/periodic-data-check.js";
-import { SessionExpiry } from "../api/session-expiry.js";
+} from "../api/options/options.js";
+import type { Parts } from "../api/parts/parts.js";
+import { WhileLeaderRunners } from "../api/parts/while-leader-runners.js";
+import { CrashCheck } from "../background/crash-check.js";
+import { DataVerifier } from "../background/data-verifier.js";
+import { HostClock } from "../background/host-clock.js";
+import { PeriodicDataCheck } from "../background/periodic-data-check.js";
+import { SessionExpiry } from "../background/session-expiry.js";
 import { DataDirMonitor } from "../datadir/data-dir-monitor.js";
 import { dataPathsOf } from "../datadir/data-paths.js";
 import { DiskReserve, writeReleasingReserveIfFull } from "../datadir/disk-reserve.js";

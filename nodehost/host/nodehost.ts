@@ -6,19 +6,19 @@
  */
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { CALL_OPTIONS, NUMBER, OptionTable } from "../../shared/input/option-table.js";
-import type { CallOptions } from "../api/call-options.js";
-import { checkNodeHostOptions } from "../api/check-options.js";
 import { HostCalls } from "../api/host-calls.js";
-import { DEFAULT_CLOSE_TIMEOUT_MS, type NodeHostOptions, resolveCallTimeoutMs } from "../api/options.js";
-import type { Parts } from "../api/parts.js";
-import { Readiness } from "../api/readiness.js";
-import { awaitWithinTimeout } from "../api/waiting.js";
+import type { CallOptions } from "../api/options/call-options.js";
+import { checkNodeHostOptions } from "../api/options/check-options.js";
+import { DEFAULT_CLOSE_TIMEOUT_MS, type NodeHostOptions, resolveCallTimeoutMs } from "../api/options/options.js";
+import type { Parts } from "../api/parts/parts.js";
+import { awaitWithinTimeout } from "../api/requests/waiting.js";
 import { injectStateMachineModule } from "../objects/app.js";
 import { objectCalls } from "../objects/host.js";
 import { serveObjects } from "../objects/http/gateway.js";
 import * as machineCode from "../objects/machines.js";
 import type { App } from "../rsm/state-machine.js";
 import { openHostParts } from "./compose.js";
+import { Readiness } from "./readiness.js";
 import { type HostServices, startHostServices } from "./services.js";
 
 const CLOSE_OPTIONS = new OptionTable({ timeoutMs: NUMBER });

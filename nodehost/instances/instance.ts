@@ -9,8 +9,8 @@ import {
   instanceDirectory,
   instanceLabels,
 } from "../../shared/instances/index.js";
-import { checkNodeHostOptions } from "../api/check-options.js";
 import { type NodeHostOptions, readIdentity } from "../api/index.js";
+import { checkNodeHostOptions } from "../api/options/check-options.js";
 import { NodeHost } from "../host/nodehost.js";
 
 /**

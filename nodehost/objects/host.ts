@@ -25,7 +25,7 @@ import { createEmptyAsyncContext, warnIfAsyncContextLeaks } from "../../shared/p
 import type { ShardId } from "../../shared/types/ids.js";
 import type { KeyspaceReport } from "../../shared/types/object-reports.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
-import type { CallOptions } from "../api/call-options.js";
+import type { CallOptions } from "../api/options/call-options.js";
 import { type HostOperationDeps, runHostOperation } from "./admin/shard-operations.js";
 import { createSplitHooks } from "./admin/split-requests.js";
 import { type MethodNamesByType, RolloutDetector, UnknownMethod } from "./calls/rollout-detector.js";

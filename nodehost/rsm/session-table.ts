@@ -76,7 +76,7 @@ export interface SessionLimits {
 export interface SessionIdleTracker {
   readonly size: number;
   /**
-   * Adds one period to the age of every session. A timer in api/session-expiry.ts calls it, and a period is that
+   * Adds one period to the age of every session. A timer in background/session-expiry.ts calls it, and a period is that
    * timer's interval. A session's age returns to 0 when the session is used or a snapshot is restored.
    */
   age(): void;

@@ -20,7 +20,7 @@
 import { OpError } from "../../shared/errors.js";
 import { type BytesInput, inputListToBytes } from "../../shared/input/input-bytes.js";
 import { isBytes } from "../../shared/kinds.js";
-import { STATE_MACHINE_KINDS } from "../api/check-options.js";
+import { STATE_MACHINE_KINDS } from "../api/options/check-options.js";
 import { checkStateMachineMethods, createAppStateMachine } from "../rsm/create-machine.js";
 import {
   concatChunks,

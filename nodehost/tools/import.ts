@@ -1,7 +1,7 @@
 /**
  * Creates a replica from an exported snapshot in the directory of a stopped host. Use this tool if a shard was lost
  * entirely, or has lost both its quorum and too much of its log. Run the tool for each host of the new membership,
- * always with the same members, then start the hosts. nodehost/api/import-replica.ts explains the steps, and why the
+ * always with the same members, then start the hosts. nodehost/api/transfers/import-replica.ts explains the steps, and why the
  * replica ids must be new.
  */
 import * as path from "node:path";
@@ -11,7 +11,6 @@ import type { Files } from "../../shared/files/port.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { OptionTable } from "../../shared/input/option-table.js";
 import { isUuid, type ReplicaId } from "../../shared/types/ids.js";
-import { IMPORTED_REPLICA } from "../api/import-replica.js";
 import {
   buildPlannedImportReport,
   dataPathsOf,
@@ -26,6 +25,7 @@ import {
   readIdentity,
   usedReplicaIds,
 } from "../api/index.js";
+import { IMPORTED_REPLICA } from "../api/transfers/import-replica.js";
 import type { LogUpdate } from "../logdb/port.js";
 import { readSnapshotHeader } from "../rsm/index.js";
 import { DATA_OPTIONS, type DataOptions, withDiskErrorsAsOpErrors, withOpenDataDirectory } from "./open-data.js";

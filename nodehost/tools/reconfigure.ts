@@ -26,8 +26,8 @@ import {
   membersOf,
   roleOf,
 } from "../../shared/types/membership.js";
-import { MEMBERS } from "../api/import-replica.js";
 import { throwIfDirectoryRefused, usedReplicaIds } from "../api/index.js";
+import { MEMBERS } from "../api/transfers/import-replica.js";
 import { buildLogWithoutOwnRemoval, readStoppedMembership } from "../engine/index.js";
 import type { LogUpdate, RecoveredReplica } from "../logdb/port.js";
 import { describeSnapshotIntegrity } from "./inspect.js";

@@ -4,7 +4,7 @@
  */
 
 import assert from "node:assert/strict";
-import type { CallOptions } from "../../nodehost/api/call-options.js";
+import type { CallOptions } from "../../nodehost/api/options/call-options.js";
 import { ObjectReplica } from "../../nodehost/objects/object-replica.js";
 import { AppInvoker } from "../../nodehost/objects/run/app-invoker.js";
 import type { CrashMarker } from "../../nodehost/objects/run/crash-marker.js";

@@ -1,7 +1,7 @@
 /** Planted bugs in what follows a change of leader: the runs of `whileLeader`, and calls that wait for a transfer. */
 import type { Mutant } from "./mutant.js";
 
-const RUNS = "nodehost/api/leader-runs.ts";
+const RUNS = "nodehost/api/parts/while-leader-runners.ts";
 const TRACKER = "nodehost/engine/requests/request-tracker.ts";
 const BY_LEADER_WORK = {
   unseen: "only the seeds of leader-work.ts have an app with whileLeader",
@@ -63,7 +63,7 @@ export const LEADER_WORK: readonly Mutant[] = [
   },
   {
     id: "term-falls-after-restore",
-    file: "nodehost/api/import-replica.ts",
+    file: "nodehost/api/transfers/import-replica.ts",
     find: "firstTermOfLineage(plan.after.lineage, term)",
     replace: "firstTermOfLineage(plan.before.lineage, term)",
     invariant: "a restored replica leads in a lower term than a lost member did",

@@ -82,7 +82,7 @@ export const LOG: readonly Mutant[] = [
     find: "  await appendDurably(deps, firstUpdate(spec, deps));\n",
     replace: "  appendDurably(deps, firstUpdate(spec, deps)).catch(() => {});\n",
     invariant: "a replica starts before the record of its first start is durable",
-    tests: ["nodehost/api/storage-faults.integration.test.ts"],
+    tests: ["nodehost/api/replicas/storage-faults.integration.test.ts"],
   },
   {
     id: "disk-held-entry-replayed",

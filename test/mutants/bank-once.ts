@@ -32,7 +32,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     replace: "return 1;",
     invariant: "a restarted replica reuses request keys, and results are mixed up (P57)",
     unseen: "an entry of an earlier start would have to be applied while a request with its number is open",
-    tests: ["nodehost/api/replica-restart.integration.test.ts"],
+    tests: ["nodehost/api/replicas/replica-restart.integration.test.ts"],
   },
   {
     id: "settled-twice",

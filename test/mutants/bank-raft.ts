@@ -202,7 +202,7 @@ export const RAFT: readonly Mutant[] = [
     find: "    this.#asked.set(sequence, { requests: this.#queue, startedMs: nowMs });\n",
     replace: "    this.#asked.set(sequence, { requests: this.#queue, startedMs: nowMs });\n    this.freshMs = nowMs;\n",
     invariant: "a replica that is cut off answers reads with `maxAgeMs` for ever",
-    tests: ["nodehost/api/read-age.integration.test.ts"],
+    tests: ["nodehost/api/requests/read-age.integration.test.ts"],
   },
   {
     id: "two-changes-in-flight",
@@ -359,7 +359,7 @@ export const RAFT: readonly Mutant[] = [
     replace: "",
     invariant: "a replica that learned that it is removed or superseded starts again after a restart",
     unseen: "a restarted replica is notified again, and its messages do not count",
-    tests: ["nodehost/api/fenced-replica.integration.test.ts"],
+    tests: ["nodehost/api/replicas/fenced-replica.integration.test.ts"],
   },
   {
     id: "read-answered-at-commit",
@@ -367,7 +367,7 @@ export const RAFT: readonly Mutant[] = [
     find: "    reads.release(applied);",
     replace: "    reads.release(Number.MAX_SAFE_INTEGER);",
     invariant: "a read is answered when its index is committed, before it is applied (P05)",
-    tests: ["nodehost/api/ordering.integration.test.ts"],
+    tests: ["nodehost/api/replicas/ordering.integration.test.ts"],
   },
   {
     id: "read-released-early",
@@ -640,11 +640,11 @@ export const RAFT: readonly Mutant[] = [
     find: "if (this.#options.deps.peers.isUnproven(shardId, replicaId)) {",
     replace: "if (shardId < 0) {",
     invariant: "a replica with an empty directory takes part before any member has confirmed that it is new (P49)",
-    tests: ["nodehost/api/identity.integration.test.ts"],
+    tests: ["nodehost/api/replicas/identity.integration.test.ts"],
   },
   {
     id: "watch-from-old-state",
-    file: "nodehost/api/state-watches.ts",
+    file: "nodehost/api/requests/state-watches.ts",
     find: "      await awaitRequestCompletion(this.#calls.only(replica).read(shardId, { ...rest, signal: reader.ended }));\n",
     replace: "",
     invariant: "a watch begins with old state, so a reader that changes the replica goes back in time",
@@ -652,10 +652,10 @@ export const RAFT: readonly Mutant[] = [
   },
   {
     id: "unreachable-host-is-ready",
-    file: "nodehost/api/readiness.ts",
+    file: "nodehost/host/readiness.ts",
     find: "return isIsolated || isCutOffFromLeader ?",
     replace: "return isIsolated && isCutOffFromLeader ?",
     invariant: "a host that is cut off from its leaders becomes ready, so a rollout costs its shards their quorum",
-    tests: ["nodehost/api/readiness-peers.integration.test.ts"],
+    tests: ["nodehost/host/readiness-peers.integration.test.ts"],
   },
 ];

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { checkNodeHostOptions } from "../../nodehost/api/check-options.js";
+import { checkNodeHostOptions } from "../../nodehost/api/options/check-options.js";
 import { completeReplicaConfig } from "../../nodehost/engine/ports/config.js";
 import { isOpError } from "../../shared/errors.js";
 import { read } from "./scan.js";
@@ -150,19 +150,19 @@ const TABLES: readonly Table[] = [
   },
   {
     owner: "NodeHostOptions",
-    file: "nodehost/api/options.ts",
+    file: "nodehost/api/options/options.ts",
     fields: HOST,
     check: (field, value) => checkNodeHostOptions(Object.assign({ ...OPTIONS }, { [field]: value })),
   },
   {
     owner: "HostLimits",
-    file: "nodehost/api/options.ts",
+    file: "nodehost/api/options/options.ts",
     fields: LIMITS,
     check: (field, value) => checkNodeHostOptions(Object.assign({ ...OPTIONS }, { limits: { [field]: value } })),
   },
   {
     owner: "MasterLink",
-    file: "nodehost/api/options.ts",
+    file: "nodehost/api/options/options.ts",
     fields: MASTER,
     inherited: NATS,
     check: checkMaster,

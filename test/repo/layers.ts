@@ -12,6 +12,15 @@ export interface Layer {
   readonly packages: readonly string[];
 }
 
+function within(parent: string, ...names: string[]): string[] {
+  return names.map((name) => `${parent}/${name}/`);
+}
+
+/** Makes a layer of each folder, which may import `base` and the folders after it. */
+function stack(folders: readonly string[], base: readonly string[], packages: readonly string[]): Layer[] {
+  return folders.map((folder, at) => ({ folder, may: [...base, ...folders.slice(at)], packages }));
+}
+
 /** Code without I/O, time or randomness, which every layer may import. */
 const PURE = [
   "shared/types/",
@@ -49,19 +58,25 @@ const CALL_QUEUES = ["shard-queue", "load-shedder", "overload-meter"].map((name)
 const ENGINE_PORTS = ["nodehost/logdb/port.ts", "nodehost/logdb/types.ts", "nodehost/transport/port.ts"];
 const RSM_TYPES = ["nodehost/rsm/index.ts", "nodehost/rsm/state-machine.ts", "nodehost/rsm/types.ts"];
 const ENGINE = ["nodehost/engine/", "nodehost/raft/", "nodehost/rsm/", "nodehost/logdb/", "nodehost/transport/"];
+const BELOW_API = ["shared/", ...ENGINE, ...within("nodehost", "lmdb", "datadir", "peers", "background")];
 /** A host without its services. */
-const API = ["shared/", ...ENGINE, "nodehost/lmdb/", "nodehost/datadir/", "nodehost/peers/", "nodehost/api/"];
+const API = [...BELOW_API, "nodehost/api/"];
+/** The folders of a host's API, from the top. Each may import only those after it. */
+const API_FOLDERS = within(
+  "nodehost/api",
+  ...["replicas", "transfers", "observing", "parts", "requests", "options", "events"],
+);
 const NODEHOST_EXPORTS = ["nodehost/index.ts", "nodehost/apps/index.ts", "nodehost/objects.ts", "nodehost/backups.ts"];
-const HOST_HELPERS = ["nodehost/datadir/host-dir.ts", "nodehost/host/cleanup-stack.ts", "nodehost/api/warn.ts"];
+const HOST_HELPERS = ["nodehost/datadir/host-dir.ts", "nodehost/host/cleanup-stack.ts", "nodehost/api/options/warn.ts"];
 /** Objects know their host only by the interface in object-host.ts. */
 const OBJECTS_HOST = [
   "shared/",
   "nodehost/lmdb/",
   ...RSM_TYPES,
   "nodehost/engine/index.ts",
-  "nodehost/api/call-options.ts",
+  "nodehost/api/options/call-options.ts",
   "nodehost/api/host-calls.ts",
-  "nodehost/api/host-exposure.ts",
+  "nodehost/api/options/host-exposure.ts",
 ];
 const objects = (...folders: string[]): string[] => folders.map((folder) => `nodehost/objects/${folder}/`);
 const PLANNER = ["master/plan/", "master/detect/", "master/db/"];
@@ -210,7 +225,9 @@ export const LAYERS: readonly Layer[] = [
   },
   { folder: "nodehost/datadir/", may: ["shared/", ...ENGINE], packages: [...NODE, "fs-native-extensions"] },
   { folder: "nodehost/peers/", may: ["shared/", ...ENGINE, "nodehost/datadir/"], packages: [] },
+  { folder: "nodehost/background/", may: BELOW_API, packages: NODE },
   { folder: "nodehost/api/", may: API, packages: NODE },
+  ...stack(API_FOLDERS, BELOW_API, NODE),
   { folder: "nodehost/agent/", may: API, packages: NODE },
   { folder: "nodehost/grpc/", may: API, packages: [...GRPC, ...PROTOBUF] },
   {
@@ -259,11 +276,7 @@ export const LAYERS: readonly Layer[] = [
   { folder: "master/db/state/", may: PURE, packages: [] },
   { folder: "master/detect/", may: [...PURE, "master/db/"], packages: [] },
   { folder: "master/plan/", may: [...PURE, ...PLANNER], packages: [] },
-  ...PLANNER_FOLDERS.map((folder, at) => ({
-    folder,
-    may: [...PURE, "master/detect/", "master/db/", ...PLANNER_FOLDERS.slice(at)],
-    packages: [],
-  })),
+  ...stack(PLANNER_FOLDERS, [...PURE, "master/detect/", "master/db/"], []),
   { folder: "master/members/", may: ["shared/", ...NODEHOST_EXPORTS, ...PLANNER], packages: [...NODE, ...PROTOBUF] },
   {
     folder: "master/backup/",

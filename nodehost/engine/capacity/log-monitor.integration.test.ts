@@ -12,7 +12,7 @@ import { LIMITS } from "../../../shared/limits.js";
 import { APPS, Hosts, KV, kvPut, SHARD } from "../../../test/kit/hosts.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { eventually } from "../../../test/kit/wait.js";
-import type { LogDbFactory } from "../../api/options.js";
+import type { LogDbFactory } from "../../api/options/options.js";
 import { noOpSession, type Result, type StateMachine } from "../../index.js";
 import { createLmdbCheckpointFactory } from "../../logdb/lmdb-checkpoint.js";
 import { openWalLogDb } from "../../logdb/wal-open.js";

@@ -1,5 +1,5 @@
 /**
- * The events of a host. The engine and `NodeHost` publish them synchronously and never wait; nodehost/api/event-hub.ts
+ * The events of a host. The engine and `NodeHost` publish them synchronously and never wait; nodehost/api/events/event-hub.ts
  * queues and delivers them. Every event is a new plain object.
  */
 import type { ErrorCode } from "../../../shared/errors.js";

@@ -114,7 +114,7 @@ export class RequestState {
   onlyDeletes = false;
   /**
    * @internal If set, a refused request's `completed` and `committed` promises resolve only after `toldAfter` has
-   * resolved. The delay keeps a caller's retry loop from blocking the event loop (api/rejection-throttle.ts).
+   * resolved. The delay keeps a caller's retry loop from blocking the event loop (api/requests/rejection-throttle.ts).
    */
   toldAfter: Promise<void> | undefined;
   #outcome: RequestResult | undefined;

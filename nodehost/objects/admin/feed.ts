@@ -12,7 +12,7 @@ import {
 import type { EncodedChange } from "../../../shared/objects/operations.js";
 import type { ObjectWatchOptions } from "../../../shared/objects/port.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import type { CallOptions } from "../../api/call-options.js";
+import type { CallOptions } from "../../api/options/call-options.js";
 import type { AppInvoker } from "../run/app-invoker.js";
 import { canRunInShardState, checkCanStillRunInShardState } from "../run/gate.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";

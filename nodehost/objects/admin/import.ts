@@ -34,7 +34,7 @@ import {
   type PlainObject,
 } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import type { CallOptions } from "../../api/call-options.js";
+import type { CallOptions } from "../../api/options/call-options.js";
 import { type AppInvoker, EMPTY_ANSWER, failedAnswer } from "../run/app-invoker.js";
 import { checkAlarmTime } from "../run/context.js";
 import { indexDeclarationOf, withIndexCode } from "../run/declarations.js";

@@ -15,7 +15,7 @@ import {
 } from "../../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import { EXACT_ENCODING, encodeValue, encodeWith } from "../../../shared/objects/value.js";
-import type { CallOptions } from "../../api/call-options.js";
+import type { CallOptions } from "../../api/options/call-options.js";
 import type { AppInvoker } from "../run/app-invoker.js";
 import { withoutIndexVersions } from "../run/declarations.js";
 import { parseStoredTaskError } from "../run/failures.js";

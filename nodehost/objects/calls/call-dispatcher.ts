@@ -32,7 +32,7 @@ import {
 } from "../../../shared/objects/port.js";
 import type { CallScheduler } from "../../../shared/scheduling/call-scheduler.js";
 import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
-import type { CallOptions } from "../../api/call-options.js";
+import type { CallOptions } from "../../api/options/call-options.js";
 import { activityOfShardOperation, runShardOperation, type ShardOperationDeps } from "../admin/shard-operations.js";
 import type { BatchArrival, CommandExecutor, MethodCall } from "../run/command-executor.js";
 import { type ActivityKind, activityVerdictOf, frozenOrRetiredShardError } from "../run/gate.js";

@@ -24,7 +24,7 @@ import type { CallScheduler } from "../../../shared/scheduling/call-scheduler.js
 import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import { isSlowCall } from "../../../shared/scheduling/slow-calls.js";
 import { WATCH_ANSWER_UNCHANGED, type WatchedValue, type WatchTrigger } from "../../../shared/types/watched-value.js";
-import type { CallOptions } from "../../api/call-options.js";
+import type { CallOptions } from "../../api/options/call-options.js";
 import { watchChangeLogEnd } from "../admin/feed.js";
 import type { AppInvoker } from "../run/app-invoker.js";
 import { objectRemovedError } from "../run/command-executor.js";

@@ -21,7 +21,7 @@ import {
 } from "../../../shared/objects/port.js";
 import { encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import type { WatchedValue } from "../../../shared/types/watched-value.js";
-import type { CallOptions } from "../../api/call-options.js";
+import type { CallOptions } from "../../api/options/call-options.js";
 import { type ActivityKind, activityVerdictOf } from "../run/gate.js";
 import { DEFAULT_OBJECT_CALL_TIMEOUT_MS, type ReplicaPort, shardWasSplitError } from "../run/replica-port.js";
 import { WaitingCalls } from "../run/waiting-calls.js";

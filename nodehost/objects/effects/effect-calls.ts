@@ -21,7 +21,7 @@ import type { EffectCallMessage, Message } from "../../../shared/objects/message
 import { encodeShardOperationCall } from "../../../shared/objects/operations.js";
 import type { CallId, ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import type { CallOptions } from "../../api/call-options.js";
+import type { CallOptions } from "../../api/options/call-options.js";
 import { canRunInShardState } from "../run/gate.js";
 import { DEFAULT_OBJECT_CALL_TIMEOUT_MS, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { activeBackupHold } from "../state/holds.js";

@@ -29,7 +29,7 @@ import {
 import { decodeWatchAnswer, encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import { REQUIRED_FEATURE_LEVELS } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { checkHostMayListen } from "../../api/host-exposure.js";
+import { checkHostMayListen } from "../../api/options/host-exposure.js";
 import { hostEnvOrDefault } from "../host.js";
 import { HostObjectClient } from "../host-object-client.js";
 import type { ObjectHost } from "../object-host.js";

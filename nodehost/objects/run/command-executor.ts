@@ -23,7 +23,7 @@ import { LoadShedder } from "../../../shared/scheduling/load-shedder.js";
 import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import { isSlowCall, SLOW_CALL_RUN_TIME_MS } from "../../../shared/scheduling/slow-calls.js";
 import type { AcceptedWriteKinds } from "../../../shared/types/capacity.js";
-import type { CallOptions } from "../../api/call-options.js";
+import type { CallOptions } from "../../api/options/call-options.js";
 import type { RequestResult } from "../../engine/index.js";
 import type { ObjectName } from "../state/expiry.js";
 import {

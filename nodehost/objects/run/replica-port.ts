@@ -15,7 +15,7 @@ import { inFlightLimitError, type ShardWriteAdmission, SMALL_WRITE_BYTES_MAX } f
 import { FEATURE_LEVEL_MAX, REQUIRED_FEATURE_LEVELS } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { WatchedValue, WatchTrigger } from "../../../shared/types/watched-value.js";
-import type { CallOptions } from "../../api/call-options.js";
+import type { CallOptions } from "../../api/options/call-options.js";
 import type { RequestResult } from "../../engine/index.js";
 import type { Result } from "../../rsm/state-machine.js";
 import { EntryKind, encodeFeatureLevelEntry, readEntryKind } from "../state/entry.js";

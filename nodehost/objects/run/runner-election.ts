@@ -19,7 +19,7 @@
 import { pause } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { FEATURE_LEVEL_MAX, shardSupports } from "../../../shared/types/features.js";
-import type { CallOptions } from "../../api/call-options.js";
+import type { CallOptions } from "../../api/options/call-options.js";
 import { encodeVersionAnnouncementEntry, type TypeVersions } from "../state/entry.js";
 import { isInheritedReplicaId } from "../state/split.js";
 import { BackgroundJob } from "./background-job.js";

@@ -4,7 +4,7 @@
  */
 import { type ErrorCode, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
-import type { CallOptions } from "../../api/call-options.js";
+import type { CallOptions } from "../../api/options/call-options.js";
 import { DEFAULT_OBJECT_CALL_TIMEOUT_MS, type ReplicaPort } from "./replica-port.js";
 
 /** Ends one wait. The wait's promise rejects with `code` if a code is given, and resolves if none is given. */

@@ -7,7 +7,7 @@ import type { TimerHandle } from "../../../shared/env/env.js";
 import { type ErrorCode, isOpError } from "../../../shared/errors.js";
 import type { EffectCallOrigin } from "../../../shared/objects/message.js";
 import { encodeShardOperationCall } from "../../../shared/objects/operations.js";
-import type { CallOptions } from "../../api/call-options.js";
+import type { CallOptions } from "../../api/options/call-options.js";
 import { type ActivityKind, conditionBlocks, expiredObjectWaitReason } from "../run/gate.js";
 import { INTERNAL_REQUEST_OPTIONS, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";

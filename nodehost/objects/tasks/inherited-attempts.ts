@@ -11,7 +11,7 @@ import { invalidArgument } from "../../../shared/input/arguments.js";
 import { createShardOperationCaller } from "../../../shared/objects/operations.js";
 import type { ForwardedEffectAttemptsResult } from "../../../shared/objects/split.js";
 import { ValueReader } from "../../../shared/objects/value.js";
-import type { CallOptions } from "../../api/call-options.js";
+import type { CallOptions } from "../../api/options/call-options.js";
 import { activityVerdictOf } from "../run/gate.js";
 import { commitEntry, INTERNAL_REQUEST_OPTIONS, type ReplicaPort } from "../run/replica-port.js";
 import { EntryKind, readEntryKind } from "../state/entry.js";

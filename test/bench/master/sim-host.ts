@@ -4,7 +4,7 @@
  */
 import { HostAgent } from "../../../nodehost/agent/host-agent.js";
 import { NatsMasterClient } from "../../../nodehost/agent/nats-master-client.js";
-import type { IMasterClient } from "../../../nodehost/api/imaster-client.js";
+import type { IMasterClient } from "../../../nodehost/api/options/imaster-client.js";
 import type { Bus } from "../../../shared/bus/port.js";
 import type { Env } from "../../../shared/env/env.js";
 import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";

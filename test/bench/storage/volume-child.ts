@@ -3,7 +3,7 @@
  * the log meanwhile.
  */
 import { join } from "node:path";
-import type { LogDbFactory } from "../../../nodehost/api/options.js";
+import type { LogDbFactory } from "../../../nodehost/api/options/options.js";
 import { NodeHost, noOpSession } from "../../../nodehost/index.js";
 import { createLmdbCheckpointFactory } from "../../../nodehost/logdb/lmdb-checkpoint.js";
 import type { LogDb } from "../../../nodehost/logdb/port.js";

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
-import type { Parts } from "../../../nodehost/api/parts.js";
+import type { Parts } from "../../../nodehost/api/parts/parts.js";
 import { encodeKvCommand, encodeKvText } from "../../../nodehost/apps/index.js";
 import { Handovers } from "../../../nodehost/engine/replica/handovers.js";
 import { isOpError, noOpSession, OpError } from "../../../nodehost/index.js";

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { NatsMasterClient } from "../../../nodehost/agent/nats-master-client.js";
-import type { MasterClientFactory } from "../../../nodehost/api/imaster-client.js";
+import type { MasterClientFactory } from "../../../nodehost/api/options/imaster-client.js";
 import type { TransportFactory } from "../../../nodehost/transport/tcp-transport.js";
 import type { Build } from "../../../shared/types/features.js";
 

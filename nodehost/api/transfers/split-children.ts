@@ -1,0 +1,191 @@
+/**
+ * Creates the local replicas of a split's new shards (the children) from the local replica of the shard that is split
+ * (the parent). The parent must be sealed, so that its state is final; see docs/internals/splitting.md. That state is
+ * read once, and is streamed into the first snapshots of all children.
+ *
+ * Invariants: all replicas of a child begin with the same index, term and members. A snapshot is complete and synced
+ * before its record is appended; without the record the replica does not exist.
+ */
+import { defined } from "../../../shared/assert.js";
+import { OpError } from "../../../shared/errors.js";
+import type { ReplicaSettings } from "../../../shared/types/host-request.js";
+import type { Index, ShardId } from "../../../shared/types/ids.js";
+import { emptyMembership } from "../../../shared/types/membership.js";
+import type { NewChild, SplitReport } from "../../../shared/types/split.js";
+import { completeReplicaConfig, type StoppedShardStorage } from "../../engine/index.js";
+import type { BootstrapRecord } from "../../logdb/port.js";
+import { SnapshotReader, type SnapshotSink } from "../../rsm/index.js";
+import type { Parts } from "../parts/parts.js";
+
+type Chunks = AsyncIterable<Uint8Array>;
+
+/**
+ * Functions that the replicated objects provide for splits. A host uses them to read the phase of a shard's split, and
+ * to build the snapshots of the new shards.
+ */
+export interface ObjectShardSplitter {
+  /**
+   * Returns the state of the shard's split. Undefined unless a replica with objects runs here. `sealedIndex` is the log
+   * index at which the new shards begin.
+   */
+  splitOf(shardId: ShardId): (SplitReport & { readonly sealedIndex: Index }) | undefined;
+  /**
+   * Describes the backlog of outgoing messages that would delay the shard's split, if any. A shard is sealed (its state
+   * is final) only when those messages are delivered. Only the runner knows the backlog.
+   */
+  backlogOf(shardId: ShardId): string | undefined;
+  /**
+   * Converts the parent's snapshot payload to the payload of one new shard. Throws before the first byte unless the
+   * parent is sealed under this split id, which means that its state is final.
+   */
+  childPayload(payload: Chunks, child: Pick<NewChild, "firstSlot" | "lastSlot"> & { readonly splitId: number }): Chunks;
+}
+
+/** The masters' request to create this host's replicas of the new shards of a split (the children). */
+export interface CreateChildReplicasRequest {
+  readonly parentShardId: ShardId;
+  readonly splitId: number;
+  readonly settings: ReplicaSettings;
+  readonly children: readonly NewChild[];
+}
+
+interface Birth {
+  readonly parts: Parts;
+  readonly request: CreateChildReplicasRequest;
+  readonly parent: BootstrapRecord;
+  readonly index: Index;
+}
+
+const FIRST_TERM = 1;
+/** If more bytes than this are waiting to be written to a child's snapshot, reading the parent's snapshot pauses. */
+const UNWRITTEN_BYTES_MAX = 1024 * 1024;
+
+/**
+ * Stores the local replicas of a split's new shards, without starting them. Rejects with DL_ERR_SHARD_NOT_READY unless
+ * the local replica of the parent shard is sealed, which means that its state is final.
+ */
+export async function storeChildReplicas(
+  parts: Parts,
+  objects: ObjectShardSplitter,
+  request: CreateChildReplicasRequest,
+): Promise<void> {
+  const { parentShardId: shardId, splitId, children } = request;
+  const { engine, logDb, env } = parts;
+  const [replica, split] = [engine.replica(shardId), objects.splitOf(shardId)];
+  const parent = replica && logDb.state({ shardId, replicaId: replica.replicaId })?.bootstrap;
+  if (replica === undefined || parent === undefined || split?.splitId !== splitId || split.phase !== "sealed") {
+    throw new OpError("DL_ERR_SHARD_NOT_READY", `the replica of shard ${shardId} is not sealed for split ${splitId}`);
+  }
+  const birth = { parts, request, parent, index: split.sealedIndex };
+  const stream = await replica.rsm.streamSnapshot(new AbortController().signal, true);
+  async function* whileWanted(): Chunks {
+    for await (const chunk of new SnapshotReader(stream.chunks, env.crc32, `shard ${shardId}`).payload()) {
+      const now = objects.splitOf(shardId);
+      if (now?.splitId !== splitId || now.phase === "open") throw new OpError("DL_ERR_CANCELED", "the split has ended");
+      // Copy the chunk: the stream reuses its buffer, while a child may still hold the chunk.
+      yield new Uint8Array(chunk);
+    }
+  }
+  const shared = new SharedChunks(whileWanted(), children.length);
+  const store = (child: NewChild): Promise<void> =>
+    engine
+      .whileStopped(child.shardId, (place) =>
+        land(birth, place, child, objects.childPayload(shared.read(), { ...child, splitId })),
+      )
+      .catch((error: unknown) => shared.fail(error));
+  await Promise.all(children.map(store));
+  await stream.close();
+  shared.throwIfFailed();
+}
+
+async function land(
+  { parts, request, parent, index }: Birth,
+  place: StoppedShardStorage,
+  child: NewChild,
+  payload: Chunks,
+) {
+  const { shardId, replicaId, membership } = child;
+  const name = `shard ${shardId} replica ${replicaId}`;
+  // As at every first start, the new replica must not reuse the id of a former replica on this host, because that
+  // former replica may have voted.
+  if (parts.logDb.isRemoved({ shardId, replicaId })) throw new OpError("DL_ERR_REPLICA_REMOVED", name);
+  const { incomplete } = parts.logDb.recovery();
+  if (incomplete !== undefined) throw new OpError("DL_ERR_DATA_LOST", `${name} may have been here: ${incomplete}`);
+  const { kind, app } = parent;
+  const disk = kind === "onDisk" ? { machineIndex: index, shrunk: false } : undefined;
+  const header = { shardId, replicaId, index, term: FIRST_TERM, membership, disk };
+  const meta = await place.snapshots.create(header, (sink) => writeBehind(payload, sink), new AbortController().signal);
+  const { assumeNew: _, ...config } = completeReplicaConfig({ shardId, replicaId, ...request.settings, managed: true });
+  await place.append({
+    shardId,
+    replicaId,
+    bootstrap: { join: true, kind, app, initial: emptyMembership(), config: JSON.stringify(config) },
+    snapshot: { meta, reset: true },
+    hardState: { term: FIRST_TERM, vote: 0, commit: index },
+  });
+}
+
+/**
+ * Writes the chunks to the sink, and keeps reading while a write is in flight. Otherwise each write to a child's
+ * snapshot would stall the parent's stream for an event loop iteration. The source must not reuse the buffers of its
+ * chunks. No write is in flight when the promise settles.
+ */
+export async function writeBehind(chunks: Chunks, sink: SnapshotSink): Promise<void> {
+  const writes: { readonly done: Promise<void>; readonly bytes: number }[] = [];
+  let last = Promise.resolve();
+  let bytes = 0;
+  try {
+    for await (const chunk of chunks) {
+      last = last.then(() => sink.write(chunk));
+      // A failure rejects all later writes too, and is thrown where one of them is awaited.
+      last.catch(() => {});
+      writes.push({ done: last, bytes: chunk.length });
+      bytes += chunk.length;
+      while (bytes > UNWRITTEN_BYTES_MAX) {
+        const oldest = defined(writes.shift(), "a write of the counted bytes");
+        await oldest.done;
+        bytes -= oldest.bytes;
+      }
+    }
+  } finally {
+    await last;
+  }
+}
+
+/**
+ * Shares one stream among several readers. Every reader gets every chunk, and the next chunk is read only when all
+ * readers have asked for it. If one reader fails, all fail.
+ */
+class SharedChunks {
+  readonly #source: AsyncIterator<Uint8Array>;
+  readonly #readers: number;
+  #waiting: ((step: Promise<IteratorResult<Uint8Array>>) => void)[] = [];
+  #failure: { readonly error: unknown } | undefined;
+
+  constructor(source: Chunks, readers: number) {
+    this.#source = source[Symbol.asyncIterator]();
+    this.#readers = readers;
+  }
+
+  read(): Chunks {
+    return { [Symbol.asyncIterator]: () => ({ next: () => this.#next() }) };
+  }
+
+  fail(error: unknown): void {
+    this.#failure ??= { error };
+    for (const wake of this.#waiting.splice(0)) wake(Promise.reject(error));
+  }
+
+  throwIfFailed(): void {
+    if (this.#failure !== undefined) throw this.#failure.error;
+  }
+
+  #next(): Promise<IteratorResult<Uint8Array>> {
+    return new Promise((resolve) => {
+      this.throwIfFailed();
+      if (this.#waiting.push(resolve) < this.#readers) return;
+      const step = this.#source.next();
+      for (const wake of this.#waiting.splice(0)) wake(step);
+    });
+  }
+}
