@@ -36,6 +36,7 @@ import type { ObjectHost } from "./object-host.js";
 import { ObjectReplica } from "./object-replica.js";
 import { AppInvoker } from "./run/app-invoker.js";
 import { CrashMarker } from "./run/crash-marker.js";
+import { EffectLimiter } from "./run/effect-host.js";
 import { EffectScopes } from "./run/effect-scopes.js";
 import { FIXED_SHARD_MEMORY_BUDGETS, HeapBudgets } from "./run/heap-budgets.js";
 import { InterruptedAttempts } from "./run/interrupted-attempts.js";
@@ -114,6 +115,7 @@ class HostObjects implements ObjectCalls {
   readonly #host: ObjectHost;
   readonly #env: Env;
   readonly #application: AppInvoker;
+  readonly #limiter: EffectLimiter;
   readonly #marker: CrashMarker | undefined;
   readonly #peers: ObjectPeers;
   /**
@@ -159,12 +161,12 @@ class HostObjects implements ObjectCalls {
     this.splits = createSplitHooks(host, (shardId) => this.#replicas.get(host.machineOf(shardId))?.backlog());
     this.#marker = marker;
     this.#budgets = this.#env.heap && new HeapBudgets(this.#env.heap, this.#env.timers);
+    this.#limiter = new EffectLimiter({ ...bounds, unsent, scopes: new EffectScopes(loud, watchdog, onError) });
     this.#application = new AppInvoker(this.#env, {
       showErrors,
       watchdog,
       hostId: host.hostId,
       countsKeys: showsKeys,
-      effects: { ...bounds, unsent, scopes: new EffectScopes(loud, watchdog, onError) },
       onError,
     });
     this.#operated = { application: this.#application, methodsOf: (app) => this.#methodsOf(app) };
@@ -231,10 +233,10 @@ class HostObjects implements ObjectCalls {
   }
 
   finishEffects(timeoutMs: number): Promise<void> | undefined {
-    const finished = this.#application.effects.finish(this.#env.timers, Math.min(timeoutMs, this.#finishMs));
+    const finished = this.#limiter.finish(this.#env.timers, Math.min(timeoutMs, this.#finishMs));
     const requeueEffects = async (): Promise<void> => {
       await Promise.all([...this.#replicas.values()].map((replica) => replica.requeueEffects(timeoutMs)));
-      await this.#application.effects.options.unsent?.save();
+      await this.#limiter.options.unsent?.save();
     };
     return finished?.then(requeueEffects);
   }
@@ -306,7 +308,8 @@ class HostObjects implements ObjectCalls {
       this.#replicas.delete(machine);
       this.#budgets?.remove(machine);
     };
-    const replica = new ObjectReplica(this.#portOf(shardId, machine), this.#application, onClosed, this.#marker);
+    const shared = { application: this.#application, limiter: this.#limiter, marker: this.#marker };
+    const replica = new ObjectReplica(this.#portOf(shardId, machine), shared, onClosed);
     this.#replicas.set(machine, replica);
     return replica;
   }

@@ -19,6 +19,7 @@ import { BackpressuredTasks } from "./run/backpressure.js";
 import { CommandExecutor } from "./run/command-executor.js";
 import { CrashGuard } from "./run/crash-guard.js";
 import type { CrashMarker } from "./run/crash-marker.js";
+import type { EffectLimiter } from "./run/effect-host.js";
 import { canRunInShardState } from "./run/gate.js";
 import { publicMethodNames } from "./run/method.js";
 import { MethodCounters, type MethodRunCounts } from "./run/method-counters.js";
@@ -35,7 +36,14 @@ import { OutboxSender } from "./tasks/outbox-sender.js";
 import { TaskScheduler } from "./tasks/scheduler.js";
 import { ShardClock } from "./tasks/shard-clock.js";
 
-function partsOf(replica: ReplicaPort, application: AppInvoker, marker: CrashMarker | undefined) {
+/** The components that all replicas of a host share. */
+export interface SharedObjectParts {
+  readonly application: AppInvoker;
+  readonly limiter: EffectLimiter;
+  readonly marker?: CrashMarker | undefined;
+}
+
+function partsOf(replica: ReplicaPort, { application, limiter, marker }: SharedObjectParts) {
   // The election decides whether this replica is the runner. The clock gives the time for the work that the runner
   // commits: commands, tasks and effects.
   const election = new RunnerElection(replica);
@@ -51,7 +59,7 @@ function partsOf(replica: ReplicaPort, application: AppInvoker, marker: CrashMar
   const courier = new OutboxSender(replica, election, inbox);
 
   // Commands and tasks.
-  const expirer = new ObjectExpirer(running, application.effects);
+  const expirer = new ObjectExpirer(running, limiter);
   const expiry = new ExpiryWaits(replica, election, expirer);
   const executor = new CommandExecutor(running, {
     election,
@@ -87,7 +95,16 @@ function partsOf(replica: ReplicaPort, application: AppInvoker, marker: CrashMar
   // Effects, which can themselves call objects.
   const inside = new EffectCalls(running, (call, options) => calls.call(call, options));
   const called = () => expirer.calledEffects();
-  const effects = new EffectRunner(running, { election, application, crashGuard, inside, counters, called, slices });
+  const effects = new EffectRunner(running, {
+    election,
+    application,
+    limiter,
+    crashGuard,
+    inside,
+    counters,
+    called,
+    slices,
+  });
 
   const gauge = new ObjectShardMeter(replica, { scheduler, courier, effects, waiting, splitCalls });
   election.drive([scheduler.job, courier.job, clock.job, maintenance.job, effects.job, keys.job]);
@@ -104,10 +121,10 @@ export class ObjectReplica {
   readonly #replica: ReplicaPort;
   readonly #parts: ReturnType<typeof partsOf>;
 
-  constructor(replica: ReplicaPort, application: AppInvoker, onClosed: () => void, marker?: CrashMarker) {
+  constructor(replica: ReplicaPort, shared: SharedObjectParts, onClosed: () => void) {
     this.shardId = replica.shardId;
     this.#replica = replica;
-    this.#parts = partsOf(replica, application, marker);
+    this.#parts = partsOf(replica, shared);
     this.calls = this.#parts.calls;
     this.reads = this.#parts.reads;
     this.admission = this.#parts.admission;

@@ -71,7 +71,7 @@ import type { AttachOptions } from "../../shared/web/gateway/options.js";
 import { objectShardStatusOf, runHostOperation } from "../objects/admin/shard-operations.js";
 import { ObjectReplica } from "../objects/object-replica.js";
 import { AppInvoker } from "../objects/run/app-invoker.js";
-import type { EffectLimiter } from "../objects/run/effect-host.js";
+import { EffectLimiter } from "../objects/run/effect-host.js";
 import { FIXED_SHARD_MEMORY_BUDGETS } from "../objects/run/heap-budgets.js";
 import type { ReplicaPort } from "../objects/run/replica-port.js";
 import { encodeFeatureLevelEntry } from "../objects/state/entry.js";
@@ -178,17 +178,17 @@ export class TestObjects extends Administration implements FeedClient {
       hex: (count: number) => "0".repeat(2 * count),
       uuid: () => crypto.randomUUID(),
     };
-    const effects = { replaced: this.#replaced, timers: { after: this.#after } };
+    const limiter = new EffectLimiter({ replaced: this.#replaced, timers: { after: this.#after } });
     const application = new AppInvoker(
       { random, logger: silentLogger },
-      { showErrors: true, effects, onError: this.#causes.add },
+      { showErrors: true, onError: this.#causes.add },
     );
     this.#application = application;
-    this.#effects = application.effects;
+    this.#effects = limiter;
     this.#nowMs = nowMs;
     this.#machine = new ObjectMachine(1, byName);
     this.#machine.update([{ index: 1, cmd: encodeFeatureLevelEntry(FEATURE_LEVEL_MAX) }]);
-    this.#replica = new ObjectReplica(this.#port(), application, () => {});
+    this.#replica = new ObjectReplica(this.#port(), { application, limiter }, () => {});
   }
 
   /** The time that commands see as `now`. */

@@ -8,6 +8,7 @@ import type { CallOptions } from "../../nodehost/api/options/call-options.js";
 import { ObjectReplica } from "../../nodehost/objects/object-replica.js";
 import { AppInvoker } from "../../nodehost/objects/run/app-invoker.js";
 import type { CrashMarker } from "../../nodehost/objects/run/crash-marker.js";
+import { EffectLimiter } from "../../nodehost/objects/run/effect-host.js";
 import { FIXED_SHARD_MEMORY_BUDGETS, type HeapBudgets } from "../../nodehost/objects/run/heap-budgets.js";
 import { assertProposable, type ReplicaPort } from "../../nodehost/objects/run/replica-port.js";
 import { type BaseObjectMachine, ObjectMachine } from "../../nodehost/objects/state/machine.js";
@@ -180,10 +181,11 @@ export class ObjectShards {
 
   #start(shardId: number, machine: ObjectMachine, note?: CrashMarker): Shard {
     const application = new AppInvoker(this.env, { showErrors: true });
+    const limiter = new EffectLimiter({});
     const shard = {
       machine,
       application,
-      replica: new ObjectReplica(this.#port(shardId, machine), application, () => {}, note),
+      replica: new ObjectReplica(this.#port(shardId, machine), { application, limiter, marker: note }, () => {}),
     };
     this.#shards.set(shardId, shard);
     return shard;

@@ -17,8 +17,8 @@ import { decodeValue, EXACT_ENCODING, encodeWith, ValueReader, ValueWriter } fro
 import { producerToIterable } from "../../../shared/pulled.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { GivenUpEffects } from "../state/given-up-effects.js";
-import { readSentMessageFrame } from "../state/outbox.js";
 import type { TaskProvenance } from "../state/provenance.js";
+import { readSentMessageFrame } from "../state/sent-message.js";
 import { exportedDeletionsOf, exportedStateOf, type ShardShapes } from "../state/shapes.js";
 import { RESTORE_PAUSE_MARKER } from "../state/shard-state.js";
 import {

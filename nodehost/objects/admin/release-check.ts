@@ -10,7 +10,7 @@ import { createContext, Script } from "node:vm";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { decodeRowKey, decodeSortableNumber, SORTABLE_NUMBER_CHARS } from "../../../shared/objects/order.js";
-import { readSentMessageFrame } from "../state/outbox.js";
+import { readSentMessageFrame } from "../state/sent-message.js";
 import { readRow } from "../state/snapshot.js";
 import { fallbackTypeVersionOf, readObject, type StoredObject } from "../state/stored-object.js";
 import { EXPIRY_TIMER_LABEL, TaskKind } from "../state/task.js";

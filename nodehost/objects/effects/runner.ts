@@ -98,7 +98,7 @@ interface UncommittedReport extends EffectAttemptReport {
 }
 
 /** The components of a replica that an `EffectRunner` uses. */
-export interface EffectRunnerDeps extends Pick<EffectAttemptDeps, "application" | "inside"> {
+export interface EffectRunnerDeps extends Pick<EffectAttemptDeps, "application" | "limiter" | "inside"> {
   readonly slices: CallScheduler;
   readonly election: Pick<RunnerElection, "isRunner">;
   readonly crashGuard: CrashGuard;
@@ -160,8 +160,8 @@ export class EffectRunner {
     this.#replica = replica;
     this.#starts = new ShardQueue(deps.slices, replica.shardId);
     this.#deps = deps;
-    this.#host = deps.application.effects;
-    this.stalls = new EffectStallDetector(replica, deps.application, this.#holding, () => this.job.wake());
+    this.#host = deps.limiter;
+    this.stalls = new EffectStallDetector(replica, deps, this.#holding, () => this.job.wake());
     this.#attemptParts = {
       keyspace: () => replica.keyspace?.(),
       ...deps,

@@ -14,12 +14,12 @@ import { isGiveUp, isRetryAfter } from "../../../shared/objects/retry.js";
 import { EFFECT_TRACER } from "../../../shared/objects/tracing.js";
 import { decodeValue } from "../../../shared/objects/value.js";
 import { type AppInvoker, EMPTY_ANSWER, failedAnswer } from "../run/app-invoker.js";
+import type { EffectLimiter } from "../run/effect-host.js";
 import type { EffectAttemptScope } from "../run/effect-scopes.js";
 import type { FailureRecorder } from "../run/failures.js";
 import { drumlineErrorMessageOf } from "../run/failures.js";
 import { storedVersionOfTask } from "../run/method.js";
 import { type ReplicaPort, shardTime } from "../run/replica-port.js";
-import type { GiveUpCause } from "../state/given-up-effects.js";
 import type { BaseObjectMachine } from "../state/machine.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
 import {
@@ -28,6 +28,7 @@ import {
   EffectOrAskResultKind,
   effectNameOfTask,
 } from "../state/task.js";
+import type { GiveUpCause } from "../state/task-changes.js";
 import { type EffectTask, qualifiedEffectName, qualifiedMethodName } from "../state/task-store.js";
 import type { EffectCalls } from "./effect-calls.js";
 import { answerOfThrownRefusal, encodeEffectResult } from "./result.js";
@@ -41,6 +42,7 @@ const BLOCKS_MS = 1_000;
 /** The parts of a replica that an attempt uses. */
 export interface EffectAttemptDeps {
   readonly application: AppInvoker;
+  readonly limiter: EffectLimiter;
   readonly inside: Pick<EffectCalls, "call" | "optionsOf">;
   readonly timers: Pick<Timers, "after">;
   readonly machine: Pick<BaseObjectMachine, "find" | "definitions">;
@@ -105,7 +107,7 @@ export class RunningAttempt implements EffectAttemptScope {
 
   begin(): void {
     const { timeoutMs = LIMITS.objectEffectMs } = this.effect;
-    const { options } = this.#deps.application.effects;
+    const { options } = this.#deps.limiter;
     const run = options.replaced?.get(qualifiedEffectName(this.task)) ?? this.effect.run;
     this.state = "running";
     this.#timer = (options.timers ?? this.#deps.timers).after(timeoutMs, () => {
@@ -151,7 +153,7 @@ export class RunningAttempt implements EffectAttemptScope {
   }
 
   #inScope<T>(run: () => T): T {
-    const { scopes } = this.#deps.application.effects.options;
+    const { scopes } = this.#deps.limiter.options;
     const startMs = this.#deps.now();
     this.#isInCall = true;
     try {
@@ -191,8 +193,8 @@ export class RunningAttempt implements EffectAttemptScope {
   }
 
   #handle(type: unknown, key: string, given: unknown): unknown {
-    const { application, inside } = this.#deps;
-    const { scopes } = application.effects.options;
+    const { limiter, inside } = this.#deps;
+    const { scopes } = limiter.options;
     const name = isObjectDefinition(type) ? type.name : type;
     if (typeof name !== "string" || name === "")
       throw invalidArgument("the first argument of object() must be a definition, or the name of a type");

@@ -7,7 +7,7 @@ import { encodeValue } from "../../../shared/objects/value.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { HeldJobs } from "../../../test/sim/hosts/held-jobs.js";
 import { AppInvoker } from "../run/app-invoker.js";
-import { EffectLease } from "../run/effect-host.js";
+import { EffectLease, EffectLimiter } from "../run/effect-host.js";
 import type { ReplicaPort } from "../run/replica-port.js";
 import { type EffectTask, qualifiedMethodName } from "../state/task-store.js";
 import { RunningAttempt } from "./running-attempt.js";
@@ -67,10 +67,19 @@ test("an attempt that blocks is named in the log and for object errors, before a
     const logger = { ...silentLogger, warn: (_: object, text: string) => void lines.push(text) };
     const env = { ...shards.world.hostEnv(logger).env, now: () => nowMs };
     const application = new AppInvoker(env, {});
+    const limiter = new EffectLimiter({});
     const replica = { env, shardId: 1, machine: shards.machine(), time: () => nowMs } as unknown as ReplicaPort;
     const running = new Set<RunningAttempt>();
-    const watch = new EffectStallDetector(replica, application, running, () => {});
-    const parts = { ...replica, ...env, application, mark() {}, onEnded() {}, onBlocks: watch.blame.bind(watch) };
+    const watch = new EffectStallDetector(replica, { application, limiter }, running, () => {});
+    const parts = {
+      ...replica,
+      ...env,
+      application,
+      limiter,
+      mark() {},
+      onEnded() {},
+      onBlocks: watch.blame.bind(watch),
+    };
     const [blocker, bystander] = ["render.run", "chat.run"].map((name) => {
       const task = { type: "job", key: "a", name, args: encodeValue([], ""), attempts: 0, dueMs: 0 } as EffectTask;
       return new RunningAttempt(task, effect, 0, parts as never);
@@ -86,6 +95,6 @@ test("an attempt that blocks is named in the log and for object errors, before a
     watch.check();
     assert.match(lines.join(), /^job\.render\.run blocked the event loop, which stood still for 4000 ms: [^,]*$/);
     assert.deepEqual(application.failures.recent([1]).map(qualifiedMethodName), ["job.render.run"]);
-    assert.equal(application.effects.lease.extraMs(nowMs), 8_000);
+    assert.equal(limiter.lease.extraMs(nowMs), 8_000);
   }
 });

@@ -10,11 +10,11 @@
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { type AppInvoker, failedAnswer } from "../run/app-invoker.js";
-import { EFFECT_LEASE_MS } from "../run/effect-host.js";
+import { EFFECT_LEASE_MS, type EffectLimiter } from "../run/effect-host.js";
 import { type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { effectBackoffOf } from "../run/retry-delays.js";
 import type { EventLoopStall } from "../state/task-changes.js";
-import type { RunningAttempt } from "./running-attempt.js";
+import type { EffectAttemptDeps, RunningAttempt } from "./running-attempt.js";
 
 const CHECK_MS = 250;
 /**
@@ -35,6 +35,7 @@ export class EffectStallDetector {
   graceEndMs = Number.NEGATIVE_INFINITY;
   readonly #replica: ReplicaPort;
   readonly #application: AppInvoker;
+  readonly #limiter: EffectLimiter;
   readonly #attempts: ReadonlySet<RunningAttempt>;
   readonly #onStall: () => void;
   /** The attempts that have blocked the event loop since the last check. */
@@ -45,12 +46,13 @@ export class EffectStallDetector {
   /** `attempts` is the live set of running attempts. */
   constructor(
     replica: ReplicaPort,
-    application: AppInvoker,
+    { application, limiter }: Pick<EffectAttemptDeps, "application" | "limiter">,
     attempts: ReadonlySet<RunningAttempt>,
     onStall: () => void,
   ) {
     this.#replica = replica;
     this.#application = application;
+    this.#limiter = limiter;
     this.#attempts = attempts;
     this.#onStall = onStall;
   }
@@ -58,7 +60,7 @@ export class EffectStallDetector {
   /** Starts checking for stalls periodically, until no attempt is running. */
   start(): void {
     // Do not watch under a test's timers, because their clock jumps.
-    if (this.#timer !== undefined || this.#application.effects.options.timers !== undefined) return;
+    if (this.#timer !== undefined || this.#limiter.options.timers !== undefined) return;
     const { env } = this.#replica;
     this.#checkedMs = env.now();
     this.#timer = env.timers.every(CHECK_MS, () => {
@@ -75,7 +77,7 @@ export class EffectStallDetector {
   blame(attempt: RunningAttempt): void {
     if (this.#timer === undefined) return;
     this.#blockers.add(attempt);
-    this.#application.effects.lease.blockedAtMs = this.#replica.env.now();
+    this.#limiter.lease.blockedAtMs = this.#replica.env.now();
   }
 
   /**
@@ -96,12 +98,12 @@ export class EffectStallDetector {
    * one that is replayed, so the extension lasts only until the entry's `untilMs`.
    */
   onAnnounced({ ms, untilMs }: EventLoopStall): void {
-    this.#application.effects.lease.grow(ms, untilMs - shardTime(this.#replica), this.#replica.env.now());
+    this.#limiter.lease.grow(ms, untilMs - shardTime(this.#replica), this.#replica.env.now());
   }
 
   #noticed(ms: number, nowMs: number): void {
     const attempts = [...this.#blockers, ...this.#attempts];
-    const hasSuspect = this.#application.effects.lease.blockedAtMs > nowMs - ms;
+    const hasSuspect = this.#limiter.lease.blockedAtMs > nowMs - ms;
     const isRepeated = attempts.some(({ number }) => number > 1);
     this.graceEndMs = nowMs + EFFECT_LEASE_MS;
     for (const attempt of this.#blockers)
@@ -124,7 +126,7 @@ export class EffectStallDetector {
   #name({ task, what, key }: RunningAttempt, text: string): void {
     const { env, shardId } = this.#replica;
     this.#application.failures.remember(shardId, task, failedAnswer(text), shardTime(this.#replica));
-    if (this.#application.effects.takeLogLine(`stall of ${what}`, env.now()) !== undefined)
+    if (this.#limiter.takeLogLine(`stall of ${what}`, env.now()) !== undefined)
       env.logger.warn({ method: what, key, id: task.label }, text);
   }
 }

@@ -21,10 +21,11 @@ import { formatPropertyPath } from "../../../shared/objects/value-kinds.js";
 import { SlowCallLogger } from "../../../shared/scheduling/slow-calls.js";
 import { errorLogFields } from "../../../shared/text/thrown.js";
 import { INDEX_FAILURE_MARKER, type IndexDeclaration, type ObjectIndexValues } from "../state/data-changes.js";
-import { applyChanges, Draft } from "../state/draft.js";
+import { Draft } from "../state/draft.js";
 import { Mistake } from "../state/draft-node.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
 import type { ShardShapes } from "../state/shapes.js";
+import { applyChanges } from "../state/state-changes.js";
 import type { StoredObject } from "../state/stored-object.js";
 import { openCollectionsForRun } from "./collections.js";
 import {
@@ -37,7 +38,6 @@ import {
   takeBytesWithinLimit,
 } from "./context.js";
 import { indexDeclarationOf } from "./declarations.js";
-import { EffectLimiter, type EffectLimiterOptions } from "./effect-host.js";
 import {
   drumlineErrorMessageOf,
   ERROR_CHARS_MAX,
@@ -75,7 +75,6 @@ export interface ApplicationOptions {
   readonly hostId?: string;
   /** Whether replicas count runs per object key. Default false. */
   readonly countsKeys?: boolean;
-  readonly effects?: EffectLimiterOptions;
   /** Receives the application's errors. It must not throw. */
   readonly onError?: ErrorHandler | undefined;
 }
@@ -104,7 +103,6 @@ export const EMPTY_ANSWER: Answer = { kind: AnswerKind.Returned, code: "", value
 export class AppInvoker {
   readonly failures: FailureRecorder;
   readonly countsKeys: boolean;
-  readonly effects: EffectLimiter;
   readonly random: Env["random"];
   readonly warnings: MethodWarnings;
   readonly slowCalls: SlowCallLogger;
@@ -121,7 +119,6 @@ export class AppInvoker {
     this.warnings = new MethodWarnings(env.logger);
     this.slowCalls = new SlowCallLogger(env.logger);
     this.failures = new FailureRecorder(options.hostId ?? "", options.onError);
-    this.effects = new EffectLimiter(options.effects ?? {});
     this.countsKeys = options.countsKeys === true;
   }
 

@@ -11,9 +11,10 @@ import { checkObjectKey, isObjectDefinition, type ObjectDefinition } from "../..
 import { describeWithoutContent } from "../../../shared/objects/order.js";
 import { checkArguments } from "../../../shared/objects/schemas.js";
 import { encodeValue, ValueWriter } from "../../../shared/objects/value.js";
-import { type Draft, Op } from "../state/draft.js";
+import type { Draft } from "../state/draft.js";
 import { Mistake } from "../state/draft-node.js";
 import type { TaskProvenance } from "../state/provenance.js";
+import { Op } from "../state/state-changes.js";
 import { type Envelope, EXPIRY_TASK_NAME, EXPIRY_TIMER_LABEL, TaskKind } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
 import { taskSizeBytes } from "../state/task-store.js";

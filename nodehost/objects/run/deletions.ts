@@ -1,6 +1,6 @@
 /** Says which commands may be written while a disk or a heap is full: those that only delete. */
 import { EXACT_ENCODING, encodeWith, type PlainObjectOrArray } from "../../../shared/objects/value.js";
-import { applyChanges } from "../state/draft.js";
+import { applyChanges } from "../state/state-changes.js";
 import { mustStoreState } from "./app-invoker.js";
 import type { MethodRunResult } from "./method.js";
 import type { RowsDraft } from "./rows-draft.js";

@@ -24,6 +24,7 @@ import {
 } from "../../../shared/types/heap.js";
 import type { ShardBudgetName } from "../../../shared/types/object-reports.js";
 import type { BaseObjectMachine } from "../state/machine.js";
+import type { ShardMemoryBudgets } from "./replica-port.js";
 
 /** A shard's whole outbox may be this many times as large as its budget for one destination shard. */
 export const OUTBOX_TO_DESTINATION_BUDGET_RATIO = 4;
@@ -115,20 +116,6 @@ const SUMS_MS = 20;
 /** Returns the heap bytes that this state machine uses for one kind of data, such as stored answers or effects. */
 export function heapBytesOf(machine: Holder, kind: ShardBudgetName): number {
   return KINDS[kind].bytes(machine) + KINDS[kind].extraBytes(machine);
-}
-
-/** One shard's memory budgets. For each kind of data (`ShardBudgetName`), a budget limits how much the shard keeps. */
-export interface ShardMemoryBudgets {
-  /** The shard's current budget for this kind. It limits the size of the data itself, without heap overhead. */
-  bytesMax(kind: ShardBudgetName): number;
-  /** The fraction of the host's budget for this kind that is in use; 0 if this shard uses none of it. */
-  hostFullness(kind: ShardBudgetName): number;
-  /** The size of remembered idempotency keys above which the shard removes its oldest keys. */
-  keyBytesMax(): number;
-  /** Size of the effects that commands have started, and that are not applied yet. */
-  readonly proposedBytes: number;
-  /** Adds to `proposedBytes`. A negative `bytes` releases that many bytes. */
-  propose(bytes: number): void;
 }
 
 /** Constant budgets, for a host whose heap size is not known, as in a simulation. */

@@ -9,12 +9,13 @@ import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { EXACT_ENCODING, encodeWith, type PlainObjectOrArray } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { CollectionAndIndexChanges, ObjectIndexValues } from "../state/data-changes.js";
-import { applyChanges } from "../state/draft.js";
 import { dueExpiryOf } from "../state/expiry.js";
 import type { BaseObjectMachine } from "../state/machine.js";
 import { type Answer, AnswerKind, type CallIdAndAnswer, type Outcome, StateChangeKind } from "../state/outcome.js";
 import type { TaskProvenance } from "../state/provenance.js";
+import { applyChanges } from "../state/state-changes.js";
 import type { StoredObject } from "../state/stored-object.js";
+import type { TaskResult } from "../state/task.js";
 import {
   createPlainMessage,
   createReplyTask,
@@ -32,7 +33,6 @@ import {
   qualifiedEffectName,
   qualifiedMethodName,
   type Task,
-  type TaskResult,
   taskSizeBytes,
 } from "../state/task-store.js";
 import { type AppInvoker, EMPTY_ANSWER, failedAnswer, mustStoreState, unchangedRunResult } from "./app-invoker.js";
@@ -42,9 +42,10 @@ import type { CrashGuard } from "./crash-guard.js";
 import { withIndexCode } from "./declarations.js";
 import { isDeleteOnlyRun } from "./deletions.js";
 import { activityOfTask, conditionBlocks, taskTooNewReason } from "./gate.js";
-import { FIXED_SHARD_MEMORY_BUDGETS, heapLimitErrorSuffixOf, type ShardMemoryBudgets } from "./heap-budgets.js";
+import { FIXED_SHARD_MEMORY_BUDGETS, heapLimitErrorSuffixOf } from "./heap-budgets.js";
 import type { MethodRunResult, MethodTarget } from "./method.js";
 import { isRepeatable } from "./repeatable.js";
+import type { ShardMemoryBudgets } from "./replica-port.js";
 import { taskRetryDelayMs } from "./retry-delays.js";
 import { RowsDraft } from "./rows-draft.js";
 import { VisibleStates } from "./visible-state.js";

@@ -14,6 +14,7 @@ import type { JobDeadline } from "../../../shared/scheduling/shard-queue.js";
 import { inFlightLimitError, type ShardWriteAdmission, SMALL_WRITE_BYTES_MAX } from "../../../shared/types/capacity.js";
 import { FEATURE_LEVEL_MAX, REQUIRED_FEATURE_LEVELS } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
+import type { ShardBudgetName } from "../../../shared/types/object-reports.js";
 import type { WatchedValue, WatchTrigger } from "../../../shared/types/watched-value.js";
 import type { CallOptions } from "../../api/options/call-options.js";
 import type { RequestResult } from "../../engine/index.js";
@@ -21,7 +22,20 @@ import type { Result } from "../../rsm/state-machine.js";
 import { EntryKind, encodeFeatureLevelEntry, readEntryKind } from "../state/entry.js";
 import type { BaseObjectMachine } from "../state/machine.js";
 import { REFUSED_BY_FROZEN_SHARD_RESULT } from "../state/split.js";
-import type { ShardMemoryBudgets } from "./heap-budgets.js";
+
+/** One shard's memory budgets. For each kind of data (`ShardBudgetName`), a budget limits how much the shard keeps. */
+export interface ShardMemoryBudgets {
+  /** The shard's current budget for this kind. It limits the size of the data itself, without heap overhead. */
+  bytesMax(kind: ShardBudgetName): number;
+  /** The fraction of the host's budget for this kind that is in use; 0 if this shard uses none of it. */
+  hostFullness(kind: ShardBudgetName): number;
+  /** The size of remembered idempotency keys above which the shard removes its oldest keys. */
+  keyBytesMax(): number;
+  /** Size of the effects that commands have started, and that are not applied yet. */
+  readonly proposedBytes: number;
+  /** Adds to `proposedBytes`. A negative `bytes` releases that many bytes. */
+  propose(bytes: number): void;
+}
 
 /** Call options for the requests that a replica makes on its own behalf. The replica retries them after a timeout. */
 export const INTERNAL_REQUEST_OPTIONS: { readonly timeoutMs: number } = { timeoutMs: 2_000 };

@@ -12,10 +12,10 @@
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import type { PlainObject, PlainObjectOrArray } from "../../../shared/objects/value.js";
 import { formatPropertyPath } from "../../../shared/objects/value-kinds.js";
-import { applyChanges, Op } from "../state/draft.js";
 import { Mistake } from "../state/draft-node.js";
 import { shallowCopy } from "../state/layered.js";
 import { type Baseline, baselineOf, DELETED_FIELDS_KEY, listedDeletionsOf, type ShardShapes } from "../state/shapes.js";
+import { applyChanges, Op } from "../state/state-changes.js";
 import type { StoredObject } from "../state/stored-object.js";
 import { InitialFields, initialStateOf } from "./initial-fields.js";
 import { migratedStateOf } from "./state-migration.js";

@@ -20,11 +20,11 @@ import { encodeValue, ValueReader } from "../../../shared/objects/value.js";
 import type { TaskApplyContext } from "./apply-tasks.js";
 import { beginEntry, EntryKind, OUTCOME_ENTRY_KINDS, readEntryKind } from "./entry.js";
 import type { ObjectName } from "./expiry.js";
-import { type GiveUpCause, readGiveUpCause, writeGiveUpCause } from "./given-up-effects.js";
 import { type DecodedOutcome, type OutcomeApplier, StateChangeKind } from "./outcome.js";
 import { latin1Of } from "./stored-object.js";
 import { isEffectOrResult, TaskKind } from "./task.js";
 import type { TaskChange } from "./task-changes.js";
+import { type GiveUpCause, readGiveUpCause, writeGiveUpCause } from "./task-changes.js";
 import type { Task } from "./task-store.js";
 
 /**

@@ -14,10 +14,12 @@ import { encodeValue, type ValueReader } from "../../../shared/objects/value.js"
 import type { ChangeLog } from "./change-log.js";
 import type { TypeVersions } from "./entry.js";
 import type { GivenUpEffect, GivenUpEffects } from "./given-up-effects.js";
-import type { Outbox, SentMessage } from "./outbox.js";
+import type { Outbox } from "./outbox.js";
 import { legacyTimerSeed, type TaskProvenance } from "./provenance.js";
+import type { SentMessage } from "./sent-message.js";
 import type { ShardData } from "./shard-data.js";
 import { fallbackTypeVersionOf, type StoredObject } from "./stored-object.js";
+import type { TaskResult } from "./task.js";
 import {
   ALARM_TASK_NAME,
   CANCELED_ERROR_CODE,
@@ -39,7 +41,7 @@ import type {
   EventLoopStall,
   TaskChange,
 } from "./task-changes.js";
-import { type TaskResult, type TaskStore, taskSizeBytes } from "./task-store.js";
+import { type TaskStore, taskSizeBytes } from "./task-store.js";
 
 /** Limits the timers that one entry fires. All replicas must apply an entry alike, so these must never change. */
 export const FIRE_TIMERS_ENTRY_LIMITS = { timers: 512, bytes: 1024 * 1024 };

@@ -6,7 +6,7 @@ import { encodeSortableNumber } from "../../../shared/objects/order.js";
 import { ValueWriter } from "../../../shared/objects/value.js";
 import type { Table } from "../table/port.js";
 import { writeGivenUpEffect } from "./given-up-effects.js";
-import { writeSentMessage } from "./outbox.js";
+import { writeSentMessage } from "./sent-message.js";
 import { type ShardStateWithoutTables, snapshotFormatVersionOf, writeSnapshotHead } from "./snapshot.js";
 import { type ClientAnswersSnapshot, writeClientAnswers } from "./stored-answers.js";
 import { bytesOfRow, latin1Of } from "./stored-object.js";

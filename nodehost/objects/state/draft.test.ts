@@ -7,7 +7,8 @@ import { test } from "node:test";
 import { type PlainObjectOrArray, ValueWriter } from "../../../shared/objects/value.js";
 import { fc } from "../../../test/kit/fast-check.js";
 import { volume } from "../../../test/kit/volume.js";
-import { applyChanges, Draft } from "./draft.js";
+import { Draft } from "./draft.js";
+import { applyChanges } from "./state-changes.js";
 
 interface Item {
   id: number;

@@ -48,9 +48,9 @@ import type { Message } from "../../../shared/objects/message.js";
 import { type ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { REQUIRED_FEATURE_LEVELS } from "../../../shared/types/features.js";
 import { type BackupHold, writeBackupHold } from "./holds.js";
-import { type SentMessage, writeSentMessage } from "./outbox.js";
+import { type SentMessage, writeSentMessage } from "./sent-message.js";
+import type { TaskResult } from "./task.js";
 import { isLegacyMessage, writeEnvelope } from "./task.js";
-import type { TaskResult } from "./task-store.js";
 
 const VERSION = 1;
 

@@ -29,15 +29,8 @@ import {
   TaskKind,
   writeTaskKindFields,
 } from "./task.js";
+import { type GiveUpCause, readGiveUpCause, writeGiveUpCause } from "./task-changes.js";
 import { qualifiedEffectName, type Task, taskSizeBytes } from "./task-store.js";
-
-/** Why and when an effect was given up. */
-export interface GiveUpCause {
-  readonly timeMs: number;
-  /** "refused", "replaced", or the code that `failed` would have received. */
-  readonly reason: string;
-  readonly error: string;
-}
 
 /** An effect that never runs again, or a refused task. It is kept so that operators can inspect it. */
 export interface GivenUpEffect extends Message, GiveUpCause {
@@ -219,14 +212,6 @@ function expiryOf({ timeMs, refused }: GivenUpEffect): number {
 
 function sizeOf(effect: GivenUpEffect): number {
   return taskSizeBytes(effect.refused ?? effect) + 2 * effect.error.length;
-}
-
-export function writeGiveUpCause(w: ValueWriter, { timeMs, reason, error }: GiveUpCause): ValueWriter {
-  return w.varint(timeMs).text(reason).text(error);
-}
-
-export function readGiveUpCause(r: ValueReader): GiveUpCause {
-  return { timeMs: r.varint(), reason: r.text(), error: r.text() };
 }
 
 export function writeGivenUpEffect(w: ValueWriter, effect: GivenUpEffect): ValueWriter {

@@ -4,7 +4,8 @@ import { test } from "node:test";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { encodeValue, type PlainObjectOrArray, ValueWriter } from "../../../shared/objects/value.js";
 import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
-import { applyChanges, Draft, Op } from "./draft.js";
+import { Draft } from "./draft.js";
+import { applyChanges, Op } from "./state-changes.js";
 
 const SIZE = 10_000;
 

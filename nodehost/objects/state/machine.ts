@@ -57,7 +57,6 @@ import {
   readStagedRowsPart,
   readStringList,
 } from "./data-changes.js";
-import { readChanges } from "./draft.js";
 import {
   EntryKind,
   INITIAL_FEATURE_LEVEL,
@@ -69,16 +68,9 @@ import {
   type VersionAnnouncement,
 } from "./entry.js";
 import { applyFireNamedTimers } from "./expiry.js";
-import { GivenUpEffects, readGiveUpCause, writeGivenUpEffect } from "./given-up-effects.js";
+import { GivenUpEffects, writeGivenUpEffect } from "./given-up-effects.js";
 import { activeBackupHold, applyBackupHold, type BackupHolds, readBackupHold } from "./holds.js";
-import {
-  Outbox,
-  readSentEnvelope,
-  readSentMessageFrame,
-  readSentPlainMessage,
-  type SentMessage,
-  writeSentMessage,
-} from "./outbox.js";
+import { Outbox } from "./outbox.js";
 import {
   type DecodedOutcome,
   isNoOpOrRemovalOutcome,
@@ -87,6 +79,13 @@ import {
   StateChangeKind,
 } from "./outcome.js";
 import { patchState } from "./patch-state.js";
+import {
+  readSentEnvelope,
+  readSentMessageFrame,
+  readSentPlainMessage,
+  type SentMessage,
+  writeSentMessage,
+} from "./sent-message.js";
 import { NO_SHAPES, readShapes, type ShardShapes } from "./shapes.js";
 import {
   createMemoryTables,
@@ -117,11 +116,12 @@ import {
   SplitPhase,
   type SplitState,
 } from "./split.js";
+import { readChanges } from "./state-changes.js";
 import { StoredAnswers } from "./stored-answers.js";
 import { createEncodedObjectReader, encodedContentOf, StoredObject } from "./stored-object.js";
-import { isEffectOrResult } from "./task.js";
-import { type EventLoopStall, readEffectAttemptBatch } from "./task-changes.js";
-import { readTaskResult, type Task, type TaskListener, TaskStore, writeTask } from "./task-store.js";
+import { isEffectOrResult, readTaskResult } from "./task.js";
+import { type EventLoopStall, readEffectAttemptBatch, readGiveUpCause } from "./task-changes.js";
+import { type Task, type TaskListener, TaskStore, writeTask } from "./task-store.js";
 
 /**
  * The result of an entry that was applied in full. If some of an entry's outcomes were rejected instead, because they

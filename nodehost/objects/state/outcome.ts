@@ -22,7 +22,8 @@
  *            varints `number`, `latestMs` and `confirmed` of the `CallId`
  *            answer
  *   answer   u8 kind, text code, bytes of the value
- *   state    u8 StateChangeKind, varint size, bytes: consecutive changes (draft.ts), or the whole state (value.ts)
+ *   state    u8 StateChangeKind, varint size, bytes: consecutive changes (state-changes.ts), or the whole state
+ *            (value.ts)
  */
 import { wrongArgumentsErrorFields } from "../../../shared/codec/stored-phrases.js";
 import { OpError } from "../../../shared/errors.js";
@@ -37,9 +38,16 @@ import {
 } from "./data-changes.js";
 import { beginEntry, EntryKind } from "./entry.js";
 import { readProvenance, type TaskProvenance, writeProvenance } from "./provenance.js";
-import { type Envelope, isLegacyMessage, readEnvelope, readPlainMessage, writeEnvelope } from "./task.js";
+import {
+  type Envelope,
+  isLegacyMessage,
+  readEnvelope,
+  readPlainMessage,
+  readTaskResult,
+  type TaskResult,
+  writeEnvelope,
+} from "./task.js";
 import { readTaskChange, type TaskChange, writeTaskChanges } from "./task-changes.js";
-import { readTaskResult, type TaskResult } from "./task-store.js";
 
 /** The ways in which a run of a method can end: it returns, throws a `Refusal`, fails, or has wrong arguments. */
 export const AnswerKind = { Returned: 0, Refused: 1, Failed: 2, WrongArguments: 3 } as const;

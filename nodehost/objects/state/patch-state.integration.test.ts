@@ -11,13 +11,13 @@ import { Command } from "../../../test/kit/drafts/program.js";
 import { fc } from "../../../test/kit/fast-check.js";
 import { FIRST_SEED, volume } from "../../../test/kit/volume.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
-import * as draftModule from "./draft.js";
+import { Draft } from "./draft.js";
 import { patchState } from "./patch-state.js";
+import * as changesModule from "./state-changes.js";
 import { createObjectCodec, latin1Of, StoredObject } from "./stored-object.js";
 
-const { Draft } = draftModule;
 const { copyValue, isPlain, ValueReader, ValueWriter } = valueModule;
-const CURRENT = { ...draftModule, ...valueModule };
+const CURRENT = { ...changesModule, ...valueModule };
 
 async function previousCodec(): Promise<typeof CURRENT> {
   const { home } = await oldBuild();
@@ -98,7 +98,7 @@ test("the previous release applies all changes that are written at its feature l
 
 test("holes, dictionaries, and keys in an order that no plain object has", () => {
   const state = { list: Object.assign([], { 2: 1 }), names: Object.assign(Object.create(null), { a: 1 }), last: 0 };
-  const { Op } = draftModule;
+  const { Op } = changesModule;
   const writer = new ValueWriter();
   writer.u8(Op.Into).varint(0).u8(Op.Set).varint(1).value(300).u8(Op.End);
   writer.u8(Op.Into).varint(1).u8(Op.Set).varint(0).value("longer").u8(Op.End);

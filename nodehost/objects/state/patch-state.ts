@@ -1,5 +1,5 @@
 /**
- * Applies the changes of draft.ts directly to an encoded state, so that a follower neither decodes nor encodes a cold
+ * Applies the changes of state-changes.ts directly to an encoded state, so that a follower neither decodes nor encodes a cold
  * object (one whose decoded state is not cached). Patching handles only changes that replace existing fields and
  * elements. Of a Map or Set that changes, it decodes only that value. An encoded state is a string with one character
  * per byte.
@@ -9,7 +9,7 @@
  */
 import { EXACT_ENCODING, encodeWith, ValueReader, ValueTag } from "../../../shared/objects/value.js";
 import { latin1Of } from "../table/port.js";
-import { Op, readPartChanges } from "./draft.js";
+import { Op, readPartChanges } from "./state-changes.js";
 
 /**
  * Patching takes one pass over the encoded state for each command of an outcome. For more commands than this, decoding

@@ -51,7 +51,7 @@ import {
 } from "./entry.js";
 import { type GivenUpEffect, writeGivenUpEffect } from "./given-up-effects.js";
 import { type BackupHolds, readBackupHold, writeBackupHold } from "./holds.js";
-import { type SentMessage, writeSentMessage } from "./outbox.js";
+import { type SentMessage, writeSentMessage } from "./sent-message.js";
 import { NO_SHAPES, readShapes, type ShardShapes, writeShapes } from "./shapes.js";
 import { NEVER_SPLIT, readSplitState, type SplitState, writeSplitState } from "./split.js";
 import { type ClientAnswersSnapshot, writeClientAnswers } from "./stored-answers.js";

@@ -21,7 +21,6 @@ import { MalformedError } from "../../../shared/codec/bytes.js";
 import { DATE_MAX_MS } from "../../../shared/objects/define.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { beginEntry, EntryKind } from "./entry.js";
-import { type GiveUpCause, readGiveUpCause, writeGiveUpCause } from "./given-up-effects.js";
 import { HAS_PROVENANCE_BIT, readProvenance, type TaskProvenance, writeKindAndProvenance } from "./provenance.js";
 import {
   ALARM_TASK_NAME,
@@ -155,4 +154,20 @@ function readReport(r: ValueReader): EffectAttemptReport {
   if (form > 4) throw new MalformedError(`unknown form ${form} of a report`);
   const completion = form === 1 ? readEffectOrAskResult(r) : undefined;
   return { id, attempt, completion, retry: form === 2 ? { dueMs: r.varint(), error: r.text() } : undefined };
+}
+
+/** Why and when an effect was given up. */
+export interface GiveUpCause {
+  readonly timeMs: number;
+  /** "refused", "replaced", or the code that `failed` would have received. */
+  readonly reason: string;
+  readonly error: string;
+}
+
+export function writeGiveUpCause(w: ValueWriter, { timeMs, reason, error }: GiveUpCause): ValueWriter {
+  return w.varint(timeMs).text(reason).text(error);
+}
+
+export function readGiveUpCause(r: ValueReader): GiveUpCause {
+  return { timeMs: r.varint(), reason: r.text(), error: r.text() };
 }

@@ -40,14 +40,6 @@ export type Task = NewTask & Progress;
 /** A stored task that runs an effect. */
 export type EffectTask = Effect & Progress;
 
-/** The result of one run of a task. */
-export interface TaskResult {
-  readonly id: number;
-  /** Time of the next run after a failure; 0 if the task is done. */
-  readonly retryMs: number;
-  readonly error: string;
-}
-
 /** A method of an object type, together with its failing tasks: the tasks that threw in their last run. */
 export interface FailingMethod extends Pick<Message, "type" | "name"> {
   readonly all: Set<Task>;
@@ -393,10 +385,6 @@ export function taskSizeBytes(task: Omit<FlatTaskFields, "type" | "name">): numb
   const { key, args, label = "", asker, completion } = task;
   const chars = key.length + label.length + (asker?.key.length ?? 0);
   return MESSAGE_BYTES + 3 * chars + args.length + (completion?.value.length ?? 0);
-}
-
-export function readTaskResult(r: ValueReader): TaskResult {
-  return { id: r.varint(), retryMs: r.varint(), error: r.text() };
 }
 
 export function writeTask(w: ValueWriter, task: Task): ValueWriter {

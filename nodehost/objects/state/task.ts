@@ -280,3 +280,15 @@ export function readEnvelope(r: ValueReader, message = readObjectMessage(r)): En
   if (task.kind === TaskKind.Message || task.kind === TaskKind.Ask || task.kind === TaskKind.Reply) return task;
   throw new MalformedError(`a task of kind ${task.kind} cannot be sent as a message`);
 }
+
+/** The result of one run of a task. */
+export interface TaskResult {
+  readonly id: number;
+  /** Time of the next run after a failure; 0 if the task is done. */
+  readonly retryMs: number;
+  readonly error: string;
+}
+
+export function readTaskResult(r: ValueReader): TaskResult {
+  return { id: r.varint(), retryMs: r.varint(), error: r.text() };
+}

@@ -20,10 +20,9 @@
  * Invariant: while an object is in the `ObjectExpirer`, the task scheduler runs none of the object's tasks by itself,
  * so no task is in a batch twice.
  */
-import type { TimerHandle } from "../../../shared/env/env.js";
+import type { TimerHandle, Timers } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { EffectCallOrigin } from "../../../shared/objects/message.js";
-import type { EffectLimiter } from "../run/effect-host.js";
 import { activityOfTask, isAwaitedVersionAvailable, objectTooNewReason } from "../run/gate.js";
 import { commitEntry, type ReplicaPort } from "../run/replica-port.js";
 import {
@@ -84,11 +83,17 @@ interface Step {
   readonly timerMs: number;
 }
 
+/** What an expirer shares with the effects of its host: their timers, and the rate limit of log lines. */
+interface ExpirerHost {
+  readonly options: { readonly timers?: Pick<Timers, "after"> };
+  takeLogLine(what: string, nowMs: number): number | undefined;
+}
+
 /** Runs the remaining tasks of objects whose expiry is due, and then the task that removes each object. */
 export class ObjectExpirer {
   listener: ObjectExpirerListener | undefined;
   readonly #replica: ReplicaPort;
-  readonly #host: Pick<EffectLimiter, "options" | "takeLogLine">;
+  readonly #host: ExpirerHost;
   readonly #effects: OverdueEffects;
   readonly #objects = new Map<string, Expiring>();
   /** The expired objects that calls are waiting for. */
@@ -102,7 +107,7 @@ export class ObjectExpirer {
   readonly #polled = new Map<Expiring, (step: Step) => boolean>();
   #unfired: TimerRef[] = [];
 
-  constructor(replica: ReplicaPort, host: EffectLimiter) {
+  constructor(replica: ReplicaPort, host: ExpirerHost) {
     this.#replica = replica;
     this.#host = host;
     this.#effects = new OverdueEffects(replica);

@@ -24,7 +24,8 @@ import {
   encodeMessagesDeliveredEntry,
   encodeRewindReceivedNumberEntry,
 } from "../state/entry.js";
-import { type SentMessage, sentAtMs } from "../state/outbox.js";
+import { sentAtMs } from "../state/outbox.js";
+import type { SentMessage } from "../state/sent-message.js";
 import { type Envelope, TaskKind } from "../state/task.js";
 import { taskSizeBytes } from "../state/task-store.js";
 import type { Inbox } from "./inbox.js";

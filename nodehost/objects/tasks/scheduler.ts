@@ -11,8 +11,7 @@
 
 import type { Delay } from "../../../shared/objects/operations.js";
 import { BackgroundJob } from "../run/background-job.js";
-import type { BackpressuredTasks } from "../run/backpressure.js";
-import type { CommandExecutor } from "../run/command-executor.js";
+import type { BackpressureCheck, BackpressuredTasks } from "../run/backpressure.js";
 import type { CrashGuard } from "../run/crash-guard.js";
 import { activityOfTask, canRunInShardState, conditionBlocks, expiredObjectWaitReason } from "../run/gate.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
@@ -39,7 +38,7 @@ const REPORT_MS = 1_500;
 
 export interface TaskSchedulerDeps {
   readonly election: RunnerElection;
-  readonly executor: CommandExecutor;
+  readonly executor: { runTasks(tasks: readonly Task[]): Promise<ReadonlyMap<Task, BackpressureCheck>> };
   readonly crashGuard: CrashGuard;
   readonly waiting: BackpressuredTasks;
   readonly expirer: ObjectExpirer;
