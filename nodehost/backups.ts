@@ -11,6 +11,9 @@ export {
   usedReplicaIds,
   writeExport,
 } from "./api/index.js";
+export type { StoredDataFinding } from "./objects/admin/findings.js";
+export { ReleaseCheck, type ReleaseDataCheckReport } from "./objects/admin/release-check.js";
+export { decodeFeedPosition, type FeedPosition } from "./objects/feed/feed-position.js";
 export {
   isObjectSnapshot,
   readSnapshotInventory,
@@ -18,8 +21,5 @@ export {
   readSnapshotObjects,
   rewriteSnapshotForRestore,
   type SnapshotInventory,
-} from "./objects/admin/backup.js";
-export { decodeFeedPosition, type FeedPosition } from "./objects/admin/feed-position.js";
-export type { StoredDataFinding } from "./objects/admin/findings.js";
-export { ReleaseCheck, type ReleaseDataCheckReport } from "./objects/admin/release-check.js";
+} from "./objects/transfers/backup.js";
 export { readChunks, SnapshotReader } from "./rsm/index.js";

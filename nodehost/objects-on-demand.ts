@@ -9,9 +9,9 @@ import { invalidArgument } from "../shared/input/arguments.js";
 import { BOOLEAN, FUNCTION, NUMBER, OBJECT, OptionTable } from "../shared/input/option-table.js";
 import type { ObjectCalls } from "../shared/objects/port.js";
 import type { NodeHost } from "./host/nodehost.js";
-import type { ObjectCallsOptions } from "./objects/host.js";
+import type { ObjectCallsOptions } from "./objects/host-objects.js";
 import type { ServeObjectsOptions } from "./objects/http/gateway.js";
-import type { ObjectHost } from "./objects/object-host.js";
+import type { ObjectHost } from "./objects/ports/object-host.js";
 
 const OBJECT_CALLS_OPTIONS = new OptionTable<ObjectCallsOptions>({
   showErrors: BOOLEAN,

@@ -6,8 +6,8 @@
  * alerts the operators.
  *
  * A state machine may return a stored hash without reading its data, so every replica also verifies its data against
- * the checksums (nodehost/background/data-verifier.ts). A replica that finds damage reports it by itself, and the scrub only
- * lists that replica.
+ * the checksums (nodehost/background/data-verifier.ts). A replica that finds damage reports it by itself, and the scrub
+ * only lists that replica.
  *
  * The load is limited: the scrub checks two shards at a time, and after each comparison it pauses for as long as the
  * comparison took. Hosts limit their own rate of reading. A scrub ends when the master that started it loses the

@@ -13,7 +13,7 @@ import { DEFAULT_CLOSE_TIMEOUT_MS, type NodeHostOptions, resolveCallTimeoutMs } 
 import type { Parts } from "../api/parts/parts.js";
 import { awaitWithinTimeout } from "../api/requests/waiting.js";
 import { injectStateMachineModule } from "../objects/app.js";
-import { objectCalls } from "../objects/host.js";
+import { objectCalls } from "../objects/host-objects.js";
 import { serveObjects } from "../objects/http/gateway.js";
 import * as machineCode from "../objects/machines.js";
 import type { App } from "../rsm/state-machine.js";

@@ -3,7 +3,7 @@ import { LIMITS } from "../../shared/limits.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
 import type { ConcurrentStateMachine, OnDiskStateMachine } from "../rsm/state-machine.js";
 import { ObjectMachine } from "./state/machine.js";
-import { TableCache } from "./table/slot-cache.js";
+import { TableCache } from "./table/table-cache.js";
 
 /**
  * Creates the state machines of one app. This interface hides their classes. Exposing the classes would make the

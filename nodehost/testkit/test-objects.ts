@@ -69,12 +69,12 @@ import { WATCH_ANSWER_UNCHANGED, type WatchedValue, type WatchTrigger } from "..
 import { type Attachment, attachGateway, type WebServer } from "../../shared/web/gateway/attach.js";
 import type { AttachOptions } from "../../shared/web/gateway/options.js";
 import { objectShardStatusOf, runHostOperation } from "../objects/admin/shard-operations.js";
+import { AppInvoker } from "../objects/commands/app-invoker.js";
+import { EffectLimiter } from "../objects/effects/effect-limiter.js";
+import { FIXED_SHARD_MEMORY_BUDGETS } from "../objects/guards/heap-budgets.js";
 import { ObjectReplica } from "../objects/object-replica.js";
-import { AppInvoker } from "../objects/run/app-invoker.js";
-import { EffectLimiter } from "../objects/run/effect-host.js";
-import { FIXED_SHARD_MEMORY_BUDGETS } from "../objects/run/heap-budgets.js";
-import type { ReplicaPort } from "../objects/run/replica-port.js";
-import { encodeFeatureLevelEntry } from "../objects/state/entry.js";
+import type { ReplicaPort } from "../objects/ports/replica-port.js";
+import { encodeFeatureLevelEntry } from "../objects/state/formats/entry.js";
 import { ObjectMachine } from "../objects/state/machine.js";
 import { ErrorCauses } from "./error-causes.js";
 import { keysAsArrayAndGenerator } from "./test-keys.js";

@@ -1,8 +1,8 @@
 /**
  * Creates a replica from an exported snapshot in the directory of a stopped host. Use this tool if a shard was lost
  * entirely, or has lost both its quorum and too much of its log. Run the tool for each host of the new membership,
- * always with the same members, then start the hosts. nodehost/api/transfers/import-replica.ts explains the steps, and why the
- * replica ids must be new.
+ * always with the same members, then start the hosts. nodehost/api/transfers/import-replica.ts explains the steps, and
+ * why the replica ids must be new.
  */
 import * as path from "node:path";
 import type { Env } from "../../shared/env/env.js";

@@ -605,7 +605,7 @@ export interface DeliveryReceipt {
 /**
  * An object that refuses new messages because of backpressure. If `key` is absent, the target is a whole object type.
  *
- * `stops` says which senders are refused. It is a `MessageSenderKind` (nodehost/objects/run/backpressure.ts), and the
+ * `stops` says which senders are refused. It is a `MessageSenderKind` (nodehost/objects/tasks/backpressure.ts), and the
  * target refuses that kind and all kinds with a lower number. For example, with `GrowingTask` (1) the target refuses
  * `Caller` (0) and `GrowingTask`, but accepts `Task` (2).
  */

@@ -27,7 +27,7 @@ async function warnings(program: string, flags?: readonly string[]): Promise<str
 }
 
 const TWO_EFFECTS = `
-  const { EffectScopes } = await import(${urlOf("nodehost/objects/run/effect-scopes")});
+  const { EffectScopes } = await import(${urlOf("nodehost/objects/effects/effect-scopes")});
   const scopes = new EffectScopes({});
   for (const number of [1, 2]) scopes.enter({ number, mark() {} }, () => {});`;
 
@@ -106,7 +106,7 @@ test("the first effect warns if its errors can pass the wrappers", async () => {
 
 test("the watchdog warns if the inspector cannot reach its host", async () => {
   const expected = ["The watchdog's use of the inspector"];
-  const watch = `import(${urlOf("nodehost/objects/run/watchdog")}).then(({ Watchdog }) => {
+  const watch = `import(${urlOf("nodehost/objects/guards/watchdog")}).then(({ Watchdog }) => {
     const watchdog = new Watchdog(${HANG_MS}, 1);
     watchdog.begin("room.say");
     watchdog.close();

@@ -10,7 +10,7 @@ import { pathToFileURL } from "node:url";
 import { gunzipSync } from "node:zlib";
 import { ObjectMachine } from "../../nodehost/objects/state/machine.js";
 import { SnapshotFrameParser } from "../../nodehost/objects/state/snapshot.js";
-import { TableCache } from "../../nodehost/objects/table/slot-cache.js";
+import { TableCache } from "../../nodehost/objects/table/table-cache.js";
 import { findAcrossShards } from "../../shared/objects/find.js";
 import { all, boxOf, DataModel, type Subject } from "../kit/data-model.js";
 import { ObjectShards, snapshotOf } from "../kit/object-shards.js";

@@ -5,12 +5,12 @@
 
 import assert from "node:assert/strict";
 import type { CallOptions } from "../../nodehost/api/options/call-options.js";
+import { AppInvoker } from "../../nodehost/objects/commands/app-invoker.js";
+import { EffectLimiter } from "../../nodehost/objects/effects/effect-limiter.js";
+import type { CrashMarker } from "../../nodehost/objects/guards/crash-marker.js";
+import { FIXED_SHARD_MEMORY_BUDGETS, type HeapBudgets } from "../../nodehost/objects/guards/heap-budgets.js";
 import { ObjectReplica } from "../../nodehost/objects/object-replica.js";
-import { AppInvoker } from "../../nodehost/objects/run/app-invoker.js";
-import type { CrashMarker } from "../../nodehost/objects/run/crash-marker.js";
-import { EffectLimiter } from "../../nodehost/objects/run/effect-host.js";
-import { FIXED_SHARD_MEMORY_BUDGETS, type HeapBudgets } from "../../nodehost/objects/run/heap-budgets.js";
-import { assertProposable, type ReplicaPort } from "../../nodehost/objects/run/replica-port.js";
+import { assertProposable, type ReplicaPort } from "../../nodehost/objects/ports/replica-port.js";
 import { type BaseObjectMachine, ObjectMachine } from "../../nodehost/objects/state/machine.js";
 import { pause, silentLogger } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";

@@ -5,7 +5,7 @@
  */
 import { createRequire } from "node:module";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { type EffectAttemptScope, EffectScopes } from "../../nodehost/objects/run/effect-scopes.js";
+import { type EffectAttemptScope, EffectScopes } from "../../nodehost/objects/effects/effect-scopes.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 
 const load = (): { onExit(call: () => void): () => void } => createRequire(import.meta.url)("signal-exit");

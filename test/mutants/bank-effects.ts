@@ -4,7 +4,7 @@ import type { Mutant } from "./mutant.js";
 const BUGS: readonly Mutant[] = [
   {
     id: "effect-runs-uncommitted",
-    file: "nodehost/objects/run/context.ts",
+    file: "nodehost/objects/commands/context.ts",
     find: "  result.startedBytes = startedBytes;",
     replace: `  result.startedBytes = startedBytes;
   const early = { id: label, attempt: 0, signal: new AbortController().signal };
@@ -36,7 +36,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "snapshot-forgets-attempts",
-    file: "nodehost/objects/state/task.ts",
+    file: "nodehost/objects/state/formats/task.ts",
     find: "w.varint(task.attempts)",
     replace: "w.varint(0 * task.attempts)",
     invariant: "attempts count from 1 again after a snapshot",
@@ -50,7 +50,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "work-outlives-object-in-batch",
-    file: "nodehost/objects/run/outcome-builder.ts",
+    file: "nodehost/objects/commands/outcome-builder.ts",
     find: "        return this.#wasRemoved;",
     replace: "        return false;",
     invariant: "a reply or result runs after the command before it has removed the object",
@@ -58,14 +58,14 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "timer-early",
-    file: "nodehost/objects/run/context.ts",
+    file: "nodehost/objects/commands/context.ts",
     find: 'const dueMs = checkDueTime(timeMs, "schedule", running.subject.now, what);',
     replace: 'const dueMs = checkDueTime(timeMs, "schedule", running.subject.now, what) - 20;',
     invariant: "a timer runs early",
   },
   {
     id: "timer-runs-twice",
-    file: "nodehost/objects/state/timer-rows.ts",
+    file: "nodehost/objects/state/stores/timer-rows.ts",
     find: "this.deleteRow(key.slice(SORTABLE_NUMBER_CHARS));",
     replace:
       "timeMs % 8 === 0 ? this.#read(key.slice(SORTABLE_NUMBER_CHARS)) : this.deleteRow(key.slice(SORTABLE_NUMBER_CHARS));",
@@ -80,14 +80,14 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "timer-not-cancelled-in-batch",
-    file: "nodehost/objects/run/outcome-builder.ts",
+    file: "nodehost/objects/commands/outcome-builder.ts",
     find: "kind !== TaskKind.Effect && label === task.label",
     replace: "kind === TaskKind.Effect && label === task.label",
     invariant: "a timer runs after the command before it has cancelled it",
   },
   {
     id: "expiry-not-cleared",
-    file: "nodehost/objects/run/context.ts",
+    file: "nodehost/objects/commands/context.ts",
     find: '    cancel(running, "expireAt", EXPIRY_TIMER_LABEL);\n',
     replace: "",
     invariant: "an object expires after its expiry was cleared",
@@ -101,7 +101,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "reply-loses-refusal",
-    file: "nodehost/objects/state/task.ts",
+    file: "nodehost/objects/state/formats/task.ts",
     find: "{ kind: answer.kind,",
     replace: "{ kind: 0 * answer.kind,",
     invariant: "a refusal arrives as a value",
@@ -123,7 +123,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "stop-hands-nothing-back",
-    file: "nodehost/objects/host.ts",
+    file: "nodehost/objects/host-objects.ts",
     find: "return finished?.then(requeueEffects);",
     replace: "return finished;",
     invariant: "a planned stop counts as a death",
@@ -137,7 +137,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "snapshot-forgets-stops",
-    file: "nodehost/objects/state/task.ts",
+    file: "nodehost/objects/state/formats/task.ts",
     find: "w.varint(task.uncounted)",
     replace: "w",
     invariant: "attempts that were requeued count after a snapshot",
@@ -187,7 +187,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "effect-revives-object",
-    file: "nodehost/objects/run/command-executor.ts",
+    file: "nodehost/objects/commands/command-executor.ts",
     find: "call.origin.incarnation !== batch.incarnation",
     replace: "call.origin.incarnation === -1",
     invariant: "the call of an effect makes its removed object again",
@@ -203,7 +203,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "expired-object-runs-command",
-    file: "nodehost/objects/run/command-executor.ts",
+    file: "nodehost/objects/commands/command-executor.ts",
     find: 'expiry.blocks("command", stored, now, work.call.origin)',
     replace: "false",
     invariant: "a command renews an object that is long past its expiry",

@@ -1,8 +1,8 @@
 /** Planted bugs of the change log and its feed (docs/internals/change-log.md). */
 import type { Mutant } from "./mutant.js";
 
-const LOG = "nodehost/objects/state/change-log.ts";
-const PAGE = "nodehost/objects/admin/feed-page-builder.ts";
+const LOG = "nodehost/objects/state/stores/change-log.ts";
+const PAGE = "nodehost/objects/feed/feed-page-builder.ts";
 
 const BUGS: readonly Mutant[] = [
   {
@@ -16,7 +16,7 @@ const BUGS: readonly Mutant[] = [
   {
     id: "feed-skips-what-was-trimmed",
     seed: ["objects", 8],
-    file: "nodehost/objects/admin/feed-position.ts",
+    file: "nodehost/objects/feed/feed-position.ts",
     find: "if (position.offset < log.start) {",
     replace:
       "if (position.offset < log.start) {\n    if (log.start > 0) return void Object.assign(position, { offset: log.start, seen: log.end, checksum: log.checksum });",
@@ -33,7 +33,7 @@ const BUGS: readonly Mutant[] = [
   {
     id: "cursor-passes-its-backlog",
     seed: ["objects", 8706],
-    file: "nodehost/objects/admin/feed.ts",
+    file: "nodehost/objects/feed/feed.ts",
     find: "...oldestUndelivered(backlog, delivered)",
     replace: "...oldestUndelivered(backlog, delivered), offset: backlog.end, afterKey: undefined",
     invariant: "a reader that restarts while it catches up misses the rest of its backlog",

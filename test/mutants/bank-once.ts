@@ -176,28 +176,28 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
   },
   {
     id: "object-answer-before-commit",
-    file: "nodehost/objects/run/command-executor.ts",
+    file: "nodehost/objects/commands/command-executor.ts",
     find: "    this.#proposed.push(groups);\n",
     replace: '    this.#applied(groups, { code: "completed", result: { value: 0 }, index: 0 });\n',
     invariant: "a command is answered before its outcome is committed",
-    tests: ["nodehost/objects/admin/transfers.integration.test.ts"],
+    tests: ["nodehost/objects/transfers/transfers.integration.test.ts"],
   },
   {
     id: "object-refusal-from-uncommitted",
-    file: "nodehost/objects/run/command-executor.ts",
+    file: "nodehost/objects/commands/command-executor.ts",
     find: "calls = pushOrCreate(calls, pending);",
     replace:
       "(calls = pushOrCreate(calls, pending)) && pending.answer.kind === AnswerKind.Refused && this.#answer(pending, machine.index);",
     invariant: "a refusal leaves although the state that it rests on may be lost",
-    tests: ["nodehost/objects/admin/transfers.integration.test.ts"],
+    tests: ["nodehost/objects/transfers/transfers.integration.test.ts"],
   },
   {
     id: "object-call-not-looked-up",
-    file: "nodehost/objects/run/command-executor.ts",
+    file: "nodehost/objects/commands/command-executor.ts",
     find: "if (known !== undefined) return known;",
     replace: "",
     invariant: "a repeated call runs again instead of getting its first answer",
-    tests: ["nodehost/objects/admin/transfers.integration.test.ts"],
+    tests: ["nodehost/objects/transfers/transfers.integration.test.ts"],
   },
   {
     id: "object-call-applied-twice",
@@ -217,11 +217,11 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
   },
   {
     id: "object-fill-overwrites-newer-value",
-    file: "nodehost/objects/state/legacy-indexes.ts",
+    file: "nodehost/objects/state/stores/legacy-indexes.ts",
     find: "if (stored?.revision !== object.revision) continue;",
     replace: "if (stored === undefined) continue;",
     invariant: "an index keeps the value that the fill read before a command changed the object",
-    tests: ["nodehost/objects/run/indexes.integration.test.ts"],
+    tests: ["nodehost/objects/maintenance/indexes.integration.test.ts"],
   },
   {
     id: "object-change-during-write-lost",
@@ -241,7 +241,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
   },
   {
     id: "object-odd-state-stored-as-it-is",
-    file: "nodehost/objects/state/stored-object.ts",
+    file: "nodehost/objects/state/formats/stored-object.ts",
     find: "&& isSurelyCanonicalState(state) ?",
     replace: "&& (isSurelyCanonicalState(state) || state.length > 0) ?",
     invariant: "replicas hash different bytes for one state, depending on whether they have decoded it",
@@ -249,7 +249,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
   },
   {
     id: "object-late-call-runs",
-    file: "nodehost/objects/state/stored-answers.ts",
+    file: "nodehost/objects/state/stores/stored-answers.ts",
     find: 'if (number <= known.confirmed) return "late";',
     replace: "",
     invariant: "a late attempt runs a second time, because its confirmed answer is gone",
@@ -261,7 +261,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     find: "for (const { id } of tasks) if (!this.#tasks.all.has(id)) return false;",
     replace: "",
     invariant: "an alarm that two leaders ran counts twice",
-    tests: ["nodehost/objects/admin/transfers.integration.test.ts", "nodehost/objects/state/machine.test.ts"],
+    tests: ["nodehost/objects/transfers/transfers.integration.test.ts", "nodehost/objects/state/machine.test.ts"],
   },
   {
     id: "object-message-twice",
@@ -269,7 +269,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     find: "if (message.number <= (this.#received.get(fromShardId) ?? 0)) continue;",
     replace: "",
     invariant: "a delivery that is repeated runs its messages again",
-    tests: ["nodehost/objects/admin/transfers.integration.test.ts"],
+    tests: ["nodehost/objects/transfers/transfers.integration.test.ts"],
   },
   {
     id: "object-message-lost",
@@ -277,7 +277,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     find: "entry), INTERNAL_REQUEST_OPTIONS);",
     replace: "entry), INTERNAL_REQUEST_OPTIONS).catch(() => {});",
     invariant: "a message leaves the outbox although its delivery failed",
-    tests: ["nodehost/objects/admin/transfers.integration.test.ts"],
+    tests: ["nodehost/objects/transfers/transfers.integration.test.ts"],
   },
   {
     id: "object-outbox-not-taken-over",
@@ -285,7 +285,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     find: "= [...machine.outbox.all.values()];",
     replace: "= [];",
     invariant: "a new leader does not deliver the messages of the old one",
-    tests: ["nodehost/objects/admin/transfers.integration.test.ts"],
+    tests: ["nodehost/objects/transfers/transfers.integration.test.ts"],
   },
   {
     id: "object-unbound-call-after-level",
@@ -307,21 +307,21 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
   },
   {
     id: "object-write-over-undefined-dropped",
-    file: "nodehost/objects/state/draft.ts",
+    file: "nodehost/objects/drafts/draft.ts",
     find: "part !== undefined && part.original === original",
     replace: 'typeof value === "object" && part?.original === original',
     invariant: "an object that takes the place of undefined is acknowledged and not stored",
     quick: true,
-    tests: ["nodehost/objects/state/draft-programs.test.ts"],
+    tests: ["nodehost/objects/drafts/draft-programs.test.ts"],
   },
   {
     id: "object-changes-by-key-below-level",
-    file: "nodehost/objects/state/draft.ts",
+    file: "nodehost/objects/drafts/draft.ts",
     find: 'shardSupports(level, "changesByKey")',
     replace: 'shardSupports(level + 1, "changesByKey")',
     invariant: "a host of the previous release gets an entry that it cannot apply",
     quick: true,
-    tests: ["nodehost/objects/state/patch-state.integration.test.ts"],
+    tests: ["nodehost/objects/state/formats/patch-state.integration.test.ts"],
   },
   {
     id: "backup-ignores-broken-hold",

@@ -9,42 +9,42 @@ const BY_RELEASES = {
 const BUGS: readonly Mutant[] = [
   {
     id: "old-work-counts-as-new",
-    file: "nodehost/objects/run/method.ts",
+    file: "nodehost/objects/commands/method.ts",
     find: "(provenance ?? stored)?.version || current",
     replace: "Math.max((provenance ?? stored)?.version ?? 0, current)",
     invariant: "work of an older version is booked in the wrong unit",
   },
   {
     id: "newer-work-runs",
-    file: "nodehost/objects/run/gate.ts",
+    file: "nodehost/objects/guards/gate.ts",
     find: "if (version <= definition.version)",
     replace: "if (version <= definition.version + 9)",
     invariant: "old code runs work of a newer version",
   },
   {
     id: "newer-work-waits-for-ever",
-    file: "nodehost/objects/run/gate.ts",
+    file: "nodehost/objects/guards/gate.ts",
     find: "if (!isAwaitingTypeVersion(task) ||",
     replace: "if (isAwaitingTypeVersion(task) || task.id > 0 ||",
     invariant: "work does not run when its version is back",
   },
   {
     id: "old-rows-count-as-new",
-    file: "nodehost/objects/state/stored-object.ts",
+    file: "nodehost/objects/state/formats/stored-object.ts",
     find: "stored.refs?.baseVersion || stored.version",
     replace: "stored.version",
     invariant: "rows of an older version are not converted",
   },
   {
     id: "changed-index-is-kept",
-    file: "nodehost/objects/state/index-sets.ts",
+    file: "nodehost/objects/state/stores/index-sets.ts",
     find: "index.version === (own || version)",
     replace: "index.version > 0 && version > 0",
     invariant: "an index has the values of two versions",
   },
   {
     id: "scan-corrects-nothing",
-    file: "nodehost/objects/tasks/index-comparer.ts",
+    file: "nodehost/objects/maintenance/index-comparer.ts",
     find: "return values.every(isEqual) ? undefined : values;",
     replace: 'return values.every(isEqual) || !old.includes("") ? undefined : values;',
     invariant: "an index keeps the values of the code before a release",
@@ -52,7 +52,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "failing-object-is-omitted",
-    file: "nodehost/objects/state/index-sets.ts",
+    file: "nodehost/objects/state/stores/index-sets.ts",
     find: "isExcused ? INDEX_FAILURE_MARKER",
     replace: 'isExcused || key !== "" ? INDEX_FAILURE_MARKER',
     invariant: "find misses an object for which the index throws",
@@ -60,7 +60,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "mirror-keeps-old-format",
-    file: "nodehost/objects/admin/feed.ts",
+    file: "nodehost/objects/feed/feed.ts",
     find: "if (changed.length > 0) {",
     replace: "if (changed.length > 9) {",
     invariant: "a mirror differs from the queries after a release",
@@ -68,7 +68,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "refused-object-expires",
-    file: "nodehost/objects/run/gate.ts",
+    file: "nodehost/objects/guards/gate.ts",
     find: '"waits",   "runs"]),\n  effect:',
     replace: '"runs", "runs"]),\n  effect:',
     invariant: "an expiry deletes work that waits for its version",
@@ -91,7 +91,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "refused-message-vanishes",
-    file: "nodehost/objects/state/given-up-effects.ts",
+    file: "nodehost/objects/state/stores/given-up-effects.ts",
     find: "timeMs: number, error: string): void {",
     replace: "timeMs: number, error: string): void {\n    if (timeMs > 0) return;",
     invariant: "a refused message is lost",
@@ -99,7 +99,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "key-ends-with-deadline",
-    file: "nodehost/objects/state/stored-answers.ts",
+    file: "nodehost/objects/state/stores/stored-answers.ts",
     find: "if (call.isKeyed && call.number === 1)",
     replace: "if (call.isKeyed && call.number === 0)",
     invariant: "a payment is applied again after its deadline",
@@ -107,7 +107,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "answers-stay-for-ever",
-    file: "nodehost/objects/state/stored-answers.ts",
+    file: "nodehost/objects/state/stores/stored-answers.ts",
     find: "if (due) this.#sweep();",
     replace: "if (due && timeMs < 0) this.#sweep();",
     invariant: "a shard keeps bytes beyond their time of retention",

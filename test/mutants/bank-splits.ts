@@ -14,7 +14,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "late-freeze-is-obeyed",
-    file: "nodehost/objects/state/split.ts",
+    file: "nodehost/objects/state/formats/split.ts",
     find: "if (kind === EntryKind.Thaw) return open;",
     replace: "if (kind === EntryKind.Thaw) return NEVER_SPLIT;",
     invariant: "a slot has no shard that takes commands after an aborted split",
@@ -50,7 +50,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "refused-entry-counts",
-    file: "nodehost/objects/run/replica-port.ts",
+    file: "nodehost/objects/ports/replica-port.ts",
     find: "if (result?.value === REFUSED_BY_FROZEN_SHARD_RESULT.value) return shardFrozenError();",
     replace: "if (result?.value === REFUSED_BY_FROZEN_SHARD_RESULT.value) return { value: 0 };",
     invariant: "a delivery or a command that the freeze overtakes is taken for applied",

@@ -78,7 +78,13 @@ const OBJECTS_HOST = [
   "nodehost/api/host-calls.ts",
   "nodehost/api/options/host-exposure.ts",
 ];
-const objects = (...folders: string[]): string[] => folders.map((folder) => `nodehost/objects/${folder}/`);
+const OBJECT_STATE = "nodehost/objects/state/";
+/** The folders of the object runtime, from the top. Each may import only those after it. */
+const OBJECT_FOLDERS = within(
+  "nodehost/objects",
+  ...["metrics", "calls", "admin", "feed", "transfers", "effects", "maintenance", "commands", "tasks", "releases"],
+  ...["guards", "runtime", "ports", "drafts"],
+);
 const PLANNER = ["master/plan/", "master/detect/", "master/db/"];
 /** The planner's folders, from the top. Each may import only those after it. */
 const PLANNER_FOLDERS = [
@@ -236,7 +242,7 @@ export const LAYERS: readonly Layer[] = [
       ...API,
       "nodehost/agent/",
       "nodehost/grpc/",
-      ...["app", "host", "http/gateway", "machines"].map((name) => `nodehost/objects/${name}.ts`),
+      ...["app", "host-objects", "http/gateway", "machines"].map((name) => `nodehost/objects/${name}.ts`),
     ],
     packages: [],
   },
@@ -251,25 +257,13 @@ export const LAYERS: readonly Layer[] = [
   },
   { folder: "nodehost/objects/", may: OBJECTS_HOST, packages: NODE },
   { folder: "nodehost/objects/table/", may: ["shared/", "nodehost/lmdb/"], packages: [...NODE, "lmdb"] },
-  {
-    // Every replica must compute the same from the log, so this is without the application, clients, and the network.
-    folder: "nodehost/objects/state/",
-    may: [...PURE, ...PORTS, ...RSM_TYPES, "shared/objects/", ...objects("table")],
-    packages: ["node:crypto", "node:util", "node:zlib"],
-  },
-  {
-    folder: "nodehost/objects/run/",
-    may: [...OBJECTS_HOST, ...objects("state"), "nodehost/objects/table/key-gaps.ts"],
-    packages: NODE,
-  },
-  { folder: "nodehost/objects/tasks/", may: [...OBJECTS_HOST, ...objects("state", "run")], packages: NODE },
-  { folder: "nodehost/objects/effects/", may: [...OBJECTS_HOST, ...objects("state", "run", "tasks")], packages: NODE },
-  { folder: "nodehost/objects/admin/", may: [...OBJECTS_HOST, ...objects("state", "run", "tasks")], packages: NODE },
-  {
-    folder: "nodehost/objects/calls/",
-    may: [...OBJECTS_HOST, ...objects("state", "run", "tasks", "admin")],
-    packages: NODE,
-  },
+  // Every replica must compute the same from the log, so this is without the application, clients, and the network.
+  ...stack(
+    [OBJECT_STATE, ...within("nodehost/objects/state", "stores", "formats", "values")],
+    [...PURE, ...PORTS, ...RSM_TYPES, "shared/objects/", "nodehost/objects/table/"],
+    ["node:crypto", "node:util", "node:zlib"],
+  ),
+  ...stack(OBJECT_FOLDERS, [...OBJECTS_HOST, OBJECT_STATE, "nodehost/objects/table/key-gaps.ts"], NODE),
   { folder: "nodehost/testkit/", may: ["shared/", "nodehost/"], packages: NODE },
   { folder: "master/", may: [], packages: [] },
   { folder: "master/db/", may: PURE, packages: [] },

@@ -173,12 +173,15 @@ test("P51: hosts do not depend on the wall clock; masters use it for maintenance
 
 /** Files with a cache on whose state no result depends, with what it saves. */
 const CACHES = new Map([
-  ["nodehost/objects/state/layered.ts", "saves listing and copying the entries of a large value, which never changes"],
-  ["nodehost/objects/admin/feed-formats.ts", "saves computing the checksum of a definition"],
-  ["nodehost/objects/run/declarations.ts", "saves computing the checksum of a definition's indexes"],
-  ["nodehost/objects/run/initial-fields.ts", "saves sampling a definition's initial"],
-  ["nodehost/objects/run/release.ts", "saves searching a shard for the rows of a dropped collection"],
-  ["nodehost/objects/run/visible-state.ts", "saves comparing a definition with a shard's record of releases"],
+  [
+    "nodehost/objects/state/values/layered.ts",
+    "saves listing and copying the entries of a large value, which never changes",
+  ],
+  ["nodehost/objects/feed/feed-formats.ts", "saves computing the checksum of a definition"],
+  ["nodehost/objects/releases/declarations.ts", "saves computing the checksum of a definition's indexes"],
+  ["nodehost/objects/releases/initial-fields.ts", "saves sampling a definition's initial"],
+  ["nodehost/objects/releases/release.ts", "saves searching a shard for the rows of a dropped collection"],
+  ["nodehost/objects/releases/visible-states.ts", "saves comparing a definition with a shard's record of releases"],
   ["shared/objects/value-kinds.ts", "saves calling a trap for each key of a proxy"],
 ]);
 
@@ -200,12 +203,12 @@ test("no source silences the compiler or uses EventEmitter", () => {
 });
 
 test("only the gate, the state machine and the code of splits ask whether a shard is frozen or retired", () => {
-  const mayAsk = /\/(state\/|run\/gate\.ts|(admin|calls)\/split[\w-]*\.ts)/;
+  const mayAsk = /\/(state\/|guards\/gate\.ts|(admin|calls)\/split[\w-]*\.ts)/;
   const question = /\.isFrozen\b|(?<!\.)\b(isRetiredBySplit|shardLifecycleStateOf)\(|\bSplitPhase\b/;
   none(
     product
       .filter((path) => path.startsWith("nodehost/objects/") && !mayAsk.test(path))
-      .flatMap((path) => findLines(path, codeOnly(read(path)), question, "ask run/gate.ts")),
+      .flatMap((path) => findLines(path, codeOnly(read(path)), question, "ask guards/gate.ts")),
   );
 });
 

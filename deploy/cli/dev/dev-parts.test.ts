@@ -61,7 +61,7 @@ test("the terminal gets the application's lines and errors, but not the host's r
   assert.deepEqual(shown("stderr", { level: 30, msg: "its own" }), ['err h | {"level":30,"msg":"its own"}']);
   assert.deepEqual(shown("stdout", { event: "ready", kind: "nodehost" }), []);
   assert.deepEqual(shown("stderr", { level: "warn", time: "", msg: "a peer is away" }), []);
-  const own = `    at run (${new URL("../../../nodehost/objects/run/app-invoker.js", import.meta.url)}:1:1)`;
+  const own = `    at run (${new URL("../../../nodehost/objects/commands/app-invoker.js", import.meta.url)}:1:1)`;
   const stack = `Error: \u001b[2J\n    at pay (/shop/app.ts:3:9)\n${own}\n    at x (node:internal/timers:1:1)`;
   assert.deepEqual(shown("stderr", { level: "error", time: "", msg: "failed", key: "a\nb", err: { stack } }), [
     'err h | failed (key="a\\nb")',

@@ -108,8 +108,8 @@ export class ShardCalls {
   }
 
   /**
-   * Returns a `ShardCalls` that is bound to this running instance of a replica. Its calls fail once the replica has stopped,
-   * even if the shard is started again.
+   * Returns a `ShardCalls` that is bound to this running instance of a replica. Its calls fail once the replica has
+   * stopped, even if the shard is started again.
    */
   only(replica: Replica): ShardCalls {
     const find: Finder = (shardId) => (shardId === replica.shardId ? replica : undefined);

@@ -1,6 +1,6 @@
 /**
- * The events of a host. The engine and `NodeHost` publish them synchronously and never wait; nodehost/api/events/event-hub.ts
- * queues and delivers them. Every event is a new plain object.
+ * The events of a host. The engine and `NodeHost` publish them synchronously and never wait;
+ * nodehost/api/events/event-hub.ts queues and delivers them. Every event is a new plain object.
  */
 import type { ErrorCode } from "../../../shared/errors.js";
 import type { HostId, Index, ReplicaId, ShardId, Target, Term } from "../../../shared/types/ids.js";

@@ -57,10 +57,10 @@ export class Snapshotter {
   /** The value of `#replayBytes` at which `#isLogLong` next compares the size of the log with the size of the state. */
   #compareAtBytes: number = LIMITS.snapshotLogBytesMin;
   /**
-   * Set when the application first reads the log (requests/log-query.ts, api/requests/log-reader.ts). From then on, snapshots
-   * and compaction are scheduled only by the number of entries, and ignore the log's size in bytes. The reason is that
-   * a reader may lag by a certain number of entries, and a limit in bytes could remove those entries earlier. The
-   * exception is `relieve`, which still compacts the log when the host needs the space.
+   * Set when the application first reads the log (requests/log-query.ts, api/requests/log-reader.ts). From then on,
+   * snapshots and compaction are scheduled only by the number of entries, and ignore the log's size in bytes. The
+   * reason is that a reader may lag by a certain number of entries, and a limit in bytes could remove those entries
+   * earlier. The exception is `relieve`, which still compacts the log when the host needs the space.
    */
   hasLogReader = false;
   /** Index of the last snapshot that a leader sent and this replica refused for lack of disk space. */

@@ -1,21 +1,22 @@
 /**
- * Decides which objects and rows (state/shard-data.ts) of a split's parent go to a child, and recomputes the child's
- * totals. This relies on the order within a snapshot: all objects come before the first row.
+ * Decides which objects and rows (state/stores/shard-data.ts) of a split's parent go to a child, and recomputes the
+ * child's totals. This relies on the order within a snapshot: all objects come before the first row.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { hashKeyBytesToSlot, hashKeyToSlot } from "../../../shared/codec/slots.js";
 import { decodeIndexValue, readSortableNumber, SORTABLE_NUMBER_CHARS } from "../../../shared/objects/order.js";
 import { decodeValue, encodeValue, isPlain, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
-import { CHANGE_LOG_PREFIX } from "../state/change-log.js";
-import { INDEX_FAILURE_MARKER, isIndexFailure } from "../state/data-changes.js";
+import { INDEX_FAILURE_MARKER, isIndexFailure } from "../state/formats/data-changes.js";
+import { readObjectRowRefs } from "../state/formats/stored-object.js";
+import { CHANGE_LOG_PREFIX } from "../state/stores/change-log.js";
 import {
   IMPORT_HELD_OBJECT_ROW_PREFIX,
   IMPORT_PROGRESS_ROW_PREFIX,
   OPEN_ASK_COUNT_ROW_PREFIX,
   objectKeyOfRowKey,
-} from "../state/import-rows.js";
-import type { IndexSet } from "../state/index-sets.js";
-import { OVERFLOW_ROW_PREFIX } from "../state/overflow-counts.js";
+} from "../state/stores/import-rows.js";
+import type { IndexSet } from "../state/stores/index-sets.js";
+import { OVERFLOW_ROW_PREFIX } from "../state/stores/overflow-counts.js";
 import {
   KEY_ORDER_ROW_PREFIX,
   KEY_ROW_PREFIX,
@@ -24,9 +25,8 @@ import {
   readKeyAge,
   readKeyTotals,
   writeKeyTotals,
-} from "../state/remembered-keys.js";
-import { readObjectRowRefs } from "../state/stored-object.js";
-import { IMPORT_HELD_TIMER_ROW_PREFIX, TIMER_ROW_PREFIX } from "../state/timer-rows.js";
+} from "../state/stores/remembered-keys.js";
+import { IMPORT_HELD_TIMER_ROW_PREFIX, TIMER_ROW_PREFIX } from "../state/stores/timer-rows.js";
 
 /** Length of an index's key prefix (`StoredIndex.start`). */
 const START_CHARS = SORTABLE_NUMBER_CHARS + 1;
@@ -79,8 +79,8 @@ export class ChildRows {
   }
 
   /**
-   * True if the child gets this encoded object (see state/stored-object.ts for the format). `r` is positioned at the
-   * object within `bytes`, and the object ends at the offset `end`.
+   * True if the child gets this encoded object (see state/formats/stored-object.ts for the format). `r` is positioned
+   * at the object within `bytes`, and the object ends at the offset `end`.
    */
   keepsObject(r: ValueReader, bytes: Uint8Array, end: number): boolean {
     if (this.#last === undefined || !r.skips(this.#last.type)) this.#last = this.#tallyOf(r.text());
@@ -159,7 +159,7 @@ export class ChildRows {
   /**
    * Yields the child's rows of statistics: its number of objects per type and version, and the progress of its indexes.
    * The split has read every object of the parent by now. So the counts are complete, even if the parent was still
-   * recounting its objects (state/version-counts.ts).
+   * recounting its objects (state/stores/version-counts.ts).
    */
   *totals(): Iterable<WriteRow> {
     if (this.#keyTotals !== undefined) {

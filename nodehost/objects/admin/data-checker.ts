@@ -21,21 +21,21 @@ import {
   type PlainObject,
   type PlainObjectOrArray,
 } from "../../../shared/objects/value.js";
-import { indexValueOf } from "../run/app-invoker.js";
-import { drumlineErrorMessageOf, thrownTextAndStack } from "../run/failures.js";
-import { objectTooNewReason, taskTooNewReason } from "../run/gate.js";
-import { InitialFields } from "../run/initial-fields.js";
-import { decodeAndCheckArguments, type Methods, methodsOf } from "../run/method.js";
-import { isDiscardableEffectResult, stateTooLargeReason } from "../run/outcome-builder.js";
-import { renamedCollectionReason, renamedTypeReason, suspectCollectionsOf } from "../run/release.js";
-import { hasCollectionMigration, migrateAndEncodeRow } from "../run/row-migration.js";
-import { migratedStateOf } from "../run/state-migration.js";
-import { omittedFieldReason, VisibleStates } from "../run/visible-state.js";
-import { Mistake } from "../state/draft-node.js";
-import { NO_SHAPES } from "../state/shapes.js";
-import { bytesOfRow, type StoredObject, valueOfRow, versionOfRow } from "../state/stored-object.js";
-import { type Ask, effectNameOfTask, isEffectOrResult, TaskKind } from "../state/task.js";
-import { type EffectTask, qualifiedMethodName, type Task } from "../state/task-store.js";
+import { indexValueOf } from "../commands/app-invoker.js";
+import { decodeAndCheckArguments, type Methods, methodsOf } from "../commands/method.js";
+import { isDiscardableEffectResult, stateTooLargeReason } from "../commands/outcome-builder.js";
+import { Mistake } from "../drafts/draft-node.js";
+import { objectTooNewReason, taskTooNewReason } from "../guards/gate.js";
+import { InitialFields } from "../releases/initial-fields.js";
+import { renamedCollectionReason, renamedTypeReason, suspectCollectionsOf } from "../releases/release.js";
+import { hasCollectionMigration, migrateAndEncodeRow } from "../releases/row-migration.js";
+import { migratedStateOf } from "../releases/state-migration.js";
+import { omittedFieldReason, VisibleStates } from "../releases/visible-states.js";
+import { drumlineErrorMessageOf, thrownTextAndStack } from "../runtime/failure-recorder.js";
+import { NO_SHAPES } from "../state/formats/shapes.js";
+import { bytesOfRow, type StoredObject, valueOfRow, versionOfRow } from "../state/formats/stored-object.js";
+import { type Ask, effectNameOfTask, isEffectOrResult, TaskKind } from "../state/formats/task.js";
+import { type EffectTask, qualifiedMethodName, type Task } from "../state/stores/task-store.js";
 import {
   StoredDataFindings,
   type StoredItemProblem,

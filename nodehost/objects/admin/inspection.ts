@@ -9,9 +9,8 @@ import {
   type TaskSelection,
 } from "../../../shared/objects/operations.js";
 import { EXACT_ENCODING, encodeWith } from "../../../shared/objects/value.js";
-import { failureOfGivenUpEffect, parseStoredTaskError } from "../run/failures.js";
-import type { ReplicaPort } from "../run/replica-port.js";
-import type { GivenUpEffect } from "../state/given-up-effects.js";
+import type { ReplicaPort } from "../ports/replica-port.js";
+import { failureOfGivenUpEffect, parseStoredTaskError } from "../runtime/failure-recorder.js";
 import {
   ALARM_TASK_NAME,
   effectNameOfTask,
@@ -19,7 +18,8 @@ import {
   type NewTask,
   TaskKind,
   taskDisplayName,
-} from "../state/task.js";
+} from "../state/formats/task.js";
+import type { GivenUpEffect } from "../state/stores/given-up-effects.js";
 import {
   isAwaitingTypeVersion,
   isMessageAskOrReply,
@@ -27,9 +27,9 @@ import {
   qualifiedMethodName,
   STOPPED_TASK_DUE_MS,
   type Task,
-} from "../state/task-store.js";
+} from "../state/stores/task-store.js";
+import { exportedDueTimeOf, readTimerPage } from "../transfers/timer-transfer.js";
 import { matchesTaskName, selectGivenUpEffects, selectOverflow } from "./task-repair.js";
-import { exportedDueTimeOf, readTimerPage } from "./timer-transfer.js";
 
 type Shard = Pick<ReplicaPort, "shardId" | "machine" | "time">;
 
@@ -100,7 +100,7 @@ export function listFailingTasks(shard: Shard, { type, key, name }: TaskSelectio
 }
 
 /**
- * Lists the work that was given up (state/given-up-effects.ts), for `status`. The list omits details such as
+ * Lists the work that was given up (state/stores/given-up-effects.ts), for `status`. The list omits details such as
  * arguments, because the status is open to callers that have only the role `operate`.
  */
 export function givenUpEffectsStatus(

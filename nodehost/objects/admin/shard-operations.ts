@@ -16,24 +16,24 @@ import {
 import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import { EXACT_ENCODING, encodeValue, encodeWith } from "../../../shared/objects/value.js";
 import type { CallOptions } from "../../api/options/call-options.js";
-import type { AppInvoker } from "../run/app-invoker.js";
-import { withoutIndexVersions } from "../run/declarations.js";
-import { parseStoredTaskError } from "../run/failures.js";
-import { type ActivityKind, canRunInShardState, checkCanStillRunInShardState } from "../run/gate.js";
-import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { encodeBackupHoldEntry } from "../state/entry.js";
-import { type BackupHold, BackupHoldState } from "../state/holds.js";
+import type { AppInvoker } from "../commands/app-invoker.js";
+import { handleInheritedAttempts } from "../effects/inherited-attempts.js";
+import { readChangeFeedPage, setChangeLogSize } from "../feed/feed.js";
+import { type ActivityKind, canRunInShardState, checkCanStillRunInShardState } from "../guards/gate.js";
+import { SHARD_CLOCK_AHEAD_OF_HOST_WARN_MS, shardClockAheadOfHostMs } from "../maintenance/shard-clock.js";
+import { commitEntry, type ReplicaPort, shardTime } from "../ports/replica-port.js";
+import { withoutIndexVersions } from "../releases/declarations.js";
+import { parseStoredTaskError } from "../runtime/failure-recorder.js";
+import { encodeBackupHoldEntry } from "../state/formats/entry.js";
+import { type BackupHold, BackupHoldState } from "../state/formats/holds.js";
+import { exportedDeletionsOf, exportedStateOf } from "../state/formats/shapes.js";
+import { isInheritedReplicaId } from "../state/formats/split.js";
 import { indexStatusOf } from "../state/index-status.js";
 import type { BaseObjectMachine } from "../state/machine.js";
-import { exportedDeletionsOf, exportedStateOf } from "../state/shapes.js";
 import { encodeResumeShardEntry, isPausedAfterRestore } from "../state/shard-state.js";
-import { isInheritedReplicaId } from "../state/split.js";
-import { isAwaitingTypeVersion, isTaskStoppedAfterCrash, type Task } from "../state/task-store.js";
+import { isAwaitingTypeVersion, isTaskStoppedAfterCrash, type Task } from "../state/stores/task-store.js";
 import type { ExpiryWaits } from "../tasks/expiry-waits.js";
 import type { Inbox } from "../tasks/inbox.js";
-import { handleInheritedAttempts } from "../tasks/inherited-attempts.js";
-import { SHARD_CLOCK_AHEAD_OF_HOST_WARN_MS, shardClockAheadOfHostMs } from "../tasks/shard-clock.js";
-import { readChangeFeedPage, setChangeLogSize } from "./feed.js";
 import {
   checkImportRecords,
   importRecords,
@@ -41,14 +41,14 @@ import {
   readImportState,
   recordImportProgress,
   releaseImportedTimers,
-} from "./import.js";
-import { countReplaceable } from "./import-checks.js";
+} from "../transfers/import.js";
+import { countReplaceable } from "../transfers/import-checks.js";
+import { exportedRevisionOf } from "../transfers/revision.js";
+import { readCollectionsForExport, readRowPageForExport, stageImportedRows } from "../transfers/row-transfer.js";
+import { exportedDueTimeOf, readTimerPage, toExportedAlarmFields } from "../transfers/timer-transfer.js";
 import { givenUpEffectsStatus, inspectStoredObject, listFailingTasks } from "./inspection.js";
-import { exportedRevisionOf } from "./revision.js";
-import { readCollectionsForExport, readRowPageForExport, stageImportedRows } from "./row-transfer.js";
 import { freezeForSplit, retireSplitParent, unfreezeShard } from "./split-requests.js";
 import { repairTasks } from "./task-repair.js";
-import { exportedDueTimeOf, readTimerPage, toExportedAlarmFields } from "./timer-transfer.js";
 
 /** The parts of a replica that operations use. */
 export interface ShardOperationDeps {
@@ -97,7 +97,7 @@ type Action<Argument, Result> =
   | { readonly onHost: (argument: Argument, host: HostOperationDeps) => Result };
 
 /**
- * How an operation is handled. `work` names the operation's row in the table of run/gate.ts, which says when it may
+ * How an operation is handled. `work` names the operation's row in the table of guards/gate.ts, which says when it may
  * run. With `isBackground`, the operation first waits for a background time slice.
  */
 type Handler<Argument, Result> = { readonly work: ActivityKind; readonly isBackground?: true } & Action<
@@ -124,7 +124,7 @@ const HANDLERS: {
   follow: { work: "follow", answer: (request, { reads, call, options }) => reads.follow(request, call, options) },
   exists: { work: "query", answer: (object, { reads, call, options }) => reads.exists(object, call, options) },
   expire: { work: "objectOperation", run: (object, { expiry, options }) => expiry.serve(object, options) },
-  // A delivery of messages is classed as "control", which the gate (run/gate.ts) never blocks. The inbox decides
+  // A delivery of messages is classed as "control", which the gate (guards/gate.ts) never blocks. The inbox decides
   // instead, because the rule depends on the sender: while a shard that is frozen for a split drains its outbox, it
   // still accepts the messages that it has sent to itself.
   deliver: { work: "control", answer: async (entry, request) => answerOf(await request.inbox.deliver(entry), request) },
@@ -214,7 +214,7 @@ function lookUp(name: string): { spec: ShardOperationSpec; handler: Handler<unkn
 }
 
 /**
- * Returns the activity under which the gate (run/gate.ts) decides when this operation may run. An unknown operation
+ * Returns the activity under which the gate (guards/gate.ts) decides when this operation may run. An unknown operation
  * counts as "control", which never waits, so that its sender gets the error immediately.
  */
 export function activityOfShardOperation(name: string): ActivityKind {
@@ -383,7 +383,7 @@ async function pageOf(page: ExportPageRequest, { machine, replica }: Request): P
     if (wait !== undefined) {
       await wait;
       replica.checkReadable();
-      // If a split has begun, end the page. The gate (run/gate.ts) then delays or refuses the request for the next
+      // If a split has begun, end the page. The gate (guards/gate.ts) then delays or refuses the request for the next
       // page.
       if (!canRunInShardState("shardOperation", machine)) break;
     }

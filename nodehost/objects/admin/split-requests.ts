@@ -9,16 +9,16 @@ import type { ShardId } from "../../../shared/types/ids.js";
 import { SPLIT_PHASES } from "../../../shared/types/split.js";
 import type { HostCalls, HostObjectRuntime } from "../../api/host-calls.js";
 import type { CallOptions } from "../../api/options/call-options.js";
-import { commitEntry, type ReplicaPort } from "../run/replica-port.js";
-import { BaseObjectMachine } from "../state/machine.js";
-import { isPausedAfterRestore } from "../state/shard-state.js";
+import { commitEntry, type ReplicaPort } from "../ports/replica-port.js";
 import {
   encodeFreezeEntry,
   encodeRetireEntry,
   encodeThawEntry,
   isRetiredBySplit,
   isSealedForSplit,
-} from "../state/split.js";
+} from "../state/formats/split.js";
+import { BaseObjectMachine } from "../state/machine.js";
+import { isPausedAfterRestore } from "../state/shard-state.js";
 import { deriveChildSnapshot } from "./split.js";
 
 interface Request {

@@ -25,13 +25,13 @@ import {
   encodeMessagesDeliveredEntry,
   encodeRewindReceivedNumberEntry,
   encodeVersionAnnouncementEntry,
-} from "../state/entry.js";
+} from "../state/formats/entry.js";
+import { encodeOutcomesEntry } from "../state/formats/outcome.js";
+import { encodeFreezeEntry, encodeRetireEntry } from "../state/formats/split.js";
+import { createPlainMessage } from "../state/formats/task.js";
 import { indexStatusOf } from "../state/index-status.js";
 import { ObjectMachine } from "../state/machine.js";
-import { encodeOutcomesEntry } from "../state/outcome.js";
-import { encodeFreezeEntry, encodeRetireEntry } from "../state/split.js";
-import { createPlainMessage } from "../state/task.js";
-import { TableCache } from "../table/slot-cache.js";
+import { TableCache } from "../table/table-cache.js";
 
 const NEVER = new AbortController().signal;
 const KEYS = [...Array.from({ length: 16 }, (_, at) => `key ${at * at}`), "schlüssel", "鍵", "🔑"];

@@ -19,6 +19,8 @@ import { readObjectMessage } from "../../../shared/objects/message.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { StepScheduler } from "../../../shared/scheduling/sliced.js";
 import { shardSupports } from "../../../shared/types/features.js";
+import { isSealedForSplit, NEVER_SPLIT, SplitPhase, toInheritedReplicaId } from "../state/formats/split.js";
+import { isEffect } from "../state/formats/task.js";
 import {
   EMPTY_FRAME,
   SNAPSHOT_SECTIONS,
@@ -28,10 +30,8 @@ import {
   UNKNOWN_FRAME_COUNT,
   writeSnapshotHead,
 } from "../state/snapshot.js";
-import { isSealedForSplit, NEVER_SPLIT, SplitPhase, toInheritedReplicaId } from "../state/split.js";
-import { readObjectKeyOfOneCallClient } from "../state/stored-answers.js";
-import { isEffect } from "../state/task.js";
-import { readTask, type Task, writeTask } from "../state/task-store.js";
+import { readObjectKeyOfOneCallClient } from "../state/stores/stored-answers.js";
+import { readTask, type Task, writeTask } from "../state/stores/task-store.js";
 import { ChildRows } from "./child-rows.js";
 
 type Chunks = AsyncIterable<Uint8Array>;

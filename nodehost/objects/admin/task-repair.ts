@@ -9,13 +9,17 @@ import type {
   RetryDropOrRemoveResult,
   TaskSelection,
 } from "../../../shared/objects/operations.js";
-import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { commitEntry, type ReplicaPort, shardTime } from "../ports/replica-port.js";
 import { canRunAgain } from "../state/apply-tasks.js";
-import { encodeTaskRepairEntry } from "../state/entry.js";
-import { encodeForgetGivenUpEffectsEntry, encodeReviveEntry, type GivenUpEffect } from "../state/given-up-effects.js";
-import type { OverflowCount } from "../state/overflow-counts.js";
-import { effectNameOfTask, isEffect, isEffectOrResult, taskDisplayName } from "../state/task.js";
-import { isMessageAskOrReply, type Task } from "../state/task-store.js";
+import { encodeTaskRepairEntry } from "../state/formats/entry.js";
+import { effectNameOfTask, isEffect, isEffectOrResult, taskDisplayName } from "../state/formats/task.js";
+import {
+  encodeForgetGivenUpEffectsEntry,
+  encodeReviveEntry,
+  type GivenUpEffect,
+} from "../state/stores/given-up-effects.js";
+import type { OverflowCount } from "../state/stores/overflow-counts.js";
+import { isMessageAskOrReply, type Task } from "../state/stores/task-store.js";
 
 const PAGE_TASKS = 10_000;
 const PAGE_OBJECTS = 1_000;
@@ -56,7 +60,8 @@ export async function repairTasks(
 }
 
 /**
- * Returns the given-up effects and refused tasks that match the selection, oldest first (state/given-up-effects.ts).
+ * Returns the given-up effects and refused tasks that match the selection, oldest first
+ * (state/stores/given-up-effects.ts).
  */
 export function selectGivenUpEffects(
   shard: Pick<ReplicaPort, "machine" | "time">,

@@ -12,9 +12,9 @@ import { OpError } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import type { AuthorizeContext } from "../../../shared/objects/definition.js";
 import type { PlainObjectOrArray } from "../../../shared/objects/value.js";
-import type { AppInvoker } from "../run/app-invoker.js";
-import { Draft } from "../state/draft.js";
-import type { StoredObject } from "../state/stored-object.js";
+import type { AppInvoker } from "../commands/app-invoker.js";
+import { Draft } from "../drafts/draft.js";
+import type { StoredObject } from "../state/formats/stored-object.js";
 
 /** The first three arguments of `authorize`. */
 export interface AuthorizeArgs {

@@ -2,7 +2,7 @@
  * The path that every call takes, whether it comes from gRPC, HTTP, a browser client, an effect or the embedded host. A
  * single call is a batch of one.
  *
- *   #enter     asks run/gate.ts: the batch runs, waits for the end of a split, or goes to the shard's children
+ *   #enter     asks guards/gate.ts: the batch runs, waits for the end of a split, or goes to the shard's children
  *   #admitAll  checks each call (admission.ts), and reads its object from disk if that is necessary
  *   #commands  passes commands to the executor, after one check that this replica is the runner
  *   #queries   answers queries on this replica (reads.ts), after one linearizable read barrier
@@ -34,10 +34,10 @@ import type { CallScheduler } from "../../../shared/scheduling/call-scheduler.js
 import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import type { CallOptions } from "../../api/options/call-options.js";
 import { activityOfShardOperation, runShardOperation, type ShardOperationDeps } from "../admin/shard-operations.js";
-import type { BatchArrival, CommandExecutor, MethodCall } from "../run/command-executor.js";
-import { type ActivityKind, activityVerdictOf, frozenOrRetiredShardError } from "../run/gate.js";
-import { jobDeadlineOf, type ReplicaPort } from "../run/replica-port.js";
-import type { RunnerElection } from "../run/runner-election.js";
+import type { BatchArrival, CommandExecutor, MethodCall } from "../commands/command-executor.js";
+import { type ActivityKind, activityVerdictOf, frozenOrRetiredShardError } from "../guards/gate.js";
+import { jobDeadlineOf, type ReplicaPort } from "../ports/replica-port.js";
+import type { RunnerElection } from "../releases/runner-election.js";
 import type { ExpiryWaits } from "../tasks/expiry-waits.js";
 import type { AdmittedCall, CallAdmission } from "./admission.js";
 import { type CallBatchHandler, CallBatchJob } from "./batch-job.js";

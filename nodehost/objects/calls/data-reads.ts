@@ -20,21 +20,21 @@ import type { ObjectAnswer } from "../../../shared/objects/port.js";
 import { decodeValue } from "../../../shared/objects/value.js";
 import { takeFirstKeys } from "../../../shared/sorted-keys.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import type { AppInvoker } from "../run/app-invoker.js";
-import { indexCodeOf, isIndexDefinedByAnyReplica } from "../run/declarations.js";
-import { checkObjectNotTooNew } from "../run/gate.js";
-import { hasCollectionMigration } from "../run/row-migration.js";
-import type { StoredIndex } from "../state/index-sets.js";
-import type { BaseObjectMachine } from "../state/machine.js";
-import type { ShardData } from "../state/shard-data.js";
+import type { AppInvoker } from "../commands/app-invoker.js";
+import { checkObjectNotTooNew } from "../guards/gate.js";
+import type { IndexComparer } from "../maintenance/index-comparer.js";
+import { indexCodeOf, isIndexDefinedByAnyReplica } from "../releases/declarations.js";
+import { hasCollectionMigration } from "../releases/row-migration.js";
 import {
   bytesOfRow,
   collectionMetadataOf,
   fallbackTypeVersionOf,
   valueOfRow,
   versionOfRow,
-} from "../state/stored-object.js";
-import type { IndexComparer } from "../tasks/index-comparer.js";
+} from "../state/formats/stored-object.js";
+import type { BaseObjectMachine } from "../state/machine.js";
+import type { StoredIndex } from "../state/stores/index-sets.js";
+import type { ShardData } from "../state/stores/shard-data.js";
 
 const PAGE_ROWS = 1_000;
 /**

@@ -21,10 +21,15 @@ import {
   type UsersByLastAuthorizedState,
 } from "../../../shared/objects/follow.js";
 import type { ObjectCall } from "../../../shared/objects/port.js";
-import type { AppInvoker } from "../run/app-invoker.js";
-import { checkObjectNotTooNew } from "../run/gate.js";
-import { hasDroppedRows, renamedCollectionReason, renamedTypeReason, suspectCollectionsOf } from "../run/release.js";
-import { visibleStateOf } from "../run/visible-state.js";
+import type { AppInvoker } from "../commands/app-invoker.js";
+import { checkObjectNotTooNew } from "../guards/gate.js";
+import {
+  hasDroppedRows,
+  renamedCollectionReason,
+  renamedTypeReason,
+  suspectCollectionsOf,
+} from "../releases/release.js";
+import { visibleStateOf } from "../releases/visible-states.js";
 import type { BaseObjectMachine } from "../state/machine.js";
 import { type AuthorizeArgs, lazyAuthorizeContext, type ObjectAuthorizer } from "./authorizer.js";
 import { checkFollowable, collectionTailOf, readFollowPage } from "./data-reads.js";

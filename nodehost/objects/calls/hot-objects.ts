@@ -4,7 +4,7 @@
  */
 import type { TimeMs } from "../../../shared/types/ids.js";
 import type { ObjectName } from "../state/expiry.js";
-import { objectIdOf } from "../state/task-store.js";
+import { objectIdOf } from "../state/stores/task-store.js";
 
 /** The length of one period in which each object's query time is added up. */
 const PERIOD_MS = 1_000;

@@ -3,7 +3,7 @@
  * serves them.
  *
  * Invariant: an answer is computed in one synchronous step, after a linearizable read barrier (`readPoint`), and only
- * if the gate (run/gate.ts) allows it at that moment.
+ * if the gate (guards/gate.ts) allows it at that moment.
  */
 
 import { invalidArgumentWithReason, OpError } from "../../../shared/errors.js";
@@ -25,9 +25,10 @@ import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import { isSlowCall } from "../../../shared/scheduling/slow-calls.js";
 import { WATCH_ANSWER_UNCHANGED, type WatchedValue, type WatchTrigger } from "../../../shared/types/watched-value.js";
 import type { CallOptions } from "../../api/options/call-options.js";
-import { watchChangeLogEnd } from "../admin/feed.js";
-import type { AppInvoker } from "../run/app-invoker.js";
-import { objectRemovedError } from "../run/command-executor.js";
+import type { AppInvoker } from "../commands/app-invoker.js";
+import { objectRemovedError } from "../commands/command-executor.js";
+import { RowsDraft } from "../drafts/rows-draft.js";
+import { watchChangeLogEnd } from "../feed/feed.js";
 import {
   type ActivityKind,
   activityVerdictOf,
@@ -36,16 +37,15 @@ import {
   checkObjectNotTooNew,
   conditionBlocks,
   frozenOrRetiredShardError,
-} from "../run/gate.js";
-import type { MethodCounters } from "../run/method-counters.js";
-import { jobDeadlineOf, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { RowsDraft } from "../run/rows-draft.js";
-import { visibleStateOf } from "../run/visible-state.js";
+} from "../guards/gate.js";
+import type { IndexComparer } from "../maintenance/index-comparer.js";
+import { jobDeadlineOf, type ReplicaPort, shardTime } from "../ports/replica-port.js";
+import { visibleStateOf } from "../releases/visible-states.js";
+import type { MethodCounters } from "../runtime/method-counters.js";
 import type { ObjectName } from "../state/expiry.js";
+import { AnswerKind, callResultOfAnswer } from "../state/formats/outcome.js";
 import type { BaseObjectMachine } from "../state/machine.js";
-import { AnswerKind, callResultOfAnswer } from "../state/outcome.js";
 import type { CallTarget, ExpiryWaits } from "../tasks/expiry-waits.js";
-import type { IndexComparer } from "../tasks/index-comparer.js";
 import { type AdmittedCall, type Call, type CallAdmission, ENCODED_EMPTY_ARGUMENTS } from "./admission.js";
 import { type OmitKeyPredicate, readFindPage, readKeyPage, unknownDefinitionMemberError } from "./data-reads.js";
 import { EXPENSIVE_QUERY_MS_MIN, HotObjects } from "./hot-objects.js";

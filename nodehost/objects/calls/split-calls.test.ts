@@ -16,14 +16,14 @@ import {
   encodeFeatureLevelEntry,
   encodeIncomingMessagesEntry,
   encodeRewindReceivedNumberEntry,
-} from "../state/entry.js";
+} from "../state/formats/entry.js";
 import {
   encodeFreezeEntry,
   encodeRetireEntry,
   encodeThawEntry,
   REFUSED_BY_FROZEN_SHARD_RESULT,
-} from "../state/split.js";
-import { createPlainMessage } from "../state/task.js";
+} from "../state/formats/split.js";
+import { createPlainMessage } from "../state/formats/task.js";
 
 const INVALID = { code: "DL_ERR_INVALID_OPERATION" };
 const CHILDREN = [

@@ -22,11 +22,11 @@ import {
 import { encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import type { WatchedValue } from "../../../shared/types/watched-value.js";
 import type { CallOptions } from "../../api/options/call-options.js";
-import { type ActivityKind, activityVerdictOf } from "../run/gate.js";
-import { DEFAULT_OBJECT_CALL_TIMEOUT_MS, type ReplicaPort, shardWasSplitError } from "../run/replica-port.js";
-import { WaitingCalls } from "../run/waiting-calls.js";
+import { type ActivityKind, activityVerdictOf } from "../guards/gate.js";
+import { DEFAULT_OBJECT_CALL_TIMEOUT_MS, type ReplicaPort, shardWasSplitError } from "../ports/replica-port.js";
+import { WaitingCalls } from "../runtime/waiting-calls.js";
+import { childShardForKey } from "../state/formats/split.js";
 import { shardLifecycleStateOf } from "../state/shard-state.js";
-import { childShardForKey } from "../state/split.js";
 
 /** Calls wait here for only one event: the next change of the shard's state. This is the name of that event. */
 const NEXT_STATE = "";

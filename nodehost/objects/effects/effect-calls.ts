@@ -4,8 +4,9 @@
  * only hosts and administrators may send. Like any command, the call has an id, so it is applied once.
  *
  * Invariant: a call to the effect's own object never reaches an object that was removed and created again. Such an
- * object has a new id, its `incarnation` (state/stored-object.ts), and the call names the incarnation that started the
- * effect. Aborting the effect's attempt cannot ensure the invariant, because the call may already be in flight.
+ * object has a new id, its `incarnation` (state/formats/stored-object.ts), and the call names the incarnation that
+ * started the effect. Aborting the effect's attempt cannot ensure the invariant, because the call may already be in
+ * flight.
  */
 
 import { CallIds } from "../../../shared/client/objects/call-ids.js";
@@ -22,10 +23,10 @@ import { encodeShardOperationCall } from "../../../shared/objects/operations.js"
 import type { CallId, ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { CallOptions } from "../../api/options/call-options.js";
-import { canRunInShardState } from "../run/gate.js";
-import { DEFAULT_OBJECT_CALL_TIMEOUT_MS, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { activeBackupHold } from "../state/holds.js";
-import type { EffectTask } from "../state/task-store.js";
+import { canRunInShardState } from "../guards/gate.js";
+import { DEFAULT_OBJECT_CALL_TIMEOUT_MS, type ReplicaPort, shardTime } from "../ports/replica-port.js";
+import { activeBackupHold } from "../state/formats/holds.js";
+import type { EffectTask } from "../state/stores/task-store.js";
 
 const KEYSPACE_POLL_MS = 50;
 const HOLD_POLL_MS = 20;
@@ -117,7 +118,7 @@ export class EffectCalls {
     const leftMs = (): number => Math.max(1, Math.ceil(endMs - env.now()));
     if (call.shardId !== shardId) {
       const answer = await peers.call(call, { timeoutMs: leftMs(), signal });
-      // Delay the answer while a backup holds this shard (state/holds.ts). Otherwise the call could be lost:
+      // Delay the answer while a backup holds this shard (state/formats/holds.ts). Otherwise the call could be lost:
       // 1. The backup snapshots the other shard before this call, so that snapshot lacks the call.
       // 2. The effect gets its answer, and ends.
       // 3. The backup snapshots this shard during the hold, so that snapshot lacks the effect.

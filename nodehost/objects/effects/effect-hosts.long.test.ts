@@ -9,7 +9,7 @@ import { runProgram } from "../../../test/kit/child.js";
 import { ObjectHosts, SHARDS } from "../../../test/kit/object-hosts.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
-import { isEffect } from "../state/task.js";
+import { isEffect } from "../state/formats/task.js";
 
 const SCRIPT = fileURLToPath(new URL("../../../test/kit/effect-process.js", import.meta.url));
 

@@ -11,10 +11,10 @@ import type { EffectContext, EffectOptions } from "../../../shared/objects/defin
 import { encodeValue } from "../../../shared/objects/value.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { TestObjects } from "../../testkit/test-objects.js";
-import { rewriteSnapshotForRestore } from "../admin/backup.js";
-import { EffectLimiter } from "../run/effect-host.js";
-import { EffectBudget } from "../state/effect-budget.js";
-import { encodeEffectAttemptsEntry } from "../state/task-changes.js";
+import { encodeEffectAttemptsEntry } from "../state/formats/task-changes.js";
+import { EffectBudget } from "../state/stores/effect-budget.js";
+import { rewriteSnapshotForRestore } from "../transfers/backup.js";
+import { EffectLimiter } from "./effect-limiter.js";
 
 type Run = (context: EffectContext, value: unknown) => unknown;
 const never = (): Promise<never> => new Promise(() => {});

@@ -10,14 +10,14 @@ import { fc } from "../../../test/kit/fast-check.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { TestObjects } from "../../testkit/test-objects.js";
-import { readSnapshotInventory, rewriteSnapshotForRestore } from "../admin/backup.js";
 import { DiskObjectMachine } from "../state/disk-machine.js";
-import { encodeFeatureLevelEntry } from "../state/entry.js";
-import { encodeForgetGivenUpEffectsEntry, GivenUpEffects } from "../state/given-up-effects.js";
+import { encodeFeatureLevelEntry } from "../state/formats/entry.js";
+import { TaskKind } from "../state/formats/task.js";
+import { encodeEffectAttemptsEntry } from "../state/formats/task-changes.js";
 import { ObjectMachine } from "../state/machine.js";
-import { TaskKind } from "../state/task.js";
-import { encodeEffectAttemptsEntry } from "../state/task-changes.js";
-import { TableCache } from "../table/slot-cache.js";
+import { encodeForgetGivenUpEffectsEntry, GivenUpEffects } from "../state/stores/given-up-effects.js";
+import { TableCache } from "../table/table-cache.js";
+import { readSnapshotInventory, rewriteSnapshotForRestore } from "../transfers/backup.js";
 
 const ENDS: Readonly<Record<string, () => unknown>> = {
   attempts: () => Promise.reject(new Error("x".repeat(900), { cause: { message: "root", code: "EROOT" } })),

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { HeldJobs } from "../../../test/sim/hosts/held-jobs.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
-import { parseInterruptedAttempts } from "../run/interrupted-attempts.js";
+import { parseInterruptedAttempts } from "./interrupted-attempts.js";
 
 /** Less than a lease, and less than the first backoff. */
 const IMMEDIATE_MS = 950;

@@ -9,8 +9,8 @@ import { HeldJobs } from "../../../test/sim/hosts/held-jobs.js";
 import { defineObject, GiveUp, RetryAfter } from "../../objects.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { TestObjects } from "../../testkit/test-objects.js";
-import { EffectLimiter } from "../run/effect-host.js";
-import { effectBackoffOf, jitteredRetryDelayMs, retryAfterDueMs } from "../run/retry-delays.js";
+import { effectBackoffOf, jitteredRetryDelayMs, retryAfterDueMs } from "../tasks/retry-delays.js";
+import { EffectLimiter } from "./effect-limiter.js";
 
 const never = (): Promise<never> => new Promise(() => {});
 const down = (): Promise<never> => Promise.reject(new Error("down"));

@@ -6,7 +6,7 @@
  * The queue may hold tasks that have changed or are gone. `EffectStarter.begin` skips those.
  */
 
-import { type EffectTask, qualifiedEffectName } from "../state/task-store.js";
+import { type EffectTask, qualifiedEffectName } from "../state/stores/task-store.js";
 import { TaskHeap } from "../tasks/task-heap.js";
 
 /** A queue of two stacks, because `shift` is slow on a long array. */

@@ -26,9 +26,9 @@ import {
   type PlainObject,
 } from "../../../shared/objects/value-kinds.js";
 import { truncateText } from "../../../shared/text/thrown.js";
-import { takeBytesWithinLimit } from "../run/context.js";
-import { drumlineErrorMessageOf, ERROR_CHARS_MAX, thrownValueText } from "../run/failures.js";
-import { type Answer, AnswerKind } from "../state/outcome.js";
+import { takeBytesWithinLimit } from "../commands/context.js";
+import { drumlineErrorMessageOf, ERROR_CHARS_MAX, thrownValueText } from "../runtime/failure-recorder.js";
+import { type Answer, AnswerKind } from "../state/formats/outcome.js";
 
 /** Methods of Node's streams and sockets, of web streams, and of the streams of generated API clients. */
 const STREAM_METHODS = ["pipe", "getReader", "getWriter", "toReadableStream"];

@@ -4,10 +4,10 @@
  * reports since the previous entry.
  *
  * When another replica becomes the runner, running attempts continue where they are. Their replica repeats its claims
- * as a heartbeat, and still reports. If an attempt's heartbeat is missing for the length of a lease (effect-host.ts),
- * the new runner gives up the attempt. A replica that cannot repeat its claims for that long aborts its attempts.
- * Safety depends on neither replica's clock: two attempts of an effect may run concurrently, and apply-tasks.ts accepts
- * only one result.
+ * as a heartbeat, and still reports. If an attempt's heartbeat is missing for the length of a lease
+ * (effect-limiter.ts), the new runner gives up the attempt. A replica that cannot repeat its claims for that long
+ * aborts its attempts. Safety depends on neither replica's clock: two attempts of an effect may run concurrently, and
+ * apply-tasks.ts accepts only one result.
  *
  * A replica that is shut down gracefully requeues its attempts. A replica that was removed from the shard cannot write
  * to its log any more, so the runner requeues that replica's attempts instead.
@@ -21,41 +21,45 @@ import type { EffectDefinition } from "../../../shared/objects/definition.js";
 import type { CallScheduler } from "../../../shared/scheduling/call-scheduler.js";
 import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import { truncateText } from "../../../shared/text/thrown.js";
-import { failedAnswer } from "../run/app-invoker.js";
-import { BackgroundJob } from "../run/background-job.js";
-import type { CrashGuard } from "../run/crash-guard.js";
-import type { EffectLimiter } from "../run/effect-host.js";
-import { EFFECT_LEASE_MS, EFFECT_LEASE_SPLIT_EXTRA_MS } from "../run/effect-host.js";
-import { parseStoredTaskError } from "../run/failures.js";
-import { activityVerdictOf, taskTooNewReason } from "../run/gate.js";
-import type { InterruptedAttempt, InterruptedAttempts } from "../run/interrupted-attempts.js";
-import type { MethodCounters } from "../run/method-counters.js";
+import { failedAnswer } from "../commands/app-invoker.js";
+import type { CrashGuard } from "../guards/crash-guard.js";
+import { activityVerdictOf, taskTooNewReason } from "../guards/gate.js";
 import {
   commitEntry,
   INTERNAL_REQUEST_OPTIONS,
   type ReplicaPort,
   shardFrozenError,
   shardTime,
-} from "../run/replica-port.js";
-import { effectBackoffOf, jitteredRetryDelayMs, retryAfterDueMs } from "../run/retry-delays.js";
-import type { RunnerElection } from "../run/runner-election.js";
-import { type Answer, AnswerKind } from "../state/outcome.js";
-import { isInheritedReplicaId } from "../state/split.js";
+} from "../ports/replica-port.js";
+import type { RunnerElection } from "../releases/runner-election.js";
+import { BackgroundJob } from "../runtime/background-job.js";
+import { parseStoredTaskError } from "../runtime/failure-recorder.js";
+import type { MethodCounters } from "../runtime/method-counters.js";
+import { type Answer, AnswerKind } from "../state/formats/outcome.js";
+import { isInheritedReplicaId } from "../state/formats/split.js";
 import {
   createUnknownEffectResult,
   type EffectOrAskResult,
   EffectOrAskResultKind,
   effectNameOfTask,
   TaskKind,
-} from "../state/task.js";
-import { type EffectAttemptClaim, type EffectAttemptReport, encodeEffectAttemptsEntry } from "../state/task-changes.js";
+} from "../state/formats/task.js";
+import {
+  type EffectAttemptClaim,
+  type EffectAttemptReport,
+  encodeEffectAttemptsEntry,
+} from "../state/formats/task-changes.js";
 import {
   AWAITS_TYPE_VERSION_DUE_MS,
   type EffectTask,
   qualifiedEffectName,
   qualifiedMethodName,
-} from "../state/task-store.js";
-import { sendAttemptsToChildShards } from "../tasks/inherited-attempts.js";
+} from "../state/stores/task-store.js";
+import { effectBackoffOf, jitteredRetryDelayMs, retryAfterDueMs } from "../tasks/retry-delays.js";
+import type { EffectLimiter } from "./effect-limiter.js";
+import { EFFECT_LEASE_MS, EFFECT_LEASE_SPLIT_EXTRA_MS } from "./effect-limiter.js";
+import { sendAttemptsToChildShards } from "./inherited-attempts.js";
+import type { InterruptedAttempt, InterruptedAttempts } from "./interrupted-attempts.js";
 import { EffectQueue, type EffectStarter } from "./queue.js";
 import { type EffectAttemptDeps, giveUpEffect, RunningAttempt, reportFailedAttempt } from "./running-attempt.js";
 import { EffectStallDetector } from "./stall-detector.js";

@@ -13,24 +13,24 @@ import { createObjectHandle } from "../../../shared/objects/handle.js";
 import { isGiveUp, isRetryAfter } from "../../../shared/objects/retry.js";
 import { EFFECT_TRACER } from "../../../shared/objects/tracing.js";
 import { decodeValue } from "../../../shared/objects/value.js";
-import { type AppInvoker, EMPTY_ANSWER, failedAnswer } from "../run/app-invoker.js";
-import type { EffectLimiter } from "../run/effect-host.js";
-import type { EffectAttemptScope } from "../run/effect-scopes.js";
-import type { FailureRecorder } from "../run/failures.js";
-import { drumlineErrorMessageOf } from "../run/failures.js";
-import { storedVersionOfTask } from "../run/method.js";
-import { type ReplicaPort, shardTime } from "../run/replica-port.js";
-import type { BaseObjectMachine } from "../state/machine.js";
-import { type Answer, AnswerKind } from "../state/outcome.js";
+import { type AppInvoker, EMPTY_ANSWER, failedAnswer } from "../commands/app-invoker.js";
+import { storedVersionOfTask } from "../commands/method.js";
+import { type ReplicaPort, shardTime } from "../ports/replica-port.js";
+import type { FailureRecorder } from "../runtime/failure-recorder.js";
+import { drumlineErrorMessageOf } from "../runtime/failure-recorder.js";
+import { type Answer, AnswerKind } from "../state/formats/outcome.js";
 import {
   createUnknownEffectResult,
   type EffectOrAskResult,
   EffectOrAskResultKind,
   effectNameOfTask,
-} from "../state/task.js";
-import type { GiveUpCause } from "../state/task-changes.js";
-import { type EffectTask, qualifiedEffectName, qualifiedMethodName } from "../state/task-store.js";
+} from "../state/formats/task.js";
+import type { GiveUpCause } from "../state/formats/task-changes.js";
+import type { BaseObjectMachine } from "../state/machine.js";
+import { type EffectTask, qualifiedEffectName, qualifiedMethodName } from "../state/stores/task-store.js";
 import type { EffectCalls } from "./effect-calls.js";
+import type { EffectLimiter } from "./effect-limiter.js";
+import type { EffectAttemptScope } from "./effect-scopes.js";
 import { answerOfThrownRefusal, encodeEffectResult } from "./result.js";
 
 /**

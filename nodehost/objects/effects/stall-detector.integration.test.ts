@@ -6,10 +6,10 @@ import { defineObject } from "../../../shared/objects/define.js";
 import { encodeValue } from "../../../shared/objects/value.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { HeldJobs } from "../../../test/sim/hosts/held-jobs.js";
-import { AppInvoker } from "../run/app-invoker.js";
-import { EffectLease, EffectLimiter } from "../run/effect-host.js";
-import type { ReplicaPort } from "../run/replica-port.js";
-import { type EffectTask, qualifiedMethodName } from "../state/task-store.js";
+import { AppInvoker } from "../commands/app-invoker.js";
+import type { ReplicaPort } from "../ports/replica-port.js";
+import { type EffectTask, qualifiedMethodName } from "../state/stores/task-store.js";
+import { EffectLease, EffectLimiter } from "./effect-limiter.js";
 import { RunningAttempt } from "./running-attempt.js";
 import { EffectStallDetector } from "./stall-detector.js";
 

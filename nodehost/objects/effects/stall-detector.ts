@@ -1,6 +1,6 @@
 /**
  * Detects stalls of the event loop while one shard's effects are running. It reports the effect that blocked the loop,
- * and extends the lease. The lease is how long the host of an attempt may be silent (effect-host.ts).
+ * and extends the lease. The lease is how long the host of an attempt may be silent (effect-limiter.ts).
  *
  * An effect is known to block if the synchronous call of its `run` takes long, or if the watchdog interrupts it. If no
  * effect is known to block, the process may merely have been paused, which is no reason to extend the lease. Such a
@@ -9,11 +9,11 @@
  */
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { type AppInvoker, failedAnswer } from "../run/app-invoker.js";
-import { EFFECT_LEASE_MS, type EffectLimiter } from "../run/effect-host.js";
-import { type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { effectBackoffOf } from "../run/retry-delays.js";
-import type { EventLoopStall } from "../state/task-changes.js";
+import { type AppInvoker, failedAnswer } from "../commands/app-invoker.js";
+import { type ReplicaPort, shardTime } from "../ports/replica-port.js";
+import type { EventLoopStall } from "../state/formats/task-changes.js";
+import { effectBackoffOf } from "../tasks/retry-delays.js";
+import { EFFECT_LEASE_MS, type EffectLimiter } from "./effect-limiter.js";
 import type { EffectAttemptDeps, RunningAttempt } from "./running-attempt.js";
 
 const CHECK_MS = 250;

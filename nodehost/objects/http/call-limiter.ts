@@ -10,7 +10,7 @@ import { OpError } from "../../../shared/errors.js";
 import type { ObjectCall } from "../../../shared/objects/port.js";
 import type { OverloadMeter } from "../../../shared/scheduling/overload-meter.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { objectIdOf } from "../state/task-store.js";
+import { objectIdOf } from "../state/stores/task-store.js";
 
 /**
  * The ordinary limit of HTTP calls in progress on a host. On top of it come two reserves of the same size, which are

@@ -30,9 +30,9 @@ import { decodeWatchAnswer, encodeWatchQuery } from "../../../shared/objects/wat
 import { REQUIRED_FEATURE_LEVELS } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { checkHostMayListen } from "../../api/options/host-exposure.js";
-import { hostEnvOrDefault } from "../host.js";
-import { HostObjectClient } from "../host-object-client.js";
-import type { ObjectHost } from "../object-host.js";
+import { hostEnvOrDefault } from "../host-objects.js";
+import { HostObjectClient } from "../ports/host-object-client.js";
+import type { ObjectHost } from "../ports/object-host.js";
 import { HttpCallLimiter } from "./call-limiter.js";
 import { CallerTimeoutEstimator } from "./caller-timeout-estimator.js";
 import { runFindAsJson, type ServerSentEvent, streamFollowedRowsAsEvents } from "./data-requests.js";

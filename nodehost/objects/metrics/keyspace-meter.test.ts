@@ -5,9 +5,9 @@ import { TextMetrics } from "../../../shared/env/text-metrics.js";
 import { OBJECT_STATS_ROWS_MAX, OTHER_STATS_ROW_NAME } from "../../../shared/types/object-reports.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { defineObject, Refusal } from "../../objects.js";
-import { parseStoredTaskError } from "../run/failures.js";
-import { MethodCounters } from "../run/method-counters.js";
-import { AnswerKind } from "../state/outcome.js";
+import { parseStoredTaskError } from "../runtime/failure-recorder.js";
+import { MethodCounters } from "../runtime/method-counters.js";
+import { AnswerKind } from "../state/formats/outcome.js";
 import { KeyspaceMeter, type MeteredObjectReplica } from "./keyspace-meter.js";
 import { objectMetrics } from "./object-metrics.js";
 

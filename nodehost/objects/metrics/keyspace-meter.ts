@@ -18,9 +18,9 @@ import {
   REPORTED_KEYSPACES_MAX,
   type ShardBudgetName,
 } from "../../../shared/types/object-reports.js";
-import { emptyTimedRunCounts, type MethodRunCounts, type TimedRunCounts } from "../run/method-counters.js";
-import { taskDisplayName } from "../state/task.js";
-import { SHARD_CLOCK_AHEAD_OF_HOST_WARN_MS } from "../tasks/shard-clock.js";
+import { SHARD_CLOCK_AHEAD_OF_HOST_WARN_MS } from "../maintenance/shard-clock.js";
+import { emptyTimedRunCounts, type MethodRunCounts, type TimedRunCounts } from "../runtime/method-counters.js";
+import { taskDisplayName } from "../state/formats/task.js";
 import type { ObjectShardStats } from "./shard-meter.js";
 
 /** The part of a replica that the meter reads. */

@@ -6,15 +6,15 @@ import { isOpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { FailingCounts, MethodName, ShardBudgetName } from "../../../shared/types/object-reports.js";
 import type { EffectRunner } from "../effects/runner.js";
-import type { BackpressuredTasks } from "../run/backpressure.js";
-import { type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { shardClockAheadOfHostMs } from "../maintenance/shard-clock.js";
+import { type ReplicaPort, shardTime } from "../ports/replica-port.js";
+import { taskDisplayName } from "../state/formats/task.js";
 import { indexStatusOf } from "../state/index-status.js";
-import { sentAtMs } from "../state/outbox.js";
 import { isPausedAfterRestore } from "../state/shard-state.js";
-import { taskDisplayName } from "../state/task.js";
+import { sentAtMs } from "../state/stores/outbox.js";
+import type { BackpressuredTasks } from "../tasks/backpressure.js";
 import type { OutboxSender } from "../tasks/outbox-sender.js";
 import type { TaskScheduler } from "../tasks/scheduler.js";
-import { shardClockAheadOfHostMs } from "../tasks/shard-clock.js";
 
 /** The metrics of one object shard, as its leader measures them. */
 export interface ObjectShardStats {

@@ -18,14 +18,14 @@ import { MalformedError } from "../../../shared/codec/bytes.js";
 import { ImportRecordResult } from "../../../shared/objects/imports.js";
 import { encodeValue, ValueReader } from "../../../shared/objects/value.js";
 import type { TaskApplyContext } from "./apply-tasks.js";
-import { beginEntry, EntryKind, OUTCOME_ENTRY_KINDS, readEntryKind } from "./entry.js";
 import type { ObjectName } from "./expiry.js";
-import { type DecodedOutcome, type OutcomeApplier, StateChangeKind } from "./outcome.js";
-import { latin1Of } from "./stored-object.js";
-import { isEffectOrResult, TaskKind } from "./task.js";
-import type { TaskChange } from "./task-changes.js";
-import { type GiveUpCause, readGiveUpCause, writeGiveUpCause } from "./task-changes.js";
-import type { Task } from "./task-store.js";
+import { beginEntry, EntryKind, OUTCOME_ENTRY_KINDS, readEntryKind } from "./formats/entry.js";
+import { type DecodedOutcome, type OutcomeApplier, StateChangeKind } from "./formats/outcome.js";
+import { latin1Of } from "./formats/stored-object.js";
+import { isEffectOrResult, TaskKind } from "./formats/task.js";
+import type { TaskChange } from "./formats/task-changes.js";
+import { type GiveUpCause, readGiveUpCause, writeGiveUpCause } from "./formats/task-changes.js";
+import type { Task } from "./stores/task-store.js";
 
 /**
  * The maximum number of timers that one entry releases for one object. Once the entry has released this many timers in

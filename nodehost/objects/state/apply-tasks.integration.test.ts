@@ -14,16 +14,21 @@ import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { checkStateMachine } from "../../testing.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { TestObjects } from "../../testkit/test-objects.js";
-import { readSnapshotInventory, readSnapshotObjects } from "../admin/backup.js";
 import { objectApp } from "../app.js";
 import { MemoryRowTable } from "../table/memory-row-table.js";
+import { readSnapshotInventory, readSnapshotObjects } from "../transfers/backup.js";
 import { DiskMirror } from "./disk-mirror.js";
-import { EntryKind, encodeFeatureLevelEntry, encodeIncomingMessagesEntry, encodeTaskRepairEntry } from "./entry.js";
+import {
+  EntryKind,
+  encodeFeatureLevelEntry,
+  encodeIncomingMessagesEntry,
+  encodeTaskRepairEntry,
+} from "./formats/entry.js";
+import { encodeOutcomesEntry, StateChangeKind } from "./formats/outcome.js";
+import { ROW_CODEC } from "./formats/stored-object.js";
+import { EffectOrAskResultKind, TaskKind } from "./formats/task.js";
+import { type EffectAttemptBatch, encodeEffectAttemptsEntry, encodeFireTimersEntry } from "./formats/task-changes.js";
 import { ObjectMachine } from "./machine.js";
-import { encodeOutcomesEntry, StateChangeKind } from "./outcome.js";
-import { ROW_CODEC } from "./stored-object.js";
-import { EffectOrAskResultKind, TaskKind } from "./task.js";
-import { type EffectAttemptBatch, encodeEffectAttemptsEntry, encodeFireTimersEntry } from "./task-changes.js";
 
 const args = encodeValue([], "arguments");
 const OBJECT = { type: "t", key: "a" };

@@ -11,15 +11,11 @@
  */
 import type { Message } from "../../../shared/objects/message.js";
 import { encodeValue, type ValueReader } from "../../../shared/objects/value.js";
-import type { ChangeLog } from "./change-log.js";
-import type { TypeVersions } from "./entry.js";
-import type { GivenUpEffect, GivenUpEffects } from "./given-up-effects.js";
-import type { Outbox } from "./outbox.js";
-import { legacyTimerSeed, type TaskProvenance } from "./provenance.js";
-import type { SentMessage } from "./sent-message.js";
-import type { ShardData } from "./shard-data.js";
-import { fallbackTypeVersionOf, type StoredObject } from "./stored-object.js";
-import type { TaskResult } from "./task.js";
+import type { TypeVersions } from "./formats/entry.js";
+import { legacyTimerSeed, type TaskProvenance } from "./formats/provenance.js";
+import type { SentMessage } from "./formats/sent-message.js";
+import { fallbackTypeVersionOf, type StoredObject } from "./formats/stored-object.js";
+import type { TaskResult } from "./formats/task.js";
 import {
   ALARM_TASK_NAME,
   CANCELED_ERROR_CODE,
@@ -33,15 +29,19 @@ import {
   EXPIRY_TIMER_LABEL,
   type NewTask,
   TaskKind,
-} from "./task.js";
+} from "./formats/task.js";
 import type {
   EffectAttemptBatch,
   EffectAttemptClaim,
   EffectAttemptReport,
   EventLoopStall,
   TaskChange,
-} from "./task-changes.js";
-import { type TaskStore, taskSizeBytes } from "./task-store.js";
+} from "./formats/task-changes.js";
+import type { ChangeLog } from "./stores/change-log.js";
+import type { GivenUpEffect, GivenUpEffects } from "./stores/given-up-effects.js";
+import type { Outbox } from "./stores/outbox.js";
+import type { ShardData } from "./stores/shard-data.js";
+import { type TaskStore, taskSizeBytes } from "./stores/task-store.js";
 
 /** Limits the timers that one entry fires. All replicas must apply an entry alike, so these must never change. */
 export const FIRE_TIMERS_ENTRY_LIMITS = { timers: 512, bytes: 1024 * 1024 };

@@ -16,7 +16,7 @@ import { buildLmdbOpenOptions, verifyLmdbInChildProcess } from "../../lmdb/index
 import { collection, defineObject } from "../../objects.js";
 import { DiskStore } from "../table/disk-store.js";
 import { LmdbRecordStore, RecordNameReader } from "../table/records.js";
-import { TableCache } from "../table/slot-cache.js";
+import { TableCache } from "../table/table-cache.js";
 import { DiskObjectMachine } from "./disk-machine.js";
 import { type BaseObjectMachine, ObjectMachine } from "./machine.js";
 

@@ -31,12 +31,10 @@ import {
   type LmdbRewriteResult,
 } from "../table/disk-store.js";
 import type { DiskTable } from "../table/disk-table.js";
-import type { TableCache } from "../table/slot-cache.js";
+import type { TableCache } from "../table/table-cache.js";
 import { DiskMirror } from "./disk-mirror.js";
 import { prefetchRecordsForEntries } from "./entry-prefetch.js";
-import { BaseObjectMachine } from "./machine.js";
-import type { BulkSnapshotFrameReaders, ObjectMachineOptions, SnapshotStateView } from "./snapshot.js";
-import { isRetiredBySplit } from "./split.js";
+import { isRetiredBySplit } from "./formats/split.js";
 import {
   createEncodedObjectReader,
   createObjectCodec,
@@ -44,7 +42,9 @@ import {
   latin1Of,
   ROW_CODEC,
   type StoredObject,
-} from "./stored-object.js";
+} from "./formats/stored-object.js";
+import { BaseObjectMachine } from "./machine.js";
+import type { BulkSnapshotFrameReaders, ObjectMachineOptions, SnapshotStateView } from "./snapshot.js";
 
 /**
  * Thresholds for `#fullness`, which measures the unwritten changes as a fraction of what the shard may keep in memory.

@@ -5,12 +5,12 @@
 import { encodeSortableNumber } from "../../../shared/objects/order.js";
 import { ValueWriter } from "../../../shared/objects/value.js";
 import type { Table } from "../table/port.js";
-import { writeGivenUpEffect } from "./given-up-effects.js";
-import { writeSentMessage } from "./sent-message.js";
+import { writeSentMessage } from "./formats/sent-message.js";
+import { bytesOfRow, latin1Of } from "./formats/stored-object.js";
 import { type ShardStateWithoutTables, snapshotFormatVersionOf, writeSnapshotHead } from "./snapshot.js";
-import { type ClientAnswersSnapshot, writeClientAnswers } from "./stored-answers.js";
-import { bytesOfRow, latin1Of } from "./stored-object.js";
-import { writeTask } from "./task-store.js";
+import { writeGivenUpEffect } from "./stores/given-up-effects.js";
+import { type ClientAnswersSnapshot, writeClientAnswers } from "./stores/stored-answers.js";
+import { writeTask } from "./stores/task-store.js";
 
 /** The table's prefixes, in the order in which their frames appear in a snapshot. */
 const PREFIXES = ["head", "clients", "tasks", "sent", "givenUp"];

@@ -10,13 +10,13 @@ import { encodeSortableNumber, SORTABLE_NUMBER_CHARS } from "../../../shared/obj
 import { ValueReader } from "../../../shared/objects/value.js";
 import type { SmEntry } from "../../rsm/state-machine.js";
 import { FIRE_TIMERS_ENTRY_LIMITS } from "./apply-tasks.js";
-import { readIndexBuildPage } from "./data-changes.js";
-import { EntryKind, OUTCOME_ENTRY_KINDS, readEntryKind } from "./entry.js";
-import { type DecodedOutcome, OutcomesEntryReader, StateChangeKind } from "./outcome.js";
-import { readSentEnvelope, readSentPlainMessage } from "./sent-message.js";
-import type { ShardData } from "./shard-data.js";
-import { TaskKind } from "./task.js";
-import { readTimer, TIMER_ROW_PREFIX } from "./timer-rows.js";
+import { readIndexBuildPage } from "./formats/data-changes.js";
+import { EntryKind, OUTCOME_ENTRY_KINDS, readEntryKind } from "./formats/entry.js";
+import { type DecodedOutcome, OutcomesEntryReader, StateChangeKind } from "./formats/outcome.js";
+import { readSentEnvelope, readSentPlainMessage } from "./formats/sent-message.js";
+import { TaskKind } from "./formats/task.js";
+import type { ShardData } from "./stores/shard-data.js";
+import { readTimer, TIMER_ROW_PREFIX } from "./stores/timer-rows.js";
 
 type Data = Pick<ShardData, "tables" | "indexesOf">;
 

@@ -7,13 +7,13 @@
 import type { Message } from "../../../shared/objects/message.js";
 import type { ValueReader } from "../../../shared/objects/value.js";
 import type { TaskApplyContext } from "./apply-tasks.js";
-import { beginEntry, EntryKind } from "./entry.js";
-import type { ShardData } from "./shard-data.js";
+import { beginEntry, EntryKind } from "./formats/entry.js";
+import type { StoredObject } from "./formats/stored-object.js";
+import { EXPIRY_TIMER_LABEL, TaskKind } from "./formats/task.js";
 import { isPausedAfterRestore } from "./shard-state.js";
-import type { StoredObject } from "./stored-object.js";
-import { EXPIRY_TIMER_LABEL, TaskKind } from "./task.js";
-import type { TaskStore } from "./task-store.js";
-import type { Timer } from "./timer-rows.js";
+import type { ShardData } from "./stores/shard-data.js";
+import type { TaskStore } from "./stores/task-store.js";
+import type { Timer } from "./stores/timer-rows.js";
 
 /** Identifies an object by its type and key. */
 export type ObjectName = Pick<Message, "type" | "key">;

@@ -9,7 +9,7 @@ import { fc } from "../../../test/kit/fast-check.js";
 import { checkStateMachine } from "../../testing.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { objectApp } from "../app.js";
-import { Draft } from "./draft.js";
+import { Draft } from "../drafts/draft.js";
 import {
   EntryKind,
   encodeBackupHoldEntry,
@@ -20,11 +20,11 @@ import {
   encodeTaskCrashEntry,
   encodeTaskRepairEntry,
   encodeVersionAnnouncementEntry,
-} from "./entry.js";
-import { BackupHoldState } from "./holds.js";
+} from "./formats/entry.js";
+import { BackupHoldState } from "./formats/holds.js";
+import { AnswerKind, encodeOutcomesEntry, type Outcome, StateChangeKind } from "./formats/outcome.js";
+import { TaskKind } from "./formats/task.js";
 import { ObjectMachine } from "./machine.js";
-import { AnswerKind, encodeOutcomesEntry, type Outcome, StateChangeKind } from "./outcome.js";
-import { TaskKind } from "./task.js";
 
 const LATEST_MS = 10_000;
 /** Entries of each kind, and a snapshot. What is stored must stay readable: change these only with a new version. */

@@ -35,7 +35,7 @@ import type {
   SnapshotSink,
   SnapshotSource,
 } from "../../rsm/state-machine.js";
-import { TableCache } from "../table/slot-cache.js";
+import { TableCache } from "../table/table-cache.js";
 import { applyImport, applyReleaseTimers } from "./apply-import.js";
 import {
   addToOutbox,
@@ -49,14 +49,14 @@ import {
   receiveMessageAsTask,
   type TaskApplyContext,
 } from "./apply-tasks.js";
-import { ChangeLog, type ChangeLogHead, readChangeLogSizeEntry } from "./change-log.js";
+import { applyFireNamedTimers } from "./expiry.js";
 import {
   readIndexBuildPage,
   readIndexDeclareEntry,
   readLegacyIndexBuildPage,
   readStagedRowsPart,
   readStringList,
-} from "./data-changes.js";
+} from "./formats/data-changes.js";
 import {
   EntryKind,
   INITIAL_FEATURE_LEVEL,
@@ -66,34 +66,37 @@ import {
   readTypeVersions,
   type TypeVersions,
   type VersionAnnouncement,
-} from "./entry.js";
-import { applyFireNamedTimers } from "./expiry.js";
-import { GivenUpEffects, writeGivenUpEffect } from "./given-up-effects.js";
-import { activeBackupHold, applyBackupHold, type BackupHolds, readBackupHold } from "./holds.js";
-import { Outbox } from "./outbox.js";
+} from "./formats/entry.js";
+import { activeBackupHold, applyBackupHold, type BackupHolds, readBackupHold } from "./formats/holds.js";
 import {
   type DecodedOutcome,
   isNoOpOrRemovalOutcome,
   type OutcomeApplier,
   OutcomesEntryReader,
   StateChangeKind,
-} from "./outcome.js";
-import { patchState } from "./patch-state.js";
+} from "./formats/outcome.js";
+import { patchState } from "./formats/patch-state.js";
 import {
   readSentEnvelope,
   readSentMessageFrame,
   readSentPlainMessage,
   type SentMessage,
   writeSentMessage,
-} from "./sent-message.js";
-import { NO_SHAPES, readShapes, type ShardShapes } from "./shapes.js";
+} from "./formats/sent-message.js";
+import { NO_SHAPES, readShapes, type ShardShapes } from "./formats/shapes.js";
 import {
-  createMemoryTables,
-  type MemoryTables,
-  ShardData,
-  type ShardDataListener,
-  type ShardTables,
-} from "./shard-data.js";
+  applySplitEntry,
+  isDeliveryToSelf,
+  isRetiredBySplit,
+  NEVER_SPLIT,
+  REFUSED_BY_FROZEN_SHARD_RESULT,
+  SplitPhase,
+  type SplitState,
+} from "./formats/split.js";
+import { readChanges } from "./formats/state-changes.js";
+import { createEncodedObjectReader, encodedContentOf, StoredObject } from "./formats/stored-object.js";
+import { isEffectOrResult, readTaskResult } from "./formats/task.js";
+import { type EventLoopStall, readEffectAttemptBatch, readGiveUpCause } from "./formats/task-changes.js";
 import { isPausedAfterRestore, shardLifecycleStateOf } from "./shard-state.js";
 import {
   type BulkSnapshotFrameReaders,
@@ -107,21 +110,18 @@ import {
   writeSnapshot,
   writeSnapshotHead,
 } from "./snapshot.js";
+import { ChangeLog, type ChangeLogHead, readChangeLogSizeEntry } from "./stores/change-log.js";
+import { GivenUpEffects, writeGivenUpEffect } from "./stores/given-up-effects.js";
+import { Outbox } from "./stores/outbox.js";
 import {
-  applySplitEntry,
-  isDeliveryToSelf,
-  isRetiredBySplit,
-  NEVER_SPLIT,
-  REFUSED_BY_FROZEN_SHARD_RESULT,
-  SplitPhase,
-  type SplitState,
-} from "./split.js";
-import { readChanges } from "./state-changes.js";
-import { StoredAnswers } from "./stored-answers.js";
-import { createEncodedObjectReader, encodedContentOf, StoredObject } from "./stored-object.js";
-import { isEffectOrResult, readTaskResult } from "./task.js";
-import { type EventLoopStall, readEffectAttemptBatch, readGiveUpCause } from "./task-changes.js";
-import { type Task, type TaskListener, TaskStore, writeTask } from "./task-store.js";
+  createMemoryTables,
+  type MemoryTables,
+  ShardData,
+  type ShardDataListener,
+  type ShardTables,
+} from "./stores/shard-data.js";
+import { StoredAnswers } from "./stores/stored-answers.js";
+import { type Task, type TaskListener, TaskStore, writeTask } from "./stores/task-store.js";
 
 /**
  * The result of an entry that was applied in full. If some of an entry's outcomes were rejected instead, because they

@@ -1,6 +1,6 @@
 /**
- * The lifecycle states of a shard. The lifecycle state is replicated, and only log entries change it. run/gate.ts says
- * what may run in each state, and split.ts describes the phases of a frozen shard (born, draining and sealed).
+ * The lifecycle states of a shard. The lifecycle state is replicated, and only log entries change it. guards/gate.ts
+ * says what may run in each state, and split.ts describes the phases of a frozen shard (born, draining and sealed).
  *
  *   copy of a backup                          child of a split
  *          │                                         │
@@ -17,9 +17,9 @@
  * as a flag: 1 means paused. A `rewind` entry, which lowers such a number, ends the pause by setting it to 0.
  */
 import { MASTER_SHARD_ID } from "../../../shared/types/ids.js";
-import { encodeRewindReceivedNumberEntry } from "./entry.js";
+import { encodeRewindReceivedNumberEntry } from "./formats/entry.js";
+import { SplitPhase } from "./formats/split.js";
 import type { SnapshotHead } from "./snapshot.js";
-import { SplitPhase } from "./split.js";
 
 /**
  * Where a shard is in its life. "open" is normal operation. A shard is "paused" after a restore from a backup, "frozen"

@@ -37,8 +37,7 @@ import { MalformedError } from "../../../shared/codec/bytes.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
 import { type TableEntry, type TableView, writeEntryFrame } from "../table/port.js";
-import type { TableCache } from "../table/slot-cache.js";
-import { type ChangeLogHead, readChangeLogHead, writeChangeLogHead } from "./change-log.js";
+import type { TableCache } from "../table/table-cache.js";
 import {
   FEATURE_LEVEL_3,
   INITIAL_FEATURE_LEVEL,
@@ -48,14 +47,15 @@ import {
   type VersionAnnouncements,
   writeTypeVersions,
   writeVersionAnnouncements,
-} from "./entry.js";
-import { type GivenUpEffect, writeGivenUpEffect } from "./given-up-effects.js";
-import { type BackupHolds, readBackupHold, writeBackupHold } from "./holds.js";
-import { type SentMessage, writeSentMessage } from "./sent-message.js";
-import { NO_SHAPES, readShapes, type ShardShapes, writeShapes } from "./shapes.js";
-import { NEVER_SPLIT, readSplitState, type SplitState, writeSplitState } from "./split.js";
-import { type ClientAnswersSnapshot, writeClientAnswers } from "./stored-answers.js";
-import { type Task, writeTask } from "./task-store.js";
+} from "./formats/entry.js";
+import { type BackupHolds, readBackupHold, writeBackupHold } from "./formats/holds.js";
+import { type SentMessage, writeSentMessage } from "./formats/sent-message.js";
+import { NO_SHAPES, readShapes, type ShardShapes, writeShapes } from "./formats/shapes.js";
+import { NEVER_SPLIT, readSplitState, type SplitState, writeSplitState } from "./formats/split.js";
+import { type ChangeLogHead, readChangeLogHead, writeChangeLogHead } from "./stores/change-log.js";
+import { type GivenUpEffect, writeGivenUpEffect } from "./stores/given-up-effects.js";
+import { type ClientAnswersSnapshot, writeClientAnswers } from "./stores/stored-answers.js";
+import { type Task, writeTask } from "./stores/task-store.js";
 
 const HEAD_BYTES = 4;
 /**

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { noSmallDisk, SmallDisk } from "../../../test/kit/small-disk.js";
-import { ROW_CODEC } from "../state/stored-object.js";
+import { ROW_CODEC } from "../state/formats/stored-object.js";
 import { DiskStore } from "./disk-store.js";
-import { TableCache } from "./slot-cache.js";
+import { TableCache } from "./table-cache.js";
 
 test("a full disk rejects only the write, which can be repeated", { skip: noSmallDisk }, async (t) => {
   const disk = await SmallDisk.mount(t, "tmpfs", 8);

@@ -4,9 +4,9 @@ import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import { tempDir } from "../../../test/kit/temp.js";
-import { ROW_CODEC } from "../state/stored-object.js";
+import { ROW_CODEC } from "../state/formats/stored-object.js";
 import { DiskStore } from "./disk-store.js";
-import { TableCache } from "./slot-cache.js";
+import { TableCache } from "./table-cache.js";
 
 for (const bytes of [200, 1_300, 1_900]) {
   test(`records of ${bytes} bytes with rising keys fill their pages`, async (t) => {

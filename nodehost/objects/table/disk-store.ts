@@ -26,7 +26,7 @@ import {
 import { DiskTable, type DiskTableTotals } from "./disk-table.js";
 import type { ValueCodec } from "./port.js";
 import { type CorruptionHandler, encodeRecordName, LmdbRecordStore } from "./records.js";
-import type { TableCache } from "./slot-cache.js";
+import type { TableCache } from "./table-cache.js";
 
 const VERSION = 1;
 const CHECK_PROGRAM = new URL("./check-main.js", import.meta.url);

@@ -6,10 +6,10 @@ import { runInNewContext } from "node:vm";
 import type { KeyRange } from "../../../shared/objects/order.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
-import { createObjectCodec, ROW_CODEC, StoredObject } from "../state/stored-object.js";
+import { createObjectCodec, ROW_CODEC, StoredObject } from "../state/formats/stored-object.js";
 import { DiskStore } from "./disk-store.js";
 import { LmdbRecordStore } from "./records.js";
-import { TableCache } from "./slot-cache.js";
+import { TableCache } from "./table-cache.js";
 
 const CACHE_BYTES = 1024 * 1024;
 

@@ -14,7 +14,7 @@ import { estimateBytesCopiedForSnapshotRecord } from "../../../shared/types/chan
 import { KeyGaps } from "./key-gaps.js";
 import { estimateDecodedHeapBytes, type Table, type TableEntry, type TableView, type ValueCodec } from "./port.js";
 import { encodeRecordName, type LmdbRecordStore, type LmdbTableRecord, RecordNameReader } from "./records.js";
-import { type TableCache, TableCacheEntry } from "./slot-cache.js";
+import { type TableCache, TableCacheEntry } from "./table-cache.js";
 
 /** Memory of a slot besides its key and value. */
 const SLOT_BYTES = 300;
@@ -62,7 +62,7 @@ class Slot<Value> extends TableCacheEntry {
   encodedBytes = 0;
   /**
    * True if the slot was in the main cache when it was changed, and not in the cache's trial queue for new entries
-   * (slot-cache.ts). Such a slot returns to the main cache once the change is durable.
+   * (table-cache.ts). Such a slot returns to the main cache once the change is durable.
    */
   wasKept = false;
   isChanged = false;

@@ -11,11 +11,11 @@ import {
 } from "../../../shared/objects/value.js";
 import { seedsOf } from "../../../test/kit/volume.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
-import { createObjectCodec, ROW_CODEC, StoredObject, writeObject } from "../state/stored-object.js";
+import { createObjectCodec, ROW_CODEC, StoredObject, writeObject } from "../state/formats/stored-object.js";
 import { MemoryRowTable } from "./memory-row-table.js";
 import { MemoryObjectTable } from "./object-table.js";
 import { latin1Of } from "./port.js";
-import { TableCache } from "./slot-cache.js";
+import { TableCache } from "./table-cache.js";
 
 const MIB = 1024 * 1024;
 const times = <T>(length: number, make: (n: number) => T): T[] => Array.from({ length }, (_, n) => make(n));

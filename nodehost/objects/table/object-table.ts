@@ -32,7 +32,7 @@ import {
   type ValueCodec,
   writeEntryFrame,
 } from "./port.js";
-import { type TableCache, TableCacheEntry } from "./slot-cache.js";
+import { type TableCache, TableCacheEntry } from "./table-cache.js";
 
 /** Bytes that are hashed in one step. */
 const STEP_BYTES = 64 * 1024;

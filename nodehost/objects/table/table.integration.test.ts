@@ -3,12 +3,12 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { tempDir } from "../../../test/kit/temp.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
-import { ROW_CODEC } from "../state/stored-object.js";
+import { ROW_CODEC } from "../state/formats/stored-object.js";
 import { DiskStore } from "./disk-store.js";
 import { MemoryRowTable } from "./memory-row-table.js";
 import { MemoryObjectTable } from "./object-table.js";
 import { latin1Of, type Table, type TableEntry } from "./port.js";
-import { TableCache } from "./slot-cache.js";
+import { TableCache } from "./table-cache.js";
 
 interface Opened {
   table(): Table<string>;

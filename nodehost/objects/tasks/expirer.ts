@@ -23,8 +23,8 @@
 import type { TimerHandle, Timers } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { EffectCallOrigin } from "../../../shared/objects/message.js";
-import { activityOfTask, isAwaitedVersionAvailable, objectTooNewReason } from "../run/gate.js";
-import { commitEntry, type ReplicaPort } from "../run/replica-port.js";
+import { activityOfTask, isAwaitedVersionAvailable, objectTooNewReason } from "../guards/gate.js";
+import { commitEntry, type ReplicaPort } from "../ports/replica-port.js";
 import {
   dueExpiryOf,
   type ExpiryTimer,
@@ -33,9 +33,15 @@ import {
   type ObjectName,
   type TimerRef,
 } from "../state/expiry.js";
-import type { StoredObject } from "../state/stored-object.js";
-import { isEffect, isEffectOrResult, TaskKind } from "../state/task.js";
-import { type EffectTask, objectIdOf, qualifiedMethodName, type Task, taskSizeBytes } from "../state/task-store.js";
+import type { StoredObject } from "../state/formats/stored-object.js";
+import { isEffect, isEffectOrResult, TaskKind } from "../state/formats/task.js";
+import {
+  type EffectTask,
+  objectIdOf,
+  qualifiedMethodName,
+  type Task,
+  taskSizeBytes,
+} from "../state/stores/task-store.js";
 import { OverdueEffects } from "./overdue-effects.js";
 import { compareTasks } from "./task-heap.js";
 
@@ -63,8 +69,8 @@ export interface ObjectExpirerListener {
 
 interface Expiring extends ObjectName {
   /**
-   * The object's incarnation: an id that changes if the object is removed and created again (state/stored-object.ts).
-   * It is 0 until the object is first examined.
+   * The object's incarnation: an id that changes if the object is removed and created again
+   * (state/formats/stored-object.ts). It is 0 until the object is first examined.
    */
   incarnation: number;
   parked: Task[];
@@ -77,8 +83,8 @@ interface Expiring extends ObjectName {
 interface Step {
   readonly now: number;
   /**
-   * No timer that is still stored as a row (state/timer-rows.ts) is due before this time. In other words, all timers
-   * that were due earlier have been turned into tasks.
+   * No timer that is still stored as a row (state/stores/timer-rows.ts) is due before this time. In other words, all
+   * timers that were due earlier have been turned into tasks.
    */
   readonly timerMs: number;
 }

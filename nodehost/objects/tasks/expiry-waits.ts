@@ -8,13 +8,13 @@ import { type ErrorCode, isOpError } from "../../../shared/errors.js";
 import type { EffectCallOrigin } from "../../../shared/objects/message.js";
 import { encodeShardOperationCall } from "../../../shared/objects/operations.js";
 import type { CallOptions } from "../../api/options/call-options.js";
-import { type ActivityKind, conditionBlocks, expiredObjectWaitReason } from "../run/gate.js";
-import { INTERNAL_REQUEST_OPTIONS, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import type { RunnerElection } from "../run/runner-election.js";
-import { WaitingCalls } from "../run/waiting-calls.js";
+import { type ActivityKind, conditionBlocks, expiredObjectWaitReason } from "../guards/gate.js";
+import { INTERNAL_REQUEST_OPTIONS, type ReplicaPort, shardTime } from "../ports/replica-port.js";
+import type { RunnerElection } from "../releases/runner-election.js";
+import { WaitingCalls } from "../runtime/waiting-calls.js";
 import { mayHaveDueTimers, type ObjectName } from "../state/expiry.js";
-import type { StoredObject } from "../state/stored-object.js";
-import { objectIdOf } from "../state/task-store.js";
+import type { StoredObject } from "../state/formats/stored-object.js";
+import { objectIdOf } from "../state/stores/task-store.js";
 import type { ObjectExpirer } from "./expirer.js";
 
 const POLL_MS = 100;
@@ -65,7 +65,7 @@ export class ExpiryWaits {
   }
 
   /**
-   * True if the object has expired, and this kind of activity must therefore wait (run/gate.ts) until the object is
+   * True if the object has expired, and this kind of activity must therefore wait (guards/gate.ts) until the object is
    * removed or its expiry is postponed.
    */
   blocks(work: ActivityKind, stored: StoredObject | undefined, now: number, origin?: EffectCallOrigin): boolean {

@@ -1,22 +1,22 @@
 /**
  * Accepts the messages that are delivered to this shard, including those that the shard sends to itself. Messages are
- * refused if this shard is full, is held for a backup (state/holds.ts), or is frozen for a split. Any replica of the
- * shard can accept messages.
+ * refused if this shard is full, is held for a backup (state/formats/holds.ts), or is frozen for a split. Any replica
+ * of the shard can accept messages.
  */
 
 import { OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import type { BackpressureTarget, DeliveryReceipt } from "../../../shared/objects/operations.js";
 import { ValueReader } from "../../../shared/objects/value.js";
-import { type BackpressuredTasks, MessageSenderKind, pickOverloadedTargets } from "../run/backpressure.js";
-import { canRunInShardState, frozenOrRetiredShardError } from "../run/gate.js";
-import { heapLimitErrorSuffixOf } from "../run/heap-budgets.js";
-import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { EntryKind, encodeBackupHoldEntry, readEntryKind } from "../state/entry.js";
-import { activeBackupHold, BackupHoldState } from "../state/holds.js";
+import { canRunInShardState, frozenOrRetiredShardError } from "../guards/gate.js";
+import { heapLimitErrorSuffixOf } from "../guards/heap-budgets.js";
+import { commitEntry, type ReplicaPort, shardTime } from "../ports/replica-port.js";
+import { EntryKind, encodeBackupHoldEntry, readEntryKind } from "../state/formats/entry.js";
+import { activeBackupHold, BackupHoldState } from "../state/formats/holds.js";
+import { acceptsMessagesFrom } from "../state/formats/split.js";
 import { REFUSED_BY_BACKUP_HOLD_RESULT } from "../state/machine.js";
-import { acceptsMessagesFrom } from "../state/split.js";
-import { isMessageAskOrReply } from "../state/task-store.js";
+import { isMessageAskOrReply } from "../state/stores/task-store.js";
+import { type BackpressuredTasks, MessageSenderKind, pickOverloadedTargets } from "./backpressure.js";
 
 /** How long the list of overloaded ("closed") objects is cached, because computing it reads all tasks. */
 const CLOSED_CACHE_MS = 500;

@@ -13,21 +13,21 @@ import type { DeliveryReceipt } from "../../../shared/objects/operations.js";
 import { type BackpressureTarget, type Delay, encodeShardOperationCall } from "../../../shared/objects/operations.js";
 import { decodeValue } from "../../../shared/objects/value.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { BackgroundJob } from "../run/background-job.js";
-import { MessageSenderKind, overloadedTargetReason } from "../run/backpressure.js";
-import { canRunInShardState } from "../run/gate.js";
-import { heapLimitErrorSuffixOf, OUTBOX_TO_DESTINATION_BUDGET_RATIO } from "../run/heap-budgets.js";
-import { commitEntry, INTERNAL_REQUEST_OPTIONS, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import type { RunnerElection } from "../run/runner-election.js";
+import { canRunInShardState } from "../guards/gate.js";
+import { heapLimitErrorSuffixOf, OUTBOX_TO_DESTINATION_BUDGET_RATIO } from "../guards/heap-budgets.js";
+import { commitEntry, INTERNAL_REQUEST_OPTIONS, type ReplicaPort, shardTime } from "../ports/replica-port.js";
+import type { RunnerElection } from "../releases/runner-election.js";
+import { BackgroundJob } from "../runtime/background-job.js";
 import {
   encodeIncomingMessagesEntry,
   encodeMessagesDeliveredEntry,
   encodeRewindReceivedNumberEntry,
-} from "../state/entry.js";
-import { sentAtMs } from "../state/outbox.js";
-import type { SentMessage } from "../state/sent-message.js";
-import { type Envelope, TaskKind } from "../state/task.js";
-import { taskSizeBytes } from "../state/task-store.js";
+} from "../state/formats/entry.js";
+import type { SentMessage } from "../state/formats/sent-message.js";
+import { type Envelope, TaskKind } from "../state/formats/task.js";
+import { sentAtMs } from "../state/stores/outbox.js";
+import { taskSizeBytes } from "../state/stores/task-store.js";
+import { MessageSenderKind, overloadedTargetReason } from "./backpressure.js";
 import type { Inbox } from "./inbox.js";
 
 /** Maximum size of a batch. A single message is always smaller. */

@@ -18,10 +18,10 @@
  */
 import { LIMITS } from "../../../shared/limits.js";
 import type { EffectCallOrigin } from "../../../shared/objects/message.js";
-import type { ReplicaPort } from "../run/replica-port.js";
+import type { ReplicaPort } from "../ports/replica-port.js";
 import type { ExpiryTimer } from "../state/expiry.js";
-import { EXPIRY_TIMER_LABEL, effectNameOfTask, isEffect, isEffectOrResult } from "../state/task.js";
-import type { EffectTask, Task } from "../state/task-store.js";
+import { EXPIRY_TIMER_LABEL, effectNameOfTask, isEffect, isEffectOrResult } from "../state/formats/task.js";
+import type { EffectTask, Task } from "../state/stores/task-store.js";
 
 interface Wait {
   /**

@@ -10,16 +10,16 @@
  */
 
 import type { Delay } from "../../../shared/objects/operations.js";
-import { BackgroundJob } from "../run/background-job.js";
-import type { BackpressureCheck, BackpressuredTasks } from "../run/backpressure.js";
-import type { CrashGuard } from "../run/crash-guard.js";
-import { activityOfTask, canRunInShardState, conditionBlocks, expiredObjectWaitReason } from "../run/gate.js";
-import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import type { RunnerElection } from "../run/runner-election.js";
+import type { CrashGuard } from "../guards/crash-guard.js";
+import { activityOfTask, canRunInShardState, conditionBlocks, expiredObjectWaitReason } from "../guards/gate.js";
+import { commitEntry, type ReplicaPort, shardTime } from "../ports/replica-port.js";
+import type { RunnerElection } from "../releases/runner-election.js";
+import { BackgroundJob } from "../runtime/background-job.js";
 import { mayHaveDueTimers } from "../state/expiry.js";
-import { isEffect, TaskKind } from "../state/task.js";
-import { encodeFireTimersEntry } from "../state/task-changes.js";
-import { isMessageAskOrReply, type Task } from "../state/task-store.js";
+import { isEffect, TaskKind } from "../state/formats/task.js";
+import { encodeFireTimersEntry } from "../state/formats/task-changes.js";
+import { isMessageAskOrReply, type Task } from "../state/stores/task-store.js";
+import type { BackpressureCheck, BackpressuredTasks } from "./backpressure.js";
 import type { ObjectExpirer } from "./expirer.js";
 import { compareTasks, TaskHeap } from "./task-heap.js";
 

@@ -1,5 +1,5 @@
 /** Orders tasks for the scheduler and for effects. */
-import type { Task } from "../state/task-store.js";
+import type { Task } from "../state/stores/task-store.js";
 
 /** A binary heap by time, then id. */
 export class TaskHeap<Item extends Task = Task> {

@@ -1,8 +1,8 @@
 /** The change feed on one shard, against a plain mirror. test/sim/hosts/feed-readers.ts adds faults and splits. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FEED_PAGE_LIMITS } from "../../../nodehost/objects/admin/feed-page-builder.js";
-import { decodeFeedPosition } from "../../../nodehost/objects/admin/feed-position.js";
+import { FEED_PAGE_LIMITS } from "../../../nodehost/objects/feed/feed-page-builder.js";
+import { decodeFeedPosition } from "../../../nodehost/objects/feed/feed-position.js";
 import { type ChangeBatch, collection, defineObject } from "../../../nodehost/objects.js";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { TestObjects } from "../../../nodehost/testkit/test-objects.js";

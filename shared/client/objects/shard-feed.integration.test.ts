@@ -1,7 +1,7 @@
 /** What a reader of the change feed receives when it is several pages behind. */
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { FEED_PAGE_LIMITS } from "../../../nodehost/objects/admin/feed-page-builder.js";
+import { FEED_PAGE_LIMITS } from "../../../nodehost/objects/feed/feed-page-builder.js";
 import { collection, defineObject } from "../../../nodehost/objects.js";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { TestObjects } from "../../../nodehost/testkit/test-objects.js";

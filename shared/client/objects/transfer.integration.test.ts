@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { readSnapshotInventory, readSnapshotObjectsWithSpool } from "../../../nodehost/objects/admin/backup.js";
-import { RowSpool } from "../../../nodehost/objects/admin/row-spool.js";
+import { readSnapshotInventory, readSnapshotObjectsWithSpool } from "../../../nodehost/objects/transfers/backup.js";
+import { RowSpool } from "../../../nodehost/objects/transfers/row-spool.js";
 import { collection, defineObject, type ObjectDefinition } from "../../../nodehost/objects.js";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { all } from "../../../test/kit/data-model.js";

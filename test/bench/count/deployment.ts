@@ -6,7 +6,7 @@
 import { CallStreams, type CallsDuplex } from "../../../nodehost/grpc/call-streams.js";
 import { ObjectService } from "../../../nodehost/grpc/object-service.js";
 import type { App, NodeHost } from "../../../nodehost/index.js";
-import { hostEnvOrDefault } from "../../../nodehost/objects/host.js";
+import { hostEnvOrDefault } from "../../../nodehost/objects/host-objects.js";
 import { objectCalls } from "../../../nodehost/objects.js";
 import type { Transport } from "../../../nodehost/transport/port.js";
 import { MESSAGE_BATCH_DELAY_MAX_MS } from "../../../nodehost/transport/tcp-transport.js";

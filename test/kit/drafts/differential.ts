@@ -5,14 +5,14 @@
  */
 
 import assert from "node:assert/strict";
-import { AppInvoker } from "../../../nodehost/objects/run/app-invoker.js";
-import { OutcomeBuilder } from "../../../nodehost/objects/run/outcome-builder.js";
-import { encodeFeatureLevelEntry } from "../../../nodehost/objects/state/entry.js";
-import { SMALL_ENTRIES_MAX } from "../../../nodehost/objects/state/layered.js";
+import { AppInvoker } from "../../../nodehost/objects/commands/app-invoker.js";
+import { OutcomeBuilder } from "../../../nodehost/objects/commands/outcome-builder.js";
+import { encodeFeatureLevelEntry } from "../../../nodehost/objects/state/formats/entry.js";
+import { AnswerKind, encodeOutcomesEntry } from "../../../nodehost/objects/state/formats/outcome.js";
+import { applyChanges } from "../../../nodehost/objects/state/formats/state-changes.js";
+import { readObject, writeObject } from "../../../nodehost/objects/state/formats/stored-object.js";
 import { ObjectMachine } from "../../../nodehost/objects/state/machine.js";
-import { AnswerKind, encodeOutcomesEntry } from "../../../nodehost/objects/state/outcome.js";
-import { applyChanges } from "../../../nodehost/objects/state/state-changes.js";
-import { readObject, writeObject } from "../../../nodehost/objects/state/stored-object.js";
+import { SMALL_ENTRIES_MAX } from "../../../nodehost/objects/state/values/layered.js";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { silentLogger } from "../../../shared/env/env.js";
 import { type CommandContext, defineObject, type ObjectDefinition } from "../../../shared/objects/define.js";

@@ -14,8 +14,8 @@
 
 import assert from "node:assert/strict";
 import { Readable } from "node:stream";
-import { FEED_PAGE_LIMITS } from "../../../nodehost/objects/admin/feed-page-builder.js";
-import { decodeFeedPosition } from "../../../nodehost/objects/admin/feed-position.js";
+import { FEED_PAGE_LIMITS } from "../../../nodehost/objects/feed/feed-page-builder.js";
+import { decodeFeedPosition } from "../../../nodehost/objects/feed/feed-position.js";
 import { decodeFeedCursor } from "../../../shared/client/objects/feed-cursor.js";
 import { type FeedKeyspaceAccess, FeedReader } from "../../../shared/client/objects/feed-reader.js";
 import { isShardSplitError } from "../../../shared/client/objects/successors.js";

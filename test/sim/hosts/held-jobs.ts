@@ -1,7 +1,7 @@
 /** Objects on three simulated hosts, with an effect whose attempts last until the test ends them. */
 import assert from "node:assert/strict";
-import { isEffect } from "../../../nodehost/objects/state/task.js";
-import type { EffectTask } from "../../../nodehost/objects/state/task-store.js";
+import { isEffect } from "../../../nodehost/objects/state/formats/task.js";
+import type { EffectTask } from "../../../nodehost/objects/state/stores/task-store.js";
 import { defineObject, type ObjectDefinition } from "../../../shared/objects/define.js";
 import type { EffectContext, EffectOptions } from "../../../shared/objects/definition.js";
 import { unwrapAnswer } from "../../../shared/objects/handle.js";

@@ -13,8 +13,8 @@ import assert from "node:assert/strict";
 import {
   IMPORT_HELD_OBJECT_ROW_PREFIX,
   OPEN_ASK_COUNT_ROW_PREFIX,
-} from "../../../nodehost/objects/state/import-rows.js";
-import { IMPORT_HELD_TIMER_ROW_PREFIX } from "../../../nodehost/objects/state/timer-rows.js";
+} from "../../../nodehost/objects/state/stores/import-rows.js";
+import { IMPORT_HELD_TIMER_ROW_PREFIX } from "../../../nodehost/objects/state/stores/timer-rows.js";
 import { isShardSplitError } from "../../../shared/client/objects/successors.js";
 import { type Env, pause } from "../../../shared/env/env.js";
 import { isOpError } from "../../../shared/errors.js";

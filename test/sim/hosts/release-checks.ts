@@ -6,7 +6,7 @@
  */
 import assert from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
-import { DELETED_FIELDS_KEY } from "../../../nodehost/objects/state/shapes.js";
+import { DELETED_FIELDS_KEY } from "../../../nodehost/objects/state/formats/shapes.js";
 import type { ObjectRecord } from "../../../nodehost/objects.js";
 import { isOpError } from "../../../shared/errors.js";
 import type { Mirror } from "../../kit/mirror.js";

@@ -11,10 +11,9 @@
  */
 import assert from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
-import { typeAndIndexVersionsOf } from "../../../nodehost/objects/run/declarations.js";
+import { typeAndIndexVersionsOf } from "../../../nodehost/objects/releases/declarations.js";
 import { encodeValue, type ObjectAnswer, type ObjectCall } from "../../../nodehost/objects.js";
 import { TestObjects } from "../../../nodehost/testkit/test-objects.js";
-import { canRetryOnAnotherHost } from "../../../shared/retry.js";
 import { type FeedKeyspaceAccess, FeedReader } from "../../../shared/client/objects/feed-reader.js";
 import { isShardSplitError } from "../../../shared/client/objects/successors.js";
 import { exportShards } from "../../../shared/client/objects/transfer.js";
@@ -23,6 +22,7 @@ import { isOpError } from "../../../shared/errors.js";
 import { type FindRequest, findAcrossShards, type RetrySchedule } from "../../../shared/objects/find.js";
 import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import { createShardOperationCaller } from "../../../shared/objects/operations.js";
+import { canRetryOnAnotherHost } from "../../../shared/retry.js";
 import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import { all } from "../../kit/data-model.js";
 import { Mirror } from "../../kit/mirror.js";

@@ -1,7 +1,7 @@
 /** Stands in for the agents of simulated hosts in a split: each makes its replicas of the children from its own parent. */
 import { createSplitChildReplicas } from "../../../nodehost/agent/split-requests.js";
 import { type App, isOpError, type NodeHost } from "../../../nodehost/index.js";
-import { hostEnvOrDefault } from "../../../nodehost/objects/host.js";
+import { hostEnvOrDefault } from "../../../nodehost/objects/host-objects.js";
 import { defined } from "../../../shared/assert.js";
 import { emptyMembership } from "../../../shared/types/membership.js";
 import type { NewChild } from "../../../shared/types/split.js";

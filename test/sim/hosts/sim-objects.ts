@@ -4,11 +4,11 @@ import assert from "node:assert/strict";
 import { transferLeadershipsAndClose } from "../../../deploy/cli/process/open-nodehost.js";
 import type { HostObjectRuntime } from "../../../nodehost/api/host-calls.js";
 import { type App, isOpError, type NodeHost, OpError } from "../../../nodehost/index.js";
-import { hostEnvOrDefault } from "../../../nodehost/objects/host.js";
-import type { ObjectPeers } from "../../../nodehost/objects/run/replica-port.js";
+import { hostEnvOrDefault } from "../../../nodehost/objects/host-objects.js";
+import type { ObjectPeers } from "../../../nodehost/objects/ports/replica-port.js";
 import { DiskObjectMachine } from "../../../nodehost/objects/state/disk-machine.js";
 import { BaseObjectMachine, ObjectMachine } from "../../../nodehost/objects/state/machine.js";
-import { TableCache } from "../../../nodehost/objects/table/slot-cache.js";
+import { TableCache } from "../../../nodehost/objects/table/table-cache.js";
 import {
   encodeValue,
   type ObjectAnswer,

@@ -3,7 +3,7 @@
  * of new ranges at its own time, and some clients never do.
  */
 import { isOpError, OpError } from "../../../nodehost/index.js";
-import type { ObjectPeers } from "../../../nodehost/objects/run/replica-port.js";
+import type { ObjectPeers } from "../../../nodehost/objects/ports/replica-port.js";
 import { defined } from "../../../shared/assert.js";
 import { hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../../shared/codec/slots.js";
 import { type ObjectAnswer, type ObjectCall, stripOnBehalfTypePrefix } from "../../../shared/objects/port.js";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KvMachine } from "../../../nodehost/apps/kv/kv-machine.js";
-import { hostEnvOrDefault } from "../../../nodehost/objects/host.js";
+import { hostEnvOrDefault } from "../../../nodehost/objects/host-objects.js";
 import { HASH_IN_STEPS, type SteppedComputation, type StepScheduler } from "../../../shared/scheduling/sliced.js";
 import { SimCluster, type SimMachine } from "./sim-cluster.js";
 

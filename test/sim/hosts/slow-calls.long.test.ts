@@ -1,7 +1,7 @@
 /** Commands, timers and queries that block their host for longer than an election timeout. Real engine, virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { hostEnvOrDefault } from "../../../nodehost/objects/host.js";
+import { hostEnvOrDefault } from "../../../nodehost/objects/host-objects.js";
 import { decodeValue, defineObject } from "../../../nodehost/objects.js";
 import { type Logger, silentLogger } from "../../../shared/env/env.js";
 import { LOG_LINES_PER_PERIOD } from "../../../shared/env/log-rate-limiter.js";

@@ -12,9 +12,9 @@
 
 import assert from "node:assert/strict";
 import { isOpError } from "../../../nodehost/index.js";
+import type { StoredObject } from "../../../nodehost/objects/state/formats/stored-object.js";
 import type { BaseObjectMachine } from "../../../nodehost/objects/state/machine.js";
-import type { StoredObject } from "../../../nodehost/objects/state/stored-object.js";
-import { isAwaitingTypeVersion } from "../../../nodehost/objects/state/task-store.js";
+import { isAwaitingTypeVersion } from "../../../nodehost/objects/state/stores/task-store.js";
 import { hasErrorReason } from "../../../shared/errors.js";
 import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import { encodeValue } from "../../../shared/objects/value.js";

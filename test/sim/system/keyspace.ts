@@ -7,7 +7,7 @@ import { type KeyspaceRecord, listOpenSplits, slotRangesOfKeyspace } from "../..
 import { explainKeyspaceGrowth } from "../../../master/plan/index.js";
 import { type App, isOpError, type NodeHost } from "../../../nodehost/index.js";
 import { DiskObjectMachine } from "../../../nodehost/objects/state/disk-machine.js";
-import { TableCache } from "../../../nodehost/objects/table/slot-cache.js";
+import { TableCache } from "../../../nodehost/objects/table/table-cache.js";
 import { type CommandContext, defineObject, objectApp, objectCalls } from "../../../nodehost/objects.js";
 import { defined } from "../../../shared/assert.js";
 import { connectWithAccess } from "../../../shared/client/objects/keyspace-client.js";

@@ -17,7 +17,7 @@ import {
 import { type App, type NodeHost, noOpSession } from "../../../nodehost/index.js";
 import { CallerTimeoutEstimator } from "../../../nodehost/objects/http/caller-timeout-estimator.js";
 import { DiskObjectMachine } from "../../../nodehost/objects/state/disk-machine.js";
-import { TableCache } from "../../../nodehost/objects/table/slot-cache.js";
+import { TableCache } from "../../../nodehost/objects/table/table-cache.js";
 import { objectApp, objectCalls } from "../../../nodehost/objects.js";
 import type { OnDiskStateMachineEnv } from "../../../nodehost/rsm/state-machine.js";
 import { defined } from "../../../shared/assert.js";

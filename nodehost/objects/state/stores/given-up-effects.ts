@@ -1,0 +1,240 @@
+/**
+ * A shard's list of work that was given up. It is kept for operators, even when its object is removed, and is part of
+ * the shard's replicated state. The list has:
+ * - From feature level 4 on, effects that have failed permanently without a `failed` handler, or whose object an import
+ *   has replaced. They never run again, and expire from the list.
+ * - From feature level 11 on, tasks that their command has refused, such as messages. An operator can run them again,
+ *   so they do not expire.
+ *
+ * In these formats, a `frame` is one item in a snapshot, and the last three are log entries:
+ *
+ *   frame    varint number, varint task id, message (entry.ts), text id of the effect, varint attempts, `failure`;
+ *            for a refused task also u8 1, and the task's extension if it has one (task.ts)
+ *   failure  varint time, text reason, text of the error in the form in which a task stores it
+ *   forget   varint count, task ids
+ *   replace  `failure`, bytes of an entry with outcomes
+ *   revive   varint count, ids of refused tasks that run again; varint count, each a text type and a text name whose
+ *            count of discarded work is reset (overflow-counts.ts)
+ */
+import { MalformedError } from "../../../../shared/codec/bytes.js";
+import { LIMITS } from "../../../../shared/limits.js";
+import { type Message, readObjectMessage, writeObjectMessage } from "../../../../shared/objects/message.js";
+import type { ValueReader, ValueWriter } from "../../../../shared/objects/value.js";
+import { beginEntry, EntryKind } from "../formats/entry.js";
+import {
+  ALARM_TASK_NAME,
+  createPlainMessage,
+  type NewTask,
+  readTaskKindFields,
+  TaskKind,
+  writeTaskKindFields,
+} from "../formats/task.js";
+import { type GiveUpCause, readGiveUpCause, writeGiveUpCause } from "../formats/task-changes.js";
+import { qualifiedEffectName, type Task, taskSizeBytes } from "./task-store.js";
+
+/** An effect that never runs again, or a refused task. It is kept so that operators can inspect it. */
+export interface GivenUpEffect extends Message, GiveUpCause {
+  /** Increases in the order in which the effects were added. */
+  readonly number: number;
+  /** The id that the effect's task had. */
+  readonly id: number;
+  readonly label: string;
+  readonly attempts: number;
+  /** The task, if its command has refused it. Undefined for an effect that was given up. */
+  readonly refused?: NewTask | undefined;
+}
+
+/** An effect task, or the task that delivers an effect's result. A result task has no attempt count. */
+type Unfinished = Message & Pick<GivenUpEffect, "id" | "label" | "refused"> & { readonly attempts?: number };
+
+/** A shard's replicated list of given-up effects and refused tasks. The list is kept for operators to inspect. */
+export class GivenUpEffects {
+  /** The effects by task id, oldest first. */
+  readonly #all = new Map<number, GivenUpEffect>();
+  /** The effects grouped by object type and effect name. */
+  readonly #groups = new Map<string, { all: Set<GivenUpEffect>; bytes: number }>();
+  /** The refused timers and alarms that no command has replaced or canceled since, by `timerIdOf`. */
+  readonly #timers = new Map<string, GivenUpEffect>();
+  #bytes = 0;
+  /** A lower bound for the time at which the next effect expires from this list. */
+  #expiryMs = Number.POSITIVE_INFINITY;
+  #last: GivenUpEffect | undefined;
+  readonly #onOverflow: ((discarded: GivenUpEffect) => void) | undefined;
+
+  /** `onOverflow` is called for each item that is discarded because the list is full. */
+  constructor(onOverflow?: (discarded: GivenUpEffect) => void) {
+    this.#onOverflow = onOverflow;
+  }
+
+  /**
+   * All stored effects, oldest first. They may include expired ones, because effects expire by the shard's time, which
+   * advances only with its commands.
+   */
+  get stored(): GivenUpEffect[] {
+    return [...this.#all.values()];
+  }
+
+  /** Returns the effects that have not expired at this time, oldest first. */
+  at(nowMs: number): GivenUpEffect[] {
+    return this.stored.filter((effect) => nowMs < expiryOf(effect));
+  }
+
+  get(id: number): GivenUpEffect | undefined {
+    return this.#all.get(id);
+  }
+
+  /** Adds a task that its command has refused. `error` is in the form in which a task stores it. */
+  addRefused(task: Task, timeMs: number, error: string): void {
+    this.add({ ...task, label: "", attempts: task.failures + 1, refused: task }, { timeMs, reason: "refused", error });
+  }
+
+  add({ id, type, key, name, args, label, attempts = 0, refused }: Unfinished, failure: GiveUpCause): void {
+    this.expire(failure.timeMs);
+    if (refused?.kind === TaskKind.Timer) this.replaceTimer(type, key, refused.label);
+    else if (refused?.name === ALARM_TASK_NAME) this.replaceTimer(type, key, undefined);
+    // Derive the number from the stored effects, and not from a counter. A snapshot contains only the effects, and a
+    // replica that has restored the snapshot must choose the same number.
+    const number = ((this.#last ?? this.stored.at(-1))?.number ?? 0) + 1;
+    this.#put({ number, id, type, key, name, args, label, attempts, ...failure, refused });
+    while (this.#all.size > LIMITS.shardGivenUpMax) this.#evict(({ all }) => all.size);
+    while (this.#bytes > LIMITS.shardGivenUpBytesMax) this.#evict(({ bytes }) => bytes);
+  }
+
+  /**
+   * Notes that a command has set or canceled the timer `label` of an object, or its alarm if `label` is undefined. A
+   * refused one stays in the list with the reason "replaced", and never runs again.
+   */
+  replaceTimer(type: string, key: string, label: string | undefined): void {
+    if (this.#timers.size === 0) return;
+    const timerId = timerIdOf(type, key, label);
+    const old = this.#timers.get(timerId);
+    const group = old && this.#groups.get(groupOf(old));
+    if (old === undefined || group === undefined) return;
+    // Do not change `old` in place, because a snapshot that is being written may refer to it.
+    const replaced = { ...old, reason: "replaced" };
+    this.#timers.delete(timerId);
+    this.#all.set(old.id, replaced);
+    group.all = new Set([...group.all].map((one) => (one === old ? replaced : one)));
+    if (this.#last === old) this.#last = replaced;
+  }
+
+  /** Removes the effect with this task id. Returns false if it is not listed. */
+  remove(id: number): boolean {
+    const effect = this.#all.get(id);
+    const group = effect && this.#groups.get(groupOf(effect));
+    if (effect === undefined || group === undefined) return false;
+    this.#all.delete(id);
+    const timerId = timerIdOfRefused(effect);
+    if (timerId !== undefined && this.#timers.get(timerId) === effect) this.#timers.delete(timerId);
+    group.all.delete(effect);
+    group.bytes -= sizeOf(effect);
+    this.#bytes -= sizeOf(effect);
+    if (group.all.size === 0) this.#groups.delete(groupOf(effect));
+    if (this.#last === effect) this.#last = undefined;
+    return true;
+  }
+
+  expire(nowMs: number): void {
+    if (nowMs < this.#expiryMs) return;
+    this.#expiryMs = Number.POSITIVE_INFINITY;
+    for (const effect of this.#all.values()) {
+      if (nowMs >= expiryOf(effect)) this.remove(effect.id);
+      else this.#expiryMs = Math.min(this.#expiryMs, expiryOf(effect));
+    }
+  }
+
+  /** Adds one effect of a snapshot. */
+  restore(r: ValueReader): void {
+    const [number, id, message] = [r.varint(), r.varint(), readObjectMessage(r)];
+    const effect = { number, id, ...message, label: r.text(), attempts: r.varint(), ...readGiveUpCause(r) };
+    this.remove(id);
+    this.#put({ ...effect, refused: r.isAtEnd ? undefined : readRefusedTask(r, message) });
+  }
+
+  #put(effect: GivenUpEffect): void {
+    const group = this.#groups.get(groupOf(effect)) ?? { all: new Set(), bytes: 0 };
+    this.#groups.set(groupOf(effect), group);
+    this.#all.set(effect.id, effect);
+    const timerId = timerIdOfRefused(effect);
+    if (timerId !== undefined) this.#timers.set(timerId, effect);
+    group.all.add(effect);
+    group.bytes += sizeOf(effect);
+    this.#bytes += sizeOf(effect);
+    this.#expiryMs = Math.min(this.#expiryMs, expiryOf(effect));
+    this.#last = effect;
+  }
+
+  /**
+   * Removes the oldest effect of the largest group, as measured by `weigh`. Effects are grouped by object type and
+   * effect name, so that a flood of effects with one name evicts no effects with other names.
+   *
+   * If several groups are equally large, the oldest of their effects is removed. The order of `#groups` must not break
+   * the tie, because that order differs on a replica that has restored a snapshot.
+   */
+  #evict(weigh: (group: { readonly all: ReadonlySet<GivenUpEffect>; readonly bytes: number }) => number): void {
+    let victim: GivenUpEffect | undefined;
+    let heaviest = 0;
+    for (const group of this.#groups.values()) {
+      const [oldest] = group.all;
+      const weight = weigh(group);
+      if (oldest === undefined || weight < heaviest) continue;
+      if (victim === undefined || weight > heaviest || oldest.number < victim.number) victim = oldest;
+      heaviest = weight;
+    }
+    if (victim === undefined) return;
+    this.remove(victim.id);
+    this.#onOverflow?.(victim);
+  }
+}
+
+function groupOf(effect: GivenUpEffect): string {
+  return effect.refused === undefined ? qualifiedEffectName(effect) : ` ${effect.type} ${effect.name}`;
+}
+
+function timerIdOf(type: string, key: string, label: string | undefined): string {
+  return JSON.stringify([type, key, label]);
+}
+
+function timerIdOfRefused({ type, key, refused, reason }: GivenUpEffect): string | undefined {
+  if (refused === undefined || reason !== "refused") return undefined;
+  if (refused.kind === TaskKind.Timer) return timerIdOf(type, key, refused.label);
+  return refused.name === ALARM_TASK_NAME ? timerIdOf(type, key, undefined) : undefined;
+}
+
+function readRefusedTask(r: ValueReader, message: Message): NewTask {
+  if (r.u8() !== 1) throw new MalformedError("unknown form of work that was given up");
+  return r.isAtEnd ? createPlainMessage(message) : readTaskKindFields(r, message);
+}
+
+function expiryOf({ timeMs, refused }: GivenUpEffect): number {
+  return refused === undefined ? timeMs + LIMITS.objectGivenUpMs : Number.POSITIVE_INFINITY;
+}
+
+function sizeOf(effect: GivenUpEffect): number {
+  return taskSizeBytes(effect.refused ?? effect) + 2 * effect.error.length;
+}
+
+export function writeGivenUpEffect(w: ValueWriter, effect: GivenUpEffect): ValueWriter {
+  writeObjectMessage(w.varint(effect.number).varint(effect.id), effect).text(effect.label).varint(effect.attempts);
+  writeGiveUpCause(w, effect);
+  return effect.refused === undefined ? w : writeTaskKindFields(w.u8(1), effect.refused);
+}
+
+/** Builds the log entry that removes these effects from the list of effects that were given up. */
+export function encodeForgetGivenUpEffectsEntry(effects: readonly GivenUpEffect[]): Uint8Array {
+  const w = beginEntry(EntryKind.Forget).varint(effects.length);
+  for (const { id } of effects) w.varint(id);
+  return w.finish();
+}
+
+/** Builds the log entry that runs these refused tasks again, and resets these counts of discarded work. */
+export function encodeReviveEntry(
+  tasks: readonly GivenUpEffect[],
+  counts: readonly Pick<Message, "type" | "name">[],
+): Uint8Array {
+  const w = beginEntry(EntryKind.Revive).varint(tasks.length);
+  for (const { id } of tasks) w.varint(id);
+  w.varint(counts.length);
+  for (const { type, name } of counts) w.text(type).text(name);
+  return w.finish();
+}
