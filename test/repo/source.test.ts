@@ -37,16 +37,24 @@ test("imports stay within their layer", () => {
   );
 });
 
-test("no two folders import each other", () => {
+/** Returns both folders, each cut off one level below the folder that they have in common. */
+function branchesOf(from: string, to: string): string[] {
+  const [ours, theirs] = [from.split("/"), to.split("/")];
+  let shared = 0;
+  while (shared < ours.length && ours[shared] === theirs[shared]) shared += 1;
+  return [ours, theirs].map((names) => names.slice(0, shared + 1).join("/"));
+}
+
+test("no two folders import each other, also through their subfolders", () => {
   const folderOf = (path: string): string => posix.dirname(path);
   const examplesByPair = new Map<string, string>();
   for (const path of ts.filter((one) => !/\.test\.ts$|^(test|examples)\//.test(one))) {
     for (const { specifier, target, line } of importsOf(path, read(path))) {
       if (!specifier.startsWith(".") || folderOf(target) === folderOf(path)) continue;
-      examplesByPair.set(`${folderOf(path)} ${folderOf(target)}`, `${path}:${line}: imports ${target}`);
+      examplesByPair.set(branchesOf(folderOf(path), folderOf(target)).join(" "), `${path}:${line}: imports ${target}`);
     }
   }
-  assert.ok(examplesByPair.has("nodehost/engine/replica nodehost/raft"));
+  assert.ok(examplesByPair.has("nodehost/engine nodehost/raft"));
   none(
     [...examplesByPair].flatMap(([pair, one]) =>
       examplesByPair.has(pair.split(" ").reverse().join(" ")) ? [one] : [],
