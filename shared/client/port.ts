@@ -1,12 +1,12 @@
 /** Exports for hosts, which forward calls to other hosts. Programs use index.ts. */
 
+export { canRetryOnAnotherHost, isErrorFromReplica } from "../retry.js";
 export { fetchHostIdentity } from "./hosts/ask-host.js";
 export { checkUint, createCallTimeLimits, HostCallSender } from "./hosts/call-sender.js";
 export { SilenceError } from "./hosts/call-stream.js";
 export { HostRanking } from "./hosts/host-ranking.js";
 export { LatestValue } from "./hosts/latest-value.js";
 export { MonitoredHostConnection } from "./hosts/monitored-connection.js";
-export { canRetryOnAnotherHost, isErrorFromReplica } from "../retry.js";
 // `ASK_MS` is the timeout of `fetchHostIdentity`, and `RELAY_MS` is added if the request goes through another host.
 export {
   ANSWER_GRACE_MS,

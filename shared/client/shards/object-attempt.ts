@@ -9,12 +9,12 @@ import {
   ON_BEHALF_TYPE_PREFIX,
   SHARD_OPERATION_TYPE,
 } from "../../objects/port.js";
+import { canRetryOnAnotherHost } from "../../retry.js";
 import type { ShardId } from "../../types/ids.js";
 import { type AttemptOptions, PARENT_CALL_OPTION_KEY } from "../hosts/call-sender.js";
 import { BacklogError } from "../hosts/call-stream.js";
 import type { HostClient } from "../hosts/host-client.js";
 import type { KnownLeader, ObjectAnswerWithLeader, RepeatableCall, Settler } from "../hosts/open-calls.js";
-import { canRetryOnAnotherHost } from "../../retry.js";
 import { HOST_SILENCE_TIMEOUT_MS } from "../hosts/timing.js";
 import type { MethodName } from "./quick-methods.js";
 import type { AttemptPolicy } from "./retrying-call.js";

@@ -21,6 +21,7 @@ import { type BytesInput, copyInputBytes, inputToBytes } from "../../input/input
 import { CALL_OPTIONS } from "../../input/option-table.js";
 import type { ObjectAnswer, ObjectCall, ObjectListing } from "../../objects/port.js";
 import { decodeWatchQuery } from "../../objects/watch-codec.js";
+import { canRetryOnAnotherHost } from "../../retry.js";
 import type { Index, ShardId } from "../../types/ids.js";
 import type { SessionState } from "../../types/session.js";
 import type { WatchedValue } from "../../types/watched-value.js";
@@ -36,7 +37,6 @@ import { type ClientCallOptions, type CommitAnswer, HostClient, type ProposeAnsw
 import { HostRanking, type ReadFrom } from "../hosts/host-ranking.js";
 import { MonitoredHostConnection } from "../hosts/monitored-connection.js";
 import type { RepeatableCall, Settler } from "../hosts/open-calls.js";
-import { canRetryOnAnotherHost } from "../../retry.js";
 import { DEFAULT_TIMEOUT_MS, HOST_SILENCE_TIMEOUT_MS } from "../hosts/timing.js";
 import { WatchQueue } from "../hosts/watch-queue.js";
 import { type BatchingCalls, BatchingSession } from "./batching-session.js";

@@ -11,9 +11,9 @@
 import { isOpError, OpError } from "../../errors.js";
 import { type BytesInput, copyInputBytes } from "../../input/input-bytes.js";
 import { CALL_OPTIONS } from "../../input/option-table.js";
+import { canRetryOnAnotherHost } from "../../retry.js";
 import type { SessionState } from "../../types/session.js";
 import type { ClientCallOptions, ProposeAnswer } from "../hosts/host-client.js";
-import { canRetryOnAnotherHost } from "../../retry.js";
 
 type Again = (error: OpError) => boolean;
 type Limit = ClientCallOptions | undefined;

@@ -13,9 +13,9 @@ import { createHash } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import type { Duplex } from "node:stream";
 import type { WebSocket } from "ws";
-import { canRetryOnAnotherHost } from "../../retry.js";
 import { type ErrorCode, errorDetailOf, errorText, isOpError, OpError } from "../../errors.js";
 import { shardTimeMsFromDeadlineError } from "../../objects/deadline.js";
+import { canRetryOnAnotherHost } from "../../retry.js";
 import type { FailureReply } from "../browser/protocol.js";
 import {
   type BrowserRequest,
