@@ -3,7 +3,7 @@
  *
  * A command is encoded as its format version (one byte), its kind (one byte) and its body. These bytes stay in the Raft
  * log of shard 0, so their meaning must never change: a new kind gets the next free number, and a changed body needs a
- * new version. Version 2 is used only for specs and keyspaces that version 1 cannot represent.
+ * new version. Version 2 is used only for specs, keyspaces and hosts that version 1 cannot represent.
  *
  * A command from a former leading master may be committed after commands from the new leading master. So that such an
  * outdated command can be recognized, commands carry their preconditions, if any: the expected step, attempt, lineage
@@ -255,6 +255,7 @@ export function encodeMasterCommand(command: MasterCommand): Uint8Array {
 }
 
 function versionOf(command: MasterCommand): ShardSpecEncodingVersion {
+  if (command.kind === "registerHost") return command.host.reserved === undefined ? 1 : 2;
   if (command.kind === "createKeyspace") return command.isAuto === true ? 2 : 1;
   if (command.kind === "createCopy") return command.firstSlots === undefined ? 1 : 2;
   return "spec" in command ? minShardSpecEncodingVersion(command.spec) : 1;
@@ -278,6 +279,7 @@ function writeBody(w: ByteWriter, c: OwnCommand, version: ShardSpecEncodingVersi
       return void w.u64(c.deploymentId).u64(c.atMs);
     case "registerHost":
       writeHostFacts(w, c.host);
+      if (c.host.reserved !== undefined) w.text(c.host.reserved);
       return void w.u64(c.atMs);
     case "setAdmitted":
       return void w
@@ -384,7 +386,11 @@ export function decodeMasterCommand(bytes: Uint8Array): MasterCommand {
  */
 const READERS: { readonly [K in Kind]: (r: ByteReader, version: ShardSpecEncodingVersion) => MasterCommand } = {
   initDeployment: (r) => ({ kind: "initDeployment", deploymentId: r.u64(), atMs: r.u64() }),
-  registerHost: (r) => ({ kind: "registerHost", host: readHostFacts(r), atMs: r.u64() }),
+  registerHost: (r, version) => ({
+    kind: "registerHost",
+    host: { ...readHostFacts(r), ...(version > 1 && { reserved: r.text() }) },
+    atMs: r.u64(),
+  }),
   setAdmitted: (r) => ({ kind: "setAdmitted", hostId: r.text(), admitted: r.bool(), atMs: r.u64() }),
   setMaintenance: (r) => ({
     kind: "setMaintenance",

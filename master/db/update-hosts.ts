@@ -45,6 +45,8 @@ export function registerHost(state: MasterState, host: HostFacts, atMs: number):
       `data set ${host.dataSetId} of ${host.hostId} was replaced by ${known.dataSetId}`,
     );
   }
+  // A host that is no longer reserved has no such field, so the old value must not be carried over.
+  const { reserved: _, ...kept } = known;
   if (known.dataSetId === host.dataSetId) {
     const now = host.incarnation;
     if (now.counter < known.incarnation.counter) {
@@ -56,11 +58,11 @@ export function registerHost(state: MasterState, host: HostFacts, atMs: number):
     if (now.counter === known.incarnation.counter && now.nonce !== known.incarnation.nonce) {
       return refusedResult("DL_ERR_HOST_CLONED", `${host.hostId} runs twice with start counter ${now.counter}`);
     }
-    state.hosts.set(host.hostId, { ...known, ...host });
+    state.hosts.set(host.hostId, { ...kept, ...host });
     return okResult();
   }
   const pastDataSets = [...known.pastDataSets, known.dataSetId].slice(-PAST_DATA_SETS_MAX);
-  state.hosts.set(host.hostId, { ...known, ...host, pastDataSets });
+  state.hosts.set(host.hostId, { ...kept, ...host, pastDataSets });
   return okResult();
 }
 

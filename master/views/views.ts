@@ -260,6 +260,7 @@ function hostOf(view: PlanView, record: HostRecord, { note, retiredLeaders, anno
   const { hostId, raftAddress, apiAddress, region, labels, apps, incarnation, dataSetId } = record;
   const seen = view.detector.hosts.get(hostId);
   const { load: reported, version, featureLevel, uptimeMs = 0 } = view.reports.of(hostId) ?? NOT_HEARD;
+  const reserved = record.reserved ?? view.reports.of(hostId)?.reserved ?? "";
   const members = view.db.placedCounts.get(hostId) ?? 0;
   const isCurrent = new CurrentReports(view).has(hostId);
   const running = reported && withoutFormerMembers(view, hostId, reported);
@@ -280,6 +281,7 @@ function hostOf(view: PlanView, record: HostRecord, { note, retiredLeaders, anno
     record.acknowledgedAtMs > 0 ? "counts as lost: a large outage does not wait for it" : "",
     removalMs === undefined ? "" : `will be removed in ${roundedDurationText(removalMs, Math.ceil)} (removeDownAfter)`,
     record.admitted || record.removed ? "" : "not admitted",
+    reserved === "" || record.removed ? "" : `reserved for ${reserved}`,
     hostFeatureLevelNote(view, hostId),
   ];
   return {
@@ -288,6 +290,7 @@ function hostOf(view: PlanView, record: HostRecord, { note, retiredLeaders, anno
     apiAddress,
     region,
     labels: { ...labels },
+    reserved,
     apps: [...apps],
     state: stateOf(view, record),
     wanted: record.removed ? "removed" : inMaintenance ? "maintenance" : record.draining ? "draining" : "none",

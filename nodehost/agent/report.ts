@@ -1,6 +1,7 @@
 /** Builds the report that a host sends to its masters. */
 
 import type { Env } from "../../shared/env/env.js";
+import { parseReservation } from "../../shared/input/reservation.js";
 import type { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
 import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import type { HostLoad, NodeHostInfo } from "../../shared/types/host-report.js";
@@ -38,9 +39,16 @@ function withSplit(row: ClusterInfo, { objects }: ReportedHost): ClusterInfo {
   return { split: reported, ...row };
 }
 
+/** A reserved host also has the label of its reservation, so that it matches the rules that name that label. */
+function labelsAndReservationOf({ options }: ReportedHost): Pick<NodeHostInfo, "labels" | "reserved"> {
+  const { labels = {}, reserved } = options;
+  const label = parseReservation(reserved);
+  return label === undefined ? { labels } : { labels: { ...labels, [label.key]: label.value }, reserved };
+}
+
 /** The part of a host that its report needs. */
 interface ReportedHost {
-  readonly options: Pick<NodeHostOptions, "region" | "labels">;
+  readonly options: Pick<NodeHostOptions, "region" | "labels" | "reserved">;
   readonly objects?: { readonly splits?: ObjectShardSplitter } | undefined;
   readonly capacity: { readonly heap: { use(): Partial<HostLoad> } };
   readonly slicer: Pick<TimeSlicer, "calls">;
@@ -90,7 +98,7 @@ export async function buildHostReport(host: ReportedHost, context: HostReportCon
     raftAddress,
     apiAddress: context.apiAddress,
     region: host.options.region ?? "",
-    labels: host.options.labels ?? {},
+    ...labelsAndReservationOf(host),
     apps: [...context.apps.keys()],
     clusterInfo: clusterInfo.map((row) => withLoad(withSplit(row, host), context.loads)),
     logInfoIncluded: true,

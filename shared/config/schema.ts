@@ -24,6 +24,7 @@ import {
   natsServersSetting,
   natsSubjectSetting,
   originListSetting,
+  reservationSetting,
   secretSetting,
   textSetting,
 } from "./values.js";
@@ -180,6 +181,9 @@ const nodehost = {
       "number of host processes to run; auto = one per core, minus one with three or more cores, and at most one per 512 MiB",
     ),
   labels: labelsSetting.default({}).describe("key=value pairs that placement rules use, such as zone and machine"),
+  reserved: reservationSetting
+    .optional()
+    .describe("a label such as pool=big; the host gets it, and takes only shards whose placement rules name it"),
   objectsPort: integerSetting(0, 65_535)
     .optional()
     .describe("port for calling objects with JSON over HTTP; 0 = any free port"),

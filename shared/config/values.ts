@@ -8,6 +8,7 @@ import { BANDWIDTH_FORMAT_HINT, parseBandwidth } from "../input/bandwidth.js";
 import { parseHostPort, parseMasterList, splitCommaList } from "../input/host-port.js";
 import { findSettingTextMistake } from "../input/input-text.js";
 import { HOST_NAME_FORMAT_HINT, ORIGIN_FORMAT_HINT, parseHostName, parseOrigin } from "../input/origins.js";
+import { parseReservation, RESERVATION_FORMAT_HINT } from "../input/reservation.js";
 import { exactDurationText, isMonthsOrMinutes, MONTHS_OR_MINUTES_HINT, parseDuration } from "../text/duration.js";
 
 /**
@@ -221,6 +222,12 @@ export const labelsSetting = form((value) => {
   }
   return Object.fromEntries(found);
 });
+
+/** The schema of the label for which a host is reserved, such as "pool=big". */
+export const reservationSetting = textSetting(`expected ${RESERVATION_FORMAT_HINT}`).refine(
+  (text) => parseReservation(text) !== undefined,
+  { error: `expected ${RESERVATION_FORMAT_HINT}` },
+);
 
 function splitPair(pair: unknown): [string, unknown] {
   const given = String(pair);

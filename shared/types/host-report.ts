@@ -50,6 +50,8 @@ export interface NodeHostInfo {
   readonly apiAddress: string;
   readonly region: string;
   readonly labels: Readonly<Record<string, string>>;
+  /** The label for which the host is reserved, such as "pool=big". Undefined if the host takes any shard. */
+  readonly reserved?: string | undefined;
   readonly apps: readonly string[];
   readonly clusterInfo: readonly ClusterInfo[];
   readonly logInfoIncluded: boolean;

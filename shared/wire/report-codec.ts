@@ -4,9 +4,11 @@
  */
 import { drumline } from "#gen/drumline.js";
 import { MalformedError } from "../codec/bytes.js";
+import { parseReservation } from "../input/reservation.js";
 import { LIMITS } from "../limits.js";
 import { runAllSteps, type SteppedComputation } from "../scheduling/sliced.js";
 import { WRITE_REFUSAL_CAUSES, type WriteRefusal } from "../types/capacity.js";
+import { FEATURE_LEVEL_MIN } from "../types/features.js";
 import type { HostDelta, HostLoad, HostOverload, NodeHostInfo } from "../types/host-report.js";
 import type { Incarnation } from "../types/ids.js";
 import type {
@@ -38,7 +40,19 @@ import { decodeProtobuf, splitOffRepeatedField } from "./safe-reader.js";
 const v1 = drumline.v1;
 
 export function encodeNodeHostInfo(info: NodeHostInfo): Uint8Array {
-  return v1.NodeHostInfo.encode(nodeHostInfoToWire(info)).finish();
+  return v1.NodeHostInfo.encode(reportToWire(info)).finish();
+}
+
+/**
+ * A master of 0.10 skips the field `reservation`, and would give the host any shard. But it gives no replicas to a host
+ * that is too old, keeps managing those that the host has, and shows the host's version in `status`. So a reserved host
+ * claims the lowest feature level, and gives the reason in its version. Newer masters read both from `reservation`.
+ */
+function reportToWire(info: NodeHostInfo): drumline.v1.NodeHostInfo.$Properties {
+  const wire = nodeHostInfoToWire(info);
+  if (info.reserved === undefined) return wire;
+  const version = `${info.version} with the setting reserved (upgrade the masters to 0.11)`;
+  return { ...wire, version, featureLevel: FEATURE_LEVEL_MIN };
 }
 
 export function decodeNodeHostInfo(bytes: Uint8Array): NodeHostInfo {
@@ -97,6 +111,9 @@ export function nodeHostInfoToWire(info: NodeHostInfo): drumline.v1.NodeHostInfo
     apiAddress: info.apiAddress,
     region: info.region,
     labels: { ...info.labels },
+    ...(info.reserved !== undefined && {
+      reservation: { label: info.reserved, version: info.version, featureLevel: info.featureLevel },
+    }),
     apps: [...info.apps],
     clusterInfo: info.clusterInfo.map(clusterInfoToWire),
     logInfoIncluded: info.logInfoIncluded,
@@ -138,6 +155,7 @@ export function nodeHostInfoFromWire(m: drumline.v1.NodeHostInfo): NodeHostInfo 
     apiAddress: checkOptionalNameField(m.apiAddress, "apiAddress"),
     region: checkOptionalNameField(m.region, "region"),
     labels: labelsFromWire(m.labels),
+    ...(m.reservation && { reserved: reservationFromWire(m.reservation.label) }),
     apps: checkListField(m.apps, LIMITS.wireListMax, "apps").map((app) => checkNameField(app, "app")),
     clusterInfo: checkListField(m.clusterInfo, LIMITS.reportShardsMax, "replicas").map(clusterInfoFromWire),
     logInfoIncluded: m.logInfoIncluded,
@@ -161,8 +179,8 @@ export function nodeHostInfoFromWire(m: drumline.v1.NodeHostInfo): NodeHostInfo 
     recoveredSequence: checkUintField(m.recoveredSequence, "recoveredSequence"),
     durableSequence: checkUintField(m.durableSequence, "durableSequence"),
     controlLevel: checkUintField(m.controlLevel, "controlLevel"),
-    version: checkOptionalNameField(m.version, "version"),
-    featureLevel: checkUintField(m.featureLevel, "featureLevel"),
+    version: checkOptionalNameField((m.reservation ?? m).version, "version"),
+    featureLevel: checkUintField((m.reservation ?? m).featureLevel, "featureLevel"),
     clockMs: checkUintField(m.clockMs, "clockMs"),
     timeMs: checkUintField(m.timeMs, "timeMs"),
     uptimeMs: checkUintField(m.uptimeMs, "uptimeMs"),
@@ -187,7 +205,7 @@ export function nodeHostInfoFromWire(m: drumline.v1.NodeHostInfo): NodeHostInfo 
 export function encodeHostDelta(delta: HostDelta): Uint8Array {
   const { gone, buckets, sums, logSum } = delta;
   const lists = { gone: [...gone], buckets: [...buckets], sums: [...sums] };
-  return v1.HostDelta.encode({ info: nodeHostInfoToWire(delta.info), ...lists, logSum }).finish();
+  return v1.HostDelta.encode({ info: reportToWire(delta.info), ...lists, logSum }).finish();
 }
 
 export function decodeHostDelta(bytes: Uint8Array): HostDelta {
@@ -224,6 +242,11 @@ function incarnationFromWire(m: drumline.v1.Incarnation.$Properties): Incarnatio
     counter: checkUintField(m.counter, "incarnation counter"),
     nonce: checkHex8BytesField(m.nonce, "incarnation nonce"),
   };
+}
+
+function reservationFromWire(label: string | null | undefined): string {
+  if (!label || parseReservation(label) === undefined) throw new MalformedError("the reservation is not a valid label");
+  return label;
 }
 
 function labelsFromWire(labels: { [k: string]: string } | null | undefined): Record<string, string> {

@@ -81,6 +81,21 @@ const BUGS: readonly Mutant[] = [
     tests: ["master/plan/placement/layouts.integration.test.ts"],
   },
   {
+    id: "reserved-host-takes-any-shard",
+    file: "master/plan/placement/placement.ts",
+    find: "if (reservation !== undefined) return reservation;",
+    replace: 'if (reservation?.kind === "reservedTooEarly") return reservation;',
+    invariant: "a reserved host gets replicas of shards that do not name its label (B11)",
+  },
+  {
+    id: "reserved-host-keeps-other-shards",
+    file: "master/plan/check/matches-spec.ts",
+    find: "if (ctx.reservedHosts.has(hostId)) return false;",
+    replace: "if (ctx.reservedHosts.size < 0) return false;",
+    invariant: "shards without rules stay on a host that has become reserved (B7, B11)",
+    tests: ["master/plan/placement/reserved-hosts.integration.test.ts"],
+  },
+  {
     id: "relieved-host-is-forgotten",
     file: "master/plan/balance/cpu-loads.ts",
     find: "if (memory.isCooling(relieved)) memory.startCooldown(relieved);",

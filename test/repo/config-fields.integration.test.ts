@@ -64,6 +64,7 @@ const HOST: Readonly<Record<string, Field>> = {
   deploymentId: { bad: [0, -1, 1.5, Number.NaN, "1"], unit: /Integer/ },
   rttMs: { bad: [0, -1, Number.NaN, 60_001, "50"], unit: /Ms/ },
   labels: { bad: [7, null, { zone: 7 }, ["zone"]], unit: /label/i },
+  reserved: { bad: [7, null, "", "pool", "pool=", "pool=a;zone=b", { pool: "big" }], unit: /label/ },
   mutualTls: {
     bad: [7, null, {}, { caFile: "a", certFile: "b", keyFile: "c", checkHostName: 1 }],
     unit: /Certificates/,

@@ -126,6 +126,7 @@ function networkOptions(values: NodeHostConfig): Omit<NodeHostOptions, "dataDir"
     ...listenAddressOptionOf(values, raftAddress),
     ...(apiAddress === undefined ? {} : { apiAddress }),
     ...(apiListenAddress === undefined ? {} : { apiListenAddress }),
+    ...(values.reserved === undefined ? {} : { reserved: values.reserved }),
     limits: {
       snapshotSendBytesPerSecond: values.snapshotBandwidth,
       snapshotReceiveBytesPerSecond: values.snapshotBandwidth,

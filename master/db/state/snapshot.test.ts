@@ -10,6 +10,7 @@ import {
   decodeMasterCommandResult,
   encodeMasterCommand,
   encodeMasterSnapshot,
+  type HostFacts,
   hashMasterState,
   type MasterCommand,
   MasterDb,
@@ -63,6 +64,22 @@ test("a command has the oldest version that can represent it", () => {
   assert.deepEqual(encodeMasterCommand(command), CREATE_V1);
   const newer = encodeMasterCommand(create({ spec: { ...spec, witnesses: 1 } }));
   assert.equal(newer[0], 2);
+});
+
+test("a reservation survives the log and a snapshot, and ends when its host registers without it", () => {
+  const state = withShard();
+  const register = (host: HostFacts): number | undefined => {
+    const bytes = encodeMasterCommand({ kind: "registerHost", host, atMs: 1 });
+    assert.equal(applyMasterCommand(state, decodeMasterCommand(bytes)).code, "ok");
+    return bytes[0];
+  };
+  const before = state.hosts.get("h1");
+  assert.equal(register(facts(1, { reserved: "pool=big" })), 2);
+  const decoder = new MasterSnapshotDecoder();
+  for (const chunk of encodeMasterSnapshot(state.view())) decoder.push(chunk);
+  assert.deepEqual(decoder.finish().hosts.get("h1"), { ...before, reserved: "pool=big" });
+  assert.equal(register(facts(1)), 1);
+  assert.deepEqual(state.hosts.get("h1"), before);
 });
 
 test("a snapshot of another version is refused", () => {

@@ -68,6 +68,7 @@ const SECTION = {
   split: 18,
   formerSlots: 19,
   requestedReplacement: 20,
+  reservation: 30,
 } as const;
 
 /** Encodes the state as snapshot chunks. The chunks' memory is not reused, so the caller may keep the chunks. */
@@ -102,6 +103,8 @@ function* sectionsOf(view: MasterStateView): Generator<readonly [number, Iterabl
     for (const item of items) yield (w) => write(w, item);
   }
   yield [SECTION.host, each(view.hosts.values(), writeHostRecord)];
+  const reserved = [...view.hosts.values()].filter((host) => host.reserved !== undefined);
+  yield [SECTION.reservation, each(reserved, (w, host) => void w.text(host.hostId).text(host.reserved ?? ""))];
   yield [SECTION.operation, each(view.operations.values(), writeOperation)];
   yield [SECTION.shard, each(view.shards.values(), writeShardRecord)];
   yield [SECTION.ended, each(view.history, writeOperation)];
@@ -220,6 +223,9 @@ export class MasterSnapshotDecoder {
         state.hosts.set(host.hostId, host);
         break;
       }
+      case SECTION.reservation:
+        this.#reservation(r);
+        break;
       case SECTION.operation: {
         const operation = readOperation(r);
         this.#operations.set(operation.operationId, operation);
@@ -294,6 +300,12 @@ export class MasterSnapshotDecoder {
       default:
         throw new MalformedError(`snapshot section ${section}`);
     }
+  }
+
+  #reservation(r: ByteReader): void {
+    const host = this.#state.hosts.get(r.text());
+    if (host === undefined) throw new MalformedError("snapshot has a reservation without its host");
+    this.#state.hosts.set(host.hostId, { ...host, reserved: r.text() });
   }
 
   #shard(r: ByteReader): void {

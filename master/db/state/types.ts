@@ -16,6 +16,8 @@ export interface HostFacts {
   readonly apiAddress: string;
   readonly region: string;
   readonly labels: Readonly<Record<string, string>>;
+  /** The label that a shard's rules must name to get a replica on this host, such as `pool=big`. From level 11. */
+  readonly reserved?: string | undefined;
   readonly apps: readonly string[];
   /** The highest committed incarnation on the current data set. */
   readonly incarnation: Incarnation;

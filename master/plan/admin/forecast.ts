@@ -179,6 +179,10 @@ export function forecastSpecChange(view: PlanView, shard: ShardRecord, spec: Sha
   const voters = members.filter(({ role }) => role === "voter");
   const staying = stayingMembers<PlacedMember>(members);
   const { lines, against } = moveUnfit({ ctx, shardId, voters, spec, taken, staying });
+  for (const { role, replicaId, hostId } of members) {
+    if (role !== "voter" && ctx.isReservedAgainst(hostId, spec))
+      lines.push(`replica ${replicaId} of role ${role} leaves ${hostId}, which is reserved`);
+  }
   const nonVoterSlots = matchNonVoterSlots(ctx, { ...shard, spec }, confirmed);
   const counts = [
     ["voter", voters.length, spec.voters],

@@ -21,6 +21,16 @@ export function balanceToleranceOf({ view }: PlanContext, mean: number): number 
   return Math.max(hasAutoShards ? 1 : 2, Math.ceil(IMBALANCE_TOLERANCE_FRACTION * mean));
 }
 
+/**
+ * Divides the hosts into pools: the hosts that are reserved for the same label, and the hosts that are not reserved.
+ * Counts are compared only within a pool, because a reserved host is meant to have fewer shards than the others.
+ */
+export function poolsOf(hosts: readonly HostRecord[]): HostRecord[][] {
+  const pools = new Map<string | undefined, HostRecord[]>();
+  for (const host of hosts) if (pools.get(host.reserved)?.push(host) === undefined) pools.set(host.reserved, [host]);
+  return [...pools.values()];
+}
+
 /** The number of replicas that each host will have after the open moves. */
 export function forecastReplicaCounts(
   ctx: PlanContext,

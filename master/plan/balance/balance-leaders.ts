@@ -18,7 +18,7 @@ import { findConcernBarringHostAsLeader, isPreferredLeaderHost } from "../facts/
 import type { PlanContext } from "../pass/plan-context.js";
 import type { PlannedAction } from "../pass/types.js";
 import type { LeaderlessHostCause, WaitReason } from "../pass/waits.js";
-import { findCountImbalance } from "./balance-counts.js";
+import { findCountImbalance, poolsOf } from "./balance-counts.js";
 import { isCpuUneven } from "./cpu-loads.js";
 import { evenOutLeaderCounts } from "./even-leaders.js";
 import { type BlockedHotShard, planHotShardLeaderTransfers } from "./hot-shards.js";
@@ -128,9 +128,12 @@ function explainTallies(round: LeaderRound, stop: ReturnType<typeof whyStopped>)
   // If placement rules keep a host from leading any shard, `total.counts` has no entry for it. A host with replicas but
   // no leaders is an imbalance too, so add it with a count of 0.
   for (const hostId of receivers) if (ctx.replicaCount(hostId) > 0) total.counts.set(hostId, total.count(hostId));
+  const pools = poolsOf(ctx.hosts).map((pool) => new Set(pool.map(({ hostId }) => hostId)));
   return [total, ...(groups.size > 1 ? groups.values() : [])]
     .flatMap(({ name, counts, tolerance, obstacles }): WaitReason[] => {
-      const uneven = findCountImbalance(counts, tolerance);
+      const uneven = pools
+        .map((pool) => findCountImbalance(new Map([...counts].filter(([hostId]) => pool.has(hostId))), tolerance))
+        .find((imbalance) => imbalance !== undefined);
       const causes = stop === undefined ? [...obstacles, ...(round.isCutShort ? ["limit" as const] : [])] : [stop];
       return uneven === undefined ? [] : [{ kind: "unevenLeaders", shards: name, ...uneven, obstacles: causes }];
     })

@@ -1,7 +1,7 @@
 /**
  * Moves replicas in a healthy deployment. There are three kinds of moves:
  * - Voters and witnesses go to hosts that give the shard a better layout (placement/layout-search.ts).
- * - Replicas go from hosts with many to hosts with few (replica-round.ts).
+ * - Replicas go from hosts with many to hosts with few and the same reservation, if any (replica-round.ts).
  * - Followers of hot (CPU-intensive) shards go to less busy hosts.
  *
  * A move copies data, so it waits until all hosts have been healthy for `calmMs` and no repair can advance. A shard
@@ -21,7 +21,7 @@ import type { PlannedAction } from "../pass/types.js";
 import type { ReplicaBalancePauseReason } from "../pass/waits.js";
 import { type LayoutMove, LayoutSearches } from "../placement/layout-search.js";
 import { placeReplica, whyHostCannotTakeReplica } from "../placement/placement.js";
-import { findCountImbalance, forecastReplicaCounts } from "./balance-counts.js";
+import { findCountImbalance, forecastReplicaCounts, poolsOf } from "./balance-counts.js";
 import type { BlockedHotShard } from "./hot-shards.js";
 import {
   collectRecentMovesByShard,
@@ -55,8 +55,11 @@ export function* balanceReplicas(
   if (hosts.length < 2 || !ctx.mayPlan) return [];
   const obstacle = whyNotCalm(ctx, isBusy);
   if (obstacle !== undefined) {
-    const { counts, tolerance } = forecastReplicaCounts(ctx, hosts);
-    if (findCountImbalance(counts, tolerance) !== undefined || (view.crowded?.size ?? 0) > 0)
+    const forecasts = poolsOf(hosts).map((pool) => forecastReplicaCounts(ctx, pool));
+    if (
+      forecasts.some(({ counts, tolerance }) => findCountImbalance(counts, tolerance)) ||
+      (view.crowded?.size ?? 0) > 0
+    )
       memory.replicaWaits = [{ kind: "balancing", obstacle }];
     return [];
   }
@@ -71,10 +74,10 @@ export function* balanceReplicas(
   memory.startCooldown(["balanceRound"]);
   const recent = collectRecentMovesByShard(ctx);
   const awaited = yield* improveLayouts(ctx, hosts, recent, actions);
-  const round = new ReplicaRound(ctx, hosts, recent, awaited);
-  actions.push(...(yield* round.evenOut()));
+  const rounds = poolsOf(hosts).map((pool) => new ReplicaRound(ctx, pool, recent, awaited));
+  for (const round of rounds) actions.push(...(yield* round.evenOut()));
   if (actions.some(({ shardId }) => shardRepairWeight(view, shardId) < 1)) memory.startCooldown(["smallMoves"]);
-  if (actions.length === 0) memory.replicaWaits = round.explain();
+  if (actions.length === 0) memory.replicaWaits = rounds.flatMap((round) => round.explain());
   return actions;
 }
 

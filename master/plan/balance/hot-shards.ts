@@ -60,7 +60,7 @@ export function* planHotShardLeaderTransfers(round: LeaderRound): SteppedComputa
     if (ctx.memory.isCooling(["hotShardMoved", shard.shardId, leader.info.replicaId])) continue;
     const keepsRule = (hostId: HostId): boolean =>
       isPreferredLeaderHost(ctx, shard.spec, hostId) || !isPreferredLeaderHost(ctx, shard.spec, leader.hostId);
-    const coolerHosts = cpu.coolerHosts(led).filter(keepsRule);
+    const coolerHosts = cpu.coolerHosts(led).filter((id) => keepsRule(id) && !ctx.isReservedAgainst(id, shard.spec));
     const targets = coolerHosts.filter((hostId) => led.targets.includes(hostId));
     if (targets.length === 0 && coolerHosts.length > 0) stuck ??= { shard, coolerHosts };
     for (const to of targets) if (round.canTransfer(led, to) && transferHotShard(round, led, to)) break;

@@ -94,7 +94,7 @@ function* unload(
     ctx,
     from,
     resource,
-    targets: targets.slice(0, TARGETS_MAX),
+    targets,
     recent: collectRecentMovesByShard(ctx),
   };
   const held = [...ctx.view.reports.shardsOn(from)]
@@ -153,7 +153,9 @@ function moveAway(
   const facts = shardFactsIfMovable(ctx, shard);
   const oldMember = facts?.members.find(({ hostId, role }) => hostId === from && role !== "witness");
   if (facts === undefined || oldMember === undefined) return { obstacle: { kind: "notSettled" } };
-  const free = targets.filter(({ hostId }) => ctx.mayMove(from, hostId));
+  const allowed = targets.filter(({ hostId }) => !ctx.isReservedAgainst(hostId, shard.spec)).slice(0, TARGETS_MAX);
+  if (allowed.length === 0) return { obstacle: { kind: "noPlace" } };
+  const free = allowed.filter(({ hostId }) => ctx.mayMove(from, hostId));
   if (free.length === 0) return { obstacle: { kind: "moveLimit" } };
   const host = free.find((to) => mayMoveMemberTo(ctx, facts, oldMember, to));
   if (host === undefined) return { obstacle: { kind: "noPlace" } };

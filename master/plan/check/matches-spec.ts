@@ -41,12 +41,13 @@ interface Around {
 }
 
 /**
- * True if the replica runs on its original data set, on a host that is not full. If the replica is not the leader, it
- * must also be caught up, and the leader must hear from it.
+ * True if the replica runs on its original data set, on a host that is neither full nor reserved. If the
+ * replica is not the leader, it must also be caught up, and the leader must hear from it.
  */
 function isFine({ ctx, shard, leader }: Around, replicaId: ReplicaId, hostId: HostId): boolean {
   const dataSetId = ctx.steadyDataSet(hostId);
   if (dataSetId === undefined || ctx.fullHosts.has(hostId)) return false;
+  if (ctx.reservedHosts.has(hostId)) return false;
   const startedOn = shard.dataSets.get(replicaId);
   if (startedOn !== undefined && startedOn !== dataSetId) return false;
   const here = ctx.view.reports.replicaOn(hostId, shard.shardId, replicaId);

@@ -14,6 +14,9 @@
  *                    Repairs and drains continue.
  *   balance=planner  like `balance=off`, and the operator's planner module decides (admin/planner-moves.ts).
  *
+ * A host that is reserved for a label, such as `pool=big`, takes only shards that have this filter in one of their rules.
+ * Such a shard may have any of its members there.
+ *
  * The planner ignores rules that cannot be parsed, so the admin API must check them first.
  */
 
@@ -174,6 +177,16 @@ export function matchesHostFilters(host: HostRecord, filters: readonly HostFilte
   });
 }
 
+/** True if the host is reserved for a label that the rules do not name. A filter without a value names no label. */
+export function isReservedForOthers(host: Pick<HostRecord, "reserved"> | undefined, rules: PlacementRules): boolean {
+  if (host?.reserved === undefined) return false;
+  return !hostFiltersOf(rules).some(({ key, value }) => value !== undefined && `${key}=${value}` === host.reserved);
+}
+
+function hostFiltersOf({ voters, groups, cover, leader = [] }: PlacementRules): HostFilter[] {
+  return [...voters, ...groups.flatMap((group) => group.filters), ...cover.flat(), ...leader];
+}
+
 /**
  * Returns the value of the host's label. If the key is `region` and the host has no such label, returns the host's
  * region, if it has one.
@@ -210,11 +223,15 @@ export function findPlacementRulesProblem(
 /** Warns of each rule that no host can satisfy, which is often a typing mistake. Such hosts may still join later. */
 export function unmatchedRuleWarnings(placement: readonly string[], hosts: Iterable<HostRecord>): string[] {
   const inUse = placement.length === 0 ? [] : [...hosts].filter(({ removed }) => !removed);
+  const allRules = parsePlacementRules(placement).rules;
   return placement.flatMap((text) => {
-    const { vary, voters, groups, cover, leader = [] } = parsePlacementRules([text]).rules;
-    const varied = vary.map(({ key }) => ({ key, value: undefined }));
-    const filters = [...varied, ...voters, ...groups.flatMap((group) => group.filters), ...cover.flat(), ...leader];
-    if (filters.length === 0 || inUse.some((host) => matchesHostFilters(host, filters))) return [];
+    const { rules } = parsePlacementRules([text]);
+    const filters = [...rules.vary.map(({ key }) => ({ key, value: undefined })), ...hostFiltersOf(rules)];
+    const matching = inUse.filter((host) => matchesHostFilters(host, filters));
+    if (filters.length === 0 || matching.some((host) => !isReservedForOthers(host, allRules))) return [];
+    const [some] = matching;
+    if (some !== undefined)
+      return [`warning: the rule ${text} matches only reserved hosts: name their label, such as ${some.reserved}`];
     return [`warning: the rule ${text} matches no host, because none has ${formatHostFilters(filters)}`];
   });
 }

@@ -36,7 +36,9 @@ export type EvictionReason =
   /** The member has had a problem with applying entries (its `trouble`) for too long. */
   | "applyOverdue"
   /** The member's host is draining or removed. */
-  | "hostDraining";
+  | "hostDraining"
+  /** The member's host is reserved for other shards. */
+  | "hostReserved";
 
 /** What the planner has derived about one member of a shard in this pass. */
 export interface MemberFacts {
@@ -125,7 +127,9 @@ export function deriveMemberFacts(
 
 /** True if the member has a problem with applying entries, or must leave because it or its host is unhealthy. */
 export function isMemberUnhealthy({ trouble, eviction }: MemberFacts): boolean {
-  return trouble !== undefined || (eviction !== undefined && eviction !== "hostDraining");
+  return (
+    trouble !== undefined || (eviction !== undefined && eviction !== "hostDraining" && eviction !== "hostReserved")
+  );
 }
 
 /**
@@ -315,7 +319,8 @@ function findEviction(
   if (trackLag(scope, evidence, facts, isStranded)) return "lagging";
   if (isOverdue) return "applyOverdue";
   const record = ctx.view.db.hosts.get(facts.hostId);
-  return record?.draining === true || record?.removed === true ? "hostDraining" : undefined;
+  if (record?.draining === true || record?.removed === true) return "hostDraining";
+  return ctx.isReservedAgainst(facts.hostId, scope.shard.spec) ? "hostReserved" : undefined;
 }
 
 /**

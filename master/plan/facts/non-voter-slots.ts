@@ -58,6 +58,7 @@ function slotsOf(ctx: PlanContext, shard: ShardRecord, m: Membership): NonVoterS
     for (const host of ctx.view.db.hosts.values()) {
       const rule = cover.find((filters) => matchesHostFilters(host, filters));
       if (rule === undefined || voting.has(host.hostId) || !isCoverable(ctx, host, spec.app)) continue;
+      if (ctx.isReservedAgainst(host.hostId, spec)) continue;
       add(1, { name: `cover ${formatHostFilters(rule)}`, filters: rule, hostId: host.hostId });
     }
   }

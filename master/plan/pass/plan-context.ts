@@ -10,7 +10,7 @@ import { type HostRecord, type Operation, type ShardRecord, type ShardSpec, step
 import { CurrentReports, type DetectorHostView, type LeaderClaim } from "../../detect/index.js";
 import { CapacityTracker } from "../costs/capacity-tracker.js";
 import { PlacementCosts } from "../costs/placement-costs.js";
-import { type PlacementRules, parsePlacementRules } from "../costs/placement-rules.js";
+import { isReservedForOthers, type PlacementRules, parsePlacementRules } from "../costs/placement-rules.js";
 import { isNotApplyingOrServing } from "./member-condition.js";
 import { PlanMemoryBuilder } from "./memory.js";
 import { findMissedHosts } from "./missed-hosts.js";
@@ -66,6 +66,7 @@ export class PlanContext {
   readonly #moving = new Map<HostId, number>();
   #moves = 0;
   #hosts: readonly HostRecord[] | undefined;
+  #reservedHosts: ReadonlyMap<HostId, HostRecord> | undefined;
   #fullHosts: ReadonlyMap<HostId, HostLoad> | undefined;
   #missed: ReadonlySet<HostId> | undefined;
   #additions: ReplicaAdditions | undefined;
@@ -133,6 +134,18 @@ export class PlanContext {
       this.#rules.set(spec, rules);
     }
     return rules;
+  }
+
+  /** True if the host is reserved for a label that the spec's rules do not name. */
+  isReservedAgainst(hostId: HostId, spec: ShardSpec): boolean {
+    const host = this.reservedHosts.get(hostId);
+    return host !== undefined && isReservedForOthers(host, this.rules(spec));
+  }
+
+  /** The hosts that shard 0 records as reserved. Every member of every shard is looked up here, so the map is cached. */
+  get reservedHosts(): ReadonlyMap<HostId, HostRecord> {
+    this.#reservedHosts ??= new Map(this.hosts.filter((h) => h.reserved !== undefined).map((h) => [h.hostId, h]));
+    return this.#reservedHosts;
   }
 
   /** The costs of placements for the shards of a spec. */

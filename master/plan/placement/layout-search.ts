@@ -19,7 +19,7 @@ import {
   signOf,
   stayingMembers,
 } from "../costs/placement-costs.js";
-import { matchesHostFilters, parsePlacementRules } from "../costs/placement-rules.js";
+import { isReservedForOthers, matchesHostFilters, parsePlacementRules } from "../costs/placement-rules.js";
 import { fillsSameSlots } from "../facts/non-voter-slots.js";
 
 interface Member extends PlacedMember {
@@ -93,7 +93,8 @@ export class LayoutSearch {
     this.costs = new PlacementCosts(spec, rules, (hostId) => byId.get(hostId));
     this.#spec = spec;
     this.#byId = byId;
-    this.#targets = new Set(targets.filter(({ region }) => spec.region === "" || region === spec.region));
+    const isInRegion = ({ region }: HostRecord): boolean => spec.region === "" || region === spec.region;
+    this.#targets = new Set(targets.filter((host) => isInRegion(host) && !isReservedForOthers(host, rules)));
     const classes = new Map<string, HostRecord[]>();
     for (const host of this.#targets) {
       const matches = [rules.voters, rules.leader ?? []].map((filters) => matchesHostFilters(host, filters));

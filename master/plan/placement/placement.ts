@@ -10,13 +10,19 @@ import type { Role } from "../../../shared/types/membership.js";
 import {
   currentAndPlannedHostsOf,
   type HostRecord,
+  isFeatureEnabled,
   NEW_REPLICA_PLACEHOLDER_ID,
   type ReplicaLocation,
   type ShardSpec,
 } from "../../db/index.js";
 import { HOST_STATE_TRAITS, type HostState } from "../../detect/index.js";
 import { compareLexicographically, type PlacedMember, safetyOf } from "../costs/placement-costs.js";
-import { formatHostFilters, hostLabelValue, matchesHostFilters } from "../costs/placement-rules.js";
+import {
+  formatHostFilters,
+  hostLabelValue,
+  isReservedForOthers,
+  matchesHostFilters,
+} from "../costs/placement-rules.js";
 import type { CapacityThresholdName, HostResourceName } from "../costs/resources.js";
 import { isPreferredLeaderHost } from "../facts/eligibility.js";
 import { isHostTooOld } from "../facts/host-levels.js";
@@ -255,12 +261,33 @@ function isClearing(ctx: PlanContext, hostId: HostId, { shardId, staying }: Plac
   return !currentAndPlannedHostsOf(shard, ctx.view.db.operations.get(shard.operationId)).has(hostId);
 }
 
-/** Returns the mandatory placement rule that the replica would break on this host, or undefined if it breaks none. */
+/**
+ * Returns why the host's reservation keeps the shard away, or undefined if it does not. The host's report counts as well
+ * as its record, because the record follows a pass later, and below feature level 11 not at all.
+ */
+export function findReservationObstacle(
+  ctx: PlanContext,
+  host: HostRecord,
+  spec: ShardSpec,
+): HostPlacementObstacle | undefined {
+  const reserved = ctx.view.reports.of(host.hostId)?.reserved;
+  if (reserved === undefined && host.reserved === undefined) return undefined;
+  if (!isFeatureEnabled(ctx.view.db, "commandsOf11")) return { kind: "reservedTooEarly" };
+  const isBarred = [{ reserved }, host].some((facts) => isReservedForOthers(facts, ctx.rules(spec)));
+  return isBarred ? { kind: "reserved" } : undefined;
+}
+
+/**
+ * Returns the reservation or the mandatory placement rule that the replica would break on this host, or undefined if it
+ * breaks none.
+ */
 export function findBrokenPlacementRule(
   ctx: PlanContext,
   host: HostRecord,
   { spec, role, slot, staying }: Pick<PlacementRequest, "spec" | "role" | "slot" | "staying">,
 ): HostPlacementObstacle | undefined {
+  const reservation = findReservationObstacle(ctx, host, spec);
+  if (reservation !== undefined) return reservation;
   if (slot?.hostId !== undefined && slot.hostId !== host.hostId) return { kind: "notCovered" };
   if (slot !== undefined && !matchesHostFilters(host, slot.filters))
     return { kind: "filters", name: formatHostFilters(slot.filters) };
@@ -296,6 +323,7 @@ function choose(ctx: PlanContext, request: PlacementRequest, candidates: readonl
     // Most hosts lose on safety already, so that their capacity need not be looked up.
     if (best.length > 0 && compareLexicographically(rank, bestRank) > 0) continue;
     rank.push(
+      Number(request.role !== "nonVoting" && isReservedForNonVoters(ctx, host, request.spec)),
       // Avoids a host that has just joined, until it is known that its peers reach it.
       Number(ctx.host(host.hostId)?.reached === false),
       countHostsOnSameMachine(ctx, host, request.taken),
@@ -313,6 +341,14 @@ function choose(ctx: PlanContext, request: PlacementRequest, candidates: readonl
   }
   const host = best[best.length === 0 ? 0 : ctx.pick(request.shardId, best.length)];
   return host === undefined ? undefined : { host, isIdeal: bestRank.slice(0, -3).every((cost) => cost === 0) };
+}
+
+/**
+ * True if only the rules for non-voting members name the label for which the host is reserved. Such a host has few
+ * replicas, so it would attract a voter, and could then no longer take the non-voting member that it is meant for.
+ */
+function isReservedForNonVoters(ctx: PlanContext, host: HostRecord, spec: ShardSpec): boolean {
+  return host.reserved !== undefined && isReservedForOthers(host, { ...ctx.rules(spec), groups: [], cover: [] });
 }
 
 /** Counts how many of `hostIds` run on the same machine as the given host. */

@@ -72,5 +72,7 @@ function* idsOf({ shards }: MasterStateView): Generator<ShardId> {
 
 /** Everything about a host that decides which members it may take, as a string for comparison. */
 function placeText(host: HostRecord | undefined): string {
-  return JSON.stringify(host && [host.labels, host.region, host.apps, host.admitted, host.draining, host.removed]);
+  if (host === undefined) return "";
+  const { labels, reserved, region, apps, admitted, draining, removed } = host;
+  return JSON.stringify([labels, reserved, region, apps, admitted, draining, removed]);
 }

@@ -243,6 +243,8 @@ function endIfNewMemberUnfit(running: RunningOperation, newMember: ReplicaLocati
   const started = operation.step > operation.steps.findIndex((s) => s.kind === "join");
   const unusable = host?.draining === true ? "the new host is draining" : whyTargetHostLost(ctx, newMember);
   if (unusable !== undefined) return { state: "canceled", note: unusable };
+  if (ctx.isReservedAgainst(newMember.hostId, facts.shard.spec))
+    return { state: "canceled", note: "the new host is reserved for other shards" };
   // An earlier, canceled operation may have added a member on this host after the host was chosen for this operation.
   const other = member === undefined && facts.members.find(({ hostId }) => hostId === newMember.hostId);
   if (other) return { state: "canceled", note: `the new host has replica ${other.replicaId} already` };

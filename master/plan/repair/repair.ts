@@ -204,6 +204,7 @@ function describe(m: MemberFacts): string {
  */
 function evictionText(eviction: EvictionReason): string {
   if (eviction === "hostFailing") return "its host keeps failing";
+  if (eviction === "hostReserved") return "its host is reserved for other shards";
   return eviction === "lagging" ? "it does not catch up" : "its host is draining";
 }
 

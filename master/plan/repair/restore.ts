@@ -24,7 +24,7 @@ import { deriveShardFacts, hostsWithReplicaOf, type ShardFacts } from "../facts/
 import { PlanContext } from "../pass/plan-context.js";
 import type { PlanView } from "../pass/types.js";
 import { describeWaitReasons } from "../pass/wait-text.js";
-import { placeReplica } from "../placement/placement.js";
+import { findReservationObstacle, placeReplica } from "../placement/placement.js";
 import { whyTargetHostLost } from "./host-requests.js";
 import type { OperationPassResult } from "./operation-outcome.js";
 import { planCurrentStepRequest } from "./operation-steps.js";
@@ -91,6 +91,9 @@ export function planRestore(view: PlanView, { shardId, from, why, hostId }: Rest
   if (hostId && dataSetId === undefined) {
     throw new OpError("DL_ERR_NOT_PLACEABLE", `shard ${shardId}: host ${hostId} is silent, or has a former member`);
   }
+  const named = view.db.hosts.get(hostId ?? "");
+  if (named !== undefined && findReservationObstacle(ctx, named, shard.spec) !== undefined)
+    throw new OpError("DL_ERR_NOT_PLACEABLE", `shard ${shardId}: host ${hostId} is reserved: restore on another host`);
   const place = hostId && dataSetId ? { hostId, dataSetId } : placement.place;
   const steps = [{ kind: "goOnAlone", targets: [{ ...place, replicaId: NEW_REPLICA_PLACEHOLDER_ID }] }] as const;
   const { lineage, configChangeIndex: cci } = shard.confirmed;

@@ -7,6 +7,7 @@ import { findUnexpandedNewPath } from "../../../shared/config/unexpanded.js";
 import { describeMismatch, invalidConfig } from "../../../shared/input/arguments.js";
 import { isUnixSocketAddress } from "../../../shared/input/host-port.js";
 import { ANY, FUNCTION, nested, OptionTable } from "../../../shared/input/option-table.js";
+import { parseReservation, RESERVATION_FORMAT_HINT } from "../../../shared/input/reservation.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { MutualTls } from "../../../shared/tls/index.js";
 import { isSafeUint } from "../../../shared/types/ids.js";
@@ -35,6 +36,7 @@ const OPTIONS = new OptionTable<NodeHostOptions>(
     deploymentId: ANY,
     rttMs: ANY,
     labels: ANY,
+    reserved: ANY,
     region: ANY,
     apiAddress: ANY,
     apiListenAddress: ANY,
@@ -126,6 +128,7 @@ export function checkNodeHostOptions(options: NodeHostOptions): void {
   const region: unknown = options.region;
   if (region !== undefined && typeof region !== "string") bad("region", region, "a string");
   checkLabels(options.labels);
+  checkReservation(options);
   checkApps(options.apps);
   checkGiven(options);
   if (options.master !== undefined) checkMaster(options.master, options.mutualTls !== undefined);
@@ -177,6 +180,15 @@ function checkLabels(labels: unknown): void {
   if (labels === undefined) return;
   const areTexts = isObject(labels) && !Array.isArray(labels) && Object.values(labels).every(isText);
   if (!areTexts) bad("labels", labels, "an object with string values");
+}
+
+function checkReservation({ reserved, labels = {} }: NodeHostOptions): void {
+  if (reserved === undefined) return;
+  const { key, value } = parseReservation(reserved) ?? bad("reserved", reserved, RESERVATION_FORMAT_HINT);
+  if (Object.hasOwn(labels, key) && labels[key] !== value) {
+    const label = JSON.stringify(`${key}=${labels[key]}`);
+    throw invalidConfig(`reserved is "${reserved}", but the host has the label ${label}: change one of them`);
+  }
 }
 
 function checkApps(apps: unknown): void {

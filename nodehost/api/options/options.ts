@@ -47,6 +47,11 @@ export interface NodeHostOptions {
   readonly rttMs?: number;
   /** Labels that masters use to place replicas: zone, machine, and your own. Default: none. */
   readonly labels?: Readonly<Record<string, string>>;
+  /**
+   * Reserves the host for shards whose placement rules name this label, such as "pool=big". The host has the label even
+   * if `labels` lacks it. The masters move the replicas of other shards away. Default: the host takes any shard.
+   */
+  readonly reserved?: string;
   /** Region of the host, for reports. Default "". */
   readonly region?: string;
   /** `host:port` at which clients and masters reach the gRPC API; port 0 takes any free port. Default: no gRPC API. */

@@ -144,6 +144,8 @@ export interface ManagedHost {
   readonly apiAddress: string;
   readonly region: string;
   readonly labels: Readonly<Record<string, string>>;
+  /** The label for which the host is reserved, such as "pool=big". Empty if the host takes any shard. */
+  readonly reserved: string;
   readonly apps: readonly string[];
   /** Milliseconds since the host's last message. */
   readonly silentMs: number;
@@ -268,6 +270,7 @@ export function hostFromWire(h: drumline.v1.Host.$Properties): ManagedHost {
     apiAddress: h.apiAddress ?? "",
     region: h.region ?? "",
     labels: h.labels ?? {},
+    reserved: h.reserved ?? "",
     apps: h.apps ?? [],
     silentMs: h.silentMs ?? 0,
     // Fall back to `members`: a master knows no load for a host that died before the master began to get reports.

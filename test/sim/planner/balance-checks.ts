@@ -7,7 +7,8 @@
  * - B6: `plan` explains an imbalance that remains.
  * - B7: a repair or a drain ends in time.
  *
- * balance-safety.ts adds B8 to B10.
+ * balance-safety.ts adds B8 to B10. B11 concerns reserved hosts: they get no replica of a shard that does not name their
+ * label (planner-data-plane.ts), and keep none (balance-oracle.ts).
  */
 import { BalanceOracle, healthyHosts } from "./balance-oracle.js";
 import { BalanceSafety } from "./balance-safety.js";

@@ -23,8 +23,9 @@ export function matchesRule({ placement }: ShardSpec, name: string, { labels }: 
   return key in labels && (value === undefined || labels[key] === value);
 }
 
-/** True if the rules allow the member on `from` to be on `to` instead. */
+/** True if the rules and the reservation of `to` allow the member on `from` to be on `to` instead. */
 export function mayHold(spec: ShardSpec, { voters, witnesses }: Layout, from: BalanceHost, to: BalanceHost): boolean {
+  if (!to.admits(spec)) return false;
   if (voters.includes(from)) return matchesRule(spec, "member", to) !== false;
   if (witnesses.includes(from)) return true;
   return matchesRule(spec, "cover", from) !== true && matchesRule(spec, "replica:read", to) !== false;

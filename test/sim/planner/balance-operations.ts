@@ -5,6 +5,7 @@ import { newShardPlacer } from "../../../master/plan/index.js";
 import type { Random } from "../../../shared/env/env.js";
 import { membersOf } from "../../../shared/types/membership.js";
 import { type BalanceChecks, Violation } from "./balance-checks.js";
+import { matchesRule } from "./balance-layouts.js";
 import { healthyHosts } from "./balance-oracle.js";
 import { APPS, type BalanceHost, type BalanceWorld, leaderHostOf, type Machine } from "./balance-world.js";
 import { specOf } from "./planner-world.js";
@@ -17,9 +18,12 @@ export interface Scene {
   readonly zones: readonly string[];
   /** If true, hosts get further labels, and shards get witnesses, non-voting members and rules about those labels. */
   readonly isMixed: boolean;
+  /** If true, some hosts are reserved for a value of the label `pool`, and some shards have rules that name it. */
+  readonly hasPools: boolean;
 }
 
 const LARGE_DISK_SHARDS = 10_000;
+const POOLS = ["big", "big", "other"];
 const MEMBER_COUNTS: readonly Partial<ShardSpec>[] = [
   { voters: 3 },
   { voters: 5 },
@@ -49,10 +53,22 @@ function drawLabels({ world, random }: Scene, zone: string): Record<string, stri
 export function addHost(scene: Scene, zone: string, given: Partial<Machine> = {}): BalanceHost {
   const slowness = pick(scene, [1, 1, 1, 2, 4]);
   const labels = scene.isMixed ? { labels: given.labels ?? drawLabels(scene, zone) } : {};
-  const machine: Machine = { zone, diskShards: given.diskShards ?? LARGE_DISK_SHARDS, slowness, ...labels };
-  const host = scene.world.addHost(machine);
+  const { diskShards = LARGE_DISK_SHARDS, pool } = given;
+  const host = scene.world.addHost({ zone, diskShards, slowness, pool, ...labels });
   host.backoffUntilMs = scene.world.nowMs + scene.world.config.coldMs;
   return host;
+}
+
+export function addReservedHosts(scene: Scene): void {
+  const pool = pick(scene, POOLS);
+  for (let left = 1 + scene.random.int(3); left > 0; left--) addHost(scene, pick(scene, scene.zones), { pool });
+}
+
+/** Adds a host that can take all the replicas of `host`. */
+function addTwin(scene: Scene, { machine, labels, reserved }: BalanceHost): BalanceHost {
+  const { pool } = labels;
+  const given = { ...machine.labels, ...(pool !== undefined && { pool }) };
+  return addHost(scene, machine.zone, { labels: given, pool: reserved === undefined ? undefined : pool });
 }
 
 function drawSpec(scene: Scene): Partial<ShardSpec> {
@@ -67,18 +83,24 @@ function drawSpec(scene: Scene): Partial<ShardSpec> {
     pick(scene, [[], [], [`member=${voters};class=data`], zone === "" ? [] : ["vary=zone"]]),
     others.nonVotings === undefined ? [] : pick(scene, [[], [], ["cover=edge"], ["replica:read=1;disk=fast"]]),
   ];
+  if (scene.hasPools && scene.random.next() < 0.6) {
+    const label = `pool=${pick(scene, POOLS)}`;
+    const forNonVoters = others.nonVotings === undefined ? [] : [`cover=${label}`, `replica:read=1;${label}`];
+    const choices = [[`leader=${label}`], [`member=${voters};${label}`], forNonVoters];
+    const at = scene.random.int(forNonVoters.length === 0 ? 2 : 3);
+    rules[at] = [pick(scene, choices[at] ?? [])];
+  }
   const mixed = { ...plain, voters, ...others, placement: rules.flat() };
   return fitsOn(specOf(mixed), scene.world.hostsInUse) ? mixed : plain;
 }
 
 /** True if there are so many hosts that a voter finds a place, wherever the other members are. */
-function fitsOn({ voters, witnesses, nonVotings, placement }: ShardSpec, hosts: readonly BalanceHost[]): boolean {
-  const hasRule = (name: string): boolean => placement.some((rule) => rule.startsWith(`${name}=`));
-  const able = hosts.filter(({ machine: { diskShards }, labels }) => {
-    const isReserved = hasRule("cover") && "edge" in labels;
-    return diskShards === LARGE_DISK_SHARDS && !isReserved && (!hasRule("member") || "class" in labels);
+function fitsOn(spec: ShardSpec, hosts: readonly BalanceHost[]): boolean {
+  const able = hosts.filter((host) => {
+    const mayVote = matchesRule(spec, "cover", host) !== true && matchesRule(spec, "member", host) !== false;
+    return host.machine.diskShards === LARGE_DISK_SHARDS && host.admits(spec) && mayVote;
   });
-  return able.length >= voters + witnesses + nonVotings;
+  return able.length >= spec.voters + spec.witnesses + spec.nonVotings;
 }
 
 export function createKeyspace(scene: Scene): void {
@@ -132,17 +154,21 @@ function setDraining({ world }: Scene, host: BalanceHost, draining: boolean): vo
 }
 
 /** A hold also stops repairs and drains, and a target may first have to remove the data of a former replica. */
-function awaitEmpty({ world, checks }: Scene, host: BalanceHost, delayMs: number): void {
+function emptyingLimitMs({ world, checks }: Pick<Scene, "world" | "checks">): number {
   const heldMs = Math.max(0, ...[...world.state.shards.values()].map(({ holdUntilMs }) => holdUntilMs - world.nowMs));
-  // A lost voter leaves before its replacement is promoted. A second death in between would cost the shard its quorum.
-  const isRepairing = (): boolean => [...world.state.operations.values()].some(({ kind }) => kind === "replace");
+  return heldMs + world.config.timing.zombieHoldMs + checks.movesLimitMs;
+}
+
+/** A lost voter leaves before its replacement is promoted. A second death in between would cost the shard its quorum. */
+function isRepairing(world: BalanceWorld): boolean {
+  return [...world.state.operations.values()].some(({ kind }) => kind === "replace");
+}
+
+function awaitEmpty(scene: Scene, host: BalanceHost, delayMs: number): void {
+  const { world, checks } = scene;
   const isEmpty = (): boolean =>
-    !hasMembers(world, host) && world.state.placedCount(host.hostId) === 0 && !isRepairing();
-  checks.runUntil(
-    isEmpty,
-    heldMs + delayMs + world.config.timing.zombieHoldMs + checks.movesLimitMs,
-    `emptying ${host.hostId}`,
-  );
+    !hasMembers(world, host) && world.state.placedCount(host.hostId) === 0 && !isRepairing(world);
+  checks.runUntil(isEmpty, delayMs + emptyingLimitMs(scene), `emptying ${host.hostId}`);
 }
 
 function decommission(scene: Scene, host: BalanceHost): void {
@@ -159,7 +185,7 @@ function anyHost(scene: Scene): BalanceHost {
 /** Returns a host whose replicas fit on the others, if there is one. */
 function spareHost(scene: Scene): BalanceHost | undefined {
   const large = scene.world.hostsInUse.filter(({ machine }) => machine.diskShards === LARGE_DISK_SHARDS);
-  const host = large.length > 3 ? anyHost(scene) : undefined;
+  const host = large.filter(({ reserved }) => reserved === undefined).length > 3 ? anyHost(scene) : undefined;
   const others = large.filter((other) => other !== host);
   return scene.world.livingShards().every(({ spec }) => fitsOn(spec, others)) ? host : undefined;
 }
@@ -168,7 +194,7 @@ function replaceDeadHost(scene: Scene, host: BalanceHost): BalanceHost {
   const { world } = scene;
   world.note(`${host.hostId} dies`);
   world.kill(world.numberOf(host));
-  const replacement = addHost(scene, host.machine.zone, { labels: host.machine.labels ?? {} });
+  const replacement = addTwin(scene, host);
   awaitEmpty(scene, host, world.config.timing.downMs);
   return replacement;
 }
@@ -189,6 +215,47 @@ function misbehave(scene: Scene, defect: BalanceHost["defect"]): void {
   if (bursts > 2) throw new Violation(`B5: ${host.hostId} is offered leaders ${bursts} times in two minutes`);
   restart(scene, host);
 }
+
+/** Waits until the members have left the hosts that are reserved for other shards. */
+function awaitReservations({ world, checks }: Scene): void {
+  const isMisplaced = ({ spec, shard }: ReturnType<BalanceWorld["livingShards"]>[number]): boolean =>
+    [...membersOf(shard.membership)].some(([, hostId]) => world.hosts.get(hostId)?.admits(spec) === false);
+  const isDone = (): boolean => !world.livingShards().some(isMisplaced) && !isRepairing(world);
+  checks.runUntil(isDone, emptyingLimitMs({ world, checks }), "leaving the reserved hosts");
+}
+
+/** The operations that only runs with reserved hosts draw. */
+export const POOL_OPERATIONS = {
+  addReservedHosts,
+  /** A host that has replicas restarts with a reservation. */
+  reserveHost(scene) {
+    const host = spareHost(scene);
+    if (host === undefined) return;
+    stop(scene, host);
+    host.reserveFor(pick(scene, POOLS));
+    scene.world.note(`${host.hostId} is reserved for ${host.reserved}`);
+    start(scene, host);
+    awaitReservations(scene);
+  },
+  /** The host keeps its label. */
+  endReservation(scene) {
+    const host = scene.world.hostsInUse.find(({ reserved }) => reserved !== undefined);
+    if (host === undefined) return;
+    stop(scene, host);
+    host.reserved = undefined;
+    start(scene, host);
+  },
+  dropPoolRules(scene) {
+    const { world, checks } = scene;
+    world.note("the shards that fit on the other hosts lose their rules about pools");
+    for (const { shardId, spec: before } of world.livingShards()) {
+      const spec = { ...before, placement: before.placement.filter((rule) => !rule.includes("pool=")) };
+      if (fitsOn(spec, world.hostsInUse)) world.commit({ kind: "updateSpec", shardId, spec, atMs: world.nowMs });
+    }
+    checks.noteChange();
+    awaitReservations(scene);
+  },
+} satisfies Record<string, (scene: Scene) => void>;
 
 export const OPERATIONS = {
   restart: (scene) => restart(scene, anyHost(scene)),
@@ -219,7 +286,7 @@ export const OPERATIONS = {
   },
   replace(scene) {
     for (const host of scene.world.hostsInUse.slice(0, 1 + scene.random.int(3))) {
-      addHost(scene, host.machine.zone, { labels: host.machine.labels ?? {} });
+      addTwin(scene, host);
       scene.checks.run(5_000);
       decommission(scene, host);
     }
@@ -317,6 +384,7 @@ export const OPERATIONS = {
   },
   refuseLeaders: (scene) => misbehave(scene, "refuses"),
   returnLeaders: (scene) => misbehave(scene, "returns"),
+  ...POOL_OPERATIONS,
 } satisfies Record<string, (scene: Scene) => void>;
 
 export const OPERATION_NAMES = Object.keys(OPERATIONS);

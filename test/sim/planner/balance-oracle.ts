@@ -87,11 +87,18 @@ export class BalanceOracle {
   /** Describes a move of a member that would improve the cluster. Undefined if there is none. */
   findBetterReplicas(): string | undefined {
     const counts = this.#replicaCounts();
-    const tolerance = toleranceOf([...counts.values()], 2);
     for (const shard of this.#shards) {
+      const reserved = shard.members.find((host) => counts.has(host) && !host.admits(shard.spec));
+      if (reserved !== undefined)
+        return `B11: shard ${shard.shardId} stays on ${reserved.hostId}, which is reserved for ${reserved.reserved}`;
       if (shard.isExempt || !shard.members.every((host) => counts.has(host))) continue;
       for (const from of shard.members) {
-        const to = [...counts.keys()].find(
+        const pool = poolOf(from, [...counts.keys()]);
+        const tolerance = toleranceOf(
+          pool.map((host) => counts.get(host) ?? 0),
+          2,
+        );
+        const to = pool.find(
           (host) => (counts.get(from) ?? 0) - (counts.get(host) ?? 0) > tolerance && this.#mayMove(shard, from, host),
         );
         if (to !== undefined)
@@ -103,10 +110,14 @@ export class BalanceOracle {
 
   /** What is uneven for whatever reason, so that `plan` has to explain it. */
   listImbalances(): ("leaders" | "replicas")[] {
-    const replicas = [...this.#replicaCounts().values()];
+    const replicas = this.#replicaCounts();
     const voting = this.#healthy.filter((host) => this.#shards.some(({ voters }) => voters.includes(host)));
-    const leaders = voting.map((host) => this.#shards.filter(({ leader }) => leader === host).length);
-    const isUneven = (counts: number[]): boolean => Math.max(...counts) - Math.min(...counts) > toleranceOf(counts, 2);
+    const leaders = new Map(voting.map((host) => [host, this.#shards.filter(({ leader }) => leader === host).length]));
+    const isUneven = (byHost: ReadonlyMap<BalanceHost, number>): boolean =>
+      [...byHost.keys()].some((host, _, hosts) => {
+        const counts = poolOf(host, hosts).map((other) => byHost.get(other) ?? 0);
+        return Math.max(...counts) - Math.min(...counts) > toleranceOf(counts, 2);
+      });
     return [...(isUneven(leaders) ? ["leaders" as const] : []), ...(isUneven(replicas) ? ["replicas" as const] : [])];
   }
 
@@ -175,6 +186,11 @@ export class BalanceOracle {
 /** The hosts to which the manual promises their share of the leaders. */
 export function healthyHosts(world: BalanceWorld): BalanceHost[] {
   return world.hostsInUse.filter(({ backoffUntilMs, defect }) => world.nowMs >= backoffUntilMs && defect === undefined);
+}
+
+/** The manual promises even counts only among hosts that have the same reservation, or none. */
+function poolOf({ reserved }: BalanceHost, hosts: readonly BalanceHost[]): BalanceHost[] {
+  return hosts.filter((host) => host.reserved === reserved);
 }
 
 function isPreferred({ spec }: Shard, host: BalanceHost): boolean {

@@ -3,7 +3,16 @@ import { createHash } from "node:crypto";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import type { ClusterRun, ClusterSpec } from "../seeds/cluster-shrink.js";
 import { BalanceChecks, Violation } from "./balance-checks.js";
-import { addHost, createKeyspace, OPERATION_NAMES, OPERATIONS, pick, type Scene } from "./balance-operations.js";
+import {
+  addHost,
+  addReservedHosts,
+  createKeyspace,
+  OPERATION_NAMES,
+  OPERATIONS,
+  POOL_OPERATIONS,
+  pick,
+  type Scene,
+} from "./balance-operations.js";
 import { BalanceWorld } from "./balance-world.js";
 
 export const OPERATIONS_PER_RUN = 5;
@@ -31,9 +40,12 @@ export function balanceRun({ seed, steps, faults = OPERATION_NAMES }: ClusterSpe
   const world = new BalanceWorld(random.next() < 0.04 ? 300_000 : 30_000, random.next() < 0.3);
   const layout = pick({ random }, LAYOUTS);
   const zones = layout.length === 1 ? [""] : ["a", "b", "c", "d"].slice(0, layout.length);
-  // A third of the seeds have only shards of three voters, on hosts that differ only in their zones.
-  const scene: Scene = { world, checks: new BalanceChecks(world), random, zones, isMixed: seed % 3 !== 1 };
-  const isDrawn = (name: string): boolean => scene.isMixed || name !== "preferFastLeaders" || faults.length === 1;
+  // A third of the seeds have only shards of three voters, on hosts that differ only in their zones. Another third
+  // have reserved hosts.
+  const kinds = { isMixed: seed % 3 !== 1, hasPools: seed % 3 === 2 };
+  const scene: Scene = { world, checks: new BalanceChecks(world), random, zones, ...kinds };
+  const isDrawn = (name: string): boolean =>
+    faults.length === 1 || (name in POOL_OPERATIONS ? scene.hasPools : scene.isMixed || name !== "preferFastLeaders");
   const allowed = Object.entries(OPERATIONS).filter(([name]) => faults.includes(name) && isDrawn(name));
   const done: string[] = [];
   const problems: string[] = [];
@@ -69,6 +81,7 @@ function found(scene: Scene, layout: readonly number[]): void {
   // If the hosts of the last zones join late, most shards have a layout to improve.
   const late = scene.isMixed ? zones.splice(3 + scene.random.int(zones.length - 2)) : [];
   for (const zone of zones) addHost(scene, zone);
+  if (scene.hasPools) addReservedHosts(scene);
   scene.checks.runUnchecked(scene.world.config.timing.warmUpMs + 5_000);
   for (let left = 1 + scene.random.int(3); left > 0; left--) createKeyspace(scene);
   for (const zone of late) addHost(scene, zone);

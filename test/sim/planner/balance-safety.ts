@@ -98,7 +98,7 @@ export class BalanceSafety {
   /** Every way to place the voters and witnesses on the hosts in use. */
   #allLayouts(spec: ShardSpec): readonly Layout[] {
     const layouts: Layout[] = [];
-    const hosts = this.#world.hostsInUse;
+    const hosts = this.#world.hostsInUse.filter((host) => host.admits(spec));
     const able = hosts.filter((host) => matchesRule(spec, "member", host) !== false);
     for (const voters of subsets(able, spec.voters)) {
       const others = hosts.filter((host) => !voters.includes(host));

@@ -25,6 +25,8 @@ export interface Machine {
   readonly slowness: number;
   /** Further labels. With `machine`, the host shares a machine with others. */
   readonly labels?: Readonly<Record<string, string>>;
+  /** The value of the label `pool` for which the host is reserved at its first start. */
+  readonly pool?: string | undefined;
 }
 
 export class BalanceHost extends WorldHost {
@@ -43,6 +45,12 @@ export class BalanceHost extends WorldHost {
     this.machine = machine;
     this.apps = APPS;
     this.labels = { machine: hostId, ...(machine.zone !== "" && { zone: machine.zone }), ...machine.labels };
+    if (machine.pool !== undefined) this.reserveFor(machine.pool);
+  }
+
+  reserveFor(pool: string): void {
+    this.labels = { ...this.labels, pool };
+    this.reserved = `pool=${pool}`;
   }
 }
 

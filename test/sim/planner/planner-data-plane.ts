@@ -72,6 +72,8 @@ export class WorldHost {
   sequence = 0;
   apps: readonly string[] = ["kv"];
   labels: Readonly<Record<string, string>> = {};
+  /** The label for which the host is reserved, such as `pool=big`. The host must also have it in `labels`. */
+  reserved: string | undefined;
   /** Stored replicas by shard and replica id. */
   readonly replicas = new Map<ShardId, Map<ReplicaId, WorldReplica>>();
   readonly done = new Map<string, HostResult>();
@@ -87,6 +89,12 @@ export class WorldHost {
 
   get dataSetId(): string {
     return `${this.hostId}-data-${this.dataSet}`;
+  }
+
+  /** True unless the host is reserved for a label that no rule of the shard ends with. */
+  admits({ placement }: Pick<ShardSpec, "placement">): boolean {
+    const { reserved } = this;
+    return reserved === undefined || placement.some((rule) => [";", "="].some((at) => rule.endsWith(at + reserved)));
   }
 
   replica(shardId: ShardId, replicaId: ReplicaId): WorldReplica | undefined {
@@ -220,6 +228,11 @@ export class WorldModel {
     if (this.nowMs - (host.isolatedMs ?? this.nowMs) > 2 * this.config.timing.disconnectedMs) {
       this.violations.push(`replica ${name} is placed on ${host.hostId}, which its peers do not reach`);
     }
+    const record = this.state.shards.get(shardId);
+    // An operation from before the host's start was planned without knowing of the reservation.
+    const openedMs = this.state.operations.get(record?.operationId ?? 0)?.createdAtMs ?? this.nowMs;
+    if (record !== undefined && !host.admits(record.spec) && openedMs > host.startedMs)
+      this.violations.push(`B11: replica ${name} is placed on ${host.hostId}, which is reserved for ${host.reserved}`);
     if (here.size > 0) this.violations.push(`M3: two replicas of shard ${shardId} on ${host.hostId}`);
     here.set(replicaId, new WorldReplica());
     host.replicas.set(shardId, here);
@@ -407,6 +420,7 @@ export class WorldModel {
       apiAddress: `${host.hostId}:2`,
       region: "",
       labels: host.labels,
+      ...(host.reserved !== undefined && { reserved: host.reserved }),
       apps: host.apps,
       clusterInfo,
       logInfoIncluded: host.sequence % 4 === 1,
@@ -502,7 +516,8 @@ export class WorldModel {
     for (const host of this.state.hosts.values()) {
       const covered =
         cover.some((filters) => matchesHostFilters(host, filters)) && ![...m.voters.values()].includes(host.hostId);
-      if (covered && !host.draining && this.hosts.get(host.hostId)?.up === true) wanted += 1;
+      const real = this.hosts.get(host.hostId);
+      if (covered && !host.draining && real?.up === true && real.admits(spec)) wanted += 1;
     }
     return wanted;
   }
