@@ -1,4 +1,4 @@
-/** Chooses the next piece of work of a soak and adds up the results. It reads no clock; soak.ts measures the time. */
+/** Chooses the next piece of work of a soak and adds up the results. It reads no clock; main.ts measures the time. */
 import type { Failure, JobName, Piece } from "./jobs.js";
 
 export interface NextPiece {
