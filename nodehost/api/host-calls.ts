@@ -20,7 +20,15 @@ import {
 } from "../../shared/input/option-table.js";
 import type { CallBatch, ObjectCalls } from "../../shared/objects/port.js";
 import type { JobDeadline, QueryMemoryLimiter } from "../../shared/scheduling/shard-queue.js";
-import type { HostId, Index, ReplicaId, ShardId, Target } from "../../shared/types/ids.js";
+import { REQUIRED_FEATURE_LEVELS } from "../../shared/types/features.js";
+import {
+  type HostId,
+  type Index,
+  MASTER_SHARD_ID,
+  type ReplicaId,
+  type ShardId,
+  type Target,
+} from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import type { KeyspaceReport } from "../../shared/types/object-reports.js";
 import type { RegistryHost } from "../../shared/types/registry.js";
@@ -776,7 +784,7 @@ export abstract class HostCalls {
 
   /** Captures a state that includes every write acknowledged before the call, for a later export. @internal */
   async pinState(shardId: ShardId, options?: CallOptions): Promise<PinnedReplicaState> {
-    await awaitRequestCompletion(this.readIndex(shardId, options));
+    await awaitRequestCompletion(this.readIndex(shardId, { ...options, readsSealed: true }));
     return await pinReplicaStateForExport(this.parts, this.calls.running(shardId));
   }
 
@@ -798,7 +806,8 @@ export abstract class HostCalls {
 
   /** Linearizable read of the shard's membership. */
   async syncGetShardMembership(shardId: ShardId, options?: CallOptions): Promise<Membership> {
-    await awaitRequestCompletion(this.readIndex(shardId, options));
+    READ_OPTIONS.check("syncGetShardMembership", options);
+    await awaitRequestCompletion(this.calls.read(shardId, { ...options, readsSealed: true }));
     return this.calls.running(shardId).rsm.membership;
   }
 
@@ -840,6 +849,20 @@ export abstract class HostCalls {
   async markState(shardId: ShardId, options?: CallOptions): Promise<Index> {
     HOST_CALL_OPTIONS.check("markState", options);
     return (await awaitRequestCompletion(this.calls.mark(shardId, options))).index;
+  }
+
+  /**
+   * Seals the shard permanently, or ends its standby (rsm/seal.ts). Resolves when the entry is applied here. Rejects
+   * with DL_ERR_VERSION below feature level 11. @internal
+   */
+  async changeSeal(shardId: ShardId, change: "seal" | "activate", options?: CallOptions): Promise<Index> {
+    if (shardId === MASTER_SHARD_ID) throw new OpError("DL_ERR_INVALID_ARGUMENT", "shard 0 cannot be sealed");
+    this.calls.running(shardId);
+    if (this.featureLevelOf(shardId) < REQUIRED_FEATURE_LEVELS.commandsOf11) {
+      const what = `shard ${shardId} needs feature level 11 to ${change}: install version 0.11 or later on all its hosts`;
+      throw new OpError("DL_ERR_VERSION", what);
+    }
+    return (await awaitRequestCompletion(this.calls.changeSeal(shardId, change, options))).index;
   }
 
   /**

@@ -35,6 +35,8 @@ export const NODE_HOST_REQUIRED_ROLES: RoleTable<typeof NODE_HOST_SERVICE & { ca
   streamExport: "admin",
   uploadExport: "admin",
   importUpload: "admin",
+  sealShard: "admin",
+  activateShard: "admin",
   // These calls bypass the masters, and a wrong one can cost a shard its quorum.
   requestAddReplica: "admin",
   requestAddNonVoting: "admin",

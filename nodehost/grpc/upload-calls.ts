@@ -1,6 +1,6 @@
 /**
  * The gRPC methods with which a restore uploads an export to this host, and starts the first replica of the restored
- * shard from that export.
+ * shard from that export. If that shard replaces a live one, the masters then seal the old shard and activate the new.
  *
  * Invariant: a replica id is started from an export only once. The import makes the replica the only voter of its
  * shard, which would be wrong a second time, when the shard has continued without that replica. So the import is
@@ -12,13 +12,25 @@ import { HOLDS_OBJECTS_MARKER } from "../../shared/objects/port.js";
 import type { GrpcHandlers, NODE_HOST_SERVICE } from "../../shared/wire/index.js";
 import type { HostCalls } from "../api/host-calls.js";
 import type { App } from "../rsm/index.js";
+import { toRemoteCallOptions } from "./local-calls.js";
 
-type UploadHandlers = Pick<GrpcHandlers<typeof NODE_HOST_SERVICE>, "uploadExport" | "importUpload">;
+type UploadHandlers = Pick<
+  GrpcHandlers<typeof NODE_HOST_SERVICE>,
+  "uploadExport" | "importUpload" | "sealShard" | "activateShard"
+>;
 
 /** Creates the handlers of the gRPC methods that upload an export to this host, and start a replica from it. */
 export function createExportUploadHandlers(host: HostCalls, apps: ReadonlyMap<string, App>): UploadHandlers {
   const cleared = host.uploads.clear();
   return {
+    async sealShard({ shardId, timeoutMs }, context) {
+      await host.changeSeal(shardId, "seal", toRemoteCallOptions(timeoutMs, context));
+      return {};
+    },
+    async activateShard({ shardId, timeoutMs }, context) {
+      await host.changeSeal(shardId, "activate", toRemoteCallOptions(timeoutMs, context));
+      return {};
+    },
     async uploadExport(piece) {
       await cleared;
       await host.uploads.write(piece);

@@ -244,7 +244,7 @@ export class Readiness {
   #read(pending: Pending): void {
     pending.isReading = true;
     this.#reads += 1;
-    this.#options.calls.read(pending.shardId).onSettled(({ code }) => {
+    this.#options.calls.read(pending.shardId, { readsSealed: true }).onSettled(({ code }) => {
       pending.isReading = false;
       this.#reads -= 1;
       if (code === "completed") this.#pending.delete(pending);

@@ -130,6 +130,7 @@ export class ObjectReplica {
     this.admission = this.#parts.admission;
     this.#listen(onClosed);
     this.#reviewState();
+    if (replica.machine.isSealed) this.#stopWork("DL_ERR_SHARD_SEALED");
   }
 
   #listen(onClosed: () => void): void {
@@ -166,6 +167,8 @@ export class ObjectReplica {
         this.#reviewState();
       },
       onRestored: () => this.#readAgain(),
+      // Commands in flight need no help: the seal refuses their outcomes, so their callers learn that they had no effect.
+      onSealed: () => this.#stopWork("DL_ERR_SHARD_SEALED"),
       onClosed: () => {
         this.close("DL_ERR_SHARD_CLOSED");
         onClosed();
@@ -242,12 +245,18 @@ export class ObjectReplica {
 
   /** Requeues this replica's running effects before a planned stop. See `EffectRunner.requeueEffects`. */
   requeueEffects(timeoutMs: number): Promise<void> | undefined {
-    return this.#parts.effects.requeueEffects(timeoutMs);
+    return this.#replica.machine.isSealed ? undefined : this.#parts.effects.requeueEffects(timeoutMs);
   }
 
   /** Stops all background work, and fails open calls with this code. */
   close(code: ErrorCode): void {
-    const { election, crashGuard, courier, effects, expirer, expiry, splitCalls, executor } = this.#parts;
+    this.#stopWork(code);
+    this.#parts.executor.close(code);
+  }
+
+  /** Permanently stops timers, messages and effects, and fails the calls that wait for them. */
+  #stopWork(code: ErrorCode): void {
+    const { election, crashGuard, courier, effects, expirer, expiry, splitCalls } = this.#parts;
     election.stop();
     crashGuard.job.stop();
     courier.reset();
@@ -255,6 +264,5 @@ export class ObjectReplica {
     expirer.reset();
     expiry.close(code);
     splitCalls.close(code);
-    executor.close(code);
   }
 }

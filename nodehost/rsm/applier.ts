@@ -6,6 +6,7 @@
  * Invariants:
  * - The sink gets results in log order, after `applied` covers them, and only for entries proposed by this incarnation
  *   of this replica.
+ * - No command after a seal (seal.ts) reaches the state machine or the sessions.
  * - Only a `partialUpdate` may stop before the end of a batch. The remaining entries are passed to `partialUpdate`
  *   again.
  * - After an exception, an invalid result or a wrong block checksum, the MachineFailure is permanent and nothing more
@@ -34,10 +35,11 @@ import { hashText } from "./hash.js";
 import { callStateMachineAndReportErrors } from "./machine-errors.js";
 import { applyConfigEntry } from "./members.js";
 import { batchResultsProblem, copyResult, EntryFailure, errorTextWithoutStack } from "./results.js";
+import { type SealState, sealStateAfter, UNSEALED } from "./seal.js";
 import { SessionTable } from "./session-table.js";
 import { SkippedEntries } from "./skipped-entries.js";
 import { isStateHashEntry, StateHashHistory } from "./state-checks.js";
-import type { Result, SmEntry, StateMachine } from "./state-machine.js";
+import { ON_SEALED, type Result, type SmEntry, type StateMachine } from "./state-machine.js";
 import { MachineFailure, MachineLost, type RsmOptions } from "./types.js";
 
 const BATCH_ENTRIES_MAX = 256;
@@ -60,6 +62,8 @@ export class Applier {
   lacksRoom = false;
   /** True if an update has found damaged data. The state machine's memory may then hold part of a batch. */
   isHalted = false;
+  /** Whether the shard is sealed or on standby at `applied`. */
+  seal: SealState = UNSEALED;
   readonly #halts: (damage: OpError) => boolean;
   readonly #options: RsmOptions;
   readonly #queue: ApplyQueue;
@@ -133,13 +137,23 @@ export class Applier {
     this.#queue.clear();
   }
 
-  restoredTo(meta: SnapshotMeta): void {
+  restoredTo(meta: SnapshotMeta, seal: SealState): void {
     this.#queue.dropTo(meta.index);
     this.skipped.dropThrough(meta.index);
     this.isHalted = false;
     this.#applied = meta.index;
     this.#appliedTerm = meta.term;
     this.#membership = meta.membership;
+    this.#setSeal(seal);
+  }
+
+  #setSeal(seal: SealState): void {
+    const isNewlySealed = seal.sealedAt !== 0 && this.seal.sealedAt === 0;
+    this.seal = seal;
+    if (!isNewlySealed) return;
+    const { machine: owned, sink } = this.#options;
+    sink.onSealed?.();
+    if (owned.kind !== "memory") owned.machine[ON_SEALED]?.();
   }
 
   /**
@@ -182,6 +196,7 @@ export class Applier {
   }
 
   #applyCommand(entry: Entry, deadline: TimeMs): Promise<void> | undefined {
+    if (this.seal.sealedAt !== 0) return void this.#rejectAfterSeal(entry);
     const prefetch = this.disk && this.#prefetch(entry);
     if (prefetch !== undefined) return prefetch;
     if (entry.session === undefined) return this.#updateUnlessApplied(entry, deadline);
@@ -197,6 +212,13 @@ export class Applier {
       else sink.onRejected(entry.key.sequence, entry.index, verdict.code);
     }
     return undefined;
+  }
+
+  #rejectAfterSeal(entry: Entry): void {
+    if (entry.index === this.disk?.held) throw this.#failForOtherLog(entry.index);
+    this.#queue.take();
+    this.#advance(entry);
+    if (this.#isOwn(entry)) this.#options.sink.onRejected(entry.key.sequence, entry.index, "DL_ERR_SHARD_SEALED");
   }
 
   /**
@@ -388,6 +410,7 @@ export class Applier {
     this.#queue.take();
     if (entry.index === this.disk?.held) throw this.#failForOtherLog(entry.index);
     if (entry.type !== EntryType.ConfigChange) {
+      this.#setSeal(sealStateAfter(this.seal, entry));
       const hashing = isStateHashEntry(entry) ? this.#hashAtMark(entry.index) : undefined;
       if (hashing === undefined) this.#skip(entry);
       return hashing?.then(() => {

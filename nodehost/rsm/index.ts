@@ -7,6 +7,7 @@ export type { KitDisk } from "./machine-driver.js";
 export { applyConfigChange, witnessRoleChangeRefusal } from "./members.js";
 export { batchResultsProblem, copyIfBytes, copyResult, EntryFailure, errorTextWithoutStack } from "./results.js";
 export { Rsm } from "./rsm.js";
+export { ACTIVATE_COMMAND, SEAL_COMMAND, type SealState, shardSealedError } from "./seal.js";
 export { compress, decompressedEntriesOf, isCompression, uncompress } from "./snappy.js";
 export { SnapshotReader } from "./snapshot-reader.js";
 export { createSnapshotStore, replicaDirectoryName } from "./snapshot-store.js";
@@ -32,6 +33,7 @@ export type {
 } from "./state-machine.js";
 export { readSnapshotHeader } from "./stored-snapshot.js";
 export {
+  type EntryRejection,
   MachineFailure,
   MachineLost,
   type ReplicaStateMachine,

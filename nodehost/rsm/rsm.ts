@@ -6,7 +6,7 @@
  *
  * Invariants:
  * - Entries are applied once, in index order, with one update at a time.
- * - `applied`, `membership` and the sessions change together, so that a snapshot has the membership and sessions of its
+ * - `applied`, `membership`, `seal` and the sessions change together, so that a snapshot has those of its
  *   index (P33 and P36 in docs/internals/pitfalls.md).
  * - A state machine of the kind "memory" is not updated during a save, and no state machine of any kind is updated
  *   during a restore.
@@ -29,6 +29,7 @@ import { GuardedSource } from "./guarded-source.js";
 import { callStateMachineAndReportErrors } from "./machine-errors.js";
 import { type ReplicaJob, ReplicaJobs } from "./replica-jobs.js";
 import { copyIfBytes, stateHashResultProblem } from "./results.js";
+import { type SealState, UNSEALED } from "./seal.js";
 import type { SessionIdleTracker } from "./session-table.js";
 import type { SkippedEntries } from "./skipped-entries.js";
 import type { OnDiskSnapshotInfo, SnapshotHeader } from "./snapshot-format.js";
@@ -116,6 +117,10 @@ export class Rsm implements ReplicaStateMachine {
 
   get membership(): Membership {
     return this.#applier.membership;
+  }
+
+  get seal(): SealState {
+    return this.#applier.seal;
   }
 
   get backlog(): number {
@@ -513,7 +518,8 @@ export class Rsm implements ReplicaStateMachine {
   #newHeader(): SnapshotHeader {
     const { shardId, replicaId } = this.#options;
     const place = { shardId, replicaId, index: this.applied, term: this.appliedTerm };
-    return { ...place, membership: this.membership, compression: this.#options.snapshotCompression };
+    const seal = this.seal === UNSEALED ? {} : { seal: this.seal };
+    return { ...place, ...seal, membership: this.membership, compression: this.#options.snapshotCompression };
   }
 
   #diskSnapshot(shrunk: boolean): OnDiskSnapshotInfo | undefined {
@@ -523,9 +529,10 @@ export class Rsm implements ReplicaStateMachine {
 
   async #recover(meta: SnapshotMeta, signal: AbortSignal, how: RestoreOptions): Promise<void> {
     const { wait, pace } = how;
+    let seal: SealState;
     for (;;) {
       try {
-        await this.#recoverOnce(meta, signal, pace);
+        seal = await this.#recoverOnce(meta, signal, pace);
         break;
       } catch (error) {
         if (wait === undefined || !(await isDiskFullError(error))) {
@@ -539,17 +546,20 @@ export class Rsm implements ReplicaStateMachine {
       }
     }
     await this.#disk?.shrink(meta);
-    this.#applier.restoredTo(meta);
+    this.#applier.restoredTo(meta, seal);
     this.#snapshotIndex = meta.index;
   }
 
-  async #recoverOnce(meta: SnapshotMeta, signal: AbortSignal, pace: RsmOptions["pace"]): Promise<void> {
+  async #recoverOnce(meta: SnapshotMeta, signal: AbortSignal, pace: RsmOptions["pace"]): Promise<SealState> {
     const { machine: owned, store, slicer } = this.#options;
     let sessions: Uint8Array = new Uint8Array(0);
     const onSessions = (area: Uint8Array): void => {
       sessions = area;
     };
-    const stored = store.load(meta, onSessions);
+    let seal = UNSEALED;
+    const stored = store.load(meta, onSessions, (header) => {
+      seal = header.seal ?? UNSEALED;
+    });
     const blocks = pace?.paced(stored) ?? stored;
     const { pieceBytes = Number.POSITIVE_INFINITY } = owned.kind === "memory" ? {} : owned.machine;
     // The restore has urgent priority, because the shard lacks this replica until the restore ends.
@@ -564,6 +574,7 @@ export class Rsm implements ReplicaStateMachine {
       throw source.error ?? error;
     }
     this.#applier.sessions.restore(sessions);
+    return seal;
   }
 
   #throwFailure(): void {

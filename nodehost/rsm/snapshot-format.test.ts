@@ -244,8 +244,21 @@ test("golden bytes of version 3", async () => {
 test("a newer format version fails with a version error, not as damage", () => {
   const bytes = encodeSnapshotHeader(HEADER, new Uint8Array(0), crc32);
   assert.deepEqual(decodeSnapshotHeader(bytes, crc32).header, HEADER);
-  bytes[8] = 5;
+  bytes[8] = 6;
   assert.throws(() => parsed(bytes, 64), hasCode("DL_ERR_VERSION"));
+});
+
+test("only the header of a shard that is sealed or on standby has version 5", () => {
+  const versionOf = (header: SnapshotHeader): number | undefined => {
+    const bytes = encodeSnapshotHeader(header, new Uint8Array(0), crc32);
+    assert.deepEqual(decodeSnapshotHeader(bytes, crc32).header, header);
+    return bytes[8];
+  };
+  assert.equal(versionOf(HEADER), 1);
+  assert.equal(versionOf({ ...HEADER, seal: { sealedAt: HEADER.index, isStandby: false } }), 5);
+  assert.equal(versionOf({ ...HEADER, seal: { sealedAt: 0, isStandby: true } }), 5);
+  const sealedLater = { ...HEADER, seal: { sealedAt: HEADER.index + 1, isStandby: false } };
+  assert.throws(() => versionOf(sealedLater), /behind the index of its seal/);
 });
 
 test("the sink refuses a write before the previous one ended, and a finish after a failed one", async () => {

@@ -160,8 +160,12 @@ class FileSnapshotStore implements SnapshotStore {
     return { ...meta, replicaId, sizeBytes, directory: snapshotDirectoryName(index) };
   }
 
-  load(meta: SnapshotMeta, onSessions: (sessions: Uint8Array) => void = () => {}): SnapshotSource {
-    return this.#stored(meta).load(onSessions);
+  load(
+    meta: SnapshotMeta,
+    onSessions: (sessions: Uint8Array) => void = () => {},
+    onHeader: (header: SnapshotHeader) => void = () => {},
+  ): SnapshotSource {
+    return this.#stored(meta).load(onSessions, onHeader);
   }
 
   async saveSkipped(meta: SnapshotMeta, bytes: Uint8Array): Promise<void> {

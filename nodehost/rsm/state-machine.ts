@@ -138,6 +138,9 @@ export interface StateMachine {
   readonly lost?: Promise<void>;
 }
 
+/** The method that tells a built-in state machine that its shard is sealed (seal.ts). @internal */
+export const ON_SEALED: unique symbol = Symbol.for("drumline.onSealed");
+
 /** A state machine in memory that saves snapshots while updates continue. */
 export interface ConcurrentStateMachine {
   /** Returns one result per entry, in order. */
@@ -156,6 +159,8 @@ export interface ConcurrentStateMachine {
    * @internal
    */
   readonly pieceBytes?: number;
+  /** Called once, when the replica has applied its shard's seal, or has restored a snapshot with it. @internal */
+  [ON_SEALED]?(): void;
   /** @internal */
   readonly partialUpdate?: PartialBatchUpdater;
   /** Last call, once: releases all resources. */
@@ -213,6 +218,8 @@ export interface OnDiskStateMachine {
   readonly pieceBytes?: number;
   /** @internal */
   readonly partialUpdate?: PartialBatchUpdater;
+  /** As in ConcurrentStateMachine. @internal */
+  [ON_SEALED]?(): void;
   /** Passes the host's environment to a built-in state machine. Called before `open`. @internal */
   useHostEnv?(env: OnDiskStateMachineEnv): void;
   /** True while reads are likely to wait for the disk. Only then does the host ask for prefetches. @internal */

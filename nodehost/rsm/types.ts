@@ -15,6 +15,7 @@ import type { ConfigChange, Membership } from "../../shared/types/membership.js"
 import type { Compression } from "../../shared/types/replica-config.js";
 import type { SessionErrorCode } from "../../shared/types/session.js";
 import type { StateMachineCorruption } from "./corruption.js";
+import type { SealState } from "./seal.js";
 import type { SessionIdleTracker, SessionLimits } from "./session-table.js";
 import type { SkippedEntries } from "./skipped-entries.js";
 import type { OnDiskSnapshotInfo, SnapshotHeader } from "./snapshot-format.js";
@@ -36,15 +37,20 @@ export type StateMachineWithKind =
   | { readonly kind: "concurrent"; readonly machine: ConcurrentStateMachine }
   | { readonly kind: "onDisk"; readonly machine: OnDiskStateMachine };
 
+/** Why a committed command was not applied. */
+export type EntryRejection = SessionErrorCode | "DL_ERR_SHARD_SEALED";
+
 /** Receives the outcome of applied entries during `run`, in log order. */
 export interface RsmListener {
   /** An application entry proposed by this incarnation of this replica was applied. */
   onResult(sequence: number, index: Index, result: Result): void;
   /**
-   * Called instead of `onResult` if the entry was not applied because of its client session, for example because the
-   * session does not exist. Every replica rejects the same entries.
+   * Called instead of `onResult` if the entry was not applied because the shard is sealed, or because of its client
+   * session, which may not exist, for example. Every replica rejects the same entries.
    */
-  onRejected(sequence: number, index: Index, code: SessionErrorCode): void;
+  onRejected(sequence: number, index: Index, code: EntryRejection): void;
+  /** Called once, before `applied` covers the shard's seal or the call that restores it resolves. */
+  onSealed?(): void;
   /**
    * A config change entry was applied, or refused for the reason `refusal`. `membership` is in force after the entry.
    */
@@ -167,6 +173,8 @@ export interface ReplicaStateMachine {
    */
   readonly held: Index;
   readonly membership: Membership;
+  /** Whether the shard is sealed or on standby at `applied`. A witness does not learn that. */
+  readonly seal: SealState;
   /** Number of entries that are enqueued but not applied. */
   readonly backlog: number;
   /** True while nothing is applied because the state machine found its disk full, in an update or in a restore. */
@@ -276,10 +284,14 @@ export interface SnapshotStore {
     sessions?: Uint8Array,
   ): Promise<SnapshotMeta>;
   /**
-   * Reads the payload of a stored snapshot, and checks every block. Before the payload, `onSessions` is called with the
-   * session area, if there is one. A DL_ERR_LOGDB_CORRUPT error names the file and the offset.
+   * Reads the payload of a stored snapshot, and checks every block. Before the payload, `onHeader` is called, and
+   * `onSessions` with the session area, if there is one. A DL_ERR_LOGDB_CORRUPT error names the file and the offset.
    */
-  load(meta: SnapshotMeta, onSessions?: (sessions: Uint8Array) => void): SnapshotSource;
+  load(
+    meta: SnapshotMeta,
+    onSessions?: (sessions: Uint8Array) => void,
+    onHeader?: (header: SnapshotHeader) => void,
+  ): SnapshotSource;
   /** Durably stores an encoded `SkippedEntries` beside a snapshot. Transfers and exports do not include it. */
   saveSkipped(meta: SnapshotMeta, bytes: Uint8Array): Promise<void>;
   /** Returns what `saveSkipped` has stored beside the snapshot, or undefined if it has stored nothing. */

@@ -15,6 +15,7 @@ import type { Membership } from "../../shared/types/membership.js";
 import { ApplyQueue } from "./apply-queue.js";
 import { hashText } from "./hash.js";
 import { applyConfigEntry } from "./members.js";
+import { UNSEALED } from "./seal.js";
 import {
   type LogStateAtStart,
   MachineFailure,
@@ -32,6 +33,7 @@ export class WitnessRsm implements ReplicaStateMachine {
   readonly onDisk = false;
   readonly enqueuedBytes = 0;
   readonly queries = 0;
+  readonly seal = UNSEALED;
   readonly #options: WitnessOptions;
   readonly #queue: ApplyQueue;
   #applied: Index = 0;

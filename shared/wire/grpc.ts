@@ -110,6 +110,8 @@ export const NODE_HOST_SERVICE = {
     request: v1.QueryRaftLogRequest,
     reply: v1.QueryRaftLogReply,
   }),
+  sealShard: unary("NodeHost/SealShard", { request: v1.SealShardRequest, reply: v1.SealShardReply }),
+  activateShard: unary("NodeHost/ActivateShard", { request: v1.SealShardRequest, reply: v1.SealShardReply }),
   markState: unary("NodeHost/MarkState", { request: v1.MarkStateRequest, reply: v1.MarkStateReply }),
   getStateHash: unary("NodeHost/GetStateHash", { request: v1.StateHashRequest, reply: v1.StateHashReply }),
   startReplica: unary("NodeHost/StartReplica", { request: v1.StartReplicaRequest, reply: v1.StartReplicaReply }),

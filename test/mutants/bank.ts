@@ -13,6 +13,7 @@ import { RAFT } from "./bank-raft.js";
 import { RECOVERY } from "./bank-recovery.js";
 import { RELEASES } from "./bank-releases.js";
 import { RIGHTS } from "./bank-rights.js";
+import { SEALS } from "./bank-seals.js";
 import { SPLITS } from "./bank-splits.js";
 import type { Mutant } from "./mutant.js";
 
@@ -29,6 +30,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...RELEASES,
   ...RIGHTS,
   ...SPLITS,
+  ...SEALS,
   ...FEED,
   ...CLIENT,
   ...IMPORTS,

@@ -14,6 +14,8 @@ export interface CallOptions {
   readonly isRemote?: boolean;
   /** True if the masters request this leader transfer. Balancing may then move the new leader again. @internal */
   readonly isPlanned?: boolean;
+  /** True for a read that a sealed shard answers too, because it serves an export or the shard's upkeep. @internal */
+  readonly readsSealed?: boolean;
 }
 
 /** Options of a read. */
@@ -48,6 +50,7 @@ export const HOST_CALL_OPTIONS = new OptionTable<CallOptions & { lookUp?: unknow
   ...CALL_RULES,
   isRemote: internal(BOOLEAN),
   isPlanned: internal(BOOLEAN),
+  readsSealed: internal(BOOLEAN),
   lookUp: internal(ANY),
 });
 /** Checks `ReadOptions`. */

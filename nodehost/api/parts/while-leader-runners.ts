@@ -4,6 +4,7 @@
  *
  * Invariants:
  * - A run begins only when the replica leads and has applied an entry of its own term, and thus all earlier entries.
+ * - A shard that is sealed or on standby (rsm/seal.ts) has no run.
  * - Among the runs of a replica, at most one has a signal that is not aborted.
  * - A run's proposals are appended only in its term. The engine checks the term itself. The run's signal is not enough:
  *   it aborts a moment after the leadership has ended, and a proposal may be queued by then.
@@ -102,7 +103,8 @@ class Runner {
    */
   update(): void {
     const { raft, rsm, working } = this.#replica;
-    const term = working && raft.role === "leader" && rsm.appliedTerm === raft.term ? raft.term : 0;
+    const mayRun = working && rsm.seal.sealedAt === 0 && !rsm.seal.isStandby;
+    const term = mayRun && raft.role === "leader" && rsm.appliedTerm === raft.term ? raft.term : 0;
     if (term === this.#term) return;
     this.#term = term;
     this.#replica.leaderRunFailures = 0;

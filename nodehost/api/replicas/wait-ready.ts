@@ -41,7 +41,7 @@ export async function waitUntilReplicaReady(
  * other errors.
  */
 async function serves(calls: ShardCalls, shardId: ShardId, options: CallOptions): Promise<boolean> {
-  const outcome = await calls.read(shardId, options).completed;
+  const outcome = await calls.read(shardId, { ...options, readsSealed: true }).completed;
   if (outcome.code === "completed") return true;
   const error = requestErrorOf(outcome);
   if (outcome.code === "timeout" || (error.retryable && options.signal?.aborted !== true)) return false;

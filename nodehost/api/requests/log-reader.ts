@@ -127,8 +127,10 @@ export class LogReader {
   }
 
   #asApplied(entry: Entry): Entry {
-    if (entry.session === undefined) return entry;
-    const isSkipped = this.#replica.rsm.skipped?.has(entry.index);
+    const { seal, skipped } = this.#replica.rsm;
+    const isAfterSeal = seal.sealedAt !== 0 && entry.index > seal.sealedAt && entry.type === EntryType.Application;
+    if (entry.session === undefined && !isAfterSeal) return entry;
+    const isSkipped = isAfterSeal || skipped?.has(entry.index);
     if (isSkipped === undefined) {
       const what = `this replica no longer knows whether index ${entry.index} of shard ${this.shardId} was applied`;
       throw new OpError("DL_ERR_OUT_OF_RANGE", `${what}: continue from its newest snapshot`);

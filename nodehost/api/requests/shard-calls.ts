@@ -40,7 +40,13 @@ import {
   type SnapshotOptions,
 } from "../../engine/index.js";
 import { needsWitnessProbe } from "../../raft/index.js";
-import { STATE_HASH_COMMAND, witnessHasNoDataError, witnessRoleChangeRefusal } from "../../rsm/index.js";
+import {
+  ACTIVATE_COMMAND,
+  SEAL_COMMAND,
+  STATE_HASH_COMMAND,
+  witnessHasNoDataError,
+  witnessRoleChangeRefusal,
+} from "../../rsm/index.js";
 import { traceRequest } from "../events/diagnostics.js";
 import type { CallOptions, ProposalOptions, ReadOptions } from "../options/call-options.js";
 import { checkMemberTarget, resolveCallTimeoutMs } from "../options/options.js";
@@ -212,7 +218,8 @@ export class ShardCalls {
     if (replica === undefined) this.#refuse(request, this.#notRunning(shardId));
     if (replica === undefined || request.settled) return request;
     const isFresh = maxAgeMs > 0 && replica.requestCounts.freshMs >= this.#env.now() - maxAgeMs;
-    if (isFresh && replica.working) request.settle({ code: "completed", index: replica.rsm.applied });
+    if (isFresh && replica.working && !replica.isSealed)
+      request.settle({ code: "completed", index: replica.rsm.applied });
     else this.#refuse(request, replica.read(request));
     return request;
   }
@@ -308,7 +315,7 @@ export class ShardCalls {
    */
   async catchUpForExport(replica: Replica, options: CallOptions): Promise<void> {
     try {
-      await awaitRequestCompletion(this.only(replica).read(replica.shardId, options));
+      await awaitRequestCompletion(this.only(replica).read(replica.shardId, { ...options, readsSealed: true }));
     } catch (error) {
       throw unconfirmedExportError(replica.shardId, error);
     }
@@ -462,6 +469,15 @@ export class ShardCalls {
     return request;
   }
 
+  /** Appends the entry that seals the shard, or the entry that ends its standby (rsm/seal.ts). */
+  changeSeal(shardId: ShardId, change: "seal" | "activate", options?: CallOptions): RequestState {
+    const { request, replica } = this.#open("barrier", shardId, options);
+    const command = change === "seal" ? SEAL_COMMAND : ACTIVATE_COMMAND;
+    if (replica?.isSealed === true) request.settle({ code: "completed", index: replica.rsm.seal.sealedAt });
+    else if (replica !== undefined) this.#refuse(request, replica.propose(request, EntryType.Noop, [command]));
+    return request;
+  }
+
   /** Does a ReadIndex round and checks that the replica was leader of the same term before and after it. */
   async verifyLeader(shardId: ShardId, options?: CallOptions): Promise<Term> {
     try {
@@ -496,6 +512,7 @@ export class ShardCalls {
     request.awaitsTransfer = !request.isRemote && shardId !== 0;
     request.leaderTerm = options?.leaderTerm ?? 0;
     request.onlyDeletes = options?.onlyDeletes === true;
+    request.readsSealed = options?.readsSealed === true;
     traceRequest(request, this.#env.now);
     if (options?.signal !== undefined) cancelWith(request, options.signal);
     return request;

@@ -27,6 +27,7 @@ import type { TimeSlicer } from "../../../shared/scheduling/time-slicer.js";
 import type { Index, ShardId, TimeMs } from "../../../shared/types/ids.js";
 import { WATCH_ANSWER_UNCHANGED, type WatchedValue, type WatchTrigger } from "../../../shared/types/watched-value.js";
 import type { Replica } from "../../engine/index.js";
+import { shardSealedError } from "../../rsm/index.js";
 import type { CallOptions } from "../options/call-options.js";
 import { awaitRequestCompletion, type ShardCalls } from "./shard-calls.js";
 
@@ -368,6 +369,7 @@ export class StateWatches {
     this.#watched.set(replica, watched);
     replica.onStateChange = () => {
       watched.changes += 1;
+      if (replica.isSealed) endAll(watched, shardSealedError(replica.shardId));
       for (const reader of replica.working ? awake : readers) reader.onStateChange();
     };
     return watched;

@@ -14,9 +14,9 @@ import { encodeConfigChange } from "../../../shared/raft/membership-codec.js";
 import { errorLogFields } from "../../../shared/text/thrown.js";
 import type { Index, ReplicaId, Target } from "../../../shared/types/ids.js";
 import { emptyMembership, type Membership } from "../../../shared/types/membership.js";
-import type { SessionErrorCode } from "../../../shared/types/session.js";
 import type { BootstrapRecord, LogUpdate, MachineKind, RecoveredReplica } from "../../logdb/port.js";
 import { Raft } from "../../raft/index.js";
+import type { EntryRejection } from "../../rsm/index.js";
 import {
   MachineFailure,
   type MachinePlace,
@@ -332,11 +332,15 @@ class ReplicaLink implements RsmListener, LogReadListener {
     this.replica?.onResult(sequence, index, result);
   }
 
+  onSealed(): void {
+    this.replica?.onSealed();
+  }
+
   onDamaged(): void {
     this.replica?.onDamaged();
   }
 
-  onRejected(sequence: number, index: Index, code: SessionErrorCode): void {
+  onRejected(sequence: number, index: Index, code: EntryRejection): void {
     this.replica?.onRejected(sequence, index, code);
   }
 

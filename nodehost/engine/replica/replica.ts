@@ -21,8 +21,8 @@ import {
   roleOf,
 } from "../../../shared/types/membership.js";
 import { type ApplyTrouble, applyTroubleText } from "../../../shared/types/replica-report.js";
-import type { SessionErrorCode } from "../../../shared/types/session.js";
 import type { RaftCore, RaftOutput, RaftStatus, RaftUpdate } from "../../raft/types.js";
+import { type EntryRejection, shardSealedError } from "../../rsm/index.js";
 import type { Result } from "../../rsm/state-machine.js";
 import { MachineFailure, MachineLost, type ReplicaStateMachine, type RsmListener } from "../../rsm/types.js";
 import type { UnsequencedProposal } from "../admission/held-proposals.js";
@@ -114,6 +114,8 @@ export class Replica
   readonly watched = new ReplicaQuiescenceState();
   /** Reason why this replica no longer works, or empty. A replica with a fault only waits to be stopped. */
   fault = "";
+  /** True once the replica has applied its shard's seal (rsm/seal.ts). */
+  isSealed: boolean;
   /** Reason why this replica does not take part in its shard yet; empty if it does (see identity-check.ts). */
   hold = "";
   /** Set while the replica does not keep up with its shard, or is damaged. Only apply-monitor.ts changes it. */
@@ -158,6 +160,7 @@ export class Replica
     this.app = parts.app;
     this.raft = parts.raft;
     this.rsm = parts.rsm;
+    this.isSealed = parts.rsm.seal.sealedAt !== 0;
     this.#deps = deps;
     this.#applyLoop = new ApplyLoop(parts.rsm, this, deps);
     this.#routes = new Routes(deps.send);
@@ -388,6 +391,7 @@ export class Replica
     session?: EntrySession,
   ): OpError | undefined {
     if (!this.serving) return this.whyNotWorking();
+    if (this.isSealed && type === EntryType.Application) return shardSealedError(this.shardId, request.repeats);
     if (this.trouble !== undefined && this.#isTurnedAway(request, type)) return this.stalledError();
     const tracker = this.#tracker();
     const { admission } = this;
@@ -425,6 +429,7 @@ export class Replica
   }
 
   read(request: RequestState): OpError | undefined {
+    if (this.isSealed && !request.readsSealed) return shardSealedError(this.shardId);
     const refusal = this.serving ? this.#tracker().readRefusal : this.whyNotWorking();
     if (refusal !== undefined) return refusal;
     if (this.trouble !== undefined && this.#isTurnedAway(request)) return this.stalledError();
@@ -574,9 +579,16 @@ export class Replica
     this.#requests?.proposals.arrive(sequence, index, result);
   }
 
-  onRejected(sequence: number, _index: Index, code: SessionErrorCode): void {
+  onRejected(sequence: number, _index: Index, code: EntryRejection): void {
     this.#requests?.passed(sequence);
     this.#requests?.proposals.refuse(sequence, code);
+  }
+
+  /** Fails the open reads, before any of them is released at an index that includes the seal. */
+  onSealed(): void {
+    this.isSealed = true;
+    const error = shardSealedError(this.shardId);
+    for (const request of this.#requests?.reads.open() ?? []) if (!request.readsSealed) request.fail("rejected", error);
   }
 
   /** Logs that the state machine's data is damaged, and schedules the replica so that apply-monitor.ts checks it. */

@@ -8,7 +8,7 @@ import { OpError } from "../../../shared/errors.js";
 import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LazyMap } from "../../../shared/lazy-map.js";
 import type { Index, TimeMs } from "../../../shared/types/ids.js";
-import type { SessionErrorCode } from "../../../shared/types/session.js";
+import { type EntryRejection, shardSealedError } from "../../rsm/index.js";
 import type { Result } from "../../rsm/state-machine.js";
 import { type RequestCode, type RequestResult, type RequestState, requestTimeoutError } from "./requests.js";
 
@@ -115,9 +115,14 @@ export class PendingProposals {
     for (let i = 0; i < count; i++) this.#take(firstSequence + i);
   }
 
-  /** Called when the client session refuses the command. */
-  refuse(sequence: number, code: SessionErrorCode): void {
+  /** Called when the client session or the shard's seal refuses the command. */
+  refuse(sequence: number, code: EntryRejection): void {
     const request = this.#take(sequence);
+    if (code === "DL_ERR_SHARD_SEALED") {
+      // The seal can lie between two blocks of one batch.
+      request?.fail("rejected", shardSealedError(request.shardId, request.repeats || sequence > request.firstSequence));
+      return;
+    }
     if (code === "DL_ERR_SESSION_RESULT_LOST") {
       request?.fail("rejected", new OpError(code));
       return;

@@ -112,6 +112,8 @@ export class RequestState {
    * is then allowed even while the replica accepts only deletions. See `ProposalOptions`.
    */
   onlyDeletes = false;
+  /** @internal See `CallOptions.readsSealed`. */
+  readsSealed = false;
   /**
    * @internal If set, a refused request's `completed` and `committed` promises resolve only after `toldAfter` has
    * resolved. The delay keeps a caller's retry loop from blocking the event loop (api/requests/rejection-throttle.ts).

@@ -112,6 +112,18 @@ type Handler<Argument, Result> = { readonly work: ActivityKind; readonly isBackg
  */
 type Handled = Exclude<ShardOperationName, "caller" | "inside">;
 
+/** The operations that a sealed shard still answers, so that an operator can inspect and export its objects. */
+const ANSWERED_WHEN_SEALED: ReadonlySet<string> = new Set<Handled>([
+  "status",
+  "keys",
+  "refused",
+  "inspect",
+  "failing",
+  "export",
+  "rows",
+  "timers",
+]);
+
 const FAILING_MAX = 100;
 const PREFETCHED_OBJECTS = 64;
 
@@ -248,7 +260,7 @@ export async function runShardOperation(
   const argument = spec.parse(call.args);
   const request = { ...deps, machine: replica.machine, call, options };
   if ("answer" in handler) return await handler.answer(argument, request);
-  await replica.readPoint(options);
+  await replica.readPoint({ ...options, readsSealed: ANSWERED_WHEN_SEALED.has(call.name) });
   if (handler.isBackground) await replica.nextStep?.();
   replica.checkReadable();
   checkCanStillRunInShardState(handler.work, replica.machine);

@@ -2,7 +2,7 @@
  * The gate: one table that says whether an activity (a command, a query, a timer and so on) may run now, for each
  * condition that can block it. All activities of a shard consult this table; only state/ and the split code test for a
  * frozen shard themselves. A new activity is a row and a new condition is a column, so that no code path can forget a
- * condition.
+ * condition. The seal of a replaced shard is no column, because the host enforces it for every kind of state machine.
  *
  * The gate only decides, and the component that runs the activity acts on the verdict. Calls wait in waiting-calls.ts, and
  * tasks in the task scheduler. The state machine checks again when it applies an entry, because the shard may have been

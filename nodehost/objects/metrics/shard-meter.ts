@@ -115,18 +115,14 @@ export class ObjectShardMeter {
       timers: machine.data.timers.count + tasks.timers,
       effects: tasks.effects,
       runningEffects: this.#workers.effects.running,
-      // A restored keyspace starts paused, and runs no tasks. So omit the tasks that had failed before the backup.
-      // Those tasks would otherwise raise an alert.
-      failing: Array.from(
-        isPausedAfterRestore(machine) ? [] : tasks.failing.values(),
-        ({ type, name, all, stopped }) => {
-          return { type, method: taskDisplayName(name), count: all.size, stopped };
-        },
-      ),
-      givenUp: (isPausedAfterRestore(machine) ? [] : machine.givenUp.at(this.#replica.time())).map(({ type, name }) => {
+      // Omit the failed tasks of a shard that runs none, because they would raise an alert that nobody can clear.
+      failing: Array.from(runsNoTasks(machine) ? [] : tasks.failing.values(), ({ type, name, all, stopped }) => {
+        return { type, method: taskDisplayName(name), count: all.size, stopped };
+      }),
+      givenUp: (runsNoTasks(machine) ? [] : machine.givenUp.at(this.#replica.time())).map(({ type, name }) => {
         return { type, method: taskDisplayName(name) };
       }),
-      givenUpOverflow: (isPausedAfterRestore(machine) ? [] : machine.data.overflow.all).reduce(
+      givenUpOverflow: (runsNoTasks(machine) ? [] : machine.data.overflow.all).reduce(
         (sum, { count }) => sum + count,
         0,
       ),
@@ -176,11 +172,16 @@ export class ObjectShardMeter {
     let oldestMs = Math.min(this.#workers.scheduler.nextDueMs ?? now, sent === undefined ? now : sentAtMs(sent));
     oldestMs = Math.min(oldestMs, this.#workers.effects.oldestDueMs);
     for (const { tasks } of this.#workers.waiting.objects) oldestMs = Math.min(oldestMs, tasks[0]?.dueMs ?? now);
-    if (now - oldestMs < OVERDUE_MS || isPausedAfterRestore(machine)) {
+    if (now - oldestMs < OVERDUE_MS || runsNoTasks(machine)) {
       this.#overdueSinceMs = undefined;
       return 0;
     }
     this.#overdueSinceMs ??= env.now();
     return Math.round(Math.min(now - oldestMs, env.now() - this.#overdueSinceMs));
   }
+}
+
+/** True for a restored shard that is still paused, and for the sealed shard that it has replaced. */
+function runsNoTasks(machine: ReplicaPort["machine"]): boolean {
+  return machine.isSealed || isPausedAfterRestore(machine);
 }

@@ -20,6 +20,7 @@ import { pause } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { FEATURE_LEVEL_MAX, shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/options/call-options.js";
+import { shardSealedError } from "../../rsm/index.js";
 import { canRunInShardState } from "../guards/gate.js";
 import {
   canRaiseFeatureLevel,
@@ -127,10 +128,11 @@ export class RunnerElection {
   }
 
   /**
-   * Throws an OpError unless this replica is the runner. Returns true if it may run commands now, and false if it must
+   * Throws an OpError unless this replica is the runner; a sealed shard has none. Returns true if it may run commands now, and false if it must
    * call `catchUp` first.
    */
   check(): boolean {
+    if (this.#replica.machine.isSealed) throw shardSealedError(this.#replica.shardId);
     const leader = this.#replica.leader();
     if (leader === undefined) throw new OpError("DL_ERR_NOT_LEADER", "no leader is known");
     const { leaderId, term } = leader;
@@ -210,7 +212,7 @@ export class RunnerElection {
    */
   withdraw(effects: Promise<void> | undefined): Promise<void> | undefined {
     this.#isClosing = true;
-    return this.#isLastOld() ? this.#withdraw(effects) : undefined;
+    return !this.#replica.machine.isSealed && this.#isLastOld() ? this.#withdraw(effects) : undefined;
   }
 
   #isLastOld(): boolean {

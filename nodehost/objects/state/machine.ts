@@ -27,13 +27,14 @@ import { FEATURE_LEVEL_MAX, type ShardFeature, shardSupports, versionOfLevel } f
 import { MEMORY_USE, type StateMachineMemory } from "../../../shared/types/heap.js";
 import type { SplitCostFactors } from "../../../shared/types/replica-report.js";
 import { ESTIMATE_STATE_BYTES, REPLAY_COST_BYTES } from "../../../shared/types/storage.js";
-import type {
-  ConcurrentStateMachine,
-  PartialBatchUpdater,
-  Result,
-  SmEntry,
-  SnapshotSink,
-  SnapshotSource,
+import {
+  type ConcurrentStateMachine,
+  ON_SEALED,
+  type PartialBatchUpdater,
+  type Result,
+  type SmEntry,
+  type SnapshotSink,
+  type SnapshotSource,
 } from "../../rsm/state-machine.js";
 import { TableCache } from "../table/table-cache.js";
 import { applyImport, applyReleaseTimers } from "./apply-import.js";
@@ -187,6 +188,8 @@ export interface MachineListener extends TaskListener {
    * Called when an entry has frozen, thawed or retired the shard for a split, or has resumed the shard after a restore.
    */
   onShardState(): void;
+  /** Called when the shard is sealed, because a restored shard replaces it (rsm/seal.ts). */
+  onSealed(): void;
   onClosed(): void;
 }
 
@@ -213,6 +216,8 @@ export abstract class BaseObjectMachine {
   readonly replicaId: number;
   readonly definitions: ReadonlyMap<string, ObjectDefinition>;
   listener: MachineListener | undefined;
+  /** True once the shard is sealed. The host keeps the seal, so the snapshots of this state machine do not have it. */
+  isSealed = false;
   readonly #cache: TableCache;
   /** The tables that an in-memory state machine uses. In an on-disk state machine, these tables stay empty. */
   #memory: MemoryTables;
@@ -867,6 +872,11 @@ export abstract class BaseObjectMachine {
         ? deriveLegacyProvenance(task, dueMs, this.find(task.type, task.key), this.#written)
         : undefined,
     );
+  }
+
+  [ON_SEALED](): void {
+    this.isSealed = true;
+    this.listener?.onSealed();
   }
 
   close(): void {

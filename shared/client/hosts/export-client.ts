@@ -50,6 +50,12 @@ export class ExportClient {
     await this.#link.call(NODE_HOST_SERVICE.importUpload, request, createCallTimeLimits(timeoutMs));
   }
 
+  /** Seals a shard that a restored shard replaces, or activates the restored shard. */
+  async changeSeal(shardId: ShardId, change: "seal" | "activate", timeoutMs: number): Promise<void> {
+    const method = change === "seal" ? NODE_HOST_SERVICE.sealShard : NODE_HOST_SERVICE.activateShard;
+    await this.#link.call(method, { shardId, timeoutMs }, createCallTimeLimits(timeoutMs));
+  }
+
   close(): void {
     this.#link.close();
   }

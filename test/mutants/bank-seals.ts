@@ -1,0 +1,44 @@
+/** Planted bugs in the replacement of a shard by a restored one: the seal, and the order of the masters' steps. */
+import type { Mutant } from "./mutant.js";
+
+const APPLIER = "nodehost/rsm/applier.ts";
+const REPLICA = "nodehost/engine/replica/replica.ts";
+const BY_SEAL_RUN = {
+  unseen: "only the seeds of seal-run.ts seal a shard",
+  tests: ["test/sim/hosts/seal.integration.test.ts"],
+};
+
+export const SEALS: readonly Mutant[] = [
+  {
+    id: "seal-applies-later-commands",
+    file: APPLIER,
+    find: "if (this.seal.sealedAt !== 0) return void",
+    replace: "if (this.seal.sealedAt < 0) return void",
+    invariant: "a command that is in the log behind the seal is applied and acknowledged",
+    ...BY_SEAL_RUN,
+  },
+  {
+    id: "seal-spares-open-reads",
+    file: REPLICA,
+    find: 'if (!request.readsSealed) request.fail("rejected", error);',
+    replace: 'if (request.readsSealed) request.fail("rejected", error);',
+    invariant: "a replica that learns of the seal late answers a read that began after the seal",
+    ...BY_SEAL_RUN,
+  },
+  {
+    id: "seal-not-in-snapshot",
+    file: "nodehost/rsm/rsm.ts",
+    find: "seal = header.seal ?? UNSEALED;",
+    replace: "seal = header.seal && UNSEALED ? UNSEALED : seal;",
+    invariant: "a replica that starts from a snapshot forgets the seal",
+    ...BY_SEAL_RUN,
+  },
+  {
+    id: "seal-keeps-effects-running",
+    file: "nodehost/objects/object-replica.ts",
+    find: 'onSealed: () => this.#stopWork("DL_ERR_SHARD_SEALED"),',
+    replace: "onSealed: () => {},",
+    invariant: "the effects of a sealed shard continue beside those of its replacement",
+    ...BY_SEAL_RUN,
+  },
+];
