@@ -17,12 +17,11 @@ import {
   MASTER_SERVICE,
 } from "../../shared/wire/index.js";
 import type { Master } from "../loop/index.js";
-import { buildCapacityStatus } from "../plan/index.js";
-import { collectKeyspaceStats, keyspaceSummaryOf } from "../views/keyspace-views.js";
+import { assessDeployment } from "../views/health.js";
 import type { LeadingMasterState } from "../views/leader-state.js";
 import { buildPlanReply } from "../views/plan-view.js";
 import { backupAndCertificateStatus } from "../views/protection.js";
-import { buildShardListReply, countShardsByState, toDetailedShardMessage } from "../views/shard-views.js";
+import { buildShardListReply, toDetailedShardMessage } from "../views/shard-views.js";
 import {
   buildEventListReply,
   buildHostListReply,
@@ -151,27 +150,18 @@ function handlers(options: AdminServiceOptions, forwarder: AdminForwarder): Grpc
           return {
             ...buildMasterStatusReply(master, version, {
               leading: undefined,
-              counts: undefined,
+              health: undefined,
               why: errorText(error),
             }),
             natsServers,
           };
         }
       }
-      const counts = own && (await master.slicer.run(countShardsByState(own.view, own.plan), "urgent"));
-      const capacity = own && (await master.slicer.run(buildCapacityStatus(own.view, own.plan), "urgent"));
+      const health = own && (await master.slicer.run(assessDeployment(own, masterFactsOf(master, own)), "urgent"));
       const replacement =
         master.emptyMasters.waiting() || master.requestedReplacement.waiting() || master.spares.waiting();
       const spares = { spares: master.spares.list(), replacement };
-      const keyspaces = own
-        ? (await master.slicer.run(collectKeyspaceStats(own.view), "urgent")).map(keyspaceSummaryOf)
-        : [];
-      return {
-        ...buildMasterStatusReply(master, version, { leading: own, counts, capacity, why: "" }),
-        natsServers,
-        ...spares,
-        keyspaces,
-      };
+      return { ...buildMasterStatusReply(master, version, { leading: own, health, why: "" }), natsServers, ...spares };
     },
     listHosts: forwarder.atLeader(MASTER_SERVICE.listHosts, leading, (_request, { view }) => buildHostListReply(view)),
     listShards: forwarder.atLeader(MASTER_SERVICE.listShards, leading, (request, own) =>
@@ -332,6 +322,11 @@ function dashboardContextOf(master: Master, leading: LeadingMasterState): Dashbo
     ...leading,
     slicer: master.slicer,
     about,
-    protection: () => backupAndCertificateStatus(master, leading.view),
+    masterFacts: () => masterFactsOf(master, leading),
   };
+}
+
+function masterFactsOf(master: Master, { view }: LeadingMasterState) {
+  const { backup, certificates } = backupAndCertificateStatus(master, view);
+  return { masters: master.members(), rttMs: master.options.rttMs, backup, certificates };
 }

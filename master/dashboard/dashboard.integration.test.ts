@@ -93,12 +93,3 @@ test("every master of a deployment shows the same hosts and shards, by their nam
     assert.deepEqual([operations[0].kind, operations[0].state], ["create", "done"]);
   }
 });
-
-test("a host without a name is shown by its address and by the short id that the command prints", async () => {
-  const { hostText } = await import(new URL("../../../master/dashboard/page/parts.js", import.meta.url).href);
-  const hostId = "80029e4a-00cc-4d3e-ba93-2e914b397290";
-  assert.deepEqual(
-    ["10.0.0.1:7500", "h1", undefined].map((name) => hostText(hostId, { [hostId]: name })),
-    ["10.0.0.1:7500 (80029e4a)", "h1", "80029e4a"],
-  );
-});

@@ -12,6 +12,8 @@ import { promisify } from "node:util";
 import { gzip } from "node:zlib";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
+import { STATE_LEVELS } from "../../shared/text/state-levels.js";
+import { NO_LEADER_VERDICT } from "../views/verdict.js";
 
 export interface DashboardOptions {
   readonly env: Env;
@@ -65,7 +67,13 @@ const FILES: Readonly<Record<string, string>> = {
   "keyspaces.js": "text/javascript; charset=utf-8",
   "lists.js": "text/javascript; charset=utf-8",
   "details.js": "text/javascript; charset=utf-8",
+  "header.js": "text/javascript; charset=utf-8",
+  "shared.js": "text/javascript; charset=utf-8",
 };
+/** The module `shared.js` gives the page the levels and words that it shares with the `drumline` command. */
+const SHARED_MODULE = Object.entries({ STATE_LEVELS, NO_LEADER_VERDICT })
+  .map(([name, value]) => `export const ${name} = ${JSON.stringify(value)};\n`)
+  .join("");
 const JSON_TYPE = "application/json; charset=utf-8";
 
 const GUARDS = {
@@ -98,7 +106,9 @@ function policy(masters: readonly MasterDashboardAddress[]): string {
 const PLAIN_ORIGIN = /^http:\/\/[A-Za-z0-9._-]+:\d+$/;
 
 export function createDashboardHandler({ env, ask, masters = () => [] }: DashboardOptions): DashboardHandler {
-  const files = new Map(Object.keys(FILES).map((name) => [name, readFileSync(new URL(name, FOLDER))]));
+  const read = (name: string) =>
+    name === "shared.js" ? Buffer.from(SHARED_MODULE) : readFileSync(new URL(name, FOLDER));
+  const files = new Map(Object.keys(FILES).map((name) => [name, read(name)]));
   const answers = new Answers(env, ask);
   return async ({ url = "/", headers }) => {
     const path = url.slice(1);

@@ -51,7 +51,8 @@ export interface KeyspaceObjectStats extends KeyspaceSummary {
 export function* collectKeyspaceStats(view: PlanView): SteppedComputation<KeyspaceObjectStats[]> {
   if (view.db.keyspaces.size === 0) return [];
   const reports = new Map<string, KeyspaceReport[]>([...view.db.keyspaces.values()].map(({ name }) => [name, []]));
-  for (const { keyspaces = [] } of new CurrentReports(view).all()) {
+  // Reports do not age while this master is cut off from NATS.
+  for (const { keyspaces = [] } of view.detector.connected ? new CurrentReports(view).all() : []) {
     for (const report of keyspaces) reports.get(report.keyspace)?.push(report);
   }
   const all: KeyspaceObjectStats[] = [];

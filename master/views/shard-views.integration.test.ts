@@ -74,12 +74,12 @@ describe("a list of 11,000 shards", () => {
   });
 
   it("counts healthy shards without visiting them", () => {
-    const counting = countShardsByState(big.view, big.plan);
+    const counting = countShardsByState(big);
     let slice = counting.next();
     while (slice.done !== true) slice = counting.next();
-    const { healthy, degraded, unavailable, creating, tombstoned } = slice.value;
+    const { healthy, degraded, unavailable, creating, moving, unknown } = slice.value;
     assert.equal(healthy + degraded + unavailable, SIZE.shards);
     assert.equal(degraded + unavailable, big.plan.shards.length);
-    assert.deepEqual([creating, tombstoned], [0, 0]);
+    assert.deepEqual([creating, moving, unknown], [0, 0, 0]);
   });
 });

@@ -3,6 +3,7 @@
 import { OpError } from "../../shared/errors.js";
 import { EMPTY_LIST } from "../../shared/lazy-list.js";
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
+import type { ShownState } from "../../shared/text/state-levels.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type Role, roleOf } from "../../shared/types/membership.js";
 import { applyTroubleText, type ShardLoad } from "../../shared/types/replica-report.js";
@@ -21,11 +22,17 @@ import {
 import type { LeadingMasterState } from "./leader-state.js";
 
 /** The states in proto/shards.proto. */
-export type ShardState = "healthy" | "creating" | "degraded" | "unavailable" | "tombstoned";
+export type ShardState = Leveled<
+  "healthy" | "creating" | "moving" | "degraded" | "unavailable" | "unknown" | "tombstoned"
+>;
 
-const STATES: Readonly<Record<ShardHealth, ShardState>> = {
+/** Compiles only if each of the states has a level. */
+type Leveled<State extends ShownState> = State;
+
+const STATES: Readonly<Record<Leveled<ShardHealth>, ShardState>> = {
   healthy: "healthy",
   creating: "creating",
+  moving: "moving",
   degraded: "degraded",
   noLeader: "unavailable",
   quorumLost: "unavailable",
@@ -34,6 +41,14 @@ const STATES: Readonly<Record<ShardHealth, ShardState>> = {
   deleting: "tombstoned",
   deleted: "tombstoned",
 };
+
+/** Why the state of a host or shard is unknown while `isCutOffFromBus`. */
+export const NO_BUS_REASON = "no report arrives, because the leading master is cut off from NATS";
+
+/** True if the leading master receives no reports, or has made no plan since it reconnected. It checks no shard then. */
+export function isCutOffFromBus({ view, plan }: LeadingMasterState): boolean {
+  return !view.detector.connected || plan.open === undefined;
+}
 
 /** Maps each member role to its value in the `Role` enum of the proto files. */
 export const PROTO_ROLE_VALUES: Readonly<Record<Role, number>> = { voter: 1, nonVoting: 2, witness: 3 };
@@ -57,7 +72,8 @@ const IDS_PER_PAGE = 10_000;
  * Returns one page of shards, sorted by id. Pass the result's `nextShardId` as `afterShardId` to get the next page.
  * `nextShardId` is 0 on the last page.
  */
-export function buildShardListReply({ view, plan }: LeadingMasterState, filter: ShardFilter) {
+export function buildShardListReply(leading: LeadingMasterState, filter: ShardFilter) {
+  const { view } = leading;
   const { db } = view;
   const { afterShardId, name } = filter;
   const named = name === "" ? undefined : db.names.get(name);
@@ -68,7 +84,7 @@ export function buildShardListReply({ view, plan }: LeadingMasterState, filter: 
   for (; shardId <= last && shards.length < SHARDS_PER_PAGE; shardId++) {
     const shard = db.shards.get(shardId);
     if (shard === undefined || (filter.hostId !== "" && !isOn(shard, filter.hostId))) continue;
-    const text = shardStateWithReason(view, shard, plannedOf(plan, shardId));
+    const text = shardStateWithReason(leading, shard);
     if (!filter.unhealthyOnly || text.state !== "healthy") shards.push(toShardMessage(view, shard, text));
   }
   const nextShardId = name === "" && shardId < db.nextShardId ? shardId - 1 : 0;
@@ -97,41 +113,55 @@ function plannedOf({ shards }: Plan, shardId: ShardId): ShardStatus | undefined 
 export function toDetailedShardMessage(view: PlanView, plan: Plan, shardId: ShardId) {
   const shard = view.db.shards.get(shardId);
   if (shard === undefined) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId} is not known to the masters`);
-  const reason = explainShard(view, view.detector.effectiveMs, shardId).join("\n");
-  return toShardMessage(view, shard, { ...shardStateWithReason(view, shard, plannedOf(plan, shardId)), reason });
+  const text = shardStateWithReason({ view, plan }, shard);
+  // The planner explains a shard from the last reports, however old they are.
+  const reason =
+    text.state === "unknown"
+      ? `shard ${shardId} of app ${shard.spec.app}: unknown\nwaiting: ${text.reason}`
+      : explainShard(view, view.detector.effectiveMs, shardId).join("\n");
+  return toShardMessage(view, shard, { ...text, reason });
 }
 
-/** The number of shards in each state. */
-export type ShardCountsByState = Readonly<Record<ShardState, number>>;
+/** The number of shards in each state. Deleted shards do not count. */
+export type ShardCountsByState = Readonly<Record<Exclude<ShardState, "tombstoned">, number>>;
 
-/** Number of shards in each state, from the latest plan, which contains all shards that are not healthy. */
-export function* countShardsByState(view: PlanView, plan: Plan): SteppedComputation<ShardCountsByState> {
-  const counts = { healthy: plan.healthyShards, creating: 0, degraded: 0, unavailable: 0, tombstoned: 0 };
-  for (const status of plan.shards) {
+/**
+ * Counts the shards in each state, from the latest plan, which contains all shards that are not healthy. The counts add
+ * up to `countShardsShownInStatus`.
+ */
+export function* countShardsByState(leading: LeadingMasterState): SteppedComputation<ShardCountsByState> {
+  const { view, plan } = leading;
+  const counts = { healthy: 0, creating: 0, moving: 0, degraded: 0, unavailable: 0, unknown: 0 };
+  let rest = countShardsShownInStatus(view.db, plan);
+  const count = (shardId: ShardId): void => {
+    const shard = view.db.shards.get(shardId);
+    const state = shard === undefined ? "tombstoned" : shardStateWithReason(leading, shard).state;
+    if (state === "healthy" || state === "tombstoned") return;
+    counts[state] += 1;
+    rest -= 1;
+  };
+  for (const { shardId, health } of plan.shards) {
     yield;
-    if (status.health === "healthy") continue;
-    const shard = view.db.shards.get(status.shardId);
-    if (shard !== undefined) counts[shardStateWithReason(view, shard, status).state] += 1;
+    if (health !== "healthy") count(shardId);
   }
   // Add the shards whose creation began after the plan was made.
   for (const { kind, shardId } of view.db.operations.values()) {
-    if (kind === "create" && plannedOf(plan, shardId) === undefined) counts.creating += 1;
+    if (kind === "create" && plannedOf(plan, shardId) === undefined) count(shardId);
   }
+  counts[isCutOffFromBus(leading) ? "unknown" : "healthy"] += rest;
   return counts;
 }
 
-/**
- * Counts the shards that are not deleted. A "retired" shard, which was split and has handed its objects to two new
- * shards, is counted only if it is unhealthy.
- */
+/** Counts the shards that are neither deleted nor `isHealthyAndRetired`. */
 export function countShardsShownInStatus(db: PlanView["db"], plan: Plan | undefined): number {
-  const retired = [...db.splits.values()].filter(({ shardId }) => {
-    const health = (plan && plannedOf(plan, shardId))?.health ?? "healthy";
-    return (
-      findSplitThatRetiredShard(db, shardId) && db.shards.get(shardId)?.tombstone === false && health === "healthy"
-    );
-  });
+  const retired = [...db.splits.values()].filter(({ shardId }) => isHealthyAndRetired(db, plan, shardId));
   return db.shards.size - db.tombstones - retired.length;
+}
+
+/** A "retired" shard was split, and has handed its objects to two new shards. Summaries omit it while it is healthy. */
+export function isHealthyAndRetired(db: PlanView["db"], plan: Plan | undefined, shardId: ShardId): boolean {
+  if (findSplitThatRetiredShard(db, shardId) === undefined || db.shards.get(shardId)?.tombstone !== false) return false;
+  return ((plan && plannedOf(plan, shardId))?.health ?? "healthy") === "healthy";
 }
 
 const NAMED_MAX = 10;
@@ -215,15 +245,14 @@ interface StateText {
   readonly appFailure?: string;
 }
 
-/**
- * Returns the shard's state and the reason for it. A plan contains only the shards that are not healthy, so a shard
- * without a `status` is healthy. The exception is a shard that is newer than the plan, and is still being created.
- */
-export function shardStateWithReason(view: PlanView, shard: ShardRecord, status: ShardStatus | undefined): StateText {
-  const { state, reason } = stateOfMembers(shard, status);
+/** Returns the shard's state and the reason for it. */
+export function shardStateWithReason(leading: LeadingMasterState, shard: ShardRecord): StateText {
+  const { view, plan } = leading;
+  const status = plannedOf(plan, shard.shardId);
+  const { state, reason } = stateOfMembers(leading, shard, status);
   const children = splitInto(view, shard.shardId);
   const label = view.crowded?.get(shard.shardId)?.label;
-  const isLost = children.length > 0 && status?.health === "quorumLost";
+  const isLost = children.length > 0 && state === "unavailable" && status?.health === "quorumLost";
   const wayOut = isLost
     ? `it has no objects, so if its hosts are lost, run drumline shard delete ${shard.shardId}`
     : "";
@@ -254,22 +283,42 @@ function splitInto({ db }: PlanView, shardId: ShardId): ShardId[] {
   return findSplitThatRetiredShard(db, shardId)?.children.map((child) => child.shardId) ?? [];
 }
 
-function stateOfMembers(shard: ShardRecord, status: ShardStatus | undefined): StateText {
+/**
+ * A plan contains only the shards that are not healthy, so a shard without a `status` is healthy. There are two
+ * exceptions: the shard is newer than the plan and is still being created, or the plan was made without NATS.
+ */
+function stateOfMembers(leading: LeadingMasterState, shard: ShardRecord, status: ShardStatus | undefined): StateText {
   if (shard.tombstone) return { state: "tombstoned", reason: reasonOf(status) };
-  if (status !== undefined) {
-    return { state: status.unavailable ? "unavailable" : STATES[status.health], reason: reasonOf(status) };
+  if (shard.confirmed !== undefined && isCutOffFromBus(leading)) return { state: "unknown", reason: NO_BUS_REASON };
+  if (status === undefined) {
+    if (shard.confirmed === undefined) return { state: "creating", reason: "not planned yet" };
+    return { state: "healthy", reason: "" };
   }
-  if (shard.confirmed === undefined) return { state: "creating", reason: "not planned yet" };
-  return { state: "healthy", reason: "" };
+  const state = status.unavailable ? "unavailable" : STATES[status.health];
+  const awaited = state === "degraded" || state === "unavailable" ? findAwaitedHost(leading.view, shard) : undefined;
+  if (awaited === undefined) return { state, reason: reasonOf(status) };
+  return { state: "unknown", reason: `host ${awaited} has not reported since this master began listening` };
+}
+
+/**
+ * Returns a member's host that has not reported since this master started or reconnected, and that may well be running.
+ * The planner cannot rely on that member, but this does not mean that the shard has a problem.
+ */
+function findAwaitedHost({ detector }: PlanView, shard: ShardRecord): HostId | undefined {
+  for (const [, hostId] of membersOfShard(shard)) {
+    const host = detector.hosts.get(hostId);
+    if (host?.state === "Unknown" && host.apiProbe?.kind !== "unanswered") return hostId;
+  }
+  return undefined;
 }
 
 /**
  * Returns the state of a keyspace's shard, even if the shard has no record. A `shardId` of 0 means that the shard is
  * not created yet. Any other shard without a record counts as deleted.
  */
-export function keyspaceShardStateWithReason({ view, plan }: LeadingMasterState, shardId: ShardId): StateText {
-  const shard = view.db.shards.get(shardId);
-  if (shard !== undefined) return shardStateWithReason(view, shard, plannedOf(plan, shardId));
+export function keyspaceShardStateWithReason(leading: LeadingMasterState, shardId: ShardId): StateText {
+  const shard = leading.view.db.shards.get(shardId);
+  if (shard !== undefined) return shardStateWithReason(leading, shard);
   return shardId === 0 ? { state: "creating", reason: "not created yet" } : { state: "tombstoned", reason: "" };
 }
 

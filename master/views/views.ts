@@ -5,18 +5,23 @@
 
 import { pluralize } from "../../shared/text/count.js";
 import { roundedDurationText } from "../../shared/text/duration.js";
+import type { ShownState } from "../../shared/text/state-levels.js";
 import type { HostLoad } from "../../shared/types/host-report.js";
 import type { HostId } from "../../shared/types/ids.js";
 import { MASTER_SHARD_ID } from "../../shared/types/ids.js";
 import type { EventRecord, HostRecord, Operation } from "../db/index.js";
-import { CurrentReports, type DetectorHostView, type DetectorMode, findLoggedHostSilences } from "../detect/index.js";
+import {
+  CurrentReports,
+  type DetectorHostView,
+  type DetectorMode,
+  findLoggedHostSilences,
+  type HostState,
+} from "../detect/index.js";
 import type { Master, ScrubProgress } from "../loop/index.js";
 import {
-  type CapacityStatus,
   capacityWarning,
   countRetiredShardsByHost,
   describeWaitReasons,
-  explainBrokenLinks,
   explainFailedTargetHosts,
   explainSlowHosts,
   featureLevelNoteLines,
@@ -26,21 +31,16 @@ import {
   type Plan,
   type PlanView,
 } from "../plan/index.js";
-import { summarizeHostFaults } from "./host-notes.js";
+import type { DeploymentHealth } from "./health.js";
 import type { LeadingMasterState } from "./leader-state.js";
-import { describeBrokenLinks, describeExcessiveRoundTrip } from "./network-notes.js";
-import { describeOverload, describeOverloadedHosts } from "./overload-notes.js";
+import { describeOverload } from "./overload-notes.js";
 import { backupAndCertificateStatus } from "./protection.js";
-import {
-  collectShardWarnings,
-  countShardsShownInStatus,
-  describeTroubledReplicas,
-  type ShardCountsByState,
-} from "./shard-views.js";
+import { countShardsShownInStatus, NO_BUS_REASON } from "./shard-views.js";
+import { NO_LEADER_VERDICT } from "./verdict.js";
 
 const EVENTS_MAX = 1_000;
 
-const MODES: Readonly<Record<DetectorMode, string>> = {
+const MODES: Readonly<Record<DetectorMode, ShownState>> = {
   standby: "following",
   warming: "warmingUp",
   normal: "running",
@@ -51,8 +51,7 @@ const MODES: Readonly<Record<DetectorMode, string>> = {
 interface StatusContext {
   readonly leading: LeadingMasterState | undefined;
   /** Undefined if another master leads. */
-  readonly counts: ShardCountsByState | undefined;
-  readonly capacity?: CapacityStatus | undefined;
+  readonly health: DeploymentHealth | undefined;
   /** Why the request could not be forwarded to the leading master. */
   readonly why: string;
 }
@@ -60,11 +59,7 @@ interface StatusContext {
 /**
  * Builds a master's reply to the status request. Only a leading master has the figures about hosts and shard health.
  */
-export function buildMasterStatusReply(
-  master: Master,
-  version: string,
-  { leading, counts, capacity, why }: StatusContext,
-) {
+export function buildMasterStatusReply(master: Master, version: string, { leading, health, why }: StatusContext) {
   const { deploymentId, bus, timing, mutualTls, controlSignatures = "require" } = master.options;
   const { replicaId } = master;
   const { lineage, configChangeIndex } = master.store.info();
@@ -81,22 +76,9 @@ export function buildMasterStatusReply(
     configChangeIndex,
     busConnected: bus.status().connected,
     ...masterModeWithReason(leading, [why, waitingText(master)].filter((text) => text !== "").join("; ")),
-    hosts: leading === undefined ? {} : countHostsByState(leading.view),
-    shards: countShardsShownInStatus(db, leading?.plan),
-    shardsDegraded: counts === undefined ? 0 : counts.degraded + counts.creating,
-    shardsUnavailable: counts?.unavailable ?? 0,
-    // Without its connection to the bus (NATS), the leading master checks no shard, so shard health is unknown.
-    shardsUnknown: leading?.plan.open === undefined,
-    ...(leading && collectShardWarnings(leading)),
-    stalledReplicas: leading === undefined ? [] : describeTroubledReplicas(leading.plan),
-    hostNotes: leading === undefined ? [] : summarizeHostFaults(leading.view).lines,
-    overloadNotes: leading === undefined ? [] : describeOverloadedHosts(leading.view),
-    heapNotes: capacity?.heap.lines ?? [],
-    diskNotes: capacity?.disk.lines ?? [],
-    networkNotes: [
-      ...describeExcessiveRoundTrip(leading?.view.detector.hosts.values() ?? [], master.options.rttMs),
-      ...describeBrokenLinks(leading === undefined ? [] : explainBrokenLinks(leading.view)),
-    ],
+    ...(health === undefined
+      ? { shards: countShardsShownInStatus(db, undefined), shardsUnknown: true, verdict: NO_LEADER_VERDICT }
+      : healthFieldsOf(health)),
     operationsOpen: db.operations.size,
     featureLevel: db.featureLevel,
     featureLevelNotes: leading === undefined ? [] : featureLevelNoteLines(leading.view),
@@ -105,6 +87,17 @@ export function buildMasterStatusReply(
     controlSignatures: mutualTls === undefined ? "" : controlSignatures,
     unverifiedSenders: master.unverified.list(),
     ...backupAndCertificateStatus(master, leading?.view),
+  };
+}
+
+function healthFieldsOf({ mode: _, ...health }: DeploymentHealth) {
+  const { shards, shardStates, shardsUnknown } = health;
+  const { healthy, unavailable } = shardStates;
+  // Programs conclude from these two counts that all other shards are healthy, so every other state is "degraded" here.
+  return {
+    ...health,
+    shardsUnavailable: unavailable,
+    shardsDegraded: shardsUnknown ? 0 : shards - healthy - unavailable,
   };
 }
 
@@ -158,8 +151,11 @@ export function countHostsByState(view: PlanView): Record<string, number> {
   return counts;
 }
 
-function stateOf(view: PlanView, record: HostRecord): string {
-  return (view.detector.hosts.get(record.hostId)?.state ?? "Unknown").toLowerCase();
+function stateOf({ detector }: PlanView, record: HostRecord): ShownState {
+  const state = detector.hosts.get(record.hostId)?.state ?? "Unknown";
+  // Without NATS, the detector keeps the last state of each host. Only what an operator has set is still certain.
+  const isKnown = detector.connected || state === "Removed" || state === "Maintenance";
+  return isKnown ? (state.toLowerCase() as Lowercase<HostState>) : "unknown";
 }
 
 /** Returns the admin API's messages for all hosts, sorted by Raft address. */
@@ -262,14 +258,14 @@ function hostOf(view: PlanView, record: HostRecord, { note, retiredLeaders, anno
   const { load: reported, version, featureLevel, uptimeMs = 0 } = view.reports.of(hostId) ?? NOT_HEARD;
   const reserved = record.reserved ?? view.reports.of(hostId)?.reserved ?? "";
   const members = view.db.placedCounts.get(hostId) ?? 0;
-  const isCurrent = new CurrentReports(view).has(hostId);
+  const isCurrent = view.detector.connected && new CurrentReports(view).has(hostId);
   const running = reported && withoutFormerMembers(view, hostId, reported);
   const load = running && (isCurrent ? withoutRetired(running, retiredLeaders) : silentLoad(running, members));
   const inMaintenance = record.maintenanceUntilMs > view.wallClockMs;
   const silentMs = silentMsOf(view, seen, announcedAtMs);
   const removalMs = msUntilHostRemoval(view, hostId);
   const reasons = [
-    seen?.reason ?? "no report since this master began listening",
+    view.detector.connected ? (seen?.reason ?? "no report since this master began listening") : NO_BUS_REASON,
     silentMs > (seen?.ageMs ?? 0) + view.config.timing.disconnectedMs
       ? `last heard ${roundedDurationText(silentMs)} ago`
       : "",

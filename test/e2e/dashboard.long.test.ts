@@ -182,7 +182,7 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
     try {
       await page.goto(`http://${other.address}/`);
       const words =
-        "host-0:7500 (00000000) is not reporting: its 2 replicas will be replaced in 6 s, unless it returns.";
+        "host-0:7500 (00000000) is not reporting: replacing its 2 replicas is due in 6 s, unless it returns.";
       await page.getByText(words).waitFor();
     } finally {
       await other.close();

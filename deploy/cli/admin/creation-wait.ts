@@ -54,7 +54,7 @@ export async function waitForNewShardLeaders(
     const shards = await readShards();
     const deleted = shards.find(({ state }) => state === "tombstoned");
     if (deleted !== undefined) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${deleted.shardId} was deleted`);
-    const left = shards.filter(({ state }) => state === "creating" || state === "unavailable");
+    const left = shards.filter(({ state }) => ["creating", "unavailable", "unknown"].includes(state));
     const [first] = left;
     if (first === undefined) return "";
     if (first.shardId !== 0 && performance.now() - startMs >= timeoutMs) await throwIfAppFails(admin, first.shardId);

@@ -1,5 +1,6 @@
 /** `status`, `host list`, `op list`, `events` and `plan`: print the state of the deployment as tables or JSON. */
 
+import { wantedHostStateText } from "../../../master/views/host-wanted.js";
 import type { DetailedStatus, MasterClient, MasterOperation } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
 import { pick } from "../../../shared/pick.js";
@@ -10,7 +11,7 @@ import { escapeControlChars } from "../common/escape.js";
 import { EXIT_CODES } from "../common/failure.js";
 import { createHostNameOrShortIdReplacer, fetchHostNameOrShortIdReplacer } from "../common/host-names.js";
 import { buildMachineTableRows, groupHostsByMachine, MACHINE_COLUMNS } from "../common/machines.js";
-import { createColouredStateCell, type Output, UNLIMITED_WAIT_OPTIONS } from "../common/output.js";
+import { colourOfLevel, createColouredStateCell, type Output, UNLIMITED_WAIT_OPTIONS } from "../common/output.js";
 import { printBackupAndAccessStatus } from "../common/protection.js";
 import { omitUndefinedProperties } from "../common/words.js";
 
@@ -24,17 +25,18 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
     const counts = pick(status, "reason", "hosts", "shards", "shardsDegraded", "shardsUnavailable", "operationsOpen");
     const levels = pick(status, "featureLevel", "featureLevelNotes", "downAfterMs", "scrub", "controlSignatures");
     const details = pick(status, "unverifiedSenders", "keyspaces", "stalledReplicas", "backup", "certificates");
-    const found = pick(status, "shardsRefusingWrites", "shardsNotSpread", "shardsUnknown");
+    const found = pick(status, "shardsRefusingWrites", "shardsNotSpread", "shardsUnknown", "shardStates", "verdict");
     const notes = { shardNotes, heapNotes, diskNotes, networkNotes, hostNotes, accessNotes: status.accessNotes ?? [] };
     output.object({ ...rest, ...counts, ...found, ...levels, ...details, ...notes, overloadNotes, masters });
     return;
   }
   const allNotes = [stalledReplicas, shardNotes, heapNotes, diskNotes, networkNotes, hostNotes, overloadNotes];
   await output.learnNames([status.reason, ...allNotes]);
-  const { deploymentId, leaderId, term, mode, reason, busConnected, downAfterMs } = status;
+  const { deploymentId, leaderId, term, mode, reason, busConnected, downAfterMs, operationsOpen, verdict } = status;
   // If the scheduler is paused, `reason` already begins with the mode, so the mode is not repeated.
   const modeText = reason === "" ? mode : `${reason.startsWith(`${mode}: `) ? "" : `${mode}: `}${output.named(reason)}`;
   output.line(`deployment ${deploymentId}, version ${status.version}, feature level ${status.featureLevel}`);
+  if (verdict !== undefined) output.line(`health     ${output.paint(colourOfLevel(verdict.level), verdict.text)}`);
   output.line(
     `masters    ${leaderId === 0 ? "no leader known" : `master ${leaderId} leads in term ${term}`}; ${modeText}`,
   );
@@ -46,15 +48,8 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
   output.line(`hosts      ${hosts.length === 0 ? "none known" : hosts.join(", ")}`);
   for (const note of hostNotes) output.line(`           ${output.paint("yellow", output.named(note))}`);
   for (const note of status.featureLevelNotes) output.line(`versions   ${note}`);
-  const { shards, shardsDegraded, shardsUnavailable, operationsOpen } = status;
-  const healthy = shards - shardsDegraded - shardsUnavailable;
-  const known = `${healthy} healthy, ${shardsDegraded} degraded, ${shardsUnavailable} unavailable`;
   if (status.scrub !== "") output.line(`scrub      ${status.scrub}`);
-  // Only the leading master knows the state of the shards. A following master forwards the status request to the
-  // leader, so the mode is "following" only if that master could not reach a leader and answered by itself.
-  const unknown =
-    mode === "following" ? "only the leading master knows their state" : "their state is not known without NATS";
-  output.line(`shards     ${shards}: ${status.shardsUnknown === true ? unknown : known}`);
+  output.line(`shards     ${status.shards}: ${shardCountsText(status)}`);
   for (const line of [...stalledReplicas, ...shardNotes])
     output.line(`           ${output.paint("yellow", output.named(line))}`);
   for (const note of overloadNotes) output.line(`overload   ${output.paint("yellow", output.named(note))}`);
@@ -78,6 +73,22 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
       versionAndLevelText(m),
     ]),
   );
+}
+
+function shardCountsText(status: DetailedStatus): string {
+  // Only the leading master knows the state of the shards. A following master forwards the status request to the
+  // leader, so the mode is "following" only if that master could not reach a leader and answered by itself.
+  if (status.shardsUnknown === true)
+    return status.mode === "following"
+      ? "only the leading master knows their state"
+      : "their state is not known without NATS";
+  const { shards, shardsDegraded, shardsUnavailable, shardStates = {} } = status;
+  const { degraded = shardsDegraded } = shardStates;
+  const healthy = shards - shardsDegraded - shardsUnavailable;
+  const others = ["moving", "creating", "unknown"].flatMap((state) =>
+    shardStates[state] ? `${shardStates[state]} ${state}` : [],
+  );
+  return [`${healthy} healthy`, `${degraded} degraded`, `${shardsUnavailable} unavailable`, ...others].join(", ");
 }
 
 function showObjects(output: Output, keyspace: DetailedStatus["keyspaces"][number]): void {
@@ -128,7 +139,7 @@ export async function showHosts({ output, admin }: CliContext, flags: HostListFl
   }
   const named = createHostNameOrShortIdReplacer(hosts);
   const explained = hosts.map((h) => {
-    return { ...h, why: named([wantedText(h), h.reason].filter((text) => text !== "").join("; ")) };
+    return { ...h, why: named([wantedHostStateText(h), h.reason].filter((text) => text !== "").join("; ")) };
   });
   if (flags.machines === true) {
     output.table(MACHINE_COLUMNS, buildMachineTableRows(explained));
@@ -161,22 +172,6 @@ interface Build {
  */
 export function versionAndLevelText({ version, featureLevel }: Build): string {
   return version === "" ? "-" : `${version}/${featureLevel}`;
-}
-
-interface HostWanted {
-  readonly wanted: string;
-  readonly members: number;
-  readonly drainedFrom: number;
-  readonly drainRemainingMs: number;
-  readonly maintenanceUntilMs: number;
-}
-
-function wantedText(h: HostWanted): string {
-  if (h.wanted === "maintenance") return `maintenance until ${new Date(h.maintenanceUntilMs).toISOString()}`;
-  if (h.wanted !== "draining") return h.wanted === "none" ? "" : h.wanted;
-  if (h.members === 0) return "drained, may be removed";
-  const time = h.drainRemainingMs === 0 ? "" : `, about ${decimalDurationText(h.drainRemainingMs)} more`;
-  return `draining, ${h.members} of ${pluralize(h.drainedFrom, "member")} left${time}`;
 }
 
 /** The flags of `drumline op list`. */

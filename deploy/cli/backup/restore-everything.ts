@@ -36,7 +36,12 @@ import {
   restoreSourceOfShard,
   uploadAndAwaitRestore,
 } from "./restore-copy.js";
-import { fetchChildrenOfSplitShards, restoreLostShardsByUpload, verifyLostShardExport } from "./restore-lost.js";
+import {
+  fetchChildrenOfSplitShards,
+  fetchUnhealthyShards,
+  restoreLostShardsByUpload,
+  verifyLostShardExport,
+} from "./restore-lost.js";
 import { backupDamagedError, StoredBackup } from "./stored.js";
 
 /** The restore of a shard counts as failed after this many requests. */
@@ -64,7 +69,7 @@ export async function restoreEverything(call: CliContext, flags: RestoreUnderNew
     isUnconfirmedOrDryRun(flags) ? [] : NO_MASTER,
     "a leading master",
     async () => {
-      const shards = await admin.shards({ unhealthy: true });
+      const shards = await fetchUnhealthyShards(call);
       return [await admin.detailed.status(), shards] as const;
     },
   );

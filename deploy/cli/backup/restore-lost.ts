@@ -3,6 +3,7 @@
  * masters complete them.
  */
 import { checkNotSplitSinceBackup } from "../../../master/backup/index.js";
+import type { ManagedShard } from "../../../shared/client/index.js";
 import { pluralize } from "../../../shared/text/count.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { CliContext } from "../common/call.js";
@@ -26,6 +27,17 @@ export async function fetchChildrenOfSplitShards({ admin }: CliContext): Promise
   return new Map((await admin.shards()).flatMap(({ shardId, splitInto }) => (splitInto ? [[shardId, splitInto]] : [])));
 }
 
+/** Returns the shards that are not healthy. Waits while the masters cannot tell whether a shard is lost. */
+export async function fetchUnhealthyShards({ admin, output }: CliContext): Promise<readonly ManagedShard[]> {
+  const waiting = new WaitReporter(output);
+  for (;;) {
+    const shards = await admin.shards({ unhealthy: true });
+    const unknown = shards.find(({ state }) => state === "unknown");
+    if (unknown === undefined) return shards;
+    await waiting.pause(`the state of shard ${unknown.shardId}: ${unknown.reason}`);
+  }
+}
+
 /** Rejects unless the shard can be restored from its export. */
 export async function verifyLostShardExport(
   backup: StoredBackup,
@@ -43,7 +55,7 @@ export async function restoreLostShardsByUpload(
   { shardIds, reason, dryRun }: RestoreLostOptions,
 ) {
   const { admin, output } = call;
-  const unavailable = (await admin.shards({ unhealthy: true })).filter(({ state }) => state === "unavailable");
+  const unavailable = (await fetchUnhealthyShards(call)).filter(({ state }) => state === "unavailable");
   const children = await fetchChildrenOfSplitShards(call);
   // A directory of single exports has no shard 0.
   const saved = await backup.masters().catch(() => undefined);

@@ -4,6 +4,7 @@
  */
 import { styleText } from "node:util";
 import { escapeJsonForDisplay } from "../../../shared/codec/json-text.js";
+import { levelOfState, type StateLevel } from "../../../shared/text/state-levels.js";
 import { escapeControlChars } from "./escape.js";
 
 export type Colour = "red" | "green" | "yellow" | "gray" | "bold";
@@ -83,36 +84,20 @@ function escapedCell(cell: TableCell): Exclude<TableCell, string | number> {
     : { text: escapeControlChars(String(cell)) };
 }
 
-const COLOURS: Readonly<Record<string, Colour>> = {
-  healthy: "green",
-  up: "green",
-  running: "green",
-  creating: "yellow",
-  degraded: "yellow",
-  suspect: "yellow",
-  restarted: "yellow",
-  stopping: "yellow",
-  warmingUp: "yellow",
-  paused: "yellow",
-  maintenance: "yellow",
-  noLeader: "red",
-  quorumLost: "red",
-  unplaceable: "red",
-  inconsistent: "red",
-  observeOnly: "yellow",
-  disconnected: "red",
-  down: "red",
-  wiped: "red",
-  refused: "red",
-  cloned: "yellow",
-  isolated: "red",
-  failing: "yellow",
-  unavailable: "red",
-  failed: "red",
+const COLOURS: Readonly<Record<StateLevel, Colour>> = {
+  ok: "green",
+  busy: "yellow",
+  warn: "yellow",
+  bad: "red",
+  idle: "gray",
 };
+
+/** Returns the colour of a level that the masters have sent. */
+export function colourOfLevel(level: string): Colour {
+  return Object.hasOwn(COLOURS, level) ? COLOURS[level as StateLevel] : COLOURS.warn;
+}
 
 /** A table cell with the state, in the colour of that state. */
 export function createColouredStateCell(state: string): TableCell {
-  const colour = COLOURS[state];
-  return colour === undefined ? state : { text: state, colour };
+  return { text: state, colour: COLOURS[levelOfState(state)] };
 }

@@ -2,10 +2,13 @@
 
 import { OpError } from "../../../shared/errors.js";
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
+import { levelOfState, type StateLevel } from "../../../shared/text/state-levels.js";
 import type { HostRecord } from "../../db/index.js";
 import type { PlanView } from "../../plan/index.js";
+import { wantedHostState, wantedHostStateText } from "../../views/host-wanted.js";
 import { toHostMessages } from "../../views/views.js";
-import { parseWholeNumberParam } from "./query-params.js";
+import { parseSearchParam, parseWholeNumberParam } from "./query-params.js";
+import { shorten } from "./shorten.js";
 
 const PAGE = 100;
 /**
@@ -15,14 +18,8 @@ const PAGE = 100;
 const HOSTS_AT_ONCE = 128;
 const REASON_LENGTH_MAX = 200;
 
-/**
- * The states of hosts that are not in normal operation, worst first. If not all hosts fit into an answer, the hosts in
- * the worst states are shown.
- */
-const STATES = [
-  ...["down", "refused", "isolated", "cloned", "wiped", "disconnected", "failing", "suspect", "stopping", "unknown"],
-  "maintenance",
-];
+/** The levels, worst first. If not all hosts fit into an answer, the hosts in the worst states are shown. */
+const LEVELS: readonly StateLevel[] = ["bad", "warn", "idle", "busy", "ok"];
 
 /** The summary of one host, as the dashboard shows it in the host map and the host table. */
 export interface DashboardHostSummary {
@@ -30,6 +27,7 @@ export interface DashboardHostSummary {
   readonly zone: string;
   readonly machine: string;
   readonly state: string;
+  /** "none", "maintenance", "draining" or "drained". */
   readonly wanted: string;
   readonly reason: string;
   /** The version that the host runs. Empty if this master has no report from the host. */
@@ -72,11 +70,11 @@ export function* buildDashboardHostOverview(view: PlanView, max: number): Steppe
  */
 export function* getHostTablePage(view: PlanView, params: URLSearchParams): SteppedComputation<object> {
   const state = params.get("state") ?? "";
-  const search = (params.get("search") ?? "").toLowerCase();
+  const search = parseSearchParam(params.get("search") ?? "");
   const after = parseWholeNumberParam("after", params.get("after") ?? "0");
   const cells = yield* cellsOf(view, (host) => isFound(host, search));
   const found = cells.filter((cell) => {
-    return state === "" || cell.state === state || (state === "trouble" && rankOf(cell) < STATES.length);
+    return state === "" || cell.state === state || (state === "trouble" && cell.state !== "up");
   });
   return { hosts: found.slice(after, after + PAGE), found: found.length, after, limit: PAGE };
 }
@@ -86,7 +84,7 @@ export function getHostPanel(view: PlanView, hostId: string) {
   const record = view.db.hosts.get(hostId);
   if (record === undefined) throw new OpError("DL_ERR_HOST_NOT_FOUND", JSON.stringify(hostId));
   return {
-    host: toHostMessages(view, [record])[0],
+    host: toHostMessages(view, [record]).map(withWantedState)[0],
     contacts: view.reports.of(hostId)?.contacts ?? [],
     curves: view.reports.history.of(hostId),
   };
@@ -96,7 +94,11 @@ function* cellsOf(view: PlanView, wanted: (host: HostRecord) => boolean): Steppe
   const records = [...view.db.hosts.values()].filter((host) => !host.removed && wanted(host));
   const cells: DashboardHostSummary[] = [];
   for (let at = 0; at < records.length; at += HOSTS_AT_ONCE) {
-    cells.push(...toHostMessages(view, records.slice(at, at + HOSTS_AT_ONCE)).map(cellOf));
+    cells.push(
+      ...toHostMessages(view, records.slice(at, at + HOSTS_AT_ONCE))
+        .map(withWantedState)
+        .map(cellOf),
+    );
     yield;
   }
   const keys = new Map(records.map((record) => [record.hostId, sortKey(hostDisplayName(record))]));
@@ -119,7 +121,15 @@ function sortKey(name: string): string {
   return name.toLowerCase().replace(/\d+/g, (digits) => digits.padStart(12, "0"));
 }
 
-function cellOf(host: ReturnType<typeof toHostMessages>[number]): DashboardHostSummary {
+type HostMessage = ReturnType<typeof toHostMessages>[number];
+
+/** Adds the progress of a drain or the end of a maintenance, as `host list` shows them. */
+function withWantedState(host: HostMessage): HostMessage {
+  const reason = [wantedHostStateText(host), host.reason].filter((text) => text !== "").join("; ");
+  return { ...host, wanted: wantedHostState(host), reason };
+}
+
+function cellOf(host: HostMessage): DashboardHostSummary {
   const { hostId, labels, state, wanted: wantedState, reason, members, load, version, startedAtMs, silentMs } = host;
   return {
     hostId,
@@ -127,7 +137,7 @@ function cellOf(host: ReturnType<typeof toHostMessages>[number]): DashboardHostS
     machine: labels["machine"] ?? "",
     state,
     wanted: wantedState,
-    reason: reason.slice(0, REASON_LENGTH_MAX),
+    reason: shorten(reason, REASON_LENGTH_MAX),
     version,
     startedAtMs,
     members,
@@ -139,13 +149,14 @@ function cellOf(host: ReturnType<typeof toHostMessages>[number]): DashboardHostS
   };
 }
 
-function isFound({ hostId, raftAddress, labels, region }: HostRecord, search: string): boolean {
-  if (search === "") return true;
-  const texts = [hostId, raftAddress, region, ...Object.entries(labels).map(([key, value]) => `${key}=${value}`)];
-  return texts.some((text) => text.toLowerCase().includes(search));
+function isFound({ hostId, raftAddress, labels, region }: HostRecord, words: readonly string[]): boolean {
+  if (words.length === 0) return true;
+  const pairs = Object.entries(labels).map(([key, value]) => `${key}=${value}`);
+  // A search may be copied from a page, such as "host 10.0.0.1:7500 (80029e4a)".
+  const text = [hostId, `(${hostId.slice(0, 8)})`, raftAddress, region, ...pairs].join(" ").toLowerCase();
+  return words.every((word, at) => text.includes(word) || (word === "host" && at === 0 && words.length > 1));
 }
 
 function rankOf({ state, wanted }: DashboardHostSummary): number {
-  const rank = STATES.indexOf(state);
-  return rank >= 0 ? rank : STATES.length + (wanted === "none" ? 1 : 0);
+  return 2 * LEVELS.indexOf(levelOfState(state)) + (wanted === "none" ? 1 : 0);
 }

@@ -4,27 +4,24 @@ import { pick } from "../../../shared/pick.js";
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { TimeSlicer } from "../../../shared/scheduling/time-slicer.js";
 import type { ShardId } from "../../../shared/types/ids.js";
+import type { EventRecord } from "../../db/index.js";
 import type { MasterMember } from "../../members/index.js";
 import type { PlanView, ShardStatus } from "../../plan/index.js";
-import { buildCapacityStatus, describeWaitReasons } from "../../plan/index.js";
-import { summarizeHostFaults } from "../../views/host-notes.js";
-import { collectKeyspaceStats, keyspaceSummaryOf } from "../../views/keyspace-views.js";
+import { describeWaitReasons } from "../../plan/index.js";
+import { assessDeployment, type MasterFacts } from "../../views/health.js";
 import type { LeadingMasterState } from "../../views/leader-state.js";
-import { describeOverloadedHosts } from "../../views/overload-notes.js";
-import {
-  collectShardWarnings,
-  countShardsByState,
-  describeTroubledReplicas,
-  shardStateWithReason,
-} from "../../views/shard-views.js";
-import { buildEventListReply, countHostsByState, masterModeWithReason } from "../../views/views.js";
+import { isCutOffFromBus, isHealthyAndRetired, shardStateWithReason } from "../../views/shard-views.js";
+import { buildEventListReply, masterModeWithReason } from "../../views/views.js";
 import { buildDashboardHostOverview } from "./dashboard-hosts.js";
 import { getOpenOperationRows } from "./dashboard-operations.js";
+import { shorten } from "./shorten.js";
 
 const HOSTS_MAX = 2_000;
 const SHARDS_MAX = 512;
 const OPERATIONS_MAX = 12;
 const EVENTS_MAX = 20;
+/** Of the overview's events, this many are reserved for warnings about hosts. */
+const HOST_WARNINGS_MAX = 8;
 const NOTES_MAX = 20;
 const REASON_LENGTH_MAX = 200;
 const IMBALANCES: ReadonlySet<string> = new Set(["unevenLeaders", "unevenReplicas"]);
@@ -46,7 +43,7 @@ interface Summary {
 export interface DashboardContext extends LeadingMasterState {
   readonly slicer: Pick<TimeSlicer, "run">;
   readonly about: DeploymentInfo;
-  readonly protection?: () => Partial<Record<"backup" | "certificates", Summary>>;
+  readonly masterFacts?: () => MasterFacts & Partial<Record<"backup" | "certificates", Summary | undefined>>;
 }
 
 /** Returns basic facts about the deployment. The answer to every dashboard query includes them. */
@@ -57,6 +54,7 @@ export function buildCommonDashboardFields({ view, plan, about }: DashboardConte
     wallClockMs: view.wallClockMs,
     operationsOpen: view.db.operations.size,
     healthyShards: plan.healthyShards,
+    isCutOff: isCutOffFromBus({ view, plan }),
     ...masterModeWithReason({ view, plan }, ""),
   };
 }
@@ -64,36 +62,48 @@ export function buildCommonDashboardFields({ view, plan, about }: DashboardConte
 /** Computes the data of the dashboard's overview page, in steps. */
 export function* getDashboardOverview(dashboard: DashboardContext): SteppedComputation<object> {
   const { view, plan } = dashboard;
-  const counts = yield* countShardsByState(view, plan);
-  const known = counts.healthy + counts.creating + counts.degraded + counts.unavailable;
+  const facts = dashboard.masterFacts?.() ?? { masters: [] };
+  const {
+    hosts: hostCounts,
+    shards: count,
+    shardStates,
+    keyspaces,
+    ...found
+  } = yield* assessDeployment(dashboard, facts);
   // Collect the deployment-wide reasons why the planner does not act. Uneven numbers of leaders or replicas are left
   // out, because placement rules can make them permanent. Only the `plan` command shows these imbalances.
   const notes = plan.notDone
     .filter(({ shardId, waits }) => shardId === 0 && !waits.some(({ kind }) => IMBALANCES.has(kind)))
     .map(({ waits }) => describeWaitReasons(waits));
   const hosts = yield* buildDashboardHostOverview(view, HOSTS_MAX);
-  const shards = known <= SHARDS_MAX ? allShards(dashboard) : worstShards(dashboard);
-  const troubled = (yield* collectKeyspaceStats(view)).filter(({ problems }) => problems.length > 0);
-  const capacity = yield* buildCapacityStatus(view, plan);
-  const { backup, certificates } = dashboard.protection?.() ?? {};
+  const shards = count <= SHARDS_MAX ? allShards(dashboard) : worstShards(dashboard);
+  const { backup, certificates } = facts;
   return {
+    ...found,
     backup: backup && pick(backup, "text", "needsAttention"),
     certificates: certificates && pick(certificates, "text", "needsAttention"),
-    troubledKeyspaces: troubled.slice(0, NOTES_MAX).map(keyspaceSummaryOf),
-    stalledReplicas: describeTroubledReplicas(plan),
-    ...collectShardWarnings(dashboard),
-    hostNotes: summarizeHostFaults(view).lines,
-    overloadNotes: describeOverloadedHosts(view),
-    heapNotes: capacity.heap.lines,
-    diskNotes: capacity.disk.lines,
-    shardCounts: counts,
-    hostCounts: countHostsByState(view),
+    troubledKeyspaces: keyspaces.filter(({ problems }) => problems.length > 0).slice(0, NOTES_MAX),
+    shardCounts: shardStates,
+    hostCounts,
     notes: [...new Set(notes)].slice(0, NOTES_MAX),
     ...hosts,
     shards,
     operations: getOpenOperationRows(view, plan, OPERATIONS_MAX),
-    events: buildEventListReply(view, { after: 0, limit: EVENTS_MAX }).events,
+    events: notableEvents(view),
   };
+}
+
+/**
+ * Returns the latest events. One failed host causes events for each of its shards, and these must not push out their
+ * cause. So the latest warnings about hosts are always included, and the routine events of operations are left out.
+ */
+function notableEvents(view: PlanView) {
+  const isHostWarning = ({ kind, severity }: EventRecord): boolean => kind.startsWith("host.") && severity !== "info";
+  const isRoutine = ({ kind, severity }: EventRecord): boolean => kind.startsWith("operation.") && severity === "info";
+  const chosen = new Set(view.db.events.filter(isHostWarning).slice(-HOST_WARNINGS_MAX));
+  for (const event of view.db.events.toReversed()) if (chosen.size < EVENTS_MAX && !isRoutine(event)) chosen.add(event);
+  const events = view.db.events.filter((event) => chosen.has(event));
+  return buildEventListReply({ ...view, db: { ...view.db, events } }, { after: 0, limit: EVENTS_MAX }).events;
 }
 
 interface ShardCell {
@@ -103,30 +113,31 @@ interface ShardCell {
   readonly reason: string;
 }
 
-function allShards({ view, plan }: DashboardContext): ShardCell[] {
-  const statuses = new Map(plan.shards.map((status) => [status.shardId, status]));
+function allShards(leading: LeadingMasterState): ShardCell[] {
+  const { db } = leading.view;
   const ids: ShardId[] = [];
-  for (const { shardId, tombstone } of view.db.shards.values()) if (!tombstone) ids.push(shardId);
-  return ids.sort((a, b) => a - b).flatMap((shardId) => cellOf(view, shardId, statuses.get(shardId)));
+  for (const { shardId, tombstone } of db.shards.values()) {
+    if (!tombstone && !isHealthyAndRetired(db, leading.plan, shardId)) ids.push(shardId);
+  }
+  return ids.sort((a, b) => a - b).flatMap((shardId) => cellOf(leading, shardId));
 }
-
-const GRAVE: ReadonlySet<string> = new Set(["quorumLost", "noLeader", "inconsistent"]);
 
 /** Returns cells only for the shards with problems, the worst first. Used if there are too many shards to show all. */
-function worstShards({ view, plan }: DashboardContext): ShardCell[] {
-  const grave: ShardStatus[] = [];
-  const others: ShardStatus[] = [];
-  for (const status of plan.shards) {
-    if (status.health === "healthy" || status.health === "deleting") continue;
-    const list = GRAVE.has(status.health) ? grave : others;
+function worstShards(leading: LeadingMasterState): ShardCell[] {
+  const [grave, degraded, others]: [ShardStatus[], ShardStatus[], ShardStatus[]] = [[], [], []];
+  for (const status of leading.plan.shards) {
+    const { health, unavailable } = status;
+    if (health === "healthy" || health === "deleting" || health === "deleted") continue;
+    const isIntended = health === "moving" || health === "creating";
+    const list = unavailable || health === "inconsistent" ? grave : isIntended ? others : degraded;
     if (list.length < SHARDS_MAX) list.push(status);
   }
-  return [...grave, ...others].slice(0, SHARDS_MAX).flatMap((status) => cellOf(view, status.shardId, status));
+  return [...grave, ...degraded, ...others].slice(0, SHARDS_MAX).flatMap(({ shardId }) => cellOf(leading, shardId));
 }
 
-function cellOf(view: PlanView, shardId: ShardId, status: ShardStatus | undefined): ShardCell[] {
-  const shard = view.db.shards.get(shardId);
+function cellOf(leading: LeadingMasterState, shardId: ShardId): ShardCell[] {
+  const shard = leading.view.db.shards.get(shardId);
   if (shard === undefined) return [];
-  const { state, reason } = shardStateWithReason(view, shard, status);
-  return [{ shardId, name: shard.spec.name, state, reason: reason.slice(0, REASON_LENGTH_MAX) }];
+  const { state, reason } = shardStateWithReason(leading, shard);
+  return [{ shardId, name: shard.spec.name, state, reason: shorten(reason, REASON_LENGTH_MAX) }];
 }

@@ -8,17 +8,18 @@ import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { ShardLoad } from "../../../shared/types/replica-report.js";
 import { membersOfShard, type ShardRecord } from "../../db/index.js";
-import type { Plan, ShardStatus } from "../../plan/index.js";
 import type { LeadingMasterState } from "../../views/leader-state.js";
 import { buildPlanReply } from "../../views/plan-view.js";
 import {
+  isCutOffFromBus,
   reportedShardLoad,
   shardStateWithReason,
   toDetailedShardMessage,
   toShardMessage,
 } from "../../views/shard-views.js";
 import { getShardOperationRows } from "./dashboard-operations.js";
-import { parseWholeNumberParam } from "./query-params.js";
+import { parseSearchParam, parseWholeNumberParam } from "./query-params.js";
+import { shorten } from "./shorten.js";
 
 const LIMIT = 50;
 const LIMIT_MAX = 200;
@@ -28,7 +29,8 @@ const REASON_LENGTH_MAX = 300;
 interface Filter {
   /** A ShardState to match. "trouble" matches all shards that are not healthy, and "" matches any state. */
   readonly state: string;
-  readonly search: string;
+  /** Words in lower case, all of which must match. */
+  readonly search: readonly string[];
   readonly hostId: HostId;
 }
 
@@ -58,7 +60,7 @@ export function* getShardTablePage(leading: LeadingMasterState, params: URLSearc
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `limit is ${limit}, expected 1 to ${LIMIT_MAX}`);
   }
   const after = parseWholeNumberParam("after", text("after") || "0");
-  const filter = { state: text("state"), search: text("search").toLowerCase(), hostId: text("host") };
+  const filter = { state: text("state"), search: parseSearchParam(text("search")), hostId: text("host") };
   return yield* selectShards(leading, { ...filter, after, limit, sort: sortOf(text("sort")) });
 }
 
@@ -70,71 +72,66 @@ function sortOf(word: string): ShardSort | undefined {
 
 /**
  * Returns the first `limit` matching shards in the requested order. `found` counts all matches, and `before` counts the
- * matches whose ids are at most `after`. With a `sort`, `after` is ignored and `before` is 0. The generator yields no
- * values: each `yield` only lets the caller pause.
+ * matches whose ids are at most `after`. `back` is the `after` of the previous page. With a `sort`, `after` is ignored
+ * and `before` is 0. The generator yields no values: each `yield` only lets the caller pause.
  */
 export function* selectShards(leading: LeadingMasterState, wanted: Wanted) {
-  const { view, plan } = leading;
+  const { view } = leading;
   const first = new First(wanted.limit);
+  // The shards of the previous page, and the one before them.
+  const previous = new First(wanted.limit + 1);
   const { after, sort } = wanted;
   let found = 0;
   let before = 0;
   for (const shard of candidates(leading, wanted.state)) {
     yield;
-    if (!isFound(shard, wanted)) continue;
+    if (shard === undefined || !isFound(shard, wanted) || !isInState(leading, shard, wanted.state)) continue;
     found += 1;
     const load = sort === undefined ? undefined : reportedShardLoad(view, shard.shardId);
     if (sort !== undefined) first.offer(shard.shardId, load === undefined ? 0 : SORTS[sort](load));
     else if (shard.shardId > after) first.offer(shard.shardId, 0);
-    else before += 1;
+    else {
+      before += 1;
+      previous.offer(shard.shardId, shard.shardId);
+    }
   }
-  const chosen = new Set(first.ids);
-  const statuses = statusesOf(plan, chosen);
   const shards = first.ids.flatMap((shardId) => {
     const shard = view.db.shards.get(shardId);
     if (shard === undefined) return [];
-    const text = shardStateWithReason(view, shard, statuses.get(shardId));
-    return [toShardMessage(view, shard, { ...text, reason: text.reason.slice(0, REASON_LENGTH_MAX) })];
+    const text = shardStateWithReason(leading, shard);
+    return [toShardMessage(view, shard, { ...text, reason: shorten(text.reason, REASON_LENGTH_MAX) })];
   });
-  return { shards, found, before, limit: wanted.limit };
+  return { shards, found, before, back: previous.ids[wanted.limit] ?? 0, limit: wanted.limit };
 }
 
 /**
  * Yields the shards that may be in `state`. For an unhealthy state it reads the masters' latest plan, which lists the
  * shards with problems, and so avoids a scan of all shards.
  */
-function* candidates({ view, plan }: LeadingMasterState, state: string): Generator<ShardRecord> {
-  if (state === "" || state === "healthy") {
-    const troubled = new Set(plan.shards.filter((s) => s.health !== "healthy").map((s) => s.shardId));
-    for (const shard of view.db.shards.values()) {
-      if (shard.tombstone || (state === "healthy" && troubled.has(shard.shardId))) continue;
-      yield shard;
-    }
-    return;
-  }
-  for (const status of plan.shards) {
-    const shard = status.health === "healthy" ? undefined : view.db.shards.get(status.shardId);
-    if (shard === undefined) continue;
-    const is = shardStateWithReason(view, shard, status).state;
-    if (state === is || (state === "trouble" && is !== "tombstoned")) yield shard;
-  }
+function* candidates(leading: LeadingMasterState, state: string): Generator<ShardRecord | undefined> {
+  const { shards } = leading.view.db;
+  if (state === "" || state === "healthy" || isCutOffFromBus(leading)) yield* shards.values();
+  else for (const { shardId } of leading.plan.shards) yield shards.get(shardId);
+}
+
+function isInState(leading: LeadingMasterState, shard: ShardRecord, wanted: string): boolean {
+  if (wanted === "" || shard.tombstone) return shard.tombstone === (wanted === "tombstoned");
+  const { state } = shardStateWithReason(leading, shard);
+  return wanted === "trouble" ? state !== "healthy" : state === wanted;
 }
 
 function isFound(shard: ShardRecord, { search, hostId }: Filter): boolean {
-  if (search !== "") {
-    const { name, app } = shard.spec;
-    const isIn = String(shard.shardId).startsWith(search) || name.toLowerCase().includes(search) || app === search;
-    if (!isIn) return false;
-  }
+  if (search.length > 0 && !matchesSearch(shard, search)) return false;
   if (hostId === "") return true;
   for (const [, member] of membersOfShard(shard)) if (member === hostId) return true;
   return false;
 }
 
-function statusesOf(plan: Plan, ids: ReadonlySet<ShardId>): ReadonlyMap<ShardId, ShardStatus> {
-  const statuses = new Map<ShardId, ShardStatus>();
-  for (const status of plan.shards) if (ids.has(status.shardId)) statuses.set(status.shardId, status);
-  return statuses;
+/** Each word must begin the id, be part of the name, or be the app. "shard 19", as pages write it, is exactly that id. */
+function matchesSearch({ shardId, spec }: ShardRecord, words: readonly string[]): boolean {
+  const [id, name] = [String(shardId), spec.name.toLowerCase()];
+  const rest = words[0] === "shard" && (words[1] ?? id) === id ? words.slice(2) : words;
+  return rest.every((word) => id.startsWith(word) || name.includes(word) || spec.app.toLowerCase() === word);
 }
 
 /** Keeps only the first `size` of the offered shards, ordered by descending value and then by id. */

@@ -7,3 +7,8 @@ export function parseWholeNumberParam(what: string, text: string): number {
   if (/^\d{1,16}$/.test(text) && Number.isSafeInteger(value)) return value;
   throw new OpError("DL_ERR_INVALID_ARGUMENT", `${what} is ${JSON.stringify(text)}, expected a whole number`);
 }
+
+/** Splits a search into its words, in lower case. */
+export function parseSearchParam(text: string): string[] {
+  return text.toLowerCase().match(/\S+/g) ?? [];
+}

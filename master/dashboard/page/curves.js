@@ -17,9 +17,9 @@ export const CURVES = [
   { name: "diskPercent", title: "Disk", text: (value) => `${digits(value)} %`, floor: 100 },
 ];
 
-/** The newest known value as text; "–" if there is none. */
+/** The current value as text; "–" if there is none. The last step may have just begun, so the one before counts too. */
 export function latest({ text }, values = []) {
-  const value = values.findLast((one) => one !== null);
+  const value = values.slice(-2).findLast((one) => one !== null);
   return value === undefined ? "–" : text(value);
 }
 

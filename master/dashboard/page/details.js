@@ -8,13 +8,16 @@ import {
   duration,
   events,
   hostLink,
+  hostPills,
   icon,
+  isSilent,
   levelOf,
   linked,
   number,
   operation,
   plural,
   replacedInMs,
+  replicaLevel,
   statePill,
   when,
 } from "./parts.js";
@@ -33,7 +36,7 @@ export const shardPage = {
     return [
       h("h1", {}, `Shard ${shard.shardId} `, name, " ", statePill(shard.state)),
       h("p", { class: "quiet" }, wantedText(shard)),
-      shard.load !== undefined && h("p", {}, shardLoadText(shard.load)),
+      shard.load !== undefined && shard.state !== "unknown" && h("p", {}, shardLoadText(shard.load)),
       why(answer),
       h("h2", {}, "Members"),
       h(
@@ -87,7 +90,7 @@ function why({ shard, planned, names }) {
     const whom = hostId === "" ? "recorded by the masters" : ["sent to ", hostLink(hostId, names)];
     return [h("dt", {}, kind), h("dd", {}, whom, reason !== "" && [": ", linked(reason, names)])];
   });
-  const nothing = described.length + asked.length === 0;
+  const nothing = shard.state === "healthy" && described.length + asked.length === 0;
   return h(
     "section",
     { class: `why ${levelOf(shard.state)}` },
@@ -97,8 +100,10 @@ function why({ shard, planned, names }) {
   );
 }
 
-function replicaCard({ replicaId, hostId, role, isLeader, applied, running, fault, copy }, { names }) {
-  const level = running ? (fault === "" ? "ok" : "warn") : "bad";
+function replicaCard(replica, { shard, names }) {
+  const level = replicaLevel(replica, shard);
+  const { replicaId, hostId, role } = replica;
+  const { isLeader, applied, running, fault = "", copy } = shard.state === "unknown" ? {} : replica;
   return h(
     "article",
     { class: `replica ${level}${isLeader ? " leader" : ""}`, "data-key": `r${replicaId}` },
@@ -121,7 +126,7 @@ function copyBar({ sentBytes, totalBytes, bytesPerSecond }) {
 function silenceText(host, head) {
   const inMs = replacedInMs(host, head);
   const text = duration(host.silentMs);
-  return inMs > 0 ? `${text}; its replicas will be replaced in ${duration(inMs)}, unless it returns` : text;
+  return inMs > 0 ? `${text}; replacing its replicas is due in ${duration(inMs)}, unless it returns` : text;
 }
 
 function paceText({ writesPerSecond, writeMicros = 0, diskWriteMs, cpuPercent, loopDelayMs }) {
@@ -151,18 +156,14 @@ export const hostPage = {
   },
   title: (_where, { host }) => `Host ${host.raftAddress}`,
   render({ id, params }, { host, contacts, curves, head, names }, shards) {
-    const { load, labels, wanted, state } = host;
+    const { labels, state } = host;
+    const load = isSilent(host, head) ? undefined : host.load;
     const disk = load === undefined ? 0 : load.diskUsedBytes + load.diskFreeBytes;
     const pairs = Object.entries(labels).map(([key, value]) => `${key}=${value}`);
     const facts = [
-      ["Status", host.reason === "" ? "reporting normally" : linked(host.reason, names)],
-      ["Last report age", host.silentMs > 2_000 && silenceText(host, head)],
-      ["Maintenance ends", host.maintenanceUntilMs > 0 && new Date(host.maintenanceUntilMs).toLocaleString()],
-      ["Draining", host.drainedFrom > 0 && `${host.members} of ${host.drainedFrom} replicas are still here`],
-      [
-        "Replicas",
-        `${number(host.members)}${load === undefined || levelOf(state) === "bad" ? "" : `, leads ${number(load.leaders)}`}`,
-      ],
+      ["Status", host.reason === "" ? state === "up" && "reporting normally" : linked(host.reason, names)],
+      ["Last report age", state !== "unknown" && host.silentMs > 2_000 && silenceText(host, head)],
+      ["Replicas", `${number(host.members)}${load === undefined ? "" : `, leads ${number(load.leaders)}`}`],
       [
         "Disk",
         disk > 0 && [
@@ -171,8 +172,8 @@ export const hostPage = {
         ],
       ],
       ["Memory", load !== undefined && bytes(load.rssBytes)],
-      ["Load", load !== undefined && levelOf(state) !== "bad" && paceText(load)],
-      ["Peers", contacts?.length > 0 && contactList(contacts, names)],
+      ["Load", load !== undefined && paceText(load)],
+      ["Peers", load !== undefined && contacts?.length > 0 && contactList(contacts, names)],
       ["Labels", pairs.join(", ")],
       ["Apps", host.apps.join(", ")],
       ["Version", host.version !== "" && `${host.version}, feature level ${host.featureLevel}`],
@@ -182,7 +183,7 @@ export const hostPage = {
     ];
     const shown = facts.filter(([, value]) => value !== false && value !== "");
     return [
-      h("h1", {}, host.raftAddress, " ", statePill(state), wanted !== "none" && wanted !== state && statePill(wanted)),
+      h("h1", {}, host.raftAddress, " ", hostPills(host)),
       h(
         "dl",
         { class: "facts" },
@@ -197,7 +198,7 @@ export const hostPage = {
         ),
       ],
       h("h2", {}, "Shards on this host"),
-      shardTable(shards, params, `host/${id}`),
+      shardTable(shards, params, `host/${encodeURIComponent(id)}`),
     ];
   },
 };

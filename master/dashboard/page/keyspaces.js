@@ -9,7 +9,7 @@ export const keyspacesPage = {
     params.has("name") ? `keyspaces?${new URLSearchParams({ name: params.get("name") })}` : "keyspaces",
   ],
   title: (_where, { keyspace }) => (keyspace === undefined ? "Objects" : headingOf(keyspace)),
-  render(_where, { keyspaces, more, keyspace, names }) {
+  render({ isStale }, { keyspaces, more, keyspace, names }) {
     if (keyspace === undefined) {
       const command = h("code", {}, "drumline keyspace create");
       return [
@@ -25,7 +25,7 @@ export const keyspacesPage = {
     }
     return [
       choice,
-      verdict(keyspace, names),
+      verdict(keyspace, names, isStale),
       keyspace.shardsReported > 0 && tiles(keyspace),
       keyspace.failing > 0 && h("section", { "data-key": "failing" }, failingWork(keyspace)),
       h("section", { "data-key": "methods" }, h("h2", {}, "Commands and queries"), methods(keyspace)),
@@ -71,11 +71,11 @@ function tabs(keyspaces, shown, more) {
   return h("p", { class: "tabs" }, links, more > 0 && h("small", {}, `and ${number(more)} more`));
 }
 
-function verdict({ name, app, shards, shardsReported, problems, isAuto, growth }, names) {
+function verdict({ name, app, shards, shardsReported, problems, isAuto, growth }, names, isStale) {
   const missing = shards - shardsReported;
-  const level = problems.length > 0 ? "warn" : missing > 0 ? "idle" : "ok";
+  const level = problems.length > 0 ? "warn" : missing > 0 || isStale ? "idle" : "ok";
   const sentence = (text) => linked(`${text[0].toUpperCase()}${text.slice(1)}.`, names);
-  const why = "a shard needs a leader";
+  const why = "only a current report from a shard's leader has them";
   return h(
     "section",
     { class: `verdict ${level}`, "aria-live": "polite", "data-key": "verdict" },

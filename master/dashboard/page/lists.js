@@ -1,11 +1,38 @@
 /** Lists of hosts, shards, operations and events, with search and paging. */
 import { h } from "./dom.js";
-import { bytes, events, hostLink, linked, number, operation, shardLink, statePill, table, when } from "./parts.js";
+import {
+  bytes,
+  events,
+  hostLink,
+  hostPills,
+  isSilent,
+  linked,
+  named,
+  number,
+  operation,
+  replicaLevel,
+  shardLink,
+  statePill,
+  table,
+  when,
+} from "./parts.js";
 
-const HOST_STATES = ["trouble", "up", "suspect", "disconnected", "down", "maintenance", "stopping"];
+const HOST_STATES = [
+  "trouble",
+  "up",
+  "suspect",
+  "disconnected",
+  "down",
+  "failing",
+  "isolated",
+  "maintenance",
+  "stopping",
+  "unknown",
+];
 /** Sort orders of the shards, by the value of `sort`. */
 const SORTS = { "": "id", writes: "most writes", reads: "most reads", size: "largest" };
-const SHARD_STATES = ["trouble", "healthy", "creating", "degraded", "unavailable", "tombstoned"];
+const SHARD_STATES = ["trouble", "healthy", "creating", "moving", "degraded", "unavailable", "unknown", "tombstoned"];
+const SEARCH_LENGTH_MAX = 150;
 
 const only = (params, ...names) => {
   const query = new URLSearchParams();
@@ -19,15 +46,17 @@ export const hostsPage = {
   render({ params }, { hosts, found, after, limit, names, head }) {
     const rows = hosts.map((host) => [
       hostLink(host.hostId, names),
-      [statePill(host.state), host.wanted !== "none" && host.wanted !== host.state && statePill(host.wanted)],
+      h("span", {}, hostPills(host)),
       host.zone,
       host.machine,
       host.version || "?",
       host.startedAtMs > 0 && when(host.startedAtMs, head),
       number(host.members),
-      number(host.leaders),
-      number(host.writesPerSecond),
-      host.diskUsedBytes > 0 && `${bytes(host.diskUsedBytes)}, ${bytes(host.diskFreeBytes)} free`,
+      !isSilent(host, head) && number(host.leaders),
+      !isSilent(host, head) && number(host.writesPerSecond),
+      !isSilent(host, head) &&
+        host.diskUsedBytes > 0 &&
+        `${bytes(host.diskUsedBytes)}, ${bytes(host.diskFreeBytes)} free`,
       linked(host.reason, names),
     ]);
     return [
@@ -56,7 +85,7 @@ export const hostsPage = {
         first: after,
         count: hosts.length,
         last: after + limit,
-        back: after - limit,
+        back: Math.max(0, after - limit),
       }),
     ];
   },
@@ -75,33 +104,38 @@ export const shardsPage = {
 };
 
 /** A table of shards, also used on the page of a host. `name` is the path of the current page. */
-export function shardTable({ shards, found, before, names }, params, name) {
+export function shardTable({ shards, found, before, back = 0, names }, params, name) {
   const rows = shards.map((shard) => {
-    const leader = shard.replicas.find((replica) => replica.isLeader);
-    const members = shard.replicas.map((replica) => member(replica, names));
+    // Only a leader reports the load of a shard.
+    const leader = shard.state === "unknown" ? undefined : shard.replicas.find((replica) => replica.isLeader);
+    const members = shard.replicas.map((replica) => member(replica, shard, names));
     return [
       shardLink(shard.shardId, shard.name),
       statePill(shard.state),
       shard.app,
       h("span", { class: "members" }, members),
-      leader === undefined ? "none" : hostLink(leader.hostId, names),
-      number(shard.load?.writesPerSecond),
-      number(shard.load?.readsPerSecond),
+      leader === undefined ? "none known" : hostLink(leader.hostId, names),
+      leader !== undefined && number(shard.load?.writesPerSecond),
+      leader !== undefined && number(shard.load?.readsPerSecond),
       shard.load?.sizeBytes > 0 && bytes(shard.load.sizeBytes),
       linked(shard.reason, names),
     ];
   });
   const last = shards.at(-1)?.shardId ?? 0;
-  const pages = { params, name, found, first: before, count: shards.length, last, back: before > 0 ? 0 : -1 };
+  const pages = { params, name, found, first: before, count: shards.length, last, back };
   const headers = ["Shard", "State", "App", "Members", "Leader", "Writes/s", "Reads/s", "Size", "Details"];
   const isSorted = Boolean(params.get("sort")) && found > shards.length;
   const first = isSorted && h("p", { class: "quiet" }, `The first ${shards.length} of ${number(found)}.`);
   return [table(headers, rows), first || pager(pages)];
 }
 
-function member({ hostId, replicaId, isLeader, running, fault }, names) {
-  const label = `replica ${replicaId} on ${names[hostId] ?? hostId}${isLeader ? ", leads" : ""}${fault && `: ${fault}`}`;
-  const kind = `${running ? (fault === "" ? "ok" : "warn") : "bad"}${isLeader ? " leader" : ""}`;
+function member(replica, shard, names) {
+  const { isLeader, fault = "" } = shard.state === "unknown" ? {} : replica;
+  const label = named(
+    `replica ${replica.replicaId} on ${replica.hostId}${isLeader ? ", leads" : ""}${fault && `: ${fault}`}`,
+    names,
+  );
+  const kind = `${replicaLevel(replica, shard)}${isLeader ? " leader" : ""}`;
   return h("span", { class: `dot ${kind}`, role: "img", title: label, "aria-label": label });
 }
 
@@ -147,20 +181,27 @@ function sortField(params) {
 function filters(params, states, hint, ...more) {
   const state = params.get("state") ?? "";
   const option = (value, text) => h("option", { value, selected: value === state }, text);
-  const named = states.map((one) => option(one, one === "trouble" ? "any unhealthy state" : one));
+  const listed = states.map((one) => option(one, one === "trouble" ? `any but ${states[1]}` : one));
   const known = states.includes(state) || state === "" ? [] : [option(state, state)];
   return h(
     "form",
     { class: "filters", role: "search" },
     h("label", {}, "Search ", searchField(params, hint)),
-    h("label", {}, "State ", h("select", { "data-param": "state" }, option("", "any"), named, known)),
+    h("label", {}, "State ", h("select", { "data-param": "state" }, option("", "any"), listed, known)),
     more,
   );
 }
 
 function searchField(params, hint) {
   const value = params.get("search") ?? "";
-  return h("input", { type: "search", "data-param": "search", placeholder: hint, value, autocomplete: "off" });
+  return h("input", {
+    type: "search",
+    "data-param": "search",
+    placeholder: hint,
+    value,
+    maxlength: SEARCH_LENGTH_MAX,
+    autocomplete: "off",
+  });
 }
 
 function pager({ params, name, found, first, count, last, back }) {
@@ -177,7 +218,7 @@ function pager({ params, name, found, first, count, last, back }) {
   return h(
     "p",
     { class: "pager" },
-    back >= 0 && h("a", { href: to(back), rel: "prev" }, "Back"),
+    first > 0 && h("a", { href: to(back), rel: "prev" }, "Back"),
     h("span", { class: "quiet" }, range),
     first + count < found && h("a", { href: to(last), rel: "next" }, "Next"),
   );

@@ -3,7 +3,7 @@
  * same page of another master is opened.
  */
 import { h } from "./dom.js";
-import { duration, number, pill, table, when } from "./parts.js";
+import { duration, linked, MODE_NAMES, number, pill, table, when } from "./parts.js";
 
 const FETCH_TIMEOUT_MS = 3_000;
 
@@ -11,11 +11,17 @@ class Masters {
   /** Content of `api/masters`: `{ raftAddress, origin }`. */
   pages = [];
 
-  /** Requests the list only if the address of a shown master is missing. */
+  /** Requests the list, unless it has exactly the `shown` masters. After a failure, the old list stays. */
   async learn(shown) {
-    if (shown.every(({ raftAddress }) => this.originOf(raftAddress) !== undefined)) return;
-    const response = await fetch("api/masters", { signal: AbortSignal.timeout(FETCH_TIMEOUT_MS) });
-    this.pages = await response.json();
+    const isKnown = ({ raftAddress }) => this.originOf(raftAddress) !== undefined;
+    if (shown?.length === this.pages.length && shown.every(isKnown)) return;
+    this.pages = await fetch("api/masters", { signal: AbortSignal.timeout(FETCH_TIMEOUT_MS) })
+      .then((response) => (response.ok ? response.json() : this.pages))
+      .catch(() => this.pages);
+  }
+
+  addressOf(origin) {
+    return this.pages.find((page) => page.origin === origin)?.raftAddress;
   }
 
   originOf(raftAddress) {
@@ -42,11 +48,14 @@ export const masters = new Masters();
 export const mastersPage = {
   questions: () => ["settings"],
   title: () => "Masters",
-  render(_where, { head, settings }) {
+  render(_where, { head, settings, names }) {
     const facts = [
       ["Deployment", String(head.deploymentId)],
       ["Feature level", head.featureLevel > 0 && number(head.featureLevel)],
-      ["Repairs", head.mode === "running" ? "as needed" : head.reason || head.mode],
+      [
+        "Repairs",
+        head.reason ? linked(head.reason, names) : head.mode === "running" ? "as needed" : MODE_NAMES[head.mode],
+      ],
       ["An unresponsive host is replaced after", duration(head.downAfterMs)],
       ...settings.map(({ text, value, unit }) => [
         text,

@@ -9,34 +9,31 @@ import {
   hostLink,
   hostText,
   icon,
+  isSilent,
   levelOf,
   linked,
+  named,
   number,
   operation,
   plural,
   replacedInMs,
   statePill,
 } from "./parts.js";
+import { NO_LEADER_VERDICT } from "./shared.js";
 
 /** With more hosts than this, the map shows small cells instead of cards. */
 const CARDS_MAX = 48;
-const SILENT_MAX = 5;
-const STATES = ["healthy", "creating", "degraded", "unavailable"];
+const HOST_LINES_MAX = 5;
+const OLDER_LEADER_VERDICT = { level: "idle", text: "No verdict: the leading master runs an older version" };
 
 export const overviewPage = {
   questions: () => ["overview"],
-  title: (_where, answer) => verdict(answer).text,
-  render(_where, answer) {
+  title: (_where, { verdict = OLDER_LEADER_VERDICT }) => verdict.text,
+  render({ isStale }, answer) {
     const { head, notes, operations, names } = answer;
-    const { level, text, more } = verdict(answer);
     const open = head.operationsOpen;
     return [
-      h(
-        "section",
-        { class: `verdict ${level}`, "aria-live": "polite" },
-        icon(level),
-        h("div", {}, h("h1", {}, text), more),
-      ),
+      headline(answer, isStale),
       objectProblems(answer.troubledKeyspaces ?? [], names),
       noteList("Stalled, slow or damaged replicas", answer.stalledReplicas ?? [], names),
       noteList("Shards that need attention", answer.shardNotes ?? [], names),
@@ -44,6 +41,7 @@ export const overviewPage = {
       noteList("Overloaded hosts", answer.overloadNotes ?? [], names),
       noteList("Disks", answer.diskNotes ?? [], names),
       noteList("Memory", answer.heapNotes ?? [], names),
+      noteList("Network", answer.networkNotes ?? [], names),
       noteList("What is blocked, and why", notes, names),
       ...protection(answer, true),
       h("section", {}, h("h2", {}, "Hosts"), hostSummary(answer), hostMap(answer)),
@@ -52,6 +50,7 @@ export const overviewPage = {
         "section",
         {},
         h("h2", {}, "In progress"),
+        drainLines(answer),
         soonText(answer) || (open === 0 && h("p", { class: "quiet" }, idleText(answer))),
         h(
           "div",
@@ -66,40 +65,29 @@ export const overviewPage = {
   },
 };
 
-/** A summary of the deployment in one sentence. */
-function verdict({ head, shardCounts, hostCounts, writesPerSecond, troubledKeyspaces = [], ...found }) {
-  const { healthy, creating, degraded, unavailable } = shardCounts;
-  const all = healthy + creating + degraded + unavailable;
-  const away = Object.entries(hostCounts).filter(([state]) => levelOf(state) === "bad" || levelOf(state) === "warn");
-  const awayCount = away.reduce((sum, [, count]) => sum + count, 0);
-  const hosts = awayCount === 0 ? "" : `${plural(awayCount, "host")} ${awayCount === 1 ? "is" : "are"} unhealthy.`;
-  const doing = head.operationsOpen === 0 ? "" : `${plural(head.operationsOpen, "operation")} in progress.`;
-  const rate = !writesPerSecond ? "" : `${plural(writesPerSecond, "write")} per second.`;
+/** The masters' verdict, which `status` prints too. */
+function headline({ verdict = OLDER_LEADER_VERDICT, head, writesPerSecond, names }, isStale) {
+  const { level, text } = isStale ? NO_LEADER_VERDICT : verdict;
+  const doing = head.operationsOpen > 0 && `${plural(head.operationsOpen, "operation")} in progress. `;
+  const rate = writesPerSecond > 0 && `${plural(writesPerSecond, "write")} per second. `;
   // The reason comes last, because it may end with a command, which a full stop would seem to be a part of.
-  const reason = head.mode === "running" || !head.reason ? "" : `Masters: ${head.reason}`;
-  const more = h("p", {}, [hosts, doing, rate, reason].filter(Boolean).join(" "));
-  const share = (count) => `${number(count)} of ${plural(all, "shard")}`;
-  if (unavailable > 0) return { level: "bad", text: `${share(unavailable)} unavailable`, more };
-  if (found.shardsRefusingWrites > 0)
-    return {
-      level: "bad",
-      text: `${share(found.shardsRefusingWrites)} rejecting writes`,
-      more,
-    };
-  if (head.mode === "observeOnly") return { level: "bad", text: "The masters are in observe-only mode", more };
-  if (degraded > 0) return { level: "warn", text: `${share(degraded)} under-replicated`, more };
-  if (creating > 0) return { level: "busy", text: `${plural(creating, "shard")} being created`, more };
-  if (all === 0) return { level: "idle", text: "There are no shards yet", more };
-  const text = `All ${plural(all, "shard")} healthy`;
-  if (found.overloadNotes?.length > 0) return { level: "warn", text: `${text}, but hosts are overloaded`, more };
-  if (found.shardsNotSpread > 0)
-    return {
-      level: "warn",
-      text: `${text}, but ${number(found.shardsNotSpread)} not spread across failure domains`,
-      more,
-    };
-  if (troubledKeyspaces.length > 0) return { level: "warn", text: `${text}, but objects need attention`, more };
-  return { level: awayCount > 0 || head.mode !== "running" ? "warn" : "ok", text, more };
+  const reason = head.reason !== "" && ["Masters: ", linked(head.reason, names)];
+  return h(
+    "section",
+    { class: `verdict ${level}`, "aria-live": "polite" },
+    icon(level),
+    h("div", {}, h("h1", {}, text), h("p", {}, isStale ? "The rest of this page is outdated." : [doing, rate, reason])),
+  );
+}
+
+/** The progress of each drain, and its end. */
+function drainLines({ hosts, names }) {
+  const draining = hosts.filter(({ wanted }) => wanted === "draining" || wanted === "drained");
+  return draining
+    .slice(0, HOST_LINES_MAX)
+    .map(({ hostId, reason }) =>
+      h("p", { "data-key": `d${hostId}` }, hostLink(hostId, names), ": ", linked(reason, names)),
+    );
 }
 
 /** The next hosts whose replicas will be replaced, with the remaining time; false if there are none. */
@@ -107,19 +95,16 @@ function soonText({ hosts, head, names }) {
   const silent = hosts.map((host) => ({ ...host, inMs: replacedInMs(host, head) })).filter(({ inMs }) => inMs > 0);
   const lines = silent
     .sort((a, b) => a.inMs - b.inMs)
-    .slice(0, SILENT_MAX)
+    .slice(0, HOST_LINES_MAX)
     .map(({ hostId, members, inMs }) => {
-      const what = ` is not reporting: its ${plural(members, "replica")} will be replaced in ${duration(inMs)}`;
+      const what = ` is not reporting: replacing its ${plural(members, "replica")} is due in ${duration(inMs)}`;
       return h("p", { "data-key": hostId }, hostLink(hostId, names), what, ", unless it returns.");
     });
   return lines.length > 0 && lines;
 }
 
-function idleText({ shardCounts: { creating, degraded, unavailable } }) {
-  const isWell = creating + degraded + unavailable === 0;
-  return isWell
-    ? "No operations. Every shard is healthy."
-    : "No operations at the moment. Open an unhealthy shard to see why.";
+function idleText({ shardCounts: { degraded, unavailable } }) {
+  return degraded + unavailable === 0 ? "No operations." : "No operations. Open an unhealthy shard to see why.";
 }
 
 function noteList(title, notes, names) {
@@ -146,10 +131,10 @@ function hostSummary({ hostCounts }) {
 }
 
 /** Groups hosts by zone, and by machine if several hosts share one. */
-function hostMap({ hosts, more, names }) {
+function hostMap({ hosts, more, names, head }) {
   const isSmall = hosts.length > CARDS_MAX;
   const most = Math.max(1, ...hosts.map((host) => host.members));
-  const draw = (host) => (isSmall ? hostCell : hostCard)(host, names, most);
+  const draw = (host) => (isSmall ? hostCell : hostCard)(host, { names, head }, most);
   const byZone = [...groups(hosts, (host) => host.zone)].sort(([a], [b]) =>
     a.localeCompare(b, "en", { numeric: true }),
   );
@@ -170,7 +155,7 @@ function hostMap({ hosts, more, names }) {
   });
   const hint =
     isSmall && h("p", { class: "quiet" }, "Each cell is a host. The fuller the cell, the more replicas the host has.");
-  const rest = more > 0 && h("p", {}, `${plural(more, "more host")}, all healthier than these.`);
+  const rest = more > 0 && h("p", {}, `${plural(more, "more host")}, none in a worse state than these.`);
   return [h("div", { class: `zones${isSmall ? " small" : ""}` }, zones), hint, rest];
 }
 
@@ -184,17 +169,17 @@ function groups(list, keyOf) {
   return found;
 }
 
-/** The state of a host, or "draining" if it is healthy and being drained. */
-const shownState = ({ state, wanted }) => (wanted === "draining" && levelOf(state) === "ok" ? wanted : state);
+/** The state of a host, or how far its drain is if nothing else is wrong with it. */
+const shownState = ({ state, wanted }) => (wanted !== "none" && state === "up" ? wanted : state);
 
-function hostCard(host, names, most) {
+function hostCard(host, { names, head }, most) {
   const { hostId, machine, members, leaders, writesPerSecond, diskUsedBytes, diskFreeBytes, reason } = host;
   const state = shownState(host);
-  const disk = diskUsedBytes + diskFreeBytes;
+  const disk = isSilent(host, head) ? 0 : diskUsedBytes + diskFreeBytes;
   const free = `${bytes(diskFreeBytes)} free`;
   return h(
     "a",
-    { class: `host ${levelOf(state)}`, href: `#/host/${hostId}`, title: reason, "data-key": hostId },
+    { class: `host ${levelOf(state)}`, href: `#/host/${hostId}`, title: named(reason, names), "data-key": hostId },
     h("strong", {}, hostText(hostId, names)),
     levelOf(state) === "ok" ? icon("ok") : statePill(state),
     h("span", {}, plural(members, "replica"), leaders > 0 && `, leads ${number(leaders)}`),
@@ -206,10 +191,10 @@ function hostCard(host, names, most) {
   );
 }
 
-function hostCell(host, names, most) {
+function hostCell(host, { names }, most) {
   const { hostId, members, reason } = host;
   const state = shownState(host);
-  const label = `${names[hostId] ?? hostId}: ${state}, ${plural(members, "replica")}${reason === "" ? "" : `; ${reason}`}`;
+  const label = named(`${hostId}: ${state}, ${plural(members, "replica")}${reason && `; ${reason}`}`, names);
   const height = `${Math.round((members / most) * 100)}%`;
   return h(
     "a",
@@ -225,20 +210,21 @@ function hostCell(host, names, most) {
 }
 
 function shardSummary({ shardCounts }) {
-  const shown = STATES.filter((state) => state === "healthy" || shardCounts[state] > 0);
+  const shown = Object.keys(shardCounts).filter((state) => shardCounts[state] > 0);
   const link = (state) => {
     return h("a", { href: `#/shards?state=${state}` }, number(shardCounts[state]), " ", statePill(state));
   };
   return h("p", { class: "counts" }, shown.map(link));
 }
 
-function shardMap({ shards, shardCounts }) {
-  const isAll = shards.length >= STATES.reduce((sum, state) => sum + shardCounts[state], 0);
+function shardMap({ shards, shardCounts, names }) {
+  const isAll = shards.length >= Object.values(shardCounts).reduce((sum, count) => sum + count, 0);
   const cells = shards.map(({ shardId, name, state, reason }) => {
-    const label = `shard ${shardId}${name === "" ? "" : ` ${name}`}: ${state}${reason === "" ? "" : `; ${reason}`}`;
+    const label = `shard ${shardId}${name === "" ? "" : ` ${name}`}: ${state}${reason && `; ${named(reason, names)}`}`;
     const attributes = { class: `shard ${levelOf(state)}`, title: label, "aria-label": label };
     return h("a", { ...attributes, href: `#/shard/${shardId}`, "data-key": `s${shardId}` }, String(shardId));
   });
-  const hint = !isAll && shards.length > 0 && h("p", { class: "quiet" }, "Showing only unhealthy shards, worst first.");
+  const hint =
+    !isAll && shards.length > 0 && h("p", { class: "quiet" }, "The worst shards come first. Healthy ones are omitted.");
   return [h("div", { class: "shards" }, cells), hint];
 }

@@ -1,35 +1,10 @@
 /** Common elements of all pages: levels, pills, bars, links, times, operations, events. */
 import { h } from "./dom.js";
+import { STATE_LEVELS } from "./shared.js";
 
-/**
- * The level of each state: ok, busy (intended by an operator or master), warn, bad, idle. Each one has a colour and a
- * shape.
- */
-const LEVELS = {
-  healthy: "ok",
-  up: "ok",
-  restarted: "ok",
-  done: "ok",
-  info: "idle",
-  open: "busy",
-  creating: "busy",
-  maintenance: "busy",
-  draining: "busy",
-  stopping: "busy",
-  degraded: "warn",
-  suspect: "warn",
-  cloned: "warn",
-  warning: "warn",
-  canceled: "warn",
-  unavailable: "bad",
-  disconnected: "bad",
-  down: "bad",
-  wiped: "bad",
-  refused: "bad",
-  alert: "bad",
-  failed: "bad",
-};
+export const MODE_NAMES = { warmingUp: "warming up", observeOnly: "only observing" };
 
+/** Each level has a shape besides its colour. */
 const SHAPES = {
   ok: "M3 8.5l3.2 3.2L13 5",
   busy: "M8 3v5l3 2",
@@ -38,7 +13,8 @@ const SHAPES = {
   idle: "M4 8h8",
 };
 
-export const levelOf = (state) => LEVELS[state] ?? "idle";
+/** A state that only a newer master knows needs attention, so that it is never green. */
+export const levelOf = (state) => (Object.hasOwn(STATE_LEVELS, state) ? STATE_LEVELS[state] : "warn");
 
 export function icon(level) {
   const path = h("path", { d: SHAPES[level], fill: "none", "stroke-width": 2.4, "stroke-linecap": "round" });
@@ -47,6 +23,21 @@ export function icon(level) {
 
 export const pill = (level, text) => h("span", { class: `pill ${level}` }, icon(level), text);
 export const statePill = (state) => pill(levelOf(state), state === "tombstoned" ? "being deleted" : state);
+
+/** The state of a host, and what an operator has asked of it. */
+export const hostPills = ({ state, wanted }) => [
+  statePill(state),
+  wanted !== "none" && wanted !== state && [" ", statePill(wanted)],
+];
+
+/** True if the host's last report is known to be outdated, so that its figures say nothing about the present. */
+export const isSilent = ({ state, silentMs }, { downAfterMs }) =>
+  ["unknown", "disconnected", "down"].includes(state) || silentMs > downAfterMs;
+
+/** The level of a member of a shard. Its last report is not shown while the shard's state is unknown. */
+export function replicaLevel({ running, fault }, shard) {
+  return shard.state === "unknown" ? "idle" : !running ? "bad" : fault === "" ? "ok" : "warn";
+}
 
 export const plural = (count, word) => `${number(count)} ${word}${count === 1 ? "" : "s"}`;
 /** The default is needed because a leading master of an older version omits newer fields. */
@@ -63,6 +54,9 @@ export function bar(share, label, level = "") {
   );
 }
 
+/** A table with more columns becomes a list of cards on tablets too, and not only on phones. */
+const NARROW_COLUMNS_MAX = 7;
+
 export function table(headers, rows) {
   const head = h(
     "tr",
@@ -73,10 +67,17 @@ export function table(headers, rows) {
     return h(
       "tr",
       {},
-      cells.map((cell, at) => h("td", { "data-label": headers[at] }, cell)),
+      cells.map((cell, at) =>
+        h("td", { "data-label": headers[at] }, cell !== false && cell?.length !== 0 && h("div", {}, cell)),
+      ),
     );
   });
-  return h("table", {}, h("thead", {}, head), h("tbody", {}, lines));
+  return h(
+    "table",
+    { class: headers.length > NARROW_COLUMNS_MAX && "wide" },
+    h("thead", {}, head),
+    h("tbody", {}, lines),
+  );
 }
 
 export function bytes(value) {
@@ -95,12 +96,12 @@ export function duration(ms) {
 }
 
 /**
- * Time until the replicas of a silent host are replaced, rounded up to seconds. 0: the host reports, has no replicas,
- * or is not due to be replaced.
+ * Time until the replicas of a silent host are due for replacement, rounded up to seconds. 0: the host reports, has no
+ * replicas, or the masters replace nothing at the moment.
  */
 export function replacedInMs({ state, members, silentMs }, { mode, downAfterMs }) {
-  const isSilent = state === "suspect" || state === "disconnected";
-  const isDue = isSilent && members > 0 && mode === "running" && silentMs < downAfterMs;
+  const isLate = state === "suspect" || state === "disconnected";
+  const isDue = isLate && members > 0 && mode === "running" && silentMs < downAfterMs;
   return isDue ? Math.ceil((downAfterMs - silentMs) / 1_000) * 1_000 : 0;
 }
 
@@ -126,11 +127,17 @@ export const hostLink = (hostId, names) => h("a", { href: `#/host/${hostId}` }, 
 export const shardLink = (shardId, name) =>
   h("a", { href: `#/shard/${shardId}` }, `shard\u00a0${shardId}`, name && ` ${name}`);
 
+const HOST_ID = /[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}/g;
+const HOST_OR_SHARD = new RegExp(`${HOST_ID.source}|\\bshard ([1-9]\\d*)\\b`, "g");
+
+/** Replaces the host ids in a text from the masters by names, for places that cannot have links. */
+export const named = (text, names) => text.replace(HOST_ID, (hostId) => hostText(hostId, names));
+
 /** Adds links to a text from the masters: host ids become addresses, and hosts and shards become links. */
 export function linked(text, names) {
   const parts = [];
   let at = 0;
-  for (const match of text.matchAll(/[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|\bshard (\d+)\b/g)) {
+  for (const match of text.matchAll(HOST_OR_SHARD)) {
     parts.push(text.slice(at, match.index));
     parts.push(match[1] === undefined ? hostLink(match[0], names) : shardLink(Number(match[1])));
     at = match.index + match[0].length;
@@ -202,7 +209,9 @@ function history(notes, { head, names }) {
 export function events(list, { head, names }) {
   if (list.length === 0) return h("p", { class: "quiet" }, "No events yet.");
   const rows = [...list].reverse().map(({ sequence, wallClockMs, severity, kind, shardId, hostId, text }) => {
-    const subject = hostId in names ? hostLink(hostId, names) : shardId > 0 && shardLink(shardId);
+    // The subject of an event may be several hosts.
+    const hosts = hostId?.match(HOST_ID)?.map((id, at) => [at > 0 && ", ", hostLink(id, names)]);
+    const subject = hosts ?? (shardId > 0 && shardLink(shardId));
     const message = h("span", {}, subject, " ", linked(text, names));
     return h(
       "li",

@@ -16,8 +16,10 @@ import {
   type MembershipToConfirm,
   type Operation,
   type ShardRecord,
+  stepTargetOf,
 } from "../../db/index.js";
 import { formatHostFilters, hostLabelValue, matchesHostFilters } from "../costs/placement-rules.js";
+import { isMemberUnhealthy } from "../facts/member-facts.js";
 import { deriveShardFacts, type ShardFacts } from "../facts/shard-facts.js";
 import { hasKnownOrPresumedLeader, type ShardAssessment } from "../facts/verdict.js";
 import type { PlanContext } from "../pass/plan-context.js";
@@ -128,7 +130,11 @@ function passMembers(ctx: PlanContext, shard: ShardRecord): ShardCheckResult {
   waits.push(...describeJointPair(facts), ...notLive(facts), ...findViolatedRules(ctx, facts));
   waits.push(...findFailingLeaderWork(facts));
   if (facts !== undefined) recordBrokenLinks(ctx, facts);
-  const health = healthOf(isRecordingMove(facts) ? deriveShardFacts(ctx, shard, facts.toConfirm) : facts, step);
+  const health = healthOf(
+    ctx,
+    isRecordingMove(ctx, facts) ? deriveShardFacts(ctx, shard, facts.toConfirm) : facts,
+    step,
+  );
   const status: ShardStatus = {
     shardId: shard.shardId,
     health,
@@ -273,8 +279,21 @@ function continuesWhileHeld({ kind, steps }: Operation, facts: ShardFacts | unde
  * The caller then judges the shard's health by the leader's newer membership. By the outdated membership in shard 0,
  * the shard would seem degraded, although it is as healthy as before the change.
  */
-function isRecordingMove(facts: ShardFacts | undefined): facts is ShardFacts & { readonly toConfirm: Membership } {
-  return facts?.toConfirm !== undefined && facts.operation?.kind === "move";
+function isRecordingMove(
+  ctx: PlanContext,
+  facts: ShardFacts | undefined,
+): facts is ShardFacts & { readonly toConfirm: Membership } {
+  return facts?.toConfirm !== undefined && (facts.operation?.kind === "move" || isVacatingHost(ctx, facts));
+}
+
+/**
+ * True if a member must leave although it works, as in a drain. This stays true until the operation has ended, which is
+ * shortly after the member has left.
+ */
+function isVacatingHost(ctx: PlanContext, { members, operation }: ShardFacts): boolean {
+  if (members.some((m) => m.eviction !== undefined && !isMemberUnhealthy(m))) return true;
+  const removed = operation && stepTargetOf(operation, "remove");
+  return removed !== undefined && ctx.view.db.hosts.get(removed.hostId)?.draining === true;
 }
 
 function leaderWait({ quorum, awaitedHostId }: ShardAssessment): WaitReason {
@@ -291,7 +310,7 @@ function isUnavailable(health: ShardHealth, facts: ShardFacts): boolean {
   return health === "quorumLost" || facts.verdict.leader === "lost" || isLeaderStalled(facts);
 }
 
-function healthOf(facts: ShardFacts | undefined, step: Step): ShardHealth {
+function healthOf(ctx: PlanContext, facts: ShardFacts | undefined, step: Step): ShardHealth {
   if (facts === undefined) return "creating";
   if (facts.inconsistent !== "") return "inconsistent";
   if (facts.verdict.quorum === "lost") return "quorumLost";
@@ -304,9 +323,17 @@ function healthOf(facts: ShardFacts | undefined, step: Step): ShardHealth {
   const exact = facts.voters.length === spec.voters && read && witnessed;
   // A move changes where replicas are, not how many are live.
   const live = countVotes(facts.membership, isAmong(facts.voters.filter((m) => m.live)));
-  if (facts.operation?.kind === "move" && live >= spec.voters && missing.length === 0 && witnessed) return "healthy";
+  const isReplicated = live >= spec.voters && missing.length === 0 && witnessed;
+  if (isReplicated && facts.operation?.kind === "move") return "healthy";
+  if (isReplicated && isVacatingHost(ctx, facts) && areOldMembersHealthy(facts)) return "moving";
   const isIdle = step.wantedOperation === undefined && step.actions.length === 0 && step.doing === "";
   return exact && isIdle && facts.members.every((m) => m.live && m.eviction === undefined) ? "healthy" : "degraded";
+}
+
+/** True if every member is live and healthy, apart from the one that the shard's operation is adding. */
+function areOldMembersHealthy({ members, operation }: ShardFacts): boolean {
+  const newId = operation && stepTargetOf(operation, "join")?.replicaId;
+  return members.every((m) => m.replicaId === newId || (m.live && !isMemberUnhealthy(m)));
 }
 
 /**

@@ -174,6 +174,8 @@ export type ShardHealth =
   /** The wanted number of members is live and caught up, and there is nothing to do. */
   | "healthy"
   | "creating"
+  /** The wanted number of members is live and caught up, but one of them must leave a host that still works. */
+  | "moving"
   /** The shard has a quorum, but is under-replicated or otherwise unhealthy. `doing` and `waits` say what happens. */
   | "degraded"
   /** No leader is known at the moment. The shard may recover by itself. */

@@ -73,6 +73,8 @@ export class DetailedMasterCalls {
       heapNotes: s.heapNotes,
       ...pick(s, "diskNotes", "shardNotes", "shardsRefusingWrites", "shardsNotSpread"),
       shardsUnknown: s.shardsUnknown,
+      shardStates: s.shardStates,
+      ...(s.verdict && { verdict: pick(s.verdict, "level", "text") }),
       networkNotes: s.networkNotes,
       overloadNotes: s.overloadNotes,
       hostNotes: s.hostNotes,

@@ -131,7 +131,7 @@ export class MasterClient {
     return {
       ...pick(status, "deploymentId", "leaderId", "mode", "reason", "hosts", "shards", "shardsDegraded"),
       ...pick(status, "shardsUnavailable", "operationsOpen", "featureLevel"),
-      ...pick(status, "shardsRefusingWrites", "shardsNotSpread", "shardsUnknown"),
+      ...pick(status, "shardsRefusingWrites", "shardsNotSpread", "shardsUnknown", "shardStates", "verdict"),
       masters: status.masters.map((m) => pick(m, "replicaId", "apiAddress", "isLeader", "reachable", "version")),
     };
   }

@@ -178,7 +178,16 @@ export interface MastersStatus {
   readonly reason: string;
   /** Number of hosts in each state. */
   readonly hosts: Readonly<Record<string, number>>;
+  /** The state of the whole deployment, as `status` and the dashboard show it. Absent if the master runs 0.10. */
+  readonly verdict?: {
+    /** "ok", "busy" (an intended change), "warn", "bad", or "idle" (no shards). */
+    readonly level: string;
+    readonly text: string;
+  };
   readonly shards: number;
+  /** Number of shards in each state, without deleted ones. Empty if no leading master answers, or if it runs 0.10. */
+  readonly shardStates?: Readonly<Record<string, number>>;
+  /** Shards that are neither healthy nor unavailable. `shardStates` tells them apart. */
   readonly shardsDegraded: number;
   readonly shardsUnavailable: number;
   /** Shards that refuse writes because a disk or a heap is full. They may be healthy otherwise. */

@@ -36,7 +36,7 @@ export interface ManagedShard {
   readonly shardId: number;
   readonly name: string;
   readonly app: string;
-  /** "creating", "healthy", "degraded", "unavailable" or "tombstoned". */
+  /** "creating", "healthy", "moving", "degraded", "unavailable", "unknown" or "tombstoned". */
   readonly state: string;
   /** Why the shard is in this state, and what the masters do about it. */
   readonly reason: string;
@@ -121,7 +121,7 @@ export interface ManagedKeyspace {
     readonly lastSlot: number;
     /** 0 if the shard is not created yet. */
     readonly shardId: number;
-    /** "creating", "healthy", "degraded", "unavailable" or "tombstoned". */
+    /** "creating", "healthy", "moving", "degraded", "unavailable", "unknown" or "tombstoned". */
     readonly state: string;
     /** Why the shard is in this state, and what the masters do about it. */
     readonly reason: string;

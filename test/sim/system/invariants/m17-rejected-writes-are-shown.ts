@@ -2,7 +2,9 @@
  * M17: `status` names a shard that has refused writes for several reports, if the leading master receives those
  * reports.
  */
+import { assessDeployment } from "../../../../master/views/health.js";
 import { buildMasterStatusReply } from "../../../../master/views/views.js";
+import { runAllSteps } from "../../../../shared/scheduling/sliced.js";
 import type { ShardId } from "../../../../shared/types/ids.js";
 import { whyRefusesWrites } from "../calm.js";
 import type { Invariant, Sight } from "./invariant.js";
@@ -36,9 +38,9 @@ export function m17(sight: Sight): Invariant {
         if (refusing.get(shardId)?.what !== what) refusing.set(shardId, { what, sinceMs: nowMs });
         const forMs = nowMs - (refusing.get(shardId)?.sinceMs ?? nowMs);
         if (why === "" || forMs < blindMs + LATE_RTTS * system.options.rttMs) continue;
-        const status = JSON.stringify(
-          buildMasterStatusReply(master, "", { leading: { view, plan }, counts: undefined, why: "" }),
-        );
+        const leading = { view, plan };
+        const health = runAllSteps(assessDeployment(leading, { masters: master.members() }));
+        const status = JSON.stringify(buildMasterStatusReply(master, "", { leading, health, why: "" }));
         if (new RegExp(`shard ${shardId} refuses writes|more shards refuse writes`).test(status)) continue;
         unnamed.add(shardId);
         if (!wereUnnamed.has(shardId)) continue;
