@@ -100,6 +100,20 @@ for (const name of ["disk", "heap"] as const) {
   });
 }
 
+test("the free space of a reserved host counts only for its own shards", () => {
+  const s = new Sized("disk", 4, many(4));
+  s.world.raiseFeatureLevel();
+  join(s.world, 5, { pool: "big" });
+  s.world.host(5).reserved = "pool=big";
+  s.fill(MARKS.disk.tight, "h1", "h2", "h3", "h4");
+  s.run(TIMING.warmUpMs);
+  assert.match(s.notes, /if the machine of host h\d is lost, the others have no free space/);
+  s.world.start(5);
+  s.world.host(5).reserved = undefined;
+  s.run(TIMING.warmUpMs);
+  assert.doesNotMatch(s.notes, /is lost/);
+});
+
 test("the sizes of shards still count in forecasts while the shards have no leader", () => {
   const leaderless = (share: number): Sized => {
     const s = new Sized("disk", 4, many(4));
