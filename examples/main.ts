@@ -12,7 +12,7 @@ const EXAMPLES = [
   "rate-limiter",
 ];
 /** Applications, which have a folder of their own. */
-const APPLICATIONS = ["sql", "chat", "shop", "agent", "mirror"];
+const APPLICATIONS = ["sql", "chat", "shop", "agent", "mirror", "config"];
 
 const name = process.argv[2] ?? "";
 if (EXAMPLES.includes(name)) {

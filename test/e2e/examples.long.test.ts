@@ -54,6 +54,13 @@ const SHOWS: Readonly<Record<string, readonly RegExp[]>> = {
   ],
   "manage-shards": [/^10 shards are healthy$/, /^this process leads orders-1: true$/],
   mirror: [/^a new mirror: 200 tea$/, /stopped: 5 coffee, 180 tea$/],
+  config: [
+    /^acme at revision 1: \{"db\/host":"db1","db\/port":"5432"\}$/,
+    /^a second writer gets a conflict: true$/,
+    /^acme at revision 2: .*"workers\/1":"up"\}$/,
+    /^acme at revision 3: .*"5432"\}$/,
+    /^globex has 0 entries$/,
+  ],
   "rate-limiter": [
     /^alice calls 8 times, and 5 calls are allowed$/,
     /^after a host was killed, alice may call: false, bob: true$/,
