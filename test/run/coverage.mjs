@@ -17,7 +17,7 @@ const BARS = [
   { name: "nodehost/raft", has: (path) => /^nodehost\/raft\//.test(path), percent: 98 },
   { name: "pure part of nodehost/rsm", has: (path) => /^nodehost\/rsm\//.test(path), percent: 98 },
 ];
-const INCLUDED = ["nodehost/raft/**", "nodehost/rsm/{apply,apply-queue,hash,members,sessions}.ts"];
+const INCLUDED = ["nodehost/raft/**", "nodehost/rsm/{applier,apply-queue,hash,members,session-table}.ts"];
 const EXCLUDED = ["**/*.test.ts", "**/test-*.ts", "**/suite*.ts"];
 
 /** The unit tests of the folders, without those that run the same branches thousands of times. */
