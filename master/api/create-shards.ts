@@ -12,6 +12,7 @@ import { invalidArgument } from "../../shared/input/arguments.js";
 import { pluralize } from "../../shared/text/count.js";
 import type { ReplicaSettings } from "../../shared/types/host-request.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
+import { toleratedLosses } from "../../shared/types/quorum.js";
 import { appNameForStorage } from "../../shared/types/storage.js";
 import {
   isSameShardSpec,
@@ -235,8 +236,8 @@ function membersProblem(members: ShardDefaults): string | undefined {
 /** Warns about an even number of votes: the shard would tolerate just as many failures with one vote fewer. */
 export function evenVoteCountWarnings({ voters, witnesses }: Pick<ShardSpec, "voters" | "witnesses">): string[] {
   const votes = voters + witnesses;
-  if (votes % 2 === 1) return [];
-  const survived = votes / 2 - 1;
+  const survived = toleratedLosses(votes);
+  if (survived > toleratedLosses(votes - 1)) return [];
   const now = survived === 0 ? "when either fails the shard stops" : `${survived} may fail, as with ${votes - 1}`;
   return [`${pluralize(votes, "member votes", "members vote")}: ${now}; with ${votes + 1}, ${survived + 1} may fail`];
 }

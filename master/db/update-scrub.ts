@@ -11,7 +11,7 @@
  * for example during an upgrade.
  */
 import { roleOf } from "../../shared/types/membership.js";
-import { isQuorum } from "../../shared/types/quorum.js";
+import { isQuorum, toleratedLosses } from "../../shared/types/quorum.js";
 import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
 import type { ScrubCommand } from "./scrub-commands.js";
 import type { MasterState } from "./state/state.js";
@@ -65,7 +65,7 @@ function unfit(
   }
   const voters = roles.filter((role) => role === "voter").length;
   const keepsQuorum = isQuorum(m, (id) => !replicaIds.includes(id));
-  if (voters > 0 && (2 * voters >= m.voters.size || !keepsQuorum)) {
+  if (voters > 0 && (voters > toleratedLosses(m.voters.size) || !keepsQuorum)) {
     return refusedResult("DL_ERR_UNSAFE", `${voters} of ${m.voters.size} voters of shard ${shardId} are no minority`);
   }
   return undefined;

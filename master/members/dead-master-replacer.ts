@@ -9,10 +9,12 @@
  * - If the promotion would raise the quorum, the removal comes first. Otherwise three voters of which one is dead would
  *   become four with a quorum of three, and shard 0 would depend on the spare (see master/plan/repair/replacement.ts).
  */
+
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import type { ReplicaId, TimeMs } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
+import { totalVotes, wouldRaiseQuorum } from "../../shared/types/quorum.js";
 import type { ClusterInfo } from "../../shared/types/replica-report.js";
 import {
   addMaster,
@@ -91,7 +93,7 @@ export function nextSpareMasterStep(info: ClusterInfo, rules: Rules): SpareMaste
   const { voters, nonVotings } = membership;
   const dead = deadMaster(info, rules);
   const joining = [...nonVotings.keys()].filter((id) => mayStillBeJoining(info, id));
-  const isSucceeded = voters.size % 2 === 1 && joining.some((id) => isCaughtUp(info, id));
+  const isSucceeded = wouldRaiseQuorum(totalVotes(membership)) && joining.some((id) => isCaughtUp(info, id));
   if (dead !== undefined && (voters.size > wanted || isSucceeded)) return { kind: "remove", ...dead };
 
   const isCandidate = (id: ReplicaId, at: string): boolean => spares.includes(at) || id === rules.successorId;
@@ -131,7 +133,8 @@ function freeSpares(membership: Membership, spares: readonly string[]): string[]
  * leader has to wait `deadMs` again before it considers the voter dead.
  */
 export function mustDelaySparePromotion(info: ClusterInfo): boolean {
-  return (info.membership?.voters.size ?? 0) % 2 === 1 && silentVoters(info).length > 0;
+  const { membership } = info;
+  return membership !== undefined && wouldRaiseQuorum(totalVotes(membership)) && silentVoters(info).length > 0;
 }
 
 /** Replaces dead masters by spares, which are the standby masters of the setting `spareMasters`. */

@@ -10,7 +10,7 @@ import { pluralize } from "../../shared/text/count.js";
 import type { Build } from "../../shared/types/features.js";
 import { MASTER_SHARD_ID, type ReplicaId } from "../../shared/types/ids.js";
 import { isInJointPair, type Membership, membersOf, type Role, roleOf } from "../../shared/types/membership.js";
-import { countVotes, quorumSize, totalVotes, votingAfter } from "../../shared/types/quorum.js";
+import { countVotes, quorumSize, totalVotes, votingAfter, wouldRaiseQuorum } from "../../shared/types/quorum.js";
 import type { ClusterInfo, MemberProgress } from "../../shared/types/replica-report.js";
 import type { MasterMember } from "./identify.js";
 import type { MasterStore } from "./store.js";
@@ -164,7 +164,7 @@ export function planAddMaster(store: MasterStore, raftAddress: string): MasterCh
   const replicaId = nextMasterId(membership);
   const start = `start it on an empty directory; it becomes a voter once it has caught up`;
   const plan = [`${raftAddress} is added as master ${replicaId}, without a vote`, start];
-  for (const silent of totalVotes(membership) % 2 === 1 ? silentVoters(info) : []) {
+  for (const silent of wouldRaiseQuorum(totalVotes(membership)) ? silentVoters(info) : []) {
     plan.push(
       `master ${silent} is silent: if it is lost, remove it before you start the new one, whose vote raises the quorum`,
     );

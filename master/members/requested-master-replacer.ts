@@ -14,7 +14,7 @@ import type { Env } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { MASTER_SHARD_ID, type ReplicaId } from "../../shared/types/ids.js";
 import { memberAddressOf } from "../../shared/types/membership.js";
-import { totalVotes } from "../../shared/types/quorum.js";
+import { totalVotes, wouldRaiseQuorum } from "../../shared/types/quorum.js";
 import type { ClusterInfo } from "../../shared/types/replica-report.js";
 import type { MasterReplacement } from "../db/index.js";
 import {
@@ -73,7 +73,7 @@ export function nextRequestedReplacementStep(
     const areBothDead = Math.min(silentMs, masterSilenceMs(info, oldId)) >= deadMs && !mayStillBeJoining(info, newId);
     return areBothDead || silentMs >= START_MS ? "abandon" : undefined;
   }
-  if (totalVotes(membership) % 2 === 0) return "promote";
+  if (!wouldRaiseQuorum(totalVotes(membership))) return "promote";
   if (isOldHeard) return "pair";
   return isSilent(info, oldId) ? "finish" : undefined;
 }

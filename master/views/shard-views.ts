@@ -6,6 +6,7 @@ import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import type { ShownState } from "../../shared/text/state-levels.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type Role, roleOf } from "../../shared/types/membership.js";
+import { toleratedLosses } from "../../shared/types/quorum.js";
 import { applyTroubleText, type ShardLoad } from "../../shared/types/replica-report.js";
 import { findSplitThatRetiredShard, membersOfShard, type ShardRecord } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
@@ -276,7 +277,7 @@ function appFailureOf({ confirmed, bootstrap }: ShardRecord, status: ShardStatus
   const errors = status.waits.flatMap((wait) =>
     wait.kind === "refused" && wait.result.code === "DL_ERR_APP_INVALID" ? wait.result.detail : [],
   );
-  return 2 * errors.length >= bootstrap.length ? (errors[0] ?? "") : "";
+  return errors.length > toleratedLosses(bootstrap.length) ? (errors[0] ?? "") : "";
 }
 
 function splitInto({ db }: PlanView, shardId: ShardId): ShardId[] {

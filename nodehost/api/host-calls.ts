@@ -31,6 +31,7 @@ import {
 } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import type { KeyspaceReport } from "../../shared/types/object-reports.js";
+import { isQuorum } from "../../shared/types/quorum.js";
 import type { RegistryHost } from "../../shared/types/registry.js";
 import { AUTO_PROMOTE, REPLICA_CONFIG } from "../../shared/types/replica-options.js";
 import type { ClusterInfo } from "../../shared/types/replica-report.js";
@@ -933,8 +934,8 @@ export abstract class HostCalls {
   campaignAlone(): void {
     for (const replica of this.parts.engine.replicas()) {
       const { raft } = replica;
-      const { voters, witnesses } = raft.membership;
-      if (!replica.serving || raft.role !== "follower" || voters.size + witnesses.size !== 1) continue;
+      const isAlone = isQuorum(raft.membership, (id) => id === replica.replicaId);
+      if (!replica.serving || raft.role !== "follower" || !isAlone) continue;
       raft.campaign(this.parts.env.now());
       replica.ready();
     }

@@ -7,8 +7,8 @@
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import type { Index, ReplicaId, ShardId, Target, Term } from "../../shared/types/ids.js";
-import { normalizedTarget } from "../../shared/types/membership.js";
-import { majorityOf } from "../../shared/types/quorum.js";
+import { NO_MEMBERS, normalizedTarget } from "../../shared/types/membership.js";
+import { isQuorum } from "../../shared/types/quorum.js";
 import { checkMembers, checkMemberTarget } from "../api/index.js";
 
 /** A replica that still has its data: where its log ends, and the shard's membership at that point. */
@@ -95,8 +95,9 @@ export function planRecoveryMembership(
   const newIds = new Map(ids.map((id) => [id, id === source.replicaId ? id : ++lastId]));
   const members = new Map([...wanted].map(([id, target]) => [newIds.get(id) ?? id, target]));
   checkMembers("members", members);
-  const votes = source.votingIds.filter((id) => newIds.has(id)).length;
-  return { source, newIds, members, hasQuorum: votes >= majorityOf(source.votingIds.length) };
+  // A token has no joint pair, because only masters begin one, and their shards are recovered in another way.
+  const voting = { voters: new Map(source.votingIds.map((id) => [id, ""])), witnesses: NO_MEMBERS };
+  return { source, newIds, members, hasQuorum: isQuorum(voting, (id) => newIds.has(id)) };
 }
 
 function checkWanted(wanted: ReadonlyMap<ReplicaId, Target>, ids: readonly ReplicaId[], highestId: ReplicaId): void {

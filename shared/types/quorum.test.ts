@@ -2,7 +2,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isTextbookQuorum } from "../../test/kit/majority.js";
-import { countVotes, highestValueReachedByQuorum, isQuorum, majorityOf, quorumSize, type Voting } from "./quorum.js";
+import {
+  countVotes,
+  highestValueReachedByQuorum,
+  isQuorum,
+  majorityOf,
+  quorumSize,
+  toleratedLosses,
+  type Voting,
+  wouldRaiseQuorum,
+} from "./quorum.js";
 
 /** All sequences of `length` values 0 … base − 1. */
 function* sequences(length: number, base: number): Generator<number[]> {
@@ -29,6 +38,8 @@ test("any two majorities intersect, and a majority is no larger than needed", ()
     assert.ok(2 * majorityOf(n) > n);
     assert.ok(2 * (majorityOf(n) - 1) <= n);
   }
+  assert.deepEqual([1, 2, 3, 4, 5].map(toleratedLosses), [0, 0, 1, 1, 2]);
+  assert.deepEqual([1, 2, 3, 4, 5].map(wouldRaiseQuorum), [true, false, true, false, true]);
 });
 
 test("P22: the quorum value is the largest that a quorum reached (all cases up to 5 members × 4 values)", () => {

@@ -19,6 +19,16 @@ export function majorityOf(votes: number): number {
   return Math.floor(votes / 2) + 1;
 }
 
+/** How many of `votes` may be lost while the others are still a majority. For example, 1 of 3, and also 1 of 4. */
+export function toleratedLosses(votes: number): number {
+  return votes - majorityOf(votes);
+}
+
+/** True if one more vote makes the majority larger. For example, a fourth vote raises it from 2 to 3. */
+export function wouldRaiseQuorum(votes: number): boolean {
+  return majorityOf(votes + 1) > majorityOf(votes);
+}
+
 /** The number of all votes. */
 export function totalVotes({ voters, witnesses, joint }: Voting): number {
   return voters.size + witnesses.size - (joint === undefined ? 0 : 1);

@@ -133,8 +133,8 @@ export const MASTERS: readonly Mutant[] = [
   {
     id: "spare-votes-beside-dead-master",
     file: "master/members/dead-master-replacer.ts",
-    find: "voters.size % 2 === 1 && joining",
-    replace: "voters.size % 2 === 0 && joining",
+    find: "wouldRaiseQuorum(totalVotes(membership)) && joining",
+    replace: "!wouldRaiseQuorum(totalVotes(membership)) && joining",
     invariant: "a spare gets its vote before the dead master is removed: its failure ends the masters",
     tests: ["master/members/dead-master-replacer.integration.test.ts"],
   },
@@ -181,7 +181,7 @@ export const MASTERS: readonly Mutant[] = [
   {
     id: "scrub-without-majority",
     file: "master/plan/repair/state-verdict.ts",
-    find: "if (2 * agree > voters &&",
+    find: "if (agree >= majorityOf(voters) &&",
     replace: "if (agree > 1 &&",
     invariant: "two equal replicas of five decide that a third is wrong",
     tests: ["master/plan/repair/state-verdict.test.ts"],
@@ -189,7 +189,7 @@ export const MASTERS: readonly Mutant[] = [
   {
     id: "quarantine-of-half",
     file: "master/db/update-scrub.ts",
-    find: "2 * voters >= m.voters.size",
+    find: "voters > toleratedLosses(m.voters.size)",
     replace: "voters >= m.voters.size",
     invariant: "most voters of a shard are removed because of one master's statement",
     tests: ["master/db/scrub.test.ts"],

@@ -193,6 +193,16 @@ const CACHES = new Map([
   ["shared/objects/value-kinds.ts", "saves calling a trap for each key of a proxy"],
 ]);
 
+test("only quorum.ts calculates a majority of votes", () => {
+  const count = String.raw`(\bvotes|[vV]oters|[wW]itnesses|totalVotes\(\w+\))(\.(size|length))?`;
+  const halved = String.raw`${count}( - 1\))? (% 2|/ 2|\* 2)\b|\b2 \* [\w.]+ [<>]=? [\w.]*${count}`;
+  const added = String.raw`voters\.size \+ [\w.]*witnesses\.size`;
+  const others = product.filter((path) => path !== "shared/types/quorum.ts");
+  none(
+    others.flatMap((path) => findLines(path, codeOnly(read(path)), new RegExp(`${halved}|${added}`), "counts votes")),
+  );
+});
+
 test("modules have no mutable state", () => {
   const banned = /^(export )?((let|var) |const \w+ = new (Map|Set|WeakMap|WeakSet)\b|const \w+(: \w+\[\])? = \[\];)/;
   const checked = product.filter((path) => !CACHES.has(path));

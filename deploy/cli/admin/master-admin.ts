@@ -6,6 +6,7 @@
 import { sleep } from "../../../shared/env/real-env.js";
 import { OpError } from "../../../shared/errors.js";
 import { pick } from "../../../shared/pick.js";
+import { wouldRaiseQuorum } from "../../../shared/types/quorum.js";
 import type { CliContext } from "../common/call.js";
 import {
   type AdminRequestFlags,
@@ -109,7 +110,7 @@ function howToStart(raftAddress: string): string {
 async function isRemovedFirst({ admin }: CliContext, raftAddress: string): Promise<boolean> {
   const isSilent = async (): Promise<boolean> => {
     const voters = (await admin.detailed.status()).masters.filter((m) => m.role === "voter");
-    return voters.length % 2 === 1 && voters.some((m) => m.raftAddress === raftAddress && !m.reachable);
+    return wouldRaiseQuorum(voters.length) && voters.some((m) => m.raftAddress === raftAddress && !m.reachable);
   };
   if (!(await isSilent())) return false;
   await sleep(POLL_MS);

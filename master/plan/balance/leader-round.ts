@@ -3,8 +3,10 @@
  * and the transfers that the round has requested. All counts treat these transfers as done. A shard is transferred at
  * most once in a round.
  */
+
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
+import { toleratedLosses } from "../../../shared/types/quorum.js";
 import { findSplitThatRetiredShard, type ShardRecord } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
 import { findConcernBarringMemberAsLeader, isPreferredLeaderHost } from "../facts/eligibility.js";
@@ -195,5 +197,5 @@ export class LeaderRound {
  */
 function hasOverloadedLogs(ctx: PlanContext, { voters }: ShardFacts): boolean {
   const slow = voters.filter(({ hostId }) => (ctx.current.of(hostId)?.load.diskWriteMs ?? 0) >= SLOW_LOG_MS);
-  return 2 * slow.length >= voters.length && slow.some(({ hostId }) => ctx.isOverloaded(hostId));
+  return slow.length > toleratedLosses(voters.length) && slow.some(({ hostId }) => ctx.isOverloaded(hostId));
 }

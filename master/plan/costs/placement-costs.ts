@@ -14,8 +14,10 @@
  * Invariant: the cost of a layout is the sum of the costs of adding its members, in any order. So a move that lowers
  * the cost of one member lowers the cost of the layout, and such moves come to an end.
  */
+
 import type { HostId } from "../../../shared/types/ids.js";
 import type { Role } from "../../../shared/types/membership.js";
+import { toleratedLosses } from "../../../shared/types/quorum.js";
 import type { HostRecord, ShardSpec } from "../../db/index.js";
 import { hostLabelValue, matchesHostFilters, type PlacementRules } from "./placement-rules.js";
 
@@ -64,7 +66,7 @@ export class PlacementCosts {
       return { key, isRule: true, isStrict: strict, domainOf };
     });
     this.labels = [MACHINE, ...varied, ZONE, REGION];
-    this.#votesMax = Math.max(1, Math.floor((spec.voters + spec.witnesses - 1) / 2));
+    this.#votesMax = Math.max(1, toleratedLosses(spec.voters + spec.witnesses));
     this.#copiesMax = Math.max(1, spec.voters - 1);
   }
 

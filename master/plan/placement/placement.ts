@@ -7,6 +7,7 @@
 
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { Role } from "../../../shared/types/membership.js";
+import { majorityOf } from "../../../shared/types/quorum.js";
 import {
   currentAndPlannedHostsOf,
   type HostRecord,
@@ -385,7 +386,7 @@ export function chooseInitialVoterHosts(
       limited: false,
     };
     let placement = placeReplica(ctx, request);
-    if (!("place" in placement) && acceptsAbsent && ctx.mayPlan && i > spec.voters / 2)
+    if (!("place" in placement) && acceptsAbsent && ctx.mayPlan && i >= majorityOf(spec.voters))
       placement = placeReplica(ctx, { ...request, acceptsAbsent });
     if (!("place" in placement)) return { placed: i, voters: spec.voters, waits: placement.waits };
     places.push(placement.place);

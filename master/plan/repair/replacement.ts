@@ -14,7 +14,7 @@
  * voter may die or return during the transfer, and operations that 0.1 or 0.2 has stored always have the promotion first.
  */
 import { OpError } from "../../../shared/errors.js";
-import { totalVotes } from "../../../shared/types/quorum.js";
+import { totalVotes, wouldRaiseQuorum } from "../../../shared/types/quorum.js";
 import {
   type MasterStateView,
   type Operation,
@@ -30,7 +30,7 @@ import { whyCannotReplaceYet } from "./stalled.js";
 
 /** True if one more voter raises the quorum. */
 export function promotionRaisesQuorum({ membership }: ShardFacts): boolean {
-  return totalVotes(membership) % 2 === 1;
+  return wouldRaiseQuorum(totalVotes(membership));
 }
 
 /**

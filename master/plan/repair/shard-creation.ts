@@ -9,7 +9,7 @@
 
 import { pluralize } from "../../../shared/text/count.js";
 import type { HostAction } from "../../../shared/types/host-request.js";
-import { majorityOf } from "../../../shared/types/quorum.js";
+import { toleratedLosses } from "../../../shared/types/quorum.js";
 import type { Operation, ReplicaLocation, ShardRecord } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
 import type { PlanContext } from "../pass/plan-context.js";
@@ -114,6 +114,5 @@ function readiness(
  * automatically.
  */
 function isHopeless(shard: ShardRecord, missing: number): boolean {
-  const quorum = majorityOf(shard.bootstrap.length);
-  return shard.confirmed === undefined && shard.bootstrap.length - missing < quorum;
+  return shard.confirmed === undefined && missing > toleratedLosses(shard.bootstrap.length);
 }

@@ -7,7 +7,9 @@
  * If no hash has both majorities, either the state machine is not deterministic, or a log entry is bad ("poisoned").
  * Replacing a replica would then only copy the damage.
  */
+
 import type { ReplicaId } from "../../../shared/types/ids.js";
+import { majorityOf } from "../../../shared/types/quorum.js";
 
 /** The state hash that one member with data has returned in a scrub. */
 export interface ReplicaStateHash {
@@ -45,7 +47,7 @@ export function compareStateHashes(answers: readonly ReplicaStateHash[]): StateH
   const text = groups.map((group) => `${group[0]?.hash}: ${idsOf(group).join(", ")}`).join("; ");
   const voters = answers.filter((a) => a.votes).length;
   const agree = largest.filter((a) => a.votes).length;
-  if (2 * agree > voters && 2 * largest.length > hashed.length) {
+  if (agree >= majorityOf(voters) && largest.length >= majorityOf(hashed.length)) {
     return { kind: "diverged", replicaIds: others.flatMap(idsOf).sort((a, b) => a - b), text };
   }
   return { kind: "poisoned", replicaIds: [], text: `no majority agrees: ${text}` };

@@ -15,7 +15,7 @@ import type { ErrorCode } from "../../../shared/errors.js";
 import { HostMessageType, type IdentityRespMessage, type WireMessage } from "../../../shared/raft/message.js";
 import type { ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/ids.js";
 import type { Membership } from "../../../shared/types/membership.js";
-import { isQuorum, majorityOf } from "../../../shared/types/quorum.js";
+import { isQuorum, toleratedLosses } from "../../../shared/types/quorum.js";
 import type { Hello } from "../../transport/port.js";
 import type { ReplicaDeps } from "../ports/ports.js";
 
@@ -117,7 +117,7 @@ export class IdentityCheck {
       return;
     }
     const introduction = this.#add(replica, others, kind);
-    introduction.needed = Math.min(others.size, members.size - majorityOf(members.size) + 1);
+    introduction.needed = Math.min(others.size, toleratedLosses(members.size) + 1);
     if (kind !== "free") this.#hold(introduction);
     this.#ask(introduction);
   }
