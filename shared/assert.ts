@@ -1,9 +1,17 @@
 /**
  * Assertions, which are always enabled. A failed assertion is a bug in Drumline. Invalid input must not make an
  * assertion fail. Instead, input is validated, and invalid input is answered with an OpError.
+ *
+ * The message of an assertion is a constant, so that an assertion that holds costs only its comparison. To name a value
+ * in the message, throw an AssertionError inside an `if`.
  */
 export class AssertionError extends Error {
   override readonly name = "AssertionError";
+
+  constructor(message: string) {
+    // Logs and reports often show only the message. An operator must not mistake it for a fault of the disk or the app.
+    super(`assertion failed (a bug in Drumline): ${message}`);
+  }
 }
 
 export function assert(condition: boolean, message: string): asserts condition {

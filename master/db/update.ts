@@ -2,7 +2,11 @@
  * applyMasterCommand is the only way to change the state of shard 0. Every input, even invalid bytes, gives a typed
  * result and never throws: an entry that throws would crash all masters, now and at every replay. Nothing depends on a
  * clock, on randomness or on insertion order, so all masters reach the same state (simulator invariant M8).
+ *
+ * The only exception is a failed assertion, which no input can cause. It stops the master before a snapshot stores the
+ * wrong state, so that a corrected version can replay the log.
  */
+import { assert } from "../../shared/assert.js";
 import { MalformedError } from "../../shared/codec/bytes.js";
 import { CommandVersionError, decodeMasterCommand, type MasterCommand } from "./commands.js";
 import { appendToEventLog } from "./event-retention.js";
@@ -44,7 +48,16 @@ export function applyEncodedMasterCommand(state: MasterState, bytes: Uint8Array)
 export function applyMasterCommand(state: MasterState, command: MasterCommand): MasterCommandResult {
   state.revision += 1;
   const was = captureStateBeforeCommand(state, command);
+  const { nextShardId, nextReplicaId, nextOperationId, featureLevel, confirmedLineage } = state;
   const result = dispatch(state, command);
+  assert(
+    state.nextShardId >= nextShardId &&
+      state.nextReplicaId >= nextReplicaId &&
+      state.nextOperationId >= nextOperationId,
+    "the counters of ids never decrease",
+  );
+  assert(state.featureLevel >= featureLevel, "the feature level never decreases");
+  assert(state.confirmedLineage >= confirmedLineage, "the confirmed lineage never decreases");
   if (result.code !== "ok") return result;
   const event = isSplitCommand(command) ? eventForSplitCommand(command, state) : eventForCommand(command, result, was);
   if (event !== undefined) appendEvent(state, { kind: "appendEvent", ...event });

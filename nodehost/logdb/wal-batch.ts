@@ -2,9 +2,11 @@
  * One append in three steps: `prepareAppend` checks and encodes the updates, `write` puts them into a frame, `apply`
  * changes the replicas in memory after the frame is durable. This module also writes checkpoint frames.
  */
+import { assert } from "../../shared/assert.js";
 import type { EntryBlock } from "../../shared/raft/block.js";
 import type { LogUpdate, ReplicaKey } from "./port.js";
-import { checkAndProjectLogUpdate, type ProjectedLogState } from "./update-check.js";
+import { assertAndProjectRaftState, type ProjectedRaftState } from "./raft-invariants.js";
+import { checkAndProjectLogUpdate } from "./update-check.js";
 import { type FrameBuilder, frameLayout } from "./wal-format.js";
 import {
   type EncodedUpdate,
@@ -62,7 +64,9 @@ export function prepareAppend(
       replica = created.get(key) ?? new WalReplica(update);
       created.set(key, replica);
     }
-    const compactTerm = checkAndProjectLogUpdate(planOf(replica, replicas, serial), update, replica.log);
+    const plan = planOf(replica, replicas, serial);
+    const compactTerm = checkAndProjectLogUpdate(plan, update, replica.log);
+    if (!plan.removed) assertAndProjectRaftState(plan, update);
     const encoded = encodeUpdate(update, compactTerm);
     parts.replicas.push(replica);
     parts.encoded.push(encoded);
@@ -73,10 +77,10 @@ export function prepareAppend(
 }
 
 /**
- * Returns the replica's `ProjectedLogState`, the scratch state against which its updates are validated. The object is
+ * Returns the replica's `ProjectedRaftState`, the scratch state against which its updates are validated. The object is
  * reset once per append and reused, which saves an allocation for each update.
  */
-function planOf(replica: WalReplica, replicas: WalReplicaRegistry, serial: number): ProjectedLogState {
+function planOf(replica: WalReplica, replicas: WalReplicaRegistry, serial: number): ProjectedRaftState {
   const { plan } = replica;
   if (replica.planSerial === serial) return plan;
   replica.planSerial = serial;
@@ -86,6 +90,8 @@ function planOf(replica: WalReplica, replicas: WalReplicaRegistry, serial: numbe
   plan.damage = replica.damage;
   plan.first = replica.log.first;
   plan.last = replica.log.last;
+  plan.hardState = replica.hardState;
+  plan.snapshotIndex = replica.snapshot?.index ?? 0;
   return plan;
 }
 
@@ -182,6 +188,13 @@ function applyParts(
     if (update.hardState !== undefined) replica.hardState = update.hardState;
     if (update.compactTo !== undefined) replica.log.compact(update.compactTo, encoded.compactTerm);
     if (update.fence !== undefined) replica.fence = update.fence;
+  }
+  // The bounds in memory go into the next checkpoint, so compare them with the bounds that the validation has computed.
+  for (const { plan, log } of parts.replicas) {
+    assert(
+      plan.removed || (log.first === plan.first && log.last === plan.last),
+      "the log in memory matches its frames",
+    );
   }
   return removed ?? [];
 }

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { A, B, C, damages, entry, Host, sixFrames } from "../../test/kit/logdb/log-host.js";
+import { A, B, C, damages, entry, Host, SEGMENT_BYTES, sixFrames } from "../../test/kit/logdb/log-host.js";
 import { hardStateOf, makeSnapshotMeta, runPendingCallbacks } from "../testkit/logdb/support.js";
 import { FrameKind, frameLayout, WAL_BLOCK_BYTES } from "./wal-format.js";
 import { segmentFileName } from "./wal-segments.js";
@@ -145,7 +145,7 @@ test("a missing record is detected by the chain, even if its frame left no trace
   const host = new Host();
   const { db } = await sixFrames(host);
   const lost = await db.append([{ ...B, hardState: hardStateOf(5, 1, 3) }]);
-  await db.append([entry(B, 3)]);
+  await db.append([{ ...entry(B, 3), hardState: hardStateOf(5, 2, 3) }]);
   await db.append([entry(A, 3), entry(C, 3)]);
   host.kill();
   await host.damage(lost, ["head", "trailer"]);
@@ -286,10 +286,16 @@ test("a log of another format version is refused", async () => {
 test("a replica with a commit index above its log is damaged", async () => {
   const host = new Host();
   const { db } = await sixFrames(host);
-  await db.append([{ ...A, hardState: hardStateOf(1, 3) }]);
+  // An assertion refuses such an update. So change the update after the check, while it waits for the next segment.
+  const hardState = { term: 1, vote: 0, commit: 2 };
+  const appended = db.append([{ ...A, hardState }, entry(B, 3, SEGMENT_BYTES)]);
+  hardState.commit = 3;
+  await appended;
   await db.close();
   host.kill();
-  assert.deepEqual(damages(await host.open()), ["1"]);
+  const again = await host.open();
+  assert.deepEqual(damages(again), ["1"]);
+  assert.match(again.state(A)?.damage ?? "", /commit 3 is above the last index 2/);
 });
 
 test("frames are seals, checkpoints or data; each begins where the previous one ended", async () => {

@@ -54,7 +54,7 @@ test("a disk without space for a regular segment gets a shorter one, with a rese
   host.clock.advance(1_001);
   await settled();
   assert.equal(db.room?.(), "ample", "by itself: nothing was appended");
-  await db.append([entry(A, index + 1, 30_000)]);
+  await db.append([{ ...entry(A, index + 1, 30_000), hardState: hardStateOf(9, index) }]);
   await db.close();
   assert.deepEqual(host.fatal, []);
 });

@@ -2,14 +2,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { A, B, Host } from "../../test/kit/logdb/log-host.js";
-import { hardStateOf, makeEntryBlock, SAMPLE_BOOTSTRAP_RECORD } from "../testkit/logdb/support.js";
+import { hardStateOf, makeEntryBlock, makeSnapshotMeta, SAMPLE_BOOTSTRAP_RECORD } from "../testkit/logdb/support.js";
 import type { LogUpdate } from "./port.js";
 
 /** Appends entry `index` of B, large enough that a few fill a segment, and compacts everything before it. */
 function big(index: number): LogUpdate {
   const block = makeEntryBlock(B.shardId, index, 1, { bytes: 40_000 });
   const update = { ...B, blocks: [block], hardState: hardStateOf(1, index) };
-  return index === 1 ? { ...update, bootstrap: SAMPLE_BOOTSTRAP_RECORD } : { ...update, compactTo: index - 1 };
+  if (index === 1) return { ...update, bootstrap: SAMPLE_BOOTSTRAP_RECORD };
+  const snapshot = { meta: makeSnapshotMeta(B.shardId, index - 1, 1), reset: false };
+  return { ...update, snapshot, compactTo: index - 1 };
 }
 
 test("checkpoints preserve a fence when its segment is reused", async () => {

@@ -6,6 +6,7 @@
  * segment, the segment's generation and its block. Segment files are reused, and the generation identifies one use of a
  * file. Thus bytes from an earlier use of the file, or in a wrong place, are never accepted.
  */
+import { assert } from "../../shared/assert.js";
 import { getU64, setU64 } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import type { DataSetId } from "../../shared/types/ids.js";
@@ -118,6 +119,7 @@ export class FrameBuilder {
   at = 0;
   #layout: FrameLayout = frameLayout(0, 0);
   #recordCount = 0;
+  #bodyBytes = 0;
   #tocAt = 0;
 
   constructor(crc32: Crc32, keepBytesMax = 4 * 1024 * 1024) {
@@ -135,6 +137,7 @@ export class FrameBuilder {
       this.view = dataViewOf(this.bytes);
     }
     this.#recordCount = recordCount;
+    this.#bodyBytes = bodyBytes;
     this.#tocAt = FRAME_HEADER_BYTES;
     this.at = this.#layout.bodyOffset;
   }
@@ -170,6 +173,9 @@ export class FrameBuilder {
     const { bytes } = this;
     const { bodyOffset, trailerOffset, totalBytes } = this.#layout;
     const bodyEnd = this.at;
+    // The checksums would cover a wrong frame too, so only the next recovery would notice it.
+    assert(this.#tocAt === bodyOffset, "a frame has the announced number of records");
+    assert(bodyEnd === bodyOffset + this.#bodyBytes, "the records of a frame have the announced size");
     bytes.fill(0, bodyEnd, trailerOffset);
     bytes.fill(0, trailerOffset + bodyOffset, totalBytes);
     const header = {

@@ -4,7 +4,8 @@
  *
  * Invariants: the state in memory changes only after the frame is durable. A failed or overdue write stops the log
  * permanently (`#fail`), because a successful retry would not prove that the data is durable. A full disk is detected
- * when a new segment is created, before anything of the append is written.
+ * when a new segment is created, before anything of the append is written. A failed assertion also stops the log
+ * permanently, because the state in memory can no longer be trusted.
  */
 
 import type { Env } from "../../shared/env/env.js";
@@ -289,8 +290,8 @@ export class WalLogDbImpl implements WalLogDb {
       if (this.#writer.fits(bytes, append.hasBlocks)) this.#write(job, append);
       else this.#writeInNext(job, append, bytes);
     } catch (error) {
-      if (!isOpError(error)) throw error;
-      this.#refuse(error);
+      if (isOpError(error)) this.#refuse(error);
+      else this.#fail(error);
     }
   }
 
@@ -305,7 +306,11 @@ export class WalLogDbImpl implements WalLogDb {
   #writeInNext(job: Job, append: PreparedAppend, bytes: number): void {
     this.#writer.rotate(bytes).then(
       () => {
-        if (this.#fatal === undefined) this.#write(job, append);
+        try {
+          if (this.#fatal === undefined) this.#write(job, append);
+        } catch (error) {
+          this.#fail(error);
+        }
       },
       (error: unknown) => this.#notRotated(error),
     );
@@ -341,8 +346,13 @@ export class WalLogDbImpl implements WalLogDb {
   }
 
   #settled(job: Job, append: PreparedAppend, ranges: readonly WalBlockLocation[]): void {
-    const removed = append.apply(ranges);
-    if (removed.length > 0) this.#removedRows.push(...removed);
+    try {
+      const removed = append.apply(ranges);
+      if (removed.length > 0) this.#removedRows.push(...removed);
+    } catch (error) {
+      this.#fail(error);
+      return;
+    }
     this.#appends += 1;
     this.#queue.shift();
     this.#busy = false;

@@ -114,14 +114,15 @@ test("entries that are truncated or compacted before their record is written are
     await db.append(updates);
   };
   await write([create(A), create(B)]);
-  for (let index = 1; index <= QUIET_ENTRIES; index++) await write([entry(A, index, 500)]);
+  for (let index = 1; index <= QUIET_ENTRIES; index++)
+    await write([{ ...entry(A, index, 500), hardState: hardStateOf(1, 0) }]);
   for (let index = 1; index <= 150; index++) {
     // Not awaited one by one, so that relocations are queued between these appends.
     const jobs = [[entry(B, index, 8000)]];
     if (index % 5 === 0) jobs.push([compacted(B, index)]);
     if (index === 40)
       jobs.push([{ ...A, blocks: [makeEntryBlock(A.shardId, 12, 2, { count: 2 })], hardState: hardStateOf(2, 3) }]);
-    if (index === 41) jobs.push([compacted(A, 4)]);
+    if (index === 41) jobs.push([{ ...compacted(A, 4), hardState: hardStateOf(2, 4) }]);
     for (const updates of jobs) model.apply(updates);
     await Promise.all(jobs.map((updates) => db.append(updates)));
   }

@@ -19,6 +19,7 @@
  * - A block with a wrong checksum stays where it is, and reads report it.
  */
 
+import { assert } from "../../shared/assert.js";
 import { MalformedError } from "../../shared/codec/bytes.js";
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText, isOpError } from "../../shared/errors.js";
@@ -370,6 +371,8 @@ class Relocation implements PreparedAppend {
     for (const { replica, blocks } of this.#parts) {
       frame.record(replica, replica.lastSequence, relocationRecordBytes(blocks));
       writeRelocationRecord(frame, blocks, ({ first, last, bytes, range }, at) => {
+        // Recovery would report the replica as damaged, or bring back entries that were overwritten.
+        assert(replica.log.holds(range), "a moved block is still in its log");
         ranges.push({ first, last, term: range.term, segment, offset: offset + at, length: bytes.length });
       });
       replica.lastSequence = sequence;
@@ -380,7 +383,10 @@ class Relocation implements PreparedAppend {
   apply(ranges: readonly WalBlockLocation[]): readonly ReplicaKey[] {
     let next = 0;
     for (const { replica, blocks } of this.#parts) {
-      for (let i = 0; i < blocks.length; i++) replica.placeRange(ranges[next++] as WalBlockLocation);
+      for (let i = 0; i < blocks.length; i++) {
+        const isPlaced = replica.placeRange(ranges[next++] as WalBlockLocation);
+        assert(isPlaced, "the log does not change while its blocks are moved");
+      }
     }
     return [];
   }

@@ -4,13 +4,14 @@
  *
  * Invariant: this state changes only after the frame with the change is durable.
  */
+import { assert } from "../../shared/assert.js";
 import type { FileHandle } from "../../shared/files/port.js";
 import type { HardState, SnapshotMeta } from "../../shared/raft/message.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { emptyMembership } from "../../shared/types/membership.js";
 import type { BootstrapRecord, FenceReason, RecoveredReplica, ReplicaKey } from "./port.js";
+import type { ProjectedRaftState } from "./raft-invariants.js";
 import { type LogRange, ReplicaLog } from "./replica-log.js";
-import type { ProjectedLogState } from "./update-check.js";
 import type { SegmentIdentity } from "./wal-format.js";
 import { decodeBootstrap, type ReplicaCheckpoint } from "./wal-record.js";
 
@@ -69,7 +70,15 @@ export class WalReplica implements ReplicaKey {
   damage: string | undefined;
   fence: FenceReason | undefined;
   /** Scratch state for preparing one append (see update-check.ts); `planSerial` identifies that append. */
-  readonly plan: ProjectedLogState = { exists: false, removed: false, damage: undefined, first: 1, last: 0 };
+  readonly plan: ProjectedRaftState = {
+    exists: false,
+    removed: false,
+    damage: undefined,
+    first: 1,
+    last: 0,
+    hardState: this.hardState,
+    snapshotIndex: 0,
+  };
   planSerial = 0;
 
   constructor(key: ReplicaKey) {
@@ -132,6 +141,8 @@ export class WalReplica implements ReplicaKey {
   }
 
   #rangeDropped({ segment, length }: WalBlockLocation): void {
+    // A count that is too low would release a segment that still has live entries.
+    assert(segment.liveRanges > 0 && segment.liveBytes >= length, "a dropped block was counted as live");
     segment.liveRanges -= 1;
     segment.liveBytes -= length;
     this.liveBytes -= length;

@@ -6,6 +6,7 @@
  * and leaves the list before it is reused or removed. So a listed file that is missing or short is damage, and an
  * unlisted file is garbage. Ids increase; the generation of a file increases with each use.
  */
+import { assert } from "../../shared/assert.js";
 import { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { isDiskFull, OpError } from "../../shared/errors.js";
@@ -294,6 +295,9 @@ export class WalSegments {
   }
 
   async #retire(count: number, rows: readonly CheckpointChange[]): Promise<void> {
+    assert(count < this.#used.length, "the segment with the newest checkpoint is never released");
+    const isUnused = this.#used.every((segment, at) => at >= count || segment.liveRanges === 0);
+    assert(isUnused, "a released segment has no live entries");
     const gone = this.#used.splice(0, count);
     const sparesBefore = this.#spares.length;
     const removed: WalSegment[] = [];

@@ -4,6 +4,7 @@
  * Invariants: sequence and offset change only after a frame's write has settled; the first frame of a segment is a
  * checkpoint; after `stop` a late write changes nothing. The caller starts one write or rotation at a time.
  */
+import { assert, defined } from "../../shared/assert.js";
 import type { Env, Histogram } from "../../shared/env/env.js";
 import { isOpError, OpError } from "../../shared/errors.js";
 import type { IoWatchdog } from "./io-watchdog.js";
@@ -73,6 +74,8 @@ export class WalWriter {
   #triesLater = false;
   #failed: (error: unknown) => void = () => {};
   #stopped = false;
+  /** True from the start of a frame's write until the frame is durable. */
+  #isWriting = false;
   /** The size of the next write. A larger frame is written in pieces, because each write has a deadline. */
   #pieceBytes = PIECE_BYTES_MIN;
   #writes = 0;
@@ -197,6 +200,10 @@ export class WalWriter {
 
   async #continueIn(segment: WalSegment, checkpoint: ReturnType<typeof prepareCheckpoint>): Promise<void> {
     if (this.#stopped) throw new Error("the log has failed");
+    assert(
+      segment.id > (this.#segment?.id ?? 0) && segment.placedBytes === 0,
+      "the log continues in an unused segment",
+    );
     writeCheckpoint(this.#frame, checkpoint);
     this.#segment = segment;
     this.#offset = 0;
@@ -266,13 +273,19 @@ export class WalWriter {
     const sequence = this.#sequence + 1;
     const startBlock = this.#offset / WAL_BLOCK_BYTES;
     const bytes = this.#frame.finish({ kind, sequence, startBlock, segment });
+    const handle = defined(segment.handle, "a segment that gets frames has a file");
+    assert(!this.#isWriting, "one frame is written at a time");
+    assert((this.#offset === 0) === (kind === FrameKind.Checkpoint), "a segment begins with its only checkpoint");
+    // Recovery reads a segment only up to its listed length.
+    assert(this.#offset + bytes.length <= segment.length, "a frame ends within its segment");
+    this.#isWriting = true;
     const sinceMs = this.#env.now();
     // Writing in pieces adds no new kind of failure: a crash between two pieces leaves a torn frame, as a crash during
     // one write can.
     for (let from = 0; from < bytes.length && !this.#stopped; ) {
       const piece = bytes.subarray(from, from + this.#pieceBytes);
       const ticket = this.#watch.begin("a write of the log");
-      await segment.handle?.write(piece, this.#offset + from);
+      await handle.write(piece, this.#offset + from);
       const safeBytes = this.#watch.safeBytes(piece.length, this.#watch.end(ticket));
       this.#pieceBytes = roundUpToWalBlock(Math.max(PIECE_BYTES_MIN, safeBytes));
       from += piece.length;
@@ -283,6 +296,7 @@ export class WalWriter {
     this.#lastWriteMs = this.#env.now();
     this.#tookMs += this.#lastWriteMs - sinceMs;
     this.#writeMs.observe(this.#lastWriteMs - sinceMs);
+    this.#isWriting = false;
     this.#sequence = sequence;
     this.#offset += bytes.length;
     this.#sealed = kind === FrameKind.Seal;

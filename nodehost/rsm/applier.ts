@@ -18,7 +18,7 @@
  * - If an update finds damaged data, the on-disk state machine is only halted: its replica still stores entries and
  *   votes.
  */
-import { defined } from "../../shared/assert.js";
+import { assert, defined } from "../../shared/assert.js";
 import type { OpError } from "../../shared/errors.js";
 import { isError } from "../../shared/kinds.js";
 import { type Entry, type EntryBlock, EntryType } from "../../shared/raft/block.js";
@@ -184,6 +184,7 @@ export class Applier {
         if (damage !== undefined) throw this.fail(damage.index, damage.message);
         return "idle";
       }
+      assert(entry.index === this.#applied + 1, "each entry is applied once, in log order");
       const pending =
         entry.type === EntryType.Application ? this.#applyCommand(entry, deadline) : this.#applyInternal(entry);
       if (pending !== undefined) {
@@ -281,6 +282,7 @@ export class Applier {
 
   #updateOne(machine: StateMachine): Promise<void> | undefined {
     const entry = this.#queue.take();
+    this.#assertIsNew(entry);
     const answer = this.#guard(entry.index, () => machine.update(entry));
     if (isThenable(answer)) return this.#awaitUpdate(entry.index, answer, (result) => this.#finish([entry], [result]));
     this.#finish([entry], [answer]);
@@ -290,6 +292,11 @@ export class Applier {
   #updateBatch(update: BatchUpdate, entries: readonly Entry[], isPartial = false): Promise<void> | undefined {
     const { now } = this.#options;
     const first = firstIndexOf(entries);
+    let next = first;
+    for (const entry of entries) {
+      assert(entry.index === next++, "a batch has consecutive entries");
+      this.#assertIsNew(entry);
+    }
     const started = now();
     const answer = this.disk === undefined ? this.#guard(first, () => update(entries)) : attempt(() => update(entries));
     if (isThenable(answer)) {
@@ -300,6 +307,12 @@ export class Applier {
     this.#entryCostMs += (cost - this.#entryCostMs) * COST_WEIGHT;
     this.#finish(entries, answer, isPartial);
     return undefined;
+  }
+
+  /** Must run before the update, because an on-disk state machine may store the entry's effect at any time after it. */
+  #assertIsNew({ index, session }: Entry): void {
+    assert(this.disk === undefined || index > this.disk.machineIndex, "an on-disk state machine gets no entry twice");
+    assert(session === undefined || this.sessions.wouldApply(session), "a proposal of a session is applied once");
   }
 
   /**

@@ -35,6 +35,11 @@ export class DiskProgress {
     return this.#held;
   }
 
+  /** Last entry that the state machine has stored durably. */
+  get durableIndex(): Index {
+    return this.#synced;
+  }
+
   /** Records that the state machine was opened, or recovered and synced, at this index. */
   opened(index: Index): void {
     this.#held = index;

@@ -50,6 +50,9 @@ export function applyConfigChange(membership: Membership, change: ConfigChange, 
   if (refusal !== undefined) return { membership, refusal };
   const next = changed(membership, change, index);
   assert(hasValidJointPair(next), "a joint configuration pairs two voters or two witnesses");
+  // A replica that returned under a removed id would have forgotten its votes.
+  const isRemovedMember = next.removed.has(change.replicaId) && roleOf(next, change.replicaId) !== undefined;
+  assert(!isRemovedMember, "a removed replica is no member");
   return { membership: next, refusal: undefined };
 }
 

@@ -14,7 +14,7 @@
  * - Nothing runs after a MachineFailure. A state machine that is halted because of damaged data is neither read, saved
  *   nor synced.
  */
-import { assert } from "../../shared/assert.js";
+import { AssertionError, assert } from "../../shared/assert.js";
 import { errorText, isOpError, OpError, systemErrorCode } from "../../shared/errors.js";
 import type { EntryBlock } from "../../shared/raft/block.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
@@ -247,6 +247,8 @@ export class Rsm implements ReplicaStateMachine {
       try {
         return await this.#save(job, again);
       } catch (error) {
+        // The engine only logs a failed snapshot and tries again later, but after a bug the replica must stop.
+        if (error instanceof AssertionError) throw this.#applier.fail(this.applied, error.message);
         this.#rethrow(error);
       } finally {
         this.#saving = undefined;
@@ -384,10 +386,15 @@ export class Rsm implements ReplicaStateMachine {
         const save: SaveCall = (sink, files) =>
           this.#call("saveSnapshot", () => owned.machine.saveSnapshot(sink, job.signal, files), job.signal);
         stored = await store.create(header, save, job.signal, sessions);
+        const isUnchanged = this.applied === index && this.#applier.updating === undefined;
+        assert(isUnchanged, "a state machine in memory is not updated while it is saved");
       } else if (owned.kind === "onDisk") {
         const disk = this.#diskSnapshot(true);
         release();
         await this.#syncDisk();
+        // The log is compacted after this snapshot, which has no state. Only the state machine then has these entries.
+        const isDurable = (disk?.machineIndex ?? 0) <= (this.#applier.disk?.durableIndex ?? 0);
+        assert(isDurable, "an on-disk state machine is durable up to its snapshot");
         stored = await store.create({ ...header, disk }, async () => {}, job.signal, sessions);
       } else {
         const prepared = this.#call("prepareSnapshot", () => owned.machine.prepareSnapshot());

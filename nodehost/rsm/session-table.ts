@@ -7,7 +7,7 @@
  * Invariants:
  * - A series of a session is applied at most once while the session exists, and never after the client acknowledged it.
  * - The number of sessions, the number of results per session, and the total size of all results are bounded.
- * - No method throws, whatever an entry contains.
+ * - No method throws because of what an entry contains.
  *
  * A new session treats all series up to the log index of its registration as acknowledged. For example, a session that
  * is registered at index 100 numbers its proposals 101, 102, and so on. Each proposal raises the series by one and
@@ -22,6 +22,7 @@
  * nor evictions, and when they exceed the byte limit, the oldest results are dropped.
  */
 
+import { assert } from "../../shared/assert.js";
 import { ByteReader, ByteWriter, copyBytes, MalformedError } from "../../shared/codec/bytes.js";
 import { LazyMap } from "../../shared/lazy-map.js";
 import { LIMITS } from "../../shared/limits.js";
@@ -181,6 +182,9 @@ export class SessionTable implements SessionIdleTracker {
   record(entry: EntrySession, result: Result | undefined): void {
     const session = this.#sessions.get(entry.clientId);
     if (session === undefined) return;
+    // `restore` would refuse a snapshot with a confirmed result, and a second result means a second effect.
+    const isNew = entry.seriesId > session.respondedTo && !session.results.has(entry.seriesId);
+    assert(isNew, "a session records one result for a proposal, before the client confirms it");
     session.results.set(entry.seriesId, result === undefined ? undefined : copyOf(result));
     this.#bytes += result?.data?.length ?? 0;
     // A client that never acknowledges results must not use unbounded memory, so treat its oldest result as

@@ -66,6 +66,7 @@ export const LOG: readonly Mutant[] = [
     find: "if (this.#inFlight || this.#failure !== undefined) return;",
     replace: "if (this.#failure !== undefined) return;",
     invariant: "the next append does not wait for the current one",
+    assertion: "one append is in flight at a time",
     tests: ["nodehost/engine/wal/wal-queue.test.ts"],
   },
   {
@@ -74,6 +75,7 @@ export const LOG: readonly Mutant[] = [
     find: "for (const waiting of batch.list) if (!refused(waiting)) this.#waiting.addAll(waiting);",
     replace: "for (const waiting of [...since.list.splice(0), ...batch.list]) this.#waiting.addAll(waiting);",
     invariant: "updates queued after a full disk are written before those that were refused (P44)",
+    assertion: "the updates of a replica are merged in their order",
     tests: ["nodehost/engine/wal/wal-queue.test.ts"],
   },
   {
@@ -90,6 +92,7 @@ export const LOG: readonly Mutant[] = [
     find: "return index <= this.#held;",
     replace: "return index < this.#held;",
     invariant: "an on-disk machine gets the last entry that it already contains again (R4, P31)",
+    assertion: "an on-disk state machine gets no entry twice",
     quick: true,
   },
   {
@@ -105,6 +108,7 @@ export const LOG: readonly Mutant[] = [
     find: "return Math.min(index, this.#given) <= this.#synced;",
     replace: "return index <= this.#given;",
     invariant: "the session checkpoint is recorded before the machine is durable up to it (R4)",
+    assertion: "an on-disk state machine is durable up to its snapshot",
     quick: true,
   },
   {
@@ -141,8 +145,8 @@ export const LOG: readonly Mutant[] = [
   {
     id: "log-acknowledged-early",
     file: "nodehost/logdb/wal-writer.ts",
-    find: "    await segment.handle?.write(piece, this.#offset + from);",
-    replace: "    void segment.handle?.write(piece, this.#offset + from);",
+    find: "    await handle.write(piece, this.#offset + from);",
+    replace: "    void handle.write(piece, this.#offset + from);",
     invariant: "an append is acknowledged before its write settled (P08)",
     tests: ["test/faults/disk/power-sweep.integration.test.ts"],
   },
@@ -160,6 +164,7 @@ export const LOG: readonly Mutant[] = [
     find: "if (bytes === undefined || !replica.log.holds(range) || replica.damage !== undefined) continue;",
     replace: "if (bytes === undefined || replica.damage !== undefined) continue;",
     invariant: "entries removed while their block was read return from its new place",
+    assertion: "a moved block is still in its log",
     tests: ["nodehost/logdb/wal-relocator.test.ts", "nodehost/logdb/wal-crash.integration.test.ts"],
   },
   {
@@ -198,6 +203,7 @@ export const LOG: readonly Mutant[] = [
     find: "used.findIndex((segment) => segment === current || segment.liveRanges > 0)",
     replace: "used.findIndex((segment) => segment === current)",
     invariant: "a segment with live entries is reused (W1)",
+    assertion: "a released segment has no live entries",
   },
   {
     id: "wal-toc-not-checked",

@@ -96,6 +96,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     file: "nodehost/rsm/session-table.ts",
     find: "if (!session.results.has(seriesId)) return APPLY;",
     replace: "if (session.clientId !== undefined) return APPLY;",
+    assertion: "a proposal of a session is applied once",
     invariant: "a retried proposal applies again (R15)",
     quick: true,
   },
@@ -153,8 +154,8 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
   {
     id: "disk-held-series-not-noted",
     file: "nodehost/rsm/session-table.ts",
-    find: "if (session === undefined) return;\n    session.results.set(",
-    replace: "if (session === undefined || result === undefined) return;\n    session.results.set(",
+    find: "if (session === undefined) return;\n    // `restore`",
+    replace: "if (session === undefined || result === undefined) return;\n    // `restore`",
     invariant: "a series that the machine already contains is forgotten, so that its retry applies again (R15)",
   },
   {

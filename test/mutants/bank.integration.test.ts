@@ -4,9 +4,10 @@ import { existsSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { AssertionError } from "../../shared/assert.js";
 import { MUTANTS } from "./bank.js";
 import { findTrees, mutate } from "./build.js";
-import { type Catch, Layers } from "./layers.js";
+import { byAssertion, type Catch, Layers } from "./layers.js";
 import type { Mutant } from "./mutant.js";
 import { type Hunt, summaryOf } from "./table.js";
 
@@ -52,6 +53,13 @@ test("every mutant is within reach of a layer that can catch it, and names tests
   assert.deepEqual(of("nodehost/raft/raft.ts"), ["simulation"]);
   assert.ok(of("nodehost/engine/turn.ts").includes("hosts"));
   assert.deepEqual(of("master/plan/plan.ts"), []);
+});
+
+test("a bug that names an assertion counts as caught only by that assertion", () => {
+  const mutant = { ...stub, assertion: "a rule" };
+  assert.equal(byAssertion(mutant, `fenced: ${new AssertionError("a rule").message}`), "its assertion");
+  for (const failure of ["R4: a rule", new AssertionError("another rule").message])
+    assert.throws(() => byAssertion(mutant, failure), /does not stop it/);
 });
 
 test("a timeout on a slow machine does not count as a caught bug", async () => {

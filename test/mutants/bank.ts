@@ -1,4 +1,5 @@
 /** The planted bugs. Each guards a rule of safety, and its `find` must match exactly once in its file (bank.integration.test.ts). */
+import { ASSERTIONS } from "./bank-assertions.js";
 import { BALANCE } from "./bank-balance.js";
 import { CLIENT } from "./bank-client.js";
 import { OUTSIDE_WORLD } from "./bank-effects.js";
@@ -34,4 +35,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...FEED,
   ...CLIENT,
   ...IMPORTS,
+  ...ASSERTIONS,
 ];

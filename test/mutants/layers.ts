@@ -4,6 +4,7 @@
  * system, and for those marked `objects` that simulator takes the place of the other two.
  */
 import { join } from "node:path";
+import { AssertionError } from "../../shared/assert.js";
 import { type ChildOptions, runProgram } from "../kit/child.js";
 import { HANG_MS } from "../kit/wait.js";
 import { compiledName, copyTree, type Trees } from "./build.js";
@@ -64,7 +65,7 @@ export class Layers {
   /** The layers that run the mutant's file. */
   of(mutant: Mutant): readonly LayerName[] {
     const file = compiledName(mutant.file);
-    if (mutant.unseen !== undefined) return ["tests"];
+    if (mutant.unseen !== undefined || (mutant.assertion !== undefined && mutant.tests !== undefined)) return ["tests"];
     if (mutant.system === true) return ["system"];
     const names: LayerName[] = [];
     if (mutant.objects === true) names.push("objects");
@@ -79,10 +80,10 @@ export class Layers {
   /** `folder` contains the changed tree. */
   async hunt(mutant: Mutant, folder: string): Promise<Catch | undefined> {
     const named = this.#limits.gate === true ? namedRun(mutant) : undefined;
-    let caught = named && (await this.#simulate(named, folder));
+    let caught = named && (await this.#simulate(named, mutant, folder));
     for (const layer of this.of(mutant)) {
-      if (layer === "tests") caught ??= await this.#runTests(mutant.tests ?? [], folder);
-      else caught ??= await this.#simulate(this.#runOf(layer, mutant), folder);
+      if (layer === "tests") caught ??= await this.#runTests(mutant, folder);
+      else caught ??= await this.#simulate(this.#runOf(layer, mutant), mutant, folder);
     }
     return caught;
   }
@@ -93,21 +94,21 @@ export class Layers {
     return { ...huntingRun(simulator, mutant), ...(simulator === "simulation" && { count, steps }) };
   }
 
-  async #simulate(run: SeedRun, folder: string): Promise<Catch | undefined> {
+  async #simulate(run: SeedRun, mutant: Mutant, folder: string): Promise<Catch | undefined> {
     const failed = await firstFailure(run, folder, this.#options());
     if (failed === undefined) return undefined;
-    const { seed, by, detail, isStalled } = failed;
+    const { seed, by, first, detail, isStalled } = failed;
     checkPlanted(detail);
     if (isStalled) {
       const alone = { ...run, first: seed, count: 1 };
       const control = await firstFailure(alone, this.#trees.compiled, this.#options(CONTROL_SHARE));
       if (control !== undefined) throw undecided(`seed ${seed} of ${run.simulator}`);
     }
-    return { layer: run.simulator, by, seed };
+    return { layer: run.simulator, by: byAssertion(mutant, first) ?? by, seed };
   }
 
-  async #runTests(tests: readonly string[], folder: string): Promise<Catch | undefined> {
-    for (const test of tests) {
+  async #runTests(mutant: Mutant, folder: string): Promise<Catch | undefined> {
+    for (const test of mutant.tests ?? []) {
       await this.#checkBaseline(test);
       const argsIn = (tree: string): string[] => ["--test-reporter=tap", join(tree, compiledName(test))];
       const { code, lines } = await runProgram(argsIn(folder), this.#options());
@@ -118,7 +119,8 @@ export class Layers {
         const control = await runProgram(argsIn(this.#trees.compiled), this.#options(CONTROL_SHARE));
         if (control.code !== 0) throw undecided(test);
       }
-      return { layer: "tests", by: `${test}: ${failed ?? code}`, seed: 0 };
+      const [, first = ""] = lines.join("\n").split(/^\s*not ok \d+ - /m);
+      return { layer: "tests", by: byAssertion(mutant, first) ?? `${test}: ${failed ?? code}`, seed: 0 };
     }
     return undefined;
   }
@@ -144,6 +146,13 @@ export class Layers {
     const { code, lines } = await runProgram(args, { ...this.#options(), stallMs: HANG_MS });
     if (code !== 0) throw new Error(`${test} fails without any mutation:\n${lines.slice(-30).join("\n")}`);
   }
+}
+
+/** Returns undefined for a bug that names no assertion. Throws if `failure` is not the assertion that it names. */
+export function byAssertion({ assertion }: Mutant, failure: string): string | undefined {
+  if (assertion === undefined) return undefined;
+  if (failure.includes(new AssertionError(assertion).message)) return "its assertion";
+  throw new Error(`the assertion "${assertion}" does not stop it, but: ${failure.slice(0, 1_000)}`);
 }
 
 function undecided(what: string): Error {

@@ -11,6 +11,11 @@ export interface Mutant {
   readonly replace: string;
   /** The rule that the bug breaks, with the invariants or pitfalls that should reveal it in parentheses. */
   readonly invariant: string;
+  /**
+   * The message of the assertion that must stop the bug. The first failure of the hunt must be this assertion, and not
+   * a check that finds the damage afterwards. If the bug also names `tests`, only those hunt it.
+   */
+  readonly assertion?: string;
   /** The bug is caught within seconds. The full run and the soak hunt these. */
   readonly quick?: boolean;
   /**

@@ -32,6 +32,8 @@ export interface FailedSeed {
   readonly isStalled: boolean;
   /** The violated invariant, or the beginning of the problem. */
   readonly by: string;
+  /** The whole text of the first problem. */
+  readonly first: string;
   /** The whole text of the failure. */
   readonly detail: string;
 }
@@ -77,13 +79,16 @@ async function runCore(run: SeedRun, folder: string, options: ChildOptions): Pro
   try {
     await jobs.runSeeds({ firstSeed, seeds, steps, workers: 1, stopAtFailure: true, signal }, (result) => {
       next += 1;
-      if (!result.ok) failed ??= { seed: result.seed, isStalled: false, by: result.invariant, detail: result.why };
+      if (!result.ok) {
+        const { seed, invariant: by, why } = result;
+        failed ??= { seed, isStalled: false, by, first: why, detail: why };
+      }
       watch.refresh();
     });
   } finally {
     clearTimeout(watch);
   }
-  return stalled.signal.aborted ? { seed: next, isStalled: true, by: "hangs", detail: "" } : failed;
+  return stalled.signal.aborted ? { seed: next, isStalled: true, by: "hangs", first: "", detail: "" } : failed;
 }
 
 async function runCluster(run: SeedRun, folder: string, options: ChildOptions): Promise<FailedSeed | undefined> {
@@ -95,8 +100,10 @@ async function runCluster(run: SeedRun, folder: string, options: ChildOptions): 
   const failed = results.find(({ problems }) => problems.length > 0);
   if (failed === undefined) {
     const isStalled = code === "hangs";
-    return { seed: first + results.length, isStalled, by: isStalled ? "hangs" : "crash", detail: errors };
+    const by = isStalled ? "hangs" : "crash";
+    return { seed: first + results.length, isStalled, by, first: errors, detail: errors };
   }
   const detail = [...failed.problems, errors].join("\n");
-  return { seed: failed.seed, isStalled: false, by: detail.replace(/\n.*/s, "").slice(0, 80), detail };
+  const by = detail.replace(/\n.*/s, "").slice(0, 80);
+  return { seed: failed.seed, isStalled: false, by, first: failed.problems[0] ?? "", detail };
 }

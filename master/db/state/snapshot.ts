@@ -313,7 +313,7 @@ export class MasterSnapshotDecoder {
     const operation = this.#operations.get(shard.operationId);
     if (shard.operationId !== 0 && operation === undefined) throw new MalformedError("shard without its operation");
     this.#operations.delete(shard.operationId);
-    this.#state.putShard(shard, operation);
+    this.#state.restoreShard(shard, operation);
   }
 
   #addToKeyspace(name: string, part: Pick<KeyspaceRecord, "isCopy" | "growth">): void {

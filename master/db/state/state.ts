@@ -6,6 +6,7 @@
  * (clientKeys, names, placedCounts, tombstones) are derived from the records. Restoring a snapshot rebuilds the
  * indexes, so snapshots do not contain them.
  */
+import { assert } from "../../../shared/assert.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { membersOf } from "../../../shared/types/membership.js";
@@ -13,6 +14,7 @@ import { type BackupHistory, NO_BACKUPS } from "./backups.js";
 import type { KeyspaceRecord } from "./keyspaces.js";
 import type { MasterReplacement } from "./master-replacement.js";
 import { RecordInterner } from "./record-interner.js";
+import { assertShardChange } from "./shard-invariants.js";
 import type { SlotBounds, SplitRecord } from "./splits.js";
 import { CopyOnWriteTable, type ReadonlyTable } from "./table.js";
 import {
@@ -156,7 +158,13 @@ export class MasterState {
    * Stores a shard record and its open operation, and updates the indexes. If `operation` is omitted, the stored
    * operation is deleted, unless the new record still refers to it.
    */
-  putShard(given: ShardRecord, operation?: Operation): void {
+  putShard(record: ShardRecord, operation?: Operation): void {
+    assertShardChange(this, record, operation);
+    this.restoreShard(record, operation);
+  }
+
+  /** Like `putShard`, for a record from a snapshot. It asserts nothing, because the snapshot may be damaged. */
+  restoreShard(given: ShardRecord, operation: Operation | undefined): void {
     const before = this.#shards.get(given.shardId);
     const record = this.#sharing.shard(given, before);
     if (before !== undefined) this.#index(before, this.#operations.get(before.operationId), -1);
@@ -174,6 +182,7 @@ export class MasterState {
   forgetShard(shardId: ShardId): void {
     const shard = this.#shards.get(shardId);
     if (shard === undefined) return;
+    assert(shard.tombstone, "only a deleted shard is forgotten");
     this.#index(shard, undefined, -1);
     this.#shards.delete(shardId);
     if (shard.clientKey !== "") this.spendKey(shardId, shard.clientKey);

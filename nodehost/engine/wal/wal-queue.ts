@@ -7,7 +7,9 @@
  * - A full disk loses no update, and `diskFull` stays set until an append succeeds.
  * - After any other failure nothing is written any more.
  */
+import { assert } from "../../../shared/assert.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
+import type { HardState } from "../../../shared/raft/message.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { LogDb, LogUpdate, ReplicaKey } from "../../logdb/port.js";
 import type { LogSpaceReporter, LogSpaceState } from "../../logdb/types.js";
@@ -59,6 +61,8 @@ class Waiting implements ReplicaKey {
   }
 
   join(update: LogUpdate): void {
+    // The log cannot check this order, because it sees only the merged update.
+    assert(isInOrder(this.newest.hardState, update.hardState), "the updates of a replica are merged in their order");
     const merged = mergeLogUpdates(this.newest, update);
     if (merged === undefined) {
       this.earlier ??= [];
@@ -327,6 +331,8 @@ export class WalQueue {
    * entries, so its success does not show that the disk has free space.
    */
   #write(batch: Batch, isRegular: boolean): void {
+    // If the disk refused the earlier of two appends, the later one would overtake it.
+    assert(!this.#inFlight, "one append is in flight at a time");
     this.#inFlight = true;
     this.#writeBeganMs = this.#now();
     this.#logDb.append(batch.updates()).then(
@@ -359,8 +365,13 @@ export class WalQueue {
     this.#diskFull = true;
     const since = this.#waiting;
     this.#waiting = new Batch();
-    for (const waiting of batch.list) if (!refused(waiting)) this.#waiting.addAll(waiting);
-    for (const waiting of since.list) if (!refused(waiting)) this.#waiting.addAll(waiting);
+    try {
+      for (const waiting of batch.list) if (!refused(waiting)) this.#waiting.addAll(waiting);
+      for (const waiting of since.list) if (!refused(waiting)) this.#waiting.addAll(waiting);
+    } catch (error) {
+      // An assertion has failed, and the queue now lacks updates.
+      this.#fail(since, error);
+    }
   }
 
   #settled(batch: Batch, isRegular = true): void {
@@ -397,6 +408,10 @@ function refused({ asked }: Waiting): boolean {
   if (!asked.some((a) => a.options.refuseWhenFull === true)) return false;
   for (const { options } of asked) options.failed?.(new OpError("DL_ERR_DISK_FULL"));
   return true;
+}
+
+function isInOrder(earlier: HardState | undefined, next: HardState | undefined): boolean {
+  return earlier === undefined || next === undefined || (earlier.term <= next.term && earlier.commit <= next.commit);
 }
 
 function entryBytesOf({ blocks }: LogUpdate): number {

@@ -7,6 +7,7 @@ import { type TestContext, test } from "node:test";
 import { open as openLmdb } from "lmdb";
 import { silentLogger } from "../../../shared/env/env.js";
 import { UncommittedChangeBudget } from "../../../shared/types/change-budget.js";
+import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import { VERIFY_CHECKSUMS } from "../../../shared/types/storage.js";
 import { ObjectHosts } from "../../../test/kit/object-hosts.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
@@ -18,6 +19,7 @@ import { DiskStore } from "../table/disk-store.js";
 import { LmdbRecordStore, RecordNameReader } from "../table/records.js";
 import { TableCache } from "../table/table-cache.js";
 import { DiskObjectMachine } from "./disk-machine.js";
+import { encodeFeatureLevelEntry } from "./formats/entry.js";
 import { type BaseObjectMachine, ObjectMachine } from "./machine.js";
 
 const NEVER = new AbortController().signal;
@@ -107,6 +109,25 @@ test("after each restart, clean or not, a machine on disk has the state that one
     disk = await opened(t, directory);
     assert.equal(disk.index, entry.index);
     assert.deepEqual(await contentOf(disk), await contentOf(memory), `at entry ${at}`);
+  }
+});
+
+test("after an entry has thrown, nothing more is stored, so the next start applies the entry again", async (t) => {
+  const log = await logOf(t, 30);
+  const [stored, later] = [log.slice(0, 20), log.slice(20)];
+  const index = log.at(-1)?.index ?? 0;
+  for (const [failing, error] of [
+    [{ index, cmd: encodeFeatureLevelEntry(3) }, /rising indexes/],
+    [{ index: index + 1, cmd: encodeFeatureLevelEntry(FEATURE_LEVEL_MAX + 1) }, /install version/],
+  ] as const) {
+    const directory = await tempDir();
+    const disk = await opened(t, directory);
+    await disk.update(stored);
+    await disk.sync();
+    assert.throws(() => disk.update([...later, failing]), error);
+    await assert.rejects(disk.sync(), error);
+    await disk.close();
+    assert.equal((await opened(t, directory)).index, stored.at(-1)?.index);
   }
 });
 

@@ -4,8 +4,8 @@
  * messages stay in memory, and a third table mirrors them.
  *
  * Invariants: each transaction stores the whole state at one log index, and later entries are replayed from the log. If
- * a read hits corrupt data, only the call that made the read fails. Once a state change has hit corrupt data, the state
- * in memory is neither read nor written anymore.
+ * a read hits corrupt data, only the call that made the read fails. Once a state change has thrown, for example because
+ * of corrupt data or a failed assertion, the state in memory is neither read nor written anymore.
  */
 
 import { errorText, isDiskFull, type OpError } from "../../../shared/errors.js";
@@ -106,8 +106,8 @@ export class DiskObjectMachine extends BaseObjectMachine implements OnDiskStateM
    * store raised, and `thrown` is the error that was passed on to the caller.
    */
   #damaged: { readonly reads: number; readonly found: OpError; readonly thrown: OpError } | undefined;
-  /** The corruption error that interrupted a change. Once it is set, the state is unusable. */
-  #broken: OpError | undefined;
+  /** The error that interrupted a change. Once it is set, the state is unusable. */
+  #broken: unknown;
 
   constructor(replicaId: number, definitions: ReadonlyMap<string, ObjectDefinition>, options: DiskMachineOptions) {
     super(replicaId, definitions, options);
@@ -208,8 +208,8 @@ export class DiskObjectMachine extends BaseObjectMachine implements OnDiskStateM
   }
 
   /**
-   * Runs a state change. A change that hits corrupt data is left half done, so the state machine is then marked as
-   * broken.
+   * Runs a state change. A change that throws is left half done, so the state machine is then marked as broken.
+   * Otherwise `close` would store that state under the index of the failed entry, and no replay would apply the entry.
    */
   #change<T>(change: () => T): T {
     const before = this.#damaged;
@@ -219,7 +219,8 @@ export class DiskObjectMachine extends BaseObjectMachine implements OnDiskStateM
       return result;
     } catch (error) {
       if (this.#damaged !== before) this.#broken = this.#damaged?.found;
-      throw this.#broken ?? error;
+      this.#broken ??= error;
+      throw this.#broken;
     }
   }
 

@@ -1,6 +1,7 @@
 /** The rules by which replicas accept outcomes, and the snapshots of object shards. */
 
 import assert from "node:assert/strict";
+import { Readable } from "node:stream";
 import { test } from "node:test";
 import type { CallId } from "../../../shared/objects/port.js";
 import { encodeValue, type PlainObjectOrArray, ValueTag, ValueWriter } from "../../../shared/objects/value.js";
@@ -196,7 +197,7 @@ test("bytes that are no entry change nothing", () => {
   replica.apply(id(1), whole({ n: 1 }));
   const [good = new Uint8Array(0)] = replica.commands;
   for (let length = 0; length < good.length; length++) {
-    const [result] = replica.machine.update([{ index: 2, cmd: good.subarray(0, length) }]);
+    const [result] = replica.machine.update([{ index: 2 + length, cmd: good.subarray(0, length) }]);
     assert.ok((result?.value ?? 0) > 0, `${length} bytes`);
   }
   assert.deepEqual(replica.machine.find("t", "a")?.state, { n: 1 });
@@ -212,6 +213,19 @@ test("replicas agree, and snapshots hold objects, answers and time", async () =>
   replica.apply(id(7), whole({ n: 0 }));
   replica.apply(id(22), { key: "b", revision: 0, ...whole({ text: "\ud800 ü" }) }, 25_000);
   assert.deepEqual(await checkStateMachine(objectApp("t", []), replica.commands), []);
+});
+
+test("a snapshot whose head is behind its tasks or messages is refused as damaged", async () => {
+  const replica = new Replica();
+  replica.apply(id(1), { ...whole({ n: 1 }), alarmMs: 5, sent: [MESSAGE] });
+  const { signal } = new AbortController();
+  for (const damage of [{ lastTaskId: 0 }, { lastNumber: 0 }]) {
+    const chunks: Uint8Array[] = [];
+    const sink = { write: async (bytes: Uint8Array) => void chunks.push(bytes.slice()) };
+    await replica.machine.saveSnapshot({ ...replica.machine.prepareSnapshot(), ...damage }, sink, signal);
+    const recovered = new ObjectMachine(1, new Map()).recoverFromSnapshot(Readable.from(chunks), signal);
+    await assert.rejects(recovered, { name: "MalformedError", message: /higher number than its head/ });
+  }
 });
 
 test("entries and snapshots of version 1 have these bytes", async () => {

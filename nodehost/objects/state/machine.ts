@@ -11,6 +11,7 @@
  */
 
 import { crc32 } from "node:zlib";
+import { assert } from "../../../shared/assert.js";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { hex32, mix32 } from "../../../shared/codec/mix.js";
 import { OpError } from "../../../shared/errors.js";
@@ -86,6 +87,7 @@ import {
 } from "./formats/sent-message.js";
 import { NO_SHAPES, readShapes, type ShardShapes } from "./formats/shapes.js";
 import {
+  acceptsMessagesFrom,
   applySplitEntry,
   isDeliveryToSelf,
   isRetiredBySplit,
@@ -488,6 +490,8 @@ export abstract class BaseObjectMachine {
   }
 
   #apply({ index, cmd }: SmEntry): Result {
+    // Revisions are log indexes, so an index that repeats could make a stale outcome fit.
+    assert(index > this.#index, "the entries of an object shard have rising indexes");
     this.#index = index;
     this.#replayBytes += cmd.length;
     try {
@@ -505,6 +509,8 @@ export abstract class BaseObjectMachine {
   }
 
   #applyOutcomes(r: ValueReader, kind: number, perform = this.#perform): Result {
+    // The children of a split would lack the change.
+    assert(this.#split.phase === SplitPhase.Open, "a frozen shard applies no outcomes");
     const entry = new OutcomesEntryReader(r, this.#index, kind, this.#shared);
     let refused: readonly number[] = EMPTY_LIST;
     this.#replayBytes += entry.count * REPLAY.outcomeBytes;
@@ -534,6 +540,7 @@ export abstract class BaseObjectMachine {
 
   #receive(fromShardId: number, messages: readonly SentMessage[]): Result {
     if (activeBackupHold(this.#holds) !== undefined) return REFUSED_BY_BACKUP_HOLD_RESULT;
+    assert(acceptsMessagesFrom(this.#split, fromShardId), "a frozen shard accepts no messages from other shards");
     const state = this.#taskState();
     for (const message of messages) {
       if (message.number <= (this.#received.get(fromShardId) ?? 0)) continue;
@@ -571,6 +578,7 @@ export abstract class BaseObjectMachine {
    * was restored from a backup, and would wrongly rewind the receiver's number.
    */
   #dropObjects(): void {
+    assert(this.#outbox.all.size === 0, "a shard is retired only after it has delivered its messages");
     const { lastNumber } = this.#outbox;
     this.clear();
     this.#outbox.lastNumber = lastNumber;
@@ -813,6 +821,10 @@ export abstract class BaseObjectMachine {
       givenUp: (r) => this.#givenUp.restore(r),
       ...loaders,
     });
+    // The next task or message would otherwise fail an assertion, which reports a bug and not damaged data.
+    const isAhead = this.#tasks.highestId > head.lastTaskId || this.#outbox.highestNumber > head.lastNumber;
+    if (isAhead && !isRetiredBySplit(head))
+      throw new MalformedError("a task or sent message of the snapshot has a higher number than its head allows");
     // A retired shard (the parent of a finished split) has no objects. Ignore the tables that its disk may still have
     // after a crash.
     this.#restore(head, isRetiredBySplit(head) ? createMemoryTables(this.#cache) : tables);

@@ -163,7 +163,7 @@ function ranges(each: Each): void {
   each("an append at i removes everything from i on, also within a block", async (open) => {
     let db = await open();
     await db.append([first(10, 5)]);
-    await db.append([{ ...ONE, blocks: [makeEntryBlock(7, 8, 2, { count: 2 })], hardState: hardStateOf(2, 7) }]);
+    await db.append([{ ...ONE, blocks: [makeEntryBlock(7, 8, 2, { count: 2 })], hardState: hardStateOf(2, 0) }]);
     const expected = ["7/6/1/", "7/7/1/", "7/8/2/", "7/9/2/"];
     assert.deepEqual(await texts(db, 6, 9), expected);
     assert.deepEqual(

@@ -206,6 +206,13 @@ function finishText(lines: readonly string[], removed: readonly string[]): strin
   return [...[...lines].sort(), `removed ${[...removed].sort().join()}`].join("\n");
 }
 
+/** Returns the update with the stored vote, if the replica has already voted in the update's term. */
+function keepingVote(update: LogUpdate, stored: HardState | undefined): LogUpdate {
+  const { hardState } = update;
+  if (stored === undefined || stored.vote === 0 || hardState?.term !== stored.term) return update;
+  return { ...update, hardState: { ...hardState, vote: stored.vote } };
+}
+
 /** Generates random appends that a host could make if its log had the model's current content. */
 export class LogUpdateGenerator {
   readonly #random: () => number;
@@ -228,7 +235,8 @@ export class LogUpdateGenerator {
       while (this.#model.removed.has(`${shardId}/${replicaId}`)) replicaId += 2;
       const id = `${shardId}/${replicaId}`;
       if (updates.has(id)) continue;
-      updates.set(id, this.#update({ shardId, replicaId }, this.#model.replicas.get(id)));
+      const replica = this.#model.replicas.get(id);
+      updates.set(id, keepingVote(this.#update({ shardId, replicaId }, replica), replica?.hardState));
     }
     return [...updates.values()];
   }

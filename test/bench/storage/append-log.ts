@@ -6,6 +6,7 @@ import { WalQueue } from "../../../nodehost/engine/wal/wal-queue.js";
 import { createLmdbCheckpointFactory } from "../../../nodehost/logdb/lmdb-checkpoint.js";
 import type { WalLogDb } from "../../../nodehost/logdb/wal-logdb.js";
 import { openWalLogDb } from "../../../nodehost/logdb/wal-open.js";
+import { makeSnapshotMeta } from "../../../nodehost/testkit/logdb/support.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
 import { emptyMembership } from "../../../shared/types/membership.js";
@@ -64,11 +65,11 @@ export class LogContestant {
     await new Promise<void>((resolve) => this.#drive(resolve));
     const rate = (this.#turnsPerRun * ENTRIES) / secondsSince(startMs);
     // Not timed: frees space once for many turns, as snapshots do.
-    const compactions = Array.from({ length: GROUPS }, (_, group) => ({
-      shardId: group + 1,
-      replicaId: 1,
-      compactTo: this.#turns.last(group),
-    }));
+    const compactions = Array.from({ length: GROUPS }, (_, group) => {
+      const [shardId, compactTo] = [group + 1, this.#turns.last(group)];
+      const snapshot = { meta: makeSnapshotMeta(shardId, compactTo, 1), reset: false };
+      return { shardId, replicaId: 1, snapshot, compactTo };
+    });
     await this.#db.append(compactions);
     return rate;
   }

@@ -141,7 +141,7 @@ async function check(directory: string, texts: readonly string[], acknowledged: 
 async function checkWritable(db: WalLogDb, directory: string): Promise<void> {
   const { present } = db.list();
   await db.append(
-    present.map((key) => ({ ...key, hardState: { term: 99, vote: 1, commit: db.state(key)?.last ?? 0 } })),
+    present.map((key) => ({ ...key, hardState: { term: 2 ** 32, vote: 1, commit: db.state(key)?.last ?? 0 } })),
   );
   const text = await dumpLogDb(db);
   await db.close();

@@ -6,6 +6,7 @@
  * ignores lower numbers.
  */
 
+import { assert } from "../../../../shared/assert.js";
 import { numbered, type SentMessage } from "../formats/sent-message.js";
 import type { Envelope } from "../formats/task.js";
 import { taskSizeBytes } from "./task-store.js";
@@ -21,6 +22,8 @@ export class Outbox {
   readonly #messages = new Map<number, SentMessage>();
   #bytes = 0;
   lastNumber = 0;
+  /** The highest number that a stored message has had. `lastNumber` comes from another part of a snapshot. */
+  highestNumber = 0;
 
   /** The messages, in rising order of their numbers. */
   get all(): ReadonlyMap<number, SentMessage> {
@@ -33,12 +36,14 @@ export class Outbox {
 
   add(envelope: Envelope, timeMs: number): SentMessage {
     this.lastNumber = Math.max(this.lastNumber + 1, Math.min(timeMs * NUMBERS_PER_MS, 2 ** 52));
+    assert(this.lastNumber > this.highestNumber, "the numbers of sent messages increase");
     const sent = numbered(this.lastNumber, envelope);
     this.put(sent);
     return sent;
   }
 
   put(message: SentMessage): void {
+    if (message.number > this.highestNumber) this.highestNumber = message.number;
     this.#messages.set(message.number, message);
     this.#bytes += taskSizeBytes(message);
   }

@@ -6,7 +6,7 @@
  * them. So each task takes effect once, however often it runs.
  */
 
-import { assertNever } from "../../../../shared/assert.js";
+import { assert, assertNever } from "../../../../shared/assert.js";
 import { type Message, readObjectMessage, writeObjectMessage } from "../../../../shared/objects/message.js";
 import type { ValueReader, ValueWriter } from "../../../../shared/objects/value.js";
 import type { TaskProvenance } from "../formats/provenance.js";
@@ -103,6 +103,8 @@ export class TaskStore {
   /** The total length of the error messages of failed tasks, in characters. */
   readonly errorChars = { messages: 0, effects: 0 };
   lastId = 0;
+  /** The highest id that a stored task has had. `lastId` comes from another part of a snapshot, and must agree. */
+  highestId = 0;
 
   constructor(listener?: TaskListener, oldProvenance?: LegacyProvenanceFactory) {
     this.#oldProvenance = oldProvenance;
@@ -179,6 +181,7 @@ export class TaskStore {
 
   add(given: NewTask, dueMs: number, failures = 0, error = ""): void {
     this.lastId += 1;
+    assert(this.lastId > this.highestId, "a task id is never used again");
     const provenance = given.provenance ?? this.#oldProvenance?.(given, dueMs);
     const task = taskOf(given, { id: this.lastId, dueMs, failures, error }, provenance);
     this.#put(task);
@@ -212,6 +215,7 @@ export class TaskStore {
     old: EffectTask,
     changes: Partial<Pick<EffectTask, "dueMs" | "failures" | "error" | "attempts" | "runner" | "uncounted">>,
   ): void {
+    assert(this.#tasks.get(old.id) === old, "only the stored version of an effect is replaced");
     const changed = { ...old, ...changes };
     const task = taskOf(changed, changed);
     this.#tasks.set(task.id, task);
@@ -240,6 +244,7 @@ export class TaskStore {
   }
 
   #put(task: Task): void {
+    if (task.id > this.highestId) this.highestId = task.id;
     this.#tasks.set(task.id, task);
     this.#track(task, 1);
   }
