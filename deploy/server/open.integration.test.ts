@@ -104,7 +104,7 @@ test("a directory cannot be opened twice, also after it has moved, and a restart
   await admin.waitForKeyspace("main");
   const next = "change that with drumline keyspace change main --shards 3";
   assert.ok(lines.includes(`shards is 3, but keyspace main keeps the 2 shards of its first start: ${next}`));
-  assert.ok(!lines.includes("shard.quorumLost"), lines.join());
+  assert.ok(!lines.includes("shard.unavailable"), lines.join());
 });
 
 test("automatic shards begin with one, can be turned on later, and do not override a number that an operator has set", async (t) => {

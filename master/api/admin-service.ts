@@ -17,17 +17,13 @@ import {
   MASTER_SERVICE,
 } from "../../shared/wire/index.js";
 import type { Master } from "../loop/index.js";
+import { buildEventListReply } from "../views/event-views.js";
 import { assessDeployment } from "../views/health.js";
 import type { LeadingMasterState } from "../views/leader-state.js";
 import { buildPlanReply } from "../views/plan-view.js";
 import { backupAndCertificateStatus } from "../views/protection.js";
 import { buildShardListReply, toDetailedShardMessage } from "../views/shard-views.js";
-import {
-  buildEventListReply,
-  buildHostListReply,
-  buildMasterStatusReply,
-  buildOperationListReply,
-} from "../views/views.js";
+import { buildHostListReply, buildMasterStatusReply, buildOperationListReply } from "../views/views.js";
 import { AdminForwarder } from "./admin-forwarder.js";
 import { checkForcedRemovalRole, REQUIRED_ROLE_BY_ADMIN_CALL } from "./admin-permissions.js";
 import { adoptShard } from "./adopt-shard.js";

@@ -97,7 +97,8 @@ export async function deleteShard({ env, master, view }: AdminContext, request: 
   const reported = view.reports.replicasOf(shardId).map(({ replicaId, hostId }) => [replicaId, hostId] as const);
   const plan = [...new Set([...members, ...reported].map(stopText))];
   if (dryRun) return { deleted: false, plan };
-  const reason = formatAuditReason(request);
+  // Events show only the current names of shards, so this one keeps the name for later readers.
+  const reason = `${shard.spec.name === "" ? "" : `was named "${shard.spec.name}": `}${formatAuditReason(request)}`;
   await master.store.commit({ kind: "tombstoneShard", shardId, reason, atMs: env.wallClockMs() });
   master.loop.poke();
   return { deleted: true, plan };

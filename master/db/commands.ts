@@ -40,6 +40,7 @@ import {
   writeKeyspaceCommand,
 } from "./state/keyspaces.js";
 import { type MasterReplacement, readMasterReplacement, writeMasterReplacement } from "./state/master-replacement.js";
+import { readEventOutages, writeEventOutages } from "./state/outages.js";
 import {
   minShardSpecEncodingVersion,
   readHostFacts,
@@ -72,9 +73,10 @@ import {
 } from "./state/restored-keyspaces.js";
 import { isSplitCommand, SPLIT_COMMAND_READERS, type SplitCommand, writeSplitCommand } from "./state/splits.js";
 import type {
-  EventSeverity,
+  EventOutages,
   HostFacts,
   MasterLimits,
+  NewEvent,
   OperationKind,
   OperationState,
   OperationStep,
@@ -155,14 +157,9 @@ export type MasterCommand =
       readonly note: string;
       readonly atMs: number;
     }
-  | {
-      readonly kind: "appendEvent";
-      readonly severity: EventSeverity;
-      readonly event: string;
-      readonly subject: string;
-      readonly text: string;
-      readonly atMs: number;
-    }
+  | ({ readonly kind: "appendEvent" } & NewEvent)
+  /** Like `appendEvent`, for an event that lists the outages of shards. */
+  | ({ readonly kind: "recordOutages"; readonly outages: EventOutages } & NewEvent)
   /** Raises `nextReplicaId` above the replica ids found in host reports or in a backup, so that no id is reused. */
   | { readonly kind: "observeReplicaIds"; readonly highest: ReplicaId }
   | { readonly kind: "setLimits"; readonly limits: MasterLimits }
@@ -237,6 +234,7 @@ const KINDS: readonly Kind[] = [
   "setWantedShards",
   "adoptSplit",
   "setRequestedReplacement",
+  "recordOutages",
 ];
 
 export function encodeMasterCommand(command: MasterCommand): Uint8Array {
@@ -340,8 +338,11 @@ function writeRest(w: ByteWriter, c: Exclude<OwnCommand, { readonly kind: Early 
       writeOperationState(w.u64(c.operationId).u64(c.fromStep), c.state);
       return void w.text(c.note).u64(c.atMs);
     case "appendEvent":
+    case "recordOutages":
       writeSeverity(w, c.severity);
-      return void w.text(c.event).text(c.subject).text(c.text).u64(c.atMs);
+      w.text(c.event).text(c.subject).text(c.text).u64(c.atMs);
+      if (c.kind === "recordOutages") writeEventOutages(w, c.outages);
+      return;
     case "observeReplicaIds":
       return void w.u64(c.highest);
     case "setLimits":
@@ -378,6 +379,10 @@ export function decodeMasterCommand(bytes: Uint8Array): MasterCommand {
   const command = READERS[kind](r, version);
   r.end();
   return command;
+}
+
+function readNewEvent(r: ByteReader): NewEvent {
+  return { severity: readSeverity(r), event: r.text(), subject: r.text(), text: r.text(), atMs: r.u64() };
 }
 
 /**
@@ -444,14 +449,8 @@ const READERS: { readonly [K in Kind]: (r: ByteReader, version: ShardSpecEncodin
     note: r.text(),
     atMs: r.u64(),
   }),
-  appendEvent: (r) => ({
-    kind: "appendEvent",
-    severity: readSeverity(r),
-    event: r.text(),
-    subject: r.text(),
-    text: r.text(),
-    atMs: r.u64(),
-  }),
+  appendEvent: (r) => ({ kind: "appendEvent", ...readNewEvent(r) }),
+  recordOutages: (r) => ({ kind: "recordOutages", ...readNewEvent(r), outages: readEventOutages(r) }),
   observeReplicaIds: (r) => ({ kind: "observeReplicaIds", highest: r.u64() }),
   setLimits: (r) => ({ kind: "setLimits", limits: readMasterLimits(r) }),
   setFeatureLevel: (r) => ({ kind: "setFeatureLevel", level: r.u64() }),

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { specOf } from "../../test/sim/planner/planner-world.js";
+import { encodeMasterSnapshot, MasterSnapshotDecoder } from "./state/snapshot.js";
 import { MasterState } from "./state/state.js";
 import { applyMasterCommand } from "./update.js";
 
@@ -49,4 +50,34 @@ test("the text of an event uses the singular only from feature level 9 on", () =
     return state.events.at(-1)?.text;
   });
   assert.deepEqual(texts, ["keyspace main: 1 shards of kv", "keyspace main: 1 shard of kv"]);
+});
+
+test("outages cannot push a host's death out of the log, which masters of 0.10 do not know", () => {
+  const kept = [10, 11].map((level) => {
+    const { add, count } = logAtLevel(level);
+    add(1, "host.down", "h1");
+    add(1_000, "shard.outage", "");
+    return count("host.down");
+  });
+  assert.deepEqual(kept, [0, 1]);
+});
+
+test("only the newest events keep their lists of outages, and a snapshot has these lists", () => {
+  const { state } = logAtLevel(11);
+  const shards = Array.from({ length: 4_000 }, (_, i) => ({
+    shardId: i,
+    beganAtMs: 1,
+    endedAtMs: 2,
+    isUpperBound: false,
+  }));
+  const event = { severity: "warning", event: "shard.outage", subject: "", text: "text", atMs: 3 } as const;
+  for (let i = 0; i < 14; i++)
+    applyMasterCommand(state, { kind: "recordOutages", ...event, outages: { shards, hostIds: ["h1"] } });
+  assert.equal(
+    state.events.findIndex(({ outages }) => outages !== undefined),
+    2,
+  );
+  const decoder = new MasterSnapshotDecoder();
+  for (const chunk of encodeMasterSnapshot(state.view())) decoder.push(chunk);
+  assert.deepEqual(decoder.finish().events, state.events);
 });

@@ -12,16 +12,7 @@ import { isRestoredKeyspaceCommand, type RestoredKeyspaceCommand } from "./state
 import type { SplitCommand } from "./state/splits.js";
 import type { MasterState } from "./state/state.js";
 import { isFeatureEnabled } from "./state/supports.js";
-import type { EventSeverity, HostRecord, Operation } from "./state/types.js";
-
-/** An event that has no sequence number in the event log yet. The field `event` holds the kind of the event. */
-export interface NewEvent {
-  readonly severity: EventSeverity;
-  readonly event: string;
-  readonly subject: string;
-  readonly text: string;
-  readonly atMs: number;
-}
+import type { EventSeverity, HostRecord, NewEvent, Operation } from "./state/types.js";
 
 /** The parts of the state that are needed to describe a command in an event, from before the command was applied. */
 export interface StateBeforeCommand {

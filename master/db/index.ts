@@ -18,7 +18,7 @@ export {
   type BackupScheduleProgress,
   NO_BACKUPS,
 } from "./state/backups.js";
-export { isReplicaId, truncateCommandText, whyShardSpecIsInvalid } from "./state/check.js";
+export { isReplicaId, shortenEventText, truncateCommandText, whyShardSpecIsInvalid } from "./state/check.js";
 export {
   defaultKeyspaceOf,
   describeDefaultKeyspaceOnCreate,
@@ -33,6 +33,7 @@ export {
   slotsByShard,
 } from "./state/keyspaces.js";
 export type { MasterReplacement } from "./state/master-replacement.js";
+export { OUTAGE_BEGUN_EVENT, OUTAGE_ENDED_EVENT, OUTAGES_PER_EVENT_MAX } from "./state/outages.js";
 export {
   buildRestoreMarkerKey,
   isShardOfUnfinishedRestore,

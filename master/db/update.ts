@@ -73,11 +73,8 @@ function dispatch(state: MasterState, command: MasterCommand): MasterCommandResu
     case "setAdmitted":
       return updateHostRecord(state, command.hostId, { admitted: command.admitted });
     case "setMaintenance": {
-      const maintenance = {
-        maintenanceUntilMs: command.untilMs,
-        maintenanceReason: truncateCommandText(command.reason),
-      };
-      return updateHostRecord(state, command.hostId, maintenance);
+      const maintenanceReason = truncateCommandText(command.reason);
+      return updateHostRecord(state, command.hostId, { maintenanceUntilMs: command.untilMs, maintenanceReason });
     }
     case "setDraining": {
       const host = state.hosts.get(command.hostId);
@@ -101,6 +98,7 @@ function dispatch(state: MasterState, command: MasterCommand): MasterCommandResu
     case "finishOperation":
       return finishOperation(state, command);
     case "appendEvent":
+    case "recordOutages":
       return appendEvent(state, command);
     case "observeReplicaIds":
       return observeReplicaIds(state, command.highest);
@@ -161,7 +159,7 @@ function removeHost(
 
 function appendEvent(
   state: MasterState,
-  c: Extract<MasterCommand, { readonly kind: "appendEvent" }>,
+  c: Extract<MasterCommand, { readonly kind: "appendEvent" | "recordOutages" }>,
 ): MasterCommandResult {
   const { atMs, severity } = c;
   const sequence = state.nextEventSequence;
@@ -172,6 +170,7 @@ function appendEvent(
     kind: truncateCommandText(c.event),
     subject: truncateCommandText(c.subject),
     text: truncateCommandText(c.text),
+    ...(c.kind === "recordOutages" && { outages: c.outages }),
   };
   state.nextEventSequence += 1;
   state.events = appendToEventLog(state, event);

@@ -108,7 +108,7 @@ test("a delta is accepted only after a full report of the same start", () => {
   assert.equal(reports.takesDelta(later), false, "two replicas of a shard are told of whole");
 });
 
-test("steady replicas need no row while they apply entries; a lagging or silent member needs one each time", () => {
+test("steady replicas need only 16 rows while they apply entries; a lagging or silent member needs one each time", () => {
   const maker = new ReportDeltaBuilder(INTERVAL_MS);
   const report = (n: number, change: (shardId: number) => Partial<ClusterInfo>) => {
     const clusterInfo = Array.from({ length: 100 }, (_, i) =>
@@ -121,7 +121,7 @@ test("steady replicas need no row while they apply entries; a lagging or silent 
   const delta = maker.next(report(2, steady(2)));
   const [turn = -1] = delta?.buckets ?? [];
   assert.equal(delta?.buckets.length, 1, "one bucket goes whole each time");
-  assert.ok(delta.info.clusterInfo.every((r) => reportBucketOf(r.shardId) === turn));
+  assert.equal(delta.info.clusterInfo.filter((r) => reportBucketOf(r.shardId) !== turn).length, 16);
   const troubled = (n: number, member: { match: number; silentMs: number }) => (shardId: number) =>
     shardId === 7 ? { progress: [{ replicaId: 2, ...member }] } : steady(n)();
   for (const [n, member] of [
@@ -135,7 +135,7 @@ test("steady replicas need no row while they apply entries; a lagging or silent 
       reported.some((r) => r.shardId === 7),
       `report ${n}`,
     );
-    assert.ok(reported.length < 10, `report ${n}`);
+    assert.ok(reported.length < 10 + 16, `report ${n}`);
   }
 });
 
@@ -191,4 +191,28 @@ test("a member that stays silent is reported less and less often, and its return
     (silentMs) => maker.next(report(silentMs))?.info.clusterInfo.length,
   );
   assert.deepEqual(rows, [0, 1, 0, 1, 0, 1, 1]);
+});
+
+test("deltas refresh a few applied indexes, the oldest first, and say how old the others are", () => {
+  const [maker, reports] = [new ReportDeltaBuilder(INTERVAL_MS), new ReportStore(INTERVAL_MS)];
+  // The rotation of buckets does not reach these shards during the test.
+  const shardIds = Array.from({ length: 100 }, (_, i) => i).filter((id) => reportBucketOf(id) > 4);
+  const reportAt = (n: number, applied: number) => {
+    const clusterInfo = shardIds.slice(0, 40).map((shardId) => replica(shardId, 1, { applied }));
+    return info(HOST, n, { clusterInfo, uptimeMs: n * INTERVAL_MS });
+  };
+  reports.onReport(maker.whole(reportAt(1, 5)));
+  const states = [2, 3, 4, 5].map((n) => {
+    const delta = maker.next(reportAt(n, 3_000)) ?? assert.fail();
+    maker.confirm();
+    reports.onDelta(delta);
+    const current = [...reports.replicasOn(HOST)].filter(({ applied }) => applied === 3_000).length;
+    return [current, reports.of(HOST)?.appliedAgeMs];
+  });
+  assert.deepEqual(states, [
+    [16, 1_000],
+    [32, 2_000],
+    [40, undefined],
+    [40, undefined],
+  ]);
 });

@@ -46,6 +46,7 @@ async function rig() {
     deploymentId: DEPLOYMENT,
     detector,
     reports,
+    outages: { onReport: () => {} },
     dispatcher,
     leading: () => ({ term: 3, lineage: 0 }),
     registry: () => EMPTY_REGISTRY,

@@ -37,6 +37,7 @@ import type {
   ReportStore,
   ReportVerdict,
 } from "../detect/index.js";
+import type { OutageEvidence } from "../outages/index.js";
 import type { RequestDispatcher } from "./request-dispatcher.js";
 
 export interface BusReceiverOptions {
@@ -46,6 +47,7 @@ export interface BusReceiverOptions {
   readonly deploymentId: number;
   readonly detector: FailureDetector;
   readonly reports: ReportStore;
+  readonly outages: Pick<OutageEvidence, "onReport">;
   readonly dispatcher: RequestDispatcher;
   /** Returns this master's term and lineage while it leads an initialised deployment; otherwise undefined. */
   readonly leading: () => { readonly term: number; readonly lineage: number } | undefined;
@@ -212,6 +214,7 @@ export class BusReceiver {
       this.#incomplete.delete(info.hostId);
       this.#options.clock.observe(info.hostId, info, env.now());
       const isFirst = reports.of(info.hostId) === undefined;
+      this.#options.outages.onReport(info, env.now());
       reports.onReport(info);
       this.#tellNews(info);
       // The first report of a host may change no shard. Start a cycle anyway, so that the host gets registered.
@@ -241,6 +244,7 @@ export class BusReceiver {
       return;
     }
     const verdict = detector.onReport(info, env.now());
+    if (verdict === "accepted") this.#options.outages.onReport(info, env.now());
     const pull = verdict === "accepted" ? reports.onDelta(delta) : undefined;
     if (pull !== undefined) this.#incomplete.add(info.hostId);
     else if (verdict === "accepted") this.#incomplete.delete(info.hostId);

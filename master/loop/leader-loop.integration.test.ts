@@ -7,6 +7,7 @@ import type { ComputationPriority } from "../../shared/scheduling/time-slicer.js
 import { VirtualWorld } from "../../test/kit/virtual-world.js";
 import { CONFIG, DEPLOYMENT } from "../../test/sim/planner/planner-data-plane.js";
 import { World } from "../../test/sim/planner/planner-world.js";
+import { OutageEvidence } from "../outages/index.js";
 import { LeaderLoop } from "./leader-loop.js";
 
 const CYCLE_MS = 100;
@@ -73,6 +74,7 @@ function rig(sliceMs: number, commands = false, logger = silentLogger) {
       onCoverage: () => {},
     },
     reports: planned.master().reports,
+    outages: new OutageEvidence(planned.master().reports, 1_000),
     dispatcher: { set: () => {}, refusals: new Map(), clear: () => {} },
     bootstrapGuard: {
       whyNotInitialised: () => "",

@@ -13,6 +13,7 @@ import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { MasterCommand } from "../db/index.js";
 import { type FailureDetector, type ReportStore, registeredHosts } from "../detect/index.js";
 import type { MasterStore } from "../members/index.js";
+import { OutageEvents, type OutageEvidence } from "../outages/index.js";
 import {
   DirtyShards,
   EMPTY_PLAN_MEMORY,
@@ -48,6 +49,7 @@ export interface LeaderLoopOptions {
     "onLeadership" | "gapsUntil" | "isWarmingUp" | "setHosts" | "setMaintenances" | "tick" | "view" | "onCoverage"
   >;
   readonly reports: ReportStore;
+  readonly outages: OutageEvidence;
   readonly dispatcher: Pick<RequestDispatcher, "set" | "refusals" | "clear">;
   readonly bootstrapGuard: Pick<
     SplitBrainGuard,
@@ -120,6 +122,7 @@ export class LeaderLoop {
   #balanceUntilMs = Number.POSITIVE_INFINITY;
   readonly #eventDetector = new StateEvents();
   readonly #leaderEvents = new LeaderEvents();
+  readonly #outageEvents: OutageEvents;
   readonly #log: EventLog;
   readonly #dirtyShards = new DirtyShards();
   #spread = new SpreadTracker();
@@ -139,6 +142,7 @@ export class LeaderLoop {
   constructor(options: LeaderLoopOptions) {
     this.#options = options;
     this.#leadershipProof = new LeadershipVerifier(options);
+    this.#outageEvents = new OutageEvents(options.outages);
     this.#log = new EventLog(options.env.logger);
     this.#requestedLeaders = new RequestedLeaders(options.env);
   }
@@ -276,7 +280,8 @@ export class LeaderLoop {
     await this.#promoteMasters();
     const view = this.view();
     if (view === undefined) return;
-    this.#log.write(view.db, env.now());
+    const viewMs = env.now();
+    this.#log.write(view.db, viewMs);
     await this.#raiseFeatureLevel(view);
     if (this.#intake.update(view, this.#options.reports.counts, this.#plan !== undefined)) {
       await this.#record(planHostRecordUpdates(view), []);
@@ -298,7 +303,8 @@ export class LeaderLoop {
     onStep("planned");
     dispatcher.set(plan.actions);
     onStep("dispatched");
-    const news = [...this.#eventDetector.of(view, plan), ...this.#leaderEvents.of(view, plan)];
+    const outages = this.#outageEvents.of(view, plan, viewMs);
+    const news = [...this.#eventDetector.of(view, plan), ...outages, ...this.#leaderEvents.of(view, plan)];
     const recorded = await this.#record(plan.actions, news);
     this.#again ||= recorded > 0 || this.#isFounding() || (view.detector.mode === "warming" && this.#hasWarmedUp());
     this.#plansAgainSoon = recorded > 0 && !isFollowUp && this.#planMs <= cycleMs;
@@ -364,6 +370,7 @@ export class LeaderLoop {
     this.#givenUp.clear();
     this.#planner = undefined;
     this.#eventDetector.clear();
+    this.#outageEvents.clear();
     this.#leaderEvents.clear();
     this.#log.clear();
     this.#notInitialised = "";

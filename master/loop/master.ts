@@ -46,6 +46,7 @@ import {
   RequestedMasterReplacer,
   raiseFeatureLevel,
 } from "../members/index.js";
+import { OutageEvidence } from "../outages/index.js";
 import { derivePlanConfig, type PlanConfig } from "../plan/index.js";
 import { BusReceiver } from "./bus-receiver.js";
 import { ConnectivityMonitor } from "./connectivity-monitor.js";
@@ -223,7 +224,8 @@ export class Master {
     const onCycle = (): void => this.#afterCycle();
     const listenMs = isAlone ? 0 : LISTEN_INTERVALS * timing.reportIntervalMs;
     const bootstrapGuard = new SplitBrainGuard({ env, bus, reports, deploymentId, listenMs, move: options.move });
-    const parts = { env, slicer, store, detector, reports, dispatcher, bootstrapGuard };
+    const outages = new OutageEvidence(reports, timing.reportIntervalMs);
+    const parts = { env, slicer, store, detector, reports, outages, dispatcher, bootstrapGuard };
     const replacing = { env, store, deadMs: timing.downMs };
     const wanted = options.wanted ?? options.members.length;
     this.spares = new DeadMasterReplacer({ ...replacing, spares: options.spares ?? [], wanted });

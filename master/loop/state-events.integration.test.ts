@@ -3,23 +3,29 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TIMING, World, WorldMaster } from "../../test/sim/planner/planner-world.js";
 import { truncateCommandText } from "../db/index.js";
-import type { Plan, PlanView } from "../plan/index.js";
+import { OutageEvents, OutageEvidence } from "../outages/index.js";
 import { describeWaitReasons } from "../plan/index.js";
 import { StateEvents } from "./state-events.js";
 
-function events(news: StateEvents, view: PlanView, plan: Plan | undefined): string[] {
-  assert.ok(plan !== undefined);
-  return news.of(view, plan).flatMap((c) => (c.kind === "appendEvent" ? [`${c.event} ${c.subject}`] : []));
+/** Returns a function that lists the new events after each step of the world. */
+function eventsOf(world: World): () => string[] {
+  const news = new StateEvents();
+  const outages = new OutageEvents(new OutageEvidence(world.master().reports, TIMING.reportIntervalMs));
+  return () => {
+    const [view, plan] = [world.view(), world.lastPlan ?? assert.fail()];
+    const commands = [...news.of(view, plan), ...outages.of(view, plan, world.nowMs)];
+    return commands.flatMap((c) => (c.kind === "appendEvent" ? [`${c.event} ${c.subject}`] : []));
+  };
 }
 
 test("after a broker outage no shard is reported as without quorum, except those that lost it", () => {
   const world = World.ready(4, [{}, {}, {}]);
-  const news = new StateEvents();
+  const events = eventsOf(world);
   const reported: string[] = [];
   const run = (forMs: number): void => {
     for (let passed = 0; passed < forMs; passed += 250) {
       world.step();
-      reported.push(...events(news, world.view(), world.lastPlan));
+      reported.push(...events());
     }
   };
   run(10_000);
@@ -39,7 +45,7 @@ test("after a broker outage no shard is reported as without quorum, except those
   const [first = "", second = ""] = world.shards.get(1)?.membership.voters.values() ?? [];
   for (const hostId of [first, second]) world.kill(Number(hostId.slice(1)));
   run(60_000);
-  assert.ok(ofShards().includes("shard.quorumLost shard:1"));
+  assert.ok(ofShards().some((line) => line.startsWith("shard.unavailable")));
 });
 
 for (const [name, voters] of [
@@ -69,12 +75,12 @@ for (const [name, voters] of [
 
 /** Steps a world, and collects the events about shards and the highest number of unavailable ones. */
 function watched(world: World) {
-  const news = new StateEvents();
+  const events = eventsOf(world);
   const seen = { events: [] as string[], unavailable: 0 };
   const run = (forMs: number): void => {
     for (let passed = 0; passed < forMs; passed += 250) {
       const plan = world.step();
-      seen.events.push(...events(news, world.view(), plan).filter((line) => line.startsWith("shard.")));
+      seen.events.push(...events().filter((line) => line.startsWith("shard.")));
       seen.unavailable = Math.max(seen.unavailable, plan.unavailableShards);
     }
   };
@@ -117,12 +123,12 @@ test("a real loss of the quorum is reported once, also across a NATS failover", 
     const { seen, run } = watched(world);
     for (const i of dead) world.kill(i);
     run(withinMs + 250);
-    assert.deepEqual(seen, { events: ["shard.quorumLost shard:1"], unavailable: 1 });
+    assert.deepEqual(seen, { events: ["shard.unavailable shard:1"], unavailable: 1 });
     run(TIMING.downMs);
     world.linkMasters(false);
     world.linkMasters(true);
     run(TIMING.downMs);
-    assert.deepEqual(seen.events, ["shard.quorumLost shard:1"]);
+    assert.deepEqual(seen.events, ["shard.unavailable shard:1"]);
   }
 });
 
@@ -130,7 +136,7 @@ test("the text of an event that is too long for shard 0 ends after a whole word"
   const world = World.ready(3, [{}]);
   world.step();
   const evidence = "a-long-word ".repeat(100);
-  const status = { shardId: 1, health: "quorumLost", unavailable: true, margin: -1, doing: "" } as const;
+  const status = { shardId: 1, health: "inconsistent", unavailable: true, margin: -1, doing: "" } as const;
   const shards = [{ ...status, waits: [{ kind: "inconsistent", evidence } as const] }];
   const [event] = new StateEvents().of(world.view(), { ...(world.lastPlan ?? assert.fail()), shards });
   assert.ok(event?.kind === "appendEvent");

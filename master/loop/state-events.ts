@@ -1,9 +1,10 @@
 /**
- * Derives events from the changes between two cycles of a leader: hosts that fail or return, shards that lose their
- * quorum or cannot be repaired, and large outages. It also records the hosts that have been silent for long.
+ * Derives events from the changes between two cycles of a leader: hosts that fail or return, shards that cannot be
+ * repaired, and large outages. It also records the hosts that have been silent for long. The outages of shards are in
+ * master/outages.
  */
 import type { ShardId } from "../../shared/types/ids.js";
-import { type EventSeverity, type MasterCommand, truncateCommandText } from "../db/index.js";
+import { type EventSeverity, type MasterCommand, shortenEventText } from "../db/index.js";
 import {
   type DetectorMode,
   eventKindForHostState,
@@ -15,7 +16,6 @@ import type { Plan, PlanView, ShardHealth } from "../plan/index.js";
 import { describeWaitReasons } from "../plan/index.js";
 
 const HEALTHS: ReadonlyMap<ShardHealth, EventSeverity> = new Map<ShardHealth, EventSeverity>([
-  ["quorumLost", "alert"],
   ["inconsistent", "alert"],
   ["unplaceable", "warning"],
 ]);
@@ -56,7 +56,9 @@ export class StateEvents {
       ...this.#losses(view),
       ...this.#shardNews(view, plan),
       ...this.#stalls(view, plan),
-    ].map((command) => (command.kind === "appendEvent" ? { ...command, text: shorten(command.text) } : command));
+    ].map((command) =>
+      command.kind === "appendEvent" ? { ...command, text: shortenEventText(command.text) } : command,
+    );
   }
 
   #modeNews({ detector, wallClockMs: atMs }: PlanView): MasterCommand[] {
@@ -159,6 +161,9 @@ export class StateEvents {
     const now = new Map<ShardId, ShardHealth>();
     for (const { shardId, health, waits } of shards) {
       const severity = HEALTHS.get(health);
+      // A shard that has lost its quorum has not recovered from anything.
+      const was = health === "quorumLost" ? this.#shards.get(shardId) : undefined;
+      if (was !== undefined) now.set(shardId, was);
       if (severity === undefined) continue;
       now.set(shardId, health);
       if (this.#shards.get(shardId) === health || news.length >= SHARDS_MAX) continue;
@@ -182,10 +187,4 @@ export class StateEvents {
     for (const [shardId, health] of now) this.#shards.set(shardId, health);
     return news;
   }
-}
-
-/** Ends a long text after a whole word. Shard 0 would cut it at any character, also inside a host id. */
-function shorten(text: string): string {
-  const fitting = truncateCommandText(text);
-  return fitting === text ? text : `${fitting.slice(0, -1).replace(/ \S*$/, "")}…`;
 }

@@ -103,7 +103,7 @@ export function* runPlanningPassInSteps(view: PlanView, nowMs: number, seed: num
   // Replica balancing waits for repairs that are running or are queued behind a concurrency limit. It does not wait for
   // a repair that finds no host or that awaits its next attempt, because such a repair cannot advance anyway.
   const isRepairing = ctx.repairsOpen + backlog.inAll + backlog.perHost > 0;
-  const moves = yield* balanceReplicas(ctx, isRepairing || isSplitting(view, opened), leaders.stuck);
+  const moves = yield* balanceReplicas(ctx, isRepairing || isSplitting(view, opened), statuses, leaders.stuck);
   notDone.push(...[...ctx.memory.leaderBalance.waits, ...ctx.memory.replicaWaits].map(ofPlanner));
   const actions: PlannedAction[] = [
     ...news,

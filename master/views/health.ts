@@ -24,6 +24,8 @@ export interface MasterFacts extends Pick<VerdictFacts, "masters" | "backup" | "
 /** The counts and warnings about a deployment, and the verdict that follows from them. */
 export interface DeploymentHealth extends Omit<VerdictFacts, keyof MasterFacts | "keyspaces" | "hostsDrained"> {
   readonly keyspaces: ReturnType<typeof keyspaceSummaryOf>[];
+  /** Says whether the data fits after the loss of one machine. It does not affect the verdict. */
+  readonly machineLoss: string;
   readonly verdict: DeploymentVerdict;
 }
 
@@ -49,7 +51,14 @@ export function* assessDeployment(
   return { ...found, verdict: judgeDeployment({ ...found, ...master, hostsDrained: countDrainedHosts(view) }) };
 }
 
-const NO_HOST_NOTES = { hostNotes: [], overloadNotes: [], heapNotes: [], diskNotes: [], networkNotes: [] };
+const NO_HOST_NOTES = {
+  hostNotes: [],
+  overloadNotes: [],
+  heapNotes: [],
+  diskNotes: [],
+  networkNotes: [],
+  machineLoss: "",
+};
 
 function* notesAboutHosts({ view, plan }: LeadingMasterState, { rttMs }: MasterFacts) {
   const capacity = yield* buildCapacityStatus(view, plan);
@@ -58,6 +67,7 @@ function* notesAboutHosts({ view, plan }: LeadingMasterState, { rttMs }: MasterF
     overloadNotes: describeOverloadedHosts(view),
     heapNotes: capacity.heap.lines,
     diskNotes: capacity.disk.lines,
+    machineLoss: capacity.machineLoss,
     networkNotes: [
       ...describeExcessiveRoundTrip(view.detector.hosts.values(), rttMs),
       ...describeBrokenLinks(explainBrokenLinks(view)),

@@ -4,10 +4,12 @@ import { OpError } from "../../shared/errors.js";
 import { EMPTY_LIST } from "../../shared/lazy-list.js";
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import type { ShownState } from "../../shared/text/state-levels.js";
+import { REQUIRED_FEATURE_LEVELS } from "../../shared/types/features.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type Role, roleOf } from "../../shared/types/membership.js";
 import { toleratedLosses } from "../../shared/types/quorum.js";
 import { applyTroubleText, type ShardLoad } from "../../shared/types/replica-report.js";
+import { REPORT_BUCKET_COUNT } from "../../shared/types/report-sums.js";
 import { findSplitThatRetiredShard, membersOfShard, type ShardRecord } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import type { Crowding } from "../plan/index.js";
@@ -354,7 +356,8 @@ export function toShardMessage(view: PlanView, shard: ShardRecord, text: StateTe
     const copy = claim?.info.progress.find((member) => member.replicaId === replicaId)?.copy;
     const applied = info?.applied ?? 0;
     const replica = { replicaId, hostId, role: PROTO_ROLE_VALUES[role], isLeader, applied, running, fault, version };
-    return copy === undefined ? replica : { ...replica, copy };
+    const appliedAgeMs = info === undefined ? 0 : appliedAgeMsOf(view, hostId);
+    return { ...replica, ...(appliedAgeMs > 0 && { appliedAgeMs }), ...(copy && { copy }) };
   });
   return {
     shardId,
@@ -417,4 +420,17 @@ function placesOf(shard: ShardRecord): Place[] {
     return { replicaId, hostId, role: roleIn(replicaId) };
   });
   return places.sort((a, b) => a.replicaId - b.replicaId);
+}
+
+/**
+ * Returns how old the applied indexes of a host's replicas may be, or 0 if they are as recent as reports can be. Hosts
+ * of 0.10 do not tell the age, and refresh each index only once in a rotation of all buckets.
+ */
+function appliedAgeMsOf({ reports, detector, config }: PlanView, hostId: HostId): number {
+  const { reportIntervalMs } = config.timing;
+  const { appliedAgeMs = 0, featureLevel = 0 } = reports.of(hostId) ?? {};
+  const isTold = featureLevel >= REQUIRED_FEATURE_LEVELS.commandsOf11;
+  const omittedMs = isTold ? appliedAgeMs : REPORT_BUCKET_COUNT * reportIntervalMs;
+  const ageMs = Math.round(omittedMs + (detector.hosts.get(hostId)?.ageMs ?? 0));
+  return ageMs > 2 * reportIntervalMs ? ageMs : 0;
 }

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { World } from "../../test/sim/planner/planner-world.js";
 import { explainShard } from "../plan/index.js";
+import { toDetailedShardMessage } from "./shard-views.js";
 import { buildHostListReply } from "./views.js";
 
 test("the host list does not count the leader of a retired shard", () => {
@@ -22,4 +23,23 @@ test("a count of one is followed by the singular", () => {
   const explained = (shardId: number): string => explainShard(world.view(), world.nowMs, shardId).join("\n");
   assert.match(explained(1), /wanted 1 voter,/);
   assert.match(explained(2), /wanted 3 voters,/);
+});
+
+test("a host's used disk is that of its file system, not the size of its log", () => {
+  const world = World.ready(1);
+  Object.assign(world.host(1).disk, { diskUsedBytes: 1, diskFreeBytes: 79, diskSizeBytes: 100 });
+  world.step();
+  assert.equal(buildHostListReply(world.view()).hosts[0]?.load?.diskUsedBytes, 21);
+});
+
+test("the applied index of a replica on a silent host is marked with its age", () => {
+  const world = World.ready(3, [{}]);
+  world.host(1).linked = false;
+  world.run(10_000);
+  const { replicas } = toDetailedShardMessage(world.view(), world.step(), 1);
+  const marked = replicas.filter(({ appliedAgeMs }) => appliedAgeMs !== undefined);
+  assert.deepEqual(
+    marked.map(({ hostId, appliedAgeMs = 0 }) => [hostId, appliedAgeMs >= 10_000]),
+    [["h1", true]],
+  );
 });

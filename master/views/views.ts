@@ -1,5 +1,5 @@
 /**
- * Converts the state of masters, hosts, operations and events into the messages of proto/master.proto. Every state
+ * Converts the state of masters, hosts and operations into the messages of proto/master.proto. Every state
  * comes with its reason.
  */
 
@@ -8,8 +8,7 @@ import { roundedDurationText } from "../../shared/text/duration.js";
 import type { ShownState } from "../../shared/text/state-levels.js";
 import type { HostLoad } from "../../shared/types/host-report.js";
 import type { HostId } from "../../shared/types/ids.js";
-import { MASTER_SHARD_ID } from "../../shared/types/ids.js";
-import type { EventRecord, HostRecord, Operation } from "../db/index.js";
+import type { HostRecord, Operation } from "../db/index.js";
 import {
   CurrentReports,
   type DetectorHostView,
@@ -37,8 +36,6 @@ import { describeOverload } from "./overload-notes.js";
 import { backupAndCertificateStatus } from "./protection.js";
 import { countShardsShownInStatus, NO_BUS_REASON } from "./shard-views.js";
 import { NO_LEADER_VERDICT } from "./verdict.js";
-
-const EVENTS_MAX = 1_000;
 
 const MODES: Readonly<Record<DetectorMode, ShownState>> = {
   standby: "following",
@@ -227,6 +224,11 @@ function withoutFormerMembers({ db, reports }: PlanView, hostId: HostId, load: H
   return { ...load, replicas: Math.max(0, load.replicas - former.length) };
 }
 
+/** A host reports the size of its log as used. Operators need to know how full the disk is, whatever has filled it. */
+function withWholeDisk(load: HostLoad): HostLoad {
+  return { ...load, diskUsedBytes: Math.max(0, load.diskSizeBytes - load.diskFreeBytes) };
+}
+
 interface HostExtras {
   readonly note: string;
   readonly retiredLeaders: number;
@@ -302,7 +304,7 @@ function hostOf(view: PlanView, record: HostRecord, { note, retiredLeaders, anno
     version,
     featureLevel,
     startedAtMs: uptimeMs === 0 ? 0 : Math.round(view.wallClockMs - silentMs - uptimeMs),
-    ...(load === undefined ? {} : { load }),
+    ...(load === undefined ? {} : { load: withWholeDisk(load) }),
   };
 }
 
@@ -347,22 +349,4 @@ export function operationDetailText(plan: Plan, operation: Operation): string {
   if (operation.state !== "open") return operation.note;
   const status = plan.shards.find((s) => s.shardId === operation.shardId);
   return describeWaitReasons(status?.waits ?? []) || operation.note;
-}
-
-/** Returns one page of the masters' event log, as messages of the admin API. */
-export function buildEventListReply(view: PlanView, request: { readonly after: number; readonly limit: number }) {
-  const limit = request.limit === 0 ? EVENTS_MAX : Math.min(request.limit, EVENTS_MAX);
-  const events = view.db.events.filter((event) => event.sequence > request.after);
-  // If `after` is set, return the first events that follow it. Otherwise return the latest events.
-  const chosen = request.after === 0 ? events.slice(-limit) : events.slice(0, limit);
-  return { events: chosen.map(eventOf) };
-}
-
-const SHARD_SUBJECT = /^shard:(\d+)$/;
-
-function eventOf({ sequence, atMs, severity, kind, subject, text }: EventRecord) {
-  const [, digits] = SHARD_SUBJECT.exec(subject) ?? [];
-  const shardId = digits === undefined ? MASTER_SHARD_ID : Number(digits);
-  const hostId = digits === undefined ? subject : "";
-  return { sequence, wallClockMs: atMs, kind, shardId, hostId, operationId: 0, text, severity };
 }

@@ -110,8 +110,8 @@ export class HostAgent {
   }
 
   /**
-   * Sends a report when a local replica becomes the leader. The masters cannot change a shard until they know its
-   * leader.
+   * Sends a report when a local replica becomes the leader, or has a leader again after an outage. The masters cannot
+   * change a shard until they know its leader.
    */
   onElected(): void {
     if (this.#isStarted) this.#report();

@@ -7,7 +7,8 @@
  * reported periodically.
  *
  * Skipped rows are refreshed in rotation: the shards are divided into 64 buckets, and each delta contains all rows of
- * one bucket. So the log indexes that the masters know are at most 64 reports old.
+ * one bucket. So the log indexes that the masters know are at most 64 reports old. In addition, each delta has a few of
+ * the rows whose applied index has been outdated for longest, and says how old the others may be (`appliedAgeMs`).
  */
 
 import type { HostDelta, NodeHostInfo } from "../../shared/types/host-report.js";
@@ -29,6 +30,15 @@ import {
  *   enough to send the row whenever the silence has grown by the fraction `longShare`, for example from 40 s to 50 s.
  */
 const SILENCE_STEP = { intervals: 0.8, longIntervals: 4, longShare: 1 / 4 };
+
+/** The most rows that a delta contains only because their applied index has changed. */
+const REFRESHED_MAX = 16;
+
+/** The shards that one delta refreshes, and how many it may refresh. */
+interface Refreshed {
+  readonly shardIds: Set<ShardId>;
+  readonly max: number;
+}
 
 /** The last row that was sent for a shard, in its form before `#shorten`. */
 interface Sent {
@@ -68,6 +78,10 @@ export class ReportDeltaBuilder {
    * report with that change were lost, so these rows are sent again until a master has replied.
    */
   readonly #unconfirmed = new Set<ShardId>();
+  /** For each skipped row with a new applied index, the host's uptime when the sent one was last true. Oldest first. */
+  readonly #outdatedSinceMs = new Map<ShardId, number>();
+  /** The host's uptime at the previous report. */
+  #uptimeMs = 0;
 
   /**
    * `shorten` converts a row to the form in which it is sent. Most rows are not sent, so to save work, `shorten` is
@@ -85,6 +99,8 @@ export class ReportDeltaBuilder {
   whole(info: NodeHostInfo): NodeHostInfo {
     this.#begun = true;
     this.#asked.clear();
+    this.#outdatedSinceMs.clear();
+    this.#uptimeMs = info.uptimeMs ?? 0;
     this.#sums = new ReportChecksums();
     this.#logSum = storedReplicasChecksum(info.logInfo);
     const rows = new Map<ShardId, Sent>();
@@ -131,6 +147,7 @@ export class ReportDeltaBuilder {
     this.#asked.add(this.#turn);
     const gone: LogInfo[] = [];
     const changed: ClusterInfo[] = [];
+    const refreshed = this.#longestOutdated();
     for (const row of info.clusterInfo) {
       const sent = rows.get(row.shardId);
       if (sent?.seenIn === this.#reports) return undefined;
@@ -140,7 +157,9 @@ export class ReportDeltaBuilder {
         sent.seenIn = this.#reports;
         if (!hasSameUnchecksummedFields(was, row)) this.#unconfirmed.add(row.shardId);
         const isAsked = this.#asked.has(reportBucketOf(row.shardId)) || this.#unconfirmed.has(row.shardId);
-        if (!isAsked && isSameLoad(was, row) && this.#isUnchanged(was, row)) continue;
+        const maySkip = !isAsked && isSameLoad(was, row) && this.#isUnchanged(was, row);
+        if (maySkip && (was.applied === row.applied || !this.#refreshes(row.shardId, refreshed))) continue;
+        this.#outdatedSinceMs.delete(row.shardId);
         if (was.replicaId !== row.replicaId) gone.push({ shardId: was.shardId, replicaId: was.replicaId });
         this.#sums.remove(this.#shorten(was));
         sent.row = row;
@@ -153,6 +172,24 @@ export class ReportDeltaBuilder {
     const buckets = [...this.#asked];
     this.#asked.clear();
     return { info: this.#head(info, changed), gone, buckets, sums: this.#sums.toArray(), logSum: this.#logSum };
+  }
+
+  /** While the masters do not reply, the rows that are sent again take the place of further ones. */
+  #longestOutdated(): Refreshed {
+    const [shardIds, max] = [new Set<ShardId>(), REFRESHED_MAX - this.#unconfirmed.size];
+    for (const shardId of this.#outdatedSinceMs.keys()) {
+      if (shardIds.size >= max) break;
+      shardIds.add(shardId);
+    }
+    return { shardIds, max };
+  }
+
+  /** Decides whether this delta contains a row of which only the applied index has changed. */
+  #refreshes(shardId: ShardId, { shardIds, max }: Refreshed): boolean {
+    if (shardIds.size < max) shardIds.add(shardId);
+    if (shardIds.has(shardId)) this.#unconfirmed.add(shardId);
+    else if (!this.#outdatedSinceMs.has(shardId)) this.#outdatedSinceMs.set(shardId, this.#uptimeMs);
+    return shardIds.has(shardId);
   }
 
   /**
@@ -187,6 +224,7 @@ export class ReportDeltaBuilder {
       if (seenIn === this.#reports) continue;
       gone.push({ shardId, replicaId: row.replicaId });
       rows.delete(shardId);
+      this.#outdatedSinceMs.delete(shardId);
       this.#sums.remove(this.#shorten(row));
     }
   }
@@ -198,7 +236,9 @@ export class ReportDeltaBuilder {
   #head(info: NodeHostInfo, clusterInfo: readonly ClusterInfo[]): NodeHostInfo {
     const before = this.#logSum;
     this.#logSum = storedReplicasChecksum(info.logInfo);
-    if (this.#logSum !== before) return { ...info, clusterInfo };
-    return { ...info, clusterInfo, logInfoIncluded: false, logInfo: [] };
+    this.#uptimeMs = info.uptimeMs ?? 0;
+    const [sinceMs = this.#uptimeMs] = this.#outdatedSinceMs.values();
+    const head = { ...info, clusterInfo, ...(sinceMs < this.#uptimeMs && { appliedAgeMs: this.#uptimeMs - sinceMs }) };
+    return this.#logSum === before ? { ...head, logInfoIncluded: false, logInfo: [] } : head;
   }
 }

@@ -23,8 +23,9 @@ import type { CapacityGuardDeps, CapacityGuardReplica } from "./capacity/ports.j
 import { createLatencyMeters } from "./diagnostics/latency-sampler.js";
 import { LeaderlessShards } from "./diagnostics/leaderless-shards.js";
 import type { NewMemberHostProbe } from "./identity/host-probes.js";
+import { LeaderGaps } from "./leader-gaps.js";
 import { ApplyMonitor } from "./leadership/apply-monitor.js";
-import { LeadershipDrain, type LeadershipDrainDeps } from "./leadership/drain.js";
+import { LeadershipDrain } from "./leadership/drain.js";
 import { SlowDiskMonitor } from "./leadership/slow-disk-monitor.js";
 import { AbandonedMachines } from "./lifecycle/abandoned-machines.js";
 import { JobQueue } from "./lifecycle/job-queue.js";
@@ -108,6 +109,7 @@ export class Engine {
   readonly hosts: QuiescenceHostWatch;
   readonly reachability: PeerReachability;
   readonly #leaderless: LeaderlessShards;
+  readonly gaps: LeaderGaps;
   readonly #packing = new ReplicaPacker();
   readonly logQueries: LogQueryLimiter;
   readonly drain: LeadershipDrain;
@@ -120,6 +122,7 @@ export class Engine {
     const clients = new ClientDelay(env.now);
     this.#receiveRate = new SnapshotRateLimiter(env, snapshotRates.receiveBytesPerSecond, clients);
     this.#options = options;
+    const replicas = this.#replicas;
     this.slicer = new TimeSlicer(env, computeHeartbeatGapMaxMs(DEFAULT_ELECTION_TICKS, rttMs));
     this.#saves = new JobQueue(LIMITS.snapshotSavesBudget, env.now);
     this.logQueries = new LogQueryLimiter(logDb);
@@ -130,9 +133,9 @@ export class Engine {
     this.hosts = new QuiescenceHostWatch(transport, (target, evidence) => successions.onHostFailed(target, evidence));
     const successions: Successions = new Successions({ env, hosts: this.hosts, replicas: this.#replicas });
     this.#leaderless = new LeaderlessShards({ ...options, hosts: this.hosts });
+    this.gaps = new LeaderGaps({ now: env.now, tickMs: rttMs, replicas, stored: logDb.list().present });
     this.reachability = new PeerReachability({ ...options, hosts: this.hosts });
-    const watch: LeadershipDrainDeps["watch"] = (one) => this.watch(one);
-    this.drain = new LeadershipDrain(this.#replicas, { now: env.now, ready, hosts: this.hosts, watch });
+    this.drain = new LeadershipDrain(replicas, { now: env.now, ready, hosts: this.hosts, watch: (r) => this.watch(r) });
     this.slowCalls = new SlowCallLogger(env.logger);
     const context: EngineTurnContext = {
       now: env.now,
@@ -145,7 +148,6 @@ export class Engine {
     this.#turns = new EngineTurnLoop({ env, tickMs: rttMs, context, hosts: this.hosts, stall });
     const handovers = new Handovers(env.logger, env.now);
     const giveUp: CapacityGuardDeps["giveUp"] = (replica, error) => void this.#giveUp(replica, error);
-    const replicas = this.#replicas;
     this.capacity = new CapacityGuard({ env, logDb, wal: this.#wal, transport, handovers, replicas, giveUp });
     this.#deps = {
       env,
@@ -171,7 +173,7 @@ export class Engine {
       peers: options.peers,
       builder: new BlockBuilder(),
       sequences: new RequestSequences(),
-      events: options.events ?? (() => {}),
+      events: this.gaps.observing(options.events),
       notifyCommit: options.notifyCommit,
       latency: createLatencyMeters(env.metrics, clients),
       draw: () => env.random.next(),
@@ -604,6 +606,7 @@ export class Engine {
 
   #tick(): void {
     const nowMs = this.#options.env.now();
+    this.gaps.tick();
     this.#wal.retry();
     this.capacity.tick(nowMs);
     this.#deps.handovers.check();

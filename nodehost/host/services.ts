@@ -48,7 +48,7 @@ export interface HostServicesContext {
   readonly files: Files;
   readonly logDb: LogDb;
   readonly metrics: Pick<TextMetrics, "totals">;
-  readonly engine: Pick<Engine, "replica" | "replicas" | "hosts" | "setSnapshotRate" | "whileOpening">;
+  readonly engine: Pick<Engine, "gaps" | "replica" | "replicas" | "hosts" | "setSnapshotRate" | "whileOpening">;
   readonly refuse: (refusal: DirectoryRefusal) => void;
   readonly contacts: PeerContacts;
   readonly takeDeployment: Parts["takeDeployment"];
@@ -93,7 +93,8 @@ export async function startHostServices(context: HostServicesContext): Promise<H
   const apps = appsByName(options.apps ?? []);
   const startFailures = await context.engine.whileOpening(() => restartAll(context, apps));
   const meter = new LoadMeter(env, context.logDb, () => context.metrics.totals("drumline_propose_ms"));
-  const openedMs = env.now();
+  // The masters place the gaps of replicas on their own clock with the help of the uptime, so both have one origin.
+  const openedMs = context.engine.gaps.originMs;
   const disk = new DiskSpaceMeter(files, options);
   const sizes = new MachineSizes(new MachineDirectories(files, options.dataDir));
   const loads = new ShardLoadMeter({ env, replicas: () => context.engine.replicas(), sizes, heap: host.capacity.heap });
@@ -133,6 +134,7 @@ export async function startHostServices(context: HostServicesContext): Promise<H
       const parts = { apps, apiAddress, openedMs, meter, loads, disk, registry, reporter, expiry, warnings };
       undo.push(await runAgent(context, () => startAgent(context, master, parts)));
       void reportElections(host, reporter);
+      context.engine.gaps.onEnded = () => reporter.agent?.onElected();
     }
     return { apiAddress, serveLocal: service?.serveLocal, startFailures, report: () => reporter.agent?.poke(), close };
   } catch (error) {
@@ -365,7 +367,7 @@ async function startAgent(context: HostServicesContext, link: MasterLink, rest: 
       const accessWarnings = rest.warnings();
       return {
         ...report,
-        clusterInfo: lags.measure(report.clusterInfo, env.now(), 2 * pace.reportIntervalMs),
+        clusterInfo: lags.measure(context.engine.gaps.addTo(report.clusterInfo), env.now(), 2 * pace.reportIntervalMs),
         ...clock,
         ...certificate,
         ...(accessWarnings.length > 0 && { accessWarnings }),

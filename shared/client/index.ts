@@ -26,6 +26,7 @@ export type {
   MasterOperation,
   Planner,
   PlannerInput,
+  ShardOutage,
   ShardSelection,
 } from "./masters/index.js";
 export { MasterClient } from "./masters/master-client.js";

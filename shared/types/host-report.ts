@@ -99,6 +99,11 @@ export interface NodeHostInfo {
   readonly timeMs?: number;
   /** Time since the start of the host; 0 or undefined if unknown. */
   readonly uptimeMs?: number | undefined;
+  /**
+   * Only in a delta: for how long the applied indexes of the omitted replicas may have been outdated. Absent if all are
+   * current.
+   */
+  readonly appliedAgeMs?: number;
   readonly load: HostLoad;
   /** The keyspaces that have a replica on the host. Absent if there are none. */
   readonly keyspaces?: readonly KeyspaceReport[];
@@ -150,6 +155,7 @@ export interface HostDelta {
 export interface HostLoad {
   readonly replicas: number;
   readonly leaders: number;
+  /** In a host's report, the size of its Raft log. In the masters' answers, the used space of the whole file system. */
   readonly diskUsedBytes: number;
   readonly diskFreeBytes: number;
   readonly rssBytes: number;

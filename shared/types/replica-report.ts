@@ -64,6 +64,16 @@ export interface ClusterInfo {
    * returned or has lasted for a minute. Hosts before 0.10 do not report it.
    */
   readonly leaderRunFailures?: number | undefined;
+  /** The replica's periods without a leader in the last hour, oldest first. Only in reports to masters. */
+  readonly leaderGaps?: readonly LeaderGap[] | undefined;
+}
+
+/** A period in which a replica had no contact with a leader. Times count from the start of its host, like `uptimeMs`. */
+export interface LeaderGap {
+  /** 0 if the period began before the host started. */
+  readonly fromMs: number;
+  /** Absent while the period lasts. */
+  readonly toMs?: number;
 }
 
 /** Why a running replica does not apply its shard's entries in time, or should not serve the shard. */

@@ -4,7 +4,7 @@
  */
 
 import type { PeerContact } from "./host-report.js";
-import type { ClusterInfo, MemberProgress } from "./replica-report.js";
+import type { ClusterInfo, LeaderGap, MemberProgress } from "./replica-report.js";
 
 /**
  * The `fault` of a replica that the masters have stopped because a recovery or restore left it behind. Unlike a replica
@@ -60,6 +60,7 @@ export function hasSameUnchecksummedFields(was: ClusterInfo, row: ClusterInfo): 
     was.unchecked === row.unchecked &&
     was.chosenLeaderId === row.chosenLeaderId &&
     was.leaderRunFailures === row.leaderRunFailures &&
+    isSameGaps(was.leaderGaps, row.leaderGaps) &&
     was.split?.splitId === row.split?.splitId &&
     was.split?.phase === row.split?.phase &&
     was.refusal?.cause === row.refusal?.cause &&
@@ -67,6 +68,12 @@ export function hasSameUnchecksummedFields(was: ClusterInfo, row: ClusterInfo): 
     was.refusal?.peerId === row.refusal?.peerId &&
     was.refusal?.takesEntries === row.refusal?.takesEntries
   );
+}
+
+function isSameGaps(was: readonly LeaderGap[] | undefined, is: readonly LeaderGap[] | undefined): boolean {
+  if (was === is) return true;
+  if (was === undefined || was.length !== is?.length) return false;
+  return was.every(({ fromMs, toMs }, at) => fromMs === is[at]?.fromMs && toMs === is[at]?.toMs);
 }
 
 /**

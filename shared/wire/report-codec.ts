@@ -14,6 +14,7 @@ import type { Incarnation } from "../types/ids.js";
 import type {
   ApplyTrouble,
   ClusterInfo,
+  LeaderGap,
   LogInfo,
   MemberProgress,
   ShardLoad,
@@ -132,6 +133,7 @@ export function nodeHostInfoToWire(info: NodeHostInfo): drumline.v1.NodeHostInfo
     clockMs: info.clockMs ?? 0,
     timeMs: info.timeMs ?? 0,
     uptimeMs: info.uptimeMs ?? 0,
+    ...(info.appliedAgeMs !== undefined && { appliedAgeMs: info.appliedAgeMs }),
     load: { ...info.load, writeMicros: info.load.writeMicros ?? 0 },
     keyspaces: (info.keyspaces ?? []).map(keyspaceReportToWire),
     accessWarnings: (info.accessWarnings ?? []).map((warning) => truncateForWire(warning)),
@@ -184,6 +186,7 @@ export function nodeHostInfoFromWire(m: drumline.v1.NodeHostInfo): NodeHostInfo 
     clockMs: checkUintField(m.clockMs, "clockMs"),
     timeMs: checkUintField(m.timeMs, "timeMs"),
     uptimeMs: checkUintField(m.uptimeMs, "uptimeMs"),
+    ...(m.appliedAgeMs > 0 && { appliedAgeMs: checkUintField(m.appliedAgeMs, "appliedAgeMs") }),
     load: loadFromWire(m.load ?? {}),
     ...(m.keyspaces.length > 0 && {
       keyspaces: checkListField(m.keyspaces, LIMITS.wireListMax, "keyspaces").map(keyspaceReportFromWire),
@@ -331,6 +334,7 @@ function clusterInfoToWire(c: ClusterInfo): drumline.v1.ClusterInfo.$Properties 
     ...(c.unchecked === true && { unchecked: true }),
     ...(c.chosenLeaderId !== undefined && { chosenLeaderId: c.chosenLeaderId }),
     ...(c.leaderRunFailures !== undefined && { leaderRunFailures: c.leaderRunFailures }),
+    ...(c.leaderGaps !== undefined && { leaderGaps: [...c.leaderGaps] }),
     split: c.split
       ? {
           splitId: c.split.splitId,
@@ -377,7 +381,15 @@ function clusterInfoFromWire(m: drumline.v1.ClusterInfo.$Properties): ClusterInf
     ...(m.chosenLeaderId ? { chosenLeaderId: checkUintField(m.chosenLeaderId, "chosenLeaderId") } : {}),
     ...(m.leaderRunFailures ? { leaderRunFailures: checkUintField(m.leaderRunFailures, "leaderRunFailures") } : {}),
     ...(m.refusal ? { refusal: refusalFromWire(m.refusal) } : {}),
+    ...(m.leaderGaps?.length
+      ? { leaderGaps: checkListField(m.leaderGaps, LIMITS.wireListMax, "gaps").map(gapFromWire) }
+      : {}),
   };
+}
+
+function gapFromWire(m: drumline.v1.LeaderGap.$Properties): LeaderGap {
+  const fromMs = checkUintField(m.fromMs, "fromMs");
+  return m.toMs ? { fromMs, toMs: checkUintField(m.toMs, "toMs") } : { fromMs };
 }
 
 /** Decodes why a replica refuses writes. An unknown cause from a later version is read as "disk". */

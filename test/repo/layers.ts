@@ -100,7 +100,7 @@ const PLANNER_FOLDERS = [
   "pass",
   "costs",
 ].map((name) => `master/plan/${name}/`);
-const RUNNING_MASTER = ["master/members/", "master/backup/", "master/loop/"];
+const RUNNING_MASTER = ["master/members/", "master/backup/", "master/outages/", "master/loop/"];
 const NODE = ["node:*"];
 const PROTOBUF = ["protobufjs", "#gen"];
 const GRPC = ["@grpc/grpc-js"];
@@ -271,6 +271,7 @@ export const LAYERS: readonly Layer[] = [
   { folder: "master/detect/", may: [...PURE, "master/db/"], packages: [] },
   { folder: "master/plan/", may: [...PURE, ...PLANNER], packages: [] },
   ...stack(PLANNER_FOLDERS, [...PURE, "master/detect/", "master/db/"], []),
+  { folder: "master/outages/", may: ["shared/", ...PLANNER], packages: [] },
   { folder: "master/members/", may: ["shared/", ...NODEHOST_EXPORTS, ...PLANNER], packages: [...NODE, ...PROTOBUF] },
   {
     folder: "master/backup/",
@@ -279,7 +280,7 @@ export const LAYERS: readonly Layer[] = [
   },
   {
     folder: "master/loop/",
-    may: ["shared/", ...NODEHOST_EXPORTS, ...PLANNER, "master/members/", "master/backup/"],
+    may: ["shared/", ...NODEHOST_EXPORTS, ...PLANNER, "master/members/", "master/backup/", "master/outages/"],
     packages: [...NODE, ...PROTOBUF, "node-cron"],
   },
   { folder: "master/views/", may: ["shared/", ...PLANNER, ...RUNNING_MASTER], packages: [] },

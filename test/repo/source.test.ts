@@ -157,6 +157,7 @@ const REAL_TIME = new Map([
   ["nodehost/datadir/host-dir.ts", "writes the time for people"],
   ["nodehost/instances/start-instances.ts", "keeps the process alive between restarts"],
   ["deploy/server/single.ts", "keeps the process alive while no socket does"],
+  ["master/outages/outage-text.ts", "formats recorded times"],
   ["nodehost/rsm/machine-driver.ts", "catches machines that use clock or chance"],
 ]);
 

@@ -2,6 +2,7 @@
 
 import { HostClient, type ManagedReplica, type ManagedShard, type MasterClient } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
+import { appliedText } from "../../../shared/text/applied.js";
 import { byteSizeText, transferProgressText } from "../../../shared/text/size-text.js";
 import type { CliContext } from "../common/call.js";
 import { fetchHostNameOrShortIdReplacer, type HostIdToNameReplacer } from "../common/host-names.js";
@@ -152,7 +153,7 @@ export async function showShard(output: Output, admin: MasterClient, word: strin
         named(r.hostId),
         r.role,
         r.isLeader ? "yes" : "",
-        r.applied,
+        appliedText(r),
         r.running ? "yes" : "no",
         r.fault,
         ...(copies ? [isCopied(r) ? transferProgressText(r.copiedBytes, r.copyBytes, r.copyLeftMs) : ""] : []),

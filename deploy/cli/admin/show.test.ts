@@ -88,14 +88,15 @@ test("host list --json has the load and the start of each host", async (t) => {
   assert.deepEqual([writesPerSecond, writeMicros, startedAtMs], [7, 1_200, 5]);
 });
 
-test("a row of host list fits a terminal of 80 columns", async (t) => {
+test("a row of host list shows disk and heap, and fits into 92 columns", async (t) => {
+  const load = { diskUsedBytes: 21, diskFreeBytes: 79, heapLiveBytes: 1, heapLimitBytes: 4 };
   const [, first = "", second = ""] = await listed(t, [
-    { ...HOST, raftAddress: "10.0.0.11:7500", apiAddress: "10.0.0.11:7501" },
+    { ...HOST, raftAddress: "10.0.0.11:7500", apiAddress: "10.0.0.11:7501", load },
     { ...HOST, raftAddress: "10.0.0.12:7500", apiAddress: "api:7501" },
   ]);
-  assert.match(first, /^e5cebd43 +up +10\.0\.0\.11:7500 +:7501 +0 +0 +0 ms ago +0\.2\.0\/2$/);
+  assert.match(first, /^e5cebd43 +up +10\.0\.0\.11:7500 +:7501 +0 +0 +21 % +25 % +0 ms ago +0\.2\.0\/2$/);
   assert.match(second, / api:7501 /);
-  assert.ok(first.length <= 80, `${first.length} columns`);
+  assert.ok(first.length <= 92, `${first.length} columns`);
 });
 
 test("hosts of one machine are listed together, and --machines sums them up", async (t) => {

@@ -1,8 +1,9 @@
 /** `status`, `host list`, `op list`, `events` and `plan`: print the state of the deployment as tables or JSON. */
 
 import { wantedHostStateText } from "../../../master/views/host-wanted.js";
-import type { DetailedStatus, MasterClient, MasterOperation } from "../../../shared/client/index.js";
+import type { DetailedStatus, MasterClient, MasterEvent, MasterOperation } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import { pick } from "../../../shared/pick.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { decimalDurationText } from "../../../shared/text/duration.js";
@@ -13,13 +14,14 @@ import { createHostNameOrShortIdReplacer, fetchHostNameOrShortIdReplacer } from 
 import { buildMachineTableRows, groupHostsByMachine, MACHINE_COLUMNS } from "../common/machines.js";
 import { colourOfLevel, createColouredStateCell, type Output, UNLIMITED_WAIT_OPTIONS } from "../common/output.js";
 import { printBackupAndAccessStatus } from "../common/protection.js";
-import { omitUndefinedProperties } from "../common/words.js";
+import { parsePastTime } from "../common/time.js";
+import { omitUndefinedProperties, parseIdArgument } from "../common/words.js";
 
 export async function showStatus(output: Output, admin: MasterClient): Promise<void> {
   const status = await admin.detailed.status();
   const masters = status.masters.map(({ role, lagEntries, ...shown }) => shown);
   const { stalledReplicas = [], heapNotes = [], diskNotes = [], networkNotes = [], shardNotes = [] } = status;
-  const { hostNotes = [], overloadNotes = [] } = status;
+  const { hostNotes = [], overloadNotes = [], machineLoss = "" } = status;
   if (output.json) {
     const rest = pick(status, "deploymentId", "version", "replicaId", "leaderId", "term", "busConnected", "mode");
     const counts = pick(status, "reason", "hosts", "shards", "shardsDegraded", "shardsUnavailable", "operationsOpen");
@@ -27,11 +29,21 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
     const details = pick(status, "unverifiedSenders", "keyspaces", "stalledReplicas", "backup", "certificates");
     const found = pick(status, "shardsRefusingWrites", "shardsNotSpread", "shardsUnknown", "shardStates", "verdict");
     const notes = { shardNotes, heapNotes, diskNotes, networkNotes, hostNotes, accessNotes: status.accessNotes ?? [] };
-    output.object({ ...rest, ...counts, ...found, ...levels, ...details, ...notes, overloadNotes, masters });
+    output.object({
+      ...rest,
+      ...counts,
+      ...found,
+      ...levels,
+      ...details,
+      ...notes,
+      overloadNotes,
+      machineLoss,
+      masters,
+    });
     return;
   }
   const allNotes = [stalledReplicas, shardNotes, heapNotes, diskNotes, networkNotes, hostNotes, overloadNotes];
-  await output.learnNames([status.reason, ...allNotes]);
+  await output.learnNames([status.reason, machineLoss, ...allNotes]);
   const { deploymentId, leaderId, term, mode, reason, busConnected, downAfterMs, operationsOpen, verdict } = status;
   // If the scheduler is paused, `reason` already begins with the mode, so the mode is not repeated.
   const modeText = reason === "" ? mode : `${reason.startsWith(`${mode}: `) ? "" : `${mode}: `}${output.named(reason)}`;
@@ -53,6 +65,7 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
   for (const line of [...stalledReplicas, ...shardNotes])
     output.line(`           ${output.paint("yellow", output.named(line))}`);
   for (const note of overloadNotes) output.line(`overload   ${output.paint("yellow", output.named(note))}`);
+  if (machineLoss !== "") output.line(`capacity   ${output.named(machineLoss)}`);
   for (const note of diskNotes) output.line(`disks      ${output.paint("yellow", output.named(note))}`);
   for (const note of heapNotes) output.line(`memory     ${output.paint("yellow", output.named(note))}`);
   for (const note of networkNotes) output.line(`network    ${output.paint("yellow", output.named(note))}`);
@@ -146,13 +159,20 @@ export async function showHosts({ output, admin }: CliContext, flags: HostListFl
     return;
   }
   output.table(
-    ["HOST", "STATE", "RAFT", "API", "REPLICAS", "LEADERS", "HEARD", "VERSION", "WHY"],
+    ["HOST", "STATE", "RAFT", "API", "REPLICAS", "LEADERS", "DISK", "HEAP", "HEARD", "VERSION", "WHY"],
     [...groupHostsByMachine(explained).values()].flat().map((h) => {
       const heard = `${decimalDurationText(h.silentMs)} ago`;
       const who = [named(h.hostId), createColouredStateCell(h.state), h.raftAddress, apiText(h)];
-      return [...who, h.replicas, h.leaders, heard, versionAndLevelText(h), h.why];
+      const disk = usageText(h.diskUsedBytes, h.diskUsedBytes + h.diskFreeBytes);
+      const heap = usageText(h.heapUsedBytes, h.heapLimitBytes);
+      return [...who, h.replicas, h.leaders, disk, heap, heard, versionAndLevelText(h), h.why];
     }),
   );
+}
+
+/** Formats how full a disk or a heap is. */
+function usageText(usedBytes: number, limitBytes: number): string {
+  return limitBytes === 0 ? "-" : `${Math.round((100 * usedBytes) / limitBytes)} %`;
 }
 
 /** The API address, shortened to `:port` if the API and Raft addresses have the same host name. */
@@ -259,12 +279,23 @@ export async function showOperation(output: Output, admin: MasterClient, word: s
   );
 }
 
-export async function showEvents(
-  output: Output,
-  admin: MasterClient,
-  flags: { readonly after?: string },
-): Promise<void> {
-  const shown = await admin.events({ after: Number(flags.after ?? 0) });
+/** The flags of `drumline events`. */
+export interface EventFlags {
+  readonly after?: string;
+  readonly shard?: string;
+  readonly host?: string;
+  readonly since?: string;
+  readonly until?: string;
+}
+
+export async function showEvents(output: Output, admin: MasterClient, flags: EventFlags): Promise<void> {
+  const { after = "0", shard, host } = flags;
+  const nowMs = Date.now();
+  const [since, until] = [parsePastTime("--since", flags.since, nowMs), parsePastTime("--until", flags.until, nowMs)];
+  if (since !== undefined && until !== undefined && since > until)
+    throw invalidArgument(`--since ${flags.since} is later than --until ${flags.until}: swap them`);
+  const filters = omitUndefinedProperties({ shard, host, since, until });
+  const shown = await admin.events({ after: parseIdArgument("after", after), ...filters });
   await output.learnNames(shown);
   if (output.json) {
     output.object({ events: shown });
@@ -276,10 +307,14 @@ export async function showEvents(
       e.sequence,
       e.at,
       e.kind,
-      e.shardId === 0 ? output.named(e.hostId) : `shard ${e.shardId}`,
+      e.shardId === 0 ? output.named(e.hostId) : shardText(e),
       output.named(e.text),
     ]),
   );
+}
+
+function shardText({ shardId, shardName }: MasterEvent): string {
+  return shardName === "" ? `shard ${shardId}` : `${shardName} (shard ${shardId})`;
 }
 
 /** The flags of `drumline plan`, which shows what the masters are doing, and what blocks them. */

@@ -11,10 +11,10 @@ import { escapeControlChars } from "../common/escape.js";
 import { withKeyspace } from "../common/objects.js";
 import { POLL_MS } from "../common/output.js";
 import { createProgressPrinter } from "../common/progress.js";
+import { parseRetentionMs } from "../common/time.js";
 import { checkpointOf, formatChangeLine } from "./archive/format.js";
 import { serveArchiverMetrics } from "./archive/metrics.js";
 import { ArchiveReader } from "./archive/reader.js";
-import { parseRetentionMs } from "./archive/time.js";
 import { ArchiveWriter } from "./archive/writer.js";
 
 /** While nothing changes, the archive gets a new mark (a recoverable point in time) at this interval. */

@@ -31,6 +31,7 @@ import type { RecoverShardFlags } from "../admin/recover.js";
 import { type ScrubFlags, scrubShards } from "../admin/scrub.js";
 import { type ShardDefaultsFlags, showOrChangeShardDefaults, withMemberFlags } from "../admin/shard-defaults.js";
 import {
+  type EventFlags,
   type HostListFlags,
   type OperationListFlags,
   type PlanFlags,
@@ -44,7 +45,6 @@ import {
 } from "../admin/show.js";
 import { type SplitFlags, splitShard } from "../admin/split.js";
 import type { CliActionWrapper } from "../common/call.js";
-import { parseIdArgument } from "../common/words.js";
 import { addBackupVerbs } from "./backup.js";
 
 /** Adds the commands with which an operator queries or changes a running deployment, such as `status` and `host`. */
@@ -104,9 +104,11 @@ export function addOperatorCommands(program: Command, run: CliActionWrapper): vo
     .command("events")
     .description("show recent events")
     .option("--after <sequence>", "show only events after this sequence number")
-    .action(({ after = "0" }: { after?: string }) =>
-      run(({ output, admin }) => showEvents(output, admin, { after: String(parseIdArgument("after", after)) }))(),
-    );
+    .option("--shard <shard>", "show only events about this shard")
+    .option("--host <host>", "show only events about this host")
+    .option("--since <time>", "show only events since this time, such as 14:05, or 2h for two hours ago")
+    .option("--until <time>", "show only events until this time")
+    .action((flags: EventFlags) => run(({ output, admin }) => showEvents(output, admin, flags))());
   addRecoverVerb(program, run);
   addBackupVerbs(program, run);
 }

@@ -8,10 +8,11 @@ import type { EventRecord } from "../../db/index.js";
 import type { MasterMember } from "../../members/index.js";
 import type { PlanView, ShardStatus } from "../../plan/index.js";
 import { describeWaitReasons } from "../../plan/index.js";
+import { buildEventListReply } from "../../views/event-views.js";
 import { assessDeployment, type MasterFacts } from "../../views/health.js";
 import type { LeadingMasterState } from "../../views/leader-state.js";
 import { isCutOffFromBus, isHealthyAndRetired, shardStateWithReason } from "../../views/shard-views.js";
-import { buildEventListReply, masterModeWithReason } from "../../views/views.js";
+import { masterModeWithReason } from "../../views/views.js";
 import { buildDashboardHostOverview } from "./dashboard-hosts.js";
 import { getOpenOperationRows } from "./dashboard-operations.js";
 import { shorten } from "./shorten.js";
@@ -103,7 +104,7 @@ function notableEvents(view: PlanView) {
   const chosen = new Set(view.db.events.filter(isHostWarning).slice(-HOST_WARNINGS_MAX));
   for (const event of view.db.events.toReversed()) if (chosen.size < EVENTS_MAX && !isRoutine(event)) chosen.add(event);
   const events = view.db.events.filter((event) => chosen.has(event));
-  return buildEventListReply({ ...view, db: { ...view.db, events } }, { after: 0, limit: EVENTS_MAX }).events;
+  return buildEventListReply({ db: { ...view.db, events } }, { after: 0, limit: EVENTS_MAX, listed: false }).events;
 }
 
 interface ShardCell {

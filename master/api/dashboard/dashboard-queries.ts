@@ -19,7 +19,7 @@
 import { OpError } from "../../../shared/errors.js";
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { PlanView } from "../../plan/index.js";
-import { buildEventListReply } from "../../views/views.js";
+import { buildEventListReply } from "../../views/event-views.js";
 import { getHostPanel, getHostTablePage, hostDisplayName } from "./dashboard-hosts.js";
 import { getKeyspacePanel } from "./dashboard-keyspaces.js";
 import { getLoadPanel } from "./dashboard-load.js";
@@ -77,7 +77,7 @@ function* answer(dashboard: DashboardContext, path: string, params: URLSearchPar
     case "operations":
       return getOperationPanel(dashboard);
     case "events":
-      return buildEventListReply(dashboard.view, { after: 0, limit: EVENTS_MAX });
+      return buildEventListReply(dashboard.view, { after: 0, limit: EVENTS_MAX, listed: false });
     default:
       throw new OpError("DL_ERR_INVALID_ARGUMENT", `${JSON.stringify(path)} is asked, expected ${QUERIES}`);
   }

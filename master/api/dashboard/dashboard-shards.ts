@@ -8,6 +8,7 @@ import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { ShardLoad } from "../../../shared/types/replica-report.js";
 import { membersOfShard, type ShardRecord } from "../../db/index.js";
+import { buildEventListReply } from "../../views/event-views.js";
 import type { LeadingMasterState } from "../../views/leader-state.js";
 import { buildPlanReply } from "../../views/plan-view.js";
 import {
@@ -164,16 +165,15 @@ class First {
 /** Returns the details of one shard, with its planned actions, operations and events. Throws DL_ERR_SHARD_NOT_FOUND. */
 export function getShardPanel(leading: LeadingMasterState, shardId: ShardId) {
   const { view, plan } = leading;
-  const subject = `shard:${shardId}`;
-  const events = view.db.events.filter((event) => event.subject === subject).slice(-EVENTS_MAX);
+  const { events } = buildEventListReply(view, { after: 0, limit: EVENTS_MAX, shardId, listed: false });
   const { actions, notDone } = buildPlanReply(leading, { dryRun: false, shardId });
   return {
     shard: toDetailedShardMessage(view, plan, shardId),
     planned: actions,
     notDone: notDone.map((reason) => reason.text),
     operations: getShardOperationRows(leading, shardId),
-    events: events.map(({ sequence, atMs, kind, text, severity }) => {
-      return { sequence, wallClockMs: atMs, kind, text, severity };
+    events: events.map(({ sequence, wallClockMs, kind, text, severity }) => {
+      return { sequence, wallClockMs, kind, text, severity };
     }),
   };
 }

@@ -26,6 +26,12 @@ export function truncateCommandText(text: string): string {
   return text.slice(0, splitsPair ? TEXT_MAX - 1 : TEXT_MAX);
 }
 
+/** Ends a long text after a whole word. Shard 0 would cut it at any character, also inside a host id. */
+export function shortenEventText(text: string): string {
+  const fitting = truncateCommandText(text);
+  return fitting === text ? text : `${fitting.slice(0, -1).replace(/ \S*$/, "")}…`;
+}
+
 export function hasValidIdLength(text: string): boolean {
   return text.length >= 1 && text.length <= ID_TEXT_MAX;
 }

@@ -19,6 +19,7 @@ import { FEATURE_LEVEL_MAX, newerVersionNeededMessage } from "../../../shared/ty
 import { NO_BACKUPS, readBackupHistory, writeBackupHistory } from "./backups.js";
 import { type KeyspaceRecord, keyspaceGrowthOf, readKeyspaceRecord, writeKeyspaceRecord } from "./keyspaces.js";
 import { readMasterReplacement, writeMasterReplacement } from "./master-replacement.js";
+import { readOutageEvent, writeOutageEvent } from "./outages.js";
 import {
   readEvent,
   readHostRecord,
@@ -69,6 +70,7 @@ const SECTION = {
   formerSlots: 19,
   requestedReplacement: 20,
   reservation: 30,
+  outageEvent: 31,
 } as const;
 
 /** Encodes the state as snapshot chunks. The chunks' memory is not reused, so the caller may keep the chunks. */
@@ -108,7 +110,10 @@ function* sectionsOf(view: MasterStateView): Generator<readonly [number, Iterabl
   yield [SECTION.operation, each(view.operations.values(), writeOperation)];
   yield [SECTION.shard, each(view.shards.values(), writeShardRecord)];
   yield [SECTION.ended, each(view.history, writeOperation)];
-  yield [SECTION.event, each(view.events, writeEvent)];
+  for (const event of view.events)
+    yield event.outages === undefined
+      ? [SECTION.event, each([event], writeEvent)]
+      : [SECTION.outageEvent, each([event], writeOutageEvent)];
   yield [SECTION.quarantine, each(view.quarantines.values(), writeQuarantine)];
   yield [SECTION.keyspace, each(view.keyspaces.values(), writeKeyspaceRecord)];
   const copies = [...view.keyspaces.values()].filter(({ isCopy }) => isCopy === true);
@@ -238,7 +243,8 @@ export class MasterSnapshotDecoder {
         state.history = [...state.history, readOperation(r)];
         break;
       case SECTION.event:
-        state.events = [...state.events, readEvent(r)];
+      case SECTION.outageEvent:
+        state.events = [...state.events, section === SECTION.event ? readEvent(r) : readOutageEvent(r)];
         break;
       case SECTION.quarantine: {
         const quarantine = readQuarantine(r);

@@ -236,6 +236,35 @@ export interface EventRecord {
   /** A host id, `shard:7`, or empty. */
   readonly subject: string;
   readonly text: string;
+  /** Only for events about outages. Old events lose it (event-retention.ts). */
+  readonly outages?: EventOutages;
+}
+
+/** An event that has no sequence number in the event log yet. The field `event` holds the kind of the event. */
+export interface NewEvent {
+  readonly severity: EventSeverity;
+  readonly event: string;
+  readonly subject: string;
+  readonly text: string;
+  readonly atMs: number;
+}
+
+/** The outages that one event stands for. */
+export interface EventOutages {
+  readonly shards: readonly ShardOutage[];
+  /** The hosts on which these shards had members. */
+  readonly hostIds: readonly HostId[];
+}
+
+/** A period in which a shard was unavailable. */
+export interface ShardOutage {
+  readonly shardId: ShardId;
+  /** 0 if unknown. */
+  readonly beganAtMs: number;
+  /** 0 if the outage still lasted when it was recorded. */
+  readonly endedAtMs: number;
+  /** True if the shard may have served during a part of the period. */
+  readonly isUpperBound: boolean;
 }
 
 /** Limits on concurrent repairs, and on concurrent requests from the masters to hosts. */

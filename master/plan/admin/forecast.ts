@@ -171,7 +171,8 @@ const ADMIN_LIMITS = { avoid: "", limited: false, mark: "admin" } as const;
 export function forecastSpecChange(view: PlanView, shard: ShardRecord, spec: ShardSpec): SpecChangeForecast {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
   const { shardId, confirmed } = shard;
-  if (confirmed === undefined) return { lines: ["after it has been created"], against: "" };
+  const renaming = renameLines(shard.spec.name, spec.name);
+  if (confirmed === undefined) return { lines: [...renaming, "after it has been created"], against: "" };
   const facts = deriveShardFacts(ctx, shard, confirmed);
   const taken = hostsWithReplicaOf(ctx, facts);
   // The pair of a joint configuration counts as one member, because its outgoing member leaves with any spec.
@@ -210,7 +211,15 @@ export function forecastSpecChange(view: PlanView, shard: ShardRecord, spec: Sha
       staying.push({ role, hostId });
     }
   }
+  lines.unshift(...renaming);
   return { lines: lines.length === 0 ? ["no member is added or removed"] : lines, against: against.join("; ") };
+}
+
+function renameLines(before: string, after: string): string[] {
+  if (before === after) return [];
+  const [was, is] = [JSON.stringify(before), JSON.stringify(after)];
+  if (before === "") return [`named ${is}`];
+  return [after === "" ? `loses its name ${was}` : `renamed from ${was} to ${is}`];
 }
 
 /** Warns if the number of voters or witnesses changes. Unlike a move, such a change may weaken the shard on its way. */
@@ -252,7 +261,7 @@ function moveUnfit({ ctx, shardId, voters, spec, taken, staying }: Changing): Fi
     if ("place" in placement) {
       const to = placement.place.hostId;
       findings.lines.push(
-        `voter ${replicaId} moves from ${hostId}, for example to ${to}`,
+        `voter ${replicaId} moves from ${hostId}, for example to ${to}, when balancing runs: see drumline plan`,
         ...ctx.capacity.warnings(to, request.shardId),
       );
       taken.add(to);

@@ -17,8 +17,8 @@ import { type Cost, compareLexicographically, safetyOf, signOf, stayingMembers }
 import { hostsWithReplicaOf, type ShardFacts } from "../facts/shard-facts.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import { shardRepairWeight } from "../pass/transfer-weight.js";
-import type { PlannedAction } from "../pass/types.js";
-import type { ReplicaBalancePauseReason } from "../pass/waits.js";
+import type { PlannedAction, ShardStatus } from "../pass/types.js";
+import type { ReplicaBalancePauseReason, WaitReason } from "../pass/waits.js";
 import { type LayoutMove, LayoutSearches } from "../placement/layout-search.js";
 import { placeReplica, whyHostCannotTakeReplica } from "../placement/placement.js";
 import { findCountImbalance, forecastReplicaCounts, poolsOf } from "./balance-counts.js";
@@ -44,16 +44,20 @@ const SMALL_MOVES_PAUSE_MS = 500;
 /**
  * Plans the replica moves of one balancing round, if one is due. The reasons for a remaining imbalance are stored in
  * `ctx.memory.replicaWaits`. `isBusy` is true if repairs or splits are in progress, or are queued behind a limit.
+ * A shard that violates a placement rule gets the reason for its wait in `statuses`.
  */
 export function* balanceReplicas(
   ctx: PlanContext,
   isBusy: boolean,
+  statuses: Map<ShardId, ShardStatus>,
   stuck?: BlockedHotShard,
 ): SteppedComputation<PlannedAction[]> {
   const { memory, view } = ctx;
   const hosts = hostsInService(ctx);
-  if (hosts.length < 2 || !ctx.mayPlan) return [];
-  const obstacle = whyNotCalm(ctx, isBusy);
+  if (!ctx.mayPlan) return [];
+  const obstacle = hosts.length < 2 ? undefined : whyNotCalm(ctx, isBusy);
+  yield* explainViolatedRules(ctx, statuses, obstacle);
+  if (hosts.length < 2) return [];
   if (obstacle !== undefined) {
     const forecasts = poolsOf(hosts).map((pool) => forecastReplicaCounts(ctx, pool));
     if (
@@ -101,7 +105,32 @@ function whyNotCalm(ctx: PlanContext, isBusy: boolean): ReplicaBalancePauseReaso
       return { kind: "hostAway", hostId: host.hostId, state };
   }
   const { calmMs } = ctx.view.config;
-  return ctx.memory.cluster.hasLasted("calm", calmMs) ? undefined : { kind: "notCalm", calmMs };
+  const leftMs = ctx.memory.cluster.run("calm") + calmMs - ctx.nowMs;
+  return leftMs <= 0 ? undefined : { kind: "notCalm", calmMs, leftMs };
+}
+
+/** Only balancing moves a healthy voter that violates a rule, so only balancing can say what the shard waits for. */
+function* explainViolatedRules(
+  ctx: PlanContext,
+  statuses: Map<ShardId, ShardStatus>,
+  pause: ReplicaBalancePauseReason | undefined,
+): SteppedComputation<void> {
+  let recent: ReadonlyMap<ShardId, ShardMoveHistory> | undefined;
+  for (const [shardId, status] of statuses) {
+    if (!status.waits.some((wait) => wait.kind === "finding" && wait.about === "rule")) continue;
+    yield;
+    const shard = ctx.view.db.shards.get(shardId);
+    if (shard === undefined || status.health !== "healthy" || ctx.isChanging(shardId)) continue;
+    recent ??= collectRecentMovesByShard(ctx);
+    const exclusion = ctx.heldBack(shard);
+    const own = { kind: recent.get(shardId)?.isCooling === true ? "movedRecently" : "noBetterHost" } as const;
+    const wait: WaitReason =
+      exclusion === undefined || exclusion.kind === "balanceRule"
+        ? { kind: "balancing", obstacle: exclusion ?? pause ?? own }
+        : exclusion;
+    if (!status.waits.some(({ kind }) => kind === wait.kind))
+      statuses.set(shardId, { ...status, waits: [...status.waits, wait] });
+  }
 }
 
 /** Starts the moves that give shards a better layout. Returns the shards whose move has to wait. */

@@ -358,11 +358,13 @@ function findViolatedRules(ctx: PlanContext, facts: ShardFacts | undefined): rea
       else texts.push(`voters ${other} and ${replicaId} are both on ${where}`);
     }
   }
+  const notes = texts.map((text) => createNonBlockingNote("rule", `rule violated: ${text}`));
   const leads = ctx.view.db.hosts.get(facts.leader?.hostId ?? "");
   if (leader !== undefined && leads !== undefined && !matchesHostFilters(leads, leader)) {
-    texts.push(`leader ${facts.leader?.info.replicaId} is on a host without ${formatHostFilters(leader)}`);
+    const text = `leader ${facts.leader?.info.replicaId} is on a host without ${formatHostFilters(leader)}`;
+    notes.push(createNonBlockingNote("leaderRule", `rule violated: ${text}`));
   }
-  return texts.map((text) => createNonBlockingNote("rule", `rule violated: ${text}`));
+  return notes;
 }
 
 /**

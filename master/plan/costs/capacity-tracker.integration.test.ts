@@ -259,3 +259,14 @@ test("status warns if the writes during a backup of objects on disk would fill a
   };
   assert.deepEqual([warned("a:disk", 500), warned("a:disk", 5_000), warned("a", 5_000)], [[], ["h2"], []]);
 });
+
+test("status says whether the data fits after the loss of one machine", () => {
+  const verdictOf = (hosts: number, share: number): string => {
+    const s = new Sized("disk", hosts, many(4));
+    s.fill(share, ...s.world.hosts.keys());
+    return runAllSteps(buildCapacityStatus(s.leading.view, s.leading.plan)).machineLoss;
+  };
+  assert.match(verdictOf(4, 0.3), /^the data fits on the other machines/);
+  assert.match(verdictOf(4, MARKS.disk.tight), /^the data does not fit .* lack disk space$/);
+  assert.match(verdictOf(3, 0.3), /^4 shards have no spare host/);
+});

@@ -260,7 +260,10 @@ test("the preview of a changed rule shows the voters that move; a rule without m
     /voter 1 on h\d violates a rule, and no other host can take it: .*1 without gpu.*; voter 2 on/,
   );
   const some = changed("member=3;disk=ssd");
-  assert.match(some.lines.join(), /^voter 1 moves from h\d, for example to h4$/);
+  assert.match(
+    some.lines.join(),
+    /^voter 1 moves from h\d, for example to h4, when balancing runs: see drumline plan$/,
+  );
   assert.match(some.against, /^voter 2 on h\d violates a rule.*; voter 3 on/);
 });
 
@@ -324,4 +327,28 @@ test("each rule that matches no host gets a warning", () => {
   const unmatched = ["vary=zoen", "leader=zone=x", "member=3;zone=a;gpu", "cover=rack", "replica:r=1;zone=c"];
   const named = unmatchedRuleWarnings(unmatched, hosts).map((line) => /the rule (\S+) matches no host/.exec(line)?.[1]);
   assert.deepEqual(named, unmatched);
+});
+
+test("a shard that violates a rule says what its move waits for", () => {
+  const labels = (i: number): Record<string, string> => (i === 1 ? { pool: "big" } : {});
+  const world = World.ready(2, [{ voters: 1, placement: ["member=1;pool=big"] }], labels, {
+    ...CONFIG,
+    calmMs: 90_000,
+  });
+  const waits = (): string => describeWaitReasons(world.step().shards[0]?.waits ?? []);
+  world.host(1).labels = {};
+  world.run(1_000);
+  assert.match(waits(), /rule violated: .*healthy for 90 s, which takes \d+ s more$/);
+  world.run(90_000);
+  assert.match(waits(), /balancing waits for a host that fits the rules better/);
+  const spec = specOf({ voters: 1, placement: ["member=1;pool=big", "balance=off"] });
+  world.commit({ kind: "updateSpec", shardId: 1, spec, atMs: 0 });
+  assert.match(waits(), /because it has the rule balance=off/);
+});
+
+test("the forecast of a rename, which is also the text of its event, has both names", () => {
+  const world = World.ready(3, [{ name: "acme" }]);
+  const shard = world.view().db.shards.get(1) ?? assert.fail();
+  const { lines } = forecastSpecChange(world.view(), shard, { ...shard.spec, name: "retired" });
+  assert.deepEqual(lines, ['renamed from "acme" to "retired"']);
 });

@@ -322,7 +322,11 @@ const balanceText = renderer<ReplicaBalancePauseReason>({
   hostsFailing: "balancing waits: many hosts keep failing",
   hostsMissing: "balancing waits: hosts are missing",
   hostAway: ({ hostId, state }) => `balancing waits: host ${hostId} is ${state}`,
-  notCalm: ({ calmMs }) => `balancing waits until all hosts have been healthy for ${calmMs / 1_000} s`,
+  movedRecently: "balancing waits: the shard was moved a short time ago",
+  noBetterHost: "balancing waits for a host that fits the rules better, and has the capacity for a move",
+  balanceRule: ({ balance }) => `balancing does not move the shard, because it has the rule balance=${balance}`,
+  notCalm: ({ calmMs, leftMs }) =>
+    `balancing waits until all hosts have been healthy for ${calmMs / 1_000} s, which takes ${Math.ceil(leftMs / 1_000)} s more`,
 });
 
 const NO_BETTER_LEADERS =

@@ -115,7 +115,17 @@ type OperationWait =
 type Finding = Case<
   "finding",
   {
-    about: "wanted" | "joint" | "trouble" | "refusal" | "lag" | "leaderWork" | "rule" | "slowHost" | "isolatedHost";
+    about:
+      | "wanted"
+      | "joint"
+      | "trouble"
+      | "refusal"
+      | "lag"
+      | "leaderWork"
+      | "rule"
+      | "leaderRule"
+      | "slowHost"
+      | "isolatedHost";
     text: string;
   }
 >;
@@ -194,11 +204,13 @@ export type UnknownSplitState =
 /** Why balancing must skip a shard: an operator's hold, or a `balance` placement rule. */
 export type BalancingExclusion = ShardHoldWait | Case<"balanceRule", { balance: "off" | "planner" }>;
 
-/** Why replica balancing does not run at all at the moment. */
+/** Why replica balancing does not run at all at the moment, or does not move a shard that violates a placement rule. */
 export type ReplicaBalancePauseReason =
   | Case<"repairs" | "window" | "hostsMissing" | "hostsFailing">
   | Case<"hostAway", { hostId: HostId; state: HostState }>
-  | Case<"notCalm", { calmMs: number }>;
+  | Case<"movedRecently" | "noBetterHost">
+  | Case<"balanceRule", { balance: "off" | "planner" }>
+  | Case<"notCalm", { calmMs: number; leftMs: number }>;
 
 /** The two hosts whose numbers of leaders or replicas differ the most. */
 export type HostCountImbalance = Readonly<

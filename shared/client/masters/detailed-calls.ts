@@ -71,7 +71,7 @@ export class DetailedMasterCalls {
       unverifiedSenders: s.unverifiedSenders.map((sender) => pick(sender, "sender", "reason")),
       stalledReplicas: s.stalledReplicas,
       heapNotes: s.heapNotes,
-      ...pick(s, "diskNotes", "shardNotes", "shardsRefusingWrites", "shardsNotSpread"),
+      ...pick(s, "diskNotes", "machineLoss", "shardNotes", "shardsRefusingWrites", "shardsNotSpread"),
       shardsUnknown: s.shardsUnknown,
       shardStates: s.shardStates,
       ...(s.verdict && { verdict: pick(s.verdict, "level", "text") }),

@@ -55,6 +55,7 @@ import type {
   CreateKeyspaceOptions,
   CreateShardOptions,
   DrainProgress,
+  EventListOptions,
   HostOrderOptions,
   MasterChange,
   MastersPlan,
@@ -694,12 +695,14 @@ export class MasterClient {
     return pick(await ask(MASTER_SERVICE.cancelOperation, request), "canceled", "reason");
   }
 
-  /** Returns the events of the masters, oldest first. `after` is the id of the last event that the caller has seen. */
-  async events(options?: ClientCallOptions & { readonly after?: number }): Promise<readonly MasterEvent[]> {
-    const request = { after: options?.after ?? 0, limit: 0 };
-    return (await this.#link.ask(options, MASTER_OPTIONS.events)(MASTER_SERVICE.listEvents, request)).events.map(
-      eventFromWire,
-    );
+  /** Returns the events of the masters that match all given filters, oldest first. */
+  async events(options?: EventListOptions): Promise<readonly MasterEvent[]> {
+    const ask = this.#link.ask(options, MASTER_OPTIONS.events);
+    const { after = 0, shard, host, since, until } = options ?? {};
+    const shardId = shard === undefined ? 0 : await resolveShardRef(ask, shard);
+    const [hostId = ""] = host === undefined ? [] : await lookUpHostIds(ask, [host]);
+    const period = { sinceMs: since?.getTime() ?? 0, untilMs: until?.getTime() ?? 0 };
+    return (await ask(MASTER_SERVICE.listEvents, { after, shardId, hostId, ...period })).events.map(eventFromWire);
   }
 
   /** Closes the connections. Open calls end with outcome `unknown`. */

@@ -23,6 +23,7 @@ import type * as Client from "./master-types.js";
 
 const SHARD = rule("a shard's id or name", (shard) => typeof shard === "string" || typeof shard === "number");
 const SHARDS = listOf(SHARD, "an array of ids or names of shards");
+const DATE = rule("a Date after 1970", (date) => date instanceof Date && date.getTime() > 0);
 const SHARD_COUNT = either(integerFrom(1), oneOf("auto"));
 const SURVIVOR = new OptionTable({ shard: SHARD, survivor: NUMBER });
 const SURVIVORS = listOf(
@@ -108,7 +109,14 @@ export const MASTER_OPTIONS = {
   deleteKeyspace: new OptionTable({ ...ADMIN, deleteShards: BOOLEAN }),
   shards: new OptionTable({ ...CALL_RULES, unhealthy: BOOLEAN, host: narrowing(STRING) }),
   operations: new OptionTable({ ...CALL_RULES, shard: narrowing(SHARD), finished: BOOLEAN }),
-  events: new OptionTable({ ...CALL_RULES, after: NUMBER }),
+  events: new OptionTable<Client.EventListOptions>({
+    ...CALL_RULES,
+    after: NUMBER,
+    shard: narrowing(SHARD),
+    host: narrowing(NAME),
+    since: DATE,
+    until: DATE,
+  }),
   limits: new OptionTable<Client.WorkLimits>({
     copies: integerFrom(1),
     copiesPerHost: integerFrom(1),

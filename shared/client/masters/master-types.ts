@@ -332,6 +332,8 @@ export interface DetailedStatus extends MastersStatus {
   readonly shardNotes?: readonly string[];
   /** Messages about disks that are nearly full, or have no free space for a repair. */
   readonly diskNotes?: readonly string[];
+  /** Says whether the data fits on the other machines after the loss of one. Empty if there is nothing to say. */
+  readonly machineLoss?: string;
   /**
    * Messages about round-trip times between hosts that are too long for the settings, and about hosts that leaders
    * cannot reach.
@@ -560,4 +562,17 @@ export interface MastersRecovery {
   readonly lineage: number;
   readonly confirmed: boolean;
   readonly plan: readonly string[];
+}
+
+/** The options of `MasterClient.events`. */
+export interface EventListOptions extends ClientCallOptions {
+  /** The sequence number of the last event that the caller has seen. */
+  readonly after?: number;
+  /** A shard's id or name. */
+  readonly shard?: number | string;
+  /** A host's id, name or Raft address. An outage matches the hosts of all shards that its event covers. */
+  readonly host?: string;
+  /** An outage matches if any part of it lies between `since` and `until`. */
+  readonly since?: Date;
+  readonly until?: Date;
 }

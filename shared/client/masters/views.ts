@@ -15,6 +15,8 @@ export interface ManagedReplica {
   readonly isLeader: boolean;
   /** Applied log index in the last report. */
   readonly applied: number;
+  /** How old `applied` may be, in milliseconds. Absent if it is as recent as reports can be. */
+  readonly appliedAgeMs?: number;
   readonly running: boolean;
   /** Why the replica is not running, or why it is not keeping up with its shard. Empty if the replica is healthy. */
   readonly fault: string;
@@ -151,8 +153,12 @@ export interface ManagedHost {
   readonly silentMs: number;
   readonly replicas: number;
   readonly leaders: number;
+  /** Used space of the host's file system. If the log has its own disk, the one with less free space counts. */
   readonly diskUsedBytes: number;
   readonly diskFreeBytes: number;
+  /** Used heap, without garbage; 0 if unknown. */
+  readonly heapUsedBytes: number;
+  readonly heapLimitBytes: number;
   readonly rssBytes: number;
   readonly diskWriteMs: number;
   readonly loopDelayMs: number;
@@ -204,10 +210,26 @@ export interface MasterEvent {
   readonly at: string;
   readonly severity: string;
   readonly kind: string;
-  /** 0 if the event is not about a shard. */
+  /** 0 if the event is not about exactly one shard. */
   readonly shardId: number;
+  /** The shard's current name; empty if it has none. */
+  readonly shardName: string;
   readonly hostId: string;
   readonly text: string;
+  /** Only for `shard.unavailable` and `shard.outage`. One answer lists at most 10,000, beginning with the newest event. */
+  readonly outages?: readonly ShardOutage[];
+}
+
+/** A period in which a shard was unavailable. Times have ISO 8601 format. */
+export interface ShardOutage {
+  readonly shardId: number;
+  readonly shardName: string;
+  /** Absent if unknown. */
+  readonly beganAt?: string;
+  /** Absent if the outage still lasted when the event was recorded. */
+  readonly endedAt?: string;
+  /** True if the shard may have served during a part of the period. */
+  readonly isUpperBound: boolean;
 }
 
 /** The role names, indexed by the values of the protobuf enum `Role`. */
@@ -246,6 +268,7 @@ export function shardFromWire(s: drumline.v1.Shard.$Properties): ManagedShard {
       role: ROLES[r.role ?? 0] ?? "",
       isLeader: r.isLeader ?? false,
       applied: r.applied ?? 0,
+      ...(r.appliedAgeMs ? { appliedAgeMs: r.appliedAgeMs } : {}),
       running: r.running ?? false,
       fault: r.fault ?? "",
       version: r.version ?? "",
@@ -278,6 +301,8 @@ export function hostFromWire(h: drumline.v1.Host.$Properties): ManagedHost {
     leaders: h.load?.leaders ?? 0,
     diskUsedBytes: h.load?.diskUsedBytes ?? 0,
     diskFreeBytes: h.load?.diskFreeBytes ?? 0,
+    heapUsedBytes: h.load?.heapLiveBytes ?? 0,
+    heapLimitBytes: h.load?.heapLimitBytes ?? 0,
     rssBytes: h.load?.rssBytes ?? 0,
     diskWriteMs: h.load?.diskWriteMs ?? 0,
     loopDelayMs: h.load?.loopDelayMs ?? 0,
@@ -321,8 +346,20 @@ export function eventFromWire(e: drumline.v1.Event.$Properties): MasterEvent {
     severity: e.severity ?? "",
     kind: e.kind ?? "",
     shardId: e.shardId ?? 0,
+    shardName: e.shardName ?? "",
     hostId: e.hostId ?? "",
     text: e.text ?? "",
+    ...(e.outages?.length ? { outages: e.outages.map(outageFromWire) } : {}),
+  };
+}
+
+function outageFromWire(o: drumline.v1.ShardOutage.$Properties): ShardOutage {
+  return {
+    shardId: o.shardId ?? 0,
+    shardName: o.shardName ?? "",
+    ...(o.beganAtMs ? { beganAt: new Date(o.beganAtMs).toISOString() } : {}),
+    ...(o.endedAtMs ? { endedAt: new Date(o.endedAtMs).toISOString() } : {}),
+    isUpperBound: o.isUpperBound ?? false,
   };
 }
 

@@ -65,7 +65,7 @@ export function cutInTurn(t: TestContext, tls: boolean, cutsOf: (world: Machines
     await callers.verify(() => world.connect());
     const events = await world.admin.events(LONG_TIMEOUT);
     assert.deepEqual(
-      events.filter(({ kind }) => kind === "shard.quorumLost"),
+      events.filter(({ kind }) => kind === "shard.unavailable"),
       [],
     );
   });

@@ -13,10 +13,10 @@ import { exportOf, joined, marksOf, readerOf } from "../../../../test/kit/archiv
 import { all } from "../../../../test/kit/data-model.js";
 import { tempDir } from "../../../../test/kit/temp.js";
 import { seedsOf } from "../../../../test/kit/volume.js";
+import { formatIsoTime } from "../../common/time.js";
 import { DELETED_BASES_FILE, LAST_MARK_FILE, OPEN_FILE_SUFFIX } from "./format.js";
 import { findMark } from "./mark-search.js";
 import { ArchiveReader, listBaseDirectories } from "./reader.js";
-import { formatIsoTime } from "./time.js";
 import { ArchiveWriter } from "./writer.js";
 
 const DAY_MS = 86_400_000;

@@ -4,12 +4,12 @@ import { basename, dirname } from "node:path";
 import type { FullRecordChange } from "../../../../shared/client/objects/feed-reader.js";
 import { invalidArgument } from "../../../../shared/input/arguments.js";
 import { roundedDurationText } from "../../../../shared/text/duration.js";
+import { formatUtcAndLocalTime, parseTime } from "../../common/time.js";
 import { ArchiveExportBuilder } from "./export-builder.js";
 import { BASE_DIRECTORY_PATTERN, type Mark, parseBaseDirectoryTime } from "./format.js";
 import type { LineSorter } from "./line-sorter.js";
 import { findLastMark, findMark, MARK_STALE_AFTER_MS } from "./mark-search.js";
 import { type ArchiveReader, isMarked, type MarkedPosition } from "./reader.js";
-import { formatUtcAndLocalTime, parseTime } from "./time.js";
 
 /** The flags that select what is exported from an archive: --at, --changed-after and --type. */
 export interface ArchiveSelection {

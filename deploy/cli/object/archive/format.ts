@@ -9,7 +9,7 @@
 import { crc32 } from "node:zlib";
 import { valueToJson } from "../../../../nodehost/objects.js";
 import type { FullRecordChange, FullRecordChangeBatch } from "../../../../shared/client/objects/feed-reader.js";
-import { formatIsoTime } from "./time.js";
+import { formatIsoTime } from "../../common/time.js";
 
 /** The version of the archive's file format. */
 export const ARCHIVE_FORMAT_VERSION = 1;

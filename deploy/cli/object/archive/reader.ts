@@ -10,6 +10,7 @@ import { isOpError, OpError, systemErrorCode } from "../../../../shared/errors.j
 import { invalidArgument } from "../../../../shared/input/arguments.js";
 import { byteSizeText } from "../../../../shared/text/size-text.js";
 import type { ProgressPrinter } from "../../common/progress.js";
+import { formatIsoTime } from "../../common/time.js";
 import { readFileLines } from "./file-lines.js";
 import {
   ARCHIVE_FILE_PATTERN,
@@ -25,7 +26,6 @@ import {
   parseBaseDirectoryTime,
   parseChecksummedLine,
 } from "./format.js";
-import { formatIsoTime } from "./time.js";
 
 /**
  * The position in an archive just after a checkpoint line (format.ts). `offset` counts the bytes of that line's file up

@@ -1,6 +1,6 @@
-/** Parses the times and durations that users give to the archive commands, and formats times for output. */
-import { describeMismatch, invalidArgument } from "../../../../shared/input/arguments.js";
-import { isMonthsOrMinutes, parseDuration } from "../../../../shared/text/duration.js";
+/** Parses the times and durations that users give to commands, and formats times for output. */
+import { describeMismatch, invalidArgument } from "../../../shared/input/arguments.js";
+import { isMonthsOrMinutes, parseDuration } from "../../../shared/text/duration.js";
 
 const TIME =
   /^(?:(\d{4}-\d\d-\d\d)[T ])?(\d\d?:\d\d)(?::(\d\d)(?:[.,](\d+))?)? ?(?:(Z|UTC)|([+-]\d\d)(?::?(\d\d))?)?$/i;
@@ -40,6 +40,15 @@ export function parseTime(flag: string, word: string, nowMs: number): number {
   // February 30 and an hour that daylight saving skips.
   if (!Number.isNaN(timeMs) && clockAt(timeMs, offset) === clock) return timeMs;
   throw invalidArgument(describeMismatch(flag, word, "a day and a time that exist"));
+}
+
+/** Like `parseTime`, for a flag that may be absent, and that also accepts a duration before now. */
+export function parsePastTime(flag: string, word: string | undefined, nowMs: number): Date | undefined {
+  if (word === undefined) return undefined;
+  const agoMs = parseDuration(word);
+  if (agoMs === undefined && word !== "now" && !TIME.test(word.trim()))
+    throw invalidArgument(describeMismatch(flag, word, `a duration before now such as 2h, or ${FORMS}`));
+  return new Date(Math.max(1, agoMs === undefined ? parseTime(flag, word, nowMs) : nowMs - agoMs));
 }
 
 /** Returns `--keep` in milliseconds, or infinity to delete nothing. Throws DL_ERR_INVALID_ARGUMENT. */

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isOpError } from "../../../../shared/errors.js";
-import { fc } from "../../../../test/kit/fast-check.js";
-import { formatIsoTime, formatUtcAndLocalTime, parseRetentionMs, parseTime } from "./time.js";
+import { isOpError } from "../../../shared/errors.js";
+import { fc } from "../../../test/kit/fast-check.js";
+import { formatIsoTime, formatUtcAndLocalTime, parsePastTime, parseRetentionMs, parseTime } from "./time.js";
 
 process.env["TZ"] = "Europe/Berlin";
 const NOW = Date.parse("2030-07-01T23:00:00Z");
@@ -61,4 +61,11 @@ test("--keep says how it was read, and deletes nothing if it could mean months",
   assert.equal(keep("1H30M"), "90 --keep is read as 90 minutes");
   for (const word of ["1M", " 1.5 M", "1M15d"]) assert.match(keep(word), /^Infinity warning: .* nothing is deleted/);
   for (const word of ["1month", "0d", "7", ""]) assert.throws(() => keep(word), { code: "DL_ERR_INVALID_ARGUMENT" });
+});
+
+test("a time in the past is a duration before now or a time, and the error names both forms", () => {
+  const nowMs = Date.parse("2030-01-31T13:00:00Z");
+  const times = ["2h", "2030-01-31T11:00Z"].map((word) => parsePastTime("--since", word, nowMs)?.toISOString());
+  assert.deepEqual(times, ["2030-01-31T11:00:00.000Z", "2030-01-31T11:00:00.000Z"]);
+  assert.throws(() => parsePastTime("--since", "yesterday", nowMs), /--since .*such as 2h, or a time such as/);
 });

@@ -1,0 +1,91 @@
+/** Selects events of the masters' log by shard, host and time, and converts them into the messages of the admin API. */
+import type { HostId, ShardId } from "../../shared/types/ids.js";
+import type { EventRecord, MasterStateView, ShardOutage } from "../db/index.js";
+import { describeOutages } from "../outages/index.js";
+
+const EVENTS_MAX = 1_000;
+/** Bounds the size of a reply. The newest events keep their lists of outages. */
+const OUTAGES_LISTED_MAX = 10_000;
+const SHARD_SUBJECT = /^shard:(\d+)$/;
+
+/** The request ListEvents. A filter that is absent, 0 or empty selects everything. */
+export interface EventQuery {
+  readonly after: number;
+  readonly limit: number;
+  readonly shardId?: ShardId;
+  readonly hostId?: HostId;
+  readonly sinceMs?: number;
+  readonly untilMs?: number;
+  /** False leaves out the lists of outages. */
+  readonly listed?: boolean;
+}
+
+interface Selected {
+  readonly event: EventRecord;
+  /** The event's outages that match the query. */
+  readonly outages: readonly ShardOutage[];
+}
+
+/** Returns one page of the masters' event log, as messages of the admin API. */
+export function buildEventListReply({ db }: { readonly db: MasterStateView }, query: EventQuery) {
+  const limit = query.limit === 0 ? EVENTS_MAX : Math.min(query.limit, EVENTS_MAX);
+  const newestFirst = select(db, query);
+  // If `after` is set, return the first events that follow it. Otherwise return the latest events.
+  const chosen = query.after === 0 ? newestFirst.slice(0, limit) : newestFirst.slice(-limit);
+  let left = query.listed === false ? 0 : OUTAGES_LISTED_MAX;
+  const events = chosen.map((selected) => {
+    const message = toEventMessage(db, selected, left);
+    left -= message.outages.length;
+    return message;
+  });
+  return { events: events.reverse() };
+}
+
+/** Returns the matching events, newest first. An outage matches a period if any part of it lies within that period. */
+function select(db: MasterStateView, { after, shardId, hostId, sinceMs = 0, untilMs }: EventQuery): Selected[] {
+  const overlaps = (fromMs: number, toMs: number): boolean => toMs >= sinceMs && (!untilMs || fromMs <= untilMs);
+  /** The end that later events record for each shard's outage. Only a query with `sinceMs` needs it. */
+  const endsMs = new Map<ShardId, number>();
+  const selected: Selected[] = [];
+  for (const event of db.events.toReversed()) {
+    if (event.sequence <= after) break;
+    const all = event.outages?.shards ?? [];
+    if (sinceMs > 0) for (const one of all) if (one.endedAtMs > 0) endsMs.set(one.shardId, one.endedAtMs);
+    if (hostId && !isAboutHost(event, hostId)) continue;
+    const outages = all.filter(
+      (one) =>
+        (!shardId || one.shardId === shardId) &&
+        overlaps(one.beganAtMs, one.endedAtMs || (endsMs.get(one.shardId) ?? Number.POSITIVE_INFINITY)),
+    );
+    const isMatch = (!shardId || event.subject === `shard:${shardId}`) && overlaps(event.atMs, event.atMs);
+    if (all.length > 0 ? outages.length > 0 : isMatch) selected.push({ event, outages });
+  }
+  return selected;
+}
+
+/** Host ids are UUIDs, so a text contains one only where it names that host. */
+function isAboutHost({ subject, text, outages }: EventRecord, hostId: HostId): boolean {
+  return subject.split(" ").includes(hostId) || text.includes(hostId) || outages?.hostIds.includes(hostId) === true;
+}
+
+function toEventMessage(db: MasterStateView, { event, outages }: Selected, listedMax: number) {
+  const { sequence, atMs, severity, kind, subject } = event;
+  const nameOf = (id: ShardId): string => db.shards.get(id)?.spec.name ?? "";
+  const shardIds = new Set(outages.map((outage) => outage.shardId));
+  const [, digits] = SHARD_SUBJECT.exec(subject) ?? [];
+  const [shardId = 0] = shardIds.size === 1 ? shardIds : [Number(digits ?? 0)];
+  const isNarrowed = outages.length < (event.outages?.shards.length ?? 0);
+  return {
+    sequence,
+    wallClockMs: atMs,
+    kind,
+    shardId,
+    shardName: nameOf(shardId),
+    shardCount: shardIds.size || Number(shardId !== 0),
+    hostId: digits === undefined ? subject : "",
+    operationId: 0,
+    text: isNarrowed ? describeOutages(db, outages) : event.text,
+    severity,
+    outages: outages.slice(0, listedMax).map((outage) => ({ ...outage, shardName: nameOf(outage.shardId) })),
+  };
+}
