@@ -219,6 +219,18 @@ export const ERROR_CODES = {
     "a heap is full",
     "delete data, raise --max-old-space-size, or add hosts; writes resume automatically",
   ),
+  DL_ERR_SIZE_LIMIT: rejected(
+    "the shard has reached its size limit",
+    "delete data, or raise maxBytes; writes resume automatically",
+  ),
+  DL_ERR_RATE_LIMIT: rejected(
+    "the shard gets more calls than its limit allows",
+    "call less often, or raise maxCallsPerSecond; clients do not retry automatically",
+  ),
+  DL_ERR_ACCESS_LIMIT: rejected(
+    "access to the shard is restricted",
+    "an operator can set access to read-write with drumline shard change or drumline keyspace change",
+  ),
   DL_ERR_STORAGE_FAILED: unknown(
     "the disk failed or refused access",
     "check the disk and the permissions of this user; restart the host if it has stopped",

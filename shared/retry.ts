@@ -7,6 +7,7 @@ import type { ErrorCode, OpError } from "./errors.js";
  */
 const SAME_EVERYWHERE: readonly ErrorCode[] = [
   "DL_ERR_ABORTED",
+  "DL_ERR_ACCESS_LIMIT",
   "DL_ERR_APP_FAILED",
   "DL_ERR_CALL_EXPIRED",
   "DL_ERR_CALL_ID_REUSED",
@@ -22,11 +23,13 @@ const SAME_EVERYWHERE: readonly ErrorCode[] = [
   "DL_ERR_NO_CHANGE_LOG",
   "DL_ERR_NOT_AUTHORIZED",
   "DL_ERR_PAYLOAD_TOO_BIG",
+  "DL_ERR_RATE_LIMIT",
   "DL_ERR_REJECTED",
   "DL_ERR_SESSION_NOT_FOUND",
   "DL_ERR_SESSION_STALE",
   "DL_ERR_SHARD_DELETED",
   "DL_ERR_SHARD_SEALED",
+  "DL_ERR_SIZE_LIMIT",
 ];
 
 /** True if the request certainly had no effect, and another host may accept it. */

@@ -13,7 +13,9 @@ import { pluralize } from "../../shared/text/count.js";
 import type { ReplicaSettings } from "../../shared/types/host-request.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { toleratedLosses } from "../../shared/types/quorum.js";
+import { applyLimitChanges, type ShardLimits } from "../../shared/types/shard-limits.js";
 import { appNameForStorage } from "../../shared/types/storage.js";
+import { type LimitChangesOnWire, limitChangesFromWire } from "../../shared/wire/index.js";
 import {
   isSameShardSpec,
   type MasterStateView,
@@ -21,6 +23,7 @@ import {
   type ShardDefaults,
   type ShardRecord,
   type ShardSpec,
+  withLimits,
 } from "../db/index.js";
 import type { Master } from "../loop/index.js";
 import {
@@ -65,6 +68,7 @@ export interface CreateShardsRequest {
   readonly defaulted?: readonly string[];
   readonly dryRun: boolean;
   readonly shardId: number;
+  readonly limits?: LimitChangesOnWire;
 }
 
 /**
@@ -91,7 +95,8 @@ export async function createShards(
   // of shard 0. That replica may be behind, so let it catch up first.
   if (first !== undefined) await master.store.catchUp();
   const members = withShardDefaults(request, master.store.view(), first?.spec);
-  const shardRequests = shardRequestsOf(request, members, settingsOf(request, context.settings));
+  const limits = limitsOfCreation(request.limits, undefined);
+  const shardRequests = shardRequestsOf(request, members, settingsOf(request, context.settings), limits);
   checkKey(master.store.view(), request.key, shardRequests);
   checkNames(master.store.view(), shardRequests);
   const advice = [
@@ -105,7 +110,8 @@ export async function createShards(
   const commit = async ({ clientKey, spec }: ShardRequest, places: readonly ReplicaLocation[]): Promise<ShardId> => {
     // Skip the command if the shard exists: it would return the same id, but record the event `shard.created` again.
     const made = madeWith(master.store.view(), clientKey);
-    if (made !== undefined && !made.tombstone && isSameShardSpec(made.spec, spec)) return made.shardId;
+    const repeated = withLimits(spec, limitsOfCreation(request.limits, made?.spec));
+    if (made !== undefined && !made.tombstone && isSameShardSpec(made.spec, repeated)) return made.shardId;
     return await master.store.commit({ kind: "createShard", clientKey, spec, places, atMs: env.wallClockMs() });
   };
   const hostIds = new Set<HostId>();
@@ -149,6 +155,14 @@ export function withShardDefaults(
 }
 
 /**
+ * Returns the limits for a request that creates a shard or keyspace. A repeated request takes the limits that it leaves
+ * out from `existing`, so that it still succeeds after an operator has set them.
+ */
+export function limitsOfCreation(given: LimitChangesOnWire, existing: ShardSpec | undefined): ShardLimits | undefined {
+  return applyLimitChanges(existing?.limits, limitChangesFromWire(given) ?? {});
+}
+
+/**
  * Returns a copy of `base` in which the given `fields` have the values of `from`. Throws DL_ERR_INVALID_ARGUMENT for an
  * unknown field.
  */
@@ -180,6 +194,7 @@ function shardRequestsOf(
   request: CreateShardsRequest,
   members: ShardDefaults,
   settings: ReplicaSettings,
+  limits: ShardLimits | undefined,
 ): ShardRequest[] {
   const { key, app, name } = request;
   const { voters, nonVotings, witnesses, placement } = members;
@@ -197,7 +212,7 @@ function shardRequestsOf(
     const clientKey = key === "" ? "" : keyOf(key, n, count);
     shardRequests.push({
       clientKey,
-      spec: { name: ownName, app, voters, nonVotings, witnesses, placement, settings, region: "" },
+      spec: withLimits({ name: ownName, app, voters, nonVotings, witnesses, placement, settings, region: "" }, limits),
     });
   }
   return shardRequests;

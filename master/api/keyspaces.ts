@@ -12,6 +12,8 @@ import { pluralize } from "../../shared/text/count.js";
 import { riskLines } from "../../shared/text/refusal.js";
 import type { ReplicaSettings } from "../../shared/types/host-request.js";
 import type { ShardId } from "../../shared/types/ids.js";
+import { type LimitChanges, limitsText } from "../../shared/types/shard-limits.js";
+import { type LimitChangesOnWire, limitChangesFromWire } from "../../shared/wire/index.js";
 import {
   describeDefaultKeyspaceOnCreate,
   describeDefaultKeyspaceOnDelete,
@@ -28,6 +30,7 @@ import {
   type ShardSpec,
   slotRangesOfKeyspace,
   slotsByShard,
+  withLimits,
 } from "../db/index.js";
 import {
   explainKeyspaceGrowth,
@@ -48,6 +51,7 @@ import {
   checkShardSpec,
   evenVoteCountWarnings,
   hostChooser,
+  limitsOfCreation,
   withShardDefaults,
 } from "./create-shards.js";
 import type { AdminContext } from "./host-admin.js";
@@ -69,6 +73,7 @@ interface CreateRequest {
   readonly defaulted?: readonly string[];
   readonly shards: number;
   readonly shardIds: readonly number[];
+  readonly limits?: LimitChangesOnWire;
   readonly dryRun: boolean;
 }
 
@@ -145,7 +150,7 @@ function specOf(request: CreateRequest, db: MasterStateView, settings: ReplicaSe
   const spec = { name, app, ...withShardDefaults(given, db, db.keyspaces.get(name)?.spec), settings, region: "" };
   checkShardSpec(spec);
   checkNewShardName(name);
-  return spec;
+  return withLimits(spec, limitsOfCreation(request.limits, db.keyspaces.get(name)?.spec));
 }
 
 /**
@@ -205,13 +210,14 @@ interface ChangeRequest extends AuditFields, ShardDefaults {
   /** The wanted number of shards; 0 = the masters decide ("auto"). */
   readonly shards: number;
   readonly allowPause: boolean;
+  readonly limits?: LimitChangesOnWire;
 }
 
 /** When a change is rejected as unsafe, the error gives the reason for at most this many shards. */
 const OBJECTIONS_SHOWN = 3;
 
 /**
- * Changes the members, placement rules or shard count of a keyspace. Rejects with DL_ERR_KEYSPACE_NOT_FOUND or
+ * Changes the members, placement rules, limits or shard count of a keyspace. Rejects with DL_ERR_KEYSPACE_NOT_FOUND or
  * DL_ERR_INVALID_ARGUMENT. Rejects with DL_ERR_UNSAFE if there are not enough hosts (unless forced), or if a split
  * would pause a shard for long (unless allowed). Rejects with DL_ERR_VERSION below feature level 3, or below level 4
  * for a change of the shard count.
@@ -222,9 +228,12 @@ export async function changeKeyspace(
   request: ChangeRequest,
 ) {
   const record = keyspaceOf(leading, request.name);
-  const members = namedMembers(request);
+  const limits = limitChangesFromWire(request.limits);
+  const members = limits !== undefined && request.fields.length === 0 ? {} : namedMembers(request);
   const atMs = env.wallClockMs();
   const changes = [
+    // The limits come first, so that nothing is changed if the feature level refuses them.
+    ...(limits === undefined ? [] : [changeOfLimits(record, request, limits)]),
     ...(Object.keys(members).length > 0 ? [changeOfMembers(view, record, request, members)] : []),
     ...(request.fields.includes("shards") ? [changeOfShards(view, record, request)] : []),
   ];
@@ -233,6 +242,15 @@ export async function changeKeyspace(
   for (const { command } of changes) await master.store.commit({ ...command, atMs });
   master.loop.poke();
   return { plan };
+}
+
+function changeOfLimits({ name, ranges }: KeyspaceRecord, request: ChangeRequest, changes: LimitChanges) {
+  const what = limitsText(changes);
+  const plan = [`keyspace ${name} gets ${what}`];
+  if (ranges.length > 1 && (changes.maxBytes || changes.maxCallsPerSecond))
+    plan.push(`each of its ${ranges.length} shards gets the share of its slots, and rejects calls at that share`);
+  const reason = `${what}: ${formatAuditReason(request)}`;
+  return { plan, command: { kind: "limitKeyspace", keyspace: name, changes, reason } as const };
 }
 
 function changeOfShards(view: PlanView, record: KeyspaceRecord, request: ChangeRequest) {
@@ -366,7 +384,16 @@ function shown(leading: LeadingMasterState, record: KeyspaceRecord) {
     return { firstSlot, lastSlot, shardId, ...keyspaceShardStateWithReason(leading, shardId) };
   });
   const members = { voters, nonVotings, witnesses, placement: [...placement] };
-  return { name, app, ...members, shards, createdAtMs, copy, ...growthShown(leading.view, record) };
+  return {
+    name,
+    app,
+    ...members,
+    limits: spec.limits ?? null,
+    shards,
+    createdAtMs,
+    copy,
+    ...growthShown(leading.view, record),
+  };
 }
 
 function growthShown(view: PlanView, record: KeyspaceRecord) {

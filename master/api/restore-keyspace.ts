@@ -11,6 +11,7 @@ import { REPEATED_EFFECT_IDS_WARNING } from "../../shared/objects/message.js";
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import { pluralize } from "../../shared/text/count.js";
 import type { ReplicaSettings } from "../../shared/types/host-request.js";
+import { limitsFromWire, type ShardLimitsOnWire } from "../../shared/wire/index.js";
 import {
   areValidRangeStarts,
   buildRestoreMarkerKey,
@@ -23,6 +24,7 @@ import {
   type ShardDefaults,
   type ShardRecord,
   type ShardSpec,
+  withLimits,
 } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
@@ -51,6 +53,7 @@ interface CopyRequest extends AuditFields, ShardDefaults {
   readonly isKeyspace: boolean;
   /** The new shards get ids above this one. */
   readonly aboveShardId?: number;
+  readonly limits?: ShardLimitsOnWire;
   readonly finish: boolean;
   readonly dryRun: boolean;
 }
@@ -68,7 +71,10 @@ export async function restoreAsNewKeyspaceOrShard(
 ) {
   const { env, master, view } = context;
   const { name, source, isKeyspace, app, voters, nonVotings, witnesses, placement, region, aboveShardId = 0 } = r;
-  const spec = { name, app, voters, nonVotings, witnesses, placement, settings, region };
+  const spec = withLimits(
+    { name, app, voters, nonVotings, witnesses, placement, settings, region },
+    limitsFromWire(r.limits),
+  );
   checkName(name);
   checkShardSpec(spec);
   const { count, bounds } = rangesOf(r);

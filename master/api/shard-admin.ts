@@ -7,7 +7,16 @@ import { OpError } from "../../shared/errors.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { riskLines } from "../../shared/text/refusal.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
-import { membersOfShard, type ShardRecord, type ShardSpec } from "../db/index.js";
+import { applyLimitChanges, limitsText } from "../../shared/types/shard-limits.js";
+import { type LimitChangesOnWire, limitChangesFromWire } from "../../shared/wire/index.js";
+import {
+  describeKeyspaceShardLimits,
+  membersOfShard,
+  type ShardRecord,
+  type ShardSpec,
+  slotsByShard,
+  withLimits,
+} from "../db/index.js";
 import type { Master } from "../loop/index.js";
 import {
   checkOperationCancelable,
@@ -120,12 +129,13 @@ interface UpdateRequest extends AuditFields {
   readonly force: boolean;
   /** The revision that the shard's spec must have for the change to apply; 0 = any revision. */
   readonly revision: number;
+  readonly limits?: LimitChangesOnWire;
 }
 
 const FIELDS: ReadonlySet<string> = new Set(["name", "voters", "nonVotings", "witnesses", "placement"]);
 
 /**
- * Changes the name, member counts or placement rules of a shard. Rejects with DL_ERR_INVALID_ARGUMENT, with
+ * Changes the name, member counts, placement rules or limits of a shard. Rejects with DL_ERR_INVALID_ARGUMENT, with
  * DL_ERR_UNSAFE if there are not enough hosts (unless forced), and with DL_ERR_CHANGED_MEANWHILE if the shard is not at
  * the given revision.
  */
@@ -140,10 +150,18 @@ export async function updateShard(context: AdminContext, { plan }: LeadingMaster
     const what = `shard ${shardId} is at revision ${shard.specRevision}, expected ${request.revision}`;
     throw new OpError("DL_ERR_CHANGED_MEANWHILE", what);
   }
-  const spec = changedSpec(shard, request);
+  const limits = limitChangesFromWire(request.limits);
+  const keyspace = limits && slotsByShard(view.db.keyspaces).get(shardId)?.keyspace;
+  if (keyspace !== undefined) throw invalidArgument(describeKeyspaceShardLimits(shardId, keyspace));
+  const isOnlyLimits = limits !== undefined && request.fields.length === 0;
+  const changed = isOnlyLimits ? shard.spec : changedSpec(shard, request);
+  const spec = withLimits(changed, applyLimitChanges(shard.spec.limits, limits ?? {}));
   checkShardSpec(spec);
   if (spec.name !== shard.spec.name) checkNewShardName(spec.name);
-  const { lines, against } = forecastSpecChange(view, shard, spec);
+  // Limits need no host. So they can be set on a shard that lacks a member, for which the forecast would object.
+  const forecast = isOnlyLimits ? { lines: [], against: "" } : forecastSpecChange(view, shard, spec);
+  const { against } = forecast;
+  const lines = [...(limits === undefined ? [] : [`it gets ${limitsText(limits)}`]), ...forecast.lines];
   const resizing = voteChangeWarnings(shard.spec, spec);
   const advice = [
     ...resizing,

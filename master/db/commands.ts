@@ -235,6 +235,7 @@ const KINDS: readonly Kind[] = [
   "adoptSplit",
   "setRequestedReplacement",
   "recordOutages",
+  "limitKeyspace",
 ];
 
 export function encodeMasterCommand(command: MasterCommand): Uint8Array {

@@ -125,6 +125,7 @@ function keyspaceEvent(
       const text = `of keyspace ${c.keyspace}, from slot ${c.firstSlot} on`;
       return event(c.atMs, "info", "shard.created", { subject: `shard:${id}`, text });
     }
+    case "limitKeyspace":
     case "changeKeyspace": {
       const text = `keyspace ${c.keyspace}: ${c.reason}`;
       return event(c.atMs, "info", "keyspace.changed", { subject: "", text });

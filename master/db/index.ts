@@ -39,6 +39,13 @@ export {
   isShardOfUnfinishedRestore,
   keyspaceRestoreStateOf,
 } from "./state/restored-keyspaces.js";
+export {
+  allShardLimits,
+  assignLimits,
+  describeKeyspaceShardLimits,
+  limitsOfShard,
+  withLimits,
+} from "./state/shard-limits.js";
 export { encodeMasterSnapshot, hashMasterState, MasterSnapshotDecoder } from "./state/snapshot.js";
 export {
   findSplitThatRetiredShard,

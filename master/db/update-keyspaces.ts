@@ -6,6 +6,7 @@
  */
 import { KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";
 import type { ShardId } from "../../shared/types/ids.js";
+import { applyLimitChanges, roundedShareOfLimits } from "../../shared/types/shard-limits.js";
 import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
 import { whyShardSpecIsInvalid } from "./state/check.js";
 import { recordSoleKeyspaceAsDefault } from "./state/default-keyspace.js";
@@ -18,6 +19,7 @@ import {
   type SlotRange,
   slotRangesOfKeyspace,
 } from "./state/keyspaces.js";
+import { limitsOfKeyspaceShards, withLimits } from "./state/shard-limits.js";
 import { pruneSplits } from "./state/split-outcome.js";
 import { findSplitThatRetiredShard, retiredShardsOf } from "./state/splits.js";
 import type { MasterState } from "./state/state.js";
@@ -34,6 +36,8 @@ export function applyKeyspaceCommand(state: MasterState, c: KeyspaceCommand): Ma
       return createKeyspaceShard(state, c);
     case "changeKeyspace":
       return changeKeyspace(state, c);
+    case "limitKeyspace":
+      return limitKeyspace(state, c);
     case "deleteKeyspace":
       return deleteKeyspace(state, c);
   }
@@ -142,6 +146,10 @@ function givenShardsProblem(
     if (shard === undefined || shard.tombstone) return refusedResult("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId}`);
     if (findSplitThatRetiredShard(state, shardId))
       return refusedResult("DL_ERR_INVALID_ARGUMENT", `shard ${shardId} is retired`);
+    if (shard.spec.limits !== undefined) {
+      const what = `shard ${shardId} has limits of its own: remove them first, and give the keyspace limits instead`;
+      return refusedResult("DL_ERR_INVALID_ARGUMENT", what);
+    }
     if (shard.spec.app !== app) {
       return refusedResult(
         "DL_ERR_INVALID_ARGUMENT",
@@ -168,7 +176,7 @@ function createKeyspaceShard(state: MasterState, c: Of<"createKeyspaceShard">): 
   if (range.shardId !== 0) return okResult(range.shardId);
   const ownName = `${c.keyspace}-${at + 1}`;
   // If the name is taken, the shard stays unnamed. The keyspace refers to its shards by id, so it needs no name.
-  const spec = { ...keyspace.spec, name: state.names.has(ownName) ? "" : ownName };
+  const spec = { ...withLimits(keyspace.spec, undefined), name: state.names.has(ownName) ? "" : ownName };
   const made = createShard(state, { kind: "createShard", clientKey: "", spec, places: c.places, atMs: c.atMs });
   if (made.code !== "ok") return made;
   const ranges = keyspace.ranges.with(at, { ...range, shardId: made.id });
@@ -189,10 +197,23 @@ function changeKeyspace(state: MasterState, c: Of<"changeKeyspace">): MasterComm
   return okResult();
 }
 
+function limitKeyspace(state: MasterState, c: Of<"limitKeyspace">): MasterCommandResult {
+  const keyspace = state.keyspaces.get(c.keyspace);
+  if (keyspace === undefined) return refusedResult("DL_ERR_KEYSPACE_NOT_FOUND", c.keyspace);
+  const spec = withLimits(keyspace.spec, applyLimitChanges(keyspace.spec.limits, c.changes));
+  state.keyspaces.set(c.keyspace, { ...keyspace, spec });
+  return okResult();
+}
+
 function deleteKeyspace(state: MasterState, c: Of<"deleteKeyspace">): MasterCommandResult {
   const keyspace = state.keyspaces.get(c.keyspace);
   if (keyspace === undefined) return refusedResult("DL_ERR_KEYSPACE_NOT_FOUND", c.keyspace);
   state.keyspaces.delete(c.keyspace);
+  // Each shard keeps its share as its own limits. Otherwise the deletion would open shards that were closed.
+  for (const assigned of limitsOfKeyspaceShards(keyspace)) {
+    const spec = state.shards.get(assigned.shardId)?.spec;
+    if (spec !== undefined) updateSpec(state, assigned.shardId, withLimits(spec, roundedShareOfLimits(assigned)));
+  }
   if (!c.deletesShards) return releaseShards(state, keyspace, c.atMs);
   for (const shardId of shardIdsOf(state, keyspace)) {
     tombstoneShard(state, { kind: "tombstoneShard", shardId, reason: c.reason, atMs: c.atMs });

@@ -10,6 +10,7 @@ import {
   keyspaceRestoreStateOf,
   type RestoredKeyspaceCommand,
 } from "./state/restored-keyspaces.js";
+import { withLimits } from "./state/shard-limits.js";
 import type { MasterState } from "./state/state.js";
 
 type Of<K extends RestoredKeyspaceCommand["kind"]> = Extract<RestoredKeyspaceCommand, { readonly kind: K }>;
@@ -24,13 +25,14 @@ function createCopy(state: MasterState, c: Of<"createCopy">): MasterCommandResul
   const { spec, places, isKeyspace, source, atMs } = c;
   const refusal = createProblem(state, c);
   if (refusal !== undefined) return refusal;
+  const shardSpec = isKeyspace ? withLimits(spec, undefined) : spec;
   const shardIds = places.map((place, at) => {
     const shardId = state.nextShardId++;
     const replicaId = state.nextReplicaId++;
     state.putShard({
       shardId,
       clientKey: buildRestoreMarkerKey(source, shardId),
-      spec: { ...spec, name: freeName(state, places.length === 1 ? spec.name : `${spec.name}-${at + 1}`) },
+      spec: { ...shardSpec, name: freeName(state, places.length === 1 ? spec.name : `${spec.name}-${at + 1}`) },
       specRevision: state.revision,
       bootstrap: [{ ...place, replicaId }],
       confirmed: undefined,

@@ -14,6 +14,8 @@ import type { ShardId } from "../../shared/types/ids.js";
 import { memberAddressOf, roleOf } from "../../shared/types/membership.js";
 import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
 import type { ShardLifecycleCommand, ShardToRecover } from "./shard-commands.js";
+import { slotsByShard } from "./state/keyspaces.js";
+import { describeKeyspaceShardLimits } from "./state/shard-limits.js";
 import { pruneSplits } from "./state/split-outcome.js";
 import type { MasterState } from "./state/state.js";
 import { isFeatureEnabled } from "./state/supports.js";
@@ -35,6 +37,9 @@ function changeSpec(
     const what = `shard ${c.shardId} is at revision ${shard.specRevision}, expected ${c.revision}`;
     return refusedResult("DL_ERR_CHANGED_MEANWHILE", what, shard.specRevision);
   }
+  const keyspace = c.spec.limits && slotsByShard(state.keyspaces).get(c.shardId)?.keyspace;
+  if (keyspace !== undefined)
+    return refusedResult("DL_ERR_INVALID_ARGUMENT", describeKeyspaceShardLimits(c.shardId, keyspace));
   return updateSpec(state, c.shardId, c.spec);
 }
 

@@ -36,6 +36,7 @@ async function rig() {
   const dispatcher = new RequestDispatcher(bus, env, DEPLOYMENT);
   const state = { news: 0, members: 0, unverified: [] as string[] };
   const ingest = new BusReceiver({
+    limits: { newsFor: () => undefined },
     clock: new DeploymentClock(),
     downAfterMs: 5_000,
     snapshotRate: () => 0,

@@ -38,6 +38,7 @@ import type {
   ReportVerdict,
 } from "../detect/index.js";
 import type { OutageEvidence } from "../outages/index.js";
+import type { LimitDistributor } from "./limit-distributor.js";
 import type { RequestDispatcher } from "./request-dispatcher.js";
 
 export interface BusReceiverOptions {
@@ -66,6 +67,7 @@ export interface BusReceiverOptions {
   readonly snapshotRate: () => number;
   /** The feature level in force, which every reply carries. */
   readonly featureLevel: () => number;
+  readonly limits: Pick<LimitDistributor, "newsFor">;
   /** Called when an accepted report has changed the report store. */
   readonly onReport: () => void;
   readonly apiAddresses: () => readonly string[];
@@ -220,7 +222,7 @@ export class BusReceiver {
       // The first report of a host may change no shard. Start a cycle anyway, so that the host gets registered.
       if (isFirst) this.#options.onReport();
     }
-    this.#answer(message, info.hostId, { verdict, pull: undefined });
+    this.#answer(message, info, { verdict, pull: undefined });
   }
 
   /**
@@ -240,7 +242,7 @@ export class BusReceiver {
       reports.onDeltaOnlyHost(info);
       if (info.featureLevel < FEATURE_LEVEL_MAX) this.#olderUnreportedMs = env.now();
       this.#incomplete.add(info.hostId);
-      this.#answer(message, info.hostId, { verdict: undefined, pull: { all: true, buckets: [] } });
+      this.#answer(message, info, { verdict: undefined, pull: { all: true, buckets: [] } });
       return;
     }
     const verdict = detector.onReport(info, env.now());
@@ -252,7 +254,7 @@ export class BusReceiver {
       this.#options.clock.observe(info.hostId, info, env.now());
       this.#tellNews(info);
     }
-    this.#answer(message, info.hostId, { verdict, pull });
+    this.#answer(message, info, { verdict, pull });
   }
 
   /**
@@ -266,11 +268,12 @@ export class BusReceiver {
   }
 
   /** Replies to a report if this master leads. `verdict` is undefined if the report was not evaluated. */
-  #answer(message: BusMessage, hostId: HostId, { verdict, pull }: Heard): void {
+  #answer(message: BusMessage, { hostId, limitsDigest }: NodeHostInfo, { verdict, pull }: Heard): void {
     const { leading, dispatcher, clock, env, downAfterMs } = this.#options;
     const fence = leading();
     if (fence === undefined) return;
     const asks = pull !== undefined && this.#mayPull(hostId);
+    const limits = this.#options.limits.newsFor(hostId, limitsDigest);
     const reply: ReportReply = {
       masterTerm: fence.term,
       masterLineage: fence.lineage,
@@ -282,6 +285,7 @@ export class BusReceiver {
       downAfterMs,
       snapshotBytesPerSecond: this.#options.snapshotRate(),
       featureLevel: this.#options.featureLevel(),
+      ...(limits && { limits }),
     };
     message.respond?.(encodeReportReply(reply));
   }

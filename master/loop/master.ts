@@ -52,6 +52,7 @@ import { BusReceiver } from "./bus-receiver.js";
 import { ConnectivityMonitor } from "./connectivity-monitor.js";
 import { CutOffHandover } from "./cut-off-handover.js";
 import { LeaderLoop, type LeaderLoopStep } from "./leader-loop.js";
+import { LimitDistributor } from "./limit-distributor.js";
 import { buildRegistryPage, type RegistrySource, RegistryUpdateBuilder } from "./registry-source.js";
 import { RequestDispatcher } from "./request-dispatcher.js";
 import { grpcScrubHostCalls, Scrubber, type ScrubHostCalls } from "./scrubber.js";
@@ -217,7 +218,8 @@ export class Master {
     this.#versionLog = new OutdatedHostLogger(env.logger);
     this.detector = new FailureDetector(timing, env.now());
     this.reports = new ReportStore(timing.reportIntervalMs, (shardId) => store.shard(shardId));
-    const dispatcher = new RequestDispatcher(bus, env, deploymentId);
+    const limits = new LimitDistributor(() => store.view(), this.reports);
+    const dispatcher = new RequestDispatcher(bus, env, deploymentId, (request) => limits.complete(request));
     const { detector, reports, slicer } = this;
     const config = { ...derivePlanConfig(timing), removeDownMs: options.removeDownMs ?? 0, ...options.tuning };
     const cycleMs = Math.max(50, Math.min(1_000, timing.reportIntervalMs / 2));
@@ -261,6 +263,7 @@ export class Master {
       clock: this.clock,
       downAfterMs: timing.downMs,
       snapshotRate: () => store.view().snapshotRate,
+      limits,
       featureLevel: () => store.view().featureLevel,
       bus,
       deploymentId,

@@ -19,11 +19,14 @@ export class RequestDispatcher {
   readonly #bus: Bus;
   readonly #env: Env;
   readonly #deploymentId: number;
+  readonly #complete: (request: HostRequest) => HostRequest;
   #open = new Map<HostId, Map<string, HostRequest>>();
   #pushed = new Set<string>();
   readonly #refusals = new Map<string, HostResult>();
 
-  constructor(bus: Bus, env: Env, deploymentId: number) {
+  /** `complete` adds what the planner leaves out of a request. */
+  constructor(bus: Bus, env: Env, deploymentId: number, complete = (request: HostRequest): HostRequest => request) {
+    this.#complete = complete;
     this.#bus = bus;
     this.#env = env;
     this.#deploymentId = deploymentId;
@@ -43,7 +46,8 @@ export class RequestDispatcher {
     const pushed = new Set<string>();
     for (const action of actions) {
       if (action.kind !== "request") continue;
-      const { hostId, request } = action;
+      const { hostId } = action;
+      const request = this.#complete(action.request);
       const requests = open.get(hostId) ?? new Map<string, HostRequest>();
       requests.set(request.requestId, request);
       open.set(hostId, requests);

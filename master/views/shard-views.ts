@@ -11,6 +11,8 @@ import { toleratedLosses } from "../../shared/types/quorum.js";
 import { applyTroubleText, type ShardLoad } from "../../shared/types/replica-report.js";
 import { REPORT_BUCKET_COUNT } from "../../shared/types/report-sums.js";
 import { findSplitThatRetiredShard, membersOfShard, type ShardRecord } from "../db/index.js";
+import { roundedShareOfLimits } from "../../shared/types/shard-limits.js";
+import { findSplitThatRetiredShard, limitsOfShard, membersOfShard, type ShardRecord } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import type { Crowding } from "../plan/index.js";
 import {
@@ -345,6 +347,7 @@ export function toShardMessage(view: PlanView, shard: ShardRecord, text: StateTe
   const { shardId, spec, confirmed, operationId } = shard;
   const current = new CurrentReports(view);
   const claim = current.leaderOf(shardId);
+  const assigned = limitsOfShard(view.db, shardId);
   const load = reportedShardLoad(view, shardId);
   const replicas = placesOf(shard).map(({ replicaId, hostId, role }) => {
     const info = view.reports.replicaOn(hostId, shardId, replicaId);
@@ -382,6 +385,7 @@ export function toShardMessage(view: PlanView, shard: ShardRecord, text: StateTe
     appFailure,
     crowdedLabel: view.crowded?.get(shardId)?.label ?? "",
     ...(load === undefined ? {} : { load }),
+    ...(assigned && { limits: roundedShareOfLimits(assigned) }),
   };
 }
 

@@ -3,6 +3,7 @@ export type { ClientAccess, ClientTls } from "../access/index.js";
 export type { ShardPlacement } from "../types/placement.js";
 export type { RegistryChange, RegistryHost, RegistryShard, ShardSlots } from "../types/registry.js";
 export type { SessionState } from "../types/session.js";
+export type { ShardAccess, ShardLimits } from "../types/shard-limits.js";
 export type { WatchedValue } from "../types/watched-value.js";
 export {
   type ClientCallOptions,

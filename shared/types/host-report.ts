@@ -5,10 +5,12 @@
  * IMasterClient in Dragonboat, a multi-group Raft library for Go: nodeHostAddress, region, API address, cluster list,
  * log info, pending, incomplete and config change index.
  */
+
 import type { HostRequest } from "./host-request.js";
 import type { DataSetId, HostId, Incarnation, ShardId, Target, Term } from "./ids.js";
 import type { KeyspaceReport } from "./object-reports.js";
 import type { ClusterInfo, LogInfo } from "./replica-report.js";
+import type { AssignedLimits } from "./shard-limits.js";
 
 /** Another host to which the reporting host keeps a connection, to test whether they reach each other. */
 export interface PeerContact {
@@ -114,6 +116,8 @@ export interface NodeHostInfo {
    * Absent if there are none.
    */
   readonly accessWarnings?: readonly string[];
+  /** `digestOfLimits` of the limits that the host has stored. Absent if it has none. */
+  readonly limitsDigest?: number;
 }
 
 /** The expiry of a process's certificate, and the earliest expiry among its CAs, in milliseconds since 1970. */
@@ -240,4 +244,6 @@ export interface ReportReply {
   readonly snapshotBytesPerSecond?: number;
   /** The deployment's current feature level. */
   readonly featureLevel?: number;
+  /** Set if the report's `limitsDigest` is outdated. Replaces all limits that the host has. */
+  readonly limits?: readonly AssignedLimits[];
 }

@@ -1,7 +1,9 @@
 /** The masters' requests to hosts as plain types. Their encoding is in proto/control.proto and shared/wire. */
+
 import type { DataSetId, HostId, Index, ReplicaId, ShardId, Target, Term } from "./ids.js";
 import type { RegistryHost } from "./registry.js";
 import type { LogEnd } from "./replica-report.js";
+import type { AssignedLimits } from "./shard-limits.js";
 import type { ChildSlots, NewChild } from "./split.js";
 
 /** Settings with which a host must run the replicas of a shard. */
@@ -155,6 +157,8 @@ export interface HostRequest {
    * starts the replica, so that the replica can reach these members even if the masters fail immediately afterwards.
    */
   readonly peers?: readonly RegistryHost[];
+  /** The limits of the shards that the action may start. The host stores them first, for the same reason. */
+  readonly limits?: readonly AssignedLimits[];
 }
 
 /**

@@ -7,6 +7,15 @@ export {
   encodeDiscoverRequest,
 } from "./discover-codec.js";
 export * from "./grpc.js";
+export {
+  decodeHostLimits,
+  encodeHostLimits,
+  type LimitChangesOnWire,
+  limitChangesFromWire,
+  limitChangesToWire,
+  limitsFromWire,
+  type ShardLimitsOnWire,
+} from "./limits-codec.js";
 export { membershipFromWire, membershipToWire } from "./membership-codec.js";
 export {
   decodeRegistryRequest,

@@ -134,6 +134,7 @@ export function nodeHostInfoToWire(info: NodeHostInfo): drumline.v1.NodeHostInfo
     timeMs: info.timeMs ?? 0,
     uptimeMs: info.uptimeMs ?? 0,
     ...(info.appliedAgeMs !== undefined && { appliedAgeMs: info.appliedAgeMs }),
+    limitsDigest: info.limitsDigest ?? 0,
     load: { ...info.load, writeMicros: info.load.writeMicros ?? 0 },
     keyspaces: (info.keyspaces ?? []).map(keyspaceReportToWire),
     accessWarnings: (info.accessWarnings ?? []).map((warning) => truncateForWire(warning)),
@@ -187,6 +188,7 @@ export function nodeHostInfoFromWire(m: drumline.v1.NodeHostInfo): NodeHostInfo 
     timeMs: checkUintField(m.timeMs, "timeMs"),
     uptimeMs: checkUintField(m.uptimeMs, "uptimeMs"),
     ...(m.appliedAgeMs > 0 && { appliedAgeMs: checkUintField(m.appliedAgeMs, "appliedAgeMs") }),
+    ...(m.limitsDigest > 0 && { limitsDigest: m.limitsDigest }),
     load: loadFromWire(m.load ?? {}),
     ...(m.keyspaces.length > 0 && {
       keyspaces: checkListField(m.keyspaces, LIMITS.wireListMax, "keyspaces").map(keyspaceReportFromWire),

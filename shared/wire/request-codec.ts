@@ -20,6 +20,7 @@ import {
   sanitizeTextField,
   truncateForWire,
 } from "./check.js";
+import { assignedLimitsFromWire } from "./limits-codec.js";
 import { membersFromWire, membershipFromWire, membershipToWire, membersToWire } from "./membership-codec.js";
 import { hostFromWire } from "./registry-codec.js";
 import { reportBucketsFromWire, splitChildrenFromWire } from "./report-codec.js";
@@ -44,6 +45,7 @@ export function encodeReportReply(reply: ReportReply): Uint8Array {
     downAfterMs: reply.downAfterMs ?? 0,
     snapshotBytesPerSecond: reply.snapshotBytesPerSecond ?? 0,
     featureLevel: reply.featureLevel ?? 0,
+    limits: reply.limits === undefined ? null : { shards: [...reply.limits] },
   }).finish();
 }
 
@@ -61,6 +63,7 @@ export function decodeReportReply(bytes: Uint8Array): ReportReply {
     downAfterMs: checkUintField(m.downAfterMs, "downAfterMs"),
     snapshotBytesPerSecond: checkUintField(m.snapshotBytesPerSecond, "snapshotBytesPerSecond"),
     featureLevel: checkUintField(m.featureLevel, "featureLevel"),
+    ...(m.limits && { limits: assignedLimitsFromWire(m.limits.shards) }),
   };
 }
 
@@ -88,8 +91,16 @@ export function decodeHostResult(bytes: Uint8Array): HostResult {
 }
 
 function requestToWire(request: HostRequest): drumline.v1.HostRequest.$Properties {
-  const { requestId, operationId, shardId, fence, peers = [] } = request;
-  return { requestId, operationId, shardId, fence, peers: [...peers], ...actionToWire(request.action) };
+  const { requestId, operationId, shardId, fence, peers = [], limits = [] } = request;
+  return {
+    requestId,
+    operationId,
+    shardId,
+    fence,
+    peers: [...peers],
+    limits: [...limits],
+    ...actionToWire(request.action),
+  };
 }
 
 function requestFromWire(m: RequestMessage): HostRequest {
@@ -101,6 +112,7 @@ function requestFromWire(m: RequestMessage): HostRequest {
     fence: fenceFromWire(checkRequiredField(m.fence, "fence")),
     action: actionFromWire(m),
     ...(peers.length > 0 && { peers }),
+    ...(m.limits?.length ? { limits: assignedLimitsFromWire(m.limits) } : {}),
   };
 }
 

@@ -22,6 +22,7 @@ import {
   parseOptionalCountArgument,
   resolveHostArgumentsToIds,
 } from "../common/words.js";
+import { type LimitFlags, parseLimitFlags } from "./limit-flags.js";
 import { waitForOperation } from "./show.js";
 
 /** The common flags of the commands that change the deployment. */
@@ -50,7 +51,7 @@ export interface HoldFlags extends AdminRequestFlags {
 }
 
 /** The flags of `drumline shard change`. */
-export interface ShardChangeFlags extends AdminRequestFlags, MemberFlags {
+export interface ShardChangeFlags extends AdminRequestFlags, MemberFlags, LimitFlags {
   readonly name?: string;
   readonly revision?: string;
   readonly allNamed?: string;
@@ -290,7 +291,11 @@ export async function changeShard(
     const what = "name one shard, or select some with --all-named, --all-of-app or --all-placed";
     throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
   }
-  const wish = { ...omitUndefinedProperties({ name: flags.name }), ...parseMemberFlags(flags) };
+  const wish = {
+    ...omitUndefinedProperties({ name: flags.name }),
+    ...parseMemberFlags(flags),
+    ...parseLimitFlags(flags),
+  };
   const fields = Object.keys(wish).map((option) => FIELDS[option] ?? option);
   const revision = parseOptionalCountArgument("revision", flags.revision);
   const change = {

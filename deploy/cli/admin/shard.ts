@@ -4,15 +4,17 @@ import { HostClient, type ManagedReplica, type ManagedShard, type MasterClient }
 import { OpError } from "../../../shared/errors.js";
 import { appliedText } from "../../../shared/text/applied.js";
 import { byteSizeText, transferProgressText } from "../../../shared/text/size-text.js";
+import { limitsText } from "../../../shared/types/shard-limits.js";
 import type { CliContext } from "../common/call.js";
 import { fetchHostNameOrShortIdReplacer, type HostIdToNameReplacer } from "../common/host-names.js";
 import { createColouredStateCell, type Output, type TableCell } from "../common/output.js";
 import { findLiveHost } from "../common/route.js";
 import { type MemberFlags, omitUndefinedProperties, parseCountArgument, parseMemberFlags } from "../common/words.js";
 import { shouldWait, type WaitFlags, waitForNewShardLeaders } from "./creation-wait.js";
+import { type LimitFlags, parseLimitFlags } from "./limit-flags.js";
 
 /** The flags of `drumline shard create`. */
-export interface ShardCreateFlags extends MemberFlags, WaitFlags {
+export interface ShardCreateFlags extends MemberFlags, LimitFlags, WaitFlags {
   readonly app: string;
   readonly count: string;
   readonly name?: string;
@@ -26,6 +28,7 @@ export async function createShard({ output, admin, timeoutMs }: CliContext, flag
     app: flags.app,
     ...omitUndefinedProperties({ name: flags.name, key: flags.key }),
     ...parseMemberFlags(flags),
+    ...parseLimitFlags(flags),
     dryRun,
   };
   const number = parseCountArgument("count", flags.count);
@@ -125,8 +128,9 @@ function loadRow(s: ManagedShard, named: HostIdToNameReplacer): TableCell[] {
   ];
 }
 
-function sizeText({ sizeBytes }: ManagedShard): string {
-  return sizeBytes === 0 ? "-" : byteSizeText(sizeBytes);
+function sizeText({ sizeBytes, limits }: ManagedShard): string {
+  const size = sizeBytes === 0 ? "-" : byteSizeText(sizeBytes);
+  return limits?.maxBytes === undefined ? size : `${size} of ${byteSizeText(limits.maxBytes)}`;
 }
 
 export async function showShard(output: Output, admin: MasterClient, word: string): Promise<void> {
@@ -141,6 +145,7 @@ export async function showShard(output: Output, admin: MasterClient, word: strin
   const { writesPerSecond, readsPerSecond, bytesPerSecond } = shard;
   const rates = `${writesPerSecond} writes/s, ${readsPerSecond} reads/s, ${byteSizeText(bytesPerSecond)}/s`;
   output.line(`load: ${rates}; size: ${sizeText(shard)}`);
+  if (shard.limits !== undefined) output.line(`limits: ${limitsText(shard.limits)}`);
   output.line("");
   const isCopied = (r: ManagedReplica): boolean => r.copiedBytes + r.copyBytes > 0;
   const copies = shard.replicas.some(isCopied);

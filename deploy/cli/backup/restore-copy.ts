@@ -164,6 +164,7 @@ export async function prepareRestore(
     witnesses: given.witnesses ?? spec.witnesses,
     placement: given.place ?? spec.placement,
     region: spec.region,
+    ...(spec.limits && { limits: spec.limits }),
     shards: shardIds.length,
     ...(original.firstSlots && { firstSlots: original.firstSlots }),
     isKeyspace: original.isKeyspace || holdsObjects,

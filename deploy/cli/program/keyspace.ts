@@ -4,6 +4,7 @@ import type { MasterClient } from "../../../shared/client/index.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { byteSizeText } from "../../../shared/text/size-text.js";
+import { limitsText } from "../../../shared/types/shard-limits.js";
 import { appNameForStorage } from "../../../shared/types/storage.js";
 import { type ChangeLogSizeSetting, parseChangeLogFlag } from "../../server/change-log.js";
 import {
@@ -16,6 +17,7 @@ import {
   reasonOptionOfFlags,
 } from "../admin/changes.js";
 import { shouldWait, type WaitFlags, waitForNewShardLeaders, withWaitFlags } from "../admin/creation-wait.js";
+import { type LimitFlags, parseLimitFlags, withLimitFlags } from "../admin/limit-flags.js";
 import { withMemberFlags } from "../admin/shard-defaults.js";
 import { describeKeyspaceGrowth, waitForKeyspaceSplits } from "../admin/split.js";
 import type { CliActionWrapper, CliContext } from "../common/call.js";
@@ -25,7 +27,7 @@ import { type MemberFlags, omitUndefinedProperties, parseMemberFlags } from "../
 import { addRestoredKeyspaceCommands } from "./backup.js";
 import { addObjectVerbs } from "./object.js";
 
-interface CreateFlags extends MemberFlags, WaitFlags {
+interface CreateFlags extends MemberFlags, LimitFlags, WaitFlags {
   readonly app: string;
   readonly storage?: string;
   readonly changeLog?: string | true;
@@ -34,7 +36,7 @@ interface CreateFlags extends MemberFlags, WaitFlags {
   readonly dryRun?: boolean;
 }
 
-interface ChangeFlags extends MemberFlags, AdminRequestFlags {
+interface ChangeFlags extends MemberFlags, LimitFlags, AdminRequestFlags {
   readonly force?: boolean;
   readonly changeLog?: string | true;
   readonly shards?: string;
@@ -56,7 +58,7 @@ export function addKeyspaceVerbs(program: Command, run: CliActionWrapper): void 
   const keyspace = program
     .command("keyspace")
     .description("create, show, change and delete keyspaces, which spread objects over shards");
-  withWaitFlags(withMemberFlags(keyspace.command("create <name>")), "the keyspace accepts calls")
+  withWaitFlags(withLimitFlags(withMemberFlags(keyspace.command("create <name>"))), "the keyspace accepts calls")
     .description("create a keyspace with its shards; the masters choose the hosts")
     .requiredOption("--app <name>", "app that defines the objects, or a custom state machine")
     .option("--storage <kind>", "where replicas keep the objects: disk or memory (default: memory)")
@@ -79,9 +81,8 @@ export function addKeyspaceVerbs(program: Command, run: CliActionWrapper): void 
     .command("show <name>")
     .description("show the shards of a keyspace with their slots, states and problems")
     .action((name: string) => run(({ output, admin }) => showKeyspace(output, admin, name))());
-  keyspace
-    .command("change <name>")
-    .description("change a keyspace's shard count, replication, placement or change log")
+  withLimitFlags(keyspace.command("change <name>"))
+    .description("change a keyspace's shard count, replication, placement, limits or change log")
     .option("--shards <number>", "split shards until the keyspace has this many; auto lets the masters choose")
     .option("--allow-pause", "allow splits that pause a shard for more than 5 s")
     .option("--wait", "wait until the keyspace has the requested number of shards")
@@ -117,7 +118,13 @@ async function createKeyspace(call: CliContext, name: string, flags: CreateFlags
     throw invalidArgument("--change-log must wait for the shards: leave out --no-wait");
   const dryRun = flags.dryRun === true;
   const shards = omitUndefinedProperties({ shards: parseShardsFlag(flags.shards), existingShards: flags.existing });
-  const options = { app: appNameForStorage(flags.app, flags.storage), ...shards, ...parseMemberFlags(flags), dryRun };
+  const options = {
+    app: appNameForStorage(flags.app, flags.storage),
+    ...shards,
+    ...parseMemberFlags(flags),
+    ...parseLimitFlags(flags),
+    dryRun,
+  };
   const { created, plan: steps } = await admin.detailed.createKeyspace(name, options);
   const answers = () => waitForNewShardLeaders(call, async () => (await admin.keyspace(name)).shards);
   if (bound !== undefined && !dryRun) await answers();
@@ -176,6 +183,7 @@ async function showKeyspace(output: Output, admin: MasterClient, name: string): 
     ...placement,
   ];
   output.line(`keyspace ${name}: app ${app}; each shard has ${members.join(", ")}`);
+  if (keyspace.limits !== undefined) output.line(`limits: ${limitsText(keyspace.limits)}`);
   if (keyspace.copy !== undefined) output.line(COPY_TEXTS[keyspace.copy] ?? keyspace.copy);
   for (const line of describeKeyspaceGrowth(keyspace)) output.line(line);
   output.line("");
@@ -195,9 +203,10 @@ async function changeKeyspace(call: CliContext, name: string, flags: ChangeFlags
     throw invalidArgument(`${flags.wait === true ? "--wait" : "--allow-pause"} needs --shards`);
   }
   const growth = omitUndefinedProperties({ shards, allowPause: flags.allowPause });
-  const change = { ...parseMemberFlags(flags), ...growth, force: flags.force === true, ...adminRequestOptions(flags) };
+  const wish = { ...parseMemberFlags(flags), ...parseLimitFlags(flags), ...growth };
+  const change = { ...wish, force: flags.force === true, ...adminRequestOptions(flags) };
   const dryRun = flags.dryRun === true;
-  const isOnlyLog = bound !== undefined && Object.keys({ ...parseMemberFlags(flags), ...growth }).length === 0;
+  const isOnlyLog = bound !== undefined && Object.keys(wish).length === 0;
   const steps = isOnlyLog ? await admin.keyspace(name).then(() => []) : await admin.changeKeyspace(name, change);
   const result = { name, dryRun, plan: [...steps, ...(await setChangeLog(call, name, bound, dryRun))] };
   await printPlan(output, result);

@@ -27,6 +27,7 @@ import {
   startHostMaintenance,
   undrainHosts,
 } from "../admin/changes.js";
+import { withLimitFlags } from "../admin/limit-flags.js";
 import type { RecoverShardFlags } from "../admin/recover.js";
 import { type ScrubFlags, scrubShards } from "../admin/scrub.js";
 import { type ShardDefaultsFlags, showOrChangeShardDefaults, withMemberFlags } from "../admin/shard-defaults.js";
@@ -185,8 +186,10 @@ function addHostVerbs(host: Command, run: CliActionWrapper): void {
 
 /** Adds the subcommands of `shard` that change shards. */
 export function addShardChangeCommands(shard: Command, run: CliActionWrapper): void {
-  planned(shard.command("change [shard]"), REFUSABLE_DRY_RUN_HELP)
-    .description("change the name, replication or placement of shards; the masters apply the change step by step")
+  planned(withLimitFlags(shard.command("change [shard]")), REFUSABLE_DRY_RUN_HELP)
+    .description(
+      "change the name, replication, placement or limits of shards; the masters apply the change step by step",
+    )
     .option("--all-named <pattern>", "change all shards whose name matches; * matches any text")
     .option("--all-of-app <name>", "change all shards of this app")
     .option("--all-placed <rule>", "change all shards that have this placement rule")

@@ -16,6 +16,7 @@ import type {
   ShrinkMembershipFlags,
 } from "../admin/data.js";
 import type { KvCall, KvFlags, KvListFlags } from "../admin/kv.js";
+import { withLimitFlags } from "../admin/limit-flags.js";
 import {
   createShard,
   exportShard,
@@ -306,7 +307,7 @@ function numberFlag(name: string, text: string, max: number): number {
 
 function addShardVerbs(program: Command, run: CliActionWrapper): void {
   const shard = program.command("shard").description("create, inspect, change and delete shards");
-  withWaitFlags(withMemberFlags(shard.command("create")), "the shards accept calls")
+  withWaitFlags(withLimitFlags(withMemberFlags(shard.command("create"))), "the shards accept calls")
     .description("create shards; the masters choose the hosts")
     .requiredOption("--app <name>", "app that the shards run, such as kv")
     .option("--count <number>", "number of shards, at most 1,000", "1")

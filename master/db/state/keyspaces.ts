@@ -10,12 +10,15 @@ import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
 import { firstSlotOfNthEqualRange, KEYSPACE_SLOT_COUNT } from "../../../shared/codec/slots.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { ShardSlots } from "../../../shared/types/registry.js";
+import type { LimitChanges } from "../../../shared/types/shard-limits.js";
 import {
+  readLimitChanges,
   readList,
   readReplicaLocation,
   readShardDefaults,
   readShardSpec,
   type ShardSpecEncodingVersion,
+  writeLimitChanges,
   writeList,
   writeReplicaLocation,
   writeShardDefaults,
@@ -33,7 +36,7 @@ export interface KeyspaceRecord {
   readonly name: string;
   /**
    * The spec for the keyspace's shards. `spec.name` is the keyspace's name. The shards are named `<keyspace>-1`,
-   * `<keyspace>-2`, and so on.
+   * `<keyspace>-2`, and so on. `spec.limits` applies to the keyspace as a whole.
    */
   readonly spec: ShardSpec;
   readonly ranges: readonly SlotRange[];
@@ -92,6 +95,14 @@ export type KeyspaceCommand =
       readonly reason: string;
       readonly atMs: number;
     }
+  /** Changes the limits of the keyspace. Needs feature level 11. */
+  | {
+      readonly kind: "limitKeyspace";
+      readonly keyspace: string;
+      readonly changes: LimitChanges;
+      readonly reason: string;
+      readonly atMs: number;
+    }
   | {
       readonly kind: "deleteKeyspace";
       readonly keyspace: string;
@@ -105,6 +116,7 @@ const KEYSPACE_KINDS: ReadonlySet<string> = new Set<KeyspaceCommand["kind"]>([
   "createKeyspace",
   "createKeyspaceShard",
   "changeKeyspace",
+  "limitKeyspace",
   "deleteKeyspace",
 ]);
 
@@ -176,6 +188,10 @@ export function writeKeyspaceCommand(w: ByteWriter, c: KeyspaceCommand): void {
       writeSomeMembers(w.text(c.keyspace), c.members);
       w.text(c.reason);
       break;
+    case "limitKeyspace":
+      writeLimitChanges(w.text(c.keyspace), c.changes);
+      w.text(c.reason);
+      break;
     case "deleteKeyspace":
       w.text(c.keyspace)
         .u8(c.deletesShards ? 1 : 0)
@@ -229,6 +245,13 @@ export const KEYSPACE_COMMAND_READERS: Readers = {
     kind: "changeKeyspace",
     keyspace: r.text(),
     members: readSomeMembers(r),
+    reason: r.text(),
+    atMs: r.u64(),
+  }),
+  limitKeyspace: (r) => ({
+    kind: "limitKeyspace",
+    keyspace: r.text(),
+    changes: readLimitChanges(r),
     reason: r.text(),
     atMs: r.u64(),
   }),

@@ -6,6 +6,7 @@
 import { type ByteReader, type ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
 import { readMembership, writeMembership } from "../../../shared/raft/membership-codec.js";
 import type { ReplicaSettings } from "../../../shared/types/host-request.js";
+import { applyLimitChanges, type LimitChanges, SHARD_ACCESS_MODES } from "../../../shared/types/shard-limits.js";
 import type {
   EventRecord,
   EventSeverity,
@@ -28,7 +29,7 @@ import type {
 /** Maximum length of every list in a record. */
 export const LIST_ITEMS_MAX = 4096;
 
-/** Version of a shard spec in a command. Version 2 appends witnesses and placement rules. Snapshots use version 2. */
+/** Version of a shard spec in a command. Version 2 appends witnesses, limits and placement rules. Snapshots use version 2. */
 export type ShardSpecEncodingVersion = 1 | 2;
 
 // In the following lists, a value's index is its number on disk, so new values must be appended.
@@ -74,7 +75,10 @@ export function writeList<T>(w: ByteWriter, items: readonly T[], write: (w: Byte
 }
 
 export function readList<T>(r: ByteReader, read: (r: ByteReader) => T, max = LIST_ITEMS_MAX): T[] {
-  const count = r.u32();
+  return readItems(r, r.u32(), read, max);
+}
+
+function readItems<T>(r: ByteReader, count: number, read: (r: ByteReader) => T, max: number): T[] {
   if (count > max) throw new MalformedError(`list of ${count} items, at most ${max}`);
   const items: T[] = [];
   for (let i = 0; i < count; i++) items.push(read(r));
@@ -139,9 +143,33 @@ function readSettings(r: ByteReader): ReplicaSettings {
   return { electionTicks: r.u64(), heartbeatTicks: r.u64(), snapshotEntries: r.u64(), compactionOverhead: r.u64() };
 }
 
+/**
+ * Precedes the limits of a spec, where a spec without limits has the number of its placement rules. Versions before
+ * 0.11 refuse such a number, so they cannot read a spec and drop its limits.
+ */
+const LIMITS_MARK = 0xffffffff;
+
+/** Writes for each limit whether it is present, and if so its value. */
+export function writeLimitChanges(w: ByteWriter, { maxBytes, maxCallsPerSecond, access }: LimitChanges): void {
+  for (const value of [maxBytes, maxCallsPerSecond]) {
+    w.u8(value === undefined ? 0 : 1);
+    if (value !== undefined) w.u64(value);
+  }
+  w.u8(access === undefined ? 0 : 1);
+  if (access !== undefined) w.u8(SHARD_ACCESS_MODES.indexOf(access));
+}
+
+export function readLimitChanges(r: ByteReader): LimitChanges {
+  return {
+    ...(r.bool() && { maxBytes: r.u64() }),
+    ...(r.bool() && { maxCallsPerSecond: r.u64() }),
+    ...(r.bool() && { access: readEnumValue(r, SHARD_ACCESS_MODES) }),
+  };
+}
+
 /** Returns the lowest encoding version that can represent the spec. */
 export function minShardSpecEncodingVersion(s: ShardSpec): ShardSpecEncodingVersion {
-  return s.witnesses === 0 && s.placement.length === 0 ? 1 : 2;
+  return s.witnesses === 0 && s.placement.length === 0 && s.limits === undefined ? 1 : 2;
 }
 
 export function writeShardSpec(w: ByteWriter, s: ShardSpec, version: ShardSpecEncodingVersion): void {
@@ -149,6 +177,7 @@ export function writeShardSpec(w: ByteWriter, s: ShardSpec, version: ShardSpecEn
   writeSettings(w, s.settings);
   if (version === 1) return;
   w.u64(s.witnesses);
+  if (s.limits !== undefined) writeLimitChanges(w.u32(LIMITS_MARK), s.limits);
   writeList(w, s.placement, writeText);
 }
 
@@ -157,16 +186,21 @@ export function writeShardSpec(w: ByteWriter, s: ShardSpec, version: ShardSpecEn
  * give each result its own V8 hidden class, and each such class takes 300 bytes.
  */
 export function readShardSpec(r: ByteReader, version: ShardSpecEncodingVersion): ShardSpec {
-  return {
-    name: r.text(),
-    app: r.text(),
-    voters: r.u64(),
-    nonVotings: r.u64(),
-    region: r.text(),
-    settings: readSettings(r),
-    witnesses: version === 1 ? 0 : r.u64(),
-    placement: version === 1 ? [] : readList(r, readText),
-  };
+  const [name, app, voters, nonVotings, region, settings] = [
+    r.text(),
+    r.text(),
+    r.u64(),
+    r.u64(),
+    r.text(),
+    readSettings(r),
+  ];
+  if (version === 1) return { name, app, voters, nonVotings, region, settings, witnesses: 0, placement: [] };
+  const [witnesses, mark] = [r.u64(), r.u32()];
+  const limits = mark === LIMITS_MARK ? applyLimitChanges(undefined, readLimitChanges(r)) : undefined;
+  const placement = readItems(r, mark === LIMITS_MARK ? r.u32() : mark, readText, LIST_ITEMS_MAX);
+  return limits === undefined
+    ? { name, app, voters, nonVotings, region, settings, witnesses, placement }
+    : { name, app, voters, nonVotings, region, settings, witnesses, placement, limits };
 }
 
 /** Encodes the default member counts and placement rules for new shards. */

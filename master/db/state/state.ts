@@ -3,13 +3,14 @@
  * the state.
  *
  * Invariants: records are replaced, never modified. Everything outside of the tables is a plain value. The indexes
- * (clientKeys, names, placedCounts, tombstones) are derived from the records. Restoring a snapshot rebuilds the
+ * (clientKeys, names, ownLimits, placedCounts, tombstones) are derived from the records. Restoring a snapshot rebuilds the
  * indexes, so snapshots do not contain them.
  */
 import { assert } from "../../../shared/assert.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { membersOf } from "../../../shared/types/membership.js";
+import type { ShardLimits } from "../../../shared/types/shard-limits.js";
 import { type BackupHistory, NO_BACKUPS } from "./backups.js";
 import type { KeyspaceRecord } from "./keyspaces.js";
 import type { MasterReplacement } from "./master-replacement.js";
@@ -93,6 +94,8 @@ export interface MasterStateView {
    */
   readonly spentKeys: ReadonlyTable<ShardId, string>;
   readonly names: ReadonlyTable<string, ShardId>;
+  /** The limits of the shards that have them in their spec. */
+  readonly ownLimits: ReadonlyTable<ShardId, ShardLimits>;
   /** Number of replicas that each host has or will get, according to the committed state including open operations. */
   readonly placedCounts: ReadonlyTable<HostId, number>;
 }
@@ -132,6 +135,7 @@ export class MasterState {
   /** Lower bound of the shard ids in `#spentKeys`. */
   #spentFrom = Number.POSITIVE_INFINITY;
   readonly #names = new CopyOnWriteTable<string, ShardId>();
+  readonly #ownLimits = new CopyOnWriteTable<ShardId, ShardLimits>();
   readonly #placedCounts = new CopyOnWriteTable<HostId, number>();
   readonly #sharing = new RecordInterner();
   #tombstones = 0;
@@ -211,6 +215,9 @@ export class MasterState {
       else this.#placedCounts.set(hostId, count);
     }
     if (shard.tombstone) this.#tombstones += by;
+    const { limits } = shard.spec;
+    if (limits !== undefined && by === 1) this.#ownLimits.set(shard.shardId, limits);
+    else if (limits !== undefined) this.#ownLimits.delete(shard.shardId);
     if (shard.clientKey !== "") toggle(this.#clientKeys, shard.clientKey, shard.shardId, by === 1);
     if (shard.spec.name !== "" && !shard.tombstone) toggle(this.#names, shard.spec.name, shard.shardId, by === 1);
   }
@@ -247,6 +254,7 @@ export class MasterState {
       clientKeys: this.#clientKeys.freeze(),
       spentKeys: this.#spentKeys.freeze(),
       names: this.#names.freeze(),
+      ownLimits: this.#ownLimits.freeze(),
       placedCounts: this.#placedCounts.freeze(),
     };
   }

@@ -8,6 +8,7 @@
 import type { ReplicaSettings } from "../../../shared/types/host-request.js";
 import type { DataSetId, HostId, Incarnation, Index, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import type { Membership } from "../../../shared/types/membership.js";
+import type { ShardLimits } from "../../../shared/types/shard-limits.js";
 
 /** The properties that a host reports about itself. They are committed to shard 0 when they change. */
 export interface HostFacts {
@@ -67,6 +68,8 @@ export interface ShardSpec {
   readonly settings: ReplicaSettings;
   /** Only hosts of this region may hold replicas; empty = any. */
   readonly region: string;
+  /** Absent without limits. The shards of a keyspace have none of their own (shard-limits.ts). */
+  readonly limits?: ShardLimits;
 }
 
 /** The location of a replica: its host, and the data set on which it was or will be started. */

@@ -44,6 +44,9 @@ const STATUS: Partial<Record<ErrorCode, number>> = {
   DL_ERR_CALL_ID_REUSED: 422,
   DL_ERR_SYSTEM_BUSY: 429,
   DL_ERR_HEAP_FULL: 507,
+  DL_ERR_SIZE_LIMIT: 507,
+  DL_ERR_RATE_LIMIT: 429,
+  DL_ERR_ACCESS_LIMIT: 403,
 };
 
 const NOT_FOUND: readonly (ErrorReason | undefined)[] = ["unknownHere", "unknownEverywhere"];

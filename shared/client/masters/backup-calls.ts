@@ -3,6 +3,7 @@
 import { isOpError, OpError } from "../../errors.js";
 import { pick } from "../../pick.js";
 import type { ShardId } from "../../types/ids.js";
+import type { ShardLimits } from "../../types/shard-limits.js";
 import { MASTER_SERVICE } from "../../wire/index.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import { auditAndDryRunFields, type MasterLink } from "./master-link.js";
@@ -52,6 +53,7 @@ export interface KeyspaceRestoreRequest {
   readonly witnesses: number;
   readonly placement: readonly string[];
   readonly region: string;
+  readonly limits?: ShardLimits;
   readonly shards: number;
   /**
    * Keys are hashed to slots, and each shard has a range of slots. This lists the first slot of each range. Omitted if

@@ -19,6 +19,7 @@ import {
   membersAndPlacementToWire,
   shardFromWire,
 } from "./index.js";
+import { limitsFieldOf } from "./limit-options.js";
 import {
   auditAndDryRunFields,
   type MasterLink,
@@ -122,7 +123,16 @@ export class DetailedMasterCalls {
     const { app, key = crypto.randomUUID(), name = "" } = options;
     if (!Number.isSafeInteger(count) || count < 1)
       throw invalidArgument(`count is ${count}, expected an integer of at least 1`);
-    const request = { key, app, name, count, ...membersAndPlacementToWire(options), dryRun: options.dryRun === true };
+    const limits = await limitsFieldOf(ask, options);
+    const request = {
+      key,
+      app,
+      name,
+      count,
+      ...membersAndPlacementToWire(options),
+      ...limits,
+      dryRun: options.dryRun === true,
+    };
     return { ...pick(await ask(MASTER_SERVICE.createShard, request), "shardIds", "created", "plan"), key };
   }
 
@@ -203,7 +213,8 @@ export class DetailedMasterCalls {
     const shardIds = await Promise.all(existingShards.map((shard) => resolveShardRef(ask, shard)));
     const members = membersAndPlacementToWire(options);
     const count = shards === "auto" ? { defaulted: [...members.defaulted, "shards"] } : { shards };
-    const request = { name, app, ...members, ...count, shardIds, dryRun: options.dryRun === true };
+    const limits = await limitsFieldOf(ask, options);
+    const request = { name, app, ...members, ...count, ...limits, shardIds, dryRun: options.dryRun === true };
     const { keyspace, created, plan } = await ask(MASTER_SERVICE.createKeyspace, request);
     return { keyspace: keyspaceFromWire(keyspace ?? {}), created, plan };
   }

@@ -33,6 +33,7 @@ import {
   shardFromWire,
   updateSelectedShards,
 } from "./index.js";
+import { limitsFieldOf } from "./limit-options.js";
 import {
   auditAndDryRunFields,
   auditRequestFields,
@@ -269,6 +270,7 @@ export class MasterClient {
     const ask = this.#link.ask(options, MASTER_OPTIONS.changeShard);
     const request = {
       ...changeOf(options),
+      ...(await limitsFieldOf(ask, options)),
       shardId: await resolveShardRef(ask, shard),
       revision: options.revision ?? 0,
     };
@@ -276,16 +278,14 @@ export class MasterClient {
   }
 
   /**
-   * Changes the desired members or placement of all shards that match the selection. If the masters would refuse the
+   * Changes the desired members, placement or limits of all shards that match the selection. If the masters would refuse the
    * change for any shard, no shard is changed. After an error, repeat the call to change the remaining shards.
    */
   async changeShards(selection: ShardSelection, options: ChangeShardsOptions): Promise<readonly ChangedShard[]> {
     MASTER_OPTIONS.selection.require("changeShards", selection);
-    const changed = await updateSelectedShards(
-      this.#link.ask(options, MASTER_OPTIONS.changeShards),
-      selection,
-      changeOf(options),
-    );
+    const ask = this.#link.ask(options, MASTER_OPTIONS.changeShards);
+    const request = { ...changeOf(options), ...(await limitsFieldOf(ask, options)) };
+    const changed = await updateSelectedShards(ask, selection, request);
     return changed.map(({ shardId, name, plan }) => ({ shardId, name, plan }));
   }
 
@@ -463,7 +463,8 @@ export class MasterClient {
     const members = changeOf(options);
     const fields = shards === undefined ? members.fields : [...members.fields, "shards"];
     const growth = { shards: shards === "auto" ? 0 : (shards ?? 0), allowPause: allowPause === true };
-    return (await ask(MASTER_SERVICE.changeKeyspace, { ...members, ...growth, fields, name })).plan;
+    const limits = await limitsFieldOf(ask, options);
+    return (await ask(MASTER_SERVICE.changeKeyspace, { ...members, ...growth, ...limits, fields, name })).plan;
   }
 
   /**

@@ -18,6 +18,7 @@ import {
   STRINGS,
 } from "../../input/option-table.js";
 import { isSafeUint } from "../../types/ids.js";
+import { SHARD_ACCESS_MODES } from "../../types/shard-limits.js";
 import type { ShardSelection } from "./index.js";
 import type * as Client from "./master-types.js";
 
@@ -31,14 +32,20 @@ const SURVIVORS = listOf(
   "an array of { shard, survivor }",
 );
 const MEMBERS = { voters: integerFrom(0), nonVoters: integerFrom(0), witnesses: integerFrom(0), place: STRINGS };
+const SHARD_LIMITS = {
+  maxBytes: either(NUMBER, STRING),
+  maxCallsPerSecond: either(integerFrom(1), oneOf("unlimited")),
+  access: oneOf(...SHARD_ACCESS_MODES),
+};
 const AUDIT = { ...CALL_RULES, reason: STRING, by: STRING };
 const ADMIN = { ...AUDIT, dryRun: DRY_RUN };
 const WAIT = { ...CALL_RULES, onProgress: FUNCTION, failFast: BOOLEAN };
 const FORCED = { ...ADMIN, force: BOOLEAN };
-const CREATE_SHARD = { ...CALL_RULES, ...MEMBERS, app: STRING, name: STRING, key: NAME };
+const CREATE_SHARD = { ...CALL_RULES, ...MEMBERS, ...SHARD_LIMITS, app: STRING, name: STRING, key: NAME };
 const CREATE_KEYSPACE = {
   ...CALL_RULES,
   ...MEMBERS,
+  ...SHARD_LIMITS,
   app: STRING,
   storage: STRING,
   shards: SHARD_COUNT,
@@ -67,11 +74,12 @@ export const MASTER_OPTIONS = {
   changeShard: new OptionTable<Client.ChangeShardOptions>({
     ...FORCED,
     ...MEMBERS,
+    ...SHARD_LIMITS,
     name: STRING,
     revision: narrowing(integerFrom(1)),
   }),
   changeShards: new OptionTable<Client.ChangeShardsOptions>(
-    { ...FORCED, ...MEMBERS },
+    { ...FORCED, ...MEMBERS, ...SHARD_LIMITS },
     { hint: "name and revision belong to changeShard" },
   ),
   moveReplica: new OptionTable<Client.MoveReplicaOptions>({ ...FORCED, from: STRING, to: STRING }),
@@ -102,6 +110,7 @@ export const MASTER_OPTIONS = {
   changeKeyspace: new OptionTable<Client.ChangeKeyspaceOptions>({
     ...FORCED,
     ...MEMBERS,
+    ...SHARD_LIMITS,
     shards: SHARD_COUNT,
     allowPause: BOOLEAN,
   }),

@@ -4,6 +4,7 @@
  */
 
 import type { ShardId } from "../../types/ids.js";
+import type { ShardAccess } from "../../types/shard-limits.js";
 import type { ObjectStorage } from "../../types/storage.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import type { ManagedShard } from "./index.js";
@@ -22,11 +23,27 @@ export interface ShardWish {
   readonly place?: readonly string[];
 }
 
+/**
+ * Limits of a shard or keyspace, which hosts enforce within seconds. A keyspace's shards share its limits by their
+ * slots. By default there are no limits.
+ */
+export interface LimitOptions {
+  /**
+   * Size in bytes, or a string such as "500MB", at which writes that add data fail with DL_ERR_SIZE_LIMIT. "unlimited"
+   * removes the limit.
+   */
+  readonly maxBytes?: number | string;
+  /** Reads and writes per second, over all replicas. Further calls fail with DL_ERR_RATE_LIMIT. */
+  readonly maxCallsPerSecond?: number | "unlimited";
+  /** With "read-only" writes fail with DL_ERR_ACCESS_LIMIT, and with "none" reads too. Default "read-write". */
+  readonly access?: ShardAccess;
+}
+
 /** The default members and placement of new shards. */
 export type ShardDefaults = Required<Omit<ShardWish, "name">>;
 
 /** Options of `createShard`. */
-export interface CreateShardOptions extends ShardWish, ClientCallOptions {
+export interface CreateShardOptions extends ShardWish, LimitOptions, ClientCallOptions {
   /** Name of the app, as the hosts define it. */
   readonly app: string;
   /** Idempotency key: a second call with the same key returns the shards of the first. Default: a new key. */
@@ -34,7 +51,7 @@ export interface CreateShardOptions extends ShardWish, ClientCallOptions {
 }
 
 /** Options of `createKeyspace`. The numbers of members apply to each shard of the keyspace. */
-export interface CreateKeyspaceOptions extends Omit<ShardWish, "name">, ClientCallOptions {
+export interface CreateKeyspaceOptions extends Omit<ShardWish, "name">, LimitOptions, ClientCallOptions {
   /** The app that the keyspace's shards run, by the name under which the hosts define it. */
   readonly app: string;
   /** Where replicas keep the objects. Changing the storage later requires a backup and a restore. Default "memory". */
@@ -71,7 +88,7 @@ export interface SettingOptions extends OrderOptions {
 }
 
 /** Options of `changeShard`. Fields that are absent stay as they are. */
-export interface ChangeShardOptions extends ShardWish, OrderOptions {
+export interface ChangeShardOptions extends ShardWish, LimitOptions, OrderOptions {
   /** Revision of the shard on which the change is based. The change is refused if the shard has changed since. */
   readonly revision?: number;
   /** Accepts a change that leaves placement rules violated. Default false. */

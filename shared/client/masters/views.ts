@@ -6,6 +6,8 @@ import type { drumline } from "#gen/drumline.js";
 import { transferTimeLeftMs } from "../../text/size-text.js";
 import type { ShardPlacement } from "../../types/placement.js";
 import type { SnapshotTransferProgress } from "../../types/replica-report.js";
+import type { ShardLimits } from "../../types/shard-limits.js";
+import { limitsFromWire, type ShardLimitsOnWire } from "../../wire/index.js";
 
 /** A member of a shard, as the masters see it. */
 export interface ManagedReplica {
@@ -68,10 +70,12 @@ export interface ManagedShard {
   /** Bytes per second, measured in the same way as `writesPerSecond`. */
   readonly bytesPerSecond: number;
   /**
-   * Size of the newest snapshot, or of an on-disk state machine's directory; 0 if unknown. If the shard keeps objects
-   * in memory, the value is an estimate of their current size.
+   * Current size of objects, `kv` and `kv-disk`. For a custom state machine, the size of its newest snapshot, or of its
+   * directory if it is on disk. 0 if unknown.
    */
   readonly sizeBytes: number;
+  /** Absent without limits. A shard of a keyspace has its share of the keyspace's limits, rounded up. */
+  readonly limits?: ShardLimits;
   readonly replicas: readonly ManagedReplica[];
   /**
    * Set for a retired shard, which is a shard that was split: the ids of its two child shards. A retired shard has no
@@ -98,6 +102,8 @@ export interface ManagedKeyspace {
   readonly nonVotings: number;
   readonly witnesses: number;
   readonly placement: readonly string[];
+  /** Absent without limits. The shards share them by their slots. */
+  readonly limits?: ShardLimits;
   /**
    * Set for a keyspace that is restored from a backup, until it is promoted with the command `keyspace promote`. The
    * value is "restoring" until the restore is complete, and then "restored".
@@ -240,6 +246,11 @@ function copyFromWire(copy: drumline.v1.CopyProgress.$Properties | null | undefi
   return { sentBytes: sentBytes ?? 0, totalBytes: totalBytes ?? 0, bytesPerSecond: bytesPerSecond ?? 0 };
 }
 
+function limitsOf(wire: ShardLimitsOnWire): { readonly limits?: ShardLimits } {
+  const limits = limitsFromWire(wire);
+  return limits === undefined ? {} : { limits };
+}
+
 export function shardFromWire(s: drumline.v1.Shard.$Properties): ManagedShard {
   return {
     shardId: s.shardId ?? 0,
@@ -262,6 +273,7 @@ export function shardFromWire(s: drumline.v1.Shard.$Properties): ManagedShard {
     readsPerSecond: s.load?.readsPerSecond ?? 0,
     bytesPerSecond: s.load?.bytesPerSecond ?? 0,
     sizeBytes: s.load?.sizeBytes ?? 0,
+    ...limitsOf(s.limits),
     replicas: (s.replicas ?? []).map((r) => ({
       replicaId: r.replicaId ?? 0,
       hostId: r.hostId ?? "",
@@ -371,6 +383,7 @@ export function keyspaceFromWire(k: drumline.v1.Keyspace.$Properties): ManagedKe
     nonVotings: k.nonVotings ?? 0,
     witnesses: k.witnesses ?? 0,
     placement: k.placement ?? [],
+    ...limitsOf(k.limits),
     ...(k.copy ? { copy: k.copy } : {}),
     ...(k.autoShards ? { wantedShards: "auto" } : k.wantedShards ? { wantedShards: k.wantedShards } : {}),
     ...(k.retiredShardIds?.length ? { retiredShards: k.retiredShardIds } : {}),
