@@ -10,7 +10,6 @@ import { type Role, roleOf } from "../../shared/types/membership.js";
 import { toleratedLosses } from "../../shared/types/quorum.js";
 import { applyTroubleText, type ShardLoad } from "../../shared/types/replica-report.js";
 import { REPORT_BUCKET_COUNT } from "../../shared/types/report-sums.js";
-import { findSplitThatRetiredShard, membersOfShard, type ShardRecord } from "../db/index.js";
 import { roundedShareOfLimits } from "../../shared/types/shard-limits.js";
 import { findSplitThatRetiredShard, limitsOfShard, membersOfShard, type ShardRecord } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";

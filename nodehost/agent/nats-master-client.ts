@@ -202,6 +202,7 @@ export class NatsMasterClient implements IMasterClient {
     if (reply.refusal !== undefined) host.refuseDirectory(reply.refusal.code, reply.refusal.detail);
     // Not awaited, because a slow disk must not delay reports.
     if (reply.featureLevel) this.#levelStored = host.learnFeatureLevel?.(reply.featureLevel);
+    if (reply.limits !== undefined) host.learnLimits?.(reply.limits, askedMs);
     for (const request of reply.requests) this.#enqueue(request);
     return reply;
   }

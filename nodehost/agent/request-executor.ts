@@ -5,6 +5,7 @@
  * Invariants: a request is refused if its fence is outdated, a request runs successfully at most once per requestId,
  * and requests for one shard run in order. The result of a request is only a hint: the masters rely on the next report.
  */
+
 import * as path from "node:path";
 import type { Env } from "../../shared/env/env.js";
 import { type ErrorCode, errorText, isOpError, OpError } from "../../shared/errors.js";
@@ -18,6 +19,7 @@ import { uploadPlaceholderPath } from "../api/transfers/snapshot-uploads.js";
 import { type HostIdentity, replaceFileDurably } from "../datadir/host-dir.js";
 import type { ReplicaConfig } from "../engine/index.js";
 import type { App } from "../rsm/index.js";
+import type { LimitStore } from "./limit-store.js";
 import { createSplitChildReplicas, runSplitPhaseRequest } from "./split-requests.js";
 
 const REMEMBERED_RESULTS = 4096;
@@ -40,6 +42,7 @@ export interface RequestExecutorOptions {
   readonly files: Files;
   readonly dataDir: string;
   readonly env: Env;
+  readonly limits?: Pick<LimitStore, "add">;
   /** Called after a successful request, because the host's next report will differ. */
   readonly onDone?: () => void;
 }
@@ -103,6 +106,7 @@ export class RequestExecutor {
     try {
       await this.#checkFence(request, receivedMs);
       if (request.peers !== undefined) await this.#options.host.storeAddresses(request.peers);
+      if (request.limits !== undefined) await this.#options.limits?.add(request.limits);
       await this.#perform(shardId, action);
       result = { requestId, hostId, ok: true, code: "", detail: "" };
     } catch (error) {

@@ -12,7 +12,7 @@ import { SPLIT_COST_FACTORS_METHOD } from "../../shared/objects/port.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../shared/types/ids.js";
 import type { ShardLoad, SplitCostFactors } from "../../shared/types/replica-report.js";
 import { ESTIMATE_STATE_BYTES } from "../../shared/types/storage.js";
-import type { Replica } from "../engine/index.js";
+import { type Replica, statedSizeOf } from "../engine/index.js";
 import type { MachineSizes } from "./machine-sizes.js";
 
 /**
@@ -41,6 +41,8 @@ const NOTICEABLE = {
   logBytes: 128 * 1024,
 };
 const NOTICEABLE_PART = 1 / 4;
+/** A size that the state machine states is reported again after it has changed by this part. */
+const NOTICEABLE_STATED_SIZE = 1 / 32;
 const FIELDS = Object.keys(NOTICEABLE) as (keyof typeof NOTICEABLE)[];
 /**
  * The threshold for reporting a shard's heap use again, which the masters need in order to place replicas. A change of
@@ -57,7 +59,6 @@ export type MeteredReplica = Pick<Replica, "shardId" | "replicaId" | "working"> 
 };
 
 interface ObjectEstimates {
-  [ESTIMATE_STATE_BYTES]?(): number;
   [SPLIT_COST_FACTORS_METHOD]?(): SplitCostFactors;
 }
 
@@ -138,17 +139,22 @@ export class ShardLoadMeter {
     const isIdle = counts.writes === was.writes && counts.reads === was.reads;
     const heapBefore = reported?.heapBytes ?? 0;
     const heapStep = Math.max(NOTICEABLE_HEAP.ofShard * heapBefore, NOTICEABLE_HEAP.ofLimit * heap.limitBytes);
+    const sizeBefore = reported?.sizeBytes ?? 0;
+    // A stated size is live, so operators compare it with `maxBytes`, and with the sizes of other shards.
+    const hasResized =
+      Math.abs(load.sizeBytes - sizeBefore) > NOTICEABLE_STATED_SIZE * sizeBefore &&
+      statedSizeOf(rsm.machine) !== undefined;
     const isNew =
-      isNoticeable(reported, load) || Math.abs(heapBytes - heapBefore) > heapStep || (isIdle && isBusy(reported));
+      isNoticeable(reported, load) ||
+      hasResized ||
+      Math.abs(heapBytes - heapBefore) > heapStep ||
+      (isIdle && isBusy(reported));
     return { ...counts, load: isNew ? load : reported };
   }
 
   #sizeOf(replica: MeteredReplica): number {
     const { rsm, snapshotter } = replica;
-    // For objects, use the state machine's own estimate, because the masters split these shards by size. The other
-    // measures mislead: a file may consist mostly of free pages, a snapshot may be outdated, and the log grows even if
-    // only one object is written again and again.
-    const bytes = estimatesOf(replica)?.[ESTIMATE_STATE_BYTES]?.();
+    const bytes = statedSizeOf(rsm.machine);
     if (bytes !== undefined) return bytes;
     return rsm.onDisk ? this.#options.sizes.of(replica) : (snapshotter.newest?.sizeBytes ?? rsm.enqueuedBytes);
   }

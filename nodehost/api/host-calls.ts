@@ -35,6 +35,7 @@ import { isQuorum } from "../../shared/types/quorum.js";
 import type { RegistryHost } from "../../shared/types/registry.js";
 import { AUTO_PROMOTE, REPLICA_CONFIG } from "../../shared/types/replica-options.js";
 import type { ClusterInfo } from "../../shared/types/replica-report.js";
+import type { CallLimiter } from "../../shared/types/shard-limits.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { DataCheckResult } from "../background/data-verifier.js";
 import type { HostClock } from "../background/host-clock.js";
@@ -139,6 +140,7 @@ const WATCH_OPTIONS = new OptionTable<WatchOptions>({
   ...HOST_CALL_OPTIONS.rules,
   after: NUMBER,
   trigger: internal(ANY),
+  isExempt: internal(BOOLEAN),
 });
 const SHARD_INFO_OPTIONS = new OptionTable<ShardInfoOptions>({ skipStateHash: BOOLEAN });
 const HOST_INFO_OPTIONS = new OptionTable<HostInfoOptions>({ ...SHARD_INFO_OPTIONS.rules, skipLogInfo: BOOLEAN });
@@ -657,6 +659,17 @@ export abstract class HostCalls {
     return this.calls.read(shardId, options);
   }
 
+  /** Like `readIndex`, but fails immediately if the shard's limits would reject `query`. @internal */
+  readIndexFor(shardId: ShardId, query: unknown, options?: ReadOptions): RequestState {
+    READ_OPTIONS.check("readIndex", options);
+    return this.calls.readFor(shardId, query, options);
+  }
+
+  /** Undefined if the shard has no limits, or no replica here. @internal */
+  limiterOf(shardId: ShardId): CallLimiter | undefined {
+    return this.parts.engine.replica(shardId)?.limiter;
+  }
+
   /** Queries the local state machine after a completed `readIndex`. */
   readLocalNode(state: RequestState, query: unknown): unknown {
     return this.calls.readLocal(state, query);
@@ -671,7 +684,7 @@ export abstract class HostCalls {
     query = copyIfBytes(query);
     const cold = this.prefetchQuery(shardId, query);
     if (cold !== undefined) await cold;
-    const request = this.readIndex(shardId, options);
+    const request = this.readIndexFor(shardId, query, options);
     await awaitRequestCompletion(request);
     return this.calls.lookupInTurn(shardId, query, queryDeadlineOptions(request, options));
   }

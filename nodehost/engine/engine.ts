@@ -38,6 +38,7 @@ import {
   type ReplicaStartSpec,
   startReplica,
 } from "./lifecycle/start.js";
+import { HostLimits } from "./limits/host-limits.js";
 import { PeerReachability } from "./peer-reachability.js";
 import { PeerVerifier } from "./peer-verifier.js";
 import { DEFAULT_ELECTION_TICKS } from "./ports/config.js";
@@ -88,6 +89,7 @@ export class Engine {
    */
   readonly restarts = new Map<ShardId, Restart>();
   readonly capacity: CapacityGuard;
+  readonly limits: HostLimits;
   readonly slicer: TimeSlicer;
   /**
    * Called for each replica that has started. For replicas that start while the host opens, the call is deferred until
@@ -137,13 +139,13 @@ export class Engine {
     this.reachability = new PeerReachability({ ...options, hosts: this.hosts });
     this.drain = new LeadershipDrain(replicas, { now: env.now, ready, hosts: this.hosts, watch: (r) => this.watch(r) });
     this.slowCalls = new SlowCallLogger(env.logger);
+    const budgets = { applyBudgetMs: LIMITS.applyBudgetMs, turnBudgetMs: TURN_BUDGET_MS };
     const context: EngineTurnContext = {
       now: env.now,
       wal: this.#wal,
       transport,
-      applyBudgetMs: LIMITS.applyBudgetMs,
-      turnBudgetMs: TURN_BUDGET_MS,
       slowCalls: this.slowCalls,
+      ...budgets,
     };
     this.#turns = new EngineTurnLoop({ env, tickMs: rttMs, context, hosts: this.hosts, stall });
     const handovers = new Handovers(env.logger, env.now);
@@ -186,6 +188,7 @@ export class Engine {
     };
     this.#applying = new ApplyMonitor(this.#deps, this.#replicas);
     this.#abandoned = new AbandonedMachines(env);
+    this.limits = new HostLimits({ env, transport, replicas });
     this.#peers = new PeerVerifier({ deps: this.#deps, replicas: this.#replicas, applying: this.#applying });
     const isHoldingBack = (): boolean => this.capacity.writes.hasWaiting && this.#wal.window.isSlow;
     const appendAgeMs = (): number => logDb.appendAgeMs();
@@ -262,6 +265,7 @@ export class Engine {
         if (over) await replica.rsm.close();
         signal?.throwIfAborted();
         this.#checkTakesPart();
+        this.limits.attach(replica);
         this.#replicas.set(shardId, replica);
         this.#broken.delete(shardId);
         this.slicer.fitInto(computeHeartbeatGapMaxMs(replica.config.electionTicks, this.#options.rttMs));
@@ -460,6 +464,7 @@ export class Engine {
 
   onPulse(from: Hello, pulse: HostPulse): void {
     if (pulse.kind === "heap") this.capacity.heap.onPulse(from, pulse);
+    else if (pulse.kind === "calls") this.limits.onPulse(pulse);
     else this.hosts.pulse(from, pulse, this.#options.env.now());
     this.#turns.hostsChanged();
   }
@@ -609,6 +614,7 @@ export class Engine {
     this.gaps.tick();
     this.#wal.retry();
     this.capacity.tick(nowMs);
+    this.limits.tick(nowMs);
     this.#deps.handovers.check();
     this.#saves.check();
     this.#peers.tick(nowMs);

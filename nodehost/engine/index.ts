@@ -8,6 +8,7 @@ export type { ReloadableConfig } from "./lifecycle/reload.js";
 export { buildSoleMemberUpdate, type ExpectedLog, forceSoleMember } from "./lifecycle/sole-member.js";
 export type { ReplicaStartSpec } from "./lifecycle/start.js";
 export { buildLogWithoutOwnRemoval, readStoppedMembership } from "./lifecycle/stopped-membership.js";
+export { statedSizeOf } from "./limits/shard-size.js";
 export type { PeerConnectionState } from "./peer-reachability.js";
 export {
   checkAutoPromoteMaxLag,

@@ -169,7 +169,7 @@ export class LocalCalls {
     const query = request.query ?? NOTHING;
     const cold = this.#host.prefetchQuery(shardId, query);
     if (cold !== undefined) await cold;
-    const state = consistency === CONSISTENCY_STALE ? undefined : this.#host.readIndex(shardId, options);
+    const state = consistency === CONSISTENCY_STALE ? undefined : this.#host.readIndexFor(shardId, query, options);
     if (state !== undefined) throwUnlessCompleted(await state.completed);
     const deadlineMs = state?.deadlineMs ?? this.#env.now() + resolveCallTimeoutMs(options);
     try {

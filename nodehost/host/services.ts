@@ -16,6 +16,7 @@ import { appNameForStorage, CREATE_DISK_STATE_MACHINE } from "../../shared/types
 import { DiskSpaceMeter } from "../agent/disk-space-meter.js";
 import { waitForDeploymentId } from "../agent/find-deployment.js";
 import { HostAgent } from "../agent/host-agent.js";
+import { LimitStore } from "../agent/limit-store.js";
 import { LoadMeter } from "../agent/load-meter.js";
 import { MachineSizes } from "../agent/machine-sizes.js";
 import { connectMasters } from "../agent/master-bus.js";
@@ -48,7 +49,10 @@ export interface HostServicesContext {
   readonly files: Files;
   readonly logDb: LogDb;
   readonly metrics: Pick<TextMetrics, "totals">;
-  readonly engine: Pick<Engine, "gaps" | "replica" | "replicas" | "hosts" | "setSnapshotRate" | "whileOpening">;
+  readonly engine: Pick<
+    Engine,
+    "gaps" | "limits" | "replica" | "replicas" | "hosts" | "setSnapshotRate" | "whileOpening"
+  >;
   readonly refuse: (refusal: DirectoryRefusal) => void;
   readonly contacts: PeerContacts;
   readonly takeDeployment: Parts["takeDeployment"];
@@ -91,18 +95,20 @@ export async function startHostServices(context: HostServicesContext): Promise<H
   const { host, env, files } = context;
   const { options } = host;
   const apps = appsByName(options.apps ?? []);
+  const limits = await openLimits(context);
   const startFailures = await context.engine.whileOpening(() => restartAll(context, apps));
   const meter = new LoadMeter(env, context.logDb, () => context.metrics.totals("drumline_propose_ms"));
   // The masters place the gaps of replicas on their own clock with the help of the uptime, so both have one origin.
   const openedMs = context.engine.gaps.originMs;
   const disk = new DiskSpaceMeter(files, options);
   const sizes = new MachineSizes(new MachineDirectories(files, options.dataDir));
+  context.engine.limits.directoryBytesOf = (replica) => sizes.of(replica);
   const loads = new ShardLoadMeter({ env, replicas: () => context.engine.replicas(), sizes, heap: host.capacity.heap });
   if (options.apiAddress !== undefined || options.master !== undefined) meter.start();
   const registry = new RegistryFeed(env);
   if (options.master !== undefined) host.registry = registry;
   void registry.follow(host.leaderUpdates());
-  const undo: (() => Promise<void>)[] = [async () => meter.stop()];
+  const undo: (() => Promise<void>)[] = [async () => meter.stop(), () => limits.close()];
   const close = async (): Promise<void> => {
     // Closes all services, even if one of them fails. The caller gets the first error.
     const results = await Promise.allSettled(undo.reverse().map((step) => step()));
@@ -131,7 +137,7 @@ export async function startHostServices(context: HostServicesContext): Promise<H
       const notice = options.insecure === true && options.mutualTls === undefined ? INSECURE_NOTICE : undefined;
       const warnings = (): string[] =>
         [expiry?.refusal, guard?.tokenRefusal, notice].filter((warning) => warning !== undefined);
-      const parts = { apps, apiAddress, openedMs, meter, loads, disk, registry, reporter, expiry, warnings };
+      const parts = { apps, apiAddress, openedMs, meter, loads, disk, registry, reporter, expiry, warnings, limits };
       undo.push(await runAgent(context, () => startAgent(context, master, parts)));
       void reportElections(host, reporter);
       context.engine.gaps.onEnded = () => reporter.agent?.onElected();
@@ -141,6 +147,14 @@ export async function startHostServices(context: HostServicesContext): Promise<H
     await close();
     throw error;
   }
+}
+
+/** Must be called before any replica starts. A host without masters ignores stored limits, because nobody could lift them. */
+async function openLimits({ host, env, files, engine }: HostServicesContext): Promise<LimitStore> {
+  const { dataDir, master } = host.options;
+  const limits = new LimitStore({ env, files, dataDir, enforce: (rows) => engine.limits.assign(rows) });
+  if (master !== undefined) await limits.open();
+  return limits;
 }
 
 /**
@@ -306,36 +320,55 @@ interface AgentContext {
   /** Returns the warnings for the `accessWarnings` field of the reports to the masters. */
   readonly warnings: () => readonly string[];
   readonly registry: RegistryFeed;
+  readonly limits: LimitStore;
 }
 
-async function startAgent(context: HostServicesContext, link: MasterLink, rest: AgentContext): Promise<RunningAgent> {
-  const { host, env, files, contacts } = context;
-  const { apps, apiAddress, openedMs, meter, loads, disk, registry } = rest;
-  const { dataDir, mutualTls } = host.options;
-  const { identity } = host;
-  const late: { agent: HostAgent | undefined } = { agent: undefined };
-  const poke = (): void => late.agent?.poke();
-  const executor = new RequestExecutor({ host, identity, apps, files, dataDir, env, onDone: poke });
-  await executor.open();
-  const pace = new ReportTiming(link);
-  const lags = new MemberLags();
-  const masters = connectMasters(link, { env, name: host.hostId, mutualTls });
-  const clientHost: MasterClientHost = {
+interface AgentParts {
+  readonly executor: RequestExecutor;
+  readonly pace: ReportTiming;
+  /** Schedules the next report again. */
+  readonly schedule: () => void;
+}
+
+/** Returns the functions through which the masters' replies and requests reach this host. */
+function masterClientHostOf(
+  context: HostServicesContext,
+  { registry, limits }: AgentContext,
+  { executor, pace, schedule }: AgentParts,
+): MasterClientHost {
+  const { host, contacts } = context;
+  return {
     hostId: host.hostId,
     execute: (request) => executor.execute(request),
     refuseDirectory: (code, detail) => refuseDirectory(context, code, detail),
     learnAddress: (hostId, raftAddress, incarnation) => host.learnAddress(hostId, raftAddress, incarnation),
     learnTime: (timeMs, askedMs) => host.clock.learn(timeMs, askedMs),
     learnDownAfter: (downAfterMs) => {
-      if (pace.learn(downAfterMs)) late.agent?.schedule();
+      if (pace.learn(downAfterMs)) schedule();
     },
     setSnapshotRate: (bytesPerSecond) => context.engine.setSnapshotRate(bytesPerSecond),
     learnFeatureLevel: (level) => host.level.learn(level),
+    learnLimits: (rows, askedMs) => void limits.replace(rows, askedMs),
     learnRegistry: (view) => {
       contacts.learn(view);
       registry.take(view);
     },
   };
+}
+
+async function startAgent(context: HostServicesContext, link: MasterLink, rest: AgentContext): Promise<RunningAgent> {
+  const { host, env, files, contacts } = context;
+  const { apps, apiAddress, openedMs, meter, loads, disk, registry, limits } = rest;
+  const { dataDir, mutualTls } = host.options;
+  const { identity } = host;
+  const late: { agent: HostAgent | undefined } = { agent: undefined };
+  const poke = (): void => late.agent?.poke();
+  const executor = new RequestExecutor({ host, identity, apps, files, dataDir, env, limits, onDone: poke });
+  await executor.open();
+  const pace = new ReportTiming(link);
+  const lags = new MemberLags();
+  const masters = connectMasters(link, { env, name: host.hostId, mutualTls });
+  const clientHost = masterClientHostOf(context, rest, { executor, pace, schedule: () => late.agent?.schedule() });
   const { deploymentId } = host.identity;
   const { reportIntervalMs } = pace;
   const client = masters.createClient(clientHost, { deploymentId, reportIntervalMs, onPushed: poke });
@@ -367,6 +400,7 @@ async function startAgent(context: HostServicesContext, link: MasterLink, rest: 
       const accessWarnings = rest.warnings();
       return {
         ...report,
+        ...(limits.digest > 0 && { limitsDigest: limits.digest }),
         clusterInfo: lags.measure(context.engine.gaps.addTo(report.clusterInfo), env.now(), 2 * pace.reportIntervalMs),
         ...clock,
         ...certificate,

@@ -351,6 +351,7 @@ class HostObjects implements ObjectCalls {
       lineage: () => host.getShardInfo(shardId, { skipStateHash: true }).lineage,
       keyspace: () => host.registry?.keyspaceOf(shardId),
       capacity: host.capacity.of(shardId),
+      limiter: () => host.limiterOf(shardId),
       propose: (entry, timeoutMs, settled, onlyDeletes = false) => {
         assertProposable(machine, entry);
         host.propose(session, entry, { timeoutMs, isRemote, onlyDeletes }).onSettled(settled);

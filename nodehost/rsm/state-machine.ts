@@ -131,6 +131,16 @@ export interface StateMachine {
    */
   getHash?(): string | Promise<string>;
   /**
+   * The size of the state in bytes, which `drumline shard list` shows and `maxBytes` limits. The host may call it for
+   * each write, so keep a count. Default: the size of the last snapshot, or of the directory of an on-disk state machine.
+   */
+  getSizeBytes?(): number;
+  /**
+   * True if the command adds no data, so that a shard at its `maxBytes` still accepts it. It is called before the
+   * command enters the log, and must change nothing. Default: such a shard accepts no command.
+   */
+  isDeletion?(cmd: Uint8Array): boolean;
+  /**
    * Only for state machines that run outside of the host's thread. Resolves when the state machine is lost through no
    * fault of its own, for example because another state machine crashed their shared thread. Its replica is then
    * restarted with a new state machine, from snapshot and log.
@@ -167,6 +177,10 @@ export interface ConcurrentStateMachine {
   close(): void | Promise<void>;
   /** As in StateMachine. */
   getHash?(): string | Promise<string>;
+  /** As in StateMachine. */
+  getSizeBytes?(): number;
+  /** As in StateMachine. */
+  isDeletion?(cmd: Uint8Array): boolean;
   /** As in StateMachine. */
   readonly lost?: Promise<void>;
 }
@@ -212,6 +226,10 @@ export interface OnDiskStateMachine {
   close(): void | Promise<void>;
   /** As in StateMachine. May be called at any index. */
   getHash?(): string | Promise<string>;
+  /** As in StateMachine. */
+  getSizeBytes?(): number;
+  /** As in StateMachine. */
+  isDeletion?(cmd: Uint8Array): boolean;
   /** As in StateMachine. */
   readonly lost?: Promise<void>;
   /** As in ConcurrentStateMachine. @internal */

@@ -6,6 +6,7 @@
  *   2 held     u64 sequence, u16 groups, rows
  *   3 stale    rows
  *   4 heap     u8 1 if full, u64 live bytes, u64 limit
+ *   5 calls    for each shard: u64 shardId, u64 calls; only from feature level 11
  *
  * `rows` is a u32 count, followed for each row by u64 shardId, u64 term, u64 leaderId and u64 memberId.
  *
@@ -15,10 +16,10 @@
 import { type ByteReader, type ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
 import { type HostPulse, QUIESCENT_DIGEST_GROUP_COUNT, type QuiescentShardRow } from "../../shared/raft/pulse.js";
 
-const FORMS = ["digest", "held", "stale", "heap"] as const;
+const FORMS = ["digest", "held", "stale", "heap", "calls"] as const;
 const ROW_BYTES = 32;
 
-/** Encodes a pulse, a message between two hosts about their quiescent (idle) shards or the sender's heap. */
+/** Encodes a pulse, a message between two hosts about their quiescent (idle) shards, heaps or calls. */
 export function writePulse(w: ByteWriter, pulse: HostPulse): void {
   w.u8(FORMS.indexOf(pulse.kind) + 1);
   switch (pulse.kind) {
@@ -32,6 +33,9 @@ export function writePulse(w: ByteWriter, pulse: HostPulse): void {
       return;
     case "heap":
       w.u8(Number(pulse.isFull)).u64(pulse.liveBytes).u64(pulse.limitBytes);
+      return;
+    case "calls":
+      for (const { shardId, calls } of pulse.counts) w.u64(shardId).u64(calls);
       return;
     default:
       writeRows(w, pulse.rows);
@@ -72,6 +76,11 @@ function readForm(r: ByteReader, kind: HostPulse["kind"] | undefined, form: numb
       return { kind, rows: readRows(r) };
     case "heap":
       return { kind, isFull: r.u8() === 1, liveBytes: r.u64(), limitBytes: r.u64() };
+    case "calls": {
+      const counts = [];
+      while (r.remaining > 0) counts.push({ shardId: r.u64(), calls: r.u64() });
+      return { kind, counts };
+    }
     default:
       throw new MalformedError(`unknown form of pulse ${form}`);
   }

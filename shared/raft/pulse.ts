@@ -31,9 +31,16 @@ export interface HeapPulse {
   readonly limitBytes: number;
 }
 
-/** A message between two hosts that concerns no single shard: about quiescent shards, or about the sender's heap. */
+/** How many calls the sender has accepted since its last such pulse, for shards with `maxCallsPerSecond`. */
+export interface CallsPulse {
+  readonly kind: "calls";
+  readonly counts: readonly { readonly shardId: ShardId; readonly calls: number }[];
+}
+
+/** A message between two hosts that concerns no single shard: about quiescent shards, the sender's heap, or its calls. */
 export type HostPulse =
   | HeapPulse
+  | CallsPulse
   /**
    * A digest of the quiescent shards that the sender leads, and whose member on the receiver should be quiescent too.
    * The shards are divided into `QUIESCENT_DIGEST_GROUP_COUNT` groups, and `sums` has two sums of hashes for each

@@ -2,8 +2,10 @@
  * The limits of a shard or keyspace. The masters store them, and hosts enforce them before a call reaches the log
  * (nodehost/engine/limits/). They never change what a log entry does.
  */
+
 import { mix32 } from "../codec/mix.js";
 import { KEYSPACE_SLOT_COUNT } from "../codec/slots.js";
+import type { OpError } from "../errors.js";
 import { byteSizeText } from "../text/size-text.js";
 import type { ShardId } from "./ids.js";
 
@@ -39,6 +41,20 @@ export interface AssignedLimits {
   readonly limits: ShardLimits;
   /** The number of slots that the shard has in its keyspace; 0 if the limits are the shard's own. */
   readonly slots: number;
+}
+
+/** The codes with which a limit rejects a call. */
+export const LIMIT_ERROR_CODES = ["DL_ERR_SIZE_LIMIT", "DL_ERR_RATE_LIMIT", "DL_ERR_ACCESS_LIMIT"] as const;
+export type LimitErrorCode = (typeof LIMIT_ERROR_CODES)[number];
+
+/** Checks calls against a shard's `access` and `maxCallsPerSecond`. The code that runs objects uses this interface. */
+export interface CallLimiter {
+  /** Returns the error if `access` forbids the call. */
+  checkAccess(isWrite: boolean): OpError | undefined;
+  /** Returns the error if either limit forbids the call, and otherwise counts the call. */
+  admit(isWrite: boolean): OpError | undefined;
+  /** Takes back calls that were counted, but did not run. */
+  refund(calls: number): void;
 }
 
 /** Returns the changed limits, or undefined if no limit remains. */

@@ -7,6 +7,7 @@ import type { NodeHostInfo } from "../../../shared/types/host-report.js";
 import type { HostRequest, HostResult } from "../../../shared/types/host-request.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { RegistryView } from "../../../shared/types/registry.js";
+import type { AssignedLimits } from "../../../shared/types/shard-limits.js";
 import type { CallOptions } from "./call-options.js";
 
 /**
@@ -76,6 +77,11 @@ export interface MasterClientHost {
    * never rejects.
    */
   learnFeatureLevel?(level: number): Promise<void>;
+  /**
+   * Replaces the limits of all shards on the host by those in a reply. `askedMs` is the time of `env.now()` at which the
+   * report was sent.
+   */
+  learnLimits?(limits: readonly AssignedLimits[], askedMs: number): void;
 }
 
 /**

@@ -159,7 +159,8 @@ class Runner {
 
   #contextOf(term: Term, signal: AbortSignal): LeaderContext {
     const { shardId, replicaId, app } = this.#replica;
-    const user = new NodeUser(this.#parts.calls, shardId);
+    // `whileLeader` is the shard's own work, like the timers of objects. It may be what deletes data at `maxBytes`.
+    const user = new NodeUser(this.#parts.calls.exempt(), shardId);
     const checkRunning = (): void => {
       if (!signal.aborted) return;
       throw new OpError("DL_ERR_NOT_LEADER", `this run of whileLeader, in term ${term} of shard ${shardId}, has ended`);
@@ -174,7 +175,7 @@ class Runner {
     async function* watch(query: unknown, options?: LeaderCallOptions): AsyncGenerator<WatchedValue<unknown>> {
       CALL_OPTIONS.check("watch", options);
       const either = options?.signal === undefined ? signal : AbortSignal.any([signal, options.signal]);
-      yield* watches.open(shardId, query, { ...options, signal: either });
+      yield* watches.open(shardId, query, { ...options, signal: either, isExempt: true });
       if (signal.aborted) await rejectEnded();
     }
     return {

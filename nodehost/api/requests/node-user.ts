@@ -69,7 +69,8 @@ export class NodeUser {
     query = copyIfBytes(query);
     const cold = this.#calls.prefetch(this.shardId, query);
     if (cold !== undefined) await cold;
-    const request = this.readIndex(options);
+    READ_OPTIONS.check("readIndex", options);
+    const request = this.#calls.readFor(this.shardId, query, options);
     await awaitRequestCompletion(request);
     return this.#calls.lookupInTurn(this.shardId, query, queryDeadlineOptions(request, options));
   }

@@ -99,6 +99,8 @@ export class ShardCalls {
 
   /** Finds the replica that serves a shard. */
   readonly #find: (shardId: ShardId) => Replica | undefined;
+  /** True for the calls that a shard makes itself, which its limits do not concern. */
+  #isExempt = false;
 
   constructor(
     engine: Engine,
@@ -119,7 +121,16 @@ export class ShardCalls {
    */
   only(replica: Replica): ShardCalls {
     const find: Finder = (shardId) => (shardId === replica.shardId ? replica : undefined);
-    return new ShardCalls(this.#engine, this.#env, this.#exporter, find);
+    const calls = new ShardCalls(this.#engine, this.#env, this.#exporter, find);
+    calls.#isExempt = this.#isExempt;
+    return calls;
+  }
+
+  /** Returns a `ShardCalls` whose calls are exempt from the limits of their shards. */
+  exempt(): ShardCalls {
+    const calls = new ShardCalls(this.#engine, this.#env, this.#exporter, this.#find);
+    calls.#isExempt = true;
+    return calls;
   }
 
   /** Returns the local replica of the shard, even if it has a fault. Throws DL_ERR_SHARD_NOT_FOUND. */
@@ -164,7 +175,7 @@ export class ShardCalls {
     request.repeats = repeats;
     if (replica !== undefined) {
       const commands = [ownCommand(replica, request, command)];
-      this.#refuse(request, replica.propose(request, EntryType.Application, commands, session));
+      this.#submit(replica, request, commands, session);
     }
     request.onSettled((outcome) => session.endProposal(failureOf(outcome), repeats));
     return request;
@@ -175,8 +186,11 @@ export class ShardCalls {
     resolveCallTimeoutMs(options);
     session.beginTransition();
     const { request, replica } = this.#open("propose", session.shardId, options);
-    if (replica !== undefined)
-      this.#refuse(request, replica.propose(request, EntryType.Application, [NOTHING], session));
+    if (replica !== undefined) {
+      // A session is not a call, and adds no data. Closing one is always allowed.
+      const refusal = session.isClosing ? undefined : replica.limiter?.checkAccess(true);
+      this.#refuse(request, refusal ?? replica.propose(request, EntryType.Application, [NOTHING], session));
+    }
     request.onSettled(({ result }) => session.endTransition(result?.value));
     return request;
   }
@@ -193,7 +207,7 @@ export class ShardCalls {
     const { request, replica } = this.#open("proposeBatch", session.shardId, options, commands.length);
     if (replica === undefined) return request;
     const owned = commands.map((command) => ownCommand(replica, request, command));
-    this.#refuse(request, replica.propose(request, EntryType.Application, owned));
+    this.#submit(replica, request, owned);
     return request;
   }
 
@@ -203,10 +217,34 @@ export class ShardCalls {
     const replica = this.#find(shardId);
     if (replica === undefined) this.#refuse(request, this.#notRunning(shardId));
     if (replica === undefined || request.settled) return request;
-    this.#refuse(request, replica.propose(request, EntryType.Application, [ownCommand(replica, request, command)]));
+    this.#submit(replica, request, [ownCommand(replica, request, command)]);
     return request;
   }
 
+  #submit(replica: Replica, request: RequestState, commands: readonly Uint8Array[], session?: Session): void {
+    const { limiter } = replica;
+    let refusal: OpError | undefined;
+    // Objects count their calls themselves, because their entries are outcomes of many calls and tasks.
+    if (limiter !== undefined && !this.#isExempt && replica.serving)
+      refusal = replica.holdsObjects ? limiter.admitSize(request, commands) : limiter.admitProposal(request, commands);
+    this.#refuse(request, refusal ?? replica.propose(request, EntryType.Application, commands, session));
+  }
+
+  /**
+   * Like `read`, for a caller that runs `query` afterwards. The limits count the query when it runs. This method only
+   * saves the round of heartbeats if they would reject it.
+   */
+  readFor(shardId: ShardId, query: unknown, options?: ReadOptions): RequestState {
+    const replica = this.#find(shardId);
+    const isLimited = replica?.limiter !== undefined && !this.#isExempt && !isOfObjects(replica, query);
+    const refusal = isLimited ? replica.limiter?.check(false) : undefined;
+    if (refusal === undefined) return this.read(shardId, options);
+    const request = this.#request("readIndex", shardId, options);
+    this.#refuse(request, refusal);
+    return request;
+  }
+
+  /** Requests a read index. No limit of the shard applies, because exports and the checks of the host need it too. */
   read(shardId: ShardId, options?: ReadOptions): RequestState {
     const maxAgeMs = options?.maxAgeMs === undefined ? 0 : options.maxAgeMs;
     if (!(maxAgeMs >= 0)) {
@@ -275,6 +313,8 @@ export class ShardCalls {
   #lookup(replica: Replica, query: unknown): unknown {
     const { rsm, shardId } = replica;
     if (isOfObjects(replica, query)) return rsm.lookup(query);
+    const refusal = this.#isExempt ? undefined : replica.limiter?.admit(false);
+    if (refusal !== undefined) throw refusal;
     const startMs = this.#env.now();
     try {
       return rsm.lookup(query);
@@ -495,6 +535,12 @@ export class ShardCalls {
 
   #proposeChange(request: RequestState, replica: Replica, change: ConfigChange): void {
     this.#refuse(request, replica.propose(request, EntryType.ConfigChange, [encodeConfigChange(change)]));
+  }
+
+  /** Rejects with `error`, but lets the event loop run if a caller keeps retrying without a pause. */
+  async rejectPaced(error: OpError): Promise<never> {
+    await this.#pace.next();
+    throw error;
   }
 
   #refuse(request: RequestState, error: OpError | undefined): void {

@@ -25,6 +25,7 @@ import type { MemoryLimitedQueryExecutor } from "../../../shared/objects/port.js
 import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import type { TimeSlicer } from "../../../shared/scheduling/time-slicer.js";
 import type { Index, ShardId, TimeMs } from "../../../shared/types/ids.js";
+import type { CallLimiter } from "../../../shared/types/shard-limits.js";
 import { WATCH_ANSWER_UNCHANGED, type WatchedValue, type WatchTrigger } from "../../../shared/types/watched-value.js";
 import type { Replica } from "../../engine/index.js";
 import { shardSealedError } from "../../rsm/index.js";
@@ -83,6 +84,11 @@ export interface WatchOptions extends CallOptions {
    * @internal
    */
   readonly trigger?: WatchTrigger;
+  /**
+   * True if the watch is no call of a client, so that the shard's limits do not concern it.
+   * @internal
+   */
+  readonly isExempt?: boolean;
 }
 
 type Step = IteratorResult<WatchedValue<unknown>, undefined>;
@@ -106,6 +112,7 @@ class Reader {
    */
   result: "new" | "same" | "skipped" = "new";
   readonly trigger: WatchTrigger | undefined;
+  readonly isExempt: boolean;
   /** Cancels the call that the watch awaits from its trigger. It is set only while the last answer is still current. */
   cancelTrigger: (() => void) | undefined;
   /** Fingerprint of the last answer. */
@@ -114,7 +121,8 @@ class Reader {
   #resume: (() => void) | undefined;
   #isPausing = false;
 
-  constructor(trigger: WatchTrigger | undefined) {
+  constructor(trigger: WatchTrigger | undefined, isExempt: boolean) {
+    this.isExempt = isExempt;
     this.trigger = trigger;
   }
 
@@ -206,10 +214,10 @@ export class StateWatches {
   }
 
   open(shardId: ShardId, query: unknown, options: WatchOptions = {}): AsyncIterable<WatchedValue<unknown>> {
-    const { lookUp = async (find) => find(), trigger, ...rest } = options;
+    const { lookUp = async (find) => find(), trigger, isExempt = false, ...rest } = options;
     return {
       [Symbol.asyncIterator]: () => {
-        const reader = new Reader(trigger);
+        const reader = new Reader(trigger, isExempt);
         const changes = this.#changes(reader, shardId, rest);
         const next = async (): Promise<Step> => {
           for (;;) {
@@ -251,6 +259,10 @@ export class StateWatches {
     if (signal?.aborted === true) return;
     const leave = (): void => reader.stop("left");
     const replica = this.#calls.running(shardId);
+    const limiter = reader.isExempt ? undefined : replica.limiter;
+    // Only a new watch counts as a call. After the failure of a host, all its watches continue elsewhere together.
+    const refusal = after === 0 ? limiter?.admit(false) : limiter?.checkAccess(false);
+    if (refusal !== undefined) await this.#calls.rejectPaced(refusal);
     try {
       signal?.addEventListener("abort", leave, { once: true });
       this.#add(replica, reader);
@@ -266,6 +278,7 @@ export class StateWatches {
         }
       }
     } catch (error) {
+      if (after === 0 && reader.seen === undefined) limiter?.refund(1);
       if (reader.end === undefined) throw error;
     } finally {
       signal?.removeEventListener("abort", leave);
@@ -398,6 +411,7 @@ export class StateWatches {
         endAll(watched, notReady(replica, `has not heard from a leader for ${Math.round(silentMs)} ms`));
       }
       if (replica.isStalled || replica.yields) endAll(watched, replica.stalledError());
+      if (replica.limiter?.isClosed === true) endLimited(watched, replica.limiter);
       const { raft, rsm } = replica;
       if (rsm.applied !== watched.applied || (raft.quiesced && rsm.applied >= raft.commit)) watched.stillMs = nowMs;
       watched.applied = rsm.applied;
@@ -439,6 +453,14 @@ function checkAfterMs({ raft, config, electionTimeoutMs }: Replica): number {
 
 function endAll({ readers }: Watched, error: OpError): void {
   for (const reader of readers) reader.stop(error);
+}
+
+/** Ends the watches that `access` forbids. */
+function endLimited({ readers }: Watched, limiter: CallLimiter): void {
+  for (const reader of readers) {
+    const refusal = reader.isExempt || reader.end !== undefined ? undefined : limiter.checkAccess(false);
+    if (refusal !== undefined) reader.stop(refusal);
+  }
 }
 
 function notReady({ shardId, replicaId }: Replica, what: string): OpError {

@@ -135,6 +135,10 @@ export class KvDiskMachine implements OnDiskStateMachine {
     return this.#openedTable().check(signal);
   }
 
+  isDeletion(cmd: Uint8Array): boolean {
+    return kvCommandsOf(cmd).every(({ op }) => op === "delete");
+  }
+
   lookup(query: unknown): Uint8Array {
     return answerKvQuery(this.#openedTable(), query);
   }

@@ -1,5 +1,5 @@
 /**
- * Decides whether a replica may write; no other code does. It collects the replica's shortages of disk, log and memory
+ * Decides whether the host has the capacity for a write; no other code does. It collects the replica's shortages of disk, log and memory
  * from the monitors, looks them up in the table in answer.ts, and acts on the result: it returns errors to callers,
  * transfers leaderships, and drops incoming entries.
  *
@@ -121,12 +121,21 @@ export class CapacityGuard {
     return decideShortagePolicy(shortages, writer, shortages.length > 0 && this.#refusing.has(replica));
   }
 
-  /** Returns the interface through which the objects of a running replica ask whether they may write. */
+  /**
+   * Returns the interface through which the objects of a running replica ask whether they may write. To objects, a shard
+   * at its `maxBytes` is like one on a full host. It is no shortage, though, so reports do not show it.
+   */
   of(shardId: ShardId): ShardWriteAdmission {
     const replica = defined(this.#deps.replicas.get(shardId), `the replica of shard ${shardId}`);
     return {
-      accepts: () => this.answerOf(replica).accepts,
-      refuse: () => this.#refuse(replica, this.answerOf(replica)),
+      accepts: () => {
+        const { accepts } = this.answerOf(replica);
+        return accepts === "all" && replica.limiter?.isFull() === true ? "deletions" : accepts;
+      },
+      refuse: () => {
+        const answer = this.answerOf(replica);
+        return (answer.accepts === "all" && replica.limiter?.sizeError()) || this.#refuse(replica, answer);
+      },
       hasRoom: (bytes) => this.#hasRoom(replica, bytes),
       fitsInLog: (call, bytes, nowMs) => replica.admission.fitsInLog(call, 1, bytes, nowMs),
       reserveLog: (bytes) => replica.admission.reserveLog(0, bytes),

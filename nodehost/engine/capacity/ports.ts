@@ -26,6 +26,7 @@ export interface CapacityGuardReplica {
     fitsInLog(call: CallDeadline, count: number, bytes: number, nowMs: TimeMs): boolean;
     reserveLog(count: number, bytes: number): void;
   };
+  readonly limiter?: { isFull(): boolean; sizeError(): OpError } | undefined;
   cannotFollowError(): OpError;
   status(): RaftStatus;
   ready(): void;

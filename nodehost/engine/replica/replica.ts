@@ -31,6 +31,7 @@ import { ApplyDelay } from "../applying/apply-delay.js";
 import { ApplyLoop, type ApplyLoopListener } from "../applying/apply-loop.js";
 import { type CapacityGuard, writerKindOf } from "../capacity/capacity-guard.js";
 import { FENCE_CODES, RemovalGrace } from "../identity/removal-grace.js";
+import type { ShardLimiter } from "../limits/shard-limiter.js";
 import type { FullReplicaConfig } from "../ports/config.js";
 import type { ReplicaEvent } from "../ports/events.js";
 import { formatDirectoryRefusal } from "../ports/peer-memory.js";
@@ -136,6 +137,8 @@ export class Replica
   leaderChoice: LeaderChoice | undefined;
   /** How often in a row the app's `whileLeader` has thrown in the current leadership. */
   leaderRunFailures = 0;
+  /** Undefined if the shard has no limits. Only host-limits.ts changes it. */
+  limiter: ShardLimiter | undefined;
   readonly #deps: ReplicaEngineDeps;
   readonly #routes: Routes;
   /** The messages that wait for the next `step`; undefined if there are none. Usually there is only one. */

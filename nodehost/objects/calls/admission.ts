@@ -150,7 +150,7 @@ export class CallAdmission {
     const stored = machine.find(call.type, call.key);
     // Skip the check if the command has a stored answer, or if a newer version wrote the object. In those cases the
     // executor settles the call without calling `authorize`.
-    if (this.#wasAnswered(call) || objectTooNewReason("command", stored, method.definition) !== undefined) return;
+    if (this.wasAnswered(call) || objectTooNewReason("command", stored, method.definition) !== undefined) return;
     this.demand(call, method, () => visibleStateOf(stored, method.definition, machine.shapes));
   }
 
@@ -169,13 +169,13 @@ export class CallAdmission {
     } catch (error) {
       // Do not throw if an earlier attempt of this command was applied, because its caller must not be told that the
       // command was rejected.
-      if (method.kind === "command" && this.#wasAnswered(call)) return false;
+      if (method.kind === "command" && this.wasAnswered(call)) return false;
       throw this.#counted(error, call, method);
     }
   }
 
   /** True if this replica has the answer of an earlier attempt of the command. */
-  #wasAnswered({ id, caller = "" }: Call): boolean {
+  wasAnswered({ id, caller = "" }: Call): boolean {
     if (id === undefined) return false;
     const { answers } = this.#replica.machine;
     const known =

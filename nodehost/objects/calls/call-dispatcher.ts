@@ -3,7 +3,7 @@
  * single call is a batch of one.
  *
  *   #enter     asks guards/gate.ts: the batch runs, waits for the end of a split, or goes to the shard's children
- *   #admitAll  checks each call (admission.ts), and reads its object from disk if that is necessary
+ *   #admitAll  checks each call (admission.ts) and the limits, and reads its object from disk if that is necessary
  *   #commands  passes commands to the executor, after one check that this replica is the runner
  *   #queries   answers queries on this replica (reads.ts), after one linearizable read barrier
  *
@@ -32,6 +32,7 @@ import {
 } from "../../../shared/objects/port.js";
 import type { CallScheduler } from "../../../shared/scheduling/call-scheduler.js";
 import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
+import type { CallLimiter } from "../../../shared/types/shard-limits.js";
 import type { CallOptions } from "../../api/options/call-options.js";
 import { activityOfShardOperation, runShardOperation, type ShardOperationDeps } from "../admin/shard-operations.js";
 import type { BatchArrival, CommandExecutor, MethodCall } from "../commands/command-executor.js";
@@ -224,6 +225,8 @@ export class ObjectCallDispatcher {
     let commands: readonly Accepted[] = EMPTY_LIST;
     let queries: readonly Accepted[] = EMPTY_LIST;
     let position = first;
+    // An effect is the shard's own work, which continues under every `access` and rate.
+    const limiter = isInside ? undefined : this.#replica.limiter?.();
     for (const sent of calls) {
       try {
         // The replica may have stopped during the wait, and closed its tables.
@@ -232,6 +235,7 @@ export class ObjectCallDispatcher {
           ? { shardId: sent.shardId, id: sent.id, ...SHARD_OPERATIONS.inside.parse(sent.args) }
           : sent;
         const admitted = this.#deps.admission.admit<MethodCall>(call, position, isInside);
+        if (limiter !== undefined) this.#checkLimits(limiter, admitted);
         // Prefetch the object if it is not cached. A read that waits for the disk on this thread would stall all shards
         // of the host.
         const cold = objects.prefetch(call.type, call.key);
@@ -246,6 +250,17 @@ export class ObjectCallDispatcher {
     }
     if (queries.length > 0) void this.#queries(queries, batch, options);
     if (commands.length > 0) this.#commands(commands, batch, options);
+  }
+
+  /** Counts the call, or throws if the shard's limits forbid it. */
+  #checkLimits(limiter: CallLimiter, { call, method }: Accepted): void {
+    const { admission, election } = this.#deps;
+    const isWrite = method.kind !== "query";
+    // A retry of a command that has taken effect must get its answer.
+    if (isWrite && admission.wasAnswered(call)) return;
+    // Only the runner counts a command, because the other replicas send its caller there.
+    const refusal = isWrite && !election.isRunner ? limiter.checkAccess(true) : limiter.admit(isWrite);
+    if (refusal !== undefined) throw refusal;
   }
 
   #runAfter(ready: Promise<unknown>, call: Accepted, batch: Batch, options: CallOptions): void {
@@ -340,6 +355,8 @@ export class ObjectCallDispatcher {
       await this.#replica.readPoint(options);
       if (this.#deps.expiry.isNeeded) ready = queries.filter((query) => !this.#waits(query, batch, options, arrivedMs));
     } catch (error) {
+      // Clients repeat these queries, for example during an election, and must not pay for each attempt.
+      this.#replica.limiter?.()?.refund(queries.length);
       return failAll(batch, queries, error);
     }
     if (ready.length > 0) this.#answerInTurn(ready, batch, options, arrivedMs);

@@ -107,6 +107,12 @@ export class ObjectReads {
     return this.queue.call(find, limit, options.lookUp);
   }
 
+  /** Counts a read that is not a query, or throws if the shard's limits forbid it. */
+  #checkLimits(): void {
+    const refusal = this.#replica.limiter?.()?.admit(false);
+    if (refusal !== undefined) throw refusal;
+  }
+
   /** Starts timing a page. Returns a function that tells whether the page has used up its time. */
   #pageTimer(): () => boolean {
     const { env } = this.#replica;
@@ -193,6 +199,7 @@ export class ObjectReads {
    */
   async keys({ type, after: first, limit, caller }: ObjectListing, given: CallOptions): Promise<readonly string[]> {
     this.#deps.admission.admitListing(type, caller);
+    this.#checkLimits();
     const options = await this.#deps.splitCalls.wait("keys", given);
     if (!canRunInShardState("keys", this.#replica.machine)) throw frozenOrRetiredShardError(this.#replica);
     const all: string[] = [];
@@ -211,6 +218,7 @@ export class ObjectReads {
     const { type, query: name } = first;
     const definition = admission.definition(type);
     admission.admitListing(type, caller, needsAuthorize);
+    this.#checkLimits();
     if (name !== undefined && !Object.hasOwn(definition.queries, name)) {
       throw unknownDefinitionMemberError(type, "query", name, definition.queries);
     }
@@ -233,6 +241,7 @@ export class ObjectReads {
   }
 
   exists(object: ObjectName, { caller }: Call, options: CallOptions): Promise<ObjectAnswer> {
+    this.#checkLimits();
     const answer = (machine: BaseObjectMachine): ObjectAnswer => {
       const stored = machine.find(object.type, object.key);
       this.#deps.admission.admitExists(object, caller, stored);
@@ -243,6 +252,7 @@ export class ObjectReads {
 
   follow(followed: FollowPageRequest, call: Call, options: CallOptions): Promise<ObjectAnswer> {
     const read = this.#deps.admission.admitReader(followed, call);
+    this.#checkLimits();
     const page = (machine: BaseObjectMachine): ObjectAnswer => {
       return { value: encodeValue(read.page(machine, this.#pageTimer()), "follow"), index: machine.index };
     };

@@ -179,12 +179,16 @@ function oldestUndelivered(
  */
 export function watchChangeLogEnd(replica: ReplicaPort, position: Uint8Array, options: ObjectWatchOptions) {
   const { shardId, offset, checksum, formats = [] } = decodeFeedPosition(position);
-  return replica.watch((machine) => {
-    const log =
-      shardId === replica.shardId && canRunInShardState("shardOperation", machine) ? machine.changeLog : undefined;
-    const hasChanged = formats.some((format) => format.checksum !== feedFormatOf(machine, format.type));
-    return Uint8Array.of(Number(log?.end !== offset || log.checksum !== checksum || hasChanged));
-  }, options);
+  // The change feed serves archives, which must continue under every limit.
+  return replica.watch(
+    (machine) => {
+      const log =
+        shardId === replica.shardId && canRunInShardState("shardOperation", machine) ? machine.changeLog : undefined;
+      const hasChanged = formats.some((format) => format.checksum !== feedFormatOf(machine, format.type));
+      return Uint8Array.of(Number(log?.end !== offset || log.checksum !== checksum || hasChanged));
+    },
+    { ...options, isExempt: true },
+  );
 }
 
 function logOf({ machine, shardId }: ReplicaPort): ChangeLog {

@@ -17,6 +17,7 @@ export interface ObjectHost
     | "getLeaderId"
     | "awaitsSuccessor"
     | "capacity"
+    | "limiterOf"
     | "slicer"
     | "requestSnapshot"
     // Writes and reads

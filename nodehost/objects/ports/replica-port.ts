@@ -15,6 +15,7 @@ import { inFlightLimitError, type ShardWriteAdmission, SMALL_WRITE_BYTES_MAX } f
 import { FEATURE_LEVEL_MAX, REQUIRED_FEATURE_LEVELS } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { ShardBudgetName } from "../../../shared/types/object-reports.js";
+import type { CallLimiter } from "../../../shared/types/shard-limits.js";
 import type { WatchedValue, WatchTrigger } from "../../../shared/types/watched-value.js";
 import type { CallOptions } from "../../api/options/call-options.js";
 import type { RequestResult } from "../../engine/index.js";
@@ -105,6 +106,8 @@ export interface ReplicaPort {
   /** The name of the shard's keyspace, if the host knows it. */
   keyspace?(): string | undefined;
   readonly capacity: ShardWriteAdmission;
+  /** Returns undefined while the shard has no limits. Absent without a host. */
+  limiter?(): CallLimiter | undefined;
   /**
    * Proposes an entry, and calls `settled` with the result. A replica that is short of space may accept only deletions.
    * Set `onlyDeletes` to get an entry accepted in that case, but only if the entry is known to add no data.
@@ -133,7 +136,7 @@ export interface ReplicaPort {
   /** Calls `query` once as a linearizable read and again after changes of the state, and yields each new answer. */
   watch(
     query: (machine: BaseObjectMachine) => Uint8Array,
-    options: ObjectWatchOptions & { readonly trigger?: WatchTrigger },
+    options: ObjectWatchOptions & { readonly trigger?: WatchTrigger; readonly isExempt?: boolean },
   ): AsyncIterable<WatchedValue<unknown>>;
 }
 

@@ -32,6 +32,14 @@ import { noHostError } from "./retrying-call.js";
 import { isSessionGone, mayRetryInSession, proposeWithSessionRetries, type SessionCalls } from "./shard-session.js";
 import { Write, WriteQueue } from "./write-queue.js";
 
+/** These errors may concern only some writes of a batch. For example, a host with a full heap still accepts deletions. */
+const PARTIAL_ERRORS: readonly string[] = [
+  "DL_ERR_HEAP_FULL",
+  "DL_ERR_PAYLOAD_TOO_BIG",
+  "DL_ERR_SIZE_LIMIT",
+  "DL_ERR_RATE_LIMIT",
+];
+
 const BATCHES_MAX = LIMITS.sessionResultsMax;
 /** From this many batches in flight on, small batches are spread over the round trip, so that the window lasts. */
 const PACED_BATCHES = 4;
@@ -232,8 +240,7 @@ export class BatchingSession {
       return;
     }
     this.#remove(batch, false);
-    // These errors may concern only some of the writes. For example, a host with a full heap still accepts deletions.
-    const isPartial = isRejected && (error.code === "DL_ERR_HEAP_FULL" || error.code === "DL_ERR_PAYLOAD_TOO_BIG");
+    const isPartial = isRejected && PARTIAL_ERRORS.includes(error.code);
     if (isPartial && batch.writes.length > 1) this.#proposeSingly(batch.writes);
     else for (const write of batch.writes) write.reject(error);
   }

@@ -16,6 +16,7 @@ import type { WebSocket } from "ws";
 import { type ErrorCode, errorDetailOf, errorText, isOpError, OpError } from "../../errors.js";
 import { shardTimeMsFromDeadlineError } from "../../objects/deadline.js";
 import { canRetryOnAnotherHost } from "../../retry.js";
+import { LIMIT_ERROR_CODES } from "../../types/shard-limits.js";
 import type { FailureReply } from "../browser/protocol.js";
 import {
   type BrowserRequest,
@@ -382,8 +383,13 @@ export class BrowserConnection {
   }
 }
 
-/** Errors that a browser causes by itself, and that need no operator. */
-const CAUSED_BY_PAGES: readonly ErrorCode[] = ["DL_ERR_NOT_AUTHORIZED", "DL_ERR_CALL_EXPIRED", "DL_ERR_CALL_ID_REUSED"];
+/** Errors that a browser causes by itself, and that need no operator. Hosts log the rejections by a shard's limits. */
+const CAUSED_BY_PAGES: readonly ErrorCode[] = [
+  "DL_ERR_NOT_AUTHORIZED",
+  "DL_ERR_CALL_EXPIRED",
+  "DL_ERR_CALL_ID_REUSED",
+  ...LIMIT_ERROR_CODES,
+];
 
 /**
  * Counts the error, logs it unless the browser is at fault, and returns the reply. For most errors, the reply omits the
