@@ -3,29 +3,45 @@ import type { SimCluster } from "./sim-cluster.js";
 
 /** These follow each other, so that a quorum returns. */
 export const HOST_FAULTS = [
+  // One host loses power, or with `crashAll` all of them.
   "crash",
   "crashAll",
+  // A host loses its network, with `cutOff` for longer than the lease of its attempts.
   "isolate",
   "cutOff",
+  // A leadership moves.
   "transfer",
+  // Each host stops as on SIGTERM, and the next one waits until all are ready.
   "rollingRestart",
+  // A host loses power while it stops.
   "killedStop",
+  // All hosts stop or crash, and start 12 to 24 hours later.
   "downtime",
+  // Like `rollback`, a rolling restart to another version, with other faults between the hosts.
   "release",
   "rollback",
 ] as const;
-/** object-run.ts carries out the last seven. With `feed` the change log is on, and has readers. */
+/** The faults after `HOST_FAULTS` repeat beside them. object-run.ts carries out the last seven. */
 export const OBJECT_FAULTS = [
   ...HOST_FAULTS,
+  // The clock of one machine is 12 hours ahead. A stand-in for the masters tells a starting host the time.
   "clock",
+  // One disk takes no more bytes.
   "fullDisk",
+  // All hosts are told that one heap is full.
   "fullHeap",
   "split",
+  // The keyspace is saved. The last backup is restored at the end, into shards without Raft or faults.
   "backup",
+  // An import replaces an object whose effect may be under way.
   "import",
+  // The change log is on, and two readers keep mirrors. Six of seven seeds above 100 have it.
   "feed",
+  // An import with overdue timers is killed and repeated. Every seed above 100 has this and the next two.
   "recovery",
+  // An import with `keepWork` changes objects that have open effects, asks and timers.
   "correction",
+  // Calls with idempotency keys are repeated after their deadline, and their refused messages are retried.
   "webhook",
 ] as const;
 export type ObjectFault = (typeof OBJECT_FAULTS)[number];
