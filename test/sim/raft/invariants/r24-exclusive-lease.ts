@@ -12,6 +12,8 @@ import { type Invariant, type SimNode, Violation, type World } from "../model.js
 export function leasesExclude(world: World): Invariant {
   /** The last vote request that each node received. */
   const asked = new Map<number, { readonly from: number; readonly term: number; readonly transfer: boolean }>();
+  /** The last term whose leader each node has known. Evidence of a failure makes the node itself forget that leader. */
+  const ledTerms = new Map<number, number>();
   const promised = (node: SimNode): boolean => {
     // A node that is down makes the promise again when it starts.
     return node.core === undefined || node.core.promisedUntilMs > node.clock();
@@ -44,12 +46,14 @@ export function leasesExclude(world: World): Invariant {
         throw new Violation("R24", `node ${node.id} campaigns in term ${core.term}, and promised its vote to nobody`);
       }
       // A late vote for a term that already has its leader elects nobody.
-      if (message.type !== MessageType.VoteResp || !message.granted || core.leaderId !== 0) return;
+      if (message.type !== MessageType.VoteResp || !message.granted) return;
+      if (core.leaderId !== 0 || ledTerms.get(node.id) === message.term) return;
       const vote = asked.get(node.id);
       if (vote?.from !== message.to || vote.term !== message.term || vote.transfer) return;
       throw new Violation("R24", `node ${node.id} votes for ${message.to}, and promised its vote to nobody`);
     },
     afterInput(node) {
+      if (node.core !== undefined && node.core.leaderId !== 0) ledTerms.set(node.id, node.core.term);
       if (node.core?.role !== "leader" || leftMs(node) <= 0 || isBacked(node)) return;
       const what = `the lease of ${node.id} (term ${node.core.term}) runs for ${leftMs(node)} ms`;
       throw new Violation("R24", `${what}, and no quorum with it has promised`);
