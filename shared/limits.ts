@@ -47,6 +47,11 @@ export const LIMITS = {
    */
   logRelocatePatienceMs: 2_000,
   /**
+   * This long after a replica's data was removed, a host rewrites its log without that replica's entries. A rewrite
+   * copies all entries that are still needed, so one rewrite serves all removals of this period.
+   */
+  logEraseAfterMs: 300_000,
+  /**
    * If the still-needed entries fill more log segments than this, the replicas whose entries use the most space compact
    * their logs, even if lagging members need those entries to catch up.
    */

@@ -17,6 +17,7 @@ import type { LogDb, LogDbMetrics, LogUpdate, RecoveredReplica, Recovery, Replic
 import type { LogDiskUsage, LogSpaceState, ShrinkableLog } from "./types.js";
 import { describeReplicaKey } from "./update-check.js";
 import { type PreparedAppend, prepareAppend, type WalReplicaRegistry } from "./wal-batch.js";
+import { WalEraser } from "./wal-eraser.js";
 import { MovedError, readBlocks } from "./wal-reader.js";
 import { reclaimableBytes, WalRelocator } from "./wal-relocator.js";
 import type { WalBlockLocation } from "./wal-replica.js";
@@ -45,6 +46,9 @@ export interface WalStartState extends WalWriterOptions {
    * store.
    */
   readonly removedNow: readonly ReplicaKey[];
+  /** The number of removed replicas whose entries are already erased (wal-eraser.ts). */
+  readonly erasedCount: number;
+  readonly eraseAfterMs: number;
   readonly store: CheckpointStore;
   readonly sealAfterMs: number;
   readonly relocation: { readonly above: number; readonly bytesPerSecond: number; readonly delayMs: number };
@@ -63,8 +67,8 @@ interface Job {
   readonly resolve: (sequence: number) => void;
   readonly reject: (error: Error) => void;
   readonly sinceMs: number;
-  /** Set if the job appends nothing, and instead switches the log to a new segment of this length. */
-  readonly shortBytes: number | undefined;
+  /** Set if the job appends nothing, and runs this step instead, such as a switch to a new segment. */
+  readonly step: (() => Promise<void>) | undefined;
 }
 
 /** The implementation of `WalLogDb`. It queues appends, and writes each of them durably as one frame. */
@@ -74,6 +78,7 @@ export class WalLogDbImpl implements WalLogDb {
   readonly #replicas: WalReplicaRegistry;
   readonly #writer: WalWriter;
   readonly #relocator: WalRelocator;
+  readonly #eraser: WalEraser;
   readonly #queue: Job[] = [];
   readonly #whenIdle: (() => void)[] = [];
   #busy = false;
@@ -100,6 +105,18 @@ export class WalLogDbImpl implements WalLogDb {
       append: (make) => this.#enqueue(make),
       fail: (error) => this.#fail(error),
       ...start.relocation,
+    });
+    this.#eraser = new WalEraser({
+      env: start.env,
+      removed: start.replicas.removed,
+      segments: start.segments,
+      writer: this.#writer,
+      relocator: this.#relocator,
+      erasedCount: start.erasedCount,
+      delayMs: start.eraseAfterMs,
+      betweenAppends: (step) => this.#betweenAppends(step),
+      retire: () => this.#retireNow(),
+      fail: (error) => this.#fail(error),
     });
   }
 
@@ -128,11 +145,18 @@ export class WalLogDbImpl implements WalLogDb {
     });
   }
 
-  #enqueue(make: () => PreparedAppend | undefined, shortBytes?: number): Promise<number> {
+  #betweenAppends(step: () => Promise<void> | void): Promise<number> {
+    return this.#enqueue(
+      () => undefined,
+      async () => await step(),
+    );
+  }
+
+  #enqueue(make: () => PreparedAppend | undefined, step?: () => Promise<void>): Promise<number> {
     if (this.#fatal !== undefined) return Promise.reject(this.#fatal);
     if (this.#closing !== undefined) return Promise.reject(closed());
     return new Promise((resolve, reject) => {
-      this.#queue.push({ make, resolve, reject, sinceMs: this.#env.now(), shortBytes });
+      this.#queue.push({ make, resolve, reject, sinceMs: this.#env.now(), step });
       if (!this.#busy) this.#pump();
     });
   }
@@ -229,7 +253,14 @@ export class WalLogDbImpl implements WalLogDb {
   async shrink(segmentBytes: number): Promise<void> {
     const { segments } = this.#start;
     await this.#onFiles(() => segments.trim());
-    await this.#enqueue(() => undefined, segmentBytes);
+    await this.#betweenAppends(() => this.#writer.shorten(segmentBytes));
+    await this.#retireNow();
+    await this.#onFiles(() => segments.trim());
+  }
+
+  /** Like `#retire`, but resolves when the segments are released. */
+  async #retireNow(): Promise<void> {
+    const { segments } = this.#start;
     // A release of old segments that was already in flight may have missed some unused segments, so wait for it and
     // release again.
     await this.#onFiles(() => segments.idle());
@@ -237,7 +268,7 @@ export class WalLogDbImpl implements WalLogDb {
       this.#retire();
       return undefined;
     });
-    await this.#onFiles(() => segments.trim());
+    await this.#onFiles(() => segments.idle());
   }
 
   close(): Promise<void> {
@@ -255,6 +286,7 @@ export class WalLogDbImpl implements WalLogDb {
    * `sealAfterMs`. A seal is an empty frame which proves that the previous frame was durable (see `WalWriter.seal`).
    */
   opened(): void {
+    this.#eraser.check();
     this.#idle();
   }
 
@@ -271,8 +303,8 @@ export class WalLogDbImpl implements WalLogDb {
         this.#idle();
         return;
       }
-      if (job.shortBytes === undefined) this.#begin(job);
-      else this.#shorten(job, job.shortBytes);
+      if (job.step === undefined) this.#begin(job);
+      else this.#runStep(job, job.step);
     }
   }
 
@@ -316,9 +348,9 @@ export class WalLogDbImpl implements WalLogDb {
     );
   }
 
-  #shorten(job: Job, bytes: number): void {
+  #runStep(job: Job, step: () => Promise<void>): void {
     this.#busy = true;
-    this.#writer.shorten(bytes).then(
+    step().then(
       () => {
         this.#queue.shift();
         this.#busy = false;
@@ -348,7 +380,10 @@ export class WalLogDbImpl implements WalLogDb {
   #settled(job: Job, append: PreparedAppend, ranges: readonly WalBlockLocation[]): void {
     try {
       const removed = append.apply(ranges);
-      if (removed.length > 0) this.#removedRows.push(...removed);
+      if (removed.length > 0) {
+        this.#removedRows.push(...removed);
+        this.#eraser.check();
+      }
     } catch (error) {
       this.#fail(error);
       return;
@@ -440,9 +475,9 @@ export class WalLogDbImpl implements WalLogDb {
   }
 
   async #close(): Promise<void> {
-    const relocated = this.#relocator.stop();
-    // Do not wait for the relocator after a fatal failure: it may be stuck in a disk read that never settles.
-    if (this.#fatal === undefined) await relocated;
+    const stopped = Promise.all([this.#relocator.stop(), this.#eraser.stop()]);
+    // Do not wait for them after a fatal failure: they may be stuck in a disk operation that never settles.
+    if (this.#fatal === undefined) await stopped;
     await this.#becomeIdle();
     if (this.#fatal === undefined && !this.#writer.sealed) this.#seal();
     await this.#becomeIdle();
@@ -484,6 +519,7 @@ export class WalLogDbImpl implements WalLogDb {
     this.#fatal = error;
     this.#writer.stop();
     this.#relocator.stop().catch(() => undefined);
+    void this.#eraser.stop();
     this.#start.watch.stop();
     for (const { reject } of this.#queue.splice(0)) reject(error);
     for (const resolve of this.#whenIdle.splice(0)) resolve();

@@ -19,6 +19,7 @@ import { type WalLogDb, WalLogDbImpl, type WalStartState } from "./wal-logdb.js"
 import { WalReplay } from "./wal-replay.js";
 import { RemovedReplicaSet, type WalSegment } from "./wal-replica.js";
 import {
+  ERASED_ROW_KEY,
   encodeFormatRow,
   encodeNumberRow,
   FORMAT_ROW_KEY,
@@ -65,6 +66,8 @@ export interface WalLogDbOptions {
    * defaults are in shared/limits.ts.
    */
   readonly relocation?: { readonly above: number; readonly bytesPerSecond: number; readonly delayMs: number };
+  /** Time from the removal of a replica until its entries are erased from the files. Default: LIMITS.logEraseAfterMs. */
+  readonly eraseAfterMs?: number;
 }
 
 interface Opening {
@@ -195,7 +198,8 @@ async function recover(opening: Opening, rows: ReadonlyMap<string, Uint8Array>):
   if (incomplete !== undefined && !rows.has(LOST_RECORDS_ROW_KEY)) {
     await segments.commit([{ key: LOST_RECORDS_ROW_KEY, value: new TextEncoder().encode(incomplete) }]);
   }
-  const log = new WalLogDbImpl(startOf(opening, found, incomplete));
+  const erased = rows.get(ERASED_ROW_KEY);
+  const log = new WalLogDbImpl(startOf(opening, found, incomplete, erased === undefined ? 0 : readNumberRow(erased)));
   if (found.corrupt || found.current === undefined) await log.begin();
   if (found.corrupt || floor === undefined) {
     await segments.commit([{ key: MIN_DURABLE_SEQUENCE_ROW_KEY, value: encodeNumberRow(log.durableSequence()) }]);
@@ -255,7 +259,12 @@ async function syncRecoveredLog(opening: Opening, found: WalScanResult): Promise
   }
 }
 
-function startOf(opening: Opening, found: WalScanResult, incomplete: string | undefined): WalStartState {
+function startOf(
+  opening: Opening,
+  found: WalScanResult,
+  incomplete: string | undefined,
+  erasedCount: number,
+): WalStartState {
   const { options, merge, segments, store, watch } = opening;
   const { current, offset, lastSequence } = found;
   const recovery = {
@@ -273,6 +282,8 @@ function startOf(opening: Opening, found: WalScanResult, incomplete: string | un
     recovery,
     replicas: { table: merge.table, removed: merge.removed },
     removedNow: merge.removedNow,
+    erasedCount,
+    eraseAfterMs: options.eraseAfterMs ?? LIMITS.logEraseAfterMs,
     segments,
     store,
     watch,

@@ -10,7 +10,7 @@
  * Moving must free space, or a log full of live blocks would rewrite itself forever. So blocks are moved only if the
  * oldest segments contain enough dropped entries (see `GAIN_PART`). New dropped entries come only from new appends, so
  * the bytes moved are limited by the bytes written. A segment may also be moved once just to pack its blocks more
- * densely.
+ * densely. Only `evacuate` moves blocks without any gain.
  *
  * Invariants:
  * - A block is moved unchanged. Its record says which of its entries are live at the time when the record is written.
@@ -102,6 +102,8 @@ export class WalRelocator {
   /** The segments in which only damaged blocks are left. These segments are not tried again. */
   readonly #pinned = new WeakSet<WalSegment>();
   #bytesMoved = 0;
+  /** While `evacuate` runs, the id of the newest segment that it empties; otherwise 0. */
+  #evacuatedId = 0;
   #later: TimerHandle | undefined;
   /**
    * For each segment, its live bytes at their last change and the time of that change. Kept only while the log is too
@@ -131,6 +133,19 @@ export class WalRelocator {
     );
   }
 
+  /**
+   * Moves the live blocks out of all segments up to this id, which must not include the current segment. Ends early at
+   * a damaged block, or if the disk is full.
+   */
+  async evacuate(lastSegmentId: number): Promise<void> {
+    this.#evacuatedId = lastSegmentId;
+    // A run that is in flight may already have decided to end.
+    await this.#running;
+    this.check();
+    await this.#running;
+    this.#evacuatedId = 0;
+  }
+
   /** Stops moving blocks. Resolves when no read is running any more. */
   async stop(): Promise<void> {
     this.#stopped = true;
@@ -142,6 +157,10 @@ export class WalRelocator {
   /** The segment whose blocks should be moved now, if any. */
   #next(): WalSegment | undefined {
     const { used, above } = this.#deps;
+    if (this.#evacuatedId > 0 && !this.#stopped) {
+      const live = used.find(({ liveRanges }) => liveRanges > 0);
+      if (live !== undefined && live.id <= this.#evacuatedId && !this.#pinned.has(live)) return live;
+    }
     const oldest = used[0];
     if (this.#stopped || used.length <= above || oldest === undefined) {
       this.#seen.clear();

@@ -192,6 +192,10 @@ export class WalReplicaTable {
 export class RemovedReplicaSet {
   readonly #keys = new Map<string, ReplicaKey>();
 
+  get size(): number {
+    return this.#keys.size;
+  }
+
   has(key: ReplicaKey): boolean {
     return this.#keys.has(replicaMapKey(key));
   }

@@ -13,6 +13,8 @@ export const FORMAT_ROW_KEY = "format";
 export const MIN_DURABLE_SEQUENCE_ROW_KEY = "floor";
 /** Key of the row that exists if the log has lost records of unknown replicas. Its value says what is lost. */
 export const LOST_RECORDS_ROW_KEY = "incomplete";
+/** Key of the row that stores how many of the removed replicas have no entries left in the log's files. */
+export const ERASED_ROW_KEY = "erased";
 const REMOVED_PREFIX = "removed/";
 
 /** Returns the key of the row that marks this replica as removed. */

@@ -98,6 +98,8 @@ export class WalSegments {
   readonly #used: WalSegment[] = [];
   readonly #spares: SegmentListItem[] = [];
   #tail: Promise<unknown> = Promise.resolve();
+  /** The files of the segments up to this id are not kept as spares. */
+  #unreusableId = 0;
   /** Maximum length of new segments. It is lowered while the disk has little free space. */
   lengthMax = Number.POSITIVE_INFINITY;
 
@@ -181,6 +183,15 @@ export class WalSegments {
   /** Removes the spare files. On DL_ERR_DISK_FULL none was removed. */
   trim(): Promise<void> {
     return this.#inOrder(() => this.#trim());
+  }
+
+  /** Like `trim`. No file that exists now is reused later either. Resolves to the id of the newest segment. */
+  forbidReuse(): Promise<number> {
+    return this.#inOrder(async () => {
+      await this.#trim();
+      this.#unreusableId = this.#used.at(-1)?.id ?? 0;
+      return this.#unreusableId;
+    });
   }
 
   /**
@@ -302,7 +313,8 @@ export class WalSegments {
     const sparesBefore = this.#spares.length;
     const removed: WalSegment[] = [];
     for (const segment of gone) {
-      const useful = !segment.damaged && this.#spares.length < SPARES_MAX && segment.length >= this.#nextLength(0) / 2;
+      const isReusable = !segment.damaged && segment.id > this.#unreusableId;
+      const useful = isReusable && this.#spares.length < SPARES_MAX && segment.length >= this.#nextLength(0) / 2;
       if (useful) this.#spares.push({ id: segment.id, generation: segment.generation, length: segment.length });
       else removed.push(segment);
     }

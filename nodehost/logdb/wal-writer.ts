@@ -224,7 +224,22 @@ export class WalWriter {
     // free bytes selects full speed. Do so while an append waits for the new segment. Also do so after the disk had no
     // space for the new segment, because proposals may then be waiting for it.
     const spaceLeft = (): number => (this.#noNext || this.#rotating ? 0 : (this.#segment?.length ?? 0) - this.#offset);
-    this.#spare = this.#segments.prepare(0, spaceLeft).then(
+    this.#setSpare(this.#segments.prepare(0, spaceLeft), failed);
+  }
+
+  /**
+   * Like `prepareAhead`, for a rotation before the current segment is full. The segments of an idle log must not grow,
+   * so the next one has the current length. Resolves when the attempt has ended. No rotation may be in flight.
+   */
+  async prepareSameLength(failed: (error: unknown) => void): Promise<void> {
+    this.#failed = failed;
+    const length = Math.min(this.#segment?.length ?? 0, this.#segments.lengthMax);
+    if (this.#spare === undefined) this.#setSpare(this.#segments.prepareExactly(roundUpToWalBlock(length)), failed);
+    await this.#spare;
+  }
+
+  #setSpare(preparing: Promise<WalSegment>, failed: (error: unknown) => void): void {
+    this.#spare = preparing.then(
       (segment) => {
         this.#noNext = false;
         return segment;

@@ -68,6 +68,7 @@ export class Machine {
       },
       segmentSizes: { firstBytes: 64 * 1024, maxBytes: 64 * 1024 },
       relocation: { above: 2, bytesPerSecond: Number.POSITIVE_INFINITY, delayMs: 0 },
+      eraseAfterMs: 30,
     });
   }
 

@@ -253,6 +253,8 @@ export class SimCluster {
       checkpointStore: machine.checkpoints.factory,
       onFatal,
       segmentSizes: this.segmentSizes,
+      // Short, so that the rewrites of the log meet the faults of a run.
+      eraseAfterMs: 5_000,
     });
   }
 
