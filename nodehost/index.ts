@@ -19,7 +19,7 @@ export type { NodeHostInfo } from "../shared/types/host-report.js";
 export type { HostRequest, HostResult } from "../shared/types/host-request.js";
 export type { HostId, Index, ReplicaId, ShardId, Target, Term } from "../shared/types/ids.js";
 export type { ConfigChangeKind, JointPair, Membership, Role } from "../shared/types/membership.js";
-export type { RegistryView } from "../shared/types/registry.js";
+export type { Presence, PresenceQuery, RegistryView } from "../shared/types/registry.js";
 export type { ClusterInfo, LogEnd, LogInfo } from "../shared/types/replica-report.js";
 export type { SessionState } from "../shared/types/session.js";
 export type { WatchedValue } from "../shared/types/watched-value.js";

@@ -4,7 +4,7 @@
  * and a client loads no host code. For that reason this file imports almost nothing but types.
  */
 import type { HttpServer } from "../shared/access/index.js";
-import type { ConnectOptions, FeedClient } from "../shared/client/objects/index.js";
+import type { ConnectKeyspacesOptions, ConnectOptions, FeedClient, Keyspaces } from "../shared/client/objects/index.js";
 import { invalidArgument } from "../shared/input/arguments.js";
 import { BOOLEAN, FUNCTION, NUMBER, OBJECT, OptionTable } from "../shared/input/option-table.js";
 import type { ObjectCalls } from "../shared/objects/port.js";
@@ -42,9 +42,35 @@ const OBJECT_CALLS_OPTIONS = new OptionTable<ObjectCallsOptions>({
  * drumline.close();
  * ```
  */
-export async function connect(hosts: string | readonly string[], options: ConnectOptions = {}): Promise<FeedClient> {
+export async function connect(
+  hosts: string | readonly string[],
+  options: ConnectOptions = {},
+): Promise<FeedClient & Keyspaces> {
   const client = await import("../shared/client/objects/index.js");
   return await client.connect(hosts, options);
+}
+
+/**
+ * Like `connect`, for a program that uses many keyspaces, such as one for each tenant. All of them share the same
+ * connections. The deployment need not have a keyspace yet.
+ *
+ * @example
+ * ```ts
+ * import { connectKeyspaces } from "drumline/objects";
+ * import { Account } from "./account.js";
+ *
+ * const tenants = await connectKeyspaces("10.0.0.1:7501,10.0.0.2:7501");
+ * const acme = await tenants.keyspace("acme");
+ * console.log(await acme.object(Account, "alice").deposit(100));
+ * tenants.close();
+ * ```
+ */
+export async function connectKeyspaces(
+  hosts: string | readonly string[],
+  options: ConnectKeyspacesOptions = {},
+): Promise<Keyspaces> {
+  const client = await import("../shared/client/objects/index.js");
+  return await client.connectKeyspaces(hosts, options);
 }
 
 /**

@@ -3,7 +3,13 @@
  * here may load the parts of a host.
  */
 
-export type { ConnectOptions, FeedClient, ObjectClient } from "../shared/client/objects/index.js";
+export type {
+  ConnectKeyspacesOptions,
+  ConnectOptions,
+  FeedClient,
+  Keyspaces,
+  ObjectClient,
+} from "../shared/client/objects/index.js";
 export type { ClientFollowOptions, HandleOptions, ObjectOptions } from "../shared/client/objects/object-options.js";
 export type { ImportCounts, ImportOptions } from "../shared/client/objects/transfer.js";
 export type { ErrorHandler, ErrorSource } from "../shared/env/error-tracker.js";
@@ -76,4 +82,4 @@ export { isObjectApp, type ObjectAppOptions, objectApp } from "./objects/app.js"
 export type { ObjectCallsOptions } from "./objects/host-objects.js";
 export type { ServeObjectsOptions } from "./objects/http/gateway.js";
 export type { ObjectPeers } from "./objects/ports/replica-port.js";
-export { connect, objectCalls, serveObjects } from "./objects-on-demand.js";
+export { connect, connectKeyspaces, objectCalls, serveObjects } from "./objects-on-demand.js";

@@ -4,7 +4,7 @@ import { type TestContext, test } from "node:test";
 import type { App, StateMachine } from "../../nodehost/index.js";
 import { defineObject, objectApp } from "../../nodehost/objects.js";
 import { ShardClient, ShardRegistry } from "../../shared/client/index.js";
-import { connect } from "../../shared/client/objects/keyspace-client.js";
+import { connect } from "../../shared/client/objects/connect.js";
 import { runCaptured } from "../../test/kit/backups.js";
 import { Deployment } from "../../test/kit/deployment.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";

@@ -19,7 +19,7 @@ import type { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
 import { FEATURE_LEVEL_MAX, PEER_FEATURE_LEVEL_MIN } from "../../shared/types/features.js";
 import type { NodeHostInfo, ReportReply } from "../../shared/types/host-report.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
-import type { RegistryView } from "../../shared/types/registry.js";
+import type { PresenceQuery, RegistryView } from "../../shared/types/registry.js";
 import {
   decodeDiscoverRequest,
   decodeHostDelta,
@@ -52,8 +52,8 @@ export interface BusReceiverOptions {
   readonly dispatcher: RequestDispatcher;
   /** Returns this master's term and lineage while it leads an initialised deployment; otherwise undefined. */
   readonly leading: () => { readonly term: number; readonly lineage: number } | undefined;
-  /** Returns one page of the registry, which tells hosts and clients which replica is on which host. */
-  readonly registry: (afterShardId: ShardId) => RegistryView;
+  /** Returns the page of the registry after a shard id, or the answer to a query. */
+  readonly registry: (wanted: ShardId | PresenceQuery) => RegistryView;
   readonly clock: DeploymentClock;
   /**
    * How long a host may be silent before it is Down. Every reply to a report carries this value, and hosts derive their
@@ -323,8 +323,8 @@ export class BusReceiver {
 
   #registryGet(message: BusMessage): void {
     const { leading, registry } = this.#options;
-    const { afterShardId } = decodeRegistryRequest(message.payload);
-    if (leading() !== undefined) message.respond?.(encodeRegistryView(registry(afterShardId)));
+    const wanted = decodeRegistryRequest(message.payload);
+    if (leading() !== undefined) message.respond?.(encodeRegistryView(registry(wanted)));
   }
 
   #discover(message: BusMessage): void {

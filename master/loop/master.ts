@@ -53,7 +53,7 @@ import { ConnectivityMonitor } from "./connectivity-monitor.js";
 import { CutOffHandover } from "./cut-off-handover.js";
 import { LeaderLoop, type LeaderLoopStep } from "./leader-loop.js";
 import { LimitDistributor } from "./limit-distributor.js";
-import { buildRegistryPage, type RegistrySource, RegistryUpdateBuilder } from "./registry-source.js";
+import { answerRegistryRequest, type RegistrySource, RegistryUpdateBuilder } from "./registry-source.js";
 import { RequestDispatcher } from "./request-dispatcher.js";
 import { grpcScrubHostCalls, Scrubber, type ScrubHostCalls } from "./scrubber.js";
 import { createApiHostProbe, type SilentHostProbeFunction, SilentHostProber } from "./silent-host-prober.js";
@@ -271,7 +271,7 @@ export class Master {
         const { fence } = this.loop;
         return fence === undefined || store.view().deploymentId === 0 ? undefined : fence;
       },
-      registry: (afterShardId) => buildRegistryPage(this.#registrySource(), afterShardId),
+      registry: (wanted) => answerRegistryRequest(this.#registrySource(), wanted),
       onReport: poke,
       apiAddresses: () => this.members().map((member) => member.apiAddress),
       onUnverified: (hostId, reason) => this.unverified.onHost(hostId, reason),

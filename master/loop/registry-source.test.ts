@@ -2,11 +2,21 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RegistryTable } from "../../shared/registry/index.js";
-import type { RegistryView } from "../../shared/types/registry.js";
-import { decodeRegistryView, encodeRegistryView } from "../../shared/wire/index.js";
+import type { PresenceQuery, RegistryView } from "../../shared/types/registry.js";
+import {
+  decodeRegistryRequest,
+  decodeRegistryView,
+  encodeRegistryRequest,
+  encodeRegistryView,
+} from "../../shared/wire/index.js";
 import { create, facts, fresh, THREE } from "../../test/kit/db/db-fixtures.js";
 import { applyMasterCommand, type MasterCommand, type MasterState } from "../db/index.js";
-import { buildRegistryPage, type RegistrySource, RegistryUpdateBuilder } from "./registry-source.js";
+import {
+  answerRegistryRequest,
+  buildRegistryPage,
+  type RegistrySource,
+  RegistryUpdateBuilder,
+} from "./registry-source.js";
 
 function sourceOf(state: MasterState): RegistrySource {
   return { db: state.view(), current: { leaderOf: () => undefined } };
@@ -87,4 +97,29 @@ test("a keyspace is published as in creation immediately, and until its last sha
   apply(state, { kind: "createKeyspaceShard", keyspace: "main", firstSlot: 0, places, atMs: 3 });
   const news = registry.news(sourceOf(state));
   assert.deepEqual([creatingOf(news), news?.shards.length], [undefined, 1]);
+});
+
+test("a rename and a deletion are published immediately, and a query tells what exists", () => {
+  const state = fresh();
+  const registry = new RegistryUpdateBuilder();
+  const overBus = (view?: RegistryView) => view && decodeRegistryView(encodeRegistryView(view));
+  const news = () => overBus(registry.news(sourceOf(state)));
+  const ask = (query: PresenceQuery) => {
+    const wanted = decodeRegistryRequest(encodeRegistryRequest(query));
+    return overBus(answerRegistryRequest(sourceOf(state), wanted))?.presence;
+  };
+  apply(state, create());
+  apply(state, { kind: "confirmMembership", entries: [{ shardId: 1, membership: THREE }], atMs: 6 });
+  apply(state, { kind: "finishOperation", operationId: 1, fromStep: 0, state: "done", note: "", atMs: 6 });
+  news();
+  const { spec, specRevision: revision } = state.shards.get(1) ?? assert.fail();
+  apply(state, { kind: "changeSpec", shardId: 1, spec: { ...spec, name: "acme" }, revision, reason: "", atMs: 7 });
+  assert.equal(news()?.shards[0]?.name, "acme");
+  const queries = [{ name: "acme" }, { shardId: 1 }, { shardId: 2 }, { keyspace: "acme" }];
+  assert.deepEqual(queries.map(ask), ["present", "present", "absent", "absent"]);
+  apply(state, { kind: "tombstoneShard", shardId: 1, reason: "", atMs: 8 });
+  assert.deepEqual(news()?.deletedShardIds, [1]);
+  apply(state, { kind: "forgetShards", shardIds: [1] });
+  assert.equal(news(), undefined);
+  assert.deepEqual(queries.map(ask), ["absent", "deleted", "absent", "absent"]);
 });

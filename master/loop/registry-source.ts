@@ -4,14 +4,16 @@
  *
  * Every host receives every registry message, so sending the whole registry each time would be too expensive. It is
  * published in parts instead:
- * - Hosts that joined, moved or restarted are published immediately, and so are shards with open operations.
+ * - Hosts that joined, moved or restarted are published immediately, and so are shards with open operations, and
+ *   shards that were renamed or deleted.
  * - Everything else is published in rotation, one part at a time. A small deployment fits into one part.
  */
 
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import type { Role } from "../../shared/types/membership.js";
-import type { RegistryShard, RegistryView } from "../../shared/types/registry.js";
+import type { PresenceQuery, RegistryShard, RegistryView } from "../../shared/types/registry.js";
 import {
+  changedKeys,
   defaultKeyspaceOf,
   findSplitThatRetiredShard,
   type HostRecord,
@@ -33,6 +35,8 @@ const SHARDS_PER_TURN = 256;
  * included even if they exceed the limit.
  */
 const SHARDS_PER_NEWS = 128;
+/** Maximum number of renamed shards, and of deleted ones, in one update. The periodic messages carry any others. */
+const RENAMED_PER_NEWS = 512;
 /**
  * Maximum number of keyspaces that the registry lists as being created. Clients treat any further ones as nonexistent.
  */
@@ -60,6 +64,8 @@ export class RegistryUpdateBuilder {
   readonly #underWay = new Map<ShardId, ShardRecord | undefined>();
   /** Keyspaces as `news` last saw them; undefined before its first call. */
   #keyspaces: ReadonlySet<KeyspaceRecord> | undefined;
+  /** Shards as `news` last saw them; undefined before its first call. */
+  #shards: MasterStateView["shards"] | undefined;
   /** The open splits that `news` has published. */
   #splitIds: readonly number[] = [];
   /**
@@ -69,18 +75,19 @@ export class RegistryUpdateBuilder {
   #named = namedIn({});
 
   /**
-   * Returns an update with what has changed since it was last published: hosts, shards with operations, and keyspace
-   * names. Returns undefined if nothing has changed.
+   * Returns an update with what has changed since it was last published: hosts, shards with operations, renamed and
+   * deleted shards, and keyspace names. Returns undefined if nothing has changed.
    */
   news(source: RegistrySource): RegistryView | undefined {
     const { db } = source;
     const hosts = [...db.hosts.values()].filter((host) => isNews(host, this.#published.get(host.hostId)));
-    const shards = shardsOf(source, this.#shardNews(db));
+    const { renamed, deleted } = this.#renamedAndDeleted(db);
+    const shards = shardsOf(source, new Set([...renamed, ...this.#shardNews(db)]));
     const head = headOf(db);
     const named = namedIn(head);
-    if (hosts.length + shards.length === 0 && named === this.#named) return undefined;
+    if (hosts.length + shards.length + deleted.length === 0 && named === this.#named) return undefined;
     this.#named = named;
-    return this.#tell({ ...head, shards, ...NO_RANGE }, hosts);
+    return this.#tell({ ...head, shards, ...NO_RANGE, ...(deleted.length > 0 && { deletedShardIds: deleted }) }, hosts);
   }
 
   /** Returns the next periodic part of the registry. Successive calls cycle through all hosts and shards. */
@@ -94,6 +101,21 @@ export class RegistryUpdateBuilder {
     const { nextShardId, ...part } = shardsAfter(source, this.#afterShardId, SHARDS_PER_TURN);
     this.#afterShardId = nextShardId;
     return this.#tell({ ...headOf(db), ...part, nextShardId: 0 }, hosts);
+  }
+
+  /** A name that moves between two shards is published in one message, so that no client sees the name without a shard. */
+  #renamedAndDeleted({ shards }: MasterStateView): { readonly renamed: ShardId[]; readonly deleted: ShardId[] } {
+    const before = this.#shards ?? shards;
+    this.#shards = shards;
+    const renamed: ShardId[] = [];
+    const deleted: ShardId[] = [];
+    for (const shardId of changedKeys(before, shards)) {
+      const [was, now] = [before.get(shardId), shards.get(shardId)];
+      if (was === undefined || was.tombstone) continue;
+      if (now === undefined || now.tombstone) deleted.push(shardId);
+      else if (now.spec.name !== was.spec.name) renamed.push(shardId);
+    }
+    return { renamed: renamed.slice(0, RENAMED_PER_NEWS), deleted: deleted.slice(0, RENAMED_PER_NEWS) };
   }
 
   /**
@@ -159,6 +181,23 @@ export function buildRegistryPage(source: RegistrySource, afterShardId: ShardId)
   const { db } = source;
   const hosts = hostsOf(afterShardId === 0 ? [...db.hosts.values()] : []);
   return { ...headOf(db), ...hosts, ...shardsAfter(source, afterShardId, SHARDS_PER_PAGE) };
+}
+
+/** Returns the page after a shard id, or the answer to a query. */
+export function answerRegistryRequest(source: RegistrySource, wanted: ShardId | PresenceQuery): RegistryView {
+  return typeof wanted === "number" ? buildRegistryPage(source, wanted) : buildPresenceAnswer(source, wanted);
+}
+
+/** The view also has the matching shard, in case the host that asks has missed its publication. */
+function buildPresenceAnswer(source: RegistrySource, query: PresenceQuery): RegistryView {
+  const { db } = source;
+  const empty = { ...headOf(db), ...hostsOf([]), shards: [], ...NO_RANGE };
+  if ("keyspace" in query) return { ...empty, presence: db.keyspaces.has(query.keyspace) ? "present" : "absent" };
+  const shardId = "name" in query ? db.names.get(query.name) : query.shardId;
+  if (shardId === undefined || shardId >= db.nextShardId) return { ...empty, presence: "absent" };
+  const shards = shardsOf(source, [shardId]);
+  if (shards.length > 0) return { ...empty, shards, presence: "present" };
+  return { ...empty, deletedShardIds: [shardId], presence: "deleted" };
 }
 
 type Head = Pick<RegistryView, "revision" | "creatingKeyspaces" | "defaultKeyspace">;

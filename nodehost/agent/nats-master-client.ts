@@ -22,7 +22,7 @@ import { CALL_OPTIONS } from "../../shared/input/option-table.js";
 import type { NodeHostInfo, ReportReply } from "../../shared/types/host-report.js";
 import type { HostRequest } from "../../shared/types/host-request.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import type { RegistryView } from "../../shared/types/registry.js";
+import type { PresenceQuery, RegistryView } from "../../shared/types/registry.js";
 import {
   decodeDiscoverReply,
   decodeHostRequest,
@@ -239,9 +239,17 @@ export class NatsMasterClient implements IMasterClient {
     );
   }
 
-  async readRegistry(afterShardId: ShardId, options?: CallOptions): Promise<RegistryView> {
+  readRegistry(afterShardId: ShardId, options?: CallOptions): Promise<RegistryView> {
+    return this.#requestRegistry(afterShardId, options);
+  }
+
+  queryRegistry(query: PresenceQuery, options?: CallOptions): Promise<RegistryView> {
+    return this.#requestRegistry(query, options);
+  }
+
+  async #requestRegistry(wanted: ShardId | PresenceQuery, options: CallOptions | undefined): Promise<RegistryView> {
     const { bus, deploymentId } = this.#options;
-    const request = encodeRegistryRequest(afterShardId);
+    const request = encodeRegistryRequest(wanted);
     const limit = { timeoutMs: resolveCallTimeoutMs(options) };
     return decodeRegistryView(await bus.request(registryGetSubject(deploymentId), request, limit));
   }

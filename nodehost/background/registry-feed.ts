@@ -8,11 +8,19 @@ import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import { type KnownLeader, RegistryTable } from "../../shared/registry/index.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
-import type { RegistryChange, RegistryHost, RegistryView } from "../../shared/types/registry.js";
+import type {
+  Presence,
+  PresenceQuery,
+  RegistryChange,
+  RegistryHost,
+  RegistryView,
+} from "../../shared/types/registry.js";
 import type { LeaderUpdate } from "../engine/index.js";
 
 /** Asks the masters for one page of the registry. The page has the shards after `afterShardId`. */
 type ReadPage = (afterShardId: ShardId) => Promise<RegistryView>;
+/** Asks the masters about one shard or keyspace. Returns undefined if they cannot be asked. */
+type Query = (query: PresenceQuery) => Promise<RegistryView> | undefined;
 
 /**
  * An update whose revision is older than this host's copy of the registry may come from a lagging master, so it is
@@ -33,6 +41,7 @@ export class RegistryFeed {
   readonly #table = new RegistryTable();
   readonly #env: Pick<Env, "logger">;
   #readPage: ReadPage | undefined;
+  #query: Query | undefined;
   /** Set once a client needs the whole registry, not only the published updates that this host has received. */
   #isWanted = false;
   #reading: Promise<void> | undefined;
@@ -43,8 +52,18 @@ export class RegistryFeed {
   }
 
   /** Provides the masters as source of the registry. */
-  connect(readPage: ReadPage): void {
+  connect(readPage: ReadPage, query?: Query): void {
     this.#readPage = readPage;
+    this.#query = query;
+  }
+
+  /** Asks the masters, and passes the shard in their answer on to the clients. Undefined if the masters cannot say. */
+  async presenceOf(query: PresenceQuery): Promise<Presence | undefined> {
+    const view = await this.#query?.(query);
+    // The answer of a lagging master could deny a shard that exists.
+    if (view === undefined || view.revision < this.#table.revision) return undefined;
+    this.take(view);
+    return view.presence;
   }
 
   /** Records the leader changes that local replicas observe. Resolves when the host closes. */

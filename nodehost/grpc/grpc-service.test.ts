@@ -413,6 +413,11 @@ test("a call that times out ends as unknown, and says so", async () => {
   assert.equal(found.retryable, true);
 });
 
+test("GetPresence has no answer without masters, and refuses an empty query", async () => {
+  assert.equal(Object(await call("GetPresence", { name: "acme" })).presence, "PRESENCE_UNSPECIFIED");
+  assert.equal((await failure("GetPresence", {})).code, "DL_ERR_MALFORMED");
+});
+
 test("every method of the service was called in this file", () => {
   const called = new Set([...REFUSALS.map(([name]) => name), "Propose", "Read", "GetNodeHostInfo", "LeaderUpdates"]);
   for (const name of [
@@ -420,6 +425,7 @@ test("every method of the service was called in this file", () => {
     "RequestAddNonVoting",
     "Ping",
     "WatchRegistry",
+    "GetPresence",
     "Watch",
     "Calls",
     "PinState",

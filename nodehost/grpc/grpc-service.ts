@@ -25,6 +25,8 @@ import {
   membershipToWire,
   NODE_HOST_SERVICE,
   nodeHostInfoToWire,
+  presenceQueryFromWire,
+  presenceToWire,
   registryChangeToWire,
 } from "../../shared/wire/index.js";
 import { membersFromWire } from "../../shared/wire/membership-codec.js";
@@ -214,6 +216,9 @@ function handlers(
         const timeMs = host.clock.isSettled ? host.time() : 0;
         yield { ...registryChangeToWire({ ...change, timeMs }), deploymentId: deploymentId() };
       }
+    },
+    async getPresence(query) {
+      return { presence: presenceToWire(await registry.presenceOf(presenceQueryFromWire(query))) };
     },
     async ping() {
       return { deploymentId: deploymentId() };

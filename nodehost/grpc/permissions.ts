@@ -11,6 +11,7 @@ export const NODE_HOST_REQUIRED_ROLES: RoleTable<typeof NODE_HOST_SERVICE & { ca
   getShardMembership: "read",
   leaderUpdates: "read",
   watchRegistry: "read",
+  getPresence: "read",
   ping: "read",
   calls: "data",
   propose: "data",

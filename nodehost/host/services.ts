@@ -28,7 +28,7 @@ import { ShardLoadMeter } from "../agent/shard-loads.js";
 import type { HostCalls } from "../api/host-calls.js";
 import { collectReplicaInfo, findSilentPeersForReport } from "../api/observing/info.js";
 import type { CallOptions } from "../api/options/call-options.js";
-import type { MasterClientHost } from "../api/options/imaster-client.js";
+import type { IMasterClient, MasterClientHost } from "../api/options/imaster-client.js";
 import type { MasterLink } from "../api/options/options.js";
 import { logOrEmitWarning } from "../api/options/warn.js";
 import type { Parts } from "../api/parts/parts.js";
@@ -323,6 +323,16 @@ interface AgentContext {
   readonly limits: LimitStore;
 }
 
+function connectRegistry(registry: RegistryFeed, client: IMasterClient): void {
+  const readRegistry = client.readRegistry?.bind(client);
+  if (readRegistry === undefined) return;
+  const limit = { timeoutMs: REGISTRY_PAGE_MS };
+  registry.connect(
+    (afterShardId) => readRegistry(afterShardId, limit),
+    (query) => client.queryRegistry?.(query, limit),
+  );
+}
+
 interface AgentParts {
   readonly executor: RequestExecutor;
   readonly pace: ReportTiming;
@@ -372,10 +382,7 @@ async function startAgent(context: HostServicesContext, link: MasterLink, rest: 
   const { deploymentId } = host.identity;
   const { reportIntervalMs } = pace;
   const client = masters.createClient(clientHost, { deploymentId, reportIntervalMs, onPushed: poke });
-  const readRegistry = client.readRegistry?.bind(client);
-  if (readRegistry !== undefined) {
-    registry.connect((afterShardId) => readRegistry(afterShardId, { timeoutMs: REGISTRY_PAGE_MS }));
-  }
+  connectRegistry(registry, client);
   const agent = new HostAgent({
     client,
     url: masters.url,

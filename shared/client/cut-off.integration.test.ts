@@ -19,8 +19,7 @@ import { decodeWatchAnswer, encodeWatchQuery } from "../objects/watch-codec.js";
 import { HostCallSender } from "./hosts/call-sender.js";
 import { MonitoredHostConnection } from "./hosts/monitored-connection.js";
 import { HostClient, ShardClient } from "./index.js";
-import { KeyspaceClient } from "./objects/keyspace-client.js";
-import { SlotMap } from "./shards/slot-map.js";
+import { KeyspaceConnections } from "./objects/keyspace-connections.js";
 
 const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 const ca = new TestCa();
@@ -74,12 +73,10 @@ describe("a client that is cut off", { concurrency: true }, () => {
     it(`needs only one host, which has no replica, ${isSecure ? "with" : "without"} certificates`, async (t) => {
       const world = await CutHosts.open(t, Room, isSecure ? { mutualTls } : {});
       const registry = await world.registry(isSecure ? certificateOf("ann") : {});
-      const drumline = closing(
-        t,
-        new KeyspaceClient(registry, new SlotMap(registry, "main"), HANG_MS, { isNamed: isSecure }),
-      );
+      const settings = { keyspace: "main", timeoutMs: HANG_MS, isNamed: isSecure };
+      const connections = closing(t, new KeyspaceConnections(registry, new ShardClient(registry), settings));
       const shards = closing(t, new ShardClient(registry));
-      await drumline.ready();
+      const drumline = await connections.mainClient();
       const room = drumline.object(Room, "k");
       const counts = room.watch("count")[Symbol.asyncIterator]();
       const lines = drumline.follow(Room, "k", "lines")[Symbol.asyncIterator]();

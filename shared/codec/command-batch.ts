@@ -37,7 +37,7 @@ export interface BatchingProposer {
   /** The client's own `propose`. A client on which the application has replaced that method must not be bypassed. */
   readonly replaces: unknown;
   propose(
-    shardId: ShardId,
+    shard: ShardId | string,
     command: BatchedCommand,
     options?: { readonly timeoutMs?: number; readonly signal?: AbortSignal },
   ): PromiseLike<BatchedResult>;

@@ -33,6 +33,8 @@ export class RegistryTable {
   #isClosed = false;
   /** Called when a shard has got another leader. `former` is the host of the previous leader, if that is known. */
   onNewLeader: ((shardId: ShardId, former: RegistryHost | undefined) => void) | undefined;
+  /** Called when a shard's name has changed. The name is "" before a shard is listed, and after it is removed. */
+  onRename: ((shardId: ShardId, formerName: string, name: string) => void) | undefined;
 
   get revision(): number {
     return this.#revision;
@@ -71,6 +73,7 @@ export class RegistryTable {
     this.#put(view);
     const named = new Set(view.shards.map((shard) => shard.shardId));
     for (const shardId of this.#covered(view)) if (!named.has(shardId)) this.#removeShard(shardId);
+    for (const shardId of view.deletedShardIds ?? []) this.#removeShard(shardId);
   }
 
   /** Applies the changes of another registry. */
@@ -198,6 +201,7 @@ export class RegistryTable {
     this.#shards.set(shardId, { ...shard, replicas: placed });
     this.#changes += 1;
     for (const watch of this.#watches) watch.onShard(shardId);
+    if (shard.name !== (known?.name ?? "")) this.onRename?.(shardId, known?.name ?? "", shard.name);
     if (known === undefined || leader === NOBODY || leader.replicaId === known.leaderReplicaId) return;
     const former = known.replicas.find(({ replicaId }) => replicaId === known.leaderReplicaId);
     this.onNewLeader?.(shardId, former && this.#hosts.get(former.hostId));
@@ -224,9 +228,12 @@ export class RegistryTable {
 
   #removeShard(shardId: ShardId): void {
     this.#leaders.delete(shardId);
-    if (!this.#shards.delete(shardId)) return;
+    const name = this.#shards.get(shardId)?.name;
+    if (name === undefined) return;
+    this.#shards.delete(shardId);
     this.#changes += 1;
     for (const watch of this.#watches) watch.onShard(shardId);
+    if (name !== "") this.onRename?.(shardId, name, "");
   }
 }
 

@@ -24,7 +24,20 @@ export interface RegistryView {
    * For example, if `a` is created and then `b`, the default is `a`.
    */
   readonly defaultKeyspace?: string;
+  /** Shards that were deleted, even if their ids are outside the range above. Absent if there are none. */
+  readonly deletedShardIds?: readonly ShardId[];
+  /** The answer, if the view is the reply to a `PresenceQuery`. */
+  readonly presence?: Presence;
 }
+
+/** Asks the masters about a shard by its id or name, or about a keyspace. */
+export type PresenceQuery = { readonly shardId: ShardId } | { readonly name: string } | { readonly keyspace: string };
+
+/**
+ * Whether the masters have a shard or keyspace. Only an id can be "deleted", because ids are never reused. The name of
+ * a deleted shard or keyspace is "absent".
+ */
+export type Presence = "present" | "deleted" | "absent";
 
 /** A host in the registry, which lists the addresses of hosts and the placement of shards. */
 export interface RegistryHost {

@@ -118,6 +118,7 @@ export const NODE_HOST_SERVICE = {
   stopReplica: unary("NodeHost/StopReplica", { request: v1.StopReplicaRequest, reply: v1.StopReplicaReply }),
   leaderUpdates: streaming("NodeHost/LeaderUpdates", { request: v1.LeaderUpdatesRequest, reply: v1.LeaderUpdate }),
   watchRegistry: streaming("NodeHost/WatchRegistry", { request: v1.WatchRegistryRequest, reply: v1.RegistryChange }),
+  getPresence: unary("NodeHost/GetPresence", { request: v1.PresenceQuery, reply: v1.PresenceReply }),
   askHost: unary("NodeHost/AskHost", { request: v1.AskHostRequest, reply: v1.AskHostReply }),
   ping: unary("NodeHost/Ping", { request: v1.PingRequest, reply: v1.PingReply }),
 };

@@ -22,6 +22,9 @@ export {
   decodeRegistryView,
   encodeRegistryRequest,
   encodeRegistryView,
+  presenceFromWire,
+  presenceQueryFromWire,
+  presenceToWire,
   registryChangeFromWire,
   registryChangeToWire,
 } from "./registry-codec.js";

@@ -3,36 +3,78 @@
  * proto/nodehost.proto). Decoding validates every value and throws MalformedError.
  */
 import { drumline } from "#gen/drumline.js";
+import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
 import type { ShardId } from "../types/ids.js";
-import type { RegistryChange, RegistryHost, RegistryShard, RegistryView, ShardSlots } from "../types/registry.js";
+import type {
+  Presence,
+  PresenceQuery,
+  RegistryChange,
+  RegistryHost,
+  RegistryShard,
+  RegistryView,
+  ShardSlots,
+} from "../types/registry.js";
 import { checkListField, checkNameField, checkOptionalNameField, checkPositiveField, checkUintField } from "./check.js";
 import { roleFromWire, roleToWire } from "./membership-codec.js";
 import { decodeProtobuf } from "./safe-reader.js";
 
 const v1 = drumline.v1;
 
-/** Encodes a request for one page of the registry. The page lists the shards after `afterShardId`. */
-export function encodeRegistryRequest(afterShardId: ShardId): Uint8Array {
-  return v1.RegistryRequest.encode({ afterShardId }).finish();
+const PRESENCES = [undefined, "present", "deleted", "absent"] as const;
+
+/** Encodes a request for the page of the registry that lists the shards after an id, or for the answer to a query. */
+export function encodeRegistryRequest(wanted: ShardId | PresenceQuery): Uint8Array {
+  // A master that does not know `query` sends a page instead, and the page after the highest id is empty.
+  const fields =
+    typeof wanted === "number" ? { afterShardId: wanted } : { afterShardId: Number.MAX_SAFE_INTEGER, query: wanted };
+  return v1.RegistryRequest.encode(fields).finish();
 }
 
-export function decodeRegistryRequest(bytes: Uint8Array): { readonly afterShardId: ShardId } {
-  return { afterShardId: checkUintField(decodeProtobuf(v1.RegistryRequest, bytes).afterShardId, "afterShardId") };
+export function decodeRegistryRequest(bytes: Uint8Array): ShardId | PresenceQuery {
+  const { afterShardId, query } = decodeProtobuf(v1.RegistryRequest, bytes);
+  return query ? presenceQueryFromWire(query) : checkUintField(afterShardId, "afterShardId");
+}
+
+/** Throws MalformedError unless the message names a shard or a keyspace. */
+export function presenceQueryFromWire({
+  shardId,
+  name,
+  keyspace,
+}: drumline.v1.PresenceQuery.$Properties): PresenceQuery {
+  if (name) return { name: checkNameField(name, "name") };
+  if (keyspace) return { keyspace: checkNameField(keyspace, "keyspace") };
+  if (shardId) return { shardId: checkPositiveField(shardId, "shardId") };
+  throw new MalformedError("the query is empty, expected shardId, name or keyspace");
+}
+
+export function presenceToWire(presence: Presence | undefined): number {
+  return PRESENCES.indexOf(presence);
+}
+
+/** Returns undefined if the masters did not answer the question. */
+export function presenceFromWire(presence: number | null | undefined): Presence | undefined {
+  return PRESENCES[presence ?? 0];
 }
 
 /** Encodes one page of the registry, which lists the addresses of hosts and the placement of shards. */
 export function encodeRegistryView(view: RegistryView): Uint8Array {
-  const { hosts, removedHostIds, shards, creatingKeyspaces = [], ...scalars } = view;
+  const { hosts, removedHostIds, shards, creatingKeyspaces = [], deletedShardIds = [], presence, ...scalars } = view;
   const rows = { hosts: [...hosts], removedHostIds: [...removedHostIds], shards: shards.map(shardToWire) };
-  return v1.RegistryView.encode({ ...scalars, ...rows, creatingKeyspaces: [...creatingKeyspaces] }).finish();
+  const lists = { creatingKeyspaces: [...creatingKeyspaces], deletedShardIds: [...deletedShardIds] };
+  const answer = presence === undefined ? {} : { presence: presenceToWire(presence) };
+  return v1.RegistryView.encode({ ...scalars, ...rows, ...lists, ...answer }).finish();
 }
 
 /** Decodes one page of the registry, which lists the addresses of hosts and the placement of shards. */
 export function decodeRegistryView(bytes: Uint8Array): RegistryView {
   const m = decodeProtobuf(v1.RegistryView, bytes);
+  const deleted = checkListField(m.deletedShardIds, LIMITS.registryShardsMax, "deletedShardIds");
+  const presence = presenceFromWire(m.presence);
   return {
     ...rowsFromWire(m),
+    ...(deleted.length > 0 && { deletedShardIds: deleted.map((id) => checkUintField(id, "deletedShardIds")) }),
+    ...(presence !== undefined && { presence }),
     nextShardId: checkUintField(m.nextShardId, "nextShardId"),
     afterShardId: checkUintField(m.afterShardId, "afterShardId"),
     throughShardId: checkUintField(m.throughShardId, "throughShardId"),

@@ -9,6 +9,11 @@ const UNDER_LOAD = {
   unseen: "only the load scenarios of the system simulator stress the real client",
 } as const;
 
+const BY_NAME = {
+  tests: ["shared/client/shards/target-follower.test.ts"],
+  unseen: "no simulator calls a shard by a name that moves",
+} as const;
+
 const MANY_CLIENTS = ["test/sim/system/many-clients.integration.test.ts"];
 
 const ORACLE = ["test/sim/system/load-oracle.integration.test.ts"];
@@ -118,5 +123,21 @@ export const CLIENT: readonly Mutant[] = [
     replace: '? "backlog" : "stall"',
     invariant: "an overload of proposals is rejected only at the timeout, and operators do not see it (O3, O4)",
     tests: ORACLE,
+  },
+  {
+    id: "client-repeats-an-unknown-write-on-the-replacement",
+    file: "shared/client/shards/target-follower.ts",
+    find: 'error.outcome !== "rejected" ||',
+    replace: 'error.outcome === "applied" ||',
+    invariant: "a write by name takes effect on the old shard and on its replacement",
+    ...BY_NAME,
+  },
+  {
+    id: "client-moves-a-command-in-doubt",
+    file: "shared/client/shards/object-attempt.ts",
+    find: "shardId !== call.shardId && this.#isInDoubt()",
+    replace: "shardId === call.shardId && this.#isInDoubt()",
+    invariant: "an object command takes effect in the old keyspace and in its replacement",
+    ...BY_NAME,
   },
 ].map((mutant) => ({ ...UNDER_LOAD, ...mutant }));

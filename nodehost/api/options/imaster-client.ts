@@ -6,7 +6,7 @@
 import type { NodeHostInfo } from "../../../shared/types/host-report.js";
 import type { HostRequest, HostResult } from "../../../shared/types/host-request.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import type { RegistryView } from "../../../shared/types/registry.js";
+import type { PresenceQuery, RegistryView } from "../../../shared/types/registry.js";
 import type { AssignedLimits } from "../../../shared/types/shard-limits.js";
 import type { CallOptions } from "./call-options.js";
 
@@ -36,6 +36,11 @@ export interface IMasterClient {
    * has reported.
    */
   readRegistry?(afterShardId: ShardId, options?: CallOptions): Promise<RegistryView>;
+  /**
+   * Asks whether a shard or keyspace exists, and returns a view with `presence`. Without this optional method, calls to
+   * an unknown shard wait for their timeout.
+   */
+  queryRegistry?(query: PresenceQuery, options?: CallOptions): Promise<RegistryView>;
 }
 
 /** The functions of a host that a master client may call. */

@@ -108,7 +108,8 @@ test("a page is limited by its bytes, and a larger pair gets its own page", asyn
 test("the constructor refuses what is not a client, a shard's id or a session", () => {
   const shards = shardOf(new KvMachine());
   assert.throws(() => new KvClient({} as never, 1), /not a client/);
-  assert.throws(() => new KvClient(shards, "orders" as never), /not a shard's number/);
+  assert.throws(() => new KvClient(shards, undefined as never), /not a shard's name or id/);
+  assert.throws(() => new KvClient(shards, "17"), /a name, or an id as a number/);
   assert.throws(() => new KvClient(shards, 1, Promise.resolve() as never), /pass await/);
 });
 

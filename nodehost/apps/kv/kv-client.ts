@@ -5,6 +5,7 @@ import { OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { type BytesInput, inputToBytes } from "../../../shared/input/input-bytes.js";
 import { CALL_OPTIONS, CALL_RULES, NUMBER, narrowing, OptionTable, rule } from "../../../shared/input/option-table.js";
+import { checkShardName } from "../../../shared/input/shard-name.js";
 import { isSafeUint, type ShardId } from "../../../shared/types/ids.js";
 import {
   decodeKvAnswer,
@@ -32,12 +33,12 @@ interface Answer {
   readonly data: Uint8Array;
 }
 
-/** The client that a KvClient uses: ShardClient or HostClient. */
+/** The client that a KvClient uses: ShardClient or HostClient. Only a ShardClient finds a shard by its name. */
 export interface KvShards {
   /** Resolves when the command is applied. */
-  propose(shardId: ShardId, command: BytesInput, options?: CallOptions): Promise<Answer>;
+  propose(shard: ShardId | string, command: BytesInput, options?: CallOptions): Promise<Answer>;
   /** Linearizable read. */
-  read(shardId: ShardId, query: BytesInput, options?: CallOptions): Promise<Uint8Array | undefined>;
+  read(shard: ShardId | string, query: BytesInput, options?: CallOptions): Promise<Uint8Array | undefined>;
 }
 
 /** Proposes commands within a client session. `ShardClient.withSession` resolves to such a writer. */
@@ -90,35 +91,34 @@ const text = new TextDecoder("utf-8", { ignoreBOM: true });
  * import { KvClient } from "drumline/kv";
  *
  * const registry = await ShardRegistry.open(["10.0.0.1:7501"]);
- * const { shardId } = await registry.waitFor({ name: "settings" });
- * const kv = new KvClient(new ShardClient(registry), shardId);
+ * const kv = new KvClient(new ShardClient(registry), "settings");
  * await kv.put("theme", "light");
  * console.log(await kv.compareAndSet("theme", "light", "dark"), await kv.getText("theme"));
  * ```
  */
 export class KvClient {
   readonly #shards: KvShards;
-  readonly #shardId: ShardId;
+  readonly #shard: ShardId | string;
   readonly #writer: KvWriter;
   /** Carries the writes instead of `#writer`, if the client is a ShardClient and no session was given. */
   readonly #batching: BatchingProposer | undefined;
 
   /**
+   * `shard` is the shard's name or id. A client by name follows the name to a restored shard that replaces the current one.
+   *
    * Over a ShardClient, a write is retried through a failover until its timeout, and is applied once. Over any other
    * client, a write is sent once, and may fail with the outcome `unknown`. With `session`, all writes go through it.
    */
-  constructor(shards: KvShards, shardId: ShardId, session?: KvWriter) {
+  constructor(shards: KvShards, shard: ShardId | string, session?: KvWriter) {
     if (typeof shards?.propose !== "function" || typeof shards.read !== "function")
       throw invalidArgument("KvClient: the first argument is not a client: pass new ShardClient(registry)");
-    if (!isSafeUint(shardId))
-      throw invalidArgument(
-        "KvClient: shardId is not a shard's number: look a name up with registry.waitFor({ name })",
-      );
+    if (typeof shard === "string") checkShardName(shard);
+    else if (!isSafeUint(shard)) throw invalidArgument("KvClient: the second argument is not a shard's name or id");
     if (session != null && typeof session.propose !== "function")
-      throw invalidArgument("KvClient: the third argument is not a session: pass await shards.withSession(shardId)");
+      throw invalidArgument("KvClient: the third argument is not a session: pass await shards.withSession(shard)");
     this.#shards = shards;
-    this.#shardId = shardId;
-    this.#writer = session ?? { propose: (command, options) => shards.propose(shardId, command, options) };
+    this.#shard = shard;
+    this.#writer = session ?? { propose: (command, options) => shards.propose(shard, command, options) };
     const batching = (shards as { readonly [BATCHING_PROPOSER]?: BatchingProposer })[BATCHING_PROPOSER];
     this.#batching = session == null && batching?.replaces === shards.propose ? batching : undefined;
   }
@@ -213,27 +213,30 @@ export class KvClient {
 
   async #read(query: KvQuery, options: CallOptions | undefined): Promise<Uint8Array> {
     CALL_OPTIONS.check(query.op, options);
-    const answer = await this.#shards.read(this.#shardId, encodeKvQuery(query), options);
-    return answer ?? notKv(this.#shardId);
+    const answer = await this.#shards.read(this.#shard, encodeKvQuery(query), options);
+    return answer ?? notKv(this.#shard);
   }
 
   async #write(command: KvCommand, options: CallOptions | undefined): Promise<Answer> {
     WRITE_OPTIONS.check(command.op, options);
     const bytes = encodeKvCommand(command);
     const weight = command.op === "append" ? APPEND_WEIGHT : 1;
-    const answer = await (this.#batching?.propose(this.#shardId, { bytes, weight }, options) ??
+    const answer = await (this.#batching?.propose(this.#shard, { bytes, weight }, options) ??
       this.#writer.propose(bytes, options));
     if (answer.value === KvStatus.TooBig) {
       const what = `the key or the value is too big for the app: the key has ${command.key.length} bytes`;
       throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", `${what}, and kv-disk allows 1,024`, { outcome: "rejected" });
     }
-    if (answer.value < 0 || answer.value >= KvStatus.Malformed) notKv(this.#shardId);
+    if (answer.value < 0 || answer.value >= KvStatus.Malformed) notKv(this.#shard);
     return answer;
   }
 }
 
-function notKv(shardId: ShardId): never {
-  throw new OpError("DL_ERR_INVALID_ARGUMENT", `shard ${shardId} runs another app, expected kv or kv-disk`);
+function notKv(shard: ShardId | string): never {
+  throw new OpError(
+    "DL_ERR_INVALID_ARGUMENT",
+    `shard ${JSON.stringify(shard)} runs another app, expected kv or kv-disk`,
+  );
 }
 
 /** Converts a key to bytes, and checks its length. Throws DL_ERR_INVALID_ARGUMENT or DL_ERR_PAYLOAD_TOO_BIG. */

@@ -207,7 +207,7 @@ class Gateway {
       const isStranger = caller === undefined && this.#checksStrangers(shardId);
       const routeOf = (timeoutMs: number): Route =>
         new Route(
-          shards,
+          shards.of(keyspace),
           timeoutMs,
           isStranger ? STRANGER : action === undefined ? { caller, needsSchema: true } : { caller },
         );

@@ -4,7 +4,7 @@
  */
 
 import { Access } from "../../../shared/access/index.js";
-import { type ClientCallOptions, type ShardClient, ShardRegistry } from "../../../shared/client/index.js";
+import { type ClientCallOptions, ShardClient, ShardRegistry } from "../../../shared/client/index.js";
 import { ObjectShardClient } from "../../../shared/client/objects/object-shard-client.js";
 import { SlotMap } from "../../../shared/client/shards/slot-map.js";
 import { hashKeyToSlot } from "../../../shared/codec/slots.js";
@@ -23,7 +23,8 @@ interface OwnHost {
 interface Connection {
   readonly registry: ShardRegistry;
   readonly slots: SlotMap;
-  readonly shards: ShardClient;
+  readonly client: ShardClient;
+  readonly shards: ObjectShardClient;
 }
 
 /** The client with which a host calls objects in any shard of its deployment. It connects on first use. */
@@ -77,7 +78,7 @@ export class HostObjectClient implements ObjectPeers {
 
   close(): void {
     this.#closed.abort();
-    this.#connection?.shards.close();
+    this.#connection?.client.close();
     this.#connection?.registry.close();
   }
 
@@ -89,9 +90,8 @@ export class HostObjectClient implements ObjectPeers {
     const access = new Access({ tls: options.mutualTls }, undefined, options.factories?.api?.());
     const registry = await ShardRegistry.open([apiAddress], access, { signal });
     const slots = new SlotMap(registry, undefined);
-    const shards = new ObjectShardClient(registry);
-    shards.routeBy(slots);
-    this.#connection = { registry, slots, shards };
+    const client = new ShardClient(registry);
+    this.#connection = { registry, slots, client, shards: new ObjectShardClient(client, slots) };
     if (signal.aborted) this.close();
     return this.#connection;
   }

@@ -1,3 +1,3 @@
 /** Exports of this folder: the client of replicated objects. */
-export { type ConnectOptions, connect } from "./keyspace-client.js";
-export type { FeedClient, ObjectClient } from "./object-client.js";
+export { type ConnectKeyspacesOptions, type ConnectOptions, connect, connectKeyspaces } from "./connect.js";
+export type { FeedClient, Keyspaces, ObjectClient } from "./object-client.js";

@@ -117,12 +117,14 @@ test("calls of objects reach their shard through any host, and each command is a
   objects.fault = () => {
     if (gone.has(objects.calls.at(-1)?.call.shardId ?? 0)) throw new OpError("DL_ERR_SHARD_NOT_FOUND");
   };
-  const open = alice.deposit(7);
+  const open = assert.rejects(alice.deposit(7), codeIs("DL_ERR_KEYSPACE_NOT_FOUND", /"main" was deleted/));
   await masters.deleteKeyspace("main", { deleteShards: true, ...LONG_TIMEOUT });
+  await open;
   await eventually("the name is taken again", () =>
     masters.createKeyspace("main", { app: "kv", shards: 1, ...LONG_TIMEOUT }),
   );
-  assert.equal(await open, 7, "an open call finds the shard that has its key now");
+  await eventually("the client knows the new keyspace", () => drumline.keyspace("main"));
+  assert.equal(await alice.deposit(7), 7, "a call finds the shard that has its key now");
 
   await eventually("masters remember keyspaces", async () => (await masters.status(LONG_TIMEOUT)).featureLevel >= 4);
   await masters.createKeyspace("audit", { app: "kv", shards: 1, ...LONG_TIMEOUT });

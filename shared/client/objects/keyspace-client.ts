@@ -1,16 +1,9 @@
-/**
- * Implements `connect`, which lets any Node program call replicated objects. The program needs the addresses of only
- * some hosts, because those hosts know which shards have the objects, and which hosts run the shards.
- */
+/** The object client of one keyspace. It finds the shard of each key, and gives commands their call ids. */
 
-import { ACCESS_OPTIONS } from "../../access/access.js";
-import { Access, type ClientAccess, clientEnvOf, type OwnHost } from "../../access/index.js";
+import { clientEnvOf } from "../../access/index.js";
 import { hashKeyToSlot } from "../../codec/slots.js";
 import { createPureJsEnv, sleep } from "../../env/plain-env.js";
 import { copyError, isOpError, OpError } from "../../errors.js";
-import { invalidArgument } from "../../input/arguments.js";
-import { isApiAddress, splitCommaList } from "../../input/host-port.js";
-import { NUMBER, OptionTable, STRING } from "../../input/option-table.js";
 import {
   checkObjectKey,
   isObjectDefinition,
@@ -36,8 +29,8 @@ import { type Attachment, attachGateway, type WebServer } from "../../web/gatewa
 import type { AttachOptions } from "../../web/gateway/options.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import type { ShardClient } from "../shards/shard-client.js";
-import { ShardRegistry } from "../shards/shard-registry.js";
-import { SlotMap } from "../shards/slot-map.js";
+import type { ShardRegistry } from "../shards/shard-registry.js";
+import type { SlotMap } from "../shards/slot-map.js";
 import { Administration } from "./administration.js";
 import { CallIds } from "./call-ids.js";
 import { createFindPageReaders, createFollowTransport, withRowPagePrefetch } from "./data-calls.js";
@@ -45,7 +38,7 @@ import { objectExistsByListingKeys, objectExistsForUser } from "./exists.js";
 import { createIndexRetrySchedule } from "./find-wait.js";
 import { deriveIdempotentClientIds } from "./idempotency-key.js";
 import type { ClientConnections } from "./inspect.js";
-import type { FeedClient } from "./object-client.js";
+import type { FeedClient, Keyspaces } from "./object-client.js";
 import {
   CLIENT_FOLLOW_OPTIONS,
   type ClientFollowOptions,
@@ -61,74 +54,19 @@ import { InFlightPageWindow } from "./page-window.js";
 import { createBrowserUserRoute, createServerRouteForUser, Route } from "./route.js";
 import { askEachShard, readShardPagesWithPrefetch, type SplitSuccessorFinder } from "./successors.js";
 
-const DEFAULT_TIMEOUT_MS = 10_000;
 /** Keys in one page of a listing. */
 const PAGE_KEYS = 1_000;
 
-/** Keyspace, timeout and credentials of a connection made by `connect`. */
-export interface ConnectOptions extends ClientAccess {
-  /** Name of the keyspace that has the objects. Default: the deployment's only keyspace. */
-  readonly keyspace?: string;
-  /** Timeout of `connect` and of each call, in milliseconds. Default 10,000. */
-  readonly timeoutMs?: number;
-}
-
-const CONNECT_OPTIONS = new OptionTable<ConnectOptions>({
-  ...ACCESS_OPTIONS.rules,
-  keyspace: STRING,
-  timeoutMs: NUMBER,
-});
-
-/**
- * Implements the public `connect`. The public function is documented in nodehost/objects-on-demand.ts, and loads this
- * file when it is first called.
- */
-export async function connect(
-  hosts: string | readonly string[],
-  options: ConnectOptions = {},
-  ownHost?: OwnHost,
-): Promise<FeedClient> {
-  CONNECT_OPTIONS.check("connect", options);
-  const { tls, token } = options;
-  const addresses = typeof hosts === "string" ? splitCommaList(hosts) : hosts;
-  const wrong = addresses.find((address) => !isApiAddress(address));
-  if (wrong !== undefined) {
-    throw new OpError("DL_ERR_INVALID_ADDRESS", `host is ${JSON.stringify(wrong)}, expected host:port`);
-  }
-  return await connectWithAccess(new Access({ tls, token }, ownHost), addresses, options);
-}
-
-/** Like `connect`, for addresses and options that are already validated. */
-export async function connectWithAccess(
-  access: Access,
-  addresses: readonly string[],
-  options: ConnectOptions,
-): Promise<FeedClient> {
-  const { keyspace, timeoutMs = DEFAULT_TIMEOUT_MS, tls } = options;
-  const registry = ShardRegistry.create(addresses, access);
-  const shards = new ObjectShardClient(registry);
-  await shards.connectDuring(registry.start({ timeoutMs }), addresses);
-  // Create the map from keys to shards only after the registry has started. With an incomplete registry, the map could
-  // mistake one of several keyspaces for the only keyspace.
-  const slots = new SlotMap(registry, keyspace);
-  const client = new KeyspaceClient(registry, slots, timeoutMs, { isNamed: tls !== undefined, shards });
-  try {
-    await client.ready();
-    if (keyspace === undefined && "keyspace" in options) checkSingleKeyspace(registry);
-    return client;
-  } catch (error) {
-    client.close();
-    throw error;
-  }
-}
-
-/**
- * Throws unless the deployment has only one keyspace, counting restored ones. With an unset variable as `keyspace`, a
- * program that is meant for another keyspace would work on the default one.
- */
-function checkSingleKeyspace({ shards }: ShardRegistry): void {
-  const names = [...new Set([...shards.values()].flatMap(({ slots }) => slots?.keyspace ?? []))].sort();
-  if (names.length > 1) throw invalidArgument(`connect: keyspace is undefined, expected one of ${names.join(", ")}`);
+/** What the clients of a deployment's keyspaces share. */
+export interface SharedConnections extends Pick<Keyspaces, "keyspace"> {
+  readonly registry: ShardRegistry;
+  readonly shards: ShardClient;
+  readonly slots: SlotMap;
+  readonly timeoutMs: number;
+  /** True if hosts know the caller by a name, as they do with TLS. */
+  readonly isNamed: boolean;
+  /** Aborts when the connections are closed. */
+  readonly closed: AbortSignal;
 }
 
 function nameOf(type: string | ObjectDefinition): string {
@@ -139,7 +77,11 @@ function nameOf(type: string | ObjectDefinition): string {
  * Asks a host for this client's caller name, which the host takes from the certificate or token. The name is part of
  * the call id of a command with an idempotency key.
  */
-async function askCaller(shards: ShardClient, shardId: ShardId, limit: ClientCallOptions): Promise<string | undefined> {
+async function askCaller(
+  shards: ObjectShardClient,
+  shardId: ShardId,
+  limit: ClientCallOptions,
+): Promise<string | undefined> {
   try {
     return await createShardOperationCaller((call) => shards.callObject(call, limit))(shardId, "caller", []);
   } catch (error) {
@@ -150,16 +92,19 @@ async function askCaller(shards: ShardClient, shardId: ShardId, limit: ClientCal
 }
 
 /** The client that reaches objects over gRPC. */
-export class KeyspaceClient extends Administration implements FeedClient {
+export class KeyspaceClient extends Administration implements FeedClient, Keyspaces {
+  readonly #connections: SharedConnections;
+  readonly #name: string;
+  readonly #onClose: () => void;
   readonly #registry: ShardRegistry;
   readonly #slots: SlotMap;
   readonly #successors: SplitSuccessorFinder;
-  readonly #shards: ShardClient;
+  readonly #shards: ObjectShardClient;
   readonly #timeoutMs: number;
   readonly #ids: CallIds;
   readonly #followPositions = new FollowPositions();
   readonly #route: Route;
-  readonly #keyspace = (): string | undefined => this.#slots.keyspace;
+  readonly #keyspace = (): string => this.#name;
   readonly #transport: HandleTransport = {
     keyspace: this.#keyspace,
     call: this.#call.bind(this),
@@ -174,24 +119,20 @@ export class KeyspaceClient extends Administration implements FeedClient {
   readonly #attachments = new Set<Attachment>();
   readonly #closing = new AbortController();
 
-  /** @internal */
-  constructor(
-    registry: ShardRegistry,
-    slots: SlotMap,
-    timeoutMs: number,
-    { isNamed = false, shards = new ObjectShardClient(registry) },
-  ) {
+  /** `onClose` is called by `close`. @internal */
+  constructor(connections: SharedConnections, name: string, onClose: () => void) {
+    const { registry, slots, timeoutMs } = connections;
     const successors = slots.successorsWithin(timeoutMs);
     super({
       successors,
       links: () => this.#links(),
       time: () => registry.time(),
       feed: async () => {
-        const shards = () => slots.ranges(timeoutMs);
+        const shards = () => slots.ranges(timeoutMs, name);
         return {
           route: this.#route,
           successors,
-          closed: this.#closing.signal,
+          closed: AbortSignal.any([this.#closing.signal, connections.closed]),
           shards,
           now: createPureJsEnv().wallClockMs,
           sleep,
@@ -204,17 +145,13 @@ export class KeyspaceClient extends Administration implements FeedClient {
           use((call) => this.#route.send(call.shardId, call, id, { timeoutMs: leftMs })),
         ),
     });
-    this.#identity = isNamed ? undefined : { caller: undefined };
+    this.#identity = connections.isNamed ? undefined : { caller: undefined };
+    this.#connections = connections;
+    this.#name = name;
+    this.#onClose = onClose;
     this.#registry = registry;
     this.#slots = slots;
-    this.#shards = shards;
-    shards.routeBy(slots);
-    this.#shards.deletionOf = slots.deletionOf;
-    // When a restored keyspace takes over the name of this keyspace, let each browser client read again. Its `follow`
-    // then continues from its own position, instead of failing with the read that it shares with others.
-    slots.onPromotion = () => {
-      for (const attachment of this.#attachments) void attachment.recheck();
-    };
+    this.#shards = new ObjectShardClient(connections.shards, slots, name);
     this.#successors = successors;
     this.#timeoutMs = timeoutMs;
     this.#route = new Route(this.#shards, timeoutMs);
@@ -222,9 +159,22 @@ export class KeyspaceClient extends Administration implements FeedClient {
     this.#ids = new CallIds(() => registry.time(), now, random.uuid());
   }
 
-  /** Resolves when all shards are known. @internal */
-  async ready(): Promise<void> {
-    await this.#shardIds();
+  /** @internal */
+  get hasAttachments(): boolean {
+    return this.#attachments.size > 0;
+  }
+
+  /**
+   * Called when a restored keyspace has taken over the name of this keyspace. Each browser client then reads again, so
+   * that its `follow` continues from its own position, instead of failing with the read that it shares with others.
+   * @internal
+   */
+  onReplaced(): void {
+    for (const attachment of this.#attachments) void attachment.recheck();
+  }
+
+  keyspace(name: string, options?: ClientCallOptions): Promise<FeedClient> {
+    return this.#connections.keyspace(name, options);
   }
 
   object<Definition extends ObjectDefinition>(
@@ -291,7 +241,7 @@ export class KeyspaceClient extends Administration implements FeedClient {
   async *#listedKeys(type: string, options?: ClientCallOptions): AsyncGenerator<string> {
     const { timeoutMs = this.#timeoutMs, signal } = options ?? {};
     const limit = { timeoutMs, ...(signal === undefined ? {} : { signal }) };
-    const shardIds = await this.#slots.shards(AbortSignal.timeout(timeoutMs));
+    const shardIds = await this.#slots.shards(AbortSignal.timeout(timeoutMs), this.#name);
     const window = new InFlightPageWindow();
     const read = async (shardId: ShardId, after: string | undefined) => {
       const listing = { shardId, type, limit: PAGE_KEYS, ...(after === undefined ? {} : { after }) };
@@ -367,15 +317,19 @@ export class KeyspaceClient extends Administration implements FeedClient {
   }
 
   close(): void {
+    this.release();
+    this.#onClose();
+  }
+
+  /** Ends this client's watches and browser connections, and refuses further calls. @internal */
+  release(): void {
     this.#closing.abort();
     for (const attachment of this.#attachments) void attachment.close();
-    this.#slots.close();
     this.#shards.close();
-    this.#registry.close();
   }
 
   #isClosed(): boolean {
-    return this.#closing.signal.aborted;
+    return this.#closing.signal.aborted || this.#connections.closed.aborted;
   }
 
   #links(): ClientConnections {
@@ -383,16 +337,17 @@ export class KeyspaceClient extends Administration implements FeedClient {
   }
 
   #shardIds(): Promise<readonly ShardId[]> {
-    return this.#slots.shards(AbortSignal.timeout(this.#timeoutMs));
+    return this.#slots.shards(AbortSignal.timeout(this.#timeoutMs), this.#name);
   }
 
   async #shardOf(key: string): Promise<ShardId> {
     const slot = hashKeyToSlot(key);
-    return this.#slots.known(slot) ?? (await this.#slots.shardOf(slot, AbortSignal.timeout(this.#timeoutMs)));
+    const known = this.#slots.known(slot, this.#name);
+    return known ?? (await this.#slots.shardOf(slot, AbortSignal.timeout(this.#timeoutMs), this.#name));
   }
 
   #call(message: Message): Promise<ObjectAnswer> {
-    const known = this.#slots.known(hashKeyToSlot(message.key));
+    const known = this.#slots.known(hashKeyToSlot(message.key), this.#name);
     if (known !== undefined) return this.#route.command(this.#ids, known, message);
     return this.#shardOf(message.key).then((shardId) => this.#route.command(this.#ids, shardId, message));
   }

@@ -290,3 +290,22 @@ export interface FeedClient extends ObjectClient {
    */
   setChangeLog(bound: number | true): Promise<number>;
 }
+
+/**
+ * The keyspaces of a deployment, reached over one set of connections. `connectKeyspaces` returns it, and the client
+ * that `connect` returns has its methods too.
+ */
+export interface Keyspaces {
+  /**
+   * Resolves to the client of a keyspace. It opens no connection, and the client is cached, so you can call this method
+   * for each request. The `close` of that client ends only its own watches and browser connections, and the next call
+   * of `keyspace` returns a new client.
+   *
+   * Waits up to `timeoutMs` for a keyspace that is being created. Rejects with DL_ERR_KEYSPACE_NOT_FOUND if there is no
+   * such keyspace.
+   */
+  keyspace(name: string, options?: ClientCallOptions): Promise<FeedClient>;
+
+  /** Closes all connections, and the clients of all keyspaces. */
+  close(): void;
+}

@@ -25,16 +25,19 @@ type Batch = ReturnType<typeof shard>[];
 
 /** Each shard answers with its id, and shard 1 has the keyspace at first. */
 async function open(t: TestContext, answerOf = (shardId: number) => shardId) {
-  t.mock.method(ShardClient.prototype, "watch", async function* (id: number, _: unknown, { signal }: AbortController) {
-    if (!signal.aborted) yield { value: Uint8Array.of(answerOf(id)), index: 1 };
-    if (!signal.aborted) await once(signal, "abort");
-  });
+  t.mock.method(
+    ShardClient.prototype,
+    "watchObject",
+    async function* (id: number, _: unknown, { signal }: AbortController) {
+      if (!signal.aborted) yield { value: Uint8Array.of(answerOf(id)), index: 1 };
+      if (!signal.aborted) await once(signal, "abort");
+    },
+  );
   const table = new RegistryTable();
-  const client = new ObjectShardClient(async () => []);
+  const client = new ObjectShardClient(new ShardClient(async () => []), new SlotMap(table, undefined));
   const left = new AbortController();
   t.after(() => left.abort());
   t.after(() => table.close());
-  client.routeBy(new SlotMap(table, undefined));
   const publish = async (...batches: Batch[]): Promise<void> => {
     const change = { revision: 1, hosts: [], removedHostIds: [], removedShardIds: [] };
     for (const shards of batches) {

@@ -4,9 +4,10 @@ import { decodeWatchQuery, encodeWatchQuery } from "../../objects/watch-codec.js
 import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import type { PerCallerHostTransport } from "../../web/gateway/route.js";
-import type { ClientCallOptions, ShardClient } from "../index.js";
+import type { ClientCallOptions } from "../index.js";
 import type { CallIds } from "./call-ids.js";
 import { createFollowTransport, type KeyspaceCallRoute } from "./data-calls.js";
+import type { ObjectShardClient } from "./object-shard-client.js";
 
 /** The caller of a `Route`'s calls, and the additional checks that hosts must apply to those calls. */
 interface Sender {
@@ -18,7 +19,7 @@ interface Sender {
   readonly isFromServer?: true;
 }
 
-type Shards = Pick<ShardClient, "callObject" | "sendObjectCall" | "watch">;
+type Shards = Pick<ObjectShardClient, "callObject" | "sendObjectCall" | "watch">;
 
 interface Limit {
   readonly timeoutMs?: number | undefined;
@@ -118,7 +119,7 @@ function limitOf(timeoutMs: number, signal: AbortSignal | undefined): ClientCall
 
 /** The parts of an `ObjectClient` that the gateway for browser clients uses. */
 export interface BrowserRouteOptions {
-  readonly shards: ShardClient;
+  readonly shards: Shards;
   readonly timeoutMs: number;
   shardOf(key: string): Promise<ShardId>;
 }

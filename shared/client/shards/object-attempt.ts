@@ -1,8 +1,11 @@
 /**
  * The retry policy of a ShardClient for object calls. It also retries after unknown outcomes, because a command with an
  * id is applied once. This is a class so that a call that succeeds on the first host allocates no closures.
+ *
+ * Invariant: a command that may have been applied never moves to a keyspace that has replaced its own. That keyspace
+ * does not know the call id, so the command could take effect in both.
  */
-import { hasErrorReason, isOpError, type OpError } from "../../errors.js";
+import { hasErrorReason, isOpError, OpError } from "../../errors.js";
 import {
   isShardOperationCall,
   type ObjectCall,
@@ -20,17 +23,27 @@ import type { MethodName } from "./quick-methods.js";
 import type { AttemptPolicy } from "./retrying-call.js";
 import { SilentHosts } from "./silent-hosts.js";
 
-/** Lets an object call find the current shard of its key, and tell the client which replica leads that shard. */
-export interface ObjectShardLocator {
-  /** Returns the current shard of a key, in the keyspace that `shardId` belonged to. */
+/** Finds the current shard of an object's key. */
+export interface KeyLocator {
+  /** The name of the keyspace that calls follow. If it is undefined, they stay in the keyspace of their first shard. */
+  readonly keyspace: string | undefined;
+  /** Returns the shard that has the key now, which is a child of `shardId` or belongs to a replacement. */
   locate(shardId: ShardId, key: string): ShardId;
-  learnLeader(shardId: ShardId, leader: KnownLeader | undefined): void;
+  /** If the shard was split, returns the child that has the key. A child continues its parent's history. */
+  childOf(shardId: ShardId, key: string): ShardId | undefined;
+  isDeleted(shardId: ShardId): boolean;
+  /** Returns the error for a shard that was deleted with its keyspace (`SlotMap.deletionOf`). */
+  deletionOf(shardId: ShardId, canWait: boolean): OpError | undefined;
 }
+
+/** Tells the client which replica leads a shard. */
+type LearnLeader = (shardId: ShardId, leader: KnownLeader | undefined) => void;
 
 /** The retry policy of one object call. It keeps its state across all attempts of that call. */
 export class ObjectAttempt implements AttemptPolicy<ObjectAnswerWithLeader> {
   readonly limitMs = HOST_SILENCE_TIMEOUT_MS;
-  readonly #shards: ObjectShardLocator;
+  readonly keys: KeyLocator | undefined;
+  readonly #learnLeader: LearnLeader;
   readonly #signal: AbortSignal | undefined;
   #call: ObjectCall;
   /** The hosts that stopped responding during this call. It is created only when an attempt fails. */
@@ -38,8 +51,9 @@ export class ObjectAttempt implements AttemptPolicy<ObjectAnswerWithLeader> {
   /** The error from a host that lacks the type or method because a rolling deployment has not reached that host. */
   #deploying: unknown;
 
-  constructor(shards: ObjectShardLocator, call: ObjectCall, signal: AbortSignal | undefined) {
-    this.#shards = shards;
+  constructor(learnLeader: LearnLeader, call: ObjectCall, signal: AbortSignal | undefined, keys?: KeyLocator) {
+    this.keys = keys;
+    this.#learnLeader = learnLeader;
     this.#call = call;
     this.#signal = signal;
   }
@@ -64,16 +78,30 @@ export class ObjectAttempt implements AttemptPolicy<ObjectAnswerWithLeader> {
   }
 
   locate(): ShardId {
+    const { keys } = this;
     const call = this.#call;
-    // An administrative operation addresses a shard, so it does not follow a key.
-    if (isShardOperationCall(call) || call.type === ON_BEHALF_TYPE_PREFIX + SHARD_OPERATION_TYPE) return call.shardId;
-    const shardId = this.#shards.locate(call.shardId, call.key);
+    if (keys === undefined || !this.#followsKey()) return call.shardId;
+    let shardId = keys.locate(call.shardId, call.key);
+    if (shardId !== call.shardId && this.#isInDoubt()) {
+      shardId = keys.childOf(call.shardId, call.key) ?? call.shardId;
+      if (keys.isDeleted(shardId)) throw new OpError("DL_ERR_SHARD_DELETED", `shard ${shardId}`);
+    }
     if (shardId !== call.shardId) this.#call = { ...call, shardId };
     return shardId;
   }
 
+  /** An administrative operation addresses a shard, so it does not follow a key. */
+  #followsKey(): boolean {
+    return !isShardOperationCall(this.#call) && this.#call.type !== ON_BEHALF_TYPE_PREFIX + SHARD_OPERATION_TYPE;
+  }
+
+  /** True if an attempt may have run a command. A call without an id cannot run one. */
+  #isInDoubt(): boolean {
+    return this.#call.id !== undefined && this.#silent?.mayBeApplied === true;
+  }
+
   onAnswer({ leader }: ObjectAnswerWithLeader): void {
-    this.#shards.learnLeader(this.#call.shardId, leader);
+    this.#learnLeader(this.#call.shardId, leader);
   }
 
   onError(address: string, error: unknown): void {
@@ -107,6 +135,9 @@ export class ObjectAttempt implements AttemptPolicy<ObjectAnswerWithLeader> {
     // Retry after an unknown outcome, unless the call was canceled. A call is canceled only if its caller or this
     // client gives up.
     if (error.outcome === "unknown" && error.code !== "DL_ERR_CANCELED") return true;
+    // The registry will show the sealed shard's replacement in a moment.
+    if (error.code === "DL_ERR_SHARD_SEALED")
+      return this.keys?.keyspace !== undefined && this.#followsKey() && !this.#isInDoubt();
     return canRetryOnAnotherHost(error);
   }
 }

@@ -79,6 +79,8 @@ export interface AttemptPolicy<T> {
    * applies them anyway, so repeating a proposal blocks no further host.
    */
   readonly method?: MethodName | undefined;
+  /** Replaces `ClientViewOfHosts.deletionOf` for a call that follows a key, because its shard may have a successor. */
+  readonly keys?: { deletionOf(shardId: ShardId, canWait: boolean): OpError | undefined } | undefined;
   /** Which replica is tried first. Default: the leader. */
   readonly from?: ReadFrom;
   /** The fraction of the call's remaining time that one host gets while there are other hosts to try. Default 1. */
@@ -114,7 +116,7 @@ export interface ClientViewOfHosts {
    * be outdated.
    */
   forget(shardId: ShardId): void;
-  /** Returns the error for a shard that was deleted with its keyspace (`SlotMap.deletionOf`). */
+  /** Returns the error for a shard that is known to be deleted. */
   deletionOf?(shardId: ShardId, canWait: boolean): OpError | undefined;
   readonly retries: RetryScheduler;
   readonly quickMethods: QuickMethods;
@@ -335,7 +337,7 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
   #endRound(hosts: readonly HostClient[], asked: number, leftMs: number): void {
     const isCutOff = asked > 0 && this.#unreached === asked && this.#attempt.forward === undefined;
     const outsider = isCutOff ? this.#hosts.forwarders(hosts).find((host) => !hosts.includes(host)) : undefined;
-    const deletion = this.#hosts.deletionOf?.(this.#shardId, true);
+    const deletion = this.#deletion(true);
     if (deletion !== undefined) this.#reject(deletion);
     else if (outsider !== undefined) this.#ask([...hosts, outsider], asked, leftMs);
     else if (asked > 0 && this.#isDenied) this.#reject(this.#last);
@@ -485,9 +487,8 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
     else if (this.#hosts.isClosed()) this.#reject(clientClosedError());
     else if (leftMs <= 0 && leftMs > -ANSWER_GRACE_MS && this.#attempt.awaitsLateAnswers?.() === true)
       this.#hosts.env.timers.after(ANSWER_GRACE_MS + leftMs, () => this.#endIfOver(-ANSWER_GRACE_MS));
-    else if (leftMs <= 0) {
-      this.#reject(this.#hosts.deletionOf?.(this.#shardId, false) ?? this.#last ?? noHostError(this.#shardId));
-    } else return false;
+    else if (leftMs <= 0) this.#reject(this.#deletion(false) ?? this.#last ?? noHostError(this.#shardId));
+    else return false;
     return true;
   }
 
@@ -495,6 +496,10 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
     if (this.#hosts.epoch() === this.#epoch) return false;
     this.#reject(deploymentChangedError());
     return true;
+  }
+
+  #deletion(canWait: boolean): OpError | undefined {
+    return (this.#attempt.keys ?? this.#hosts).deletionOf?.(this.#shardId, canWait);
   }
 
   #leftMs(): number {

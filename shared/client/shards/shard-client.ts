@@ -9,7 +9,7 @@
  * would fail in the same way.
  *
  * Invariant: after the registry has moved to another deployment, a shard id that the application may have from the
- * former deployment reaches no shard. Keyspaces and objects follow their names, so they get their ids from the new one.
+ * former deployment reaches no shard. Calls that name their shard or keyspace get their ids from the new one.
  */
 
 import { Metadata } from "@grpc/grpc-js";
@@ -19,6 +19,7 @@ import type { ClientEnv } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
 import { type BytesInput, copyInputBytes, inputToBytes } from "../../input/input-bytes.js";
 import { CALL_OPTIONS } from "../../input/option-table.js";
+import { checkShardName } from "../../input/shard-name.js";
 import type { ObjectAnswer, ObjectCall, ObjectListing } from "../../objects/port.js";
 import { decodeWatchQuery } from "../../objects/watch-codec.js";
 import { canRetryOnAnotherHost } from "../../retry.js";
@@ -36,11 +37,12 @@ import {
 import { type ClientCallOptions, type CommitAnswer, HostClient, type ProposeAnswer } from "../hosts/host-client.js";
 import { HostRanking, type ReadFrom } from "../hosts/host-ranking.js";
 import { MonitoredHostConnection } from "../hosts/monitored-connection.js";
-import type { RepeatableCall, Settler } from "../hosts/open-calls.js";
+import type { RepeatableCall } from "../hosts/open-calls.js";
 import { DEFAULT_TIMEOUT_MS, HOST_SILENCE_TIMEOUT_MS } from "../hosts/timing.js";
 import { WatchQueue } from "../hosts/watch-queue.js";
 import { type BatchingCalls, BatchingSession } from "./batching-session.js";
-import { ObjectAttempt, type ObjectShardLocator } from "./object-attempt.js";
+import { createNamedSessionCalls } from "./named-session.js";
+import { type KeyLocator, ObjectAttempt } from "./object-attempt.js";
 import { OverloadedShards } from "./overloaded-shards.js";
 import { type MethodName, QuickMethods } from "./quick-methods.js";
 import { SHARD_READ_OPTIONS, SHARD_WATCH_OPTIONS, type ShardReadOptions } from "./read-options.js";
@@ -56,6 +58,7 @@ import { OpenedKeyspaces, type OpenedKeyspacesOptions, type ShardKeyspace } from
 import type { ShardRegistry } from "./shard-registry.js";
 import { mayRetryInSession, type SessionCalls, ShardSession } from "./shard-session.js";
 import { type EstablishedWatch, watchShard } from "./shard-watch.js";
+import { type ShardTarget, TargetFollower } from "./target-follower.js";
 
 /**
  * A function that returns the gRPC addresses of the hosts with a replica of the shard, the leader's host first. The
@@ -64,6 +67,17 @@ import { type EstablishedWatch, watchShard } from "./shard-watch.js";
 export type Route = (shardId: ShardId) => Promise<readonly string[]>;
 
 type OpenedSession = SessionState & { readonly appliesBatches: boolean };
+type Watch = AsyncGenerator<WatchedValue<Uint8Array | undefined>>;
+type Write<Answer> = (
+  host: HostClient,
+  shardId: ShardId,
+  command: Uint8Array,
+  limit: ClientCallOptions,
+) => Promise<Answer>;
+
+const sendProposal: Write<ProposeAnswer> = (host, shardId, command, limit) =>
+  host.sendProposal(shardId, command, limit);
+const sendCommit: Write<CommitAnswer> = (host, shardId, command, limit) => host.commit(shardId, command, limit);
 
 const CLOSE_SESSIONS_MS = 2_000;
 
@@ -71,15 +85,18 @@ const CLOSE_SESSIONS_MS = 2_000;
  * A client that proposes commands to Raft shards and reads from them, over gRPC. It finds the leader, and tries one
  * host after the other until `timeoutMs`, as long as that is safe.
  *
+ * `shard` is the name or the id of a shard. A call by name needs a registry. It also finds a shard that was just
+ * created, and follows the name when a restored shard replaces the current one. Calls to a deleted shard fail with
+ * DL_ERR_SHARD_DELETED.
+ *
  * @example
  * ```ts
  * import { ShardClient, ShardRegistry } from "drumline/client";
  *
  * const registry = await ShardRegistry.open(["10.0.0.1:7501", "10.0.0.2:7501"]);
- * const { shardId } = await registry.waitFor({ name: "votes" });
  * const shards = new ShardClient(registry);
- * const { value } = await shards.propose(shardId, "yes"); // what `update` has returned
- * console.log(value, await shards.read(shardId, "yes"));
+ * const { value } = await shards.propose("votes", "yes"); // what `update` has returned
+ * console.log(value, await shards.read("votes", "yes"));
  * shards.close();
  * registry.close();
  * ```
@@ -102,10 +119,8 @@ export class ShardClient {
   #highestFormerShardId: ShardId = 0;
   readonly #hosts: ClientViewOfHosts;
   readonly #watchQueue: WatchQueue;
-  readonly #objectShards: ObjectShardLocator = {
-    locate: (shardId, key) => this.locate?.(shardId, key) ?? shardId,
-    learnLeader: (shardId, leader) => this.#learnLeader(shardId, leader),
-  };
+  /** Moves the calls that name their shard or keyspace to a replacement. @internal */
+  readonly follower: TargetFollower;
   /** Caches the hosts of each shard. It is cleared when the registry's count of changes differs from `#knownAt`. */
   readonly #known = new Map<ShardId, readonly HostClient[]>();
   #knownAt = -1;
@@ -119,20 +134,17 @@ export class ShardClient {
   /** Carries the writes of all `KvClient`s on this client. @internal */
   readonly [BATCHING_PROPOSER]: BatchingProposer = {
     replaces: ORIGINAL_PROPOSE,
-    propose: (shardId, command, options) => {
+    propose: (shard, command, options) => {
       const isOver = this.#isClosed || options?.signal?.aborted === true || !((options?.timeoutMs ?? 1) > 0);
-      if (isOver) return this.propose(shardId, command.bytes, options);
-      return this.#refusalOf(shardId) ?? this.#batchingSessionOf(shardId, command.bytes).propose(command, options);
+      if (isOver) return this.propose(shard, command.bytes, options);
+      if (typeof shard !== "string")
+        return this.#refusalOf(shard) ?? this.#batchingSessionOf(shard, command.bytes).propose(command, options);
+      return this.follower.call(this.#targetOf(shard), options, async (shardId, limit) => {
+        if (this.#isClosed || limit?.signal?.aborted === true) return await this.propose(shard, command.bytes, limit);
+        return await this.#batchingSessionOf(shardId, command.bytes).propose(command, limit);
+      });
     },
   };
-  /**
-   * Returns the current shard of a key, in the keyspace that `shardId` belonged to. Set by object clients. @internal
-   */
-  locate: ((shardId: ShardId, key: string) => ShardId) | undefined;
-  /** True for a shard that was split. Set together with `locate`. @internal */
-  isRetired: ((shardId: ShardId) => boolean) | undefined;
-  /** Returns the error for a shard that was deleted with its keyspace. Set by object clients. @internal */
-  deletionOf: ClientViewOfHosts["deletionOf"];
 
   /**
    * Creates a client. `access` defaults to the registry's `access`. Closing the client does not close the registry.
@@ -144,11 +156,13 @@ export class ShardClient {
     this.#access = Access.of(known);
     this.#hosts = this.#createHosts(clientEnvOf(this.#access));
     this.#watchQueue = new WatchQueue(this.#hosts.env, canRetryRead);
+    this.follower = new TargetFollower(this.#hosts.env);
     this.#ranking = new HostRanking(this.#hosts.env);
     this.#unfollow = isRegistry(route)
       ? [
           route.followDeployment((id, isMove) => this.#onDeployment(id, isMove)),
           route.followLeaders((shardId, formerAddress) => this.#onNewLeader(shardId, formerAddress)),
+          route.directory.followDeletions((shardId) => this.#onDeleted(shardId)),
         ]
       : [];
   }
@@ -157,16 +171,16 @@ export class ShardClient {
    * Proposes a command. Rejects with the last error if no host accepts it within `timeoutMs`. Never retries after an
    * unknown outcome.
    */
-  propose(shardId: ShardId, given: BytesInput, options?: ClientCallOptions): Promise<ProposeAnswer> {
-    return this.#write(shardId, given, options, (host, command, limit) => host.sendProposal(shardId, command, limit));
+  propose(shard: ShardId | string, given: BytesInput, options?: ClientCallOptions): Promise<ProposeAnswer> {
+    return this.#write(shard, given, options, sendProposal);
   }
 
   /**
    * Like `propose`, but resolves to the log index as soon as the command is committed: the command then cannot be lost,
    * and is applied soon. `commit` does not wait for the state machine, and does not return the command's result.
    */
-  commit(shardId: ShardId, given: BytesInput, options?: ClientCallOptions): Promise<CommitAnswer> {
-    return this.#write(shardId, given, options, (host, command, limit) => host.commit(shardId, command, limit));
+  commit(shard: ShardId | string, given: BytesInput, options?: ClientCallOptions): Promise<CommitAnswer> {
+    return this.#write(shard, given, options, sendCommit);
   }
 
   /**
@@ -174,8 +188,17 @@ export class ShardClient {
    * does not answer, the client waits for up to half of the remaining time before it tries the next replica. Resolves
    * to undefined if the app's `lookup` returned nothing.
    */
-  read(shardId: ShardId, given: BytesInput, options?: ShardReadOptions): Promise<Uint8Array | undefined> {
-    return this.#refusalOf(shardId) ?? this.#read(shardId, given, options);
+  read(shard: ShardId | string, given: BytesInput, options?: ShardReadOptions): Promise<Uint8Array | undefined> {
+    if (typeof shard === "string") return this.#readByName(shard, given, options);
+    return this.#refusalOf(shard) ?? this.#read(shard, given, options);
+  }
+
+  async #readByName(name: string, given: BytesInput, options?: ShardReadOptions): Promise<Uint8Array | undefined> {
+    SHARD_READ_OPTIONS.check("read", options);
+    const query = copyInputBytes(given, "query");
+    return await this.follower.call(this.#targetOf(name), options, (shardId, limit) =>
+      this.#read(shardId, query, limit),
+    );
   }
 
   #read(shardId: ShardId, given: BytesInput, options?: ShardReadOptions): Promise<Uint8Array | undefined> {
@@ -199,30 +222,34 @@ export class ShardClient {
   }
 
   /** Calls an object through the leader's host (object-attempt.ts). @internal */
-  callObject(call: ObjectCall, options?: ClientCallOptions): Promise<ObjectAnswer> {
+  callObject(call: ObjectCall, options?: ClientCallOptions, keys?: KeyLocator): Promise<ObjectAnswer> {
     const error = CALL_OPTIONS.errorOf("callObject", options);
     if (error !== undefined) return Promise.reject(error);
-    return this.#try(call.shardId, options, new ObjectAttempt(this.#objectShards, call, options?.signal));
+    return this.prepareObjectCall(call, options?.signal, keys).run(options?.timeoutMs ?? DEFAULT_TIMEOUT_MS);
   }
 
-  /** Like `callObject`, but passes the result to `settler` instead of allocating a promise. @internal */
-  sendObjectCall(
-    call: ObjectCall,
-    timeoutMs: number,
-    signal: AbortSignal | undefined,
-    settler: Settler<ObjectAnswer>,
-  ): void {
-    const attempt = new ObjectAttempt(this.#objectShards, call, signal);
-    new RetryingCall(this.#hosts, call.shardId, signal, attempt).start(timeoutMs, settler);
+  /** Like `callObject`, but the caller starts the call, and can do so without a promise. @internal */
+  prepareObjectCall(call: ObjectCall, signal: AbortSignal | undefined, keys?: KeyLocator): RetryingCall<ObjectAnswer> {
+    return new RetryingCall(
+      this.#hosts,
+      call.shardId,
+      signal,
+      new ObjectAttempt(this.#learnLeader, call, signal, keys),
+    );
   }
 
   /** Returns keys of a shard's objects, from any of its replicas. @internal */
-  async listObjects(listing: ObjectListing, options?: ClientCallOptions): Promise<readonly string[]> {
+  async listObjects(
+    listing: ObjectListing,
+    options?: ClientCallOptions,
+    keys?: KeyLocator,
+  ): Promise<readonly string[]> {
     CALL_OPTIONS.check("listObjects", options);
     return await this.#try(listing.shardId, options, {
       call: (host, ms, { parent }) => host.listObjects(listing, attemptOptions(ms, options, parent)),
       forward: (host, address, ms, parent) => host.listObjects(listing, attemptOptions(ms, options, parent), address),
       again: canRetryRead,
+      keys,
       from: "random",
       share: 0.5,
     });
@@ -233,42 +260,56 @@ export class ShardClient {
    * value is a linearizable read. A slow reader only gets the newest value, and no reader ever gets an older value than
    * before. If a replica loses its leader or stops responding, the client continues with another replica. Throws if no
    * replica answers within `timeoutMs`, and DL_ERR_CLOSED after `close`. Leave the loop with `break` or `signal`.
+   *
+   * A watch by name continues on a shard that replaces the current one, whose value and index may be older.
    */
   watch(
-    shardId: ShardId,
+    shard: ShardId | string,
     given: BytesInput,
     options?: ClientCallOptions & { readonly from?: ReadFrom },
   ): AsyncGenerator<WatchedValue<Uint8Array | undefined>> {
-    return this.#watch(shardId, given, options, this.locate !== undefined);
-  }
-
-  /** `isByName` is true if a keyspace has just looked up the shard id, so that it belongs to the current deployment. */
-  #watch(
-    shardId: ShardId,
-    given: BytesInput,
-    options: (ClientCallOptions & { readonly from?: ReadFrom }) | undefined,
-    isByName: boolean,
-  ): AsyncGenerator<WatchedValue<Uint8Array | undefined>> {
     SHARD_WATCH_OPTIONS.check("watch", options);
     const query = copyInputBytes(given, "query");
+    if (typeof shard !== "string") return this.#watch(shard, query, options, "id");
+    return this.follower.watch(this.#targetOf(shard), options, (shardId, signal) =>
+      this.#watch(shardId, query, { ...options, signal }, "name"),
+    );
+  }
+
+  /** Watches a query of an object, and follows its key through splits. @internal */
+  watchObject(shardId: ShardId, query: Uint8Array, options: ClientCallOptions, keys: KeyLocator): Watch {
+    SHARD_WATCH_OPTIONS.check("watch", options);
+    return this.#watch(shardId, query, options, keys);
+  }
+
+  /** `by` says how the caller has found the shard. An id that it has just looked up belongs to the current deployment. */
+  #watch(
+    shardId: ShardId,
+    query: Uint8Array,
+    options: (ClientCallOptions & { readonly from?: ReadFrom }) | undefined,
+    by: "id" | "name" | KeyLocator,
+  ): Watch {
+    const keys = typeof by === "string" ? undefined : by;
+    const object = keys && decodeWatchQuery(query);
     let watched = shardId;
     const epoch = this.#epoch;
     const locate = (after: Index): ShardId => {
+      if (keys === undefined || object === undefined) return watched;
       // After its first value a watch must not move to another shard, which could have an older state. A split is the
       // exception, because a child shard continues its parent's history.
-      if (after === 0 || this.isRetired?.(watched) === true)
-        watched = this.locate?.(watched, decodeWatchQuery(query).key) ?? watched;
+      watched = after === 0 ? keys.locate(watched, object.key) : (keys.childOf(watched, object.key) ?? watched);
       return watched;
     };
     const openNow = (after: Index, leftMs: number): Promise<EstablishedWatch> => {
       if (epoch !== this.#epoch) return Promise.reject(deploymentChangedError());
-      const refusal = isByName ? undefined : this.#refusalOf(shardId);
+      const refusal = by === "id" ? this.#refusalOf(shardId) : undefined;
       if (refusal !== undefined) return refusal;
       return this.#try(
-        this.isRetired?.(watched) === true ? locate(after) : watched,
+        locate(after),
         { ...options, timeoutMs: leftMs },
         {
-          method: this.locate === undefined ? this.#lookupOf(shardId) : decodeWatchQuery(query),
+          method: object ?? this.#lookupOf(shardId),
+          keys,
           call: async (host, timeoutMs, { parent }) => {
             const values = host.openWatch(
               watched,
@@ -291,8 +332,10 @@ export class ShardClient {
   }
 
   /** Opens a session, whose proposals are retried safely until they are answered. Close it after use. */
-  withSession(shardId: ShardId, options?: ClientCallOptions): Promise<ShardSession> {
-    return this.#refusalOf(shardId) ?? ShardSession.open(this.#sessionCalls(shardId), options);
+  async withSession(shard: ShardId | string, options?: ClientCallOptions): Promise<ShardSession> {
+    const callsOf = (shardId: ShardId): SessionCalls => this.#sessionCalls(shardId);
+    if (typeof shard !== "string") return await (this.#refusalOf(shard) ?? ShardSession.open(callsOf(shard), options));
+    return await ShardSession.open(createNamedSessionCalls(this.follower, this.#targetOf(shard), callsOf), options);
   }
 
   /**
@@ -310,9 +353,10 @@ export class ShardClient {
     const sessionCalls = (shardId: ShardId): SessionCalls => this.#sessionCalls(shardId);
     const client: OpenedKeyspacesOptions["client"] = {
       read: (shardId, query, limit) => this.#read(shardId, query, limit),
-      watch: (shardId, query, limit) => this.#watch(shardId, query, limit, true),
+      watch: (shardId, query, limit) => this.#watch(shardId, query, limit, "name"),
     };
-    this.#keyspaces ??= new OpenedKeyspaces({ client, registry, env: this.#hosts.env, sessionCalls });
+    const { follower } = this;
+    this.#keyspaces ??= new OpenedKeyspaces({ client, registry, env: this.#hosts.env, follower, sessionCalls });
     return await this.#keyspaces.open(name, options);
   }
 
@@ -357,6 +401,7 @@ export class ShardClient {
   close(): void {
     this.#isClosed = true;
     for (const unfollow of this.#unfollow) unfollow();
+    this.follower.close();
     this.#keyspaces?.close();
     const sessions = this.#dropSessions(clientClosedError());
     this.#disconnect();
@@ -445,7 +490,8 @@ export class ShardClient {
         return undefined;
       },
       propose,
-      proposeWithoutSession: (command, limit) => this.propose(shardId, command, limit),
+      proposeWithoutSession: (command, limit) =>
+        this.#rejectionOf(shardId, limit) ?? this.#send(shardId, command, limit, sendProposal),
       firstAddress: () => firstHost()?.address,
       onShed: (count) => this.#isClosed || firstHost()?.link.noteShed(shardId, count),
     };
@@ -492,8 +538,7 @@ export class ShardClient {
       },
       onTimeout: (shardId, address) => this.#ranking.onTimeout(address, shardId),
       forget: (shardId) => this.#addresses.delete(shardId),
-      deletionOf: (shardId, canWait) =>
-        this.deletionOf?.(shardId, canWait) ?? this.#keyspaces?.deletionOf(shardId, canWait),
+      deletionOf: (shardId) => (isRegistry(this.#route) ? this.#route.directory.deletionOf(shardId) : undefined),
       retries: new RetryScheduler(env),
       quickMethods: new QuickMethods(),
       overloaded: new OverloadedShards(),
@@ -527,6 +572,14 @@ export class ShardClient {
     if (formerAddress !== undefined) this.#clients.get(formerAddress)?.connection.liveness.onLeaderReplaced();
   }
 
+  /** Ends the pauses of the shard's calls, which then fail. The shard's sessions have gone with it. */
+  #onDeleted(shardId: ShardId): void {
+    this.#hosts.retries.onNewLeader(shardId);
+    this.#batchingSessions.small.delete(shardId);
+    this.#batchingSessions.large.delete(shardId);
+    this.#keyspaces?.forgetPool(shardId);
+  }
+
   /**
    * Pings all hosts now, because a network fault that cut off one host may affect other hosts too. Discovering the
    * unreachable hosts one by one would use up a call's timeout.
@@ -551,26 +604,48 @@ export class ShardClient {
   }
 
   #write<Answer extends CommitAnswer>(
-    shardId: ShardId,
+    shard: ShardId | string,
     given: BytesInput,
     options: ClientCallOptions | undefined,
-    write: (host: HostClient, command: Uint8Array, limit: ClientCallOptions) => Promise<Answer>,
+    write: Write<Answer>,
   ): Promise<Answer> {
     try {
       CALL_OPTIONS.check("ShardClient", options);
-      const bytes = inputToBytes(given, "command");
-      const rejection = this.#refusalOf(shardId) ?? this.#rejectionOf(shardId, options);
-      if (rejection !== undefined) return rejection;
-      // The command is sent later, and the caller may reuse its buffer meanwhile.
-      const command = bytes === given ? Buffer.from(bytes) : bytes;
-      return this.#try(shardId, options, {
-        call: (host, timeoutMs) => write(host, command, attemptOptions(timeoutMs, options)),
-        onAnswer: ({ leader }) => this.#learnLeader(shardId, leader),
-        again: canRetryOnAnotherHost,
-      });
+      if (typeof shard !== "string") {
+        const bytes = inputToBytes(given, "command");
+        const rejection = this.#refusalOf(shard) ?? this.#rejectionOf(shard, options);
+        // The command is sent later, and the caller may reuse its buffer meanwhile.
+        return rejection ?? this.#send(shard, bytes === given ? Buffer.from(bytes) : bytes, options, write);
+      }
+      const command = copyInputBytes(given, "command");
+      return this.follower.call(
+        this.#targetOf(shard),
+        options,
+        (shardId, limit) => this.#rejectionOf(shardId, limit) ?? this.#send(shardId, command, limit, write),
+      );
     } catch (error) {
       return Promise.reject(error);
     }
+  }
+
+  #send<Answer extends CommitAnswer>(
+    shardId: ShardId,
+    command: Uint8Array,
+    options: ClientCallOptions | undefined,
+    write: Write<Answer>,
+  ): Promise<Answer> {
+    return this.#try(shardId, options, {
+      call: (host, timeoutMs) => write(host, shardId, command, attemptOptions(timeoutMs, options)),
+      onAnswer: ({ leader }) => this.#learnLeader(shardId, leader),
+      again: canRetryOnAnotherHost,
+    });
+  }
+
+  /** Throws unless the name can be looked up. */
+  #targetOf(name: string): ShardTarget {
+    checkShardName(name);
+    if (isRegistry(this.#route)) return this.#route.directory.targetOf(name);
+    throw new OpError("DL_ERR_INVALID_OPERATION", "only a ShardClient on a ShardRegistry can find a shard by its name");
   }
 
   /**
@@ -601,9 +676,9 @@ export class ShardClient {
     return isRegistry(this.#route) ? "random" : "leader";
   }
 
-  #learnLeader(shardId: ShardId, leader: ProposeAnswer["leader"]): void {
+  readonly #learnLeader = (shardId: ShardId, leader: ProposeAnswer["leader"]): void => {
     if (leader !== undefined && isRegistry(this.#route)) this.#route.learnLeader(shardId, leader);
-  }
+  };
 
   #try<T>(shardId: ShardId, options: ClientCallOptions | undefined, attempt: AttemptPolicy<T>): Promise<T> {
     return new RetryingCall(this.#hosts, shardId, options?.signal, attempt).run(

@@ -12,6 +12,7 @@ import { OpError } from "../../errors.js";
 import { formatForMessage } from "../../input/arguments.js";
 import { type BytesInput, copyInputBytes } from "../../input/input-bytes.js";
 import { CALL_OPTIONS } from "../../input/option-table.js";
+import { LIMITS } from "../../limits.js";
 import type { ShardId } from "../../types/ids.js";
 import type { SessionState } from "../../types/session.js";
 import type { WatchedValue } from "../../types/watched-value.js";
@@ -24,6 +25,7 @@ import { SessionPool } from "./session-pool.js";
 import type { ShardRegistry } from "./shard-registry.js";
 import type { SessionCalls } from "./shard-session.js";
 import { SlotMap } from "./slot-map.js";
+import type { ShardTarget, TargetFollower } from "./target-follower.js";
 
 /**
  * The shards of a keyspace that runs a custom state machine, addressed by key. `ShardClient.keyspace` returns it. The key
@@ -80,45 +82,33 @@ export interface OpenedKeyspacesOptions {
   };
   readonly registry: Pick<ShardRegistry, "watch"> & Partial<Pick<ShardRegistry, "followDeployment">>;
   readonly env: Pick<ClientEnv, "now" | "timers">;
+  readonly follower: TargetFollower;
   sessionCalls(shardId: ShardId): SessionCalls;
 }
 
-/** All keyspaces that one client has opened. They share one session pool per shard. */
+/** All keyspaces that one client has opened. They share one map of slots, and one session pool per shard. */
 export class OpenedKeyspaces {
   readonly parts: OpenedKeyspacesOptions;
+  readonly slots: SlotMap;
   readonly #opened = new Map<string, RoutedKeyspace>();
   readonly #pools = new Map<ShardId, SessionPool>();
 
   constructor(parts: OpenedKeyspacesOptions) {
     this.parts = parts;
+    this.slots = new SlotMap(parts.registry, undefined);
   }
 
   async open(name: string, options: ClientCallOptions | undefined): Promise<ShardKeyspace> {
-    if (typeof name !== "string" || name === "") {
-      throw new OpError(
-        "DL_ERR_INVALID_ARGUMENT",
-        `name is ${formatForMessage(name)}, expected the name of a keyspace`,
-      );
-    }
+    checkKeyspaceName(name);
+    await this.parts.follower.within(options, (signal) => this.slots.waitFor(name, signal));
     const keyspace = this.#opened.get(name) ?? new RoutedKeyspace(name, this);
     this.#opened.set(name, keyspace);
-    try {
-      await keyspace.ready(options);
-      return keyspace;
-    } catch (error) {
-      // Forget a keyspace that was not found. Names may come from user requests, so unknown names must not accumulate.
-      if (keyspace.isUnused) {
-        this.#opened.delete(name);
-        keyspace.close();
-      }
-      throw error;
-    }
+    return keyspace;
   }
 
-  /** See `SlotMap.deletionOf`. Each map knows all keyspaces, and the oldest map has seen the most deletions. */
-  deletionOf(shardId: ShardId, canWait: boolean): OpError | undefined {
-    const [oldest] = this.#opened.values();
-    return oldest?.deletionOf(shardId, canWait);
+  /** Forgets the sessions of a deleted shard. */
+  forgetPool(shardId: ShardId): void {
+    this.#pools.delete(shardId);
   }
 
   poolOf(shardId: ShardId): SessionPool {
@@ -139,55 +129,23 @@ export class OpenedKeyspaces {
 
   /** Stops following the registry. */
   close(): void {
-    for (const keyspace of this.#opened.values()) keyspace.close();
+    this.slots.close();
   }
 }
 
-/** An active watch. It is reopened on the new shard if its slot is assigned to another shard. */
-interface OpenWatch {
-  readonly slot: number;
-  readonly shardId: ShardId;
-  readonly moved: AbortController;
+/** Throws DL_ERR_INVALID_ARGUMENT unless the value can be the name of a keyspace. */
+export function checkKeyspaceName(name: string): void {
+  if (typeof name === "string" && name !== "" && name.length <= LIMITS.wireNameCharsMax) return;
+  throw new OpError("DL_ERR_INVALID_ARGUMENT", `name is ${formatForMessage(name)}, expected the name of a keyspace`);
 }
 
 class RoutedKeyspace implements ShardKeyspace {
   readonly name: string;
   readonly #owner: OpenedKeyspaces;
-  readonly #slots: SlotMap;
-  readonly #watches = new Set<OpenWatch>();
-  /** The number of `ready` calls that are waiting or have succeeded. */
-  #users = 0;
 
   constructor(name: string, owner: OpenedKeyspaces) {
     this.name = name;
     this.#owner = owner;
-    this.#slots = new SlotMap(owner.parts.registry, name);
-    this.#slots.onChange = () => {
-      for (const { slot, shardId, moved } of this.#watches) if (this.#slots.known(slot) !== shardId) moved.abort();
-    };
-  }
-
-  deletionOf(shardId: ShardId, canWait: boolean): OpError | undefined {
-    return this.#slots.deletionOf(shardId, canWait);
-  }
-
-  get isUnused(): boolean {
-    return this.#users === 0;
-  }
-
-  /** Resolves when the registry knows all shards. */
-  async ready(options: ClientCallOptions | undefined): Promise<void> {
-    this.#users += 1;
-    try {
-      await this.#waitForRegistry(options, (signal) => this.#slots.shards(signal));
-    } catch (error) {
-      this.#users -= 1;
-      throw error;
-    }
-  }
-
-  close(): void {
-    this.#slots.close();
   }
 
   get shardIds(): readonly ShardId[] {
@@ -204,7 +162,7 @@ class RoutedKeyspace implements ShardKeyspace {
     try {
       CALL_OPTIONS.check("propose", options);
       const command = copyInputBytes(given, "command");
-      return this.#route(key, options, (shardId, limit) =>
+      return this.#owner.parts.follower.call(this.#targetOf(key), options, (shardId, limit) =>
         this.#owner.poolOf(shardId).propose(command, limit?.timeoutMs ?? DEFAULT_TIMEOUT_MS, limit?.signal),
       );
     } catch (error) {
@@ -216,82 +174,63 @@ class RoutedKeyspace implements ShardKeyspace {
     try {
       SHARD_READ_OPTIONS.check("read", options);
       const query = copyInputBytes(given, "query");
-      return this.#route(key, options, (shardId, limit) => this.#owner.parts.client.read(shardId, query, limit));
+      const { client, follower } = this.#owner.parts;
+      return follower.call(this.#targetOf(key), options, (shardId, limit) => client.read(shardId, query, limit));
     } catch (error) {
       return Promise.reject(error);
     }
   }
 
-  watch(key: string, query: BytesInput, options?: WatchOptions): Watch {
+  watch(key: string, given: BytesInput, options?: WatchOptions): Watch {
     SHARD_WATCH_OPTIONS.check("watch", options);
-    return this.#watchSlot(slotOfKey(key), copyInputBytes(query, "query"), options);
-  }
-
-  async *#watchSlot(slot: number, query: Uint8Array, options: WatchOptions | undefined): Watch {
-    for (;;) {
-      const shardId = this.#slots.known(slot) ?? (await this.#waitForShard(slot, options));
-      const watch = { slot, shardId, moved: new AbortController() };
-      const signal = AbortSignal.any([watch.moved.signal, ...(options?.signal === undefined ? [] : [options.signal])]);
-      this.#watches.add(watch);
-      try {
-        yield* this.#owner.parts.client.watch(shardId, query, { ...options, signal });
-      } finally {
-        this.#watches.delete(watch);
-      }
-      if (!watch.moved.signal.aborted || options?.signal?.aborted === true) return;
-    }
-  }
-
-  /**
-   * Calls `call` with the shard of the key, and first waits for the registry if that shard is unknown. The shard is
-   * unknown only for a moment after the client has switched to another deployment.
-   */
-  #route<T>(
-    key: string,
-    options: ShardReadOptions | undefined,
-    call: (shardId: ShardId, options: ShardReadOptions | undefined) => Promise<T>,
-  ): Promise<T> {
-    const slot = slotOfKey(key);
-    const known = this.#slots.known(slot);
-    if (known !== undefined) return call(known, options);
-    const { env } = this.#owner.parts;
-    const endMs = env.now() + (options?.timeoutMs ?? DEFAULT_TIMEOUT_MS);
-    return this.#waitForShard(slot, options).then((shardId) =>
-      call(shardId, { ...options, timeoutMs: Math.ceil(endMs - env.now()) }),
+    const { client, follower } = this.#owner.parts;
+    const query = copyInputBytes(given, "query");
+    return follower.watch(this.#targetOf(key), options, (shardId, signal) =>
+      client.watch(shardId, query, { ...options, signal }),
     );
   }
 
+  #targetOf(key: string): ShardTarget {
+    return new SlotTarget(this.#owner.slots, this.name, slotOfKey(key));
+  }
+
   #shardAt(slot: number): ShardId {
-    const shardId = this.#slots.known(slot);
+    const shardId = this.#owner.slots.known(slot, this.name);
     if (shardId !== undefined) return shardId;
     throw new OpError(
       "DL_ERR_SHARD_NOT_READY",
       `the shards of keyspace ${JSON.stringify(this.name)} are not known yet`,
     );
   }
+}
 
-  #waitForShard(slot: number, options: ClientCallOptions | undefined): Promise<ShardId> {
-    return this.#waitForRegistry(options, (signal) => this.#slots.shardOf(slot, signal));
+/** The shard that has one slot of a keyspace. */
+class SlotTarget implements ShardTarget {
+  readonly #slots: SlotMap;
+  readonly #keyspace: string;
+  readonly #slot: number;
+
+  constructor(slots: SlotMap, keyspace: string, slot: number) {
+    this.#slots = slots;
+    this.#keyspace = keyspace;
+    this.#slot = slot;
   }
 
-  /**
-   * Runs `wait` with a signal that aborts at the timeout. When the signal aborts, `wait` rejects with an error that
-   * says why the keyspace cannot be used. So the caller gets that error, and not a bare timeout.
-   */
-  async #waitForRegistry<T>(
-    options: ClientCallOptions | undefined,
-    wait: (signal: AbortSignal) => Promise<T>,
-  ): Promise<T> {
-    const { timeoutMs = DEFAULT_TIMEOUT_MS, signal } = options ?? {};
-    const late = new AbortController();
-    const timer = this.#owner.parts.env.timers.after(timeoutMs, () => late.abort());
-    try {
-      return await wait(signal === undefined ? late.signal : AbortSignal.any([late.signal, signal]));
-    } catch (error) {
-      throw signal?.aborted === true ? new OpError("DL_ERR_ABORTED") : error;
-    } finally {
-      timer.cancel();
-    }
+  known(): ShardId | undefined {
+    const shardId = this.#slots.known(this.#slot, this.#keyspace);
+    return shardId === undefined || this.#slots.deletionOf(shardId, true) !== undefined ? undefined : shardId;
+  }
+
+  /** Unless the keyspace is deleted, the shard is unknown only just after a switch to another deployment. */
+  async find(signal: AbortSignal): Promise<ShardId> {
+    const shardId = await this.#slots.shardOf(this.#slot, signal, this.#keyspace);
+    const deletion = this.#slots.deletionOf(shardId, true);
+    if (deletion !== undefined) throw deletion;
+    return shardId;
+  }
+
+  subscribe(listener: () => void): () => void {
+    return this.#slots.subscribe(listener);
   }
 }
 

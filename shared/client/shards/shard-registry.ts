@@ -15,14 +15,20 @@ import { CALL_OPTIONS, narrowing, OptionTable, STRING } from "../../input/option
 import { inEmptyContext } from "../../patches/empty-context.js";
 import { type KnownLeader, RegistryTable } from "../../registry/index.js";
 import type { HostId, ShardId } from "../../types/ids.js";
-import type { RegistryChange, RegistryHost, RegistryShard } from "../../types/registry.js";
-import { NODE_HOST_SERVICE, registryChangeFromWire } from "../../wire/index.js";
+import type { Presence, PresenceQuery, RegistryChange, RegistryHost, RegistryShard } from "../../types/registry.js";
+import { NODE_HOST_SERVICE, presenceFromWire, registryChangeFromWire } from "../../wire/index.js";
 import { fetchHostDeploymentId } from "../hosts/ask-host.js";
-import { HostCallSender } from "../hosts/call-sender.js";
+import { createCallTimeLimits, HostCallSender } from "../hosts/call-sender.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import { HostFinder } from "../hosts/host-finder.js";
 import { MonitoredHostConnection } from "../hosts/monitored-connection.js";
-import { DEFAULT_TIMEOUT_MS, retryPauseMs, UNREACHABLE_RETRY_MAX_MS } from "../hosts/timing.js";
+import {
+  DEFAULT_TIMEOUT_MS,
+  HEALTHY_RESPONSE_MAX_MS,
+  retryPauseMs,
+  UNREACHABLE_RETRY_MAX_MS,
+} from "../hosts/timing.js";
+import { ShardDirectory } from "./shard-directory.js";
 
 const FILTER = new OptionTable<ShardFilter>({ name: narrowing(STRING), app: narrowing(STRING) });
 
@@ -49,6 +55,8 @@ type LeaderListener = (shardId: ShardId, formerAddress: string | undefined) => v
 export class ShardRegistry {
   /** How the registry connects to hosts. A ShardClient that uses the registry connects in the same way. */
   readonly access: Access;
+  /** Resolves names, and knows which shards are deleted. @internal */
+  readonly directory: ShardDirectory;
   readonly #env: ClientEnv;
   readonly #finder: HostFinder;
   readonly #listeners = new Set<DeploymentListener>();
@@ -93,6 +101,7 @@ export class ShardRegistry {
       onDeployment: (deploymentId, isMove) => this.#onDeployment(deploymentId, isMove),
       warn: (text) => process.emitWarning(text, "DrumlineWarning"),
     });
+    this.directory = new ShardDirectory(this.#table, this.#env, (query) => this.#askMasters(query));
     this.#table.onNewLeader = (shardId, former) => {
       for (const listener of this.#leaderListeners) listener(shardId, former?.apiAddress);
     };
@@ -286,6 +295,7 @@ export class ShardRegistry {
     if (isMove) {
       this.#highestFormerShardId = this.#highestShardId;
       this.#vanished.clear();
+      this.directory.clear();
       this.#table.clear();
     }
     for (const listener of this.#listeners) listener(deploymentId, isMove);
@@ -316,6 +326,20 @@ export class ShardRegistry {
       return deploymentId;
     } finally {
       if (this.#answered !== connection) connection.close();
+    }
+  }
+
+  /** Asks through the followed host, which then also streams what it has learned from the masters' answer. */
+  async #askMasters(query: PresenceQuery): Promise<Presence | undefined> {
+    const connection = this.#followed;
+    if (connection === undefined) return undefined;
+    try {
+      const limit = createCallTimeLimits(HEALTHY_RESPONSE_MAX_MS);
+      const { presence } = await new HostCallSender(connection).call(NODE_HOST_SERVICE.getPresence, query, limit);
+      return connection === this.#followed ? presenceFromWire(presence) : undefined;
+    } catch {
+      // The host or the masters are unreachable, or the host does not have this call.
+      return undefined;
     }
   }
 
@@ -399,6 +423,7 @@ export class ShardRegistry {
         }
         hasAnswered = true;
         connection.liveness.onHeard();
+        this.directory.onRemoved(change.removedShardIds);
         this.#table.apply(change);
         for (const { shardId } of change.shards) this.#highestShardId = Math.max(this.#highestShardId, shardId);
         if (change.timeMs) {

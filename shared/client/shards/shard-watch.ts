@@ -53,7 +53,7 @@ export async function* watchShard({ env, open, again }: WatchOpener, signal?: Ab
       watch = await open(last?.index ?? 0);
       outageEndMs = 0;
       for (let next = watch.first; next.done !== true; next = await watch.values.next()) {
-        const isNew = last === undefined || !isSame(next.value.value, last.value);
+        const isNew = last === undefined || !isSameValue(next.value.value, last.value);
         last = next.value;
         if (isNew) yield last;
       }
@@ -72,6 +72,7 @@ export async function* watchShard({ env, open, again }: WatchOpener, signal?: Ab
   }
 }
 
-function isSame(a: Uint8Array | undefined, b: Uint8Array | undefined): boolean {
+/** True if two answers of a query are equal. */
+export function isSameValue(a: Uint8Array | undefined, b: Uint8Array | undefined): boolean {
   return a === undefined || b === undefined ? a === b : Buffer.compare(a, b) === 0;
 }

@@ -42,6 +42,11 @@ export class SilentHosts {
     return !this.#isUnknown && open.length > 0 && open.every((error) => !error.isAnswered && error.isHostResponsive);
   }
 
+  /** True unless every attempt so far has certainly had no effect. */
+  get mayBeApplied(): boolean {
+    return this.#isUnknown || this.#abandoned.some(({ lateRejection }) => lateRejection === undefined);
+  }
+
   /** False if the call must not be sent to this host. */
   allows(address: string): boolean {
     return !this.#areTooMany() || this.#silent.has(address);
@@ -76,7 +81,7 @@ export class SilentHosts {
    * from running the command itself (DL_ERR_COMMAND_FAILED), which is returned unchanged.
    */
   explain(error: unknown): unknown {
-    const isUnknown = this.#isUnknown || this.#abandoned.some(({ lateRejection }) => lateRejection === undefined);
+    const isUnknown = this.mayBeApplied;
     if (!isOpError(error) || error.code === "DL_ERR_COMMAND_FAILED") return error;
     // Prefer a late rejection to DL_ERR_NOT_LEADER. A late rejection arrives after the client has abandoned an attempt,
     // and says that the attempt had no effect. It is more informative than the followers' errors: while a command waits

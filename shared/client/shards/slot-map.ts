@@ -12,26 +12,23 @@ import { hasErrorReason, OpError } from "../../errors.js";
 import type { ShardId } from "../../types/ids.js";
 import type { RegistryShard, ShardSlots } from "../../types/registry.js";
 import type { ShardRegistry, WatchedChange } from "./shard-registry.js";
-
-/** The shard id for each slot of one keyspace. 0 means that the shard is unknown. */
-type Slots = Float64Array;
+import { SlotRanges } from "./slot-ranges.js";
 
 type Registry = Pick<ShardRegistry, "watch"> & Partial<Pick<ShardRegistry, "followDeployment">>;
 
 /** Tells which shard has each slot of a keyspace, and keeps this up to date from the registry. */
 export class SlotMap {
   /**
-   * Called when the shards of another keyspace take over the name that this map is for (`keyspace`). For example, a
+   * Called when the shards of another keyspace take over the name of a keyspace. For example, a
    * keyspace is restored from a backup under another name, and is then promoted: it gets the name of the original.
    */
-  onPromotion: (() => void) | undefined;
-  /** Called after each batch of changes of the registry. */
-  onChange: (() => void) | undefined;
+  onPromotion: ((keyspace: string) => void) | undefined;
+  readonly #listeners = new Set<() => void>();
   readonly #changes: AsyncIterator<WatchedChange>;
   readonly #unfollow: (() => void) | undefined;
   #wanted: string | undefined;
-  readonly #keyspaces = new Map<string, Slots>();
-  readonly #byShard = new Map<ShardId, Slots>();
+  readonly #keyspaces = new Map<string, SlotRanges>();
+  readonly #byShard = new Map<ShardId, SlotRanges>();
   /** The keyspace of each shard that currently belongs to one. */
   readonly #owners = new Map<ShardId, string>();
   /** The current slot range of each shard, or its last range if the shard no longer has one. */
@@ -52,8 +49,8 @@ export class SlotMap {
   #version = 0;
 
   /**
-   * `wanted` is the keyspace's name. If it is undefined, the map picks the deployment's default or only keyspace, and
-   * then stays with that keyspace.
+   * `wanted` is the keyspace of the calls that name none. If it is undefined, the map picks the deployment's default or
+   * only keyspace, and then stays with that keyspace.
    */
   constructor(registry: Registry, wanted: string | undefined) {
     this.#changes = registry.watch()[Symbol.asyncIterator]();
@@ -86,9 +83,25 @@ export class SlotMap {
   }
 
   /** The shard of a slot; undefined if the registry does not know it yet. */
-  known(slot: number): ShardId | undefined {
-    const shardId = this.#slots()?.[slot] ?? 0;
-    return shardId === 0 ? undefined : shardId;
+  known(slot: number, keyspace?: string): ShardId | undefined {
+    return this.#slots(keyspace)?.at(slot) || undefined;
+  }
+
+  /** Calls the listener after each batch of changes of the registry. Returns the function that unsubscribes. */
+  subscribe(listener: () => void): () => void {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
+  }
+
+  /** True if the registry lists all shards of the keyspace. The slots of a deleted keyspace keep their last shards. */
+  has(keyspace: string): boolean {
+    const shardIds = this.#shardsCovering(this.#slots(keyspace));
+    return shardIds?.every((shardId) => this.#owners.get(shardId) === keyspace) ?? false;
+  }
+
+  /** Resolves as soon as `has` is true. */
+  async waitFor(keyspace: string, signal: AbortSignal): Promise<void> {
+    while (!this.has(keyspace)) await this.#changed(signal, keyspace);
   }
 
   /**
@@ -96,7 +109,7 @@ export class SlotMap {
    * knows both `shardId` and that shard.
    */
   beside(shardId: ShardId, slot: number): ShardId | undefined {
-    const target = this.#byShard.get(shardId)?.[slot] || undefined;
+    const target = this.#byShard.get(shardId)?.at(slot) || undefined;
     // Slots are stored by keyspace name. When a keyspace has taken over the name of a deleted keyspace, that name's
     // slots briefly point to shards of both keyspaces. So check that `target` is in the same keyspace as `shardId`.
     return target !== undefined && this.#owners.get(target) === this.#owners.get(shardId) ? target : undefined;
@@ -107,26 +120,33 @@ export class SlotMap {
    * the name of the keyspace to which `shardId` belongs, or used to belong.
    */
   readonly locate = (shardId: ShardId, key: string): ShardId =>
-    this.#byShard.get(shardId)?.[hashKeyToSlot(key)] || shardId;
+    this.#byShard.get(shardId)?.at(hashKeyToSlot(key)) || shardId;
 
   /**
    * True if the shard was split. `locate` then returns one of its child shards, which continues the parent's history.
    */
   readonly isRetired = (shardId: ShardId): boolean => this.#retired.has(shardId);
 
+  /** True if the shard had slots, and the registry no longer lists it. */
+  isDeleted(shardId: ShardId): boolean {
+    return this.#deleted.has(shardId);
+  }
+
   /**
    * Returns an error if the shard was deleted together with its keyspace, and no other keyspace has taken the name.
    *
    * A rollback deletes a keyspace, and then gives its name to a keyspace that was restored from a backup. Calls should
-   * outlast that gap. So while a restored keyspace exists, a caller that `canWait` gets no error.
+   * outlast that gap. So while a restored keyspace exists, a caller of this map's own keyspace that `canWait` gets no
+   * error. The callers of other keyspaces do, or one tenant's restore would delay the errors of all deleted tenants.
    */
-  readonly deletionOf = (shardId: ShardId, canWait: boolean): OpError | undefined => {
+  deletionOf(shardId: ShardId, canWait: boolean): OpError | undefined {
     const name = this.#deleted.has(shardId) ? this.#ranges.get(shardId)?.keyspace : undefined;
     if (name === undefined || this.#creating.includes(name)) return undefined;
+    const awaitsCopy = canWait && name === this.#wanted;
     for (const owner of this.#owners.values())
-      if (owner === name || (canWait && this.#copies.has(owner))) return undefined;
+      if (owner === name || (awaitsCopy && this.#copies.has(owner))) return undefined;
     return new OpError("DL_ERR_KEYSPACE_NOT_FOUND", `${JSON.stringify(name)} was deleted`);
-  };
+  }
 
   /**
    * Returns a function that finds the children of a split shard. The returned function waits up to `timeoutMs` for the
@@ -152,7 +172,7 @@ export class SlotMap {
   async within(keyspace: string, slot: number, timeoutMs = 0): Promise<ShardId> {
     if (!this.#isCurrent) await this.#changed(new AbortController().signal);
     if (this.#creating.includes(keyspace)) await this.#created(keyspace, timeoutMs, slot);
-    const shardId = this.#slots(keyspace)?.[slot] ?? 0;
+    const shardId = this.known(slot, keyspace) ?? 0;
     const error = shardId === 0 ? this.#unusableError(keyspace) : this.deletionOf(shardId, true);
     if (error !== undefined) throw error;
     return shardId;
@@ -163,16 +183,16 @@ export class SlotMap {
     if (!this.#isCurrent) await this.#changed(new AbortController().signal);
     await this.#created(keyspace, timeoutMs);
     const slots = this.#slots(keyspace);
-    if (slots === undefined || slots.includes(0)) throw this.#unusableError(keyspace);
+    if (slots === undefined || slots.hasGaps) throw this.#unusableError(keyspace);
     return this.#shardsCovering(slots) ?? (await this.shards(AbortSignal.timeout(timeoutMs), keyspace));
   }
 
   /** Resolves to the shard of a slot as soon as the registry knows it. */
-  async shardOf(slot: number, signal: AbortSignal): Promise<ShardId> {
+  async shardOf(slot: number, signal: AbortSignal, keyspace?: string): Promise<ShardId> {
     for (;;) {
-      const shardId = this.known(slot);
+      const shardId = this.known(slot, keyspace);
       if (shardId !== undefined) return shardId;
-      await this.#changed(signal);
+      await this.#changed(signal, keyspace);
     }
   }
 
@@ -186,8 +206,9 @@ export class SlotMap {
   }
 
   /** Like `shards`, but also returns the slot range of each shard. It sets no timer if the shards are already known. */
-  async ranges(timeoutMs: number): Promise<readonly (ShardSlots & { readonly shardId: ShardId })[]> {
-    const shardIds = this.#shardsCovering(this.#slots()) ?? (await this.shards(AbortSignal.timeout(timeoutMs)));
+  async ranges(timeoutMs: number, keyspace?: string): Promise<readonly (ShardSlots & { readonly shardId: ShardId })[]> {
+    const shardIds =
+      this.#shardsCovering(this.#slots(keyspace)) ?? (await this.shards(AbortSignal.timeout(timeoutMs), keyspace));
     return shardIds.map((shardId) => ({
       shardId,
       ...defined(this.#ranges.get(shardId), "the slots of a listed shard"),
@@ -199,16 +220,17 @@ export class SlotMap {
    * a part of its range to another shard.
    */
   #shardsCovering(
-    slots: Slots | undefined,
+    slots: SlotRanges | undefined,
     { firstSlot = 0, lastSlot = KEYSPACE_SLOT_COUNT - 1 } = {},
   ): ShardId[] | undefined {
     const shardIds: ShardId[] = [];
     for (let slot = firstSlot; slot <= lastSlot; ) {
-      const shardId = slots?.[slot] ?? 0;
+      const shardId = slots?.at(slot) ?? 0;
       const range = this.#ranges.get(shardId);
       if (range?.firstSlot !== slot || range.lastSlot > lastSlot) return undefined;
-      for (; slot <= range.lastSlot; slot++) if (slots?.[slot] !== shardId) return undefined;
+      if (slots?.holds(shardId, slot, range.lastSlot) !== true) return undefined;
       shardIds.push(shardId);
+      slot = range.lastSlot + 1;
     }
     return shardIds;
   }
@@ -216,9 +238,9 @@ export class SlotMap {
   /**
    * Resolves when the keyspace is no longer being created, or earlier if the shard that owns `slot` is already known.
    */
-  async #created(keyspace: string, timeoutMs: number, slot = -1): Promise<void> {
+  async #created(keyspace: string, timeoutMs: number, slot?: number): Promise<void> {
     let signal: AbortSignal | undefined;
-    while (this.#creating.includes(keyspace) && !this.#slots(keyspace)?.[slot]) {
+    while (this.#creating.includes(keyspace) && (slot === undefined || this.known(slot, keyspace) === undefined)) {
       signal ??= AbortSignal.timeout(timeoutMs);
       await this.#changed(signal, keyspace);
     }
@@ -226,7 +248,7 @@ export class SlotMap {
 
   /** Returns the error that explains why the keyspace cannot be used. */
   #unusableError(wanted = this.#wanted): OpError {
-    const names = [...this.#keyspaces.keys()].sort().join(", ");
+    const names = [...new Set(this.#owners.values())].sort().join(", ");
     if (wanted === undefined && this.#ordinaryKeyspaces().length > 1) {
       return new OpError(
         "DL_ERR_INVALID_ARGUMENT",
@@ -238,7 +260,7 @@ export class SlotMap {
       const what = `keyspace ${JSON.stringify(creating)} is still being created; drumline status shows what the masters wait for`;
       return new OpError("DL_ERR_SHARD_NOT_READY", what);
     }
-    if (this.#slots(wanted) !== undefined)
+    if (wanted !== undefined && [...this.#owners.values()].includes(wanted))
       return new OpError("DL_ERR_SHARD_NOT_READY", "some shards are not created yet");
     if (wanted === undefined && this.#copies.size > 0) {
       const what = `there are only copies from a backup: give one as option keyspace, or promote it: ${names}`;
@@ -256,7 +278,7 @@ export class SlotMap {
     this.#wake();
   }
 
-  #slots(wanted = this.#wanted): Slots | undefined {
+  #slots(wanted = this.#wanted): SlotRanges | undefined {
     return wanted === undefined ? undefined : this.#keyspaces.get(wanted);
   }
 
@@ -271,7 +293,8 @@ export class SlotMap {
       // may never have shown the new shards as a copy.
       const replaced = shards.flatMap((shard) => this.#replacedBy(shard));
       for (const shard of shards) this.#put(shard);
-      if (replaced.some((shardId) => !this.#retired.has(shardId))) this.onPromotion?.();
+      const promoted = replaced.flatMap(({ shardId, keyspace }) => (this.#retired.has(shardId) ? [] : keyspace));
+      for (const keyspace of new Set(promoted)) this.onPromotion?.(keyspace);
       if (shards.some(({ retiredSlots }) => retiredSlots !== undefined)) this.#refillAll();
       if (!isCurrent) continue;
       this.#isCurrent = true;
@@ -282,15 +305,16 @@ export class SlotMap {
       if (this.#wanted === undefined && this.#ordinaryKeyspaces().length === 1)
         [this.#wanted] = this.#ordinaryKeyspaces();
       this.#wake();
-      this.onChange?.();
+      for (const listener of this.#listeners) listener();
     }
     this.close();
   }
 
-  /** Returns the shard of this map's keyspace whose place the given shard is about to take, if there is one. */
-  #replacedBy({ shardId, slots }: RegistryShard): ShardId[] {
-    const holder = slots !== undefined && slots.keyspace === this.#wanted ? this.known(slots.firstSlot) : undefined;
-    return holder === undefined || holder === shardId ? [] : [holder];
+  /** Returns the shard whose place in a keyspace the given shard is about to take, if there is one. */
+  #replacedBy({ shardId, slots }: RegistryShard): { readonly shardId: ShardId; readonly keyspace: string }[] {
+    if (slots === undefined) return [];
+    const holder = this.known(slots.firstSlot, slots.keyspace);
+    return holder === undefined || holder === shardId ? [] : [{ shardId: holder, keyspace: slots.keyspace }];
   }
 
   /**
@@ -319,9 +343,9 @@ export class SlotMap {
 
   #fill(shardId: ShardId): void {
     const { firstSlot = 0, lastSlot = -1 } = this.#ranges.get(shardId) ?? {};
-    const own = this.#byShard.get(shardId)?.subarray(firstSlot, lastSlot + 1);
-    if (own === undefined || own.every((known) => known === shardId)) return;
-    own.fill(shardId);
+    const slots = this.#byShard.get(shardId);
+    if (slots === undefined || firstSlot > lastSlot || slots.holds(shardId, firstSlot, lastSlot)) return;
+    slots.assign(shardId, firstSlot, lastSlot);
     this.#version += 1;
   }
 
@@ -339,7 +363,7 @@ export class SlotMap {
     const { keyspace } = range;
     let slots = this.#keyspaces.get(keyspace);
     if (slots === undefined) {
-      slots = new Float64Array(KEYSPACE_SLOT_COUNT);
+      slots = new SlotRanges();
       this.#keyspaces.set(keyspace, slots);
     }
     this.#byShard.set(shardId, slots);

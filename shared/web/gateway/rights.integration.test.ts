@@ -2,6 +2,7 @@
  * A private chat room, on real WebSockets: what browser clients get when its state grants and revokes their
  * permissions.
  */
+
 import assert from "node:assert/strict";
 import { after, type TestContext, test } from "node:test";
 import { open } from "../../../deploy/server/index.js";
@@ -10,9 +11,12 @@ import { collect, pageOf, userOf, webServer } from "../../../test/kit/pages.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
 import { ShardClient } from "../../client/index.js";
+import { ObjectShardClient } from "../../client/objects/object-shard-client.js";
 import { createBrowserUserRoute, createServerRouteForUser } from "../../client/objects/route.js";
+import { SlotMap } from "../../client/shards/slot-map.js";
 import { FOLLOW_USERS_PER_REQUEST_MAX } from "../../objects/follow.js";
 import { encodeShardOperationCall } from "../../objects/operations.js";
+import { RegistryTable } from "../../registry/index.js";
 
 const REFUSED = "DL_ERR_NOT_AUTHORIZED";
 /** The number of calls of `authorize` for the collection, by key. */
@@ -193,8 +197,9 @@ test("refused commands add nothing to the log", async () => {
 });
 
 test("only reads for browser clients may ask who is authorized, and for a bounded number of names", async (t) => {
-  const shards = new ShardClient(async () => [drumline.addresses.api]);
-  t.after(() => shards.close());
+  const client = new ShardClient(async () => [drumline.addresses.api]);
+  t.after(() => client.close());
+  const shards = new ObjectShardClient(client, new SlotMap(new RegistryTable(), undefined));
   const { shardId = 0 } = (await drumline.status())[0] ?? {};
   const { signal } = new AbortController();
   const request = (readers: unknown) =>

@@ -1,11 +1,15 @@
 /** The fixed workloads whose work is counted: closed loops of callers on a simulated deployment. */
+
 import assert from "node:assert/strict";
 import { type App, noOpSession } from "../../../nodehost/index.js";
 import { defineObject, objectApp } from "../../../nodehost/objects.js";
 import { CallIds } from "../../../shared/client/objects/call-ids.js";
+import { ObjectShardClient } from "../../../shared/client/objects/object-shard-client.js";
 import { Route } from "../../../shared/client/objects/route.js";
+import { SlotMap } from "../../../shared/client/shards/slot-map.js";
 import { hashKeyToSlot } from "../../../shared/codec/slots.js";
 import { createObjectHandle, type HandleTransport } from "../../../shared/objects/handle.js";
+import { RegistryTable } from "../../../shared/registry/index.js";
 import { ACCOUNTS } from "../accounts/plan.js";
 import { payloadPool } from "../load/slots.js";
 import { ConcurrentSlots } from "../ours/machine.js";
@@ -68,7 +72,8 @@ export async function prepare({ callers, payloadBytes }: Workload): Promise<Run>
 
 async function deposits(): Promise<{ deployment: Deployment; call: Call }> {
   const deployment = await Deployment.open(objectApp("accounts", [Account]), KEYSPACE_SHARDS);
-  const route = new Route(deployment.connect(), TIMEOUT_MS);
+  const shards = new ObjectShardClient(deployment.connect(), new SlotMap(new RegistryTable(), undefined));
+  const route = new Route(shards, TIMEOUT_MS);
   const ids = new CallIds(deployment.cluster.env.wallClockMs, deployment.cluster.env.now);
   const transport: HandleTransport = {
     call: (message) => route.command(ids, 1 + (hashKeyToSlot(message.key) % KEYSPACE_SHARDS), message),

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { KvClient } from "../../../nodehost/kv.js";
 import { defined } from "../../../shared/assert.js";
 import { ShardClient, ShardRegistry } from "../../../shared/client/index.js";
-import { connectWithAccess } from "../../../shared/client/objects/keyspace-client.js";
+import { connectWithAccess } from "../../../shared/client/objects/connect.js";
 import { seedsOf } from "../../kit/volume.js";
 import { type defineJournal, tagOf } from "./load-apps.js";
 import { LoadRun } from "./load-run.js";

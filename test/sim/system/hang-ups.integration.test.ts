@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { PassThrough } from "node:stream";
 import { test } from "node:test";
 import { CallerTimeoutEstimator } from "../../../nodehost/objects/http/caller-timeout-estimator.js";
-import { connectWithAccess } from "../../../shared/client/objects/keyspace-client.js";
+import { connectWithAccess } from "../../../shared/client/objects/connect.js";
 import { type defineJournal, tagOf } from "./load-apps.js";
 import { LoadRun } from "./load-run.js";
 

@@ -10,7 +10,7 @@ import { DiskObjectMachine } from "../../../nodehost/objects/state/disk-machine.
 import { TableCache } from "../../../nodehost/objects/table/table-cache.js";
 import { type CommandContext, defineObject, objectApp, objectCalls } from "../../../nodehost/objects.js";
 import { defined } from "../../../shared/assert.js";
-import { connectWithAccess } from "../../../shared/client/objects/keyspace-client.js";
+import { connectWithAccess } from "../../../shared/client/objects/connect.js";
 import type { ObjectClient } from "../../../shared/client/objects/object-client.js";
 import { type Env, pause } from "../../../shared/env/env.js";
 import type { ObjectHandle } from "../../../shared/objects/define.js";

@@ -22,7 +22,7 @@ import { objectApp, objectCalls } from "../../../nodehost/objects.js";
 import type { OnDiskStateMachineEnv } from "../../../nodehost/rsm/state-machine.js";
 import { defined } from "../../../shared/assert.js";
 import { ShardClient, ShardRegistry, type ShardSession } from "../../../shared/client/index.js";
-import { connectWithAccess } from "../../../shared/client/objects/keyspace-client.js";
+import { connectWithAccess } from "../../../shared/client/objects/connect.js";
 import type { ObjectClient } from "../../../shared/client/objects/object-client.js";
 import type { Env } from "../../../shared/env/env.js";
 import { isOpError, type OpError } from "../../../shared/errors.js";

@@ -5,7 +5,7 @@ import { encodeKvQuery, encodeKvText } from "../../../nodehost/apps/index.js";
 import { ObjectCallDispatcher } from "../../../nodehost/objects/calls/call-dispatcher.js";
 import { defined } from "../../../shared/assert.js";
 import { ShardClient, ShardRegistry } from "../../../shared/client/index.js";
-import { connectWithAccess } from "../../../shared/client/objects/keyspace-client.js";
+import { connectWithAccess } from "../../../shared/client/objects/connect.js";
 import { OpError } from "../../../shared/errors.js";
 import type { CallBatch } from "../../../shared/objects/port.js";
 import { type defineJournal, tagOf } from "./load-apps.js";
