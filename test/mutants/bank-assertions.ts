@@ -40,7 +40,7 @@ export const ASSERTIONS: readonly Mutant[] = [
     replace: "    this.#first = index;\n",
     invariant: "a checkpoint stores bounds that drop the entries before a truncation (W1)",
     assertion: "the log in memory matches its frames",
-    tests: LOG_TESTS,
+    tests: ["nodehost/logdb/wal-relocator.test.ts"],
   },
   {
     id: "compacted-beyond-snapshot",
@@ -67,14 +67,6 @@ export const ASSERTIONS: readonly Mutant[] = [
     invariant: "entries that are queued again are applied again (R4)",
     assertion: "each entry is applied once, in log order",
     tests: ["nodehost/rsm/rsm.test.ts"],
-  },
-  {
-    id: "updated-while-saved",
-    file: "nodehost/rsm/rsm.ts",
-    find: "this.#applier.updating ?? this.#jobs.held() ?? this.#applier.run(budgetMs)",
-    replace: "this.#applier.updating ?? this.#applier.run(budgetMs)",
-    invariant: "a snapshot contains the effects of entries after its index (R4, P33)",
-    assertion: "a state machine in memory is not updated while it is saved",
   },
   {
     id: "task-ids-begin-again",

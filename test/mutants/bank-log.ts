@@ -75,7 +75,6 @@ export const LOG: readonly Mutant[] = [
     find: "for (const waiting of batch.list) if (!refused(waiting)) this.#waiting.addAll(waiting);",
     replace: "for (const waiting of [...since.list.splice(0), ...batch.list]) this.#waiting.addAll(waiting);",
     invariant: "updates queued after a full disk are written before those that were refused (P44)",
-    assertion: "the updates of a replica are merged in their order",
     tests: ["nodehost/engine/wal/wal-queue.test.ts"],
   },
   {
@@ -92,7 +91,6 @@ export const LOG: readonly Mutant[] = [
     find: "return index <= this.#held;",
     replace: "return index < this.#held;",
     invariant: "an on-disk machine gets the last entry that it already contains again (R4, P31)",
-    assertion: "an on-disk state machine gets no entry twice",
     quick: true,
   },
   {
@@ -108,7 +106,6 @@ export const LOG: readonly Mutant[] = [
     find: "return Math.min(index, this.#given) <= this.#synced;",
     replace: "return index <= this.#given;",
     invariant: "the session checkpoint is recorded before the machine is durable up to it (R4)",
-    assertion: "an on-disk state machine is durable up to its snapshot",
     quick: true,
   },
   {

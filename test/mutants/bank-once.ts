@@ -96,8 +96,8 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     file: "nodehost/rsm/session-table.ts",
     find: "if (!session.results.has(seriesId)) return APPLY;",
     replace: "if (session.clientId !== undefined) return APPLY;",
-    assertion: "a proposal of a session is applied once",
     invariant: "a retried proposal applies again (R15)",
+    assertion: "a session records one result for a proposal, before the client confirms it",
     quick: true,
   },
   {

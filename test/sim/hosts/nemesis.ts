@@ -4,7 +4,9 @@
  * and unhealthy state machines. Each run draws which kinds it may see (swarm testing), so that frequent faults do not
  * hide rare combinations.
  */
+
 import { isOpError, type NodeHost } from "../../../nodehost/index.js";
+import { reportsAssertion } from "../../kit/assertions.js";
 import type { Clients } from "./clients.js";
 import { spreadFalseEvidence } from "./false-evidence.js";
 import { Members } from "./members.js";
@@ -118,7 +120,8 @@ export class Nemesis {
   /** Called when a host reports a fatal error. */
   hostFailed(machine: SimMachine, error: unknown): void {
     this.#note(`fatal on ${machine.number}: ${String(error)}`);
-    if (this.#expectedFatal === 0) this.problems.push(`host ${machine.number} failed: ${String(error)}`);
+    if (this.#expectedFatal === 0 || reportsAssertion(String(error)))
+      this.problems.push(`host ${machine.number} failed: ${String(error)}`);
     // The process of such a host would exit and be started again.
     const { world, env } = this.#cluster;
     env.timers.after(1, () => this.#crash(machine, 50 + world.random.int(500)));
@@ -126,7 +129,7 @@ export class Nemesis {
 
   replicaFaulted(machine: SimMachine, fault: string): void {
     this.#note(`replica on ${machine.number}: ${fault}`);
-    if (fault !== "removed" && !this.storage.expects(machine, fault))
+    if (reportsAssertion(fault) || (fault !== "removed" && !this.storage.expects(machine, fault)))
       this.problems.push(`replica on host ${machine.number}: ${fault}`);
   }
 

@@ -28,6 +28,7 @@ import { SimNetwork } from "../../../nodehost/testkit/transport/sim-network.js";
 import type { SimTransport } from "../../../nodehost/testkit/transport/sim-transport.js";
 import type { SimKnobs } from "../../../nodehost/testkit/transport/sim-world.js";
 import { type Env, type Logger, silentLogger } from "../../../shared/env/env.js";
+import { assertionLogger } from "../../kit/assertions.js";
 import { SimCheckpointDisk } from "../../kit/logdb/sim-checkpoint.js";
 import { VirtualWorld } from "../../kit/virtual-world.js";
 import { AppFaults } from "./app-faults.js";
@@ -75,7 +76,7 @@ export class SimMachine {
   /** Affects the apps that were passed to its `wrap`. */
   readonly appFaults: AppFaults;
   readonly memory = new MemoryLogStore();
-  /** Errors given to `onFatal`, over all starts. */
+  /** Errors given to `onFatal`, and logged assertions, over all starts. */
   readonly fatal: unknown[] = [];
   /** Error of its wall clock. A change is a step, also for the process that runs. */
   clockAheadMs = 0;
@@ -201,7 +202,8 @@ export class SimCluster {
    * network.
    */
   newProcess(machine: SimMachine): SimProcess {
-    const { env: right, ...controls } = this.world.hostEnv(this.#options.logger?.(machine.number) ?? silentLogger);
+    const logger = this.#options.logger?.(machine.number) ?? assertionLogger((text) => machine.fatal.push(text));
+    const { env: right, ...controls } = this.world.hostEnv(logger);
     const env = { ...right, wallClockMs: () => right.wallClockMs() + machine.clockAheadMs };
     let isKilled = false;
     const kill = (): void => {

@@ -17,6 +17,7 @@ import { errorText, FatalStorageError, isOpError } from "../../../shared/errors.
 import type { EntryBlock } from "../../../shared/raft/block.js";
 import type { Index } from "../../../shared/types/ids.js";
 import { emptyMembership } from "../../../shared/types/membership.js";
+import { reportsAssertion } from "../../kit/assertions.js";
 import { type Damage, inflict, needsStop } from "./damage.js";
 import { type DiskWrite, DurableState, type NodeDisk } from "./disk.js";
 import { SimLog } from "./log.js";
@@ -374,7 +375,8 @@ export class WalDisk extends DurableState implements NodeDisk {
   #failed(what: string, error: unknown): void {
     const { world } = this.#node;
     const why = `${what}: ${errorText(error)}`;
-    if (error instanceof Refused || (this.#db === undefined && isDamage(error))) {
+    if (reportsAssertion(why)) world.fail(error);
+    else if (error instanceof Refused || (this.#db === undefined && isDamage(error))) {
       if (this.#isUndamaged) world.fail(new Violation("W1", `node ${this.#node.id}, which is undamaged: ${why}`));
       world.ledger.faults.add("damageFound");
       world.after(0, EventKind.Nemesis, this.#node, () => this.#node.refuse(why));

@@ -3,8 +3,10 @@
  * without faults, then the final checks. The invariants in invariants/ must hold at every moment, and the conditions in
  * calm.ts at the end. With `isLasting` some faults never end, and the condition in lasting.ts takes their place.
  */
+
 import { type HostListeners, isOpError } from "../../../nodehost/index.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
+import { reportsAssertion } from "../../kit/assertions.js";
 import type { SimMachine } from "../hosts/sim-cluster.js";
 import { AdminRequests } from "./admin-requests.js";
 import {
@@ -198,7 +200,11 @@ export class SystemRun {
         for (const each of this.#invariants) each.onMembership?.(seen);
       },
       leaderUpdated: ({ shardId }) => this.ledger.elected(this.system.hostIdOf(machine.number), shardId),
-      replicaFaulted: ({ shardId, replicaId, fault }) => this.note(`replica ${replicaId} of ${shardId}: ${fault}`),
+      replicaFaulted: ({ shardId, replicaId, fault }) => {
+        const text = `replica ${replicaId} of ${shardId}: ${fault}`;
+        this.note(text);
+        if (reportsAssertion(fault)) this.fail(text);
+      },
     };
   }
 
