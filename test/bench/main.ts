@@ -30,6 +30,7 @@ const COMMANDS: ReadonlyMap<string, string> = new Map([
   ["split", "split/main.js"],
   ["steady", "steady/main.js"],
   ["storage", "storage/main.js"],
+  ["tenants", "tenants/main.js"],
   ["width", "width/main.js"],
 ]);
 const PROCESSES = 3;
@@ -54,6 +55,7 @@ const OTHER_COMMANDS_HELP = [
   "To measure a master with many hosts: npm run bench -- master --help",
   "To measure the repair of a killed host: npm run bench -- repair --help",
   "To measure the log, restarts and snapshot transfers: npm run bench -- storage --help",
+  "To measure what tenants notice of others that exceed their limits: npm run bench -- tenants --help",
   "To time every feature at two sizes: npm run bench -- width --help",
 ].join("\n");
 
