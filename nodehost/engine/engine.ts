@@ -138,15 +138,10 @@ export class Engine {
     this.gaps = new LeaderGaps({ now: env.now, tickMs: rttMs, replicas, stored: logDb.list().present });
     this.reachability = new PeerReachability({ ...options, hosts: this.hosts });
     this.drain = new LeadershipDrain(replicas, { now: env.now, ready, hosts: this.hosts, watch: (r) => this.watch(r) });
-    this.slowCalls = new SlowCallLogger(env.logger);
+    const slowCalls = new SlowCallLogger(env.logger);
+    this.slowCalls = slowCalls;
     const budgets = { applyBudgetMs: LIMITS.applyBudgetMs, turnBudgetMs: TURN_BUDGET_MS };
-    const context: EngineTurnContext = {
-      now: env.now,
-      wal: this.#wal,
-      transport,
-      slowCalls: this.slowCalls,
-      ...budgets,
-    };
+    const context: EngineTurnContext = { ...budgets, now: env.now, wal: this.#wal, transport, slowCalls };
     this.#turns = new EngineTurnLoop({ env, tickMs: rttMs, context, hosts: this.hosts, stall });
     const handovers = new Handovers(env.logger, env.now);
     const giveUp: CapacityGuardDeps["giveUp"] = (replica, error) => void this.#giveUp(replica, error);

@@ -57,6 +57,9 @@ export interface CallLimiter {
   refund(calls: number): void;
 }
 
+/** The key of a method of object shards. It returns true for an entry that is no deletion, but passes `maxBytes`. */
+export const PASSES_SIZE_LIMIT = Symbol.for("drumline.passesSizeLimit");
+
 /** Returns the changed limits, or undefined if no limit remains. */
 export function applyLimitChanges(limits: ShardLimits | undefined, changes: LimitChanges): ShardLimits | undefined {
   const { maxBytes = 0, maxCallsPerSecond = 0, access = "read-write" } = { ...limits, ...changes };

@@ -14,6 +14,7 @@ import {
   type AssignedLimits,
   type CallLimiter,
   type LimitErrorCode,
+  PASSES_SIZE_LIMIT,
   type ShardLimits,
   shareOfLimits,
 } from "../../../shared/types/shard-limits.js";
@@ -33,6 +34,10 @@ const WRITE_OVERHEAD_BYTES = 200;
  * full. A pause follows, of `pauseFactor` times the duration of the refresh, and at least `pauseMs`.
  */
 const REFRESH = { part: 1 / 8, pauseFactor: 4, pauseMs: 500 };
+
+interface CommandClassifier extends DeletionAwareStateMachine, Pick<StateMachine, "isDeletion"> {
+  [PASSES_SIZE_LIMIT]?(entry: Uint8Array): boolean;
+}
 
 /** The parts of a replica that its limits need. See `Replica` in replica.ts for the meaning of each field. */
 export interface LimitedReplica {
@@ -128,8 +133,11 @@ export class ShardLimiter implements CallLimiter {
   /** Checks a proposal against `maxBytes`. An accepted proposal counts as data until it has a result. */
   admitSize(request: RequestState, commands: readonly Uint8Array[]): OpError | undefined {
     if (this.#limits.maxBytes === undefined || request.onlyDeletes) return undefined;
-    if (this.isFull()) return commands.every((command) => this.#isDeletion(command)) ? undefined : this.sizeError();
-    const bytes = commands.reduce((sum, { length }) => sum + length, WRITE_OVERHEAD_BYTES * this.#callsIn(commands));
+    const calls = this.#callsIn(commands);
+    const bytes = commands.reduce((sum, { length }) => sum + length, WRITE_OVERHEAD_BYTES * calls);
+    // Only a single write may cross the limit. A `KvClient` sends the writes of a rejected batch one by one.
+    if (this.isFull(calls > 1 ? bytes : 0))
+      return commands.every((command) => this.#passesWhenFull(command)) ? undefined : this.sizeError();
     this.#flightBytes += bytes;
     request.onSettled(() => {
       this.#flightBytes -= bytes;
@@ -137,10 +145,10 @@ export class ShardLimiter implements CallLimiter {
     return undefined;
   }
 
-  /** True if the shard accepts only deletions. */
-  isFull(): boolean {
+  /** True if the shard accepts only deletions, or would do so with `moreBytes`. */
+  isFull(moreBytes = 0): boolean {
     const { maxBytes } = this.#limits;
-    return maxBytes !== undefined && this.#size() + this.#flightBytes >= maxBytes;
+    return maxBytes !== undefined && this.#size() + this.#flightBytes + moreBytes >= maxBytes;
   }
 
   sizeError(): OpError {
@@ -194,9 +202,10 @@ export class ShardLimiter implements CallLimiter {
     return commands.reduce((sum, command) => sum + (decodeCommandBatch(command)?.length || 1), 0);
   }
 
-  #isDeletion(command: Uint8Array): boolean {
-    const machine: DeletionAwareStateMachine & Pick<StateMachine, "isDeletion"> = this.#replica.rsm.machine ?? {};
+  #passesWhenFull(command: Uint8Array): boolean {
+    const machine: CommandClassifier = this.#replica.rsm.machine ?? {};
     try {
+      if (machine[PASSES_SIZE_LIMIT]?.(command) === true) return true;
       return (machine[IS_DELETE_ONLY_COMMAND]?.(command) ?? machine.isDeletion?.(command)) === true;
     } catch {
       // The command is a caller's input, which the application's code may fail to parse.

@@ -27,6 +27,7 @@ import { HAS_FREE_PAGES, IS_DELETE_ONLY_COMMAND } from "../../../shared/types/ca
 import { FEATURE_LEVEL_MAX, type ShardFeature, shardSupports, versionOfLevel } from "../../../shared/types/features.js";
 import { MEMORY_USE, type StateMachineMemory } from "../../../shared/types/heap.js";
 import type { SplitCostFactors } from "../../../shared/types/replica-report.js";
+import { PASSES_SIZE_LIMIT } from "../../../shared/types/shard-limits.js";
 import { ESTIMATE_STATE_BYTES, REPLAY_COST_BYTES } from "../../../shared/types/storage.js";
 import {
   type ConcurrentStateMachine,
@@ -483,6 +484,15 @@ export abstract class BaseObjectMachine {
     const outcomes = new OutcomesEntryReader(r, 0, kind, (type) => type);
     for (let left = outcomes.count; left > 0; left--) if (!outcomes.next(isNoOpOrRemovalOutcome)) return false;
     return true;
+  }
+
+  /**
+   * A shard at its `maxBytes` can still be split. For that it must freeze, and accept the messages that drain its outbox
+   * and those of other shards. The inbox has its own bound.
+   */
+  [PASSES_SIZE_LIMIT](entry: Uint8Array): boolean {
+    const kind = readEntryKind(new ValueReader(entry));
+    return kind === EntryKind.Freeze || kind === EntryKind.Messages || kind === EntryKind.Envelopes;
   }
 
   [HAS_FREE_PAGES](): boolean {
