@@ -9,10 +9,11 @@ import { firstSlotOfNthEqualRange, hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "..
 import { errorText, hasErrorReason, isOpError, OpError } from "../../shared/errors.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { pluralize } from "../../shared/text/count.js";
+import { limitsText } from "../../shared/text/limits-text.js";
 import { riskLines } from "../../shared/text/refusal.js";
 import type { ReplicaSettings } from "../../shared/types/host-request.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import { type LimitChanges, limitsText } from "../../shared/types/shard-limits.js";
+import type { LimitChanges } from "../../shared/types/shard-limits.js";
 import { type LimitChangesOnWire, limitChangesFromWire } from "../../shared/wire/index.js";
 import {
   describeDefaultKeyspaceOnCreate,

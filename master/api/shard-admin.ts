@@ -5,9 +5,10 @@
 
 import { OpError } from "../../shared/errors.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
+import { limitsText } from "../../shared/text/limits-text.js";
 import { riskLines } from "../../shared/text/refusal.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
-import { applyLimitChanges, limitsText } from "../../shared/types/shard-limits.js";
+import { applyLimitChanges } from "../../shared/types/shard-limits.js";
 import { type LimitChangesOnWire, limitChangesFromWire } from "../../shared/wire/index.js";
 import {
   describeKeyspaceShardLimits,

@@ -4,9 +4,11 @@
  * Invariants: a shard belongs to at most one slot range of one keyspace. A range is assigned its shard only once, by
  * the same command that creates the shard, so that two masters never create two shards for one range.
  */
+
+import { roundedShareOfLimits } from "../../shared/codec/limit-shares.js";
 import { KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import { applyLimitChanges, roundedShareOfLimits } from "../../shared/types/shard-limits.js";
+import { applyLimitChanges } from "../../shared/types/shard-limits.js";
 import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
 import { whyShardSpecIsInvalid } from "./state/check.js";
 import { recordSoleKeyspaceAsDefault } from "./state/default-keyspace.js";

@@ -2,9 +2,11 @@
  * Decides which limits each host must enforce. A host reports a digest of the limits that it has stored, and the reply
  * has all its limits if the digest differs. So a lost message or a new leading master costs one report interval.
  */
+
+import { digestOfLimits } from "../../shared/codec/limit-shares.js";
 import type { HostRequest } from "../../shared/types/host-request.js";
 import type { HostId } from "../../shared/types/ids.js";
-import { type AssignedLimits, digestOfLimits } from "../../shared/types/shard-limits.js";
+import type { AssignedLimits } from "../../shared/types/shard-limits.js";
 import {
   allShardLimits,
   assignLimits,

@@ -1,5 +1,6 @@
 /** Converts shards into the messages of the admin API, with each shard's state, the reason for it, and its replicas. */
 
+import { roundedShareOfLimits } from "../../shared/codec/limit-shares.js";
 import { OpError } from "../../shared/errors.js";
 import { EMPTY_LIST } from "../../shared/lazy-list.js";
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
@@ -10,7 +11,6 @@ import { type Role, roleOf } from "../../shared/types/membership.js";
 import { toleratedLosses } from "../../shared/types/quorum.js";
 import { applyTroubleText, type ShardLoad } from "../../shared/types/replica-report.js";
 import { REPORT_BUCKET_COUNT } from "../../shared/types/report-sums.js";
-import { roundedShareOfLimits } from "../../shared/types/shard-limits.js";
 import { findSplitThatRetiredShard, limitsOfShard, membersOfShard, type ShardRecord } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import type { Crowding } from "../plan/index.js";

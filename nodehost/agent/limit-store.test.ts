@@ -3,9 +3,10 @@ import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import path from "node:path";
 import { test } from "node:test";
+import { digestOfLimits } from "../../shared/codec/limit-shares.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
-import { type AssignedLimits, digestOfLimits } from "../../shared/types/shard-limits.js";
+import type { AssignedLimits } from "../../shared/types/shard-limits.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { LimitStore } from "./limit-store.js";
 

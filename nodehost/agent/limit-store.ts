@@ -7,12 +7,13 @@
  */
 import path from "node:path";
 import { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
+import { digestOfLimits } from "../../shared/codec/limit-shares.js";
 import type { Env } from "../../shared/env/env.js";
 import { createOncePerMinuteLogLimiter } from "../../shared/env/log-rate-limiter.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { type Files, readWholeFile } from "../../shared/files/port.js";
 import type { ShardId, TimeMs } from "../../shared/types/ids.js";
-import { type AssignedLimits, digestOfLimits } from "../../shared/types/shard-limits.js";
+import type { AssignedLimits } from "../../shared/types/shard-limits.js";
 import { decodeHostLimits, encodeHostLimits } from "../../shared/wire/index.js";
 import { replaceFileDurably } from "../datadir/host-dir.js";
 

@@ -6,6 +6,7 @@ import { OUTSIDE_WORLD } from "./bank-effects.js";
 import { FEED } from "./bank-feed.js";
 import { IMPORTS } from "./bank-imports.js";
 import { LEADER_WORK } from "./bank-leader-work.js";
+import { SHARD_LIMITS } from "./bank-limits.js";
 import { LOG } from "./bank-log.js";
 import { MASTERS } from "./bank-masters.js";
 import { MOVES } from "./bank-moves.js";
@@ -32,6 +33,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...RIGHTS,
   ...SPLITS,
   ...SEALS,
+  ...SHARD_LIMITS,
   ...FEED,
   ...CLIENT,
   ...IMPORTS,

@@ -182,6 +182,7 @@ test("P51: hosts do not depend on the wall clock; masters use it for maintenance
 
 /** Files with a cache on whose state no result depends, with what it saves. */
 const CACHES = new Map([
+  ["master/db/state/shard-limits.ts", "saves computing the shares of all keyspaces for each listed shard"],
   [
     "nodehost/objects/state/values/layered.ts",
     "saves listing and copying the entries of a large value, which never changes",

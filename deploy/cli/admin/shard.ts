@@ -3,8 +3,8 @@
 import { HostClient, type ManagedReplica, type ManagedShard, type MasterClient } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
 import { appliedText } from "../../../shared/text/applied.js";
+import { limitsText } from "../../../shared/text/limits-text.js";
 import { byteSizeText, transferProgressText } from "../../../shared/text/size-text.js";
-import { limitsText } from "../../../shared/types/shard-limits.js";
 import type { CliContext } from "../common/call.js";
 import { fetchHostNameOrShortIdReplacer, type HostIdToNameReplacer } from "../common/host-names.js";
 import { createColouredStateCell, type Output, type TableCell } from "../common/output.js";

@@ -3,8 +3,8 @@ import type { Command } from "commander";
 import type { MasterClient } from "../../../shared/client/index.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { pluralize } from "../../../shared/text/count.js";
+import { limitsText } from "../../../shared/text/limits-text.js";
 import { byteSizeText } from "../../../shared/text/size-text.js";
-import { limitsText } from "../../../shared/types/shard-limits.js";
 import { appNameForStorage } from "../../../shared/types/storage.js";
 import { type ChangeLogSizeSetting, parseChangeLogFlag } from "../../server/change-log.js";
 import {

@@ -5,6 +5,7 @@
  * entry does, and it is no shortage of the host (../capacity/), so it moves no leader and no replica.
  */
 import { APPLIES_COMMAND_BATCHES, decodeCommandBatch } from "../../../shared/codec/command-batch.js";
+import { shareOfLimits } from "../../../shared/codec/limit-shares.js";
 import type { Env } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { byteSizeText } from "../../../shared/text/size-text.js";
@@ -16,7 +17,6 @@ import {
   type LimitErrorCode,
   PASSES_SIZE_LIMIT,
   type ShardLimits,
-  shareOfLimits,
 } from "../../../shared/types/shard-limits.js";
 import type { StateMachine } from "../../rsm/state-machine.js";
 import type { ReplicaStateMachine } from "../../rsm/types.js";

@@ -3,6 +3,9 @@ import { MEMORY_USE, type MemoryReportingStateMachine } from "../../../shared/ty
 import { ESTIMATE_STATE_BYTES, type SizedStateMachine } from "../../../shared/types/storage.js";
 import type { StateMachine } from "../../rsm/state-machine.js";
 
+/** An empty `kv` has a size too, because the masters read 0 as "not measured yet". */
+const EMPTY_STORE_BYTES = 100;
+
 type Machine = SizedStateMachine & MemoryReportingStateMachine & Pick<StateMachine, "getSizeBytes">;
 
 /**
@@ -12,8 +15,10 @@ type Machine = SizedStateMachine & MemoryReportingStateMachine & Pick<StateMachi
  */
 export function statedSizeOf(machine: Machine | undefined): number | undefined {
   if (machine === undefined) return undefined;
-  const bytes = machine[ESTIMATE_STATE_BYTES]?.() ?? machine[MEMORY_USE]?.().heapBytes;
+  const bytes = machine[ESTIMATE_STATE_BYTES]?.();
   if (bytes !== undefined) return bytes;
+  const use = machine[MEMORY_USE]?.();
+  if (use !== undefined) return EMPTY_STORE_BYTES + use.heapBytes;
   try {
     const stated = machine.getSizeBytes?.();
     return typeof stated === "number" && stated >= 0 && stated <= Number.MAX_SAFE_INTEGER

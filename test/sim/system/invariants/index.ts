@@ -27,6 +27,7 @@ import { m24 } from "./m24-addresses-before-vote.js";
 import { m25 } from "./m25-stuck-pairs-end.js";
 import { m26 } from "./m26-longest-log-continues.js";
 import { m27 } from "./m27-removed-replicas-stop-last.js";
+import { m28 } from "./m28-limits-stay-enforced.js";
 
 export type { Invariant, Sight } from "./invariant.js";
 
@@ -59,6 +60,7 @@ export function allInvariants(sight: Sight): readonly Invariant[] {
     m25,
     m26,
     m27,
+    m28,
   ];
   return all.map((make) => make(sight));
 }
