@@ -18,8 +18,8 @@ test("limits hold through a repair, and when all hosts restart without masters",
     run.clients.stop();
     const { store } = (system.leader() ?? assert.fail()).master;
     await world.when("level 11", () => store.featureLevel >= 11, 6 * DOWN_MS);
-    for (const { shardId, spec } of store.view().shards.values()) {
-      const change = { shardId, spec: withLimits(spec, { access: "none" }), revision: 0, reason: "", atMs: 0 };
+    for (const { shardId, spec, specRevision: revision } of store.view().shards.values()) {
+      const change = { shardId, spec: withLimits(spec, { access: "none" }), revision, reason: "", atMs: 0 };
       await world.until(store.commit({ kind: "changeSpec", ...change }));
     }
     await world.run(DOWN_MS);
