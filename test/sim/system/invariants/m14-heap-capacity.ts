@@ -18,7 +18,10 @@ export function m14({ system, fail }: Sight): Invariant {
       const heap = system.heaps.get(system.numberOf(hostId));
       if (request.action.kind !== "join" || heap === undefined) return;
       const operations = [...(system.masters.get(master)?.store.view().operations.values() ?? [])];
-      const copied = operations.filter((operation) => stepTargetOf(operation, "join")?.hostId === hostId);
+      // A witness joins too, but it has no state machine.
+      const copied = operations.filter(
+        (operation) => stepTargetOf(operation, "join")?.hostId === hostId && !stepTargetOf(operation, "addWitness"),
+      );
       const bytes = copied.reduce((sum, { shardId }) => sum + sizeOf(shardId) - heap.bytesOf(shardId), heap.liveBytes);
       if (bytes <= HEAP_USE_THRESHOLDS.exhausted * heap.limitBytes()) return;
       fail(`M14: after ${textOfRequest(request)}, the host holds ${bytes} bytes in a heap of ${heap.limitBytes()}`);
