@@ -90,7 +90,7 @@ export const ERROR_CODES = {
   ),
   DL_ERR_SHARD_SEALED: rejected(
     "the shard is sealed, because a restored shard replaces it",
-    "call the shard or keyspace by its name; if the name still leads here, repeat the interrupted drumline restore --replace",
+    "call the shard or keyspace by its name; if the name still leads here, see drumline status",
   ),
   DL_ERR_REPLICA_REMOVED: rejected("this replica id was removed from the shard", "use a new replica id"),
   DL_ERR_REPLICA_SUPERSEDED: rejected(

@@ -32,7 +32,7 @@ export class AdminForwarder {
   ): (request: Got, context: GrpcHandlerContext) => Promise<ReplySent> {
     return async (request, context) => {
       const own = leading();
-      if (own !== undefined) return await local(signed(request, context), own, context);
+      if (own !== undefined) return await local(withAuthenticatedAuthor(request, context), own, context);
       return await this.forward(method, request, context);
     };
   }
@@ -114,7 +114,10 @@ export class AdminForwarder {
  * The request's `by` field only claims an author. Replaces that field with the authenticated name of the caller, so
  * that the history records who has really made a change.
  */
-function signed<Request>(request: Request, { metadata }: Pick<GrpcHandlerContext, "metadata">): Request {
+export function withAuthenticatedAuthor<Request>(
+  request: Request,
+  { metadata }: Pick<GrpcHandlerContext, "metadata">,
+): Request {
   const [caller] = metadata.get(CALLER_METADATA_KEY);
   if (caller === undefined || typeof request !== "object" || request === null || !("by" in request)) return request;
   return Object.assign(request, { by: decodeURIComponent(String(caller)) });

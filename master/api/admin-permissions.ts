@@ -41,6 +41,7 @@ export const REQUIRED_ROLE_BY_ADMIN_CALL: RoleTable<typeof MASTER_SERVICE> = {
   listOwnBackups: "admin",
   readOwnBackup: "admin",
   removeOwnBackup: "admin",
+  restoreBackup: "admin",
   restoreCopy: "admin",
   resumeCopy: "admin",
   adoptShard: "admin",

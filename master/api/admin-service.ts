@@ -6,8 +6,9 @@ import { Metadata, Server } from "@grpc/grpc-js";
 import { bindServer, closeServer } from "../../nodehost/index.js";
 import { Access, CallLimits, demandRole, Guard, INSECURE_NOTICE } from "../../shared/access/index.js";
 import { natsUrlWithoutCredentials } from "../../shared/bus/index.js";
+import { toRestoreCopyProgress, toRestoreCopyRequest } from "../../shared/client/masters/backup-calls.js";
 import type { Env } from "../../shared/env/env.js";
-import { errorText } from "../../shared/errors.js";
+import { errorText, OpError } from "../../shared/errors.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import type { ReplicaSettings } from "../../shared/types/host-request.js";
 import {
@@ -24,10 +25,17 @@ import { buildPlanReply } from "../views/plan-view.js";
 import { backupAndCertificateStatus } from "../views/protection.js";
 import { buildShardListReply, toDetailedShardMessage } from "../views/shard-views.js";
 import { buildHostListReply, buildMasterStatusReply, buildOperationListReply } from "../views/views.js";
-import { AdminForwarder } from "./admin-forwarder.js";
+import { AdminForwarder, withAuthenticatedAuthor } from "./admin-forwarder.js";
 import { checkForcedRemovalRole, REQUIRED_ROLE_BY_ADMIN_CALL } from "./admin-permissions.js";
 import { adoptShard } from "./adopt-shard.js";
-import { createLocalMasterHandlers, downloadBackup, getBackupProgress, handleBackupRequest } from "./backup-calls.js";
+import {
+  createLocalMasterHandlers,
+  downloadBackup,
+  getBackupProgress,
+  handleBackupRequest,
+  type RestoreParts,
+  restoreStoredBackup,
+} from "./backup-calls.js";
 import { listBackups, readBackupChunk } from "./backup-files.js";
 import { createShards } from "./create-shards.js";
 import type { DashboardContext } from "./dashboard/dashboard-overview.js";
@@ -274,7 +282,11 @@ function mutatingHandlers(
   };
 }
 
-type BackupCalls = `${"run" | "get" | "download" | "read"}Backup` | "listBackups" | "restoreCopy" | "resumeCopy";
+type BackupCalls =
+  | `${"run" | "get" | "download" | "read" | "restore"}Backup`
+  | "listBackups"
+  | "restoreCopy"
+  | "resumeCopy";
 
 function backupCalls(
   { env, master, settings, backupDir }: AdminServiceOptions,
@@ -283,6 +295,10 @@ function backupCalls(
 ): Pick<GrpcHandlers<typeof MASTER_SERVICE>, BackupCalls> {
   const at = ({ view }: LeadingMasterState): AdminContext => ({ env, master, view });
   const service = MASTER_SERVICE;
+  const restoreCopyAt = (r: ReturnType<typeof service.restoreCopy.requestDeserialize>, own: LeadingMasterState) => {
+    checkMasterRecoveryConfirmed(own.view);
+    return restoreAsNewKeyspaceOrShard(at(own), own, settings, r);
+  };
   return {
     runBackup: forwarder.atLeader(service.runBackup, leading, (r, own) => handleBackupRequest(at(own), backupDir, r)),
     getBackup: forwarder.atLeader(service.getBackup, leading, (r, own) => getBackupProgress(at(own), r)),
@@ -291,12 +307,24 @@ function backupCalls(
     downloadBackup(request, context) {
       const own = leading();
       if (own === undefined) return forwarder.forwardStream(service.downloadBackup, request, context);
-      return downloadBackup(at(own), request.mastersOnly, context.signal, request.stale);
+      return downloadBackup(at(own), request, context.signal);
     },
-    restoreCopy: forwarder.atLeader(service.restoreCopy, leading, (r, own) => {
-      checkMasterRecoveryConfirmed(own.view);
-      return restoreAsNewKeyspaceOrShard(at(own), own, settings, r);
-    }),
+    restoreBackup(request, context) {
+      const own = leading();
+      if (own === undefined) return forwarder.forwardStream(service.restoreBackup, request, context);
+      const { by } = withAuthenticatedAuthor(request, context);
+      // The request and the reply take the form that they have on the wire, as in a restore by the command.
+      const { requestSerialize, requestDeserialize, responseSerialize, responseDeserialize } = service.restoreCopy;
+      const restoreCopy: RestoreParts["restoreCopy"] = async (restore, options) => {
+        const now = leading();
+        if (now === undefined) throw new OpError("DL_ERR_NOT_LEADER", `master ${master.replicaId} no longer leads`);
+        const sent = requestSerialize(toRestoreCopyRequest(restore, { ...options, by }));
+        const reply = await restoreCopyAt(requestDeserialize(sent), now);
+        return toRestoreCopyProgress(responseDeserialize(responseSerialize(reply)));
+      };
+      return restoreStoredBackup(at(own), { backupDir, restoreCopy }, request);
+    },
+    restoreCopy: forwarder.atLeader(service.restoreCopy, leading, restoreCopyAt),
     resumeCopy: forwarder.atLeader(service.resumeCopy, leading, (r, own) => resumeRestoredKeyspace(at(own), r)),
   };
 }

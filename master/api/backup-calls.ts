@@ -1,21 +1,36 @@
 /**
- * Admin calls that start a backup and report its progress. The leading master answers these calls. This file also has
- * the calls with which the leading master queries the other masters.
+ * Admin calls that start a backup, report its progress, and restore from it. The leading master answers them. This file
+ * also has the calls with which the leading master queries the other masters.
  */
 import * as path from "node:path";
+import { toBackupList } from "../../shared/client/masters/backup-calls.js";
+import { pause } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
+import { createRealFiles } from "../../shared/files/real-files.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { producerToIterable } from "../../shared/pulled.js";
 import type { GrpcHandlers, MASTER_SERVICE } from "../../shared/wire/index.js";
-import { type BackupDownloadPart, type BackupResult, type BackupRun, createDownloadTarget } from "../backup/index.js";
+import {
+  type BackupDownloadPart,
+  type BackupReader,
+  type BackupResult,
+  type BackupRun,
+  type BackupSelectionRequest,
+  createDownloadTarget,
+  type RestoreContext,
+  restoreTenant,
+  StoredBackup,
+  selectForBackup,
+} from "../backup/index.js";
 import type { Master } from "../loop/index.js";
-import { listOwnBackups, readOwnBackupChunk, removeOwnBackup } from "./backup-files.js";
+import { listBackups, listOwnBackups, readBackupChunk, readOwnBackupChunk, removeOwnBackup } from "./backup-files.js";
 import type { AdminContext } from "./host-admin.js";
 
-interface RunRequest {
+const RESTORE_POLL_MS = 100;
+
+interface RunRequest extends BackupSelectionRequest {
   readonly directory: string;
   readonly keep: number;
-  readonly mastersOnly: boolean;
   readonly detach: boolean;
 }
 
@@ -34,7 +49,7 @@ export async function handleBackupRequest(
     throw invalidArgument("directory is missing, and the masters have no backupDir: give one, or download");
   const isBackupDir = backupDir !== undefined && path.relative(backupDir, directory) === "";
   const options = { directory, isBackupDir, keep: keep === 0 ? Number.POSITIVE_INFINITY : keep, mastersOnly };
-  const operation = master.beginBackup(options);
+  const operation = master.beginBackup({ ...options, only: selectForBackup(master.store.view(), request) });
   if (!request.detach) await operation.ended;
   return replyOf(operation);
 }
@@ -58,14 +73,65 @@ function replyOf({ id, directory, progress, outcome }: BackupRun) {
 }
 
 /** Handles the admin call that makes a backup and streams it to the caller, without storing it on the master. */
-export async function* downloadBackup(context: AdminContext, mastersOnly: boolean, signal: AbortSignal, stale = false) {
+export async function* downloadBackup(
+  context: AdminContext,
+  request: BackupSelectionRequest & { readonly stale: boolean },
+  signal: AbortSignal,
+) {
   const { env, master } = context;
+  const { mastersOnly, stale } = request;
+  const only = selectForBackup(master.store.view(), request);
   let operation: BackupRun | undefined;
   const parts = producerToIterable<BackupDownloadPart>((send) => {
-    operation = master.backups.begin(mastersOnly, () => createDownloadTarget(env, send, signal), stale);
+    operation = master.backups.begin(mastersOnly, () => createDownloadTarget(env, send, signal), { stale, only });
     return operation.ended;
   });
   for await (const part of parts) yield { ...part, id: operation?.id ?? "", ...operation?.progress };
+}
+
+type RestoreRequest = ReturnType<typeof MASTER_SERVICE.restoreBackup.requestDeserialize>;
+type RestoreProgress = Parameters<typeof MASTER_SERVICE.restoreBackup.responseSerialize>[0];
+
+/** What a restore that runs on the leading master needs from the admin API. */
+export interface RestoreParts {
+  readonly backupDir: string | undefined;
+  readonly restoreCopy: RestoreContext["calls"]["restoreCopy"];
+}
+
+/**
+ * Handles the admin call that restores one shard or keyspace from a backup on the masters. It does what the command
+ * `restore` does in its own process, and yields the progress. The restore stops if the caller leaves.
+ */
+export function restoreStoredBackup({ env, master }: AdminContext, parts: RestoreParts, request: RestoreRequest) {
+  const { from, replace, force, dryRun, reason } = request;
+  const reader: BackupReader = {
+    listWithGaps: async (directory = "") => toBackupList(await listBackups(master, parts.backupDir, directory)),
+    async read(file, offset) {
+      const { found, data } = await readBackupChunk(master, { path: file, offset });
+      return found ? (data ?? new Uint8Array(0)) : undefined;
+    },
+  };
+  return producerToIterable<RestoreProgress>(async (send) => {
+    let { copyShardId } = request;
+    const restoreCopy: RestoreParts["restoreCopy"] = async (...args) => {
+      const reply = await parts.restoreCopy(...args);
+      copyShardId = reply.shards[0]?.shardId ?? copyShardId;
+      await send({ copyShardId });
+      return reply;
+    };
+    const progress = (text: string): Promise<void> => send({ copyShardId, progress: text });
+    const wait = (what: string) => progress(`waiting for ${what}`).then(() => pause(env.timers, RESTORE_POLL_MS));
+    const access = { tls: master.options.mutualTls };
+    const context = { calls: { restoreCopy }, access, timeoutMs: 0, progress, pause: wait };
+    const isHere = path.isAbsolute(from) && (await createRealFiles().exists(from));
+    const backup = isHere ? await StoredBackup.local(from) : await StoredBackup.onMasters(() => reader, from);
+    const warning = backup.demandComplete(force);
+    const [shard, keyspace, as] = [request.shard, request.keyspace, request.name].map((word) => word || undefined);
+    const options = { shard, keyspace, as, replace, force, copyShardId, dryRun, reason };
+    const restored = await restoreTenant(context, backup, options);
+    const plan = [...restored.plan, ...(warning === undefined ? [] : [warning])];
+    await send({ ...restored, shards: [...restored.shards], plan, copyShardId, finished: true });
+  });
 }
 
 /**

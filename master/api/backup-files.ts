@@ -79,9 +79,16 @@ export async function listOwnBackups(master: Master, backupDir: string | undefin
   const found = directory !== "" && (await files.exists(directory));
   const stored = found ? await listStoredBackups(files, directory).catch(unreadable(master, directory)) : [];
   const byId = new Map(stored.map((run) => [run.id, run]));
-  for (const { id, directory: own, mastersOnly, progress, outcome } of master.backups.recent) {
+  for (const { id, directory: own, mastersOnly, only, progress, outcome } of master.backups.recent) {
     if (given !== "" && !byId.has(id)) continue;
-    const known = { id, directory: own, mastersOnly, shards: progress.total, saved: progress.done };
+    const known = {
+      id,
+      directory: own,
+      mastersOnly,
+      ...(only !== "" && { only }),
+      shards: progress.total,
+      saved: progress.done,
+    };
     if (outcome === undefined) byId.set(id, { ...known, state: "running" });
     else if (own !== "" && (await files.exists(own)))
       for (const run of await listStoredBackups(files, own)) byId.set(id, run);

@@ -18,6 +18,7 @@ import { type LimitChangesOnWire, limitChangesFromWire } from "../../shared/wire
 import {
   describeDefaultKeyspaceOnCreate,
   describeDefaultKeyspaceOnDelete,
+  findReplacementThatSealed,
   findSplitThatRetiredShard,
   isSplitOpen,
   KEYSPACE_SHARDS_MAX,
@@ -380,7 +381,9 @@ function keyspaceOf({ view }: LeadingMasterState, name: string): KeyspaceRecord 
 function shown(leading: LeadingMasterState, record: KeyspaceRecord) {
   const { name, spec, createdAtMs } = record;
   const { app, voters, nonVotings, witnesses, placement } = spec;
-  const copy = keyspaceRestoreStateOf(record, leading.view.db.shards);
+  const { db } = leading.view;
+  const isReplaced = findReplacementThatSealed(db, record.ranges[0]?.shardId ?? 0) !== undefined;
+  const copy = isReplaced ? "replaced" : keyspaceRestoreStateOf(record, db.shards);
   const shards = slotRangesOfKeyspace(record).map(([shardId, { firstSlot, lastSlot }]) => {
     return { firstSlot, lastSlot, shardId, ...keyspaceShardStateWithReason(leading, shardId) };
   });

@@ -8,14 +8,17 @@
 import { OpError } from "../../shared/errors.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { REPEATED_EFFECT_IDS_WARNING } from "../../shared/objects/message.js";
+import { pick } from "../../shared/pick.js";
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import { pluralize } from "../../shared/text/count.js";
 import type { ReplicaSettings } from "../../shared/types/host-request.js";
 import { limitsFromWire, type ShardLimitsOnWire } from "../../shared/wire/index.js";
+import { type ReplacementRequest, requestReplacement } from "../backup/index.js";
 import {
   areValidRangeStarts,
   buildRestoreMarkerKey,
   describeDefaultKeyspaceOnCreate,
+  findReplacementThatSealed,
   isShardOfUnfinishedRestore,
   KEYSPACE_SHARDS_MAX,
   keyspaceRestoreStateOf,
@@ -67,14 +70,28 @@ export async function restoreAsNewKeyspaceOrShard(
   context: AdminContext,
   leading: LeadingMasterState,
   settings: ReplicaSettings,
-  r: CopyRequest,
+  r: CopyRequest & (ReplacementRequest | { readonly replace?: false }),
 ) {
-  const { env, master, view } = context;
-  const { name, source, isKeyspace, app, voters, nonVotings, witnesses, placement, region, aboveShardId = 0 } = r;
+  const { name, app, voters, nonVotings, witnesses, placement, region } = r;
   const spec = withLimits(
     { name, app, voters, nonVotings, witnesses, placement, settings, region },
     limitsFromWire(r.limits),
   );
+  if (!r.replace) return await restoreCopy(context, leading, spec, r);
+  const { store, backups } = context.master;
+  // Spreading a decoded request would lose the fields that have their default values.
+  const copy = pick(r, "source", "shards", "firstSlots", "isKeyspace", "dryRun", "reason", "by");
+  const restoreAs = (live: ShardSpec) => {
+    const members = pick(live, "name", "app", "voters", "nonVotings", "witnesses", "placement", "region");
+    return restoreCopy(context, leading, live, { ...copy, ...members, finish: false });
+  };
+  const parts = { db: store.view(), replacer: backups.replacer, reason: formatAuditReason(r), restoreCopy: restoreAs };
+  return await requestReplacement(parts, r);
+}
+
+async function restoreCopy(context: AdminContext, leading: LeadingMasterState, spec: ShardSpec, r: CopyRequest) {
+  const { env, master, view } = context;
+  const { name, source, isKeyspace, aboveShardId = 0 } = r;
   checkName(name);
   checkShardSpec(spec);
   const { count, bounds } = rangesOf(r);
@@ -135,11 +152,11 @@ function checkOwn([first]: readonly ShardRecord[], request: CopyRequest): void {
   const isSame =
     first.clientKey === buildRestoreMarkerKey(request.source, first.shardId) && first.spec.app === request.app;
   if (!isSame || first.spec.voters !== request.voters)
-    throw taken(request, " as the unfinished copy of another restore");
+    throw taken(request, " as the unfinished copy of another restore", ": finish that restore, or delete its copy");
 }
 
-function taken({ name, isKeyspace }: Pick<CopyRequest, "name" | "isKeyspace">, as: string): OpError {
-  const what = `${isKeyspace ? "keyspace" : "shard"} ${name} already exists${as}, and a restore overwrites nothing`;
+function taken({ name, isKeyspace }: Pick<CopyRequest, "name" | "isKeyspace">, as: string, advice = ""): OpError {
+  const what = `${isKeyspace ? "keyspace" : "shard"} ${name} already exists${as}, and a restore overwrites nothing${advice}`;
   return new OpError(isKeyspace ? "DL_ERR_KEYSPACE_EXISTS" : "DL_ERR_SHARD_EXISTS", what);
 }
 
@@ -223,6 +240,11 @@ export async function resumeRestoredKeyspace({ env, master, view }: AdminContext
   // an ordinary keyspace from restored shards whose alarms and messages are still paused.
   if (state === "" && promoteAs !== "")
     throw invalidArgument(`keyspace ${name} is not a copy from a backup, so it cannot be promoted`);
+  if (findReplacementThatSealed(view.db, record.ranges[0]?.shardId ?? 0) !== undefined) {
+    throw invalidArgument(
+      `keyspace ${name} is sealed permanently: to use its data, back it up, and restore that backup`,
+    );
+  }
   if (state === "restoring") throw new OpError("DL_ERR_REJECTED", `the restore of ${name} is not finished: repeat it`);
   const reason = formatAuditReason(request);
   const resumed = `the alarms and messages of keyspace ${name} run, also those that its original has run since the backup`;

@@ -1,16 +1,17 @@
-/** Calls hosts on behalf of one backup. Chooses a replica for each call, and caches the connections. */
+/** Calls hosts on behalf of one backup or replacement. Chooses a replica for each call, and caches the connections. */
 
 import { decodeValue, type ObjectCall } from "../../nodehost/objects.js";
 import { ExportClient } from "../../shared/client/hosts/export-client.js";
 import { EXPORT_READ_MS } from "../../shared/client/hosts/unconfirmed-export.js";
 import { type ClientAccess, HostClient } from "../../shared/client/index.js";
 import type { Timers } from "../../shared/env/env.js";
-import { OpError } from "../../shared/errors.js";
+import { isOpError, OpError } from "../../shared/errors.js";
 import { createShardOperationCaller, encodeShardOperationCall } from "../../shared/objects/operations.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
 import type { ConsistentCutCalls, PinnedShardState } from "./keyspace-cut.js";
+import type { ReplacementCalls } from "./replacer.js";
 
 /** How long to wait for the next piece of an export. */
 const EXPORT_MS = 600_000;
@@ -144,6 +145,32 @@ export class BackupHosts {
         const { index, close } = await client.pinState(shardId, limit);
         return { hostId, stream: () => this.#stream(exports, { shardId, pinnedIndex: index }), close };
       },
+    };
+  }
+
+  replacementPort(): ReplacementCalls {
+    return {
+      confirmQuorum: async (shardId, attempt, timeoutMs) => {
+        await this.#choose(shardId, attempt)
+          .client.catchUpForExport(shardId, { timeoutMs })
+          .catch((error: unknown) => {
+            // The advice in that error is about exports.
+            throw isOpError(error) && error.code === "DL_ERR_SHARD_NOT_READY" ? new OpError(error.code) : error;
+          });
+      },
+      // Only the leader runs effects. It answers after it has applied the seal itself, and so has stopped them.
+      seal: async (shardId, attempt, timeoutMs) => {
+        const followers = this.#running(shardId).flatMap(({ hostId, leads }) => (leads ? [] : hostId));
+        await this.#choose(shardId, attempt, followers).exports.changeSeal(shardId, "seal", timeoutMs);
+      },
+      activate: async (shardId, attempt, timeoutMs) => {
+        await this.#choose(shardId, attempt).exports.changeSeal(shardId, "activate", timeoutMs);
+        await this.resume(shardId, attempt, timeoutMs).catch((error: unknown) => {
+          // A shard without objects has nothing to resume.
+          if (!isOpError(error) || error.code !== "DL_ERR_INVALID_OPERATION") throw error;
+        });
+      },
+      close: () => this.close(),
     };
   }
 

@@ -13,13 +13,14 @@ import type { BackupHistory, BackupRecord } from "../db/index.js";
 import type { DeploymentClock } from "../detect/index.js";
 import type { MasterMemberStatus, MasterPeers } from "../members/index.js";
 import type { PlanView } from "../plan/index.js";
-import { type BackupContext, type BackupOptions, type BackupResult, runBackup } from "./backup.js";
+import { type BackupContext, type BackupJob, type BackupOptions, type BackupResult, runBackup } from "./backup.js";
 import { BackupHosts } from "./backup-hosts.js";
 import { isIrreplaceableBackup } from "./backup-origin.js";
 import { BackupResults } from "./backup-results.js";
 import { backupNameAt, isBackupName, type PrunableBackup } from "./backup-runs.js";
 import { type BackupTarget, createDirectoryTarget } from "./backup-targets.js";
 import { resumeRestoredShards } from "./keyspace-cut.js";
+import { type ReplacementCalls, Replacer } from "./replacer.js";
 
 const REMEMBERED = 20;
 const RESUME_MS = 8_000;
@@ -33,6 +34,8 @@ export interface BackupRun {
   /** The directory that stores the backup; "" if the backup is streamed to the caller as a download. */
   readonly directory: string;
   readonly mastersOnly: boolean;
+  /** "" unless the backup covers only some shards or one keyspace. */
+  readonly only: string;
   /** `done` counts the shards that are saved or have failed, and `total` counts all shards of the backup. */
   readonly progress: { done: number; total: number };
   readonly ended: Promise<BackupResult>;
@@ -48,6 +51,7 @@ type Parts = Omit<BackupContext, "view" | "signal"> & {
 
 /** Runs the backups of the leading master, one at a time, and remembers the latest ones. */
 export class BackupRunner {
+  readonly replacer: Replacer;
   readonly #parts: Parts;
   readonly #closed = new AbortController();
   #recent: readonly BackupRun[] = [];
@@ -62,6 +66,17 @@ export class BackupRunner {
   constructor(parts: Parts) {
     this.#parts = parts;
     this.#results = new BackupResults(parts.env, parts.store);
+    const { env, store } = parts;
+    const connect = (): ReplacementCalls => {
+      const { view, access, signal } = this.#context();
+      return new BackupHosts(view, access, signal, env.timers).replacementPort();
+    };
+    const db = () => {
+      const view = this.#closed.signal.aborted ? undefined : parts.view();
+      // Rebuilt masters may have the record of a replacement that was abandoned later.
+      return view === undefined || view.masterLineage > view.db.confirmedLineage ? undefined : store.view();
+    };
+    this.replacer = new Replacer({ env, db, connect, commit: (command) => store.commit(command) });
   }
 
   /** The history of the full backups made by any master. A full backup covers all shards. */
@@ -92,22 +107,32 @@ export class BackupRunner {
   }
 
   /** Starts a backup into a directory. Throws like `begin`, and DL_ERR_INVALID_ARGUMENT for a relative path. */
-  beginInDirectory({ directory, isBackupDir, keep, mastersOnly }: BackupOptions): BackupRun {
+  beginInDirectory({ directory, isBackupDir, keep, mastersOnly, only }: BackupOptions): BackupRun {
     if (!path.isAbsolute(directory)) {
       throw new OpError("DL_ERR_INVALID_ARGUMENT", `directory is ${directory}, expected an absolute path`);
+    }
+    if (only !== undefined && Number.isFinite(keep)) {
+      throw new OpError("DL_ERR_INVALID_ARGUMENT", `keep has no effect on a backup of ${only.text}: leave it out`);
     }
     const { env, store, peers } = this.#parts;
     const base = path.join(directory, String(store.host.identity.deploymentId));
     const elsewhere = isBackupDir === true && !mastersOnly ? () => runsElsewhere(peers, env.logger) : undefined;
     const isExempt = (stored: string): Promise<boolean> => isIrreplaceableBackup(env, stored, store.view());
-    return this.begin(mastersOnly, (id) => createDirectoryTarget(env, base, { id, keep, elsewhere, isExempt }));
+    // The suffix keeps retention from taking a backup of a few shards for a full one, also on masters of version 0.10.
+    const suffix = only === undefined ? "" : "-partial";
+    const targetOf = (id: string) => createDirectoryTarget(env, base, { id: id + suffix, keep, elsewhere, isExempt });
+    return this.begin(mastersOnly, targetOf, { only });
   }
 
   /**
    * Starts a backup. `targetOf` creates the backup's destination from the backup's id. Throws DL_ERR_NOT_LEADER or
    * DL_ERR_SYSTEM_BUSY.
    */
-  begin(mastersOnly: boolean, targetOf: (id: string) => BackupTarget, stale = false): BackupRun {
+  begin(
+    mastersOnly: boolean,
+    targetOf: (id: string) => BackupTarget,
+    { stale = false, only }: Partial<Pick<BackupJob, "stale" | "only">> = {},
+  ): BackupRun {
     const context = this.#context();
     const { running } = this;
     if (running !== undefined)
@@ -124,21 +149,30 @@ export class BackupRunner {
     const { directory } = target;
     const masterId = context.store.replicaId;
     const record: BackupRecord = { id, masterId, directory, startedAtMs, endedAtMs: 0, error: "" };
+    const isFull = !mastersOnly && only === undefined;
     // The start of the backup is recorded only after shard 0 is exported. Otherwise that export would list this backup
     // as running, and masters rebuilt from the export would consider the backup interrupted.
-    const onMastersSaved = (): void => void (mastersOnly || this.#results.record(record));
+    const onMastersSaved = (): void => void (isFull && this.#results.record(record));
     const end = async (outcome: NonNullable<BackupRun["outcome"]>): Promise<BackupResult> => {
-      await this.#record(record, mastersOnly, outcome);
+      await this.#record(record, isFull, outcome);
       operation.outcome = outcome;
       if ("error" in outcome) throw outcome.error;
       return outcome.result;
     };
-    const ended = runBackup(context, { id, mastersOnly, stale, target, progress, onMastersSaved }).then(
+    const ended = runBackup(context, { id, mastersOnly, only, stale, target, progress, onMastersSaved }).then(
       (result) => end({ result }),
       (error: unknown) => end({ error }),
     );
     ended.catch(() => {});
-    const operation: BackupRun = { id, directory, mastersOnly, progress, ended, outcome: undefined };
+    const operation: BackupRun = {
+      id,
+      directory,
+      mastersOnly,
+      only: only?.text ?? "",
+      progress,
+      ended,
+      outcome: undefined,
+    };
     this.#recent = [...this.#recent, operation].slice(-REMEMBERED);
     return operation;
   }
@@ -169,9 +203,10 @@ export class BackupRunner {
 
   /**
    * Records the backup results that are still missing from shard 0, such as the failure of a backup whose master has
-   * stopped. The leader calls this in each cycle of its loop.
+   * stopped. Also continues unfinished replacements. The leader calls this in each cycle of its loop.
    */
   settle(): void {
+    if (this.#parts.store.view().replacements.size > 0) this.replacer.settle();
     const { env } = this.#parts;
     if (env.now() < this.#settleAtMs || (!this.#results.hasPending && this.history.running === undefined)) return;
     this.#settleAtMs = Number.POSITIVE_INFINITY;
@@ -192,7 +227,7 @@ export class BackupRunner {
     const answer = maker && (await peers.ask({ ...maker, reachable: true }, MASTER_SERVICE.describeMaster, {}));
     if (answer?.reply?.runningBackupId === running.id || this.#closed.signal.aborted) return;
     if (this.history.running?.id !== running.id) return;
-    await this.#record(running, false, { error: `interrupted: master ${running.masterId} has stopped or is cut off` });
+    await this.#record(running, true, { error: `interrupted: master ${running.masterId} has stopped or is cut off` });
   }
 
   /** Aborts the backup in progress, if any, which then counts as failed. */
@@ -207,7 +242,7 @@ export class BackupRunner {
     return { ...parts, view: () => parts.view() ?? first, signal: this.#closed.signal };
   }
 
-  async #record(record: BackupRecord, mastersOnly: boolean, outcome: NonNullable<BackupRun["outcome"]>): Promise<void> {
+  async #record(record: BackupRecord, isFull: boolean, outcome: NonNullable<BackupRun["outcome"]>): Promise<void> {
     const { env, store } = this.#parts;
     const atMs = Math.floor(env.wallClockMs());
     const isComplete = "result" in outcome && outcome.result.failed === 0;
@@ -215,7 +250,7 @@ export class BackupRunner {
     const made = { severity: isClean === true ? "info" : "warning", event: "backup.made" } as const;
     const event = isComplete ? made : ({ severity: "alert", event: "backup.failed" } as const);
     const where = record.directory || `download ${record.id}`;
-    if (!mastersOnly) await this.#results.record({ ...record, endedAtMs: atMs, error: isComplete ? "" : text });
+    if (isFull) await this.#results.record({ ...record, endedAtMs: atMs, error: isComplete ? "" : text });
     // The backup is valid even if its event cannot be recorded, for example after this master has lost the leadership.
     await store
       .commit({ kind: "appendEvent", ...event, subject: "", text: `${where}: ${text}`, atMs })

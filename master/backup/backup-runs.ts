@@ -45,6 +45,8 @@ export interface BackupManifest {
   readonly retired?: readonly ShardId[];
   /** Identifies the deployment and its keyspaces (backup-origin.ts). Scripts that prune copies compare it. */
   readonly origin?: readonly string[];
+  /** Set for a backup of some shards or of one keyspace, for example "keyspace acme". */
+  readonly only?: string;
 }
 
 /** The contents of a backup's manifest, normalized across all versions of the manifest format. */
@@ -59,6 +61,8 @@ export interface ParsedBackupManifest {
   readonly shardIds: readonly ShardId[];
   readonly consistent: readonly string[];
   readonly retired: readonly ShardId[];
+  /** As in `BackupManifest`. */
+  readonly only?: string;
 }
 
 /** The name of the file that holds a backup's manifest. */
@@ -162,7 +166,7 @@ export function parseManifest(text: string): ParsedBackupManifest | undefined {
     return undefined;
   }
   const fields: Record<string, unknown> = Object(parsed);
-  const { id, deploymentId, failed, mastersOnly, retired } = fields;
+  const { id, deploymentId, failed, mastersOnly, retired, only } = fields;
   if (!Array.isArray(fields["entries"])) return undefined;
   const entries = fields["entries"].flatMap(entryOf);
   const shardIds = entries.map(({ shardId }) => shardId);
@@ -179,6 +183,7 @@ export function parseManifest(text: string): ParsedBackupManifest | undefined {
     consistent: texts(fields["consistent"]),
     warnings: texts(fields["warnings"]),
     retired: Array.isArray(retired) ? retired.filter(isSafeUint) : [],
+    ...(typeof only === "string" && { only }),
   };
 }
 
@@ -198,6 +203,8 @@ export interface StoredBackupSummary {
   readonly directory: string;
   readonly state: string;
   readonly mastersOnly: boolean;
+  /** As in `BackupManifest`. */
+  readonly only?: string;
   readonly saved: number;
   /** Number of shards that the backup should have; 0 if an interrupted backup has not recorded this number. */
   readonly shards: number;
@@ -224,7 +231,8 @@ export async function listStoredBackups(files: Files, directory: string, depth =
     const plan = manifest ? { ...manifest, shards: manifest.entries.length } : await readStarted(files, directory);
     const { shards = 0, mastersOnly = false } = plan ?? {};
     const state = manifest === undefined ? "interrupted" : manifest.failed || saved < shards ? "failed" : "complete";
-    return [{ id: manifest?.id || name, directory, state, mastersOnly, saved, shards }];
+    const only = manifest?.only ? { only: manifest.only } : {};
+    return [{ id: manifest?.id || name, directory, state, mastersOnly, ...only, saved, shards }];
   }
   const runs: StoredBackupSummary[] = [];
   for (const below of depth === 0 ? [] : names) {

@@ -40,6 +40,7 @@ export interface BackupTarget {
 
 /** The options of a backup into a directory: its id, and how many backups to keep there. */
 export interface DirectoryTargetOptions {
+  /** The name of the backup's directory. Retention only considers directories whose name is the id of a backup. */
   readonly id: string;
   readonly keep: number;
   /** Lists the backups on other masters that count towards `keep`. */

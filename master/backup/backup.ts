@@ -27,6 +27,7 @@ import type { PlanView } from "../plan/index.js";
 import { BackupHosts, type ExportSource } from "./backup-hosts.js";
 import { originOf } from "./backup-origin.js";
 import type { BackupEntry } from "./backup-runs.js";
+import type { BackupSelection } from "./backup-selection.js";
 import { markFailedIfSplitOverlapped, splitsInProgressBetween, waitForOpenSplits } from "./backup-splits.js";
 import type { BackupTarget } from "./backup-targets.js";
 import { pinConsistentCut } from "./keyspace-cut.js";
@@ -44,6 +45,8 @@ export interface BackupOptions {
   readonly keep: number;
   /** Back up shard 0 only. */
   readonly mastersOnly: boolean;
+  /** Back up only these shards, and shard 0. Such a backup takes no part in retention. */
+  readonly only?: BackupSelection | undefined;
 }
 
 export interface BackupResult {
@@ -71,6 +74,7 @@ export interface BackupContext {
 export interface BackupJob {
   readonly id: string;
   readonly mastersOnly: boolean;
+  readonly only?: BackupSelection | undefined;
   /** If a shard has no quorum, saves what one of its replicas has. The shard still counts as failed. */
   readonly stale: boolean;
   readonly target: BackupTarget;
@@ -122,7 +126,7 @@ export async function runBackup(context: BackupContext, job: BackupJob): Promise
   // Only this later view is certain to have every shard that the export of shard 0 lists.
   const db = context.store.view();
   job.onMastersSaved();
-  const shards = shardsOf(db, mastersOnly);
+  const shards = shardsOf(job, db, before);
   const single = new Set(shards.filter((shard) => !isShardOfUnfinishedRestore(shard)).map(({ shardId }) => shardId));
   progress.total = 1 + single.size;
   if (single.size < shards.length)
@@ -144,7 +148,8 @@ export async function runBackup(context: BackupContext, job: BackupJob): Promise
     hosts.close();
   }
   const splits = splitsInProgressBetween(before, context.store.view());
-  const entries = withoutDeletedShards(run, db, exported)
+  // A backup of chosen shards fails if one of them is deleted, because it lacks what its caller has asked for.
+  const entries = (job.only === undefined ? withoutDeletedShards(run, db, exported) : exported)
     .map((one) => markFailedIfSplitOverlapped(splits, one))
     .sort((a, b) => a.shardId - b.shardId);
   const failed = entries.filter(({ error }) => error !== "").length;
@@ -152,6 +157,7 @@ export async function runBackup(context: BackupContext, job: BackupJob): Promise
     ...{ id, deploymentId: db.deploymentId, mastersOnly, failed, warnings, entries },
     consistent: consistent.filter((name) => !splits.some(({ keyspace }) => keyspace === name)),
     origin: originOf(db),
+    ...(job.only && { only: job.only.text }),
     ...(retired.length > 0 && { retired }),
   });
   return { directory: target.directory, entries, failed, pruned, warnings };
@@ -204,8 +210,14 @@ function withoutDeletedShards(run: Run, db: MasterStateView, entries: readonly B
   return entries.filter(({ shardId }) => !leftOut.has(shardId));
 }
 
-function shardsOf(db: MasterStateView, mastersOnly: boolean) {
-  return mastersOnly ? [] : [...db.shards.values()].filter((shard) => !shard.tombstone);
+/**
+ * Returns the shards that the backup covers. A name can move to another shard while shard 0 is exported, so a selection
+ * covers the shards that it has before and after that export.
+ */
+function shardsOf({ mastersOnly, only }: BackupJob, db: MasterStateView, before = db) {
+  if (mastersOnly) return [];
+  const selected = only && new Set([...only.shardIdsIn(before), ...only.shardIdsIn(db)]);
+  return [...db.shards.values()].filter(({ shardId, tombstone }) => selected?.has(shardId) ?? !tombstone);
 }
 
 /**
@@ -221,7 +233,7 @@ async function exportMasters(run: Run): Promise<{ readonly db: MasterStateView; 
   for (let attempt = 1; ; attempt++) {
     await waitForOpenSplits(run, () => store.view(), untilMs);
     const db = store.view();
-    progress.total = 1 + shardsOf(db, mastersOnly).filter((shard) => !isShardOfUnfinishedRestore(shard)).length;
+    progress.total = 1 + shardsOf(run, db).filter((shard) => !isShardOfUnfinishedRestore(shard)).length;
     if (attempt === 1) await target.begin({ shards: progress.total, mastersOnly });
     const entry = await exportShard(run, MASTER_SHARD_ID, () => mastersSource(run));
     // A split that was proposed just before the backup began may have been applied since `db` was read. The export may

@@ -125,6 +125,19 @@ export async function resumeRestoredShards(
   if (why !== undefined) throw new OpError("DL_ERR_REJECTED", `${why}; repeat the command`);
 }
 
+/**
+ * Calls all shards, and retries failed calls for up to `withinMs`. If a shard has not answered by then, resolves to a
+ * sentence that names the shard, the `failure` and the last error.
+ */
+export async function callEachShard(
+  env: Clock,
+  shardIds: readonly ShardId[],
+  { withinMs, failure }: { readonly withinMs: number; readonly failure: string },
+  call: (shardId: ShardId, attempt: number) => Promise<void>,
+): Promise<string | undefined> {
+  return problem(failure, [...(await onAll(env, shardIds, env.now() + withinMs, call)).failed]);
+}
+
 const BROKEN = "its hold has expired, or another backup has replaced it";
 
 function problem(what: string, failures: readonly (readonly [ShardId, unknown])[]): string | undefined {

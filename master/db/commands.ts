@@ -66,6 +66,12 @@ import {
   writeShardSpec,
 } from "./state/records.js";
 import {
+  isReplacementCommand,
+  REPLACEMENT_COMMAND_READERS,
+  type ReplacementCommand,
+  writeReplacementCommand,
+} from "./state/replacements.js";
+import {
   isRestoredKeyspaceCommand,
   RESTORED_KEYSPACE_COMMAND_READERS,
   type RestoredKeyspaceCommand,
@@ -170,6 +176,7 @@ export type MasterCommand =
   | { readonly kind: "setRequestedReplacement"; readonly replacement: MasterReplacement | undefined }
   | BackupCommand
   | RestoredKeyspaceCommand
+  | ReplacementCommand
   | KeyspaceCommand
   | ShardLifecycleCommand
   | OperatorCommand
@@ -236,6 +243,8 @@ const KINDS: readonly Kind[] = [
   "setRequestedReplacement",
   "recordOutages",
   "limitKeyspace",
+  "beginReplacement",
+  "advanceReplacement",
 ];
 
 export function encodeMasterCommand(command: MasterCommand): Uint8Array {
@@ -243,6 +252,7 @@ export function encodeMasterCommand(command: MasterCommand): Uint8Array {
   const w = new ByteWriter(256).u8(version).u8(KINDS.indexOf(command.kind));
   if (isKeyspaceCommand(command)) writeKeyspaceCommand(w, command);
   else if (isRestoredKeyspaceCommand(command)) writeRestoredKeyspaceCommand(w, command);
+  else if (isReplacementCommand(command)) writeReplacementCommand(w, command);
   else if (isBackupCommand(command)) writeBackupCommand(w, command);
   else if (isShardLifecycleCommand(command)) writeShardLifecycleCommand(w, command);
   else if (isOperatorCommand(command)) writeOperatorCommand(w, command);
@@ -264,6 +274,7 @@ type OwnCommand = Exclude<
   MasterCommand,
   | BackupCommand
   | RestoredKeyspaceCommand
+  | ReplacementCommand
   | KeyspaceCommand
   | ShardLifecycleCommand
   | OperatorCommand
@@ -467,6 +478,7 @@ const READERS: { readonly [K in Kind]: (r: ByteReader, version: ShardSpecEncodin
   }),
   ...BACKUP_COMMAND_READERS,
   ...RESTORED_KEYSPACE_COMMAND_READERS,
+  ...REPLACEMENT_COMMAND_READERS,
   ...KEYSPACE_COMMAND_READERS,
   ...SHARD_LIFECYCLE_COMMAND_READERS,
   ...OPERATOR_COMMAND_READERS,

@@ -8,6 +8,13 @@ import type { MasterCommand } from "./commands.js";
 import { isOperatorCommand, type OperatorCommand } from "./operator-commands.js";
 import type { MasterCommandResult } from "./result.js";
 import { isKeyspaceCommand, type KeyspaceCommand } from "./state/keyspaces.js";
+import {
+  describeTenant,
+  isReplacementCommand,
+  nameAfterReplacement,
+  type Replacement,
+  type ReplacementCommand,
+} from "./state/replacements.js";
 import { isRestoredKeyspaceCommand, type RestoredKeyspaceCommand } from "./state/restored-keyspaces.js";
 import type { SplitCommand } from "./state/splits.js";
 import type { MasterState } from "./state/state.js";
@@ -18,6 +25,7 @@ import type { EventSeverity, HostRecord, NewEvent, Operation } from "./state/typ
 export interface StateBeforeCommand {
   readonly host: HostRecord | undefined;
   readonly operation: Operation | undefined;
+  readonly replacement: Replacement | undefined;
   /** True if the command creates a keyspace that already existed. */
   readonly hadKeyspace: boolean;
   /**
@@ -34,7 +42,14 @@ export function captureStateBeforeCommand(state: MasterState, command: MasterCom
   const ends = command.kind === "finishOperation" || command.kind === "cancelOperation";
   const operation = ends ? state.operations.get(command.operationId) : undefined;
   const hadKeyspace = command.kind === "createKeyspace" && state.keyspaces.has(command.spec.name);
-  return { host, operation, hadKeyspace, count: isFeatureEnabled(state, "commandsOf09") ? pluralize : alwaysPlural };
+  const replacement = command.kind === "advanceReplacement" ? state.replacements.get(command.copyShardId) : undefined;
+  return {
+    host,
+    operation,
+    replacement,
+    hadKeyspace,
+    count: isFeatureEnabled(state, "commandsOf09") ? pluralize : alwaysPlural,
+  };
 }
 
 function alwaysPlural(count: number, noun: string): string {
@@ -47,6 +62,7 @@ export function eventForCommand(
   was: StateBeforeCommand,
 ): NewEvent | undefined {
   if (isRestoredKeyspaceCommand(command)) return restoredKeyspaceEvent(command, result, was);
+  if (isReplacementCommand(command)) return replacementEvent(command, was);
   switch (command.kind) {
     case "registerHost":
       return hostEvent(command, was.host);
@@ -165,6 +181,23 @@ function restoredKeyspaceEvent(
     return tell("copy.begun", `${c.spec.name}: ${count(c.places.length, "shard")} from ${c.source}`);
   if (c.kind === "finishCopy") return id === 0 ? undefined : tell("copy.restored", c.reason);
   return tell("copy.promoted", `${c.keyspace} is keyspace ${c.name}: ${c.reason}`);
+}
+
+function replacementEvent(c: ReplacementCommand, was: StateBeforeCommand): NewEvent | undefined {
+  const replacement = c.kind === "beginReplacement" ? c.replacement : was.replacement;
+  if (replacement === undefined) return undefined;
+  const { isKeyspace, oldShardIds, newShardIds, source } = replacement;
+  const subject = isKeyspace ? "" : `shard:${oldShardIds[0]}`;
+  const tell = (severity: EventSeverity, kind: string, text: string): NewEvent =>
+    event(c.atMs, severity, kind, { subject, text: `${describeTenant(replacement)} ${text}` });
+  if (c.kind === "beginReplacement") return tell("info", "replacement.begun", `returns to ${source}: ${c.reason}`);
+  if (c.to === "abandoned") {
+    const why = "it or its restored copy was deleted or renamed; if it is sealed, repeat drumline restore --replace";
+    return tell("alert", "replacement.abandoned", `is not replaced, because ${why}`);
+  }
+  const old = `its old data is sealed, and kept as ${nameAfterReplacement(replacement)}`;
+  const text = `is restored in ${isKeyspace ? "shards" : "shard"} ${newShardIds.join(" ")}`;
+  return c.to === "activating" ? tell("warning", "replacement.switched", `${text}; ${old}`) : undefined;
 }
 
 function hostEvent(

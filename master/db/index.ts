@@ -35,6 +35,17 @@ export {
 export type { MasterReplacement } from "./state/master-replacement.js";
 export { OUTAGE_BEGUN_EVENT, OUTAGE_ENDED_EVENT, OUTAGES_PER_EVENT_MAX } from "./state/outages.js";
 export {
+  canMoveName,
+  copyShardIdOf,
+  describeTenant,
+  findReplacementThatSealed,
+  findTenant,
+  lastReplacementOf,
+  nameAfterReplacement,
+  nameWhileRestoring,
+  type Replacement,
+} from "./state/replacements.js";
+export {
   buildRestoreMarkerKey,
   isShardOfUnfinishedRestore,
   keyspaceRestoreStateOf,

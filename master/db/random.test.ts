@@ -207,6 +207,21 @@ const command: fc.Arbitrary<MasterCommand> = fc.oneof(
     reason: text,
     atMs: small,
   }),
+  fc.record({
+    kind: fc.constant("beginReplacement" as const),
+    replacement: fc.record({
+      ...{ name: fc.constantFrom("a", "x"), isKeyspace: fc.boolean(), source: text },
+      ...{ oldShardIds: fc.array(small, { maxLength: 2 }), newShardIds: fc.array(small, { maxLength: 2 }) },
+    }),
+    reason: text,
+    atMs: small,
+  }),
+  fc.record({
+    kind: fc.constant("advanceReplacement" as const),
+    copyShardId: small,
+    to: fc.constantFrom("sealing" as const, "activating" as const, "done" as const, "abandoned" as const),
+    atMs: small,
+  }),
   fc.record({ kind: fc.constant("finishCopy" as const), shardId: small, reason: text, atMs: small }),
   fc.record({
     kind: fc.constant("promoteCopy" as const),

@@ -21,6 +21,7 @@ import type { MasterState } from "./state/state.js";
 import { isFeatureEnabled } from "./state/supports.js";
 import { updateHostRecord } from "./update-hosts.js";
 import { moveOperationToHistory, newOperation } from "./update-operations.js";
+import { pruneReplacements } from "./update-replacements.js";
 import { updateSpec } from "./update-shards.js";
 
 export function applyShardLifecycleCommand(state: MasterState, c: ShardLifecycleCommand): MasterCommandResult {
@@ -52,6 +53,7 @@ function forgetShards(state: MasterState, shardIds: readonly ShardId[]): MasterC
     forgotten += 1;
   }
   pruneSplits(state);
+  pruneReplacements(state);
   return okResult(forgotten);
 }
 

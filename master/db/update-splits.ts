@@ -9,6 +9,7 @@ import { type Membership, membersOf } from "../../shared/types/membership.js";
 import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
 import { truncateCommandText } from "./state/check.js";
 import { KEYSPACE_SHARDS_MAX, keyspaceGrowthOf, slotsByShard } from "./state/keyspaces.js";
+import { lastReplacementOf } from "./state/replacements.js";
 import { publishSplit } from "./state/split-outcome.js";
 import {
   findSplitThatRetiredShard,
@@ -103,6 +104,9 @@ function beginProblem(state: MasterState, shard: ShardRecord, name: string): Mas
   }
   const keyspace = state.keyspaces.get(name);
   if (keyspace?.isCopy === true) return refusedResult("DL_ERR_REJECTED", `keyspace ${name} is a copy from a backup`);
+  if ((lastReplacementOf(state, { name, isKeyspace: true })?.stage ?? "done") !== "done") {
+    return refusedResult("DL_ERR_REJECTED", `keyspace ${name} is being replaced from a backup`);
+  }
   if ((keyspace?.ranges.length ?? 0) >= KEYSPACE_SHARDS_MAX) {
     return refusedResult("DL_ERR_REJECTED", `keyspace ${name} has ${KEYSPACE_SHARDS_MAX} shards`);
   }

@@ -18,6 +18,7 @@ import { isShardLifecycleCommand } from "./shard-commands.js";
 import { applyBackupCommand } from "./state/backups.js";
 import { isReplicaId, truncateCommandText } from "./state/check.js";
 import { isKeyspaceCommand } from "./state/keyspaces.js";
+import { isReplacementCommand } from "./state/replacements.js";
 import { isRestoredKeyspaceCommand } from "./state/restored-keyspaces.js";
 import { isSplitCommand } from "./state/splits.js";
 import type { MasterState } from "./state/state.js";
@@ -26,6 +27,7 @@ import { applyKeyspaceCommand } from "./update-keyspaces.js";
 import { advanceOperation, finishOperation, openOperation } from "./update-operations.js";
 import { applyOperatorCommand, hostRecordChangesForDrain } from "./update-operator.js";
 import { applyMasterRecoveryCommand } from "./update-recovery.js";
+import { applyReplacementCommand } from "./update-replacements.js";
 import { applyRestoredKeyspaceCommand } from "./update-restored-keyspaces.js";
 import { applyScrubCommand } from "./update-scrub.js";
 import { applyShardLifecycleCommand } from "./update-shard-lifecycle.js";
@@ -128,15 +130,32 @@ function dispatch(state: MasterState, command: MasterCommand): MasterCommandResu
       state.featureLevel = command.level;
       return okResult();
     default:
-      if (isKeyspaceCommand(command)) return applyKeyspaceCommand(state, command);
-      if (isRestoredKeyspaceCommand(command)) return applyRestoredKeyspaceCommand(state, command);
-      if (isSplitCommand(command)) return applySplitCommand(state, command);
-      if (isScrubCommand(command)) return applyScrubCommand(state, command);
-      if (isShardLifecycleCommand(command)) return applyShardLifecycleCommand(state, command);
-      return isMasterRecoveryCommand(command)
-        ? applyMasterRecoveryCommand(state, command)
-        : applyOperatorCommand(state, command);
+      return dispatchToGroup(state, command);
   }
+}
+
+/** A command that another file applies. */
+type GroupCommand = Parameters<
+  | typeof applyKeyspaceCommand
+  | typeof applyRestoredKeyspaceCommand
+  | typeof applyReplacementCommand
+  | typeof applySplitCommand
+  | typeof applyScrubCommand
+  | typeof applyShardLifecycleCommand
+  | typeof applyMasterRecoveryCommand
+  | typeof applyOperatorCommand
+>[1];
+
+function dispatchToGroup(state: MasterState, command: GroupCommand): MasterCommandResult {
+  if (isKeyspaceCommand(command)) return applyKeyspaceCommand(state, command);
+  if (isRestoredKeyspaceCommand(command)) return applyRestoredKeyspaceCommand(state, command);
+  if (isReplacementCommand(command)) return applyReplacementCommand(state, command);
+  if (isSplitCommand(command)) return applySplitCommand(state, command);
+  if (isScrubCommand(command)) return applyScrubCommand(state, command);
+  if (isShardLifecycleCommand(command)) return applyShardLifecycleCommand(state, command);
+  return isMasterRecoveryCommand(command)
+    ? applyMasterRecoveryCommand(state, command)
+    : applyOperatorCommand(state, command);
 }
 
 function initDeployment(state: MasterState, deploymentId: number): MasterCommandResult {

@@ -11,7 +11,14 @@ import { type Role, roleOf } from "../../shared/types/membership.js";
 import { toleratedLosses } from "../../shared/types/quorum.js";
 import { applyTroubleText, type ShardLoad } from "../../shared/types/replica-report.js";
 import { REPORT_BUCKET_COUNT } from "../../shared/types/report-sums.js";
-import { findSplitThatRetiredShard, limitsOfShard, membersOfShard, type ShardRecord } from "../db/index.js";
+import {
+  describeTenant,
+  findReplacementThatSealed,
+  findSplitThatRetiredShard,
+  limitsOfShard,
+  membersOfShard,
+  type ShardRecord,
+} from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import type { Crowding } from "../plan/index.js";
 import {
@@ -209,12 +216,23 @@ export function collectShardWarnings({ view, plan: { shards } }: LeadingMasterSt
       ...firstOf(lagging, "more; see drumline op list"),
       ...firstOf(throwing, "more shards have a whileLeader that throws; see drumline shard list"),
       ...spreadNotes(view),
+      ...firstOf(replacementNotes(view), "more replacements are unfinished"),
       ...firstOf(
         largeShardWarnings(view).map(({ line }) => line),
         "more keyspaces have large shards",
       ),
     ],
   };
+}
+
+function replacementNotes({ db }: PlanView): string[] {
+  return [...db.replacements.values()].flatMap((one) => {
+    const { stage, oldShardIds, newShardIds } = one;
+    if (stage === "done") return [];
+    const [step, shardIds] = stage === "sealing" ? ["seal", oldShardIds] : ["resume", newShardIds];
+    const which = `${shardIds.length === 1 ? "shard" : "shards"} ${shardIds.join(" ")}`;
+    return `${describeTenant(one)} is being replaced from a backup: the masters ${step} ${which}, which needs a quorum`;
+  });
 }
 
 const REMEDIES: Readonly<Record<NonNullable<Crowding["obstacle"]> | "held" | "paused", string>> = {
@@ -255,6 +273,7 @@ export function shardStateWithReason(leading: LeadingMasterState, shard: ShardRe
   const status = plannedOf(plan, shard.shardId);
   const { state, reason } = stateOfMembers(leading, shard, status);
   const children = splitInto(view, shard.shardId);
+  const replacement = findReplacementThatSealed(view.db, shard.shardId);
   const label = view.crowded?.get(shard.shardId)?.label;
   const isLost = children.length > 0 && state === "unavailable" && status?.health === "quorumLost";
   const wayOut = isLost
@@ -262,6 +281,7 @@ export function shardStateWithReason(leading: LeadingMasterState, shard: ShardRe
     : "";
   const parts = [
     children.length > 0 && `retired: split into shards ${children.join(" and ")}`,
+    replacement && `sealed: ${describeTenant(replacement)} was restored from a backup, and this is its old data`,
     reason,
     wayOut,
     label && `not spread: too many voting members have the same ${label}`,

@@ -15,7 +15,13 @@ export {
   type ProposeOptions,
 } from "./hosts/host-client.js";
 export type { ReadFrom } from "./hosts/host-ranking.js";
-export type { BackupCalls, BackupProgress, ListedBackup } from "./masters/backup-calls.js";
+export type {
+  BackupCalls,
+  BackupProgress,
+  ListedBackup,
+  RestoredTenant,
+  RestoreOptions,
+} from "./masters/backup-calls.js";
 export type { DetailedMasterCalls, Planned } from "./masters/detailed-calls.js";
 export type {
   ChangedShard,

@@ -173,6 +173,7 @@ export const MASTER_SERVICE = {
     reply: v1.RemoveOwnBackupReply,
   }),
   describeMaster: unary("Master/DescribeMaster", { request: v1.DescribeMasterRequest, reply: v1.DescribeMasterReply }),
+  restoreBackup: streaming("Master/RestoreBackup", { request: v1.RestoreBackupRequest, reply: v1.RestoreProgress }),
   restoreCopy: unary("Master/RestoreCopy", { request: v1.RestoreCopyRequest, reply: v1.RestoreCopyReply }),
   resumeCopy: unary("Master/ResumeCopy", { request: v1.ResumeCopyRequest, reply: v1.ResumeCopyReply }),
   scrub: unary("Master/Scrub", { request: v1.ScrubRequest, reply: v1.ScrubReply }),

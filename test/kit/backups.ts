@@ -80,6 +80,7 @@ export class BackedUp {
     const deployment = new BackedUp(d, app);
     made.push(deployment);
     for (const host of d.hosts.values()) objectCalls(host, { commandLimitMs: 0 });
+    if (hosts === 0) return deployment;
     await eventually("feature level 3", async () => (await d.call(MASTER_SERVICE.status, {})).featureLevel >= 3);
     if (shards === 0) return deployment;
     const keyspace = { name: "main", app: app.name, shards, voters };

@@ -7,6 +7,11 @@ const BY_SEAL_RUN = {
   unseen: "only the seeds of seal-run.ts seal a shard",
   tests: ["test/sim/hosts/seal.integration.test.ts"],
 };
+const REPLACER = "master/backup/replacer.ts";
+const BY_REPLACER_RUN = {
+  unseen: "only the seeds of replacer.test.ts replace a shard",
+  tests: ["master/backup/replacer.test.ts"],
+};
 
 export const SEALS: readonly Mutant[] = [
   {
@@ -40,5 +45,29 @@ export const SEALS: readonly Mutant[] = [
     replace: "onSealed: () => {},",
     invariant: "the effects of a sealed shard continue beside those of its replacement",
     ...BY_SEAL_RUN,
+  },
+  {
+    id: "replacement-skips-unsealed-shard",
+    file: REPLACER,
+    find: "if (why !== undefined) return why;",
+    replace: 'if (why !== undefined && to === "done") return why;',
+    invariant: "the name moves although an old shard has not confirmed its seal",
+    ...BY_REPLACER_RUN,
+  },
+  {
+    id: "replacement-begins-without-quorum",
+    file: REPLACER,
+    find: "[...replacement.oldShardIds, ...replacement.newShardIds]",
+    replace: "[...replacement.oldShardIds]",
+    invariant: "the old shards are sealed although their successors cannot serve",
+    ...BY_REPLACER_RUN,
+  },
+  {
+    id: "replacement-overlaps-split",
+    file: "master/db/update-replacements.ts",
+    find: "({ keyspace }) => keyspace === name)",
+    replace: '({ keyspace }) => keyspace === "")',
+    invariant: "a split gives the slots of a sealed shard to shards that are not sealed",
+    ...BY_REPLACER_RUN,
   },
 ];

@@ -16,6 +16,8 @@ export interface BackupFlags {
   readonly download?: string;
   readonly keep?: string;
   readonly mastersOnly?: boolean;
+  readonly shard?: readonly string[];
+  readonly keyspace?: string;
   readonly stale?: boolean;
   readonly wait: boolean;
 }
@@ -25,15 +27,18 @@ export async function createBackup(call: CliContext, flags: BackupFlags): Promis
   const { output, admin } = call;
   const mastersOnly = flags.mastersOnly === true;
   const stale = flags.stale === true;
+  const { shard: shards, keyspace } = flags;
+  const only = { ...(shards && { shards }), ...(keyspace !== undefined && { keyspace }) };
   if (flags.download !== undefined) {
     const { download } = await import("./download.js");
-    return report(output, await download(call, flags.download, { mastersOnly, stale }, progressOn(output)));
+    return report(output, await download(call, flags.download, { mastersOnly, stale, ...only }, progressOn(output)));
   }
   if (stale) throw new OpError("DL_ERR_INVALID_ARGUMENT", "--stale needs --download, which no later backup prunes");
   const begun = await admin.backups.begin({
     to: flags.to ?? "",
     keep: parseCountArgument("keep", flags.keep ?? "0"),
     mastersOnly,
+    ...only,
   });
   if (!begun.running) return report(output, begun);
   if (flags.wait) return await waitForBackup(call, begun.id);
@@ -87,8 +92,8 @@ export async function listBackups(call: CliContext, directory: string | undefine
     const isSpread = backups.some(({ masterId }) => masterId !== undefined);
     output.table(
       ["BACKUP", "STATE", "SHARDS", "DIRECTORY", ...(isSpread ? ["MASTER"] : [])],
-      backups.map(({ id, state, mastersOnly, saved, shards, directory: where, masterId }) => {
-        const size = mastersOnly ? "masters only" : `${saved} of ${shards || "?"}`;
+      backups.map(({ id, state, mastersOnly, only, saved, shards, directory: where, masterId }) => {
+        const size = mastersOnly ? "masters only" : `${saved} of ${shards || "?"}${only ? `, only ${only}` : ""}`;
         const master = isSpread ? [masterId ?? (where === "" ? "" : "all")] : [];
         return [id, createColouredStateCell(state), size, where || "(download)", ...master];
       }),

@@ -10,17 +10,17 @@ import {
   BACKUP_STARTED_FILE_NAME,
   parseManifest,
   removeUncheckedExports,
+  StoredBackup,
   shardExportDirectoryName,
   writeBackupStartedFile,
   writeManifestText,
 } from "../../../master/backup/index.js";
 import { writeExport } from "../../../nodehost/backups.js";
 import type { BackupProgress } from "../../../shared/client/index.js";
-import type { BackupPart } from "../../../shared/client/masters/backup-calls.js";
+import type { BackupChoice, BackupPart } from "../../../shared/client/masters/backup-calls.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
 import type { CliContext } from "../common/call.js";
-import { StoredBackup } from "./stored.js";
 
 type OnProgress = (progress: Pick<BackupProgress, "id" | "done" | "total">) => void;
 
@@ -28,12 +28,12 @@ type OnProgress = (progress: Pick<BackupProgress, "id" | "done" | "total">) => v
 export async function download(
   { admin }: CliContext,
   to: string,
-  { mastersOnly, stale }: { readonly mastersOnly: boolean; readonly stale: boolean },
+  { mastersOnly, stale, ...only }: { readonly mastersOnly: boolean; readonly stale: boolean } & BackupChoice,
   onProgress: OnProgress,
 ): Promise<BackupProgress> {
   const directory = path.resolve(to);
   await prepare(directory);
-  const parts = admin.backups.download(mastersOnly, stale);
+  const parts = admin.backups.download(mastersOnly, stale, only);
   const next = async (): Promise<BackupPart> => {
     const { done, value } = await parts.next();
     if (done === true) throw new OpError("DL_ERR_UNREACHABLE", "the master has ended the download early");

@@ -6,8 +6,20 @@
  *   (a "copy"), with its original name but new shard ids.
  */
 
-import { checkNotSplitSinceBackup } from "../../../master/backup/index.js";
 import {
+  backupDamagedError,
+  checkNotSplitSinceBackup,
+  describeRestore,
+  inconsistencyWarnings,
+  type PreparedRestore,
+  prepareRestore,
+  restoreSourceOfKeyspace,
+  restoreSourceOfShard,
+  type StoredBackup,
+  uploadAndAwaitRestore,
+} from "../../../master/backup/index.js";
+import {
+  findReplacementThatSealed,
   findSplitThatRetiredShard,
   isShardOfUnfinishedRestore,
   type MasterStateView,
@@ -26,23 +38,14 @@ import { EXIT_CODES } from "../common/failure.js";
 import { withKeyspace } from "../common/objects.js";
 import { WaitReporter } from "../common/wait-reporter.js";
 import { parseMemberFlags } from "../common/words.js";
-import {
-  describeRestore,
-  inconsistencyWarnings,
-  type PreparedRestore,
-  prepareRestore,
-  type RestoreUnderNewNameFlags,
-  restoreSourceOfKeyspace,
-  restoreSourceOfShard,
-  uploadAndAwaitRestore,
-} from "./restore-copy.js";
+import { overridesOfFlags, restoreContextOf, type TenantRestoreFlags } from "./restore-copy.js";
 import {
   fetchChildrenOfSplitShards,
   fetchUnhealthyShards,
   restoreLostShardsByUpload,
   verifyLostShardExport,
 } from "./restore-lost.js";
-import { backupDamagedError, StoredBackup } from "./stored.js";
+import { openCompleteBackup } from "./stored.js";
 
 /** The restore of a shard counts as failed after this many requests. */
 const TRIES_MAX = 3;
@@ -57,10 +60,13 @@ const SKIPPED_IDS = 10_000;
 /**
  * Runs `drumline restore --everything`, which restores all keyspaces and shards of a backup. Resolves to the exit code.
  */
-export async function restoreEverything(call: CliContext, flags: RestoreUnderNewNameFlags): Promise<number> {
+export async function restoreEverything(call: CliContext, flags: TenantRestoreFlags): Promise<number> {
   const { admin, output } = call;
-  const backup = await StoredBackup.open(call, flags.from);
-  backup.demandComplete(call, flags.force === true);
+  const backup = await openCompleteBackup(call, flags.from, flags.force === true);
+  if (backup.manifest?.only) {
+    const what = `${backup.directory} has only ${backup.manifest.only}: restore it with --as or --replace`;
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
+  }
   const masters = await backup.masters();
   if (backup.manifest?.mastersOnly === true) throw backupDamagedError(`backup ${backup.directory} has only shard 0`);
   const waiting = new WaitReporter(output);
@@ -101,7 +107,7 @@ interface Restoring {
   readonly call: CliContext;
   readonly backup: StoredBackup;
   readonly masters: MasterStateView;
-  readonly flags: RestoreUnderNewNameFlags;
+  readonly flags: TenantRestoreFlags;
   readonly waiting: WaitReporter;
 }
 
@@ -253,13 +259,16 @@ async function asCopies(restoring: Restoring): Promise<number> {
     const isInTheWay = replaced.has(copy) && (await isEmptyKeyspace(call, copy));
     if (isInTheWay)
       await admin.deleteKeyspace(copy.request.name, { deleteShards: true, ...reasonOptionOfFlags(flags) });
-    await uploadAndAwaitRestore(call, copy, { ...reasonOptionOfFlags(flags), finish: false });
+    await uploadAndAwaitRestore(restoreContextOf(call), copy, { ...reasonOptionOfFlags(flags), finish: false });
   }
   // Finish the restores only now that all of them have their data. Otherwise, if the command were interrupted and run
   // again, it would fail on a restore that had finished early: the masters reject that restore's name as taken.
   for (const copy of copies) {
     const { name } = copy.request;
-    const shardIds = await uploadAndAwaitRestore(call, copy, { ...reasonOptionOfFlags(flags), finish: true });
+    const shardIds = await uploadAndAwaitRestore(restoreContextOf(call), copy, {
+      ...reasonOptionOfFlags(flags),
+      finish: true,
+    });
     const wasOrdinary = copy.original.isKeyspace && masters.keyspaces.get(name)?.isCopy !== true;
     if (wasOrdinary) await admin.backups.promote(name, name, reasonOptionOfFlags(flags));
     if (wasOrdinary && copy.holdsObjects && masters.keyspaces.get(name)?.growth?.wanted === "auto")
@@ -278,6 +287,7 @@ async function mayHoldObjects(backup: Restoring["backup"]): Promise<boolean> {
 }
 
 async function allCopies({ backup, masters, flags }: Restoring): Promise<PreparedRestore[]> {
+  const overrides = overridesOfFlags(flags);
   const inKeyspaces = new Set<ShardId>();
   const copies: PreparedRestore[] = [];
   for (const { name, ranges } of masters.keyspaces.values()) {
@@ -285,17 +295,20 @@ async function allCopies({ backup, masters, flags }: Restoring): Promise<Prepare
     // The keyspace was being created or deleted during the backup. Any shards that the backup has are restored singly.
     if (ranges.some(({ shardId }) => shardId === 0 || backup.leavesOut(shardId))) continue;
     for (const { shardId } of ranges) inKeyspaces.add(shardId);
-    copies.push(await prepareRestore(backup, restoreSourceOfKeyspace(backup, masters, name), name, flags));
+    copies.push(await prepareRestore(backup, restoreSourceOfKeyspace(backup, masters, name), name, overrides));
   }
   for (const shard of masters.shards.values()) {
     if (shard.tombstone || isShardOfUnfinishedRestore(shard) || inKeyspaces.has(shard.shardId)) continue;
     if (findSplitThatRetiredShard(masters, shard.shardId) !== undefined || backup.leavesOut(shard.shardId)) continue;
     copies.push(
-      await prepareRestore(backup, restoreSourceOfShard(shard), shard.spec.name || `shard-${shard.shardId}`, flags),
+      await prepareRestore(backup, restoreSourceOfShard(shard), shard.spec.name || `shard-${shard.shardId}`, overrides),
     );
   }
   const aboveShardId = masters.nextShardId - 1 + SKIPPED_IDS;
-  return copies.map((copy) => ({ ...copy, request: { ...copy.request, aboveShardId } }));
+  return copies.map((copy) => {
+    const keepsSeal = findReplacementThatSealed(masters, copy.original.shardIds[0] ?? 0) !== undefined;
+    return { ...copy, keepsSeal, request: { ...copy.request, aboveShardId } };
+  });
 }
 
 /**

@@ -2,14 +2,17 @@
  * Restores shards whose data is lost on all hosts, under their original ids. This file requests the restores, and the
  * masters complete them.
  */
-import { checkNotSplitSinceBackup } from "../../../master/backup/index.js";
+import {
+  checkNotSplitSinceBackup,
+  type StoredBackup,
+  uploadShardExport,
+  type VerifiedExport,
+} from "../../../master/backup/index.js";
 import type { ManagedShard } from "../../../shared/client/index.js";
 import { pluralize } from "../../../shared/text/count.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { CliContext } from "../common/call.js";
 import { WaitReporter } from "../common/wait-reporter.js";
-import { uploadShardExport } from "./restore-upload.js";
-import type { StoredBackup, VerifiedExport } from "./stored.js";
 
 interface RestoreLostOptions {
   /** The shards to restore. An empty list means all lost shards. */

@@ -1,5 +1,5 @@
 /**
- * `drumline restore`: chooses among its three forms: --as, --everything, and the form without either flag. This file
+ * `drumline restore`: chooses among its forms: --as or --replace, --everything, and the form without these flags. This file
  * implements the last form, which restores shards whose data is lost on all hosts.
  */
 import { existsSync } from "node:fs";
@@ -9,14 +9,13 @@ import { waitUntilFullyReplicated } from "../admin/recover.js";
 import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { EXIT_CODES } from "../common/failure.js";
-import { type RestoreUnderNewNameFlags, restoreUnderNewName } from "./restore-copy.js";
+import { restoreOneTenant, type TenantRestoreFlags } from "./restore-copy.js";
 import { restoreEverything } from "./restore-everything.js";
 import { restoreLostShardsByUpload } from "./restore-lost.js";
-import { StoredBackup } from "./stored.js";
+import { openCompleteBackup } from "./stored.js";
 
-/** The command-line flags of `drumline restore`. `as` and `everything` choose the form of the restore. */
-export interface RestoreFlags extends RestoreUnderNewNameFlags {
-  readonly as?: string;
+/** The command-line flags of `drumline restore`. `as`, `replace` and `everything` choose the form of the restore. */
+export interface RestoreFlags extends TenantRestoreFlags {
   readonly everything?: boolean;
 }
 
@@ -27,11 +26,12 @@ const NOTHING = "nothing was restored; to undo a mistake or a deletion, use --ke
  * restored. `words` names the requested shards. If it is empty, all lost shards are requested.
  */
 export async function restore(call: CliContext, words: readonly string[], flags: RestoreFlags): Promise<number> {
-  if (words.length > 0 && (flags.as !== undefined || flags.everything === true)) {
-    const advice = flags.as === undefined ? "--everything takes no shards" : "name the shard with --shard";
+  const isOneTenant = flags.as !== undefined || flags.replace === true;
+  if (words.length > 0 && (isOneTenant || flags.everything === true)) {
+    const advice = isOneTenant ? "name the shard with --shard" : "--everything takes no shards";
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `${JSON.stringify(words[0])} has no effect here: ${advice}`);
   }
-  if (flags.as !== undefined) return await restoreUnderNewName(call, flags.as, flags);
+  if (isOneTenant) return await restoreOneTenant(call, flags);
   if (flags.everything === true) return await restoreEverything(call, flags);
   const { output } = call;
   const dryRun = isUnconfirmedOrDryRun(flags);
@@ -71,8 +71,7 @@ async function requestLostRestore(call: CliContext, words: readonly string[], fl
       ...options,
     });
   }
-  const backup = await StoredBackup.open(call, flags.from);
-  backup.demandComplete(call, true);
+  const backup = await openCompleteBackup(call, flags.from, true);
   const theirs = backup.manifest?.deploymentId ?? deploymentId;
   if (theirs !== deploymentId) {
     const what = `the backup is of deployment ${theirs}, whose shard ids mean other shards than those of ${deploymentId}`;

@@ -1,4 +1,6 @@
 /** `drumline backup verify`: reads every byte of a stored backup, and names all that is wrong with it. */
+
+import { backupDamagedError, type StoredBackup } from "../../../master/backup/index.js";
 import { isShardOfUnfinishedRestore } from "../../../master/db/index.js";
 import { readSnapshotInventory } from "../../../nodehost/backups.js";
 import { errorDetailOf, isOpError } from "../../../shared/errors.js";
@@ -7,7 +9,7 @@ import { MASTER_SHARD_ID, type ShardId } from "../../../shared/types/ids.js";
 import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { WaitReporter } from "../common/wait-reporter.js";
-import { backupDamagedError, StoredBackup } from "./stored.js";
+import { openBackup } from "./stored.js";
 
 const NAMED_MAX = 5;
 
@@ -17,15 +19,15 @@ const NAMED_MAX = 5;
  */
 export async function verifyBackup(call: CliContext, word: string): Promise<void> {
   const { output } = call;
-  const backup = await StoredBackup.open(call, word);
+  const backup = await openBackup(call, word);
   const { directory, manifest, incompleteness } = backup;
   const problems = new Set(incompleteness === undefined ? [] : [incompleteness]);
   const note = (error: unknown): undefined => {
     if (!isOpError(error) || error.code !== "DL_ERR_BACKUP_DAMAGED") throw error;
     problems.add(errorDetailOf(error));
   };
-  const masters = await backup.masters().catch(note);
-  const known = manifest?.mastersOnly === true ? [] : [...(masters?.shards.values() ?? [])];
+  const masters = backup.exportedShardId === undefined ? await backup.masters().catch(note) : undefined;
+  const known = manifest?.mastersOnly === true || manifest?.only ? [] : [...(masters?.shards.values() ?? [])];
   const live = known
     .filter((shard) => !shard.tombstone && !isShardOfUnfinishedRestore(shard))
     .map(({ shardId }) => shardId);
@@ -44,6 +46,7 @@ export async function verifyBackup(call: CliContext, word: string): Promise<void
   const unlisted = live.filter((shardId) => !shardIds.includes(shardId));
   const warnings = [
     ...(manifest?.warnings ?? []),
+    ...(manifest?.only ? [`it has only ${manifest.only}`] : []),
     ...unlisted.map((id) => `shard ${id} was created or deleted during the backup, and is not in it`),
   ];
   const result = { directory, shards: shardIds.length, bytes, keyspaces, warnings, problems: [...problems] };

@@ -1,6 +1,7 @@
 /** `object check`: tests a module of objects against all data in a backup, without masters or hosts. */
 import { Console } from "node:console";
 import { tmpdir } from "node:os";
+import { requireKeyspaceInBackup } from "../../../master/backup/index.js";
 import type { MasterStateView } from "../../../master/db/index.js";
 import { ReleaseCheck, type ReleaseDataCheckReport, type StoredDataFinding } from "../../../nodehost/backups.js";
 import { isObjectApp, type ObjectDefinition } from "../../../nodehost/objects.js";
@@ -8,7 +9,7 @@ import { OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { appNameForStorage } from "../../../shared/types/storage.js";
-import { requireKeyspaceInBackup, StoredBackup } from "../backup/stored.js";
+import { openCompleteBackup } from "../backup/stored.js";
 import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { EXIT_CODES } from "../common/failure.js";
@@ -45,8 +46,7 @@ export async function checkRelease(call: CliContext, module: string, flags: Chec
 
 async function rehearse(call: CliContext, module: string, flags: CheckFlags): Promise<number> {
   const { output } = call;
-  const backup = await StoredBackup.open(call, flags.from);
-  backup.demandComplete(call, flags.force === true);
+  const backup = await openCompleteBackup(call, flags.from, flags.force === true);
   const masters = await backup.masters();
   const { app, definitions } = await loadDefinitions(module);
   const names = flags.keyspace === undefined ? keyspacesFor(app, masters) : [flags.keyspace];

@@ -1,12 +1,13 @@
 /** `object export --from`: reads the objects of a keyspace from a backup, without masters or hosts. */
 
+import { requireKeyspaceInBackup } from "../../../master/backup/index.js";
 import { readSnapshotInventory, readSnapshotObjects, type SnapshotInventory } from "../../../nodehost/backups.js";
 import type { ObjectRecord } from "../../../nodehost/objects.js";
 import { OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { pluralize } from "../../../shared/text/count.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { requireKeyspaceInBackup, StoredBackup } from "../backup/stored.js";
+import { openCompleteBackup } from "../backup/stored.js";
 import type { CliContext } from "../common/call.js";
 
 interface Selection {
@@ -24,8 +25,7 @@ interface Selection {
  */
 export async function readBackupObjects(call: CliContext, selection: Selection): Promise<AsyncIterable<ObjectRecord>> {
   const { keyspace, type, force, directory } = selection;
-  const backup = await StoredBackup.open(call, selection.from);
-  backup.demandComplete(call, force);
+  const backup = await openCompleteBackup(call, selection.from, force);
   const works = new Map<ShardId, SnapshotInventory>();
   for (const shardId of requireKeyspaceInBackup(backup, await backup.masters(), keyspace).shardIds) {
     await backup.verify(shardId);

@@ -41,10 +41,14 @@ export function addBackupVerbs(program: Command, run: CliActionWrapper): void {
  */
 export function defineBackupCreateCommand(command: Command, run: CliActionWrapper): void {
   command
-    .description("back up all shards and the masters' state (shard 0), and verify the backup")
+    .description(
+      "back up all shards, some shards or a keyspace, with the masters' state (shard 0), and verify the backup",
+    )
     .option("--to <dir>", "create the backup under this absolute path on the leading master (default: backupDir)")
     .option("--download <dir>", "download the backup into a new directory on this machine")
     .option("--keep <number>", "number of complete backups to keep; older ones are removed")
+    .option("--shard <shard...>", "back up only these shards, given by id or name")
+    .option("--keyspace <name>", "back up only this keyspace")
     .option("--masters-only", "back up only the masters' state (shard 0)")
     .option("--stale", "with --download: also save shards without a quorum, which may lack acknowledged writes")
     .option("--no-wait", "print the backup's id and exit, while the backup continues")
@@ -56,20 +60,29 @@ export function defineBackupCreateCommand(command: Command, run: CliActionWrappe
 function addRestoreVerb(program: Command, run: CliActionWrapper): void {
   const restore = program
     .command("restore [shard...]")
-    .description("restore shards that lost all their data (needs --yes), or restore under a new name with --as")
-    .requiredOption("--from <dir>", `backup to restore: ${BACKUP}`)
+    .description(
+      "restore shards that lost all their data (needs --yes), or one shard or keyspace with --as or --replace",
+    )
+    .requiredOption("--from <dir>", `backup or shard export to restore: ${BACKUP}`)
     .option("--as <name>", "restore into a new keyspace or shard with this name; its alarms and messages start paused")
-    .option("--keyspace <name>", "with --as: keyspace to restore")
-    .option("--shard <shard>", "with --as: id or name of the shard to restore")
+    .option(
+      "--replace",
+      "replace the live shard or keyspace with the same name, or the one that --as names; needs --yes",
+    )
+    .option("--keyspace <name>", "with --as or --replace: keyspace to restore")
+    .option("--shard <shard>", "with --as or --replace: id or name of the shard to restore")
     .option("--everything", "restore all keyspaces and shards, into rebuilt masters or a new deployment; needs --yes")
     .option("--app <name>", "app of the restored shards; app, members and placement default to the original's")
     .option("--storage <kind>", "where the restored shards store objects: disk or memory");
   withMemberFlags(restore)
-    .option("--force", "restore whatever a failed or interrupted backup contains")
+    .option(
+      "--force",
+      "restore whatever a failed or interrupted backup contains, or replace from the same backup again",
+    )
     .option(...REASON)
     .option("--dry-run", "only show the effect")
     .option("--yes", "confirm the change")
-    .option("--wait", "wait until the shards are fully replicated (implied by --as and --everything)")
+    .option("--wait", "wait until the shards are fully replicated (implied by --as, --replace and --everything)")
     .action((words: string[], flags: RestoreFlags) =>
       run(async (call) => (await import("../backup/restore.js")).restore(call, words, flags))(),
     );

@@ -51,6 +51,7 @@ interface DeleteFlags extends AdminRequestFlags {
 const COPY_TEXTS: Readonly<Record<string, string>> = {
   restoring: "an unfinished copy from a backup: if its drumline restore has ended, repeat it",
   restored: "a copy from a backup, only for clients that name it",
+  replaced: "the sealed old data of a keyspace that was restored; delete it when you no longer need it",
 };
 
 /** Adds the CLI commands `keyspace` and `object`, with their subcommands (verbs). */

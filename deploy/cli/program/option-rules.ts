@@ -66,15 +66,17 @@ const DIRECT = notWith("master", "api", warning);
 const ONE_SHARD = notZero("shard", "expected the id or the name of a shard; leave it out to see all shards");
 const DATA = [...LOCAL, notEmpty("data", "expected a directory"), notEmpty("wal-dir", "expected a directory")];
 const LIMITS = ["copies", "copies-per-host", "restarts-per-host", "requests-per-host"];
+const COPY_SETTINGS = ["storage", "voters", "non-voters", "witnesses", "place", "no-place"];
 const BACKUP = [
   notZero("keep", "so all backups are kept", warning),
   ...["to", "keep", "no-wait"].map((name) => notWith(name, "download")),
   ...["to", "download"].map((name) => notEmpty(name, "expected a directory")),
 ];
 
-function onlyWithCopy(name: string, finding = refusal): Rule {
-  const text = `--${name} has no effect without --as or --everything`;
-  return (given) => (given.has(name) && !given.has("as") && !given.has("everything") ? finding(text) : undefined);
+/** A rule for an option of `restore` that needs one of the flags `forms`. */
+function onlyInForms(name: string, forms: readonly string[], finding = refusal): Rule {
+  const text = `--${name} has no effect without ${forms.map((form) => `--${form}`).join(" or ")}`;
+  return (given) => (given.has(name) && !forms.some((form) => given.has(form)) ? finding(text) : undefined);
 }
 
 const RULES: Readonly<Record<string, readonly Rule[]>> = {
@@ -92,11 +94,14 @@ const RULES: Readonly<Record<string, readonly Rule[]>> = {
   "master backup": BACKUP,
   "backup create": BACKUP,
   restore: [
-    ...["keyspace", "shard"].map((name) => onlyWith(name, "as")),
-    ...["app", "storage", "voters", "non-voters", "witnesses", "place", "no-place"].map((name) => onlyWithCopy(name)),
-    onlyWithCopy("force", warning),
+    ...["keyspace", "shard"].map((name) => onlyInForms(name, ["as", "replace"])),
+    ...COPY_SETTINGS.flatMap((name) => [notWith(name, "replace"), onlyInForms(name, ["as", "everything"])]),
+    onlyInForms("app", ["as", "everything", "replace"]),
+    onlyInForms("force", ["as", "everything", "replace"], warning),
     notWith("shard", "keyspace"),
     notWith("as", "everything"),
+    notWith("replace", "everything"),
+    notEmpty("as", "expected a name"),
     PLACE,
   ],
   "master recover": [

@@ -38,6 +38,7 @@ import {
   writeShardDefaults,
   writeShardRecord,
 } from "./records.js";
+import { copyShardIdOf, readReplacement, writeReplacement } from "./replacements.js";
 import { readKeyspaceGrowth, readSplitRecord, writeKeyspaceGrowth, writeSplitRecord } from "./splits.js";
 import { MasterState, type MasterStateView } from "./state.js";
 import type { Operation } from "./types.js";
@@ -71,6 +72,7 @@ const SECTION = {
   requestedReplacement: 20,
   reservation: 30,
   outageEvent: 31,
+  replacement: 40,
 } as const;
 
 /** Encodes the state as snapshot chunks. The chunks' memory is not reused, so the caller may keep the chunks. */
@@ -136,6 +138,7 @@ function* sectionsOf(view: MasterStateView): Generator<readonly [number, Iterabl
     each(growing, (w, keyspace) => writeKeyspaceGrowth(w.text(keyspace.name), keyspaceGrowthOf(keyspace))),
   ];
   yield [SECTION.split, each(view.splits.values(), writeSplitRecord)];
+  yield [SECTION.replacement, each(view.replacements.values(), writeReplacement)];
   const former = view.formerSlots.entries();
   yield [
     SECTION.formerSlots,
@@ -298,6 +301,11 @@ export class MasterSnapshotDecoder {
       case SECTION.split: {
         const split = readSplitRecord(r);
         state.splits.set(split.shardId, split);
+        break;
+      }
+      case SECTION.replacement: {
+        const replacement = readReplacement(r);
+        state.replacements.set(copyShardIdOf(replacement), replacement);
         break;
       }
       case SECTION.formerSlots:

@@ -15,6 +15,7 @@ import { type BackupHistory, NO_BACKUPS } from "./backups.js";
 import type { KeyspaceRecord } from "./keyspaces.js";
 import type { MasterReplacement } from "./master-replacement.js";
 import { RecordInterner } from "./record-interner.js";
+import type { Replacement } from "./replacements.js";
 import { assertShardChange } from "./shard-invariants.js";
 import type { SlotBounds, SplitRecord } from "./splits.js";
 import { CopyOnWriteTable, type ReadonlyTable } from "./table.js";
@@ -64,6 +65,8 @@ export interface MasterStateView {
   /** Number of deleted shards in `shards`. */
   readonly tombstones: number;
   readonly keyspaces: ReadonlyTable<string, KeyspaceRecord>;
+  /** The replacements of shards and keyspaces by restored ones, keyed by the id of the first new shard. */
+  readonly replacements: ReadonlyTable<ShardId, Replacement>;
   /** The last split of each shard, keyed by the id of the shard that was split. */
   readonly splits: ReadonlyTable<ShardId, SplitRecord>;
   /**
@@ -125,6 +128,7 @@ export class MasterState {
   events: readonly EventRecord[] = [];
   readonly hosts = new CopyOnWriteTable<HostId, HostRecord>();
   readonly keyspaces = new CopyOnWriteTable<string, KeyspaceRecord>();
+  readonly replacements = new CopyOnWriteTable<ShardId, Replacement>();
   readonly splits = new CopyOnWriteTable<ShardId, SplitRecord>();
   readonly formerSlots = new CopyOnWriteTable<ShardId, SlotBounds>();
   readonly quarantines = new CopyOnWriteTable<ShardId, Quarantine>();
@@ -244,6 +248,7 @@ export class MasterState {
       shards: this.#shards.freeze(),
       tombstones: this.#tombstones,
       keyspaces: this.keyspaces.freeze(),
+      replacements: this.replacements.freeze(),
       splits: this.splits.freeze(),
       formerSlots: this.formerSlots.freeze(),
       lastOnlyKeyspace: this.lastOnlyKeyspace,

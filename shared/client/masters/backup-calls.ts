@@ -1,14 +1,26 @@
 /** Implements `MasterClient.backups`: the calls that start and monitor backups, and that restore from a backup. */
 
+import { sleep } from "../../env/plain-env.js";
 import { isOpError, OpError } from "../../errors.js";
+import { invalidArgument } from "../../input/arguments.js";
 import { pick } from "../../pick.js";
 import type { ShardId } from "../../types/ids.js";
 import type { ShardLimits } from "../../types/shard-limits.js";
 import { MASTER_SERVICE } from "../../wire/index.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
-import { auditAndDryRunFields, type MasterLink } from "./master-link.js";
+import { auditAndDryRunFields, MASTER_POLL_MS, type MasterLink } from "./master-link.js";
 import { MASTER_OPTIONS } from "./master-options.js";
-import type { Backup, BackupOptions, OrderOptions } from "./master-types.js";
+import type { Backup, BackupOptions, OrderOptions, ShardRef } from "./master-types.js";
+
+/** The errors after which a restore continues: a master or a host has failed, or a split has to end first. */
+const INTERRUPTIONS: readonly string[] = [
+  "DL_ERR_UNREACHABLE",
+  "DL_ERR_NOT_LEADER",
+  "DL_ERR_TIMEOUT",
+  "DL_ERR_OPERATION_OPEN",
+];
+const RESTORE_ATTEMPTS = 8;
+const TIMER_MS_MAX = 2 ** 31 - 1;
 
 /** A backup that the leading master has begun. While it is running, the fields inherited from `Backup` are empty. */
 export interface BackupProgress extends Backup {
@@ -32,6 +44,8 @@ export interface ListedBackup {
    */
   readonly state: string;
   readonly mastersOnly: boolean;
+  /** Set for a backup of some shards or of one keyspace, for example "keyspace acme". */
+  readonly only?: string;
   /** The number of shards in the backup, including shard 0. */
   readonly saved: number;
   /** The expected number of shards, including shard 0. The value is 0 if the number is unknown. */
@@ -63,6 +77,54 @@ export interface KeyspaceRestoreRequest {
   readonly isKeyspace: boolean;
   /** The new shards get ids above this one. */
   readonly aboveShardId?: ShardId;
+  readonly replace?: boolean;
+  readonly copyShardId?: ShardId;
+  readonly again?: boolean;
+}
+
+/** The progress of a restore; see RestoreCopyReply in proto/backups.proto. @internal */
+export interface RestoreCopyProgress {
+  readonly shards: readonly RestoringShard[];
+  readonly finished: boolean;
+  readonly app: string;
+  readonly oldShardIds: readonly ShardId[];
+  readonly oldName: string;
+}
+
+/** The options that limit a backup to some shards or to one keyspace. @internal */
+export type BackupChoice = Pick<BackupOptions, "shards" | "keyspace">;
+
+/** Options of `BackupCalls.restore`. Give `shard` or `keyspace`, and `as` or `replace`. */
+export interface RestoreOptions extends OrderOptions {
+  /** The id of a backup, or its directory on a master. */
+  readonly from: string;
+  /** The shard to restore, by its id or name in the backup. */
+  readonly shard?: ShardRef;
+  /** The keyspace to restore. */
+  readonly keyspace?: string;
+  /** The new name. With `replace`, the live shard or keyspace to replace, by default the one with the same name. */
+  readonly as?: string;
+  /** Replaces a live shard or keyspace, whose data is sealed and kept. Default false. */
+  readonly replace?: boolean;
+  /** Accepts a failed or interrupted backup, and the same backup as in the previous replacement. Default false. */
+  readonly force?: boolean;
+  /** Called with a sentence about what the restore is doing, or waiting for. */
+  readonly onProgress?: (text: string) => unknown;
+}
+
+/** Result of `BackupCalls.restore`. */
+export interface RestoredTenant {
+  readonly name: string;
+  /** True also for a single shard of objects, which is restored as a keyspace. */
+  readonly isKeyspace: boolean;
+  /** The id of each new shard, and the id that it has in the backup. Empty after a dry run. */
+  readonly shards: readonly { readonly shardId: ShardId; readonly from: ShardId }[];
+  /** True if timers, messages and effects wait for `resume` or `promote`. */
+  readonly paused: boolean;
+  /** The name of the shard or keyspace with the sealed old data; "" without `replace`. */
+  readonly oldName: string;
+  /** A description of the effect. */
+  readonly plan: readonly string[];
 }
 
 /** A shard that is being restored, alone or as part of a keyspace; see CopyShard in proto/backups.proto. @internal */
@@ -115,7 +177,7 @@ export class BackupCalls {
   async begin(options: BackupOptions): Promise<BackupProgress> {
     const ask = this.#link.ask(options, MASTER_OPTIONS.backup);
     const request = { directory: options.to, keep: options.keep ?? 0, mastersOnly: options.mastersOnly === true };
-    return progressOf(await ask(MASTER_SERVICE.runBackup, { ...request, detach: true }));
+    return progressOf(await ask(MASTER_SERVICE.runBackup, { ...request, ...choiceOf(options), detach: true }));
   }
 
   /**
@@ -161,12 +223,57 @@ export class BackupCalls {
     directory = "",
     options?: ClientCallOptions,
   ): Promise<{ readonly backups: readonly ListedBackup[]; readonly unanswered: readonly string[] }> {
-    const reply = await this.#link.ask(options)(MASTER_SERVICE.listBackups, { directory });
-    const backups = reply.backups.map((backup) => ({
-      ...pick(backup, "id", "directory", "state", "mastersOnly", "saved", "shards"),
-      ...(backup.masterId ? { masterId: backup.masterId } : {}),
-    }));
-    return { backups, unanswered: reply.unanswered };
+    return toBackupList(await this.#link.ask(options)(MASTER_SERVICE.listBackups, { directory }));
+  }
+
+  /**
+   * Restores one shard or keyspace from a backup on the masters, under a new name or in the place of a live one.
+   * Resolves when clients can use it, however long that takes, unless `timeoutMs` is given. The restore continues on
+   * another master after a failover. If the call fails, repeat it to continue the restore.
+   *
+   * @example
+   * ```ts
+   * import { MasterClient } from "drumline/client";
+   *
+   * const masters = new MasterClient("10.0.0.1:7401");
+   * const { directory } = await masters.backup({ to: "/var/backups/tenants", shards: ["acme"] });
+   * const { oldName } = await masters.backups.restore({ from: directory, shard: "acme", replace: true });
+   * await masters.deleteShard(oldName);
+   * ```
+   */
+  async restore(options: RestoreOptions): Promise<RestoredTenant> {
+    MASTER_OPTIONS.restoreBackup.require("restore", options);
+    const { from, shard = "", keyspace = "", as: name = "", replace = false, force = false, timeoutMs } = options;
+    if (!from) throw invalidArgument("from is missing, expected the id or the directory of a backup");
+    const request = { from, shard: String(shard), keyspace, name, replace, force, ...auditAndDryRunFields(options) };
+    const limitMs = Math.min(Math.max(0, Math.ceil(timeoutMs ?? TIMER_MS_MAX)), TIMER_MS_MAX);
+    const timeout = AbortSignal.timeout(limitMs);
+    const signal = options.signal === undefined ? timeout : AbortSignal.any([options.signal, timeout]);
+    let copyShardId = 0;
+    for (let attempt = 1; ; attempt++) {
+      try {
+        const { calls } = this.#link;
+        const parts = calls.stream(
+          MASTER_SERVICE.restoreBackup,
+          { ...request, copyShardId },
+          this.#link.timeoutMs,
+          signal,
+        );
+        for await (const part of parts) {
+          copyShardId = part.copyShardId;
+          if (part.progress !== "") await options.onProgress?.(part.progress);
+          if (!part.finished) continue;
+          const shards = part.shards.map((one) => pick(one, "shardId", "from"));
+          return { ...pick(part, "name", "isKeyspace", "paused", "oldName", "plan"), shards };
+        }
+        throw new OpError("DL_ERR_UNREACHABLE", "the master has ended the restore early");
+      } catch (error) {
+        const stopped = timeout.aborted ? "DL_ERR_TIMEOUT" : "DL_ERR_ABORTED";
+        if (signal.aborted) throw new OpError(stopped, "repeat the restore to continue it", { outcome: "unknown" });
+        if (attempt === RESTORE_ATTEMPTS || !isOpError(error) || !INTERRUPTIONS.includes(error.code)) throw error;
+      }
+      await sleep(MASTER_POLL_MS * attempt, signal);
+    }
   }
 
   /** Lets the paused alarms and messages of a restored keyspace run. Resolves to a description of the effect. */
@@ -188,8 +295,9 @@ export class BackupCalls {
   }
 
   /** Makes a backup, and yields it piece by piece. @internal */
-  download(mastersOnly: boolean, stale = false): AsyncGenerator<BackupPart> {
-    return this.#link.calls.stream(MASTER_SERVICE.downloadBackup, { mastersOnly, stale }, this.#link.timeoutMs);
+  download(mastersOnly: boolean, stale = false, only: BackupChoice = {}): AsyncGenerator<BackupPart> {
+    const request = { mastersOnly, stale, ...choiceOf(only) };
+    return this.#link.calls.stream(MASTER_SERVICE.downloadBackup, request, this.#link.timeoutMs);
   }
 
   /**
@@ -209,21 +317,10 @@ export class BackupCalls {
   async restoreCopy(
     restore: KeyspaceRestoreRequest,
     options: OrderOptions & { readonly finish?: boolean },
-  ): Promise<{ readonly shards: readonly RestoringShard[]; readonly finished: boolean }> {
+  ): Promise<RestoreCopyProgress> {
     MASTER_OPTIONS.restoreCopy.require("restoreCopy", options);
-    const { firstSlots = [] } = restore;
-    // The masters take either the first slots or a number of shards.
-    const ranges = { firstSlots: [...firstSlots], shards: firstSlots.length > 0 ? 0 : restore.shards };
-    const request = {
-      ...restore,
-      ...ranges,
-      placement: [...restore.placement],
-      finish: options.finish === true,
-      ...auditAndDryRunFields(options),
-    };
-    const { shards, finished } = await this.#link.ask(undefined)(MASTER_SERVICE.restoreCopy, request);
-    const fields = ["shardId", "replicaId", "hostId", "dataSetId", "apiAddress", "hasData", "waiting"] as const;
-    return { shards: shards.map((shard) => pick(shard, ...fields)), finished };
+    const request = toRestoreCopyRequest(restore, options);
+    return toRestoreCopyProgress(await this.#link.ask(undefined)(MASTER_SERVICE.restoreCopy, request));
   }
 
   /** Restores a lost shard from the export that was uploaded to a host. @internal */
@@ -252,4 +349,54 @@ function progressOf(reply: Reply): BackupProgress {
   const entries = reply.entries.map((entry) => pick(entry, "shardId", "index", "hostId", "checked", "error"));
   const result = { directory: reply.directory, entries, ...pick(reply, "failed", "pruned", "warnings") };
   return { ...result, ...pick(reply, "id", "running", "done", "total") };
+}
+
+function choiceOf({ shards, keyspace }: BackupChoice) {
+  // The masters would read an empty list or name as "everything".
+  if (shards?.length === 0 || keyspace === "") {
+    throw invalidArgument("shards or keyspace is empty: name what to back up, or leave it out to back up everything");
+  }
+  return { shards: (shards ?? []).map(String), keyspace: keyspace ?? "" };
+}
+
+type ListReply = Parameters<typeof MASTER_SERVICE.listBackups.responseSerialize>[0];
+
+/** Converts the masters' list of backups. @internal */
+export function toBackupList({ backups, unanswered }: ListReply): {
+  readonly backups: readonly ListedBackup[];
+  readonly unanswered: readonly string[];
+} {
+  const listed = (backups ?? []).map((one) => ({
+    ...{ id: one.id ?? "", directory: one.directory ?? "", state: one.state ?? "" },
+    ...{ mastersOnly: one.mastersOnly === true, saved: one.saved ?? 0, shards: one.shards ?? 0 },
+    ...(one.only ? { only: one.only } : {}),
+    ...(one.masterId ? { masterId: one.masterId } : {}),
+  }));
+  return { backups: listed, unanswered: unanswered ?? [] };
+}
+
+/** Builds a RestoreCopyRequest of proto/backups.proto. @internal */
+export function toRestoreCopyRequest(
+  restore: KeyspaceRestoreRequest,
+  options: OrderOptions & { readonly finish?: boolean },
+) {
+  const { firstSlots = [] } = restore;
+  // The masters take either the first slots or a number of shards.
+  const ranges = { firstSlots: [...firstSlots], shards: firstSlots.length > 0 ? 0 : restore.shards };
+  return {
+    ...restore,
+    ...ranges,
+    placement: [...restore.placement],
+    finish: options.finish === true,
+    ...auditAndDryRunFields(options),
+  };
+}
+
+/** Converts a decoded RestoreCopyReply. @internal */
+export function toRestoreCopyProgress(
+  reply: ReturnType<typeof MASTER_SERVICE.restoreCopy.responseDeserialize>,
+): RestoreCopyProgress {
+  const fields = ["shardId", "replicaId", "hostId", "dataSetId", "apiAddress", "hasData", "waiting"] as const;
+  const shards = reply.shards.map((shard) => pick(shard, ...fields));
+  return { shards, ...pick(reply, "finished", "app", "oldShardIds", "oldName") };
 }

@@ -52,9 +52,10 @@ export class MasterCallSender {
     method: Method<Sent, unknown, never, ReplyGot, true>,
     request: Sent,
     timeoutMs: number,
+    signal?: AbortSignal,
   ): AsyncGenerator<ReplyGot> {
     const { replies, first } = await this.#atAnyMaster({ timeoutMs }, async (client) => {
-      const begun = callServerStreaming(client, method, request);
+      const begun = callServerStreaming(client, method, request, signalOf({ timeoutMs, signal }));
       return { replies: begun, first: await begun.next() };
     });
     try {

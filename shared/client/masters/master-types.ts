@@ -534,6 +534,10 @@ export interface BackupOptions extends ClientCallOptions {
   readonly keep?: number;
   /** Backs up only the masters' state. Default false. */
   readonly mastersOnly?: boolean;
+  /** Backs up only these shards. Default: all. */
+  readonly shards?: readonly ShardRef[];
+  /** Backs up only this keyspace. Default: all. */
+  readonly keyspace?: string;
 }
 
 /** Result of `backup`. It is complete if `failed` is 0. */

@@ -106,7 +106,8 @@ export interface ManagedKeyspace {
   readonly limits?: ShardLimits;
   /**
    * Set for a keyspace that is restored from a backup, until it is promoted with the command `keyspace promote`. The
-   * value is "restoring" until the restore is complete, and then "restored".
+   * value is "restoring" until the restore is complete, and then "restored". It is "replaced" for the sealed data
+   * that `restore --replace` has kept.
    */
   readonly copy?: string;
   /**

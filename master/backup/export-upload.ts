@@ -1,10 +1,10 @@
 /** Sends an export to a host in pieces, so that a restore needs no shared file system. */
-import type { ExportDescription } from "../../../nodehost/backups.js";
-import { ExportClient } from "../../../shared/client/hosts/export-client.js";
-import { InFlightPageWindow } from "../../../shared/client/objects/page-window.js";
-import { errorDetailOf, isOpError, OpError } from "../../../shared/errors.js";
-import { LIMITS } from "../../../shared/limits.js";
-import type { CliContext } from "../common/call.js";
+import type { ExportDescription } from "../../nodehost/backups.js";
+import type { Access, ClientAccess } from "../../shared/access/index.js";
+import { ExportClient } from "../../shared/client/hosts/export-client.js";
+import { InFlightPageWindow } from "../../shared/client/objects/page-window.js";
+import { errorDetailOf, isOpError, OpError } from "../../shared/errors.js";
+import { LIMITS } from "../../shared/limits.js";
 
 const PIECE_MS = 60_000;
 /**
@@ -12,6 +12,12 @@ const PIECE_MS = 60_000;
  * carries several pieces.
  */
 const PIECES_MAX = 8;
+
+/** The credentials for calls to hosts, and the timeout of one call. */
+export interface UploadContext {
+  readonly access: ClientAccess | Access;
+  readonly timeoutMs: number;
+}
 
 /** An export to upload, and the API address of the host that receives it. */
 export interface ExportUpload {
@@ -25,7 +31,7 @@ export interface ExportUpload {
 
 /** Sends a shard's export to a host in pieces, and then calls `use`. */
 export async function uploadShardExport(
-  { access, timeoutMs }: CliContext,
+  { access, timeoutMs }: UploadContext,
   { apiAddress, description, write, use }: ExportUpload,
 ): Promise<void> {
   const { shardId } = description;

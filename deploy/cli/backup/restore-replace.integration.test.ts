@@ -1,0 +1,60 @@
+/** The backup of one shard or keyspace, and `restore --replace`, by the command. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { codeIs } from "../../../test/kit/deployment.js";
+import { Tenants } from "../../../test/kit/tenants.js";
+import { eventually } from "../../../test/kit/wait.js";
+
+const SEALED = codeIs("DL_ERR_SHARD_SEALED");
+
+test("one shard is backed up and replaced; its old data is sealed and kept, and its neighbour is untouched", async (t) => {
+  const tenants = await Tenants.open(t, 1);
+  const { b, masters, runs } = tenants;
+  const [old, other] = [await tenants.shard("acme", "good"), await tenants.shard("globex", "own")];
+  const saved = b.d.pathOf("saved");
+  assert.match(await b.ok("backup", "create", "--shard", "acme", "--download", saved), /^2 of 2 shards/);
+  assert.match(await b.ok("backup", "list", saved), /2 of 2, only shard acme/);
+  assert.match(await b.ok("backup", "verify", saved), /it has only shard acme\n.*is complete/);
+  const { master } = b.d.masters.get(await b.d.leaderId()) ?? assert.fail();
+  assert.equal(master.backups.history.lastComplete, undefined, "it is no backup of the deployment");
+  await b.d.put(old, "plan", "bad");
+
+  const restore = ["restore", "--from", saved];
+  const replace = [...restore, "--shard", "acme", "--replace"];
+  const refusals: [readonly string[], RegExp][] = [
+    [replace, /add --yes to confirm/],
+    [[...replace, "--yes", "--voters", "1"], /--voters has no effect together with --replace/],
+    [[...replace, "--yes", "--as", "nobody"], /there is no shard nobody to replace/],
+    [[...replace, "--yes", "--app", "notes"], /has app kv, but the backup has app notes/],
+    [[...restore, "--shard", "globex", "--replace", "--yes"], /has no shard "globex", only shard acme/],
+    [[...restore, "--replace", "--yes"], /--replace needs --keyspace or --shard/],
+    [[...restore, "--everything", "--yes"], /has only shard acme/],
+    [["backup", "create", "--shard", "nobody", "--to", saved], /shard "nobody" is unknown/],
+    [["backup", "create", "--shard", "acme", "--keep", "1", "--to", saved], /keep has no effect/],
+  ];
+  for (const [args, message] of refusals) assert.match(await tenants.fails(...args), message);
+  assert.equal((await masters.shards()).length, 2, "a refusal creates nothing");
+
+  assert.match(await b.ok(...replace, "--yes"), new RegExp(`kept as acme.replaced-${old}`));
+  const restored = await masters.shardId("acme");
+  assert.deepEqual([await b.d.get(restored, "plan"), await b.d.get(other, "plan")], ["good", "own"]);
+  await assert.rejects(b.d.put(old, "plan", "late"), SEALED);
+  await assert.rejects(b.d.get(old, "plan"), SEALED);
+  assert.match(await b.ok("shard", "list"), /acme\.replaced-\d+ .*sealed: shard acme was restored/);
+  assert.equal(await masters.createShard({ app: "kv", name: "acme", key: "acme", voters: 1 }), restored);
+  await eventually("the restored shard runs whileLeader", () => runs.some(({ shardId }) => shardId === restored));
+  const running = runs.filter(({ signal }) => !signal.aborted).map(({ shardId }) => shardId);
+  assert.deepEqual(running, [other, restored]);
+
+  await b.d.put(restored, "plan", "newer");
+  assert.match(await tenants.fails(...replace, "--yes"), /already restored from this backup/);
+
+  // The sealed data can come back, here from its export.
+  const exported = b.d.pathOf("export");
+  await b.ok("shard", "export", `acme.replaced-${old}`, "--to", exported);
+  await b.ok("backup", "verify", exported);
+  const fromExport = ["restore", "--from", exported, "--replace", "--yes"];
+  assert.match(await tenants.fails(...fromExport, "--shard", "globex"), /the export is of shard \d+, but shard globex/);
+  await b.ok(...fromExport, "--as", "acme");
+  assert.equal(await b.d.get(await masters.shardId("acme"), "plan"), "bad");
+});
