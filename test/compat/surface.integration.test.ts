@@ -20,6 +20,8 @@ const ON_PURPOSE: readonly RegExp[] = [
   /^drumline_\w+_ms is /,
   // The new message has the same field, and one more.
   /^field drumline\.v1\.HostRequest\.stop is "drumline\.v1\.StopAction = 11"/,
+  // Intersections are compared as text. `EventListOptions` has the same options, and more.
+  /^MasterClient\.events\(options\): ClientCallOptions & .* is removed$/,
   // Only servers before 0.10 use these.
   /^field drumline\.v1\.ReportReply\.takes_deltas is removed$/,
   /^WireMessage: ProposeDroppedMessage is removed$/,
