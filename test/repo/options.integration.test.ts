@@ -72,8 +72,8 @@ async function receiversOf(t: TestContext): Promise<Map<string, object>> {
   await objects.object(Box, "a").begin();
   const env = createRealEnv();
   const receivers = {
-    ...{ ObjectClient: drumline, FeedClient: drumline, OpenDeployment: drumline, TestObjects: objects },
-    ...{ EffectContext: effectContext, BrowserClient: page, Instance: createHostInstance(1, 1) },
+    ...{ ObjectClient: drumline, FeedClient: drumline, Keyspaces: drumline, OpenDeployment: drumline },
+    ...{ TestObjects: objects, EffectContext: effectContext, BrowserClient: page, Instance: createHostInstance(1, 1) },
     ...{ NodeHost: host, NodeUser: host.getNodeUser(1), LogReader: host.getLogReader(1), LeaderContext: leader },
     ...{ MasterClient: masters, DetailedMasterCalls: masters.detailed, BackupCalls: masters.backups },
     ...{ HostClient: hostClient, ShardClient: shards, ShardRegistry: registry, KvClient: new KvClient(hostShards, 1) },
