@@ -17,7 +17,7 @@ import { type BackupContext, type BackupJob, type BackupOptions, type BackupResu
 import { BackupHosts } from "./backup-hosts.js";
 import { isIrreplaceableBackup } from "./backup-origin.js";
 import { BackupResults } from "./backup-results.js";
-import { backupNameAt, isBackupName, type PrunableBackup } from "./backup-runs.js";
+import { backupNameAt, isBackupName, PARTIAL_BACKUP_SUFFIX, type PrunableBackup } from "./backup-runs.js";
 import { type BackupTarget, createDirectoryTarget } from "./backup-targets.js";
 import { resumeRestoredShards } from "./keyspace-cut.js";
 import { type ReplacementCalls, Replacer } from "./replacer.js";
@@ -118,8 +118,7 @@ export class BackupRunner {
     const base = path.join(directory, String(store.host.identity.deploymentId));
     const elsewhere = isBackupDir === true && !mastersOnly ? () => runsElsewhere(peers, env.logger) : undefined;
     const isExempt = (stored: string): Promise<boolean> => isIrreplaceableBackup(env, stored, store.view());
-    // The suffix keeps retention from taking a backup of a few shards for a full one, also on masters of version 0.10.
-    const suffix = only === undefined ? "" : "-partial";
+    const suffix = only === undefined ? "" : PARTIAL_BACKUP_SUFFIX;
     const targetOf = (id: string) => createDirectoryTarget(env, base, { id: id + suffix, keep, elsewhere, isExempt });
     return this.begin(mastersOnly, targetOf, { only });
   }

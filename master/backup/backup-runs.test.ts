@@ -127,6 +127,18 @@ test("an interrupted backup says how many shards it should have, if it knows", a
   assert.deepEqual(listed, ["interrupted 1 13", "interrupted 1 0", "interrupted 1 0"]);
 });
 
+test("an unfinished backup of some shards is listed under its id, and retention leaves it alone", async (t) => {
+  const base = await mkdtemp(join(tmpdir(), "drumline-runs-"));
+  t.after(() => rm(base, { recursive: true }));
+  const files = createRealFiles();
+  await mkdir(join(base, `${backupNameAt(0)}-partial`, "shard-0"), { recursive: true });
+  assert.deepEqual(await pruneOldBackups(files, base, { name: backupNameAt(1), mastersOnly: false, keep: 1 }), []);
+  assert.deepEqual(
+    (await listStoredBackups(files, base)).map(({ id }) => id),
+    [backupNameAt(0)],
+  );
+});
+
 test("any JSON gives a manifest with typed fields, or none", () => {
   const any = fc.jsonValue({ maxDepth: 2 });
   const entry = fc.oneof(any, fc.record({ shardId: fc.nat(), index: any, error: any }));

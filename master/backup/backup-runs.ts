@@ -69,6 +69,11 @@ export interface ParsedBackupManifest {
 export const MANIFEST_FILE_NAME = "backup.json";
 /** The file that says how many shards a backup should contain. It exists until the manifest is written. */
 export const BACKUP_STARTED_FILE_NAME = "started.json";
+/**
+ * Ends the directory name of a backup of some shards. Retention ignores such a directory, also on masters of version
+ * 0.10, and so never takes that backup for a full one.
+ */
+export const PARTIAL_BACKUP_SUFFIX = "-partial";
 const RUN_NAME = /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d-\d{3}Z$/;
 
 /** Formats a time as the name of a backup, for example 2026-11-28T03-00-00-000Z. Names sort by time. */
@@ -217,7 +222,7 @@ export interface StoredBackupSummary {
 export async function listStoredBackups(files: Files, directory: string, depth = 2): Promise<StoredBackupSummary[]> {
   const names = await files.list(directory);
   const present = names.filter((name) => /^shard-\d+$/.test(name));
-  const name = path.basename(directory);
+  const name = path.basename(directory, PARTIAL_BACKUP_SUFFIX);
   if (
     names.includes(MANIFEST_FILE_NAME) ||
     names.includes(BACKUP_STARTED_FILE_NAME) ||
