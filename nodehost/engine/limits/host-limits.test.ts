@@ -18,6 +18,13 @@ const SHARD = 7;
 const voters = new Map([1, 2, 3].map((id) => [id, `${id}`]));
 const membership = { voters, nonVotings: new Map(), witnesses: new Map() } as unknown as Membership;
 
+interface Snapshots {
+  readonly newest: undefined;
+  isSending: boolean;
+  requests: number;
+  request(): Promise<number>;
+}
+
 function rig(limits: ShardLimits, machine: object = {}, slots = 0) {
   const clock = { ms: 0 };
   const env = { ...createRealEnv(), now: () => clock.ms };
@@ -30,7 +37,12 @@ function rig(limits: ShardLimits, machine: object = {}, slots = 0) {
   const hosts = [1, 2, 3].map((replicaId) => {
     const rsm = { machine, onDisk: false, enqueuedBytes: 0, backlog: 0, sync: async () => {} };
     const limiter = undefined as ShardLimiter | undefined;
-    const snapshotter = { newest: undefined, request: async () => 0 };
+    const snapshotter: Snapshots = {
+      newest: undefined,
+      isSending: false,
+      requests: 0,
+      request: async () => ++snapshotter.requests,
+    };
     const raft = { membership };
     const replica = { shardId: SHARD, replicaId, working: true, isRestoring: false, rsm, snapshotter, raft, limiter };
     const own = new HostLimits({ env, transport: { pulse, flush() {} }, replicas: new Map([[SHARD, replica]]) });
@@ -104,6 +116,18 @@ test("writes in flight count as data, and a full shard accepts only deletions", 
   assert.equal(propose(first, Uint8Array.of(9)).code, "DL_ERR_SIZE_LIMIT");
   size = 9_999;
   assert.equal(propose(first, large).code, undefined);
+});
+
+test("a state machine that states no size is measured by a snapshot, but not during a repair", () => {
+  const { hosts, first } = rig({ maxBytes: 10_000 });
+  const { rsm, snapshotter } = hosts[0]?.replica ?? assert.fail();
+  const requestsAfter = (enqueuedBytes: number, isSending: boolean): number => {
+    rsm.enqueuedBytes = enqueuedBytes;
+    snapshotter.isSending = isSending;
+    first.refreshSize();
+    return snapshotter.requests;
+  };
+  assert.deepEqual([requestsAfter(9_000, false), requestsAfter(11_000, true), requestsAfter(11_000, false)], [0, 0, 1]);
 });
 
 test("a replica without limits has no limiter", () => {

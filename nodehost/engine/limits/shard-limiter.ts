@@ -46,7 +46,7 @@ export interface LimitedReplica {
   readonly working: boolean;
   readonly isRestoring: boolean;
   readonly rsm: Pick<ReplicaStateMachine, "machine" | "onDisk" | "enqueuedBytes" | "backlog" | "sync">;
-  readonly snapshotter: Pick<Snapshotter, "newest" | "request">;
+  readonly snapshotter: Pick<Snapshotter, "newest" | "request" | "isSending">;
 }
 
 /** What the limiters of a host share. */
@@ -166,7 +166,8 @@ export class ShardLimiter implements CallLimiter {
     const { now } = this.#deps;
     const writtenBytes = rsm.enqueuedBytes - this.#refreshedBytes;
     if (maxBytes === undefined || writtenBytes === 0 || now() < this.#nextRefreshMs || !working || isRestoring) return;
-    if (rsm.machine === undefined || (!rsm.onDisk && statedSizeOf(rsm.machine) !== undefined)) return;
+    if (rsm.machine === undefined) return;
+    if (!rsm.onDisk && (statedSizeOf(rsm.machine) !== undefined || snapshotter.isSending)) return;
     const freeBytes = maxBytes - this.#size();
     if (freeBytes > 0 && writtenBytes < Math.max(freeBytes, REFRESH.part * maxBytes)) return;
     const startMs = now();

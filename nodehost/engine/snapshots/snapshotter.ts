@@ -89,6 +89,11 @@ export class Snapshotter {
     return this.#replica.rsm.enqueuedBytes - this.#markEnqueuedBytes;
   }
 
+  /** True while a snapshot is being sent. A new snapshot could then remove the file that is being sent. */
+  get isSending(): boolean {
+    return this.#outbox?.pins.isSending === true;
+  }
+
   /** Resolves when the removals that are in progress have finished deleting older snapshots. Never rejects. */
   get pruning(): Promise<void> | undefined {
     return this.#pruning;
@@ -111,7 +116,7 @@ export class Snapshotter {
     this.#outbox?.pins.review();
     // Take no snapshot while one is being sent. A new snapshot could free no entries, because the receiver still needs
     // them. Also, only two snapshots are kept, so a second new snapshot would remove the file that is being sent.
-    if (this.#saving || this.#outbox?.pins.isSending === true) return;
+    if (this.#saving || this.isSending) return;
     if (index < this.#nextAt && !this.#isLogLong()) return;
     this.#nextAt = this.#schedule(index);
     this.request({}).catch((error: unknown) => {
