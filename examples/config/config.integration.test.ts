@@ -93,6 +93,14 @@ test("a reader gets each revision in order, and starts again if the log has left
   await slow.return(undefined);
 });
 
+test("compaction leaves only the newest revision in the log", async () => {
+  const { objects, store } = openStore();
+  for (const change of keysOf(3, "a")) await store.apply([change]);
+  await store.compact();
+  const { value } = await objects.follow(Store, "production", "log").next();
+  assert.deepEqual([value.key, (await store.list("")).rows.length], [3, 3]);
+});
+
 test("a reader never shows half of a batch that arrives between two pages", async (t) => {
   const { objects, store } = openStore();
   for (const prefix of ["a", "b"]) await store.apply(keysOf(100, prefix));

@@ -1,7 +1,7 @@
 /** Signs up two tenants of the configuration store, and follows the settings of one. `npm run example config` */
 import { fileURLToPath } from "node:url";
 import { MasterClient } from "drumline/client";
-import { connect, isRefusal, type ObjectClient } from "drumline/objects";
+import { connectKeyspaces, isRefusal, type Keyspaces, type ObjectClient } from "drumline/objects";
 import { openDeployment } from "../deployment.js";
 import type { Store } from "./objects.js";
 import { followSettings } from "./settings.js";
@@ -10,13 +10,15 @@ const LONG_TIMEOUT = { timeoutMs: 60_000 };
 const deployment = await openDeployment(fileURLToPath(new URL("./objects.js", import.meta.url)));
 const masters = new MasterClient(deployment.master, {}, LONG_TIMEOUT);
 
-async function signUp(name: string): Promise<ObjectClient> {
-  await masters.createKeyspace(name, { app: "config", shards: 1 });
-  return connect(deployment.addresses, { keyspace: name, ...LONG_TIMEOUT });
+async function signUp(tenants: Keyspaces, name: string): Promise<ObjectClient> {
+  await masters.createKeyspace(name, { app: "config", shards: 1, maxBytes: "20MB", maxCallsPerSecond: 500 });
+  await masters.waitForKeyspace(name);
+  return tenants.keyspace(name);
 }
 
 try {
-  const [acme, globex] = await Promise.all([signUp("acme"), signUp("globex")]);
+  const tenants = await connectKeyspaces(deployment.addresses, LONG_TIMEOUT);
+  const [acme, globex] = await Promise.all([signUp(tenants, "acme"), signUp(tenants, "globex")]);
   const store = acme.object<typeof Store>("store", "production");
   const settings = followSettings(acme, "production");
   const printNext = async (): Promise<void> => {
@@ -47,7 +49,7 @@ try {
   const { rows } = await globex.object<typeof Store>("store", "production").list("");
   console.log(`globex has ${rows.length} entries`);
   await settings.return(undefined);
-  for (const tenant of [acme, globex]) tenant.close();
+  tenants.close();
 } finally {
   masters.close();
   await deployment.close();

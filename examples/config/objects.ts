@@ -51,6 +51,7 @@ export const Store = defineObject("store", {
     grant: [z.int().min(100).max(86_400_000)],
     renew: [z.uuid()],
     revoke: [z.uuid()],
+    compact: [],
     get: [Key],
     list: [z.string().max(256), Key.optional()],
   },
@@ -80,6 +81,13 @@ export const Store = defineObject("store", {
       if (deletions.length > 0) state.revision = commit(collections, deletions);
       collections.leases.delete(id);
       unschedule(id);
+    },
+    /**
+     * Frees the space of the log, except for the newest row, by which a reader notices the gap. This is the only command
+     * that frees space at the tenant's `maxBytes`, because even the deletion of a key adds a row to the log.
+     */
+    compact({ state: { revision }, collections }) {
+      for (let old = Math.max(1, revision - LOG_LENGTH); old < revision; old++) collections.log.delete(old);
     },
   },
   queries: {
