@@ -217,3 +217,9 @@ test("the event ring is bounded and keeps the newest", () => {
   assert.equal(state.events.length, 1_000);
   assert.equal(state.events.at(-1)?.text, "1499");
 });
+
+test("a late report of replica ids does not lower the next replica id", () => {
+  const state = fresh();
+  for (const highest of [50, 20]) applyMasterCommand(state, { kind: "observeReplicaIds", highest });
+  assert.equal(state.nextReplicaId, 51);
+});

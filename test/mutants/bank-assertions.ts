@@ -2,7 +2,7 @@
 import type { Mutant } from "./mutant.js";
 
 const LOG_TESTS = ["nodehost/logdb/logdb.test.ts"];
-const OBJECT_TESTS = ["nodehost/objects/state/disk-machine.integration.test.ts"];
+const OBJECT_TESTS = ["nodehost/objects/state/machine.test.ts"];
 const MASTER_TESTS = ["master/db/db.test.ts"];
 
 export const ASSERTIONS: readonly Mutant[] = [
@@ -69,20 +69,20 @@ export const ASSERTIONS: readonly Mutant[] = [
     tests: ["nodehost/rsm/rsm.test.ts"],
   },
   {
-    id: "task-ids-begin-again",
-    file: "nodehost/objects/state/machine.ts",
-    find: "    this.#tasks.lastId = head.lastTaskId;\n",
-    replace: "",
-    invariant: "after a restart, a new task takes the place of a stored one",
+    id: "task-id-given-twice",
+    file: "nodehost/objects/state/stores/task-store.ts",
+    find: "this.lastId += 1;",
+    replace: "this.lastId = this.#tasks.size + 1;",
+    invariant: "once a task has ended, a new task takes the place of a stored one",
     assertion: "a task id is never used again",
     tests: OBJECT_TESTS,
   },
   {
-    id: "message-numbers-begin-again",
-    file: "nodehost/objects/state/machine.ts",
-    find: "    this.#outbox.lastNumber = head.lastNumber;\n",
-    replace: "",
-    invariant: "after a restart, a receiver drops a new message as a duplicate",
+    id: "message-number-given-twice",
+    file: "nodehost/objects/state/stores/outbox.ts",
+    find: "Math.max(this.lastNumber + 1,",
+    replace: "Math.max(this.lastNumber,",
+    invariant: "a receiver drops the second message of a millisecond as a duplicate",
     assertion: "the numbers of sent messages increase",
     tests: OBJECT_TESTS,
   },
@@ -120,7 +120,7 @@ export const ASSERTIONS: readonly Mutant[] = [
     replace: "state.nextReplicaId = highest + 1;",
     invariant: "a late report lowers the next replica id (M3)",
     assertion: "the counters of ids never decrease",
-    tests: ["master/db/random.test.ts"],
+    tests: MASTER_TESTS,
   },
   {
     id: "older-membership-confirmed",

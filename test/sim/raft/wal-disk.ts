@@ -118,7 +118,10 @@ export class WalDisk extends DurableState implements NodeDisk {
     await this.#snapshots.removeOrphans(this.snapshot);
     this.#db = db;
     this.#lastActiveMs = this.#node.world.now;
-    this.#queue = new WalQueue({ append: (updates) => this.#append(db, updates) }, () => undefined);
+    this.#queue = new WalQueue({ append: (updates) => this.#append(db, updates) }, (error) => {
+      // The log reports its own failures to `onFatal`, but the queue has assertions too.
+      if (reportsAssertion(errorText(error))) this.#node.world.fail(error);
+    });
   }
 
   /** Adopts the recovered state if it is one of the allowed ones. */
