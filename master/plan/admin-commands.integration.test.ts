@@ -55,9 +55,14 @@ test("three of six hosts are drained at once: no quorum is lost, no replica move
   assert.ok(toMove >= 25, `${toMove}`);
   const before = world.commands.length;
   drain(world, leaving);
-  const gone = (): boolean => shardsOn(world, leaving) === 0 && world.whole;
+  const shown = new Set<string>();
+  const gone = (): boolean => {
+    for (const { health } of world.lastPlan?.shards ?? []) if (health !== "healthy") shown.add(health);
+    return shardsOn(world, leaving) === 0 && world.whole;
+  };
   assert.ok(world.runUntil(gone, LONG_MS));
   assert.deepEqual(world.violations, []);
+  assert.deepEqual([...shown], ["moving"], "a shard with all its voters is not degraded");
   const moves = kinds(world, before).filter((k) => k === "replace").length;
   assert.ok(moves <= toMove * 1.1, `${moves} moves for ${toMove} replicas`);
   // Leaders on drained hosts hand over first, so no shard has its leader removed.

@@ -19,7 +19,7 @@ import {
   stepTargetOf,
 } from "../../db/index.js";
 import { formatHostFilters, hostLabelValue, matchesHostFilters } from "../costs/placement-rules.js";
-import { isMemberUnhealthy } from "../facts/member-facts.js";
+import { isMemberUnhealthy, type MemberFacts } from "../facts/member-facts.js";
 import { deriveShardFacts, type ShardFacts } from "../facts/shard-facts.js";
 import { hasKnownOrPresumedLeader, type ShardAssessment } from "../facts/verdict.js";
 import type { PlanContext } from "../pass/plan-context.js";
@@ -292,8 +292,8 @@ function isRecordingMove(
  */
 function isVacatingHost(ctx: PlanContext, { members, operation }: ShardFacts): boolean {
   if (members.some((m) => m.eviction !== undefined && !isMemberUnhealthy(m))) return true;
-  const removed = operation && stepTargetOf(operation, "remove");
-  return removed !== undefined && ctx.view.db.hosts.get(removed.hostId)?.draining === true;
+  const hostId = operation && stepTargetOf(operation, "remove")?.hostId;
+  return hostId !== undefined && (ctx.view.db.hosts.get(hostId)?.draining === true || ctx.reservedHosts.has(hostId));
 }
 
 function leaderWait({ quorum, awaitedHostId }: ShardAssessment): WaitReason {
@@ -314,26 +314,40 @@ function healthOf(ctx: PlanContext, facts: ShardFacts | undefined, step: Step): 
   if (facts === undefined) return "creating";
   if (facts.inconsistent !== "") return "inconsistent";
   if (facts.verdict.quorum === "lost") return "quorumLost";
-  if (facts.leader === undefined) return facts.verdict.leader === "presumed" ? "degraded" : "noLeader";
+  if (facts.verdict.leader === "lost") return "noLeader";
   if (facts.members.some((m) => m.trouble !== undefined)) return "degraded";
-  const { spec } = facts.shard;
-  const witnessed = facts.witnesses.length >= spec.witnesses;
-  const { wanted, missing } = facts.nonVoterSlots;
-  const read = facts.nonVotings.length === wanted && missing.length === 0;
-  const exact = facts.voters.length === spec.voters && read && witnessed;
   // A move changes where replicas are, not how many are live.
-  const live = countVotes(facts.membership, isAmong(facts.voters.filter((m) => m.live)));
-  const isReplicated = live >= spec.voters && missing.length === 0 && witnessed;
-  if (isReplicated && facts.operation?.kind === "move") return "healthy";
-  if (isReplicated && isVacatingHost(ctx, facts) && areOldMembersHealthy(facts)) return "moving";
+  const isLed = facts.leader !== undefined;
+  if (isLed && facts.operation?.kind === "move" && isFullyReplicated(facts, (m) => m.live)) return "healthy";
+  if (isVacatingHost(ctx, facts) && hasOnlyWorkingMembers(facts)) return "moving";
+  const { spec } = facts.shard;
+  const exact = facts.voters.length === spec.voters && facts.nonVotings.length === facts.nonVoterSlots.wanted;
   const isIdle = step.wantedOperation === undefined && step.actions.length === 0 && step.doing === "";
-  return exact && isIdle && facts.members.every((m) => m.live && m.eviction === undefined) ? "healthy" : "degraded";
+  const isSettled = isLed && exact && isIdle && facts.members.every((m) => m.live && m.eviction === undefined);
+  return isSettled && hasOtherMembers(facts) ? "healthy" : "degraded";
 }
 
-/** True if every member is live and healthy, apart from the one that the shard's operation is adding. */
-function areOldMembersHealthy({ members, operation }: ShardFacts): boolean {
+/** True if no witness and no non-voting member is missing. */
+function hasOtherMembers({ shard, witnesses, nonVoterSlots }: ShardFacts): boolean {
+  return witnesses.length >= shard.spec.witnesses && nonVoterSlots.missing.length === 0;
+}
+
+function isFullyReplicated(facts: ShardFacts, counts: (voter: MemberFacts) => boolean): boolean {
+  const votes = countVotes(facts.membership, isAmong(facts.voters.filter(counts)));
+  return votes >= facts.shard.spec.voters && hasOtherMembers(facts);
+}
+
+/**
+ * True if the shard has all its members, and all of them work, apart from the one that its operation is adding. A drain
+ * hands over the leadership. Until the new leader has reported their logs, the members are not live, although they work.
+ */
+function hasOnlyWorkingMembers(facts: ShardFacts): boolean {
+  const { members, operation, leader } = facts;
   const newId = operation && stepTargetOf(operation, "join")?.replicaId;
-  return members.every((m) => m.replicaId === newId || (m.live && !isMemberUnhealthy(m)));
+  const awaitsLeader = ({ condition, match, progressProblem }: MemberFacts): boolean =>
+    condition === (leader === undefined ? "unconfirmed" : "running") && match === 0 && progressProblem === undefined;
+  const works = (m: MemberFacts): boolean => (m.live || awaitsLeader(m)) && !isMemberUnhealthy(m);
+  return isFullyReplicated(facts, works) && members.every((m) => m.replicaId === newId || works(m));
 }
 
 /**
