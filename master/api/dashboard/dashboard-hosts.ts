@@ -30,6 +30,8 @@ export interface DashboardHostSummary {
   /** "none", "maintenance", "draining" or "drained". */
   readonly wanted: string;
   readonly reason: string;
+  /** The label that a shard's rule must name to get a replica on this host. Empty if the host takes every shard. */
+  readonly reserved: string;
   /** The version that the host runs. Empty if this master has no report from the host. */
   readonly version: string;
   /** When the host was started, by the masters' wall clock, in milliseconds since 1970; 0 if unknown. */
@@ -138,6 +140,7 @@ function cellOf(host: HostMessage): DashboardHostSummary {
     state,
     wanted: wantedState,
     reason: shorten(reason, REASON_LENGTH_MAX),
+    reserved: host.reserved,
     version,
     startedAtMs,
     members,

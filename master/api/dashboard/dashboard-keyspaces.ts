@@ -8,6 +8,7 @@
 
 import { OpError } from "../../../shared/errors.js";
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
+import { limitsText } from "../../../shared/text/limits-text.js";
 import {
   type KeyspaceReport,
   METHOD_RUN_OUTCOMES,
@@ -61,6 +62,7 @@ function detailsOf(leading: LeadingMasterState, figures: KeyspaceObjectStats): o
     ...keyspaceSummaryOf(figures),
     app,
     holdsObjects,
+    limitsText: limitsText(record?.spec.limits ?? {}),
     isAuto: holdsObjects && record !== undefined && keyspaceGrowthOf(record).wanted === "auto",
     growth: record === undefined ? "" : explainKeyspaceGrowth(leading.view, record),
     alarms: sumOf(reports, ({ alarms }) => alarms),

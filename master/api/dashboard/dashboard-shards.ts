@@ -5,14 +5,17 @@
 
 import { OpError } from "../../../shared/errors.js";
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
+import { appliedText } from "../../../shared/text/applied.js";
+import { limitsText } from "../../../shared/text/limits-text.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { ShardLoad } from "../../../shared/types/replica-report.js";
-import { membersOfShard, type ShardRecord } from "../../db/index.js";
+import { findReplacementThatSealed, membersOfShard, type ShardRecord } from "../../db/index.js";
 import { buildEventListReply } from "../../views/event-views.js";
 import type { LeadingMasterState } from "../../views/leader-state.js";
 import { buildPlanReply } from "../../views/plan-view.js";
 import {
   isCutOffFromBus,
+  keyspaceShardStateWithReason,
   reportedShardLoad,
   shardStateWithReason,
   toDetailedShardMessage,
@@ -100,7 +103,8 @@ export function* selectShards(leading: LeadingMasterState, wanted: Wanted) {
     const shard = view.db.shards.get(shardId);
     if (shard === undefined) return [];
     const text = shardStateWithReason(leading, shard);
-    return [toShardMessage(view, shard, { ...text, reason: shorten(text.reason, REASON_LENGTH_MAX) })];
+    const message = toShardMessage(view, shard, { ...text, reason: shorten(text.reason, REASON_LENGTH_MAX) });
+    return [{ ...message, isSealed: isSealed(leading, shardId) }];
   });
   return { shards, found, before, back: previous.ids[wanted.limit] ?? 0, limit: wanted.limit };
 }
@@ -113,6 +117,10 @@ function* candidates(leading: LeadingMasterState, state: string): Generator<Shar
   const { shards } = leading.view.db;
   if (state === "" || state === "healthy" || isCutOffFromBus(leading)) yield* shards.values();
   else for (const { shardId } of leading.plan.shards) yield shards.get(shardId);
+}
+
+function isSealed({ view }: LeadingMasterState, shardId: ShardId): boolean {
+  return findReplacementThatSealed(view.db, shardId) !== undefined;
 }
 
 function isInState(leading: LeadingMasterState, shard: ShardRecord, wanted: string): boolean {
@@ -167,8 +175,13 @@ export function getShardPanel(leading: LeadingMasterState, shardId: ShardId) {
   const { view, plan } = leading;
   const { events } = buildEventListReply(view, { after: 0, limit: EVENTS_MAX, shardId, listed: false });
   const { actions, notDone } = buildPlanReply(leading, { dryRun: false, shardId });
+  const shard = toDetailedShardMessage(view, plan, shardId);
+  const replicas = shard.replicas.map((replica) => ({ ...replica, appliedText: appliedText(replica) }));
   return {
-    shard: toDetailedShardMessage(view, plan, shardId),
+    shard: { ...shard, replicas, isSealed: isSealed(leading, shardId) },
+    // Unlike the full explanation, this says that a shard is retired or sealed.
+    summary: keyspaceShardStateWithReason(leading, shardId).reason,
+    limitsText: limitsText(shard.limits ?? {}),
     planned: actions,
     notDone: notDone.map((reason) => reason.text),
     operations: getShardOperationRows(leading, shardId),

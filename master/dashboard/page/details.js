@@ -12,13 +12,15 @@ import {
   icon,
   isSilent,
   levelOf,
+  limitsLine,
   linked,
   number,
   operation,
   plural,
   replacedInMs,
   replicaLevel,
-  statePill,
+  shardPills,
+  usageText,
   when,
 } from "./parts.js";
 
@@ -34,9 +36,10 @@ export const shardPage = {
     const ended = operations.filter((row) => row.state !== "open");
     const name = shard.name !== "" && h("small", {}, shard.name);
     return [
-      h("h1", {}, `Shard ${shard.shardId} `, name, " ", statePill(shard.state)),
+      h("h1", {}, `Shard ${shard.shardId} `, name, " ", shardPills(shard)),
       h("p", { class: "quiet" }, wantedText(shard)),
       shard.load !== undefined && shard.state !== "unknown" && h("p", {}, shardLoadText(shard.load)),
+      limitsLine(answer),
       why(answer),
       h("h2", {}, "Members"),
       h(
@@ -79,7 +82,7 @@ const PARTS = [
 ];
 
 /** The explanation of the shard's state. The most useful lines come first. */
-function why({ shard, planned, names }) {
+function why({ shard, summary = "", planned, names }) {
   const lines = shard.reason.split("\n");
   const described = PARTS.flatMap(([start, title]) => {
     return lines
@@ -90,10 +93,12 @@ function why({ shard, planned, names }) {
     const whom = hostId === "" ? "recorded by the masters" : ["sent to ", hostLink(hostId, names)];
     return [h("dt", {}, kind), h("dd", {}, whom, reason !== "" && [": ", linked(reason, names)])];
   });
-  const nothing = shard.state === "healthy" && described.length + asked.length === 0;
+  const isHealthy = shard.state === "healthy";
+  const nothing = isHealthy && summary === "" && described.length + asked.length === 0;
   return h(
     "section",
     { class: `why ${levelOf(shard.state)}` },
+    isHealthy && summary !== "" && h("p", {}, linked(summary, names)),
     nothing && h("p", {}, icon("ok"), " The shard matches its specification. No action is needed."),
     h("dl", {}, described, asked),
     h("details", {}, h("summary", {}, "Full status"), h("pre", {}, linked(shard.reason, names))),
@@ -103,14 +108,21 @@ function why({ shard, planned, names }) {
 function replicaCard(replica, { shard, names }) {
   const level = replicaLevel(replica, shard);
   const { replicaId, hostId, role } = replica;
-  const { isLeader, applied, running, fault = "", copy } = shard.state === "unknown" ? {} : replica;
+  const {
+    isLeader,
+    applied,
+    appliedText = applied,
+    running,
+    fault = "",
+    copy,
+  } = shard.state === "unknown" ? {} : replica;
   return h(
     "article",
     { class: `replica ${level}${isLeader ? " leader" : ""}`, "data-key": `r${replicaId}` },
     h("strong", {}, hostLink(hostId, names)),
     icon(level),
     h("span", {}, isLeader ? "leads" : ROLES[role], `, replica ${replicaId}`),
-    running && copy === undefined && h("span", { class: "quiet" }, `applied ${number(applied)}`),
+    running && copy === undefined && h("span", { class: "quiet" }, `applied ${appliedText}`),
     copy !== undefined && copyBar(copy),
     fault !== "" && h("span", {}, linked(fault, names)),
   );
@@ -127,6 +139,10 @@ function silenceText(host, head) {
   const inMs = replacedInMs(host, head);
   const text = duration(host.silentMs);
   return inMs > 0 ? `${text}; replacing its replicas is due in ${duration(inMs)}, unless it returns` : text;
+}
+
+function usage(used, size) {
+  return size > 0 && [`${usageText(used, size)}, ${bytes(size - used)} free`, bar(used / size, usageText(used, size))];
 }
 
 function paceText({ writesPerSecond, writeMicros = 0, diskWriteMs, cpuPercent, loopDelayMs }) {
@@ -158,19 +174,13 @@ export const hostPage = {
   render({ id, params }, { host, contacts, curves, head, names }, shards) {
     const { labels, state } = host;
     const load = isSilent(host, head) ? undefined : host.load;
-    const disk = load === undefined ? 0 : load.diskUsedBytes + load.diskFreeBytes;
     const pairs = Object.entries(labels).map(([key, value]) => `${key}=${value}`);
     const facts = [
       ["Status", host.reason === "" ? state === "up" && "reporting normally" : linked(host.reason, names)],
       ["Last report age", state !== "unknown" && host.silentMs > 2_000 && silenceText(host, head)],
       ["Replicas", `${number(host.members)}${load === undefined ? "" : `, leads ${number(load.leaders)}`}`],
-      [
-        "Disk",
-        disk > 0 && [
-          `${bytes(load.diskUsedBytes)} used, ${bytes(load.diskFreeBytes)} free `,
-          bar(load.diskUsedBytes / disk, "used"),
-        ],
-      ],
+      ["Disk", load !== undefined && usage(load.diskUsedBytes, load.diskUsedBytes + load.diskFreeBytes)],
+      ["Heap", load !== undefined && usage(load.heapLiveBytes ?? 0, load.heapLimitBytes)],
       ["Memory", load !== undefined && bytes(load.rssBytes)],
       ["Load", load !== undefined && paceText(load)],
       ["Peers", load !== undefined && contacts?.length > 0 && contactList(contacts, names)],

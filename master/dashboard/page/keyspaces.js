@@ -1,6 +1,6 @@
 /** The page about keyspaces: what fails or waits, how many objects there are, and how often and how fast they run. */
 import { h } from "./dom.js";
-import { bar, duration, icon, levelOf, linked, number, pill, plural, shardLink, table } from "./parts.js";
+import { bar, duration, icon, levelOf, limitsLine, linked, number, pill, plural, shardLink, table } from "./parts.js";
 
 const FULL_PERCENT = 80;
 
@@ -21,11 +21,12 @@ export const keyspacesPage = {
     const shards = h("section", { "data-key": "shards" }, h("h2", {}, "Shards"), shardMap(keyspace));
     if (keyspace.holdsObjects === false) {
       const what = `App ${keyspace.app} is a state machine without objects, so this page shows only its shards.`;
-      return [choice, h("h1", {}, headingOf(keyspace)), quiet(what), shards];
+      return [choice, h("h1", {}, headingOf(keyspace)), quiet(what), limitsLine(keyspace), shards];
     }
     return [
       choice,
       verdict(keyspace, names, isStale),
+      limitsLine(keyspace),
       keyspace.shardsReported > 0 && tiles(keyspace),
       keyspace.failing > 0 && h("section", { "data-key": "failing" }, failingWork(keyspace)),
       h("section", { "data-key": "methods" }, h("h2", {}, "Commands and queries"), methods(keyspace)),

@@ -12,8 +12,9 @@ import {
   operation,
   replicaLevel,
   shardLink,
-  statePill,
+  shardPills,
   table,
+  usageText,
   when,
 } from "./parts.js";
 
@@ -56,7 +57,7 @@ export const hostsPage = {
       !isSilent(host, head) && number(host.writesPerSecond),
       !isSilent(host, head) &&
         host.diskUsedBytes > 0 &&
-        `${bytes(host.diskUsedBytes)}, ${bytes(host.diskFreeBytes)} free`,
+        usageText(host.diskUsedBytes, host.diskUsedBytes + host.diskFreeBytes),
       linked(host.reason, names),
     ]);
     return [
@@ -111,13 +112,13 @@ export function shardTable({ shards, found, before, back = 0, names }, params, n
     const members = shard.replicas.map((replica) => member(replica, shard, names));
     return [
       shardLink(shard.shardId, shard.name),
-      statePill(shard.state),
+      shardPills(shard),
       shard.app,
       h("span", { class: "members" }, members),
       leader === undefined ? "none known" : hostLink(leader.hostId, names),
       leader !== undefined && number(shard.load?.writesPerSecond),
       leader !== undefined && number(shard.load?.readsPerSecond),
-      shard.load?.sizeBytes > 0 && bytes(shard.load.sizeBytes),
+      sizeText(shard),
       linked(shard.reason, names),
     ];
   });
@@ -127,6 +128,11 @@ export function shardTable({ shards, found, before, back = 0, names }, params, n
   const isSorted = Boolean(params.get("sort")) && found > shards.length;
   const first = isSorted && h("p", { class: "quiet" }, `The first ${shards.length} of ${number(found)}.`);
   return [table(headers, rows), first || pager(pages)];
+}
+
+function sizeText({ load, limits }) {
+  const limit = limits?.maxBytes > 0 ? ` of\u00a0${bytes(limits.maxBytes)}` : "";
+  return load?.sizeBytes > 0 && `${bytes(load.sizeBytes)}${limit}`;
 }
 
 function member(replica, shard, names) {

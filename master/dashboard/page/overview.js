@@ -3,7 +3,6 @@ import { h } from "./dom.js";
 import { objectProblems } from "./keyspaces.js";
 import {
   bar,
-  bytes,
   duration,
   events,
   hostLink,
@@ -18,6 +17,7 @@ import {
   plural,
   replacedInMs,
   statePill,
+  usageText,
 } from "./parts.js";
 import { NO_LEADER_VERDICT } from "./shared.js";
 
@@ -44,7 +44,7 @@ export const overviewPage = {
       noteList("Network", answer.networkNotes ?? [], names),
       noteList("What is blocked, and why", notes, names),
       ...protection(answer, true),
-      h("section", {}, h("h2", {}, "Hosts"), hostSummary(answer), hostMap(answer)),
+      h("section", {}, h("h2", {}, "Hosts"), hostSummary(answer), hostMap(answer), capacityLine(answer)),
       h("section", {}, h("h2", {}, "Shards"), shardSummary(answer), shardMap(answer)),
       h(
         "section",
@@ -130,6 +130,10 @@ function hostSummary({ hostCounts }) {
   return h("p", { class: "counts" }, counts.map(link));
 }
 
+function capacityLine({ machineLoss, names }) {
+  return Boolean(machineLoss) && h("p", { class: "quiet" }, "Capacity: ", linked(machineLoss, names));
+}
+
 /** Groups hosts by zone, and by machine if several hosts share one. */
 function hostMap({ hosts, more, names, head }) {
   const isSmall = hosts.length > CARDS_MAX;
@@ -176,7 +180,7 @@ function hostCard(host, { names, head }, most) {
   const { hostId, machine, members, leaders, writesPerSecond, diskUsedBytes, diskFreeBytes, reason } = host;
   const state = shownState(host);
   const disk = isSilent(host, head) ? 0 : diskUsedBytes + diskFreeBytes;
-  const free = `${bytes(diskFreeBytes)} free`;
+  const used = `disk ${usageText(diskUsedBytes, disk)}`;
   return h(
     "a",
     { class: `host ${levelOf(state)}`, href: `#/host/${hostId}`, title: named(reason, names), "data-key": hostId },
@@ -185,8 +189,9 @@ function hostCard(host, { names, head }, most) {
     h("span", {}, plural(members, "replica"), leaders > 0 && `, leads ${number(leaders)}`),
     bar(members / most, plural(members, "replica")),
     leaders > 0 && h("span", {}, `${number(writesPerSecond)} writes/s`),
-    disk > 0 && h("span", {}, "disk ", free),
-    disk > 0 && bar(diskUsedBytes / disk, `disk: ${free}`, diskFreeBytes / disk < 0.1 ? "bad" : ""),
+    disk > 0 && h("span", {}, used),
+    disk > 0 && bar(diskUsedBytes / disk, used, diskFreeBytes / disk < 0.1 ? "bad" : ""),
+    Boolean(host.reserved) && h("small", {}, `reserved for ${host.reserved}`),
     machine !== "" && h("small", {}, machine),
   );
 }

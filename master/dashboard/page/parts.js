@@ -30,6 +30,13 @@ export const hostPills = ({ state, wanted }) => [
   wanted !== "none" && wanted !== state && [" ", statePill(wanted)],
 ];
 
+/** The state of a shard, and what keeps clients from using it although it may be healthy. */
+export function shardPills({ state, limits, isSealed }) {
+  const access = limits?.access === "none" ? "no access" : limits?.access;
+  const restriction = isSealed ? "sealed" : access;
+  return [statePill(state), restriction !== undefined && [" ", pill("idle", restriction)]];
+}
+
 /** True if the host's last report is known to be outdated, so that its figures say nothing about the present. */
 export const isSilent = ({ state, silentMs }, { downAfterMs }) =>
   ["unknown", "disconnected", "down"].includes(state) || silentMs > downAfterMs;
@@ -38,6 +45,9 @@ export const isSilent = ({ state, silentMs }, { downAfterMs }) =>
 export function replicaLevel({ running, fault }, shard) {
   return shard.state === "unknown" ? "idle" : !running ? "bad" : fault === "" ? "ok" : "warn";
 }
+
+/** The limits of a shard or a keyspace, in the words of `shard show`; false if it has none. */
+export const limitsLine = ({ limitsText }) => Boolean(limitsText) && h("p", {}, `Limits: ${limitsText}`);
 
 export const plural = (count, word) => `${number(count)} ${word}${count === 1 ? "" : "s"}`;
 /** The default is needed because a leading master of an older version omits newer fields. */
@@ -86,6 +96,9 @@ export function bytes(value) {
   const scaled = value / 1000 ** power;
   return `${scaled < 10 && power > 0 ? scaled.toFixed(1) : Math.round(scaled)}\u00a0${units[power]}`;
 }
+
+/** How full a disk or a heap is, rounded as `host list` rounds it. */
+export const usageText = (used, size) => `${Math.round((100 * used) / size)}\u00a0% of\u00a0${bytes(size)}`;
 
 export function duration(ms) {
   const seconds = Math.max(0, Math.round(ms / 1_000));
@@ -208,19 +221,21 @@ function history(notes, { head, names }) {
 /** Shows the newest event first. */
 export function events(list, { head, names }) {
   if (list.length === 0) return h("p", { class: "quiet" }, "No events yet.");
-  const rows = [...list].reverse().map(({ sequence, wallClockMs, severity, kind, shardId, hostId, text }) => {
-    // The subject of an event may be several hosts.
-    const hosts = hostId?.match(HOST_ID)?.map((id, at) => [at > 0 && ", ", hostLink(id, names)]);
-    const subject = hosts ?? (shardId > 0 && shardLink(shardId));
-    const message = h("span", {}, subject, " ", linked(text, names));
-    return h(
-      "li",
-      { "data-key": `e${sequence}` },
-      icon(levelOf(severity)),
-      when(wallClockMs, head),
-      h("code", {}, kind),
-      message,
-    );
-  });
+  const rows = [...list]
+    .reverse()
+    .map(({ sequence, wallClockMs, severity, kind, shardId, shardName, hostId, text }) => {
+      // The subject of an event may be several hosts.
+      const hosts = hostId?.match(HOST_ID)?.map((id, at) => [at > 0 && ", ", hostLink(id, names)]);
+      const subject = hosts ?? (shardId > 0 && shardLink(shardId, shardName));
+      const message = h("span", {}, subject && [subject, ": "], linked(text, names));
+      return h(
+        "li",
+        { "data-key": `e${sequence}` },
+        icon(levelOf(severity)),
+        when(wallClockMs, head),
+        h("code", {}, kind),
+        message,
+      );
+    });
   return h("ol", { class: "events" }, rows);
 }
