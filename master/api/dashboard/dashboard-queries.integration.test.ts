@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { isOpError } from "../../../shared/errors.js";
-import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
+import { runAllSteps, type SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import { bigDeployment, hostIdOf } from "../../../test/kit/big-deployment.js";
 import type { LoadCurves, ReportStore } from "../../detect/index.js";
-import { describeWaitReasons } from "../../plan/index.js";
+import { describeWaitReasons, type PlanView, runPlanningPass } from "../../plan/index.js";
 import { toHostMessages } from "../../views/views.js";
 import { answerDashboardQuery } from "./dashboard-queries.js";
 
@@ -26,6 +26,8 @@ interface Answer {
   readonly shard: { readonly state: string; readonly reason: string };
   readonly notDone: readonly string[];
   readonly total: LoadCurves;
+  readonly verdict: { readonly level: string };
+  readonly events: readonly { readonly kind: string }[];
 }
 
 describe("dashboard queries with 2,100 hosts", () => {
@@ -166,5 +168,35 @@ describe("dashboard queries with 2,100 hosts", () => {
     await refused("shards?after=-1", "DL_ERR_INVALID_ARGUMENT", /"-1"/);
     await refused("secrets", "DL_ERR_INVALID_ARGUMENT", /overview/);
     await refused(`shards?search=${"a".repeat(600)}`, "DL_ERR_INVALID_ARGUMENT", /500 characters/);
+  });
+});
+
+describe("the overview of a small deployment", () => {
+  const small = bigDeployment({ hosts: 4, shards: 6, silent: 3, zones: 1 });
+  const slicer = { run: async <T>(work: SteppedComputation<T>): Promise<T> => runAllSteps(work) };
+  const overviewOf = async (view: PlanView): Promise<Answer> => {
+    const plan = runPlanningPass(view, view.detector.effectiveMs, 1);
+    return JSON.parse(await answerDashboardQuery({ view, plan, slicer, about: ABOUT }, "overview"));
+  };
+
+  it("without NATS, every host and shard is unknown", async () => {
+    const detector = { ...small.view.detector, connected: false };
+    const { verdict, hosts, shards, shardCounts, writesPerSecond } = await overviewOf({ ...small.view, detector });
+    assert.deepEqual(new Set([...hosts, ...shards].map(({ state }) => state)), new Set(["unknown"]));
+    assert.deepEqual(
+      [verdict.level, shardCounts["unknown"], shardCounts["healthy"], writesPerSecond],
+      ["bad", 6, 0, 0],
+    );
+  });
+
+  it("the events of many shards do not push out the failure of their host", async () => {
+    const event = { sequence: 1, atMs: 0, severity: "warning", subject: "", text: "" } as const;
+    const kinds = [
+      "host.down",
+      ...Array.from({ length: 100 }, (_, at) => (at % 2 ? "operation.done" : "operation.failed")),
+    ];
+    const events = kinds.map((kind, at) => ({ ...event, kind, sequence: at + 1 }));
+    const overview = await overviewOf({ ...small.view, db: { ...small.view.db, events } });
+    assert.deepEqual([overview.events.length, overview.events[0]?.kind], [20, "host.down"]);
   });
 });
