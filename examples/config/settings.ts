@@ -1,7 +1,7 @@
 /** Keeps a copy of a store's entries in the memory of a service, by following the store's log. */
 import { isOpError } from "drumline";
-import type { ObjectClient } from "drumline/objects";
-import type { Store } from "./objects.js";
+import type { ObjectClient, ObjectHandle } from "drumline/objects";
+import type { Change, Store } from "./objects.js";
 
 export interface Settings {
   readonly revision: number;
@@ -25,21 +25,34 @@ export async function* followSettings(tenant: ObjectClient, environment: string)
 async function* followUntilGap(tenant: ObjectClient, environment: string): AsyncGenerator<Settings> {
   const store = tenant.object<typeof Store>("store", environment);
   const values = new Map<string, string>();
+  // An empty store has no row that would begin the loop.
+  if ((await store.list("")).revision === 0) yield { revision: 0, values };
+  let previous: number | undefined;
+  let exactFrom = 0;
+  // Follow the log first, and read the entries afterwards. In the other order, we would miss a restore in between.
+  for await (const row of tenant.follow<typeof Store, "log">("store", environment, "log", { last: 1 })) {
+    const revision = Number(row.key);
+    // The pages may be newer than the first row. The copy is exact once the log is replayed up to the last page.
+    if (previous === undefined) exactFrom = await readEntries(store, values);
+    else if (revision === previous + 1) applyChanges(row.value, values);
+    else return;
+    previous = revision;
+    if (revision >= exactFrom) yield { revision, values };
+  }
+}
+
+/** Reads all entries into `values`, and returns the revision at which the last page was read. */
+async function readEntries(store: ObjectHandle<typeof Store>, values: Map<string, string>): Promise<number> {
   let page = await store.list("");
-  let { revision } = page;
   for (; page.rows.length > 0; page = await store.list("", String(page.rows.at(-1)?.key))) {
     for (const { key, value: entry } of page.rows) values.set(String(key), entry.value);
   }
-  // Later pages may be newer than the first one. The copy is exact once the log is replayed up to the last page.
-  const exactFrom = page.revision;
-  if (revision === exactFrom) yield { revision, values };
-  for await (const row of tenant.follow<typeof Store, "log">("store", environment, "log", { after: revision })) {
-    revision += 1;
-    if (row.key !== revision) return;
-    for (const { key, value } of row.value) {
-      if (value === undefined) values.delete(key);
-      else values.set(key, value);
-    }
-    if (revision >= exactFrom) yield { revision, values };
+  return page.revision;
+}
+
+function applyChanges(changes: readonly Change[], values: Map<string, string>): void {
+  for (const { key, value } of changes) {
+    if (value === undefined) values.delete(key);
+    else values.set(key, value);
   }
 }
