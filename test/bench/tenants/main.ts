@@ -30,8 +30,9 @@ interface Row extends OffenderResult {
 
 const HOSTS = 4;
 const LIMITS = { maxBytes: 20_000_000, maxCallsPerSecond: 10 };
-const WITHIN = { writesPerSecond: 20, readsPerSecond: 9 };
-const BEYOND = { writesPerSecond: 500, readsPerSecond: 1_000 };
+/** The writer has no rate limit, so it writes equally fast in all periods. Within its limit it keeps 8 MB. */
+const WITHIN = { writesPerSecond: 500, keys: 2_000, readsPerSecond: 9 };
+const BEYOND = { writesPerSecond: 500, keys: Number.POSITIVE_INFINITY, readsPerSecond: 1_000 };
 const GOALS = { readsPerSecondMin: 8, readsPerSecondMax: 12, p99Factor: 2, overshoot: 1.05 };
 const SETUP_MS = 120_000;
 

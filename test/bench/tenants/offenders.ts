@@ -13,6 +13,8 @@ export interface OffenderSetup {
 
 export interface OffenderLoad {
   readonly writesPerSecond: number;
+  /** The writer overwrites this many keys in turn. */
+  readonly keys: number;
   readonly readsPerSecond: number;
   readonly durationMs: number;
 }
@@ -32,9 +34,9 @@ const shards = new ShardClient(await ShardRegistry.open(addresses));
 const kv = new KvClient(shards, writerId);
 const [writer, reader] = [new OpenLoop(), new OpenLoop()];
 
-parentPort?.on("message", async ({ writesPerSecond, readsPerSecond, durationMs }: OffenderLoad) => {
+parentPort?.on("message", async ({ writesPerSecond, keys, readsPerSecond, durationMs }: OffenderLoad) => {
   const [writes, reads] = await Promise.all([
-    writer.offer(writesPerSecond, durationMs, (n) => kv.put(`key-${n}`, VALUE)),
+    writer.offer(writesPerSecond, durationMs, (n) => kv.put(`key-${n % keys}`, VALUE)),
     reader.offer(readsPerSecond, durationMs, () => shards.read(readerId, "")),
   ]);
   await Promise.all([writer.drain(DRAIN_MS), reader.drain(DRAIN_MS)]);
