@@ -71,18 +71,18 @@ export class Tenants {
     await this.b.openHost(i, { apps: this.#apps });
   }
 
-  /** Creates a shard of the app "kv" with a voter on each host, and stores `plan` under the key "plan". */
+  /** Creates a shard of the app "kv" with up to three voters, and stores `plan` under the key "plan". */
   async shard(name: string, plan: string): Promise<ShardId> {
-    const options = { app: "kv", name, key: name, voters: this.b.hosts.length };
+    const options = { app: "kv", name, key: name, voters: Math.min(3, this.b.hosts.length) };
     const shardId = await eventually("a shard", () => this.masters.createShard(options));
     await this.masters.waitForShards([shardId]);
     await this.b.d.put(shardId, "plan", plan);
     return shardId;
   }
 
-  /** Creates a keyspace of notes with a voter on each host, and resolves to a function that returns its objects. */
+  /** Creates a keyspace of notes with up to three voters, and resolves to a function that returns its objects. */
   async keyspace(name: string, shards: number) {
-    const options = { app: "notes", shards, voters: this.b.hosts.length };
+    const options = { app: "notes", shards, voters: Math.min(3, this.b.hosts.length) };
     await eventually("a keyspace", () => this.masters.createKeyspace(name, options).then(() => true));
     const client = await eventually("its shards", () => this.b.connect(name));
     return (key: string) => client.object<Note>("note", key);

@@ -91,11 +91,12 @@ test("backups and replacements work under every limit, and the live limits survi
 });
 
 for (const victim of ["caller", "master", "host"] as const) {
-  test(`a replacement keeps both copies if its ${victim} goes away at the import, the seal or the activation`, async (t) => {
-    const tenants = await Tenants.open(t, 3);
-    const { b, masters } = tenants;
-    const { d } = b;
-    for (const step of ["import", "seal", "activate"] as const) {
+  for (const step of ["import", "seal", "activate"] as const) {
+    test(`a replacement keeps both copies if its ${victim} goes away at the step ${step}`, async (t) => {
+      // A host that returns at a new address may get no replicas for a while, so there is one to spare.
+      const tenants = await Tenants.open(t, victim === "host" ? 4 : 3);
+      const { b, masters } = tenants;
+      const { d } = b;
       const old = await tenants.shard(step, "good");
       const { directory } = await masters.backup({ to: d.pathOf("backups"), shards: [step] });
       await d.put(old, "plan", "bad");
@@ -143,8 +144,8 @@ for (const victim of ["caller", "master", "host"] as const) {
       const kept = await masters.backup({ to: d.pathOf("backups"), shards: [old] });
       await masters.backups.restore({ from: kept.directory, shard: old, as: `${step}-kept` });
       assert.equal(await d.get(await masters.shardId(`${step}-kept`), "plan"), "bad");
-    }
-  });
+    });
+  }
 }
 
 test("a shard without a quorum is not replaced, and serves again when its hosts return", async (t) => {
