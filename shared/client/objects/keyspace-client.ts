@@ -283,7 +283,14 @@ export class KeyspaceClient extends Administration implements FeedClient, Keyspa
     const followed = { type: typeof type === "string" ? type : type.name, key, collection };
     const position = parseFollowOptions(options, CLIENT_FOLLOW_OPTIONS);
     const caller = options?.caller;
-    const shardOf = (of: string) => this.#shardOf(of);
+    let previous: ShardId | undefined;
+    // A loop that is busy with a row has no watch yet, or does not read it. So each request checks for a replacement.
+    const shardOf = async (of: string): Promise<ShardId> => {
+      const shardId = await this.#shardOf(of);
+      if (previous !== undefined) this.#shards.requireSameKeyspace(previous, of);
+      previous = shardId;
+      return shardId;
+    };
     const route = caller === undefined ? this.#route : createServerRouteForUser(caller, this.#shards, this.#timeoutMs);
     const transport = withRowPagePrefetch(createFollowTransport(route, shardOf));
     const rows = followCollection(transport, followed, position, {

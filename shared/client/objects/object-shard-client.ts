@@ -126,12 +126,14 @@ export class ObjectShardClient implements KeyLocator {
         unregister();
       }
       if (this.#isClosed && !isLeft()) throw clientClosedError();
-      if (isFollow && !isLeft()) {
-        const what = `another keyspace has replaced the keyspace of ${JSON.stringify(key)}`;
-        throw new OpError("DL_ERR_OBJECT_REPLACED", `${what}: follow it from its first row`);
-      }
+      if (isFollow && !isLeft()) throw keyspaceReplacedError(key);
       current = watch.shardId;
     }
+  }
+
+  /** Throws DL_ERR_OBJECT_REPLACED if the key, which was on this shard, is now in another keyspace. */
+  requireSameKeyspace(shardId: ShardId, key: string): void {
+    if (this.#relocate({ shardId, key })) throw keyspaceReplacedError(key);
   }
 
   /** Ends the watches, and refuses further calls. The connections stay open. */
@@ -171,7 +173,7 @@ export class ObjectShardClient implements KeyLocator {
   }
 
   /** Updates the watch's shard. Returns true if the key has moved to another keyspace. */
-  #relocate(watch: OpenWatch): boolean {
+  #relocate(watch: Pick<OpenWatch, "shardId" | "key">): boolean {
     const { shardId, key } = watch;
     const target = this.locate(shardId, key);
     if (target === shardId) return false;
@@ -181,4 +183,9 @@ export class ObjectShardClient implements KeyLocator {
     watch.shardId = target;
     return !isSplit;
   }
+}
+
+function keyspaceReplacedError(key: string): OpError {
+  const what = `another keyspace has replaced the keyspace of ${JSON.stringify(key)}`;
+  return new OpError("DL_ERR_OBJECT_REPLACED", `${what}: follow it from its first row`);
 }
