@@ -31,7 +31,7 @@ const MASTERS = 3;
 const VOTERS = 3;
 
 /** A daily window that next opens in about twelve hours. */
-function closedBalanceWindow(): string[] {
+export function closedBalanceWindow(): string[] {
   return ["--balance-window", `0 ${(new Date().getHours() + 12) % 24} * * *`];
 }
 
